@@ -32,10 +32,10 @@ import {
 } from './network/operator-protocol.ts'
 import { createNode, Libp2pTransport } from './network/transport.ts'
 import { protocolOf } from './network/wire.ts'
-import type { History } from './operator/history.ts'
-import { type KeptData, keptDataSchema } from './operator/kept-copies.ts'
-import type { PeerStatus, Status } from './operator/status.ts'
-import type { StrayWriteWarnings } from './operator/stray-writes.ts'
+import { type KeptData, keptDataSchema } from './operator/applications/kept-copies.ts'
+import type { History } from './operator/status/history.ts'
+import type { PeerStatus, Status } from './operator/status/status.ts'
+import type { StrayWriteWarnings } from './operator/status/stray-writes.ts'
 import { unreadable } from './os/system-errors.ts'
 
 export interface ClientInit {
@@ -274,7 +274,9 @@ class LightClient implements Client {
     const status = this.#status
     if (request.to === undefined && status !== undefined) {
       // Imported lazily, because the command line never needs it.
-      this.#strayWrites ??= import('./operator/stray-writes.ts').then((module) => new module.StrayWriteWarnings(this))
+      this.#strayWrites ??= import('./operator/status/stray-writes.ts').then(
+        (module) => new module.StrayWriteWarnings(this)
+      )
       void this.#strayWrites.then((warnings) => warnings.check(status, request))
     }
     return this.#router.call(request)

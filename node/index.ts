@@ -11,9 +11,9 @@ export type { CallRequest, CallTarget, Declared, Value } from '../src/versions/a
 export { type Client, type ClientInit, type Credentials, createClient, type UpgradeParts } from './client.ts'
 export type { SettingProblem } from './config/setting-problems.ts'
 export type { RunningPeer } from './daemon/daemon.ts'
-export type { History, HistoryItem } from './operator/history.ts'
 export type { DescribedProblem } from './operator/problems/problem.ts'
-export type { ObjectTally, Tally, VersionTally } from './operator/rollout-timeline.ts'
+export type { ObjectTally, Tally, VersionTally } from './operator/rollout/rollout-timeline.ts'
+export type { History, HistoryItem } from './operator/status/history.ts'
 export type {
   Case,
   Concern,
@@ -30,7 +30,7 @@ export type {
   Symptom,
   Unreached,
   VersionHealth
-} from './operator/status.ts'
+} from './operator/status/status.ts'
 
 export interface CreatePeerOptions extends Partial<Omit<Configuration, 'data' | 'root'>> {
   /** The data directory, which must not be shared with another peer. */

@@ -55,7 +55,7 @@ async function bundle({ entry, included }: Program, sources: PrebuiltHeader['sou
         isIncluded(path) || !importer.endsWith('.ts') ? null : { path, external: true }
       )
       onResolve({ filter: /^\./ }, ({ path, importer, kind }) =>
-        kind === 'dynamic-import' && DEFINITIONS.test(importer) && path !== './deploy.ts'
+        kind === 'dynamic-import' && DEFINITIONS.test(importer) && path !== './deploy/deploy.ts'
           ? { path, external: true }
           : null
       )

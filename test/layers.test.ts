@@ -91,11 +91,10 @@ const LAYERS = {
     'sim/swarm'
   ]
 }
-/** The subfolders of these four folders, and `operator/problems`, group files by role within one layer. */
-const layerOf = (file: string) =>
-  dirname(file)
-    .replace(/^(src\/spec|src\/overlay\/rollout|node\/daemon|node\/cli)\/.*/, '$1')
-    .replace('node/operator/problems', 'node/operator')
+/** The subfolders of these folders group the files of one layer by subject. Only `operator/doctor` is a layer of its own. */
+const GROUPED =
+  /^(src\/(?:spec|upgrade|overlay\/rollout)|node\/(?:daemon|cli|rehearsal|authoring\/pack|operator(?!\/doctor)))\/.*/
+const layerOf = (file: string) => dirname(file).replace(GROUPED, '$1')
 /** The folders of `node` that contain no daemon code, so that code in any place may use them. */
 const SHARED = /^node\/(os|files|encoding|sqlite|http1|host-protocol|library|application)\//
 /** The entry point of a tree may import from all of its layers. */

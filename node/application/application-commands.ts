@@ -1,5 +1,5 @@
 /** Runs an application's own `migrate` or `revert` command in its directory (SPEC Y31, Y32). */
-import type { Application } from '../../src/upgrade/application.ts'
+import type { Application } from '../../src/upgrade/application/application.ts'
 import type { TransformProgram } from '../../src/upgrade/program.ts'
 import type { ObjectContext } from '../../src/versions/author-api.ts'
 import { programVariables } from '../library/program/host-variables.ts'

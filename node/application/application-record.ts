@@ -5,7 +5,12 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { unlessCode } from '../../src/error-codes.ts'
-import { addHop, type Hop, type MigrationHistory, NO_MIGRATIONS } from '../../src/upgrade/migration-history.ts'
+import {
+  addHop,
+  type Hop,
+  type MigrationHistory,
+  NO_MIGRATIONS
+} from '../../src/upgrade/application/migration-history.ts'
 import { writeAtomically } from '../files/whole-file.ts'
 import type { Columns } from './sqlite-columns.ts'
 

@@ -1,5 +1,5 @@
 /** The transform function of an application's release (SPEC Y30, Y31). */
-import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
 import type {
   InPlaceContext,
   InPlaceOutcome,

@@ -5,7 +5,7 @@
 import { existsSync, readdirSync } from 'node:fs'
 import { errorMessage } from '../../src/error-codes.ts'
 import { FIRST_INSTALLATION, START_EARLY } from '../../src/http-method.ts'
-import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
 import type { ObjectProgram } from '../../src/upgrade/program.ts'
 import type { HostedObject, ObjectContext } from '../../src/versions/author-api.ts'
 import { IN_PLACE, type MakeInPlace } from '../../src/versions/in-place-transform.ts'

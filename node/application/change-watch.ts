@@ -8,7 +8,11 @@ import { readFileSync, readlinkSync, type Stats } from 'node:fs'
 import { resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../src/error-codes.ts'
-import { ApplicationPaths, type PathLists, withoutCompanionSuffix } from '../../src/upgrade/application-paths.ts'
+import {
+  ApplicationPaths,
+  type PathLists,
+  withoutCompanionSuffix
+} from '../../src/upgrade/application/application-paths.ts'
 import { bytePath, shownPath } from '../files/byte-paths.ts'
 import { formatStamp, stampOf } from '../files/copied-files.ts'
 import { syncAll } from '../files/file-sync.ts'

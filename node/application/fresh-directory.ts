@@ -7,7 +7,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { unlessCode } from '../../src/error-codes.ts'
-import type { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import type { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
 import type { InPlaceContext, InPlaceOutcome } from '../../src/versions/in-place-transform.ts'
 import { bytePath } from '../files/byte-paths.ts'
 import { makeDirectories, move } from '../files/directories.ts'

@@ -5,7 +5,7 @@
 import { chmodSync, type Stats } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { hasCode } from '../../src/error-codes.ts'
-import { ApplicationPaths, withoutCompanionSuffix } from '../../src/upgrade/application-paths.ts'
+import { ApplicationPaths, withoutCompanionSuffix } from '../../src/upgrade/application/application-paths.ts'
 import type { InPlaceContext } from '../../src/versions/in-place-transform.ts'
 import { bytePath } from '../files/byte-paths.ts'
 import { formatStamp } from '../files/copied-files.ts'

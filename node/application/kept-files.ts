@@ -1,7 +1,7 @@
 /** Moves an application's data from the directory of one version to that of another (SPEC Y30). */
 import { readdirSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import type { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import type { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
 import { makeDirectories, move } from '../files/directories.ts'
 import { syncNow } from '../files/file-sync.ts'
 import { removeTreeSync } from '../files/removed-trees.ts'

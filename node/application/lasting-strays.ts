@@ -4,7 +4,7 @@
  */
 import { lstatSync } from 'node:fs'
 import { pathToFileURL } from 'node:url'
-import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
 import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
 import type { StrayFiles, StrayRules } from '../host-protocol/stray-files.ts'
 import { filesOf } from '../sqlite/object-state.ts'

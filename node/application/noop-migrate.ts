@@ -5,7 +5,7 @@
 import { hash } from 'node:crypto'
 import type { Stats } from 'node:fs'
 import { dirname, resolve } from 'node:path'
-import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
 import type { MigrateTrial } from '../../src/versions/in-place-transform.ts'
 import { bytePath, shownPath } from '../files/byte-paths.ts'
 import { formatStamp } from '../files/copied-files.ts'

@@ -9,7 +9,7 @@
 import { chmodSync, existsSync, lstatSync, mkdirSync, readdirSync, type Stats } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { unlessCode } from '../../src/error-codes.ts'
-import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
 import { bytePath, fromBytePath, systemPath } from '../files/byte-paths.ts'
 import { formatStamp } from '../files/copied-files.ts'
 import { move, moveDurably } from '../files/directories.ts'

@@ -1,5 +1,5 @@
 /** The peer's side of an application, in the hosted process of its object or of its migration (SPEC Y34). */
-import type { ApplicationDescription } from '../../src/upgrade/application-description.ts'
+import type { ApplicationDescription } from '../../src/upgrade/application/application-description.ts'
 import type { Seals } from '../host-protocol/code-seals.ts'
 import type { Supervision } from '../library/program/object.ts'
 import { applicationOf, rollbackTo } from './application.ts'

@@ -7,7 +7,11 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { unlessCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
-import { ApplicationPaths, withoutCompanionSuffix, withoutTrailingSlash } from '../../src/upgrade/application-paths.ts'
+import {
+  ApplicationPaths,
+  withoutCompanionSuffix,
+  withoutTrailingSlash
+} from '../../src/upgrade/application/application-paths.ts'
 import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
 import { formatStamp, stampOf } from '../files/copied-files.ts'
 import { openReadable } from '../files/held-directory.ts'

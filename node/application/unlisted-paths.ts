@@ -8,7 +8,7 @@
 import { readdirSync, utimesSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
-import { ApplicationPaths, withoutCompanionSuffix } from '../../src/upgrade/application-paths.ts'
+import { ApplicationPaths, withoutCompanionSuffix } from '../../src/upgrade/application/application-paths.ts'
 import type { InPlaceContext } from '../../src/versions/in-place-transform.ts'
 import { move } from '../files/directories.ts'
 import { syncNow } from '../files/file-sync.ts'

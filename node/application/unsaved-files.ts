@@ -4,7 +4,7 @@
  */
 
 import { lstatSync } from 'node:fs'
-import { ApplicationPaths } from '../../src/upgrade/application-paths.ts'
+import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
 import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
 import { filesOf, ObjectState } from '../sqlite/object-state.ts'
 import { listAdapterData } from './statefulness.ts'

@@ -6,7 +6,7 @@ import {
   DESCRIPTION_FILE,
   findWrittenDescription,
   type WrittenDescription
-} from '../../src/upgrade/application-description.ts'
+} from '../../src/upgrade/application/application-description.ts'
 
 /**
  * Returns undefined if the module does not belong to an application, or if release 0.5.0 packed it.

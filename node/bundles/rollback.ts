@@ -6,8 +6,8 @@
 import { canonicalHash } from '../../src/canonical-json.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
 import { tryParseJson } from '../../src/text-decoding.ts'
+import { withoutRestore } from '../../src/upgrade/application/restore.ts'
 import { type Manifest, manifestSchema } from '../../src/upgrade/manifest.ts'
-import { withoutRestore } from '../../src/upgrade/restore.ts'
 import { findServer } from '../../src/upgrade/server.ts'
 import { withMissingGuards } from './earlier-releases.ts'
 

@@ -6,7 +6,7 @@ import { refusalByNewestRoot, type Trust } from '../../src/trust/trust.ts'
 import type { Client, Credentials } from '../client.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import type { Control } from '../network/operator-protocol.ts'
-import type { PeerStatus, Status } from '../operator/status.ts'
+import type { PeerStatus, Status } from '../operator/status/status.ts'
 import { readRoot } from './options.ts'
 
 export type Connection = Pick<

@@ -4,7 +4,7 @@
  */
 import { errorMessage, hasCode } from '../../src/error-codes.ts'
 import type { Fault } from '../../src/overlay/protocol/annex.ts'
-import { isReadOnly } from '../operator/disk-space.ts'
+import { isReadOnly } from '../operator/health/disk-space.ts'
 import type { PeerExit } from '../operator/problems/host-kinds.ts'
 import { toFault } from '../operator/problems/published-faults.ts'
 

@@ -10,9 +10,9 @@ import { peerOfAddress } from '../network/addresses.ts'
 import type { Wires } from '../network/network.ts'
 import { type Control, openControl } from '../network/operator-protocol.ts'
 import { type TicketList, TicketSender } from '../network/ticket-protocol.ts'
-import type { History } from '../operator/history.ts'
-import { isGone } from '../operator/peer-status.ts'
-import type { RosterStatus, Status } from '../operator/status.ts'
+import type { History } from '../operator/status/history.ts'
+import { isGone } from '../operator/status/peer-status.ts'
+import type { RosterStatus, Status } from '../operator/status/status.ts'
 
 const CONCURRENT_PEERS = 8
 

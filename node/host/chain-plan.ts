@@ -3,11 +3,11 @@
  * served by the object itself, and other versions by simulation objects (SOs).
  */
 import { join } from 'node:path'
+import { findSharedCode } from '../../src/upgrade/application/shared-code.ts'
+import { findWay, locateHeld } from '../../src/upgrade/application/skipping.ts'
 import type { ClassUpgrade } from '../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../src/upgrade/module-names.ts'
 import { findServer } from '../../src/upgrade/server.ts'
-import { findSharedCode } from '../../src/upgrade/shared-code.ts'
-import { findWay, locateHeld } from '../../src/upgrade/skipping.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
 import type { CommandPlan } from '../host-protocol/command.ts'
 import type { LinkPlan, TransformPlan } from '../host-protocol/host.ts'

@@ -1,8 +1,8 @@
 /** Exports the status of the peer as Prometheus metrics. */
 import { Counter, collectDefaultMetrics, Gauge, type Metric, Registry } from 'prom-client'
 import { isPlacedElsewhere } from '../../src/wait-kinds.ts'
-import { DURATION_BOUNDS_MS, type ServedCount } from '../operator/served-counts.ts'
-import type { Status, VersionHealth } from '../operator/status.ts'
+import { DURATION_BOUNDS_MS, type ServedCount } from '../operator/status/served-counts.ts'
+import type { Status, VersionHealth } from '../operator/status/status.ts'
 
 type Labels = Record<string, string | number>
 /** One sample of a metric. `suffix` identifies the part of a histogram that the sample belongs to. */

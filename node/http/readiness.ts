@@ -7,10 +7,10 @@ import { type CallCounts, exceedsLimits, failureRate, mostlyFails } from '../../
 import { isPlacedElsewhere } from '../../src/wait-kinds.ts'
 import { HttpError } from '../http1/problem.ts'
 import type { Libp2pMetrics } from '../network/libp2p-metrics.ts'
-import type { FleetEvent } from '../operator/history.ts'
 import type { PendingSubmissions } from '../operator/pending-submissions.ts'
-import type { RolloutTimeline } from '../operator/rollout-timeline.ts'
-import type { Status } from '../operator/status.ts'
+import type { RolloutTimeline } from '../operator/rollout/rollout-timeline.ts'
+import type { FleetEvent } from '../operator/status/history.ts'
+import type { Status } from '../operator/status/status.ts'
 import type { ClassCounters } from './class-counters.ts'
 
 export interface ObservedPeer {

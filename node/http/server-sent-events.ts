@@ -5,8 +5,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { sendProblem } from '../http1/problem.ts'
-import { historyOf } from '../operator/history.ts'
-import type { Status } from '../operator/status.ts'
+import { historyOf } from '../operator/status/history.ts'
+import type { Status } from '../operator/status/status.ts'
 import type { ObservedPeer } from './readiness.ts'
 
 const MAX_SUBSCRIBERS = 32

@@ -5,7 +5,7 @@ import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
 import { advise, type Remedy } from '../../src/remedy.ts'
 import { readReasonFacts, withoutDeadline } from '../../src/schedule/earlier-releases.ts'
 import type { ReasonFacts } from '../../src/schedule/verdict.ts'
-import type { Concern, RolloutStep } from './status.ts'
+import type { Concern, RolloutStep } from './status/status.ts'
 
 /** Reads a wait from the sentence of a peer that publishes no facts. The oldest releases give no kind for a missing `--allow` (SPEC H11). */
 export function readEarlierWait({ why, reason }: ObjectRecord): ReasonFacts & { kind?: string } {

@@ -5,7 +5,7 @@
 import { sha256 } from '../../src/canonical-json.ts'
 import { formatCount, formatSome } from '../../src/format.ts'
 import { FINDING_RANKS, type FindingRank, MAX_FINDING_ID } from '../../src/upgrade/peer-rehearsal.ts'
-import { joinPaths } from './fields.ts'
+import { joinPaths } from './responses/fields.ts'
 import type { Declared } from './settings.ts'
 
 export type FindingKind =

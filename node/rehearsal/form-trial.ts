@@ -13,9 +13,9 @@ import { type AnyClass, authored } from '../library/forms/linked-class.ts'
 import { ownEntries } from '../library/forms/side-rows.ts'
 import type { Form as ReplicatedForm } from '../library/replicated/form.ts'
 import { type FormedEntry, valueIn } from '../library/replicated/formed-entry.ts'
-import { changedPaths, joinPaths, namedPaths, prefixOf } from './fields.ts'
 import { type Finding, MAX_EXAMPLES } from './findings.ts'
 import type { RehearsedForm, RehearsedRule } from './report.ts'
+import { changedPaths, joinPaths, namedPaths, prefixOf } from './responses/fields.ts'
 
 /** The key under which the results are stored. */
 export const REHEARSED = 'rehearsed'

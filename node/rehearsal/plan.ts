@@ -2,8 +2,8 @@
 import type { VersionPlan } from '../attempt/version-plan.ts'
 import type { ProcessHost } from '../host/process-host.ts'
 import type { Host } from '../host-protocol/host.ts'
+import type { Sample } from './replay/samples.ts'
 import type { RehearsalReport } from './report.ts'
-import type { Sample } from './samples.ts'
 import type { RehearsalSettings } from './settings.ts'
 
 export interface RehearsalPlan {

@@ -6,7 +6,7 @@
 import { createReadStream, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Finding } from './findings.ts'
-import { listFiles } from './inventory.ts'
+import { listFiles } from './state/inventory.ts'
 
 const MAX_SEARCHED_BYTES = 64 * 1024 * 1024
 const WORD = /[\p{L}\p{N}]+/gu

@@ -11,6 +11,8 @@
  */
 import { dirname } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { judgeRelease, type Rewrite } from './applications/release-verdict.ts'
+import { SharedCode } from './applications/shared-code.ts'
 import {
   ALL_DATA,
   describeGaps,
@@ -34,20 +36,18 @@ import {
   type Unit,
   worstFirst
 } from './findings.ts'
-import type { Counted, Reading } from './inspection.ts'
-import { Inspector } from './inspector.ts'
-import { UNREADABLE_DATABASE } from './inventory.ts'
-import { combineLosses, isBookkeeping, STORED_UNITS, withoutOwnChanges } from './losses.ts'
 import { OutcomeMask } from './outcome-mask.ts'
 import type { RehearsalPlan } from './plan.ts'
-import { judgeRelease, type Rewrite } from './release-verdict.ts'
-import { explainUnconfirmed, type ListWritten, Replay } from './replay.ts'
+import { explainUnconfirmed, type ListWritten, Replay } from './replay/replay.ts'
 import type { Gap, RehearsalReport } from './report.ts'
 import { hasCurrentRules } from './settings.ts'
-import { SharedCode } from './shared-code.ts'
 import { currentOf, type Run, type Stage } from './stage.ts'
+import type { Counted, Reading } from './state/inspection.ts'
+import { Inspector } from './state/inspector.ts'
+import { UNREADABLE_DATABASE } from './state/inventory.ts'
+import { combineLosses, isBookkeeping, STORED_UNITS, withoutOwnChanges } from './state/losses.ts'
+import type { Written } from './state/written-values.ts'
 import { Steps, UNKNOWN_REVERT } from './steps.ts'
-import type { Written } from './written-values.ts'
 
 /** The longest time for which the old version idles, so that its timers do what they may have done in the other versions. */
 const MAX_IDLE_MS = 5_000

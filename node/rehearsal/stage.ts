@@ -16,10 +16,10 @@ import type { Log } from '../host-protocol/log-throttle.ts'
 import { isAtLimit, lacksSpace } from '../os/system-errors.ts'
 import { MIGRATION } from './findings.ts'
 import type { FormResult } from './form-trial.ts'
-import { type Inspector, NotInspected } from './inspector.ts'
 import type { RehearsalPlan } from './plan.ts'
-import type { Target } from './player.ts'
+import type { Target } from './replay/player.ts'
 import type { Leg } from './report.ts'
+import { type Inspector, NotInspected } from './state/inspector.ts'
 
 export const CONVERSION = 'conversion of all entries'
 /** The maximum number of output lines that a failure includes. */

@@ -1,13 +1,13 @@
 /** Runs the steps of a rehearsal, and decides whether the failure of a step is a finding or only a reason for a gap. */
 import { lacksSpace } from '../os/system-errors.ts'
+import type { SharedCode } from './applications/shared-code.ts'
 import type { Why } from './coverage.ts'
-import { LACKS_NEEDS, mayLackNeeds } from './evidence.ts'
 import { excused, type Finding, type Moment } from './findings.ts'
-import { NotInspected } from './inspector.ts'
 import type { RehearsalPlan } from './plan.ts'
+import { LACKS_NEEDS, mayLackNeeds } from './replay/evidence.ts'
 import { emptyLeg, type Leg } from './report.ts'
-import type { SharedCode } from './shared-code.ts'
 import { isHostFailure, Stage } from './stage.ts'
+import { NotInspected } from './state/inspector.ts'
 
 const CALLS_OUTWARD = 'the version called another object, which a rehearsal cannot reach'
 

@@ -6,7 +6,7 @@
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import { hasLeft, type PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { type Condition, MILLION } from '../../src/schedule/schedule.ts'
-import { hasIndependentHosts } from '../../src/upgrade/independent-hosts.ts'
+import { hasIndependentHosts } from '../../src/upgrade/application/independent-hosts.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { hasStatement, type ObservedMachine } from '../machine/observer.ts'
 import type { SigningWorld } from '../machine/simulated-signatures.ts'

@@ -11,9 +11,9 @@ import { type PeerRecord, PHASES, type PhaseName } from '../../src/overlay/proto
 import { entryKey, rootKey } from '../../src/overlay/protocol/snapshot.ts'
 import type { PermitState } from '../../src/overlay/rollout/permits/permits.ts'
 import type { Statement } from '../../src/statements/statement.ts'
+import { listSharedEntries } from '../../src/upgrade/application/shared-code.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../src/upgrade/module-names.ts'
-import { listSharedEntries } from '../../src/upgrade/shared-code.ts'
 import { groupCount } from '../inventory.ts'
 import {
   hasStatement,

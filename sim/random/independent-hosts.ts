@@ -1,6 +1,6 @@
 /** Turns some random scenarios into releases from a service file, with their default schedule and hosts that are switched off (SPEC M11). */
 import { Generator } from '../../src/prng.ts'
-import { independentSchedule } from '../../src/upgrade/independent-hosts.ts'
+import { independentSchedule } from '../../src/upgrade/application/independent-hosts.ts'
 import type { Action, Fault, Scenario } from '../scenario.ts'
 import { laterUpgrades } from './schedules.ts'
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { calmHost } from '../../sim/environment.ts'
 import { Generator } from '../../src/prng.ts'
 import { all, canary, defaultSchedule, domains, immediately, where } from '../../src/schedule/dsl.ts'
-import { independentSchedule } from '../../src/upgrade/independent-hosts.ts'
+import { independentSchedule } from '../../src/upgrade/application/independent-hosts.ts'
 import { MINUTE_MS, releasedAt, Tills } from './tills.ts'
 
 const RELEASED = releasedAt(2)

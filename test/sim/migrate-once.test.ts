@@ -8,8 +8,8 @@ import { type Action, immediateSchedule, type MigrationPlan, scenario, type Upgr
 import type { Peer } from '../../src/overlay/peer.ts'
 import { RunLedger } from '../../src/overlay/rollout/runs/run-ledger.ts'
 import { Succession } from '../../src/overlay/rollout/runs/succession.ts'
-import { independentSchedule } from '../../src/upgrade/independent-hosts.ts'
-import { findRunHost, runIdOf } from '../../src/upgrade/migrate-once.ts'
+import { independentSchedule } from '../../src/upgrade/application/independent-hosts.ts'
+import { findRunHost, runIdOf } from '../../src/upgrade/application/migrate-once.ts'
 import type { LineageVersion } from '../../src/upgrade/version-schema.ts'
 
 const MINUTE_MS = 60_000

@@ -6,7 +6,7 @@ import { storedObject } from '../../sim/machine/observer.ts'
 import { hash53 } from '../../sim/names.ts'
 import { type Action, type Scenario, scenario, type UpgradeAction } from '../../sim/scenario.ts'
 import { targetOf } from '../../src/overlay/protocol/lifecycle.ts'
-import { independentSchedule } from '../../src/upgrade/independent-hosts.ts'
+import { independentSchedule } from '../../src/upgrade/application/independent-hosts.ts'
 
 export const MINUTE_MS = 60_000
 const STEP_MS = 250

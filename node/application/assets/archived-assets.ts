@@ -11,7 +11,7 @@ import {
   type AssetsDescription,
   DESCRIPTION_FILE,
   findWrittenDescription
-} from '../../../src/upgrade/application-description.ts'
+} from '../../../src/upgrade/application/application-description.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { archiveOf, isRestoredArchive, toArchive } from '../../../src/upgrade/module-names.ts'
 import { type Chunks, findText, toEntries } from '../../bundles/archive-stages.ts'

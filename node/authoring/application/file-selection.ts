@@ -3,9 +3,10 @@ import { globSync, lstatSync, readdirSync, readlinkSync, realpathSync, type Stat
 import { basename, dirname, join, matchesGlob, relative, resolve } from 'node:path'
 import { hasCode, isSystemError } from '../../../src/error-codes.ts'
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
-import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application-paths.ts'
+import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application/application-paths.ts'
 import { stampOf } from '../../files/copied-files.ts'
 import { obstacle } from '../../os/system-errors.ts'
+import { isEnvironmentFile, isTemplate, PROGRAM } from '../pack/checks/secrets.ts'
 import {
   type FoundFile,
   isFile,
@@ -14,8 +15,7 @@ import {
   NOT_UTF8,
   PYTHON_ENVIRONMENT,
   SYSTEM
-} from '../pack/file-trees.ts'
-import { isEnvironmentFile, isTemplate, PROGRAM } from '../pack/secrets.ts'
+} from '../pack/programs/file-trees.ts'
 import { type Checkout, findTop } from './git.ts'
 import { type CommittedFile, findRecordedCommit, Listing, listFiles } from './git-files.ts'
 import { listScratch, type ServiceFile } from './service-file.ts'

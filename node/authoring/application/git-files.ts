@@ -4,7 +4,7 @@ import { dirname, join, relative } from 'node:path'
 import { attempt, Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, system } from '../../../src/remedy.ts'
 import { decodeText } from '../../../src/text-decoding.ts'
-import { isFile } from '../pack/file-trees.ts'
+import { isFile } from '../pack/programs/file-trees.ts'
 import { askGit, findTop, listFromGit, listTree, MODES, resolveCommit } from './git.ts'
 
 export interface CommittedFile {

@@ -6,7 +6,7 @@ import { basename, dirname, join } from 'node:path'
 import { z } from 'zod'
 import { getOrInsert } from '../../../src/caches.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
-import { isInstalledCode, PROGRAM } from '../pack/secrets.ts'
+import { isInstalledCode, PROGRAM } from '../pack/checks/secrets.ts'
 import { type ReleaseFile, readWhole } from './release-files.ts'
 
 export type PackageFile = Pick<ReleaseFile, 'path' | 'tree' | 'facts' | 'read' | 'outside'>

@@ -5,7 +5,7 @@
 import { Refusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import { MAX_WAYS } from '../../../src/upgrade/manifest.ts'
-import { START_HOLDER } from '../../operator/lost-code.ts'
+import { START_HOLDER } from '../../operator/remedies/lost-code.ts'
 import { isLost, type ReleaseHistory, type ServiceVersion } from './release-history.ts'
 
 /** Returns the oldest of the newest versions that are lost, or undefined if the newest version is at hand. */

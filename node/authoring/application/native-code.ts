@@ -1,7 +1,7 @@
 /** Finds native code that was built for another platform than the hosts have, such as packages that were installed on a laptop. */
 import { UsageRefusal } from '../../../src/errors.ts'
-import { packageOf } from '../pack/file-trees.ts'
-import { describeFiles } from '../pack/secrets.ts'
+import { describeFiles } from '../pack/checks/secrets.ts'
+import { packageOf } from '../pack/programs/file-trees.ts'
 import { type InstalledPackage, InstalledPackages, isForTests, type PackageFile } from './installed-packages.ts'
 
 const ELF = 0x7f454c46

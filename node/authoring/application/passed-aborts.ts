@@ -3,10 +3,10 @@ import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { MAX_REPLACED } from '../../../src/upgrade/manifest.ts'
-import { hasCoupledServices, nameOf } from '../../operator/peer-status.ts'
-import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts'
-import { listAborted } from '../../operator/upgrade-end.ts'
-import { replaceVersion } from '../../operator/version-remedies.ts'
+import { replaceVersion } from '../../operator/remedies/version-remedies.ts'
+import { listAborted } from '../../operator/rollout/upgrade-end.ts'
+import { hasCoupledServices, nameOf } from '../../operator/status/peer-status.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status/status.ts'
 
 const namesOf = ({ classes }: LoggedUpgrade): string => classes.map(({ name }) => name).join(' and ')
 

@@ -11,7 +11,7 @@ import { streamTar, type TarEntry } from '../../bundles/archive.ts'
 import { toEntries } from '../../bundles/archive-stages.ts'
 import type { FileList, ListedFile } from '../../library/program/archived-files.ts'
 import { namingFullDisk } from '../../os/system-errors.ts'
-import { headerOf } from '../pack/file-trees.ts'
+import { headerOf } from '../pack/programs/file-trees.ts'
 import type { ReleaseFile } from './release-files.ts'
 
 /** Fewer bytes are copied, because that costs less than depending on another bundle. */

@@ -1,6 +1,7 @@
 /** The files of a release, as the checks see them: with the facts about their contents, and without those contents (SPEC U31). */
-import type { FoundFile } from '../pack/file-trees.ts'
-import type { Secret } from '../pack/secrets.ts'
+
+import type { Secret } from '../pack/checks/secrets.ts'
+import type { FoundFile } from '../pack/programs/file-trees.ts'
 
 /** Everything that the checks of a release conclude from the contents of one file. */
 export interface FileFacts {

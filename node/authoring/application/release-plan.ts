@@ -13,9 +13,9 @@ import {
   type ObjectCommand,
   type UpgradeDefinition
 } from '../../../src/upgrade/define.ts'
-import { nameRunHost } from '../../operator/run-hosts.ts'
+import { nameRunHost } from '../../operator/applications/run-hosts.ts'
 import { toCommandWords } from '../../os/shell-line.ts'
-import { type FoundFile, isFile } from '../pack/file-trees.ts'
+import { type FoundFile, isFile } from '../pack/programs/file-trees.ts'
 import type { BuildOutput } from './build-command.ts'
 import { checkLost } from './lost-releases.ts'
 import { checkNativeCode } from './native-code.ts'

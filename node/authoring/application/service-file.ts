@@ -19,15 +19,15 @@ import {
   assetsSchemaOf,
   byWorkerSchema,
   hostLabelSchema
-} from '../../../src/upgrade/application.ts'
-import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application-paths.ts'
+} from '../../../src/upgrade/application/application.ts'
+import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application/application-paths.ts'
 import { filePathSchema, needsSchema } from '../../../src/upgrade/permissions.ts'
 import { objectProgramSchema } from '../../../src/upgrade/program.ts'
 import { variableNameSchema } from '../../../src/upgrade/program-fields.ts'
 import { writtenScheduleSchema } from '../../../src/upgrade/written-schedule.ts'
 import { parseYamlFile, type YamlFile } from '../../encoding/yaml-file.ts'
 import { unreadable } from '../../os/system-errors.ts'
-import { SYSTEM } from '../pack/file-trees.ts'
+import { SYSTEM } from '../pack/programs/file-trees.ts'
 
 export const SERVICE_FILE = 'upstart-service.yaml'
 const SERVICE_FILE_NAMES: readonly string[] = [SERVICE_FILE, 'upstart-service.yml']

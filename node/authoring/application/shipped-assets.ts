@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { listAssetPaths } from '../../application/assets/asset-paths.ts'
-import type { FoundFile } from '../pack/file-trees.ts'
+import type { FoundFile } from '../pack/programs/file-trees.ts'
 import type { ServiceFile } from './service-file.ts'
 
 const isBelow = (path: string, directory: string): boolean => path.startsWith(`${directory}/`)

@@ -1,6 +1,6 @@
 /** Keeps the user's keys and passwords out of a release (SPEC U31). A package from a registry is shipped as it was published. */
 import { UsageRefusal } from '../../../src/errors.ts'
-import { describeFiles, type Secret } from '../pack/secrets.ts'
+import { describeFiles, type Secret } from '../pack/checks/secrets.ts'
 import { type InstalledPackage, InstalledPackages, isCode } from './installed-packages.ts'
 import type { ReleaseFile } from './release-files.ts'
 import type { ServiceFile } from './service-file.ts'

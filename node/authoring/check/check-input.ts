@@ -8,13 +8,13 @@ import type { ClassDefinition, UpgradeDefinition } from '../../../src/upgrade/de
 import type { ClassUpgrade, Interface } from '../../../src/upgrade/manifest.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
-import { findUpgrade, readDefinition, writeModules } from '../pack/author-modules.ts'
-import { buildModules, bundledPath } from '../pack/build.ts'
-import { buildUpgrade } from '../pack/built-upgrade.ts'
-import { type ClassInForce, isInternal } from '../pack/former-code.ts'
-import { checkInterception } from '../pack/interfaces.ts'
+import { checkInterception } from '../pack/checks/interfaces.ts'
+import { findUpgrade, readDefinition, writeModules } from '../pack/modules/author-modules.ts'
+import { buildModules, bundledPath } from '../pack/modules/build.ts'
+import { buildUpgrade } from '../pack/modules/built-upgrade.ts'
 import { classUpgrade } from '../pack/pack.ts'
 import { readParents, unpackUpgrade } from '../pack/parent-files.ts'
+import { type ClassInForce, isInternal } from '../pack/rollback/former-code.ts'
 
 export interface ClassPlan {
   from: number

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { draftOptions, type FinishedUpgrade } from '../pack/pack.ts'
-import { packWithRollback } from '../pack/pack-rollback.ts'
+import { packWithRollback } from '../pack/rollback/pack-rollback.ts'
 
 /**
  * Packs the upgrade into a temporary file and passes it to `use`.

@@ -12,13 +12,13 @@ import {
   readDeclarations,
   readDefinition,
   writeModules
-} from '../pack/author-modules.ts'
-import { buildFiles, bundledPath } from '../pack/build.ts'
-import { type BuiltUpgrade, buildUpgrade } from '../pack/built-upgrade.ts'
-import { linkedObjectText, withExactValues } from '../pack/derived.ts'
-import { type ClassInForce, classesInForce } from '../pack/former-code.ts'
+} from '../pack/modules/author-modules.ts'
+import { buildFiles, bundledPath } from '../pack/modules/build.ts'
+import { type BuiltUpgrade, buildUpgrade } from '../pack/modules/built-upgrade.ts'
+import { linkedObjectText, withExactValues } from '../pack/modules/derived.ts'
 import { readParents } from '../pack/parent-files.ts'
-import { refuseServersInDev } from '../pack/server-checks.ts'
+import { refuseServersInDev } from '../pack/programs/server-checks.ts'
+import { type ClassInForce, classesInForce } from '../pack/rollback/former-code.ts'
 import { olderLinks, replicatedPastText, sourcePastText } from './past-links.ts'
 
 export interface BuiltClass {

@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import { getOrInsert } from '../../../src/caches.ts'
 import { chainLinks } from '../../host/chain-plan.ts'
 import type { LinkPlan } from '../../host-protocol/host.ts'
-import type { ClassInForce } from '../pack/former-code.ts'
 import { buildLog, type Parent, unpackUpgrade } from '../pack/parent-files.ts'
+import type { ClassInForce } from '../pack/rollback/former-code.ts'
 
 /**
  * Returns the source of the past adapter that is used when no upgrade files are given. The adapter runs the previous version's

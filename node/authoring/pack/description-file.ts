@@ -6,11 +6,11 @@ import {
   encodeDescriptions,
   findWrittenDescription,
   type WrittenDescription
-} from '../../../src/upgrade/application-description.ts'
+} from '../../../src/upgrade/application/application-description.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
-import type { BuiltUpgrade } from './built-upgrade.ts'
-import { type ClassInForce, readFormerText } from './former-code.ts'
+import type { BuiltUpgrade } from './modules/built-upgrade.ts'
+import { type ClassInForce, readFormerText } from './rollback/former-code.ts'
 
 /**
  * @param restored the classes whose code a derived rollback restores, together with its description

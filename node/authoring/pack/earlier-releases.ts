@@ -2,10 +2,10 @@
 import { posix } from 'node:path'
 import { readEntry } from '../../bundles/upgrade-file.ts'
 import { hasRootMark, withoutRootMark } from '../../host-protocol/root-mark.ts'
-import { modulesOf } from './author-modules.ts'
-import { bundledPath } from './build.ts'
-import type { BuiltUpgrade } from './built-upgrade.ts'
-import { type ClassInForce, formerCode } from './former-code.ts'
+import { modulesOf } from './modules/author-modules.ts'
+import { bundledPath } from './modules/build.ts'
+import type { BuiltUpgrade } from './modules/built-upgrade.ts'
+import { type ClassInForce, formerCode } from './rollback/former-code.ts'
 
 /**
  * Makes a rollback run on a writable root file system if the version that it restores did (SPEC H9). Otherwise the rollback of

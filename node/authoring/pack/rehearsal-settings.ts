@@ -1,6 +1,6 @@
 /** Adds the settings for rehearsals to a bundle (SPEC Q20). */
 import { Refusal } from '../../../src/errors.ts'
-import { mayMigrate } from '../../../src/upgrade/application-paths.ts'
+import { mayMigrate } from '../../../src/upgrade/application/application-paths.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
@@ -10,7 +10,7 @@ import {
   type RehearsalSettings,
   SETTINGS_FILE
 } from '../../rehearsal/settings.ts'
-import type { BuiltUpgrade } from './built-upgrade.ts'
+import type { BuiltUpgrade } from './modules/built-upgrade.ts'
 
 /**
  * Adds the file if peers are to rehearse, or if the author has declared something that `upstart rehearse` needs to know.

@@ -3,8 +3,8 @@ import { Refusal } from '../../../src/errors.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import { ROUTING_FILE, type RoutingFile, readSharing } from '../../calls/sharing.ts'
-import type { BuiltUpgrade } from './built-upgrade.ts'
-import { type ClassInForce, readFormerText } from './former-code.ts'
+import type { BuiltUpgrade } from './modules/built-upgrade.ts'
+import { type ClassInForce, readFormerText } from './rollback/former-code.ts'
 
 /**
  * @param restored the classes whose code a derived rollback restores. If an earlier release packed that code, the rollback stays

@@ -5,8 +5,8 @@
 
 import { mkdir } from 'node:fs/promises'
 import { Refusal } from '../../../src/errors.ts'
+import { findRunHost } from '../../../src/upgrade/application/migrate-once.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { findRunHost } from '../../../src/upgrade/migrate-once.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
 import { findServer, findUnit } from '../../../src/upgrade/server.ts'
 import { Trial } from '../../attempt/trial.ts'

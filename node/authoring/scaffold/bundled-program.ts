@@ -5,8 +5,8 @@
 import { closeSync, openSync, readSync, realpathSync } from 'node:fs'
 import { basename, dirname, isAbsolute, join, relative } from 'node:path'
 import { quoted } from '../../../src/shell-words.ts'
-import { isFile, isInside } from '../pack/file-trees.ts'
-import { adviseOnHostCode, findStarted } from '../pack/started-program.ts'
+import { isFile, isInside } from '../pack/programs/file-trees.ts'
+import { adviseOnHostCode, findStarted } from '../pack/programs/started-program.ts'
 import type { RunningService } from './running-service.ts'
 
 /**

@@ -3,7 +3,7 @@
  */
 import type { Interface } from '../../../src/upgrade/manifest.ts'
 import { acceptsRequests } from '../../library/forms/requests.ts'
-import { ownText, usesFiles } from '../pack/former-code.ts'
+import { ownText, usesFiles } from '../pack/rollback/former-code.ts'
 import {
   CHANGES_FIELD,
   FORMER_BASE,

@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process'
 import { existsSync, realpathSync, statSync } from 'node:fs'
 import { basename, join } from 'node:path'
-import { isInside } from '../pack/file-trees.ts'
+import { isInside } from '../pack/programs/file-trees.ts'
 
 /** Interpreters that print their version with `--version`. */
 const INTERPRETER = /^(node|nodejs|python|ruby|php|perl|java|deno|bun)[\d.]*$/

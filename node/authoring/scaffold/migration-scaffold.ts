@@ -3,9 +3,9 @@
  * start by copying every entry and forwarding every call.
  */
 import type { Interface } from '../../../src/upgrade/manifest.ts'
-import { derivedVersions } from '../pack/earlier-versions.ts'
-import type { ClassInForce } from '../pack/former-code.ts'
-import { isSameSignature, readSignatures } from '../pack/signatures.ts'
+import { derivedVersions } from '../pack/checks/earlier-versions.ts'
+import { isSameSignature, readSignatures } from '../pack/checks/signatures.ts'
+import type { ClassInForce } from '../pack/rollback/former-code.ts'
 import {
   CHANGES_FIELD,
   fileNameOf,

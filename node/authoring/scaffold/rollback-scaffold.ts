@@ -3,7 +3,7 @@
  * previous code, and swaps the roles of the version's simulation objects. If the format of the state has changed, the author
  * has to add the reverse migration.
  */
-import { describeRollback } from '../pack/rollback-plan.ts'
+import { describeRollback } from '../pack/rollback/rollback-plan.ts'
 import {
   fileNameOf,
   formatClassUpgrade,

@@ -2,8 +2,8 @@
 
 import { lstatSync, realpathSync } from 'node:fs'
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path'
-import { isFile, isInside, SYSTEM } from '../pack/file-trees.ts'
-import { isInterpreter, wordsOf } from '../pack/started-program.ts'
+import { isFile, isInside, SYSTEM } from '../pack/programs/file-trees.ts'
+import { isInterpreter, wordsOf } from '../pack/programs/started-program.ts'
 import type { ServiceFacts } from './service-facts.ts'
 
 export interface RunningService {

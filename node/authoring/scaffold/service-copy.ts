@@ -6,8 +6,8 @@ import { copyFile, mkdir, readdir, readFile, readlink, stat, symlink } from 'nod
 import { dirname, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { unwritable } from '../../os/system-errors.ts'
-import { NEVER_PACKED, NOT_UTF8 } from '../pack/file-trees.ts'
-import { isInstalledCode, isPublished, secretIn } from '../pack/secrets.ts'
+import { isInstalledCode, isPublished, secretIn } from '../pack/checks/secrets.ts'
+import { NEVER_PACKED, NOT_UTF8 } from '../pack/programs/file-trees.ts'
 import { dataElsewhere, dataOf, linkInCopy, type RunningService } from './running-service.ts'
 
 /** The directory next to `upgrade.ts` that holds the files of the service. */

@@ -5,7 +5,7 @@ import { quoted } from '../../../src/shell-words.ts'
 import { isOwnHost } from '../../config/http-address.ts'
 import { addressesOn, formatAddress, isWildcard, withoutCovered } from '../../os/listening-ports.ts'
 import { toCommandWords } from '../../os/shell-line.ts'
-import { isInterpreter } from '../pack/started-program.ts'
+import { isInterpreter } from '../pack/programs/started-program.ts'
 import {
   dataElsewhere,
   type HostSetup,

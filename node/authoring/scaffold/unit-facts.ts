@@ -12,7 +12,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { parseVariables } from '../../library/program/host-variables.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import { commandWords, showUnit } from '../../os/systemd-unit.ts'
-import { wordsOf } from '../pack/started-program.ts'
+import { wordsOf } from '../pack/programs/started-program.ts'
 import { type Command, formatCommand } from './service-command.ts'
 import {
   factsOfProcess,

@@ -10,7 +10,7 @@ import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import type { LineageVersion, Schema } from '../../../src/upgrade/version-schema.ts'
 import { buildLog, type Parent } from '../pack/parent-files.ts'
-import { findRestored } from '../pack/restored-class.ts'
+import { findRestored } from '../pack/rollback/restored-class.ts'
 
 /** One migration that an earlier version has shipped. */
 export interface Hop {

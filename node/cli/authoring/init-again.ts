@@ -10,7 +10,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { findUndoing } from '../../authoring/pack/restored-class.ts'
+import { findUndoing } from '../../authoring/pack/rollback/restored-class.ts'
 import { unwritable } from '../../os/system-errors.ts'
 
 /**

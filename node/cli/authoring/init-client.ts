@@ -9,8 +9,8 @@ import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
-import { type ClassInForce, classesInForce } from '../../authoring/pack/former-code.ts'
 import { type Parent, readParents, unpackUpgrade } from '../../authoring/pack/parent-files.ts'
+import { type ClassInForce, classesInForce } from '../../authoring/pack/rollback/former-code.ts'
 import {
   type ClientPlan,
   gatewayCommand,

@@ -5,12 +5,17 @@ import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { formatOption } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { changesOnlyCode } from '../../authoring/pack/former-code.ts'
-import { waitOf } from '../../operator/peer-status.ts'
-import { listHalting } from '../../operator/rehearsal-status.ts'
-import type { LoggedUpgrade, Status } from '../../operator/status.ts'
-import { findOpenAbort, findUncorrectedAbort, listRemoved } from '../../operator/upgrade-end.ts'
-import { findNewestOf, isOfApplication, needsReplacement, replaceVersion } from '../../operator/version-remedies.ts'
+import { changesOnlyCode } from '../../authoring/pack/rollback/former-code.ts'
+import {
+  findNewestOf,
+  isOfApplication,
+  needsReplacement,
+  replaceVersion
+} from '../../operator/remedies/version-remedies.ts'
+import { findOpenAbort, findUncorrectedAbort, listRemoved } from '../../operator/rollout/upgrade-end.ts'
+import { waitOf } from '../../operator/status/peer-status.ts'
+import { listHalting } from '../../operator/status/rehearsal-status.ts'
+import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import type { Terminal } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, canConnect, fetchStatus, withConnection } from '../connection.ts'

@@ -11,7 +11,7 @@ import { describeLack, findLackingHooks, findRecipe } from '../../authoring/scaf
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { parseGrants, parseUnitName } from '../../fleet/managed-units.ts'
 import { RemoteHost, type UnitFacts } from '../../fleet/remote-host.ts'
-import type { Status } from '../../operator/status.ts'
+import type { Status } from '../../operator/status/status.ts'
 import { findContext } from '../fleet-selection.ts'
 import { historyOfFleet, type InitRun } from './init-history.ts'
 import { classesAfter } from './previous-sources.ts'

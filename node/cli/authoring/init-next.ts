@@ -32,9 +32,9 @@ import {
 import { type NextServer, serverClasses, wayScript } from '../../authoring/scaffold/server-scaffold.ts'
 import { describeLack, findLackingHooks } from '../../authoring/scaffold/unit-recipes.ts'
 import { findPaths, type KnownUpgrades, nameEntry, type UpgradePath } from '../../authoring/scaffold/upgrade-paths.ts'
-import type { Status } from '../../operator/status.ts'
-import { findRemovedName } from '../../operator/upgrade-end.ts'
-import { hasFailed, isRefusedRollback } from '../../operator/version-remedies.ts'
+import { hasFailed, isRefusedRollback } from '../../operator/remedies/version-remedies.ts'
+import { findRemovedName } from '../../operator/rollout/upgrade-end.ts'
+import type { Status } from '../../operator/status/status.ts'
 import type { BranchEntry } from './fleet-upgrades.ts'
 import { selectClasses } from './init-client.ts'
 import {

@@ -8,9 +8,9 @@ import { basename, join, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { quoted } from '../../../src/shell-words.ts'
 import type { ServerCommand } from '../../../src/upgrade/server-recipe.ts'
-import { isInside } from '../../authoring/pack/file-trees.ts'
-import { LOCALHOST_WARNING } from '../../authoring/pack/server-checks.ts'
-import { wordsOf } from '../../authoring/pack/started-program.ts'
+import { isInside } from '../../authoring/pack/programs/file-trees.ts'
+import { LOCALHOST_WARNING } from '../../authoring/pack/programs/server-checks.ts'
+import { wordsOf } from '../../authoring/pack/programs/started-program.ts'
 import {
   dataElsewhere,
   dataOf,

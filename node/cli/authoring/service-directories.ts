@@ -9,7 +9,7 @@ import { unlessCode } from '../../../src/error-codes.ts'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { option, type RemedyCommand, step } from '../../../src/remedy.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
-import { findUpgrade, readDefinition } from '../../authoring/pack/author-modules.ts'
+import { findUpgrade, readDefinition } from '../../authoring/pack/modules/author-modules.ts'
 import type { Hashed } from '../../bundles/rollback.ts'
 import { readEntry } from '../../bundles/upgrade-file.ts'
 

@@ -10,7 +10,7 @@ import {
   SERVICE_FILE,
   type ServiceFile
 } from '../../authoring/application/service-file.ts'
-import { isInside } from '../../authoring/pack/file-trees.ts'
+import { isInside } from '../../authoring/pack/programs/file-trees.ts'
 import { findUpwards } from '../fleet-selection.ts'
 import { chooseService, findNewestVersion, isVersionDirectory, listServices } from './service-directories.ts'
 

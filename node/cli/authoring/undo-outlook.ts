@@ -5,12 +5,12 @@
 import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
+import { hasNoMigration, judgeRevert } from '../../../src/upgrade/application/migration-history.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
-import { hasNoMigration, judgeRevert } from '../../../src/upgrade/migration-history.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
-import { isGone, isPlacedElsewhere, isSwitching, nameOf } from '../../operator/peer-status.ts'
-import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status.ts'
-import { stepToDeploy } from '../../operator/version-remedies.ts'
+import { stepToDeploy } from '../../operator/remedies/version-remedies.ts'
+import { isGone, isPlacedElsewhere, isSwitching, nameOf } from '../../operator/status/peer-status.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status/status.ts'
 
 /**
  * - `safe`: the host starts the old code without `revert`, or still runs that code.

@@ -15,16 +15,17 @@ import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
 import { readRecord } from '../../authoring/application/packed-release.ts'
-import { isRollback, writeRollback } from '../../authoring/pack/rollback-file.ts'
+import { isRollback, writeRollback } from '../../authoring/pack/rollback/rollback-file.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { removeFile } from '../../files/removed-trees.ts'
-import { adviseOnLostRollback } from '../../operator/lost-code.ts'
-import type { Obstacle } from '../../operator/peer-obstacles.ts'
-import { nameOf } from '../../operator/peer-status.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
-import { findIrreversible, findMembers, forbidRollback, listRefusingGroups } from '../../operator/server-rollback.ts'
-import type { LoggedUpgrade, Status } from '../../operator/status.ts'
-import { findOpenAbort, findRemovedName, isRemoved, listAbortsOf } from '../../operator/upgrade-end.ts'
+import { adviseOnLostRollback } from '../../operator/remedies/lost-code.ts'
+import {
+  findIrreversible,
+  findMembers,
+  forbidRollback,
+  listRefusingGroups
+} from '../../operator/remedies/server-rollback.ts'
 import {
   appendRollback,
   findNewestOf,
@@ -34,7 +35,11 @@ import {
   replaceVersion,
   stepsToRepeat,
   stepToDeploy
-} from '../../operator/version-remedies.ts'
+} from '../../operator/remedies/version-remedies.ts'
+import type { Obstacle } from '../../operator/rollout/peer-obstacles.ts'
+import { findOpenAbort, findRemovedName, isRemoved, listAbortsOf } from '../../operator/rollout/upgrade-end.ts'
+import { nameOf } from '../../operator/status/peer-status.ts'
+import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { type Answer, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, refuseLapsed, withConnection } from '../connection.ts'

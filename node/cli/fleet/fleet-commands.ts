@@ -19,15 +19,15 @@ import {
   withFleet,
   withSigning
 } from '../options.ts'
-import type { DeployOptions } from './deploy-delivery.ts'
+import type { DeployOptions } from './deploy/deploy-delivery.ts'
 import type { NewFleetOptions } from './fleet-new.ts'
-import type { AddOptions } from './host-add.ts'
-import type { PatchOptions } from './host-patch-checks.ts'
-import type { RemoveOptions } from './host-remove.ts'
-import type { ReplaceOptions } from './host-replace.ts'
-import type { HostOptions } from './host-setup.ts'
+import type { AddOptions } from './host/host-add.ts'
+import type { PatchOptions } from './host/host-patch-checks.ts'
+import type { RemoveOptions } from './host/host-remove.ts'
+import type { ReplaceOptions } from './host/host-replace.ts'
+import type { HostOptions } from './host/host-setup.ts'
 import type { RenewOptions } from './renew.ts'
-import type { SecretsOptions } from './secrets.ts'
+import type { SecretsOptions } from './secrets/secrets.ts'
 
 const LISTENERS = 'on a practice fleet, the `host`, `service` and `url` of each listener'
 
@@ -184,7 +184,8 @@ export const deployCommand = defineCommand<DeployOptions>({
       .option('-v, --verbose', 'also print each step, the complete report of the checks, and what each peer does')
       .addOption(waitOption('30m', 'maximum time to wait for the outcome'))
       .addOption(settleOption().hideHelp()),
-  run: async (options, [directory], invocation) => (await import('./deploy.ts')).deploy(invocation, directory, options)
+  run: async (options, [directory], invocation) =>
+    (await import('./deploy/deploy.ts')).deploy(invocation, directory, options)
 })
 
 export const secretsCommand = defineCommand<SecretsOptions>({
@@ -213,7 +214,8 @@ export const secretsCommand = defineCommand<SecretsOptions>({
       .option('--host <name>', 'only this host, even if it does not run the service yet (repeatable)', collect)
       .option('--previous', "return to each host's previous file instead")
       .addOption(waitOption('30m', 'maximum time to wait for one host')),
-  run: async (options, paths, invocation) => (await import('./secrets.ts')).sendSecrets(invocation, paths, options)
+  run: async (options, paths, invocation) =>
+    (await import('./secrets/secrets.ts')).sendSecrets(invocation, paths, options)
 })
 
 const withHosts = (command: Command, usualWait?: string): Command =>
@@ -274,7 +276,7 @@ export const hostAddCommand = defineCommand<AddOptions>({
         'group of the new peers (default: the name of the fleet, with a number after every 64 hosts)'
       ),
   run: async (options, destinations, invocation) =>
-    (await import('./host-add.ts')).addHosts(invocation, destinations, options)
+    (await import('./host/host-add.ts')).addHosts(invocation, destinations, options)
 })
 
 export const hostRemoveCommand = defineCommand<RemoveOptions>({
@@ -291,7 +293,8 @@ export const hostRemoveCommand = defineCommand<RemoveOptions>({
     withSigning(withHosts(command))
       .argument('<host>', 'name of the host')
       .option('--failed', 'exclude a peer that has failed permanently, without waiting for it to leave'),
-  run: async (options, [name], invocation) => (await import('./host-remove.ts')).removeHost(invocation, name!, options)
+  run: async (options, [name], invocation) =>
+    (await import('./host/host-remove.ts')).removeHost(invocation, name!, options)
 })
 
 export const hostReplaceCommand = defineCommand<ReplaceOptions>({
@@ -314,7 +317,7 @@ export const hostReplaceCommand = defineCommand<ReplaceOptions>({
         'restore this backup, given as DIR or DESTINATION:/DIR (default: stop the old peer and back it up)'
       ),
   run: async (options, [name, destination], invocation) =>
-    (await import('./host-replace.ts')).replaceHost(invocation, name!, destination!, options)
+    (await import('./host/host-replace.ts')).replaceHost(invocation, name!, destination!, options)
 })
 
 export const hostUpdateCommand = defineCommand<HostOptions>({
@@ -328,7 +331,8 @@ export const hostUpdateCommand = defineCommand<HostOptions>({
   answer: { hosts: '`name`, `release`, `restarted`', notes: '' },
   changesFleet: true,
   options: (command) => withHosts(command).argument('[host...]', 'names of hosts (default: all)').addOption(archive()),
-  run: async (options, names, invocation) => (await import('./host-update.ts')).updateHosts(invocation, names, options)
+  run: async (options, names, invocation) =>
+    (await import('./host/host-update.ts')).updateHosts(invocation, names, options)
 })
 
 export const hostRebootCommand = defineCommand<HostOptions>({
@@ -342,7 +346,8 @@ export const hostRebootCommand = defineCommand<HostOptions>({
   answer: { rebooted: 'names of the hosts, in the order in which they were rebooted' },
   changesFleet: true,
   options: (command) => withHosts(command).argument('[host...]', 'names of hosts (default: all)'),
-  run: async (options, names, invocation) => (await import('./host-reboot.ts')).rebootHosts(invocation, names, options)
+  run: async (options, names, invocation) =>
+    (await import('./host/host-reboot.ts')).rebootHosts(invocation, names, options)
 })
 
 export const hostPatchCommand = defineCommand<PatchOptions>({
@@ -377,7 +382,8 @@ export const hostPatchCommand = defineCommand<PatchOptions>({
         'with --every: begin no turn later than this after that time (default: 2h)',
         milliseconds
       ),
-  run: async (options, names, invocation) => (await import('./host-patch.ts')).patchHosts(invocation, names, options)
+  run: async (options, names, invocation) =>
+    (await import('./host/host-patch.ts')).patchHosts(invocation, names, options)
 })
 
 export const hostArchiveCommand = defineCommand<{ out: string; arch: Architecture }>({
@@ -394,5 +400,5 @@ export const hostArchiveCommand = defineCommand<{ out: string; arch: Architectur
     command
       .addOption(new Option('--arch <cpu>', 'CPU architecture of the hosts').choices(['x64', 'arm64']).default('x64'))
       .addOption(outOption('archive to write').default('upstart-peer.tar.gz')),
-  run: async (options, _, { terminal }) => (await import('./host-setup.ts')).writeArchive(terminal, options)
+  run: async (options, _, { terminal }) => (await import('./host/host-setup.ts')).writeArchive(terminal, options)
 })

@@ -3,7 +3,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import type { FleetContext, FleetHost, SigningRole } from '../../fleet/context-file.ts'
-import type { Status } from '../../operator/status.ts'
+import type { Status } from '../../operator/status/status.ts'
 import { wrapped } from '../../os/text-layout.ts'
 import type { Invocation } from '../command.ts'
 import { printMessage, type Terminal } from '../command-output.ts'

@@ -17,7 +17,7 @@ import {
   readBackupRecord,
   recordRestoredBackup,
   withBackupRecord
-} from '../../operator/backup-record.ts'
+} from '../../operator/local/backup-record.ts'
 import { adviseOnDamage, describeLastGood, INCOMPLETE_BACKUP_REMEDY } from '../../operator/problems/state-kinds.ts'
 import { runProgram } from '../../os/processes.ts'
 import { sayBytes, sinceWhen } from '../../os/text-layout.ts'

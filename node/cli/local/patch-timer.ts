@@ -14,8 +14,8 @@ import {
   findRival,
   findServiceObstacle,
   listDone
-} from '../../operator/patch-gate.ts'
-import type { Status } from '../../operator/status.ts'
+} from '../../operator/health/patch-gate.ts'
+import type { Status } from '../../operator/status/status.ts'
 import { type InstalledTimer, ownProcess, type PatchFiles } from '../../patching/patch-files.ts'
 
 export const POLL_MS = 3_000

@@ -14,8 +14,8 @@ import { ticketBodySchema } from '../../../src/trust/ticket.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import { writeWhole } from '../../files/whole-file.ts'
 import { readPublicKey } from '../../keys/operator-keys.ts'
-import { isGone, nameOf } from '../../operator/peer-status.ts'
-import type { PeerStatus, Status } from '../../operator/status.ts'
+import { isGone, nameOf } from '../../operator/status/peer-status.ts'
+import type { PeerStatus, Status } from '../../operator/status/status.ts'
 import { defineCommand } from '../command.ts'
 import { type Answer, EXIT_CODES, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, fetchStatus, withConnection } from '../connection.ts'
@@ -155,7 +155,7 @@ async function askTickets(connect: Connect, options: AdmitOptions, peer: string,
       const trust = await connection.trust()
       if (trust.fleet !== known.fleet) throw new Refusal('WrongFleet', 'the peer belongs to another fleet')
       const status = await connection.status()
-      const { listRevocations } = await import('../../operator/history.ts')
+      const { listRevocations } = await import('../../operator/status/history.ts')
       const revoked = listRevocations(await connection.history(), peer)
       const notes: string[] = []
       const time = chooseSigningTime(status, notes)

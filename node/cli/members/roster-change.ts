@@ -9,9 +9,9 @@ import {
   type RosterStep,
   select
 } from '../../../src/statements/roster-steps.ts'
-import { readVoters } from '../../operator/lost-majority.ts'
-import { namesIn } from '../../operator/peer-status.ts'
-import type { Status } from '../../operator/status.ts'
+import { readVoters } from '../../operator/health/lost-majority.ts'
+import { namesIn } from '../../operator/status/peer-status.ts'
+import type { Status } from '../../operator/status/status.ts'
 import type { Answer } from '../command-output.ts'
 import { type Connect, type Connection, withConnection } from '../connection.ts'
 import { type Content, makeStatement, type StatementOptions } from '../rollout/statement.ts'

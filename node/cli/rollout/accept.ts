@@ -4,7 +4,8 @@ import { formatCount } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
 import { advise, formatCommand, type Remedy, upstart } from '../../../src/remedy.ts'
 import { acceptanceTarget, findingIdSchema, type RankedFinding } from '../../../src/upgrade/peer-rehearsal.ts'
-import { nameOf } from '../../operator/peer-status.ts'
+import { offerAcceptance } from '../../operator/remedies/remedies.ts'
+import { nameOf } from '../../operator/status/peer-status.ts'
 import {
   countUnlisted,
   formatCounts,
@@ -12,12 +13,11 @@ import {
   listOpenFindings,
   listRehearsals,
   RANK_NAMES
-} from '../../operator/rehearsal-status.ts'
-import { offerAcceptance } from '../../operator/remedies.ts'
-import type { Status } from '../../operator/status.ts'
+} from '../../operator/status/rehearsal-status.ts'
+import type { Status } from '../../operator/status/status.ts'
 import { type Answer, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, fetchStatus, toUnreachable } from '../connection.ts'
-import { describeHalts } from '../fleet/rehearsal-verdict.ts'
+import { describeHalts } from '../fleet/deploy/rehearsal-verdict.ts'
 import { conflict } from '../options.ts'
 import { remedyLines } from '../remedy-text.ts'
 import { type WaitOptions, wait } from '../watching/wait.ts'

@@ -9,12 +9,12 @@ import {
   listAwaitedRuns,
   listOpenRuns,
   listRunning
-} from '../../operator/migration-runs.ts'
-import { nameIn } from '../../operator/peer-status.ts'
-import { chooseRunHost } from '../../operator/run-hosts.ts'
-import type { RunStatus } from '../../operator/run-status.ts'
-import type { LoggedUpgrade, Status } from '../../operator/status.ts'
-import { findEnd, listHosted } from '../../operator/version-obstacles.ts'
+} from '../../operator/applications/migration-runs.ts'
+import { chooseRunHost } from '../../operator/applications/run-hosts.ts'
+import type { RunStatus } from '../../operator/applications/run-status.ts'
+import { findEnd, listHosted } from '../../operator/rollout/version-obstacles.ts'
+import { nameIn } from '../../operator/status/peer-status.ts'
+import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
 import { findPeer } from '../named-peer.ts'
 import { type CommandEffect, settledAnswer } from './command-effect.ts'
 import { type AskStatus, type Content, findEntryHash, type Making, type Settled } from './statement.ts'

@@ -7,30 +7,30 @@ import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { findApplicationRole } from '../../../src/upgrade/module-names.ts'
-import { forecast } from '../../operator/forecast.ts'
-import { predictLostMajority } from '../../operator/lost-majority.ts'
-import { independenceOf } from '../../operator/offline-hosts.ts'
+import { independenceOf } from '../../operator/applications/offline-hosts.ts'
+import { predictLostMajority } from '../../operator/health/lost-majority.ts'
+import { withProblems } from '../../operator/problems/earlier-releases.ts'
+import { removePeer } from '../../operator/remedies/peer-remedies.ts'
+import { findRepairObstacle, forceRestart, skipsPermit } from '../../operator/remedies/repairs.ts'
+import { findMembers } from '../../operator/remedies/server-rollback.ts'
+import { forecast } from '../../operator/rollout/forecast.ts'
 import {
   findOutage,
   findUnreachable,
   type Obstacle,
   type ObstacleKind,
   warnOfLostMajority
-} from '../../operator/peer-obstacles.ts'
-import { removePeer } from '../../operator/peer-remedies.ts'
-import { isGone, isSwitching, namesIn } from '../../operator/peer-status.ts'
-import { withProblems } from '../../operator/problems/earlier-releases.ts'
-import { findRepairObstacle, forceRestart, skipsPermit } from '../../operator/repairs.ts'
-import { findMembers } from '../../operator/server-rollback.ts'
-import type { Forecast, LoggedUpgrade, Status } from '../../operator/status.ts'
-import { findNewestInUse } from '../../operator/upgrade-end.ts'
+} from '../../operator/rollout/peer-obstacles.ts'
+import { findNewestInUse } from '../../operator/rollout/upgrade-end.ts'
 import {
   findEnd,
   findVersionObstacles,
   isHeldBy,
   listInstallations,
   schedulesOf
-} from '../../operator/version-obstacles.ts'
+} from '../../operator/rollout/version-obstacles.ts'
+import { isGone, isSwitching, namesIn } from '../../operator/status/peer-status.ts'
+import type { Forecast, LoggedUpgrade, Status } from '../../operator/status/status.ts'
 import type { Answer } from '../command-output.ts'
 import type { Connection } from '../connection.ts'
 import { type Command, type Content, findAccepted, findFinished } from './command-effect.ts'

@@ -13,11 +13,9 @@ import { hasBegun, type OrderMark, type RestartResult } from '../../../src/overl
 import { advise, type Remedy, upstart } from '../../../src/remedy.ts'
 import type { RestartOrder } from '../../../src/statements/restart-order.ts'
 import { shortened } from '../../../src/waiting-times.ts'
-import { findCase } from '../../operator/fleet-health.ts'
-import { suspectPatch } from '../../operator/patch-remedies.ts'
-import { findRosterObstacles, findUnreachable, type Obstacle } from '../../operator/peer-obstacles.ts'
-import { hostOf, seeOutput } from '../../operator/peer-remedies.ts'
-import { isDown, isSwitching, listWorkers, nameIn, nameOf, namer, namesIn } from '../../operator/peer-status.ts'
+import { findCase } from '../../operator/health/fleet-health.ts'
+import { suspectPatch } from '../../operator/remedies/patch-remedies.ts'
+import { hostOf, seeOutput } from '../../operator/remedies/peer-remedies.ts'
 import {
   findRepairObstacle,
   forceMember,
@@ -25,10 +23,12 @@ import {
   listUncorrected,
   runsServer,
   skipsPermit
-} from '../../operator/repairs.ts'
-import { findMembers } from '../../operator/server-rollback.ts'
-import type { PeerStatus, Status } from '../../operator/status.ts'
-import { isAwayAsPlanned } from '../../operator/turns.ts'
+} from '../../operator/remedies/repairs.ts'
+import { findMembers } from '../../operator/remedies/server-rollback.ts'
+import { findRosterObstacles, findUnreachable, type Obstacle } from '../../operator/rollout/peer-obstacles.ts'
+import { isDown, isSwitching, listWorkers, nameIn, nameOf, namer, namesIn } from '../../operator/status/peer-status.ts'
+import type { PeerStatus, Status } from '../../operator/status/status.ts'
+import { isAwayAsPlanned } from '../../operator/status/turns.ts'
 import type { PeerLine } from '../peer-progress.ts'
 import { RestartWatch } from './restart-watch.ts'
 

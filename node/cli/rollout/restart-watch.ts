@@ -6,9 +6,9 @@
  * the correction. Neither does a fault during a member's turn, which may have caused that fault or may cure it.
  */
 import { hasBegun } from '../../../src/overlay/protocol/turn.ts'
-import { findOutage, type Obstacle } from '../../operator/peer-obstacles.ts'
-import { isGone, isSwitching } from '../../operator/peer-status.ts'
-import type { PeerStatus, Status } from '../../operator/status.ts'
+import { findOutage, type Obstacle } from '../../operator/rollout/peer-obstacles.ts'
+import { isGone, isSwitching } from '../../operator/status/peer-status.ts'
+import type { PeerStatus, Status } from '../../operator/status/status.ts'
 
 /** The first crash may be that of a process from before the command. The second shows that a new process does not help. */
 const NEW_CRASHES = 2

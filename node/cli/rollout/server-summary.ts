@@ -5,9 +5,9 @@ import { parseDuration } from '../../../src/schedule/duration.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { findDowngrade, findServer, findUnit } from '../../../src/upgrade/server.ts'
-import { nameOf, namesIn } from '../../operator/peer-status.ts'
-import { findMembers } from '../../operator/server-rollback.ts'
-import type { PeerStatus, Status } from '../../operator/status.ts'
+import { findMembers } from '../../operator/remedies/server-rollback.ts'
+import { nameOf, namesIn } from '../../operator/status/peer-status.ts'
+import type { PeerStatus, Status } from '../../operator/status/status.ts'
 
 const UNDO_RULES = {
   never: 'it cannot be undone',

@@ -26,7 +26,7 @@ import { openTrust, type Trust } from '../../../src/trust/trust.ts'
 import { acceptanceBodySchema } from '../../../src/upgrade/peer-rehearsal.ts'
 import { writeWhole } from '../../files/whole-file.ts'
 import { type KeyNames, keyNamesFor } from '../../keys/key-names.ts'
-import type { Status } from '../../operator/status.ts'
+import type { Status } from '../../operator/status/status.ts'
 import { type CommandDefinition, defineCommand } from '../command.ts'
 import { type Answer, withNotes } from '../command-output.ts'
 import {

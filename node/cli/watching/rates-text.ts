@@ -1,6 +1,6 @@
 /** Formats the request rate of each peer for `upstart status`, so that a host without traffic stands out. */
-import { isGone, nameOf } from '../../operator/peer-status.ts'
-import type { Status } from '../../operator/status.ts'
+import { isGone, nameOf } from '../../operator/status/peer-status.ts'
+import type { Status } from '../../operator/status/status.ts'
 
 /** Of a longer list, only the peers with the lowest and the highest rates are named. */
 const MAX_NAMED = 8

@@ -5,7 +5,7 @@
 
 import { existsSync } from 'node:fs'
 import { Refusal } from '../../../src/errors.ts'
-import { readServerReport } from '../../operator/local-reports.ts'
+import { readServerReport } from '../../operator/local/local-reports.ts'
 import { openFilesBelow } from '../../os/open-files.ts'
 import { storeFile } from '../../store/data-directory.ts'
 import type { Answer, Terminal } from '../command-output.ts'

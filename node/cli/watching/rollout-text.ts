@@ -1,7 +1,13 @@
 /** Formats the roll-out sections of `upstart status`: the steps of each schedule, and the traffic per version. */
 import { partsOf } from '../../operator/earlier-releases.ts'
-import { byUrgency, describeDue, formatFigures, formatTraffic, trafficOf } from '../../operator/service-summary.ts'
-import type { RolloutSteps, Status } from '../../operator/status.ts'
+import {
+  byUrgency,
+  describeDue,
+  formatFigures,
+  formatTraffic,
+  trafficOf
+} from '../../operator/status/service-summary.ts'
+import type { RolloutSteps, Status } from '../../operator/status/status.ts'
 import { wrappedTable } from '../../os/text-layout.ts'
 
 function stepsText(

@@ -7,8 +7,8 @@ import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
 import { localToken, readPeerKey } from '../../keys/peer-key.ts'
 import { bad, concerning, type Finding, good } from '../../operator/doctor/finding.ts'
-import { nameOf } from '../../operator/peer-status.ts'
 import { NOTIFY_FIX } from '../../operator/problems/client-kinds.ts'
+import { nameOf } from '../../operator/status/peer-status.ts'
 import type { Connection } from '../connection.ts'
 
 /** @param data the peer's data directory, if the command runs on its host */

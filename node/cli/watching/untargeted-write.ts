@@ -2,8 +2,8 @@
 import { formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import type { CallRequest } from '../../../src/versions/author-api.ts'
 import { DECLARE_INTERCHANGEABLE, describeUntargetedWrite } from '../../calls/sharing.ts'
-import type { Status } from '../../operator/status.ts'
-import { isStrayWrite } from '../../operator/stray-writes.ts'
+import type { Status } from '../../operator/status/status.ts'
+import { isStrayWrite } from '../../operator/status/stray-writes.ts'
 import type { Connection } from '../connection.ts'
 
 /** @param words the arguments of the method, as the user typed them */

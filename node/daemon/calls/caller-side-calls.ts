@@ -16,7 +16,7 @@ import { type Call, checkCall, nameOf } from '../../encoding/call.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
 import type { BundlePath } from '../../host/chain-plan.ts'
 import type { CallerSidePlan, Host, PassedDelegateCall } from '../../host-protocol/host.ts'
-import type { CallerSideCount } from '../../operator/status.ts'
+import type { CallerSideCount } from '../../operator/status/status.ts'
 import { type CallerPlacement, CallerSideProcesses, type ProcessLease } from './caller-side-processes.ts'
 
 /** How many times one call may be placed in total. It is placed again whenever the callee changes the versions that it serves. */

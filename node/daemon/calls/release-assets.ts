@@ -13,9 +13,9 @@ import {
   type AssetsDescription,
   DESCRIPTION_FILE,
   findWrittenDescription
-} from '../../../src/upgrade/application-description.ts'
+} from '../../../src/upgrade/application/application-description.ts'
+import { findSharedCode } from '../../../src/upgrade/application/shared-code.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
-import { findSharedCode } from '../../../src/upgrade/shared-code.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
 import { readRequestedPath } from '../../application/assets/asset-paths.ts'
 import { AssetStore } from '../../application/assets/asset-store.ts'

@@ -9,7 +9,7 @@ import { NO_CALLS } from '../../../src/overlay/protocol/call-sample.ts'
 import { type CallCounts, mostlyFails } from '../../../src/schedule/traffic-comparison.ts'
 import { ABANDONED_CONNECTION, type CallCounter, type HttpFacts, isCancellation } from '../../calls/call-counter.ts'
 import type { ObjectProcess } from '../../host-protocol/host.ts'
-import { DURATION_BOUNDS_MS, type ServedCount } from '../../operator/served-counts.ts'
+import { DURATION_BOUNDS_MS, type ServedCount } from '../../operator/status/served-counts.ts'
 import { FailureStreak } from './failure-streak.ts'
 
 /** Identifies the process that serves an object. */

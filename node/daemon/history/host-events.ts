@@ -3,9 +3,9 @@ import { z } from 'zod'
 import { MAX_RECENT_TASKS, type ReportedTask, type ReportedTurn } from '../../../src/overlay/protocol/annex-reports.ts'
 import { hasBegun } from '../../../src/overlay/protocol/turn.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import type { FleetEvent } from '../../operator/history.ts'
-import { nameOf } from '../../operator/peer-status.ts'
-import type { PeerStatus } from '../../operator/status.ts'
+import type { FleetEvent } from '../../operator/status/history.ts'
+import { nameOf } from '../../operator/status/peer-status.ts'
+import type { PeerStatus } from '../../operator/status/status.ts'
 import { keyOfTurn, reportTurn } from '../reports/recent-turns.ts'
 
 /** What the history has last seen of a peer. */

@@ -1,8 +1,8 @@
 /** Puts the end of a roll-out into words, for the history and for notifications. */
 import { formatCount } from '../../../src/format.ts'
-import { forecast } from '../../operator/forecast.ts'
-import type { FleetEvent } from '../../operator/history.ts'
-import type { LoggedUpgrade, Status } from '../../operator/status.ts'
+import { forecast } from '../../operator/rollout/forecast.ts'
+import type { FleetEvent } from '../../operator/status/history.ts'
+import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
 
 /** Returns undefined while the roll-out can still go on. A halted roll-out has not ended, and is reported as a problem. */
 export function outcomeOf(status: Status, upgrade: LoggedUpgrade): Pick<FleetEvent, 'event' | 'text'> | undefined {

@@ -3,8 +3,8 @@
  * has forgotten its problems and the records of other peers, so for a while its silence proves nothing.
  */
 import { shortened } from '../../../src/waiting-times.ts'
-import { isGone } from '../../operator/peer-status.ts'
-import type { Status } from '../../operator/status.ts'
+import { isGone } from '../../operator/status/peer-status.ts'
+import type { Status } from '../../operator/status/status.ts'
 
 /** The slowest sources report a problem once it has lasted for a minute. The rest allows for a poll and for gossip. */
 const REDISCOVERY_MS = 90_000

@@ -12,7 +12,7 @@ import type { Problem } from '../../config/setting-problems.ts'
 import { withoutPeer } from '../../network/address-strings.ts'
 import { type DialCause, type FailedAddress, failedAddresses, mostTelling } from '../../network/dial-failure.ts'
 import type { Network } from '../../network/network.ts'
-import { isAwayAsPlanned } from '../../operator/turns.ts'
+import { isAwayAsPlanned } from '../../operator/status/turns.ts'
 import type { Store } from '../../store/store.ts'
 import { hasJoinedUnderEarlierRelease } from '../earlier-releases.ts'
 

@@ -5,14 +5,14 @@ import { exactDuration } from '../../../src/schedule/duration.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import { removeTree } from '../../files/removed-trees.ts'
 import { within } from '../../host-protocol/deadlines.ts'
-import { type KeptData, MAX_CHANGE_NAME, MAX_CHANGES } from '../../operator/kept-copies.ts'
-import type { LaterWrites } from '../../rehearsal/later-writes.ts'
+import { type KeptData, MAX_CHANGE_NAME, MAX_CHANGES } from '../../operator/applications/kept-copies.ts'
+import type { LaterWrites } from '../../rehearsal/applications/later-writes.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
 import type { ObjectSupervisor } from './object-supervisor.ts'
 import { findStateBefore } from './previous-states.ts'
 
-const MODULE = join(import.meta.dirname, `../../rehearsal/inspection${extname(import.meta.filename)}`)
+const MODULE = join(import.meta.dirname, `../../rehearsal/state/inspection${extname(import.meta.filename)}`)
 /** This is well below the time for which an operator's command waits for a response. */
 const LIMIT_MS = 40_000
 

@@ -12,7 +12,7 @@ import type { Problem } from '../../config/setting-problems.ts'
 import { makeDirectories, move } from '../../files/directories.ts'
 import { syncOne } from '../../files/file-sync.ts'
 import { emptyDirectory, removeFile } from '../../files/removed-trees.ts'
-import { describeKept, listKeptStates, REPLACED } from '../../operator/kept-state-problems.ts'
+import { describeKept, listKeptStates, REPLACED } from '../../operator/health/kept-state-problems.ts'
 import { filesOf, STORE_CHANGED } from '../../sqlite/object-state.ts'
 
 const MARKER = '.exposed'

@@ -4,7 +4,7 @@
  */
 
 import { existsSync } from 'node:fs'
-import { KEPT_COPY } from '../../../src/upgrade/restore.ts'
+import { KEPT_COPY } from '../../../src/upgrade/application/restore.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import type { Host, TransformPlan } from '../../host-protocol/host.ts'
 import type { PreviousStates } from './previous-states.ts'

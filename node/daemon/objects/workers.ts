@@ -1,7 +1,7 @@
 /** Runs the workers of one application on this peer (SPEC Y39). The supervisor decides when, and `worker.ts` keeps each one running. */
 import type { WorkerKill, WorkerReport } from '../../../src/overlay/protocol/annex-reports.ts'
 import type { CrashingWorkers } from '../../../src/overlay/protocol/lifecycle.ts'
-import { runsWorker } from '../../../src/upgrade/application.ts'
+import { runsWorker } from '../../../src/upgrade/application/application.ts'
 import type { HostedCommand } from '../../host-protocol/command.ts'
 import type { ObjectProcess } from '../../host-protocol/host.ts'
 import { truncateText } from '../../operator/problems/published-faults.ts'

@@ -4,7 +4,7 @@ import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
 import type { HostCall } from '../../host-protocol/host.ts'
 import { type Headers, isEndless } from '../../http1/message.ts'
-import { isReadingMethod } from '../../rehearsal/samples.ts'
+import { isReadingMethod } from '../../rehearsal/replay/samples.ts'
 import { MAX_REQUEST_BYTES, type RequestSample } from './request-sample.ts'
 import { type Asked, admit, MAX_RESPONSE_BYTES, toRequest } from './sampling.ts'
 

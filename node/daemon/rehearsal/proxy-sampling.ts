@@ -2,7 +2,7 @@
 
 import { pairsIn, type RequestHead } from '../../http1/framing.ts'
 import type { Tap } from '../../http1/tap.ts'
-import { isReadingMethod } from '../../rehearsal/samples.ts'
+import { isReadingMethod } from '../../rehearsal/replay/samples.ts'
 import { MAX_REQUEST_BYTES, type RequestSample } from './request-sample.ts'
 import { admit, type Called, MAX_RESPONSE_BYTES, toRequest } from './sampling.ts'
 

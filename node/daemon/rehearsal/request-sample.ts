@@ -2,7 +2,7 @@
  * The requests that a peer replays in a rehearsal: a small sample of recent reads, and the writes that arrive just after the
  * snapshot. They contain users' data and credentials, so they stay in memory and are never logged.
  */
-import { isCall, isCondition, routeOf, type Sample } from '../../rehearsal/samples.ts'
+import { isCall, isCondition, routeOf, type Sample } from '../../rehearsal/replay/samples.ts'
 
 const KIB = 1024
 export const MAX_READS = 256

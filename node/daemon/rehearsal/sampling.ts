@@ -1,7 +1,7 @@
 /** The rules by which requests enter an object's `RequestSample`, whether they arrive as calls or on the connections of a proxy. */
 import { endToEndHeaders, type Headers } from '../../http1/message.ts'
 import { type RecordedRequest, writtenBody } from '../../http1/recorded-request.ts'
-import type { Sample } from '../../rehearsal/samples.ts'
+import type { Sample } from '../../rehearsal/replay/samples.ts'
 import type { RequestSample } from './request-sample.ts'
 
 /** A slower request, such as a long poll, would use up the rehearsal's time. So would a larger response. */

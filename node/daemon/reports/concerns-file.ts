@@ -4,9 +4,9 @@
  */
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import { type ConcernsReport, CONCERNS_FILE as FILE } from '../../operator/local-reports.ts'
-import { ReportFile } from '../../operator/report-file.ts'
-import type { Status } from '../../operator/status.ts'
+import { type ConcernsReport, CONCERNS_FILE as FILE } from '../../operator/local/local-reports.ts'
+import { ReportFile } from '../../operator/local/report-file.ts'
+import type { Status } from '../../operator/status/status.ts'
 import { repeat } from '../../os/repeating.ts'
 import { obstacle } from '../../os/system-errors.ts'
 

@@ -16,7 +16,7 @@
  */
 import type { Peer } from '../../../src/overlay/peer.ts'
 import { type AnnexFields, type LostPeer, MAX_LOST } from '../../../src/overlay/protocol/annex.ts'
-import { hasIndependentHosts } from '../../../src/upgrade/independent-hosts.ts'
+import { hasIndependentHosts } from '../../../src/upgrade/application/independent-hosts.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 
 /**

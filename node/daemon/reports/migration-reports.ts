@@ -9,7 +9,7 @@ import {
   type MigrationReport,
   migrationReportSchema
 } from '../../../src/overlay/protocol/annex-reports.ts'
-import { hasNoMigration } from '../../../src/upgrade/migration-history.ts'
+import { hasNoMigration } from '../../../src/upgrade/application/migration-history.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { MIGRATION_RECORD, type MigrationRecord } from '../../application/application-record.ts'
 import { openReadable } from '../../files/held-directory.ts'

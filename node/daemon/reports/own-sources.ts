@@ -1,7 +1,15 @@
 /** The sources of problems with the peer's host: its settings, its disk, its clock and its alarms (SPEC C50). */
 
 import type { Peer } from '../../../src/overlay/peer.ts'
-import { FULL_BYTES, type Inodes, inodesIn, isReadOnly, MIB, type Room, roomIn } from '../../operator/disk-space.ts'
+import {
+  FULL_BYTES,
+  type Inodes,
+  inodesIn,
+  isReadOnly,
+  MIB,
+  type Room,
+  roomIn
+} from '../../operator/health/disk-space.ts'
 import { fromSetting } from '../../operator/problems/setting-problems.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import type { Resources } from '../resources.ts'

@@ -10,9 +10,9 @@ import type { Peer } from '../../../src/overlay/peer.ts'
 import { withFix } from '../../../src/remedy.ts'
 import { findServer } from '../../../src/upgrade/server.ts'
 import type { Problem } from '../../config/setting-problems.ts'
-import { SERVERS_FILE as FILE, type ServerReport } from '../../operator/local-reports.ts'
+import { SERVERS_FILE as FILE, type ServerReport } from '../../operator/local/local-reports.ts'
+import { ReportFile } from '../../operator/local/report-file.ts'
 import { remedyForUnreversed } from '../../operator/problems/host-kinds.ts'
-import { ReportFile } from '../../operator/report-file.ts'
 
 /** Returns a function that updates the file, to be called after each step of the core. A peer that has never had a server writes no file. */
 export function createServerReporter(core: Peer, data: string, log: Logger): () => void {

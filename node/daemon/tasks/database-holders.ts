@@ -7,7 +7,7 @@ import { type Dirent, fstatSync, lstatSync, opendirSync, readdirSync, realpathSy
 import { basename, join } from 'node:path'
 import { setTimeout as delay, setImmediate } from 'node:timers/promises'
 import { unlessCode } from '../../../src/error-codes.ts'
-import { withoutTrailingSlash } from '../../../src/upgrade/application-paths.ts'
+import { withoutTrailingSlash } from '../../../src/upgrade/application/application-paths.ts'
 import { isWithin } from '../../files/byte-paths.ts'
 import { openReadable } from '../../files/held-directory.ts'
 import { STABLE_DIRECTORY } from '../../host-protocol/stable-paths.ts'

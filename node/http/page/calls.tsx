@@ -1,5 +1,5 @@
 /** Shows the calls that this peer has made, by version and outcome, and the calls that it has served, by version. */
-import type { Status } from '../../operator/status.ts'
+import type { Status } from '../../operator/status/status.ts'
 import { FoldedCard, Version } from './parts.tsx'
 
 const MAX_ROWS = 12

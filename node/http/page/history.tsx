@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeDirective, describeStatement } from '../../../src/statements/describe.ts'
-import type { FleetEvent, History } from '../../operator/history.ts'
+import type { FleetEvent, History } from '../../operator/status/history.ts'
 import { Ago, Card, sentence, Version } from './parts.tsx'
 import { mergeHistory, shortHash } from './status-summary.ts'
 

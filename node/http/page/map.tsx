@@ -2,7 +2,7 @@
 
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
 import { formatCount, shortPeer } from '../../../src/format.ts'
-import { nameOf } from '../../operator/peer-status.ts'
+import { nameOf } from '../../operator/status/peer-status.ts'
 import { painted, useTheme, useWidth } from './colours.ts'
 import { layOutMap, type Places, type Spot } from './map-layout.ts'
 import { Card } from './parts.tsx'

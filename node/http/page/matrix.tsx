@@ -2,7 +2,7 @@
 import { useEffect, useState } from 'preact/hooks'
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import { FORM_METHODS } from '../../../src/versions/form-methods.ts'
-import type { Status } from '../../operator/status.ts'
+import type { Status } from '../../operator/status/status.ts'
 import type { ClassMatrix } from '../matrix-endpoint.ts'
 import { FoldedCard, Version } from './parts.tsx'
 

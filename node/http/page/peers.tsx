@@ -1,7 +1,7 @@
 /** The table of peers, with the reasons why they wait. Peers with problems come first. */
 import { useState } from 'preact/hooks'
-import { describeWorker, listWorkers, nameOf } from '../../operator/peer-status.ts'
-import { figureOf } from '../../operator/rollout-activity.ts'
+import { figureOf } from '../../operator/rollout/rollout-activity.ts'
+import { describeWorker, listWorkers, nameOf } from '../../operator/status/peer-status.ts'
 import { Ago, Card, Fix, Version } from './parts.tsx'
 import { type Row, shortHash } from './status-summary.ts'
 

@@ -1,7 +1,7 @@
 /** Charts the roll-out over time: peers by version as stacked areas, and below that the numbers of waiting and upgrading peers. */
 import { useEffect, useRef } from 'preact/hooks'
 import uPlot from 'uplot'
-import type { Sample } from '../../operator/rollout-timeline.ts'
+import type { Sample } from '../../operator/rollout/rollout-timeline.ts'
 import { painted, useTheme, useWidth } from './colours.ts'
 import { Card } from './parts.tsx'
 

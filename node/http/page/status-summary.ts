@@ -5,11 +5,11 @@
 
 import { formatCount } from '../../../src/format.ts'
 import type { Remedy } from '../../../src/remedy.ts'
-import type { History } from '../../operator/history.ts'
-import { isGone } from '../../operator/peer-status.ts'
-import { remediesOf } from '../../operator/remedies.ts'
-import { Activities, type Activity } from '../../operator/rollout-activity.ts'
-import type { PeerStatus, Status } from '../../operator/status.ts'
+import { remediesOf } from '../../operator/remedies/remedies.ts'
+import { Activities, type Activity } from '../../operator/rollout/rollout-activity.ts'
+import type { History } from '../../operator/status/history.ts'
+import { isGone } from '../../operator/status/peer-status.ts'
+import type { PeerStatus, Status } from '../../operator/status/status.ts'
 
 export type Standing = 'trouble' | 'moving' | 'waiting' | 'through' | 'left'
 

@@ -3,8 +3,8 @@
  * the headline, and the reasons for waits are in the table of peers.
  */
 import { partsOf } from '../../operator/earlier-releases.ts'
-import { describeDue } from '../../operator/service-summary.ts'
-import type { Status } from '../../operator/status.ts'
+import { describeDue } from '../../operator/status/service-summary.ts'
+import type { Status } from '../../operator/status/status.ts'
 import { Card, sentence } from './parts.tsx'
 
 const STATES = { done: 'Done', now: 'In progress', halted: 'Halted', next: 'Not started' }

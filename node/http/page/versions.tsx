@@ -1,6 +1,6 @@
 /** Compares the versions of one service side by side, by traffic and by the health of their peers. */
-import { formatFigures, formatTraffic, type TrafficTexts, trafficOf } from '../../operator/service-summary.ts'
-import type { Status, VersionHealth } from '../../operator/status.ts'
+import { formatFigures, formatTraffic, type TrafficTexts, trafficOf } from '../../operator/status/service-summary.ts'
+import type { Status, VersionHealth } from '../../operator/status/status.ts'
 import { Card, Version } from './parts.tsx'
 
 const TRAFFIC_ROWS: readonly [title: string, figure: keyof TrafficTexts][] = [

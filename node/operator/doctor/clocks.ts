@@ -1,7 +1,7 @@
 /** Finds wrong clocks by comparing each peer's clock with the time on which most clocks agree. */
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { CLOCK_FIX, nameIn } from '../peer-status.ts'
-import type { Status } from '../status.ts'
+import { CLOCK_FIX, nameIn } from '../status/peer-status.ts'
+import type { Status } from '../status/status.ts'
 import { bad, concerning, type Finding, good, poor } from './finding.ts'
 
 /** If a clock is off by more than this, time-based schedules hold the upgrade back. */

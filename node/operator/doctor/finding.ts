@@ -1,7 +1,7 @@
 /** One line of `upstart doctor`: the result of a probe, or a problem from the status. */
 import { formatRemedy, type Remedy } from '../../../src/remedy.ts'
 import { type Problem as BrokenSetting, causeOf } from '../../config/setting-problems.ts'
-import { KEPT_STATE } from '../kept-state-problems.ts'
+import { KEPT_STATE } from '../health/kept-state-problems.ts'
 import { keyOf } from '../problems/problem.ts'
 import { fromSetting } from '../problems/setting-problems.ts'
 

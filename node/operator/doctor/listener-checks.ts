@@ -6,9 +6,9 @@ import { connect } from 'node:net'
 import { errorCode } from '../../../src/error-codes.ts'
 import { formatCount, formatSome } from '../../../src/format.ts'
 import { isOwnHost, placeOf } from '../../config/http-address.ts'
-import { type ClientAddress, listClientAddresses } from '../client-addresses.ts'
-import { isGone, nameOf } from '../peer-status.ts'
-import type { PeerStatus, Status } from '../status.ts'
+import { type ClientAddress, listClientAddresses } from '../status/client-addresses.ts'
+import { isGone, nameOf } from '../status/peer-status.ts'
+import type { PeerStatus, Status } from '../status/status.ts'
 import { type Finding, good, poor } from './finding.ts'
 
 const MAX_PROBES = 64

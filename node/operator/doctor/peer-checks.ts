@@ -5,10 +5,10 @@
 
 import { shortPeer } from '../../../src/format.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
-import { signRoster } from '../peer-remedies.ts'
-import { isGone, nameIn, namer } from '../peer-status.ts'
 import { withProblems } from '../problems/earlier-releases.ts'
-import type { Status } from '../status.ts'
+import { signRoster } from '../remedies/peer-remedies.ts'
+import { isGone, nameIn, namer } from '../status/peer-status.ts'
+import type { Status } from '../status/status.ts'
 import { backupFinding } from './backups.ts'
 import { type Clock, clockFindings } from './clocks.ts'
 import { bad, concerning, distinct, type Finding, good, poor } from './finding.ts'

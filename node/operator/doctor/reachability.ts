@@ -8,11 +8,11 @@ import { peersInReason } from '../../../src/format.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { isBeyondLoopback } from '../../network/address-strings.ts'
 import { hostAndPort } from '../../network/dial-failure.ts'
-import { hostOf, listAwaited, onItsHost, removePeer, reviveStep } from '../peer-remedies.ts'
-import { isGone } from '../peer-status.ts'
-import type { Unreachable } from '../remedies.ts'
-import type { PeerStatus, Status, Unreached } from '../status.ts'
-import { isAwayAsPlanned } from '../turns.ts'
+import { hostOf, listAwaited, onItsHost, removePeer, reviveStep } from '../remedies/peer-remedies.ts'
+import type { Unreachable } from '../remedies/remedies.ts'
+import { isGone } from '../status/peer-status.ts'
+import type { PeerStatus, Status, Unreached } from '../status/status.ts'
+import { isAwayAsPlanned } from '../status/turns.ts'
 
 export interface UnreachedMember extends Unreachable {
   /** Findings for members with the same cause can be merged. */

@@ -2,8 +2,8 @@
 import { join, resolve } from 'node:path'
 import { holdersOf, isPortTaken } from '../../os/listening-ports.ts'
 import { familyOf } from '../../os/processes.ts'
-import { listKeptStates } from '../kept-state-problems.ts'
-import { readServerReport } from '../local-reports.ts'
+import { listKeptStates } from '../health/kept-state-problems.ts'
+import { readServerReport } from '../local/local-reports.ts'
 import { bad, type Finding, settingFinding } from './finding.ts'
 import { describeObject } from './object-checks.ts'
 

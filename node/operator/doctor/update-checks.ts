@@ -10,7 +10,7 @@ import { type Boot, findRebootNeed } from '../../os/reboot-need.ts'
 import type { QueriedSystem } from '../../os/system-query.ts'
 import { PatchFiles } from '../../patching/patch-files.ts'
 import { findReplacedFiles, PEER_UNIT } from '../../patching/replaced-files.ts'
-import { patchCommand } from '../peer-remedies.ts'
+import { patchCommand } from '../remedies/peer-remedies.ts'
 import { type Finding, good, poor } from './finding.ts'
 
 export interface CheckedHost extends QueriedSystem {

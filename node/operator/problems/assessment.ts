@@ -4,9 +4,9 @@
  */
 
 import { formatRemedy } from '../../../src/remedy.ts'
-import { healthOf } from '../fleet-health.ts'
-import { isEchoOfOutage, isGone, listUnreachable } from '../peer-status.ts'
-import type { ConcernKind, PeerStatus, Status } from '../status.ts'
+import { healthOf } from '../health/fleet-health.ts'
+import { isEchoOfOutage, isGone, listUnreachable } from '../status/peer-status.ts'
+import type { ConcernKind, PeerStatus, Status } from '../status/status.ts'
 import type { Surroundings } from './kind-definition.ts'
 import { isDerived, PROBLEM_KINDS } from './kinds.ts'
 import { Onsets, type Problem, SEVERITIES } from './problem.ts'

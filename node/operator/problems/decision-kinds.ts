@@ -6,13 +6,21 @@ import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { commandToLift, endOfPause } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
+import { passWithCurrentData } from '../applications/kept-copies.ts'
 import { readFetchedVersion } from '../earlier-releases.ts'
-import { passWithCurrentData } from '../kept-copies.ts'
-import { hostOf, onItsHost, placeOn, removePeer, seeOutput, signRoster } from '../peer-remedies.ts'
-import { findFinishDeadline, isCatchingUp, isGone, isStayingReady, nameIn, namesIn, waitOf } from '../peer-status.ts'
-import { findMembers, isFinishing, needsFinish } from '../server-rollback.ts'
-import { endOf, listNewestInUse } from '../upgrade-end.ts'
-import { leaveVersion, replaceVersion } from '../version-remedies.ts'
+import { hostOf, onItsHost, placeOn, removePeer, seeOutput, signRoster } from '../remedies/peer-remedies.ts'
+import { findMembers, isFinishing, needsFinish } from '../remedies/server-rollback.ts'
+import { leaveVersion, replaceVersion } from '../remedies/version-remedies.ts'
+import { endOf, listNewestInUse } from '../rollout/upgrade-end.ts'
+import {
+  findFinishDeadline,
+  isCatchingUp,
+  isGone,
+  isStayingReady,
+  nameIn,
+  namesIn,
+  waitOf
+} from '../status/peer-status.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 
 /** An object on a known peer, together with what it is waiting for. */

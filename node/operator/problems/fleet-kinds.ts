@@ -6,10 +6,18 @@ import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../s
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeDirective } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
-import { hostOf, listAwaited, placeOn, removePeer, replaceHost, reviveStep, seeExplanation } from '../peer-remedies.ts'
-import { isGone, listUnseenMembers, nameIn, namesIn } from '../peer-status.ts'
-import type { ExpiringTicket } from '../status.ts'
-import { replaceVersion } from '../version-remedies.ts'
+import {
+  hostOf,
+  listAwaited,
+  placeOn,
+  removePeer,
+  replaceHost,
+  reviveStep,
+  seeExplanation
+} from '../remedies/peer-remedies.ts'
+import { replaceVersion } from '../remedies/version-remedies.ts'
+import { isGone, listUnseenMembers, nameIn, namesIn } from '../status/peer-status.ts'
+import type { ExpiringTicket } from '../status/status.ts'
 import { explainExit } from './host-kinds.ts'
 import { type Description, derivedKind, type Known } from './kind-definition.ts'
 import type { Facts } from './problem.ts'

@@ -2,10 +2,10 @@
 
 import { advise, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { majorityOf, STATELESS, select, VOTES } from '../../../src/statements/roster-steps.ts'
-import { describeLostMajority, findLostMajority, readVoters, remedyForLostMajority } from '../lost-majority.ts'
-import { seeOutput, signRoster } from '../peer-remedies.ts'
-import { isDown, isGone, isPlacedElsewhere, namesIn } from '../peer-status.ts'
-import type { PeerStatus } from '../status.ts'
+import { describeLostMajority, findLostMajority, readVoters, remedyForLostMajority } from '../health/lost-majority.ts'
+import { seeOutput, signRoster } from '../remedies/peer-remedies.ts'
+import { isDown, isGone, isPlacedElsewhere, namesIn } from '../status/peer-status.ts'
+import type { PeerStatus } from '../status/status.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 
 /** Whether a member will not vote without an operator. A member that is starting or upgrading does not count. */

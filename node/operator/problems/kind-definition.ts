@@ -2,7 +2,7 @@
 
 import { z } from 'zod'
 import type { Remedy } from '../../../src/remedy.ts'
-import type { ConcernKind, LineageHealth, Status } from '../status.ts'
+import type { ConcernKind, LineageHealth, Status } from '../status/status.ts'
 import type { Facts, Observation, Problem } from './problem.ts'
 
 /** The part of a status from which problems are derived. */

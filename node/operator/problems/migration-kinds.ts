@@ -1,7 +1,6 @@
 /** The kinds of problem of `migrateOnce`, which migrates a database that all hosts share. */
 
 import { option, type Remedy, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
-import { findCase } from '../fleet-health.ts'
 import {
   findMigrated,
   findReachableHost,
@@ -10,13 +9,14 @@ import {
   listAwaitedRuns,
   listMissingHandOvers,
   listRunning
-} from '../migration-runs.ts'
-import { hostOf, seeOutput } from '../peer-remedies.ts'
-import { isGone, nameIn, namesIn } from '../peer-status.ts'
-import type { RunStatus } from '../run-status.ts'
-import type { PeerStatus } from '../status.ts'
-import { endOf, listOpen } from '../upgrade-end.ts'
-import { isFaulty, replaceVersion } from '../version-remedies.ts'
+} from '../applications/migration-runs.ts'
+import type { RunStatus } from '../applications/run-status.ts'
+import { findCase } from '../health/fleet-health.ts'
+import { hostOf, seeOutput } from '../remedies/peer-remedies.ts'
+import { isFaulty, replaceVersion } from '../remedies/version-remedies.ts'
+import { endOf, listOpen } from '../rollout/upgrade-end.ts'
+import { isGone, nameIn, namesIn } from '../status/peer-status.ts'
+import type { PeerStatus } from '../status/status.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 
 /** No peer can tell a slow run from one that hangs. After this long, the operator learns how to end it. */

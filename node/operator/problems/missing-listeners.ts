@@ -1,5 +1,5 @@
 /** Finds the HTTP services that no client can reach on a peer. */
-import type { ObjectStatus } from '../status.ts'
+import type { ObjectStatus } from '../status/status.ts'
 import type { OwnProblem } from './kinds.ts'
 
 export const findMissingListeners = (

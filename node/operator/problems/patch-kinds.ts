@@ -2,10 +2,10 @@
 
 import { z } from 'zod'
 import { ITS_HOST, option, type Remedy, type RemedyStep, step, system, upstart } from '../../../src/remedy.ts'
-import { findRepairSettings, patchHost } from '../patch-remedies.ts'
-import { findPatchSettings, patchCommand } from '../peer-remedies.ts'
-import { isGone } from '../peer-status.ts'
-import type { PeerStatus, Status } from '../status.ts'
+import { findRepairSettings, patchHost } from '../remedies/patch-remedies.ts'
+import { findPatchSettings, patchCommand } from '../remedies/peer-remedies.ts'
+import { isGone } from '../status/peer-status.ts'
+import type { PeerStatus, Status } from '../status/status.ts'
 import { reportedKind } from './kind-definition.ts'
 import type { Problem } from './problem.ts'
 

@@ -1,9 +1,9 @@
 /** The kinds of problem of a version that the rehearsal on a peer has halted. */
 
 import { formatCount } from '../../../src/format.ts'
-import { nameIn } from '../peer-status.ts'
-import { isIncomplete, listHalting, type PeerRehearsal, summarizeCounts } from '../rehearsal-status.ts'
-import { remedyForFinding } from '../remedies.ts'
+import { remedyForFinding } from '../remedies/remedies.ts'
+import { nameIn } from '../status/peer-status.ts'
+import { isIncomplete, listHalting, type PeerRehearsal, summarizeCounts } from '../status/rehearsal-status.ts'
 import { type DerivedRow, derivedKind } from './kind-definition.ts'
 
 type Facts = { className: string }

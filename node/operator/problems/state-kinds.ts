@@ -2,7 +2,7 @@
 
 import { z } from 'zod'
 import { ITS_HOST, option, type Remedy, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
-import { onItsHost } from '../peer-remedies.ts'
+import { onItsHost } from '../remedies/peer-remedies.ts'
 import { reportedKind } from './kind-definition.ts'
 
 const timeSchema = z.int().min(0).max(Date.UTC(9999, 0))

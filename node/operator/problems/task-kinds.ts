@@ -2,8 +2,8 @@
 
 import { z } from 'zod'
 import { ITS_HOST, option, type RemedyCommand, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
-import { peerArgument } from '../peer-remedies.ts'
-import type { Status } from '../status.ts'
+import { peerArgument } from '../remedies/peer-remedies.ts'
+import type { Status } from '../status/status.ts'
 import { reportedKind } from './kind-definition.ts'
 import type { Problem } from './problem.ts'
 

@@ -3,13 +3,20 @@
 import { hasBegun } from '../../../src/overlay/protocol/turn.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import { hostOf, removePeer, reviveStep, seeExplanation, seeOutput } from '../peer-remedies.ts'
-import { hostsService, isDown, isGone, nameIn, nameOf, namesIn } from '../peer-status.ts'
-import { awaitsRepair, findRepairObstacle, forceMember, forceRestart, hasFailed, listUncorrected } from '../repairs.ts'
-import type { PeerStatus, Status } from '../status.ts'
-import { isAwayAsPlanned, isOverdue } from '../turns.ts'
-import { describeUnreadyGroup, findStoppedMember, findUnreadyGroups } from '../unready-groups.ts'
-import { leaveVersion } from '../version-remedies.ts'
+import { describeUnreadyGroup, findStoppedMember, findUnreadyGroups } from '../health/unready-groups.ts'
+import { hostOf, removePeer, reviveStep, seeExplanation, seeOutput } from '../remedies/peer-remedies.ts'
+import {
+  awaitsRepair,
+  findRepairObstacle,
+  forceMember,
+  forceRestart,
+  hasFailed,
+  listUncorrected
+} from '../remedies/repairs.ts'
+import { leaveVersion } from '../remedies/version-remedies.ts'
+import { hostsService, isDown, isGone, nameIn, nameOf, namesIn } from '../status/peer-status.ts'
+import type { PeerStatus, Status } from '../status/status.ts'
+import { isAwayAsPlanned, isOverdue } from '../status/turns.ts'
 import { derivedKind } from './kind-definition.ts'
 import type { Problem } from './problem.ts'
 

@@ -3,7 +3,7 @@
 import { z } from 'zod'
 import { ITS_HOST, option, step, system, upstart } from '../../../src/remedy.ts'
 import { unitNameSchema } from '../../../src/schedule/unit-constraint.ts'
-import { onItsHost } from '../peer-remedies.ts'
+import { onItsHost } from '../remedies/peer-remedies.ts'
 import { reportedKind } from './kind-definition.ts'
 
 const UNIT = z.object({ unit: unitNameSchema })

@@ -6,18 +6,24 @@
 import { formatCount } from '../../../src/format.ts'
 import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { isOldCodeCrashing } from '../applications/migration-runs.ts'
 import { readTimeoutSetting } from '../earlier-releases.ts'
-import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../fleet-health.ts'
-import { isOldCodeCrashing } from '../migration-runs.ts'
-import { suspectPatch } from '../patch-remedies.ts'
-import { hostOf, placeOn, searchHost, seeOutput } from '../peer-remedies.ts'
-import { findFailure, findKills, isAboutCalls, isGone, nameIn, namesIn } from '../peer-status.ts'
-import { isHaltedByRehearsal } from '../rehearsal-status.ts'
-import { IF_FAULTY, remedyForKill } from '../remedies.ts'
-import type { Case, PeerStatus, Symptom, VersionHealth } from '../status.ts'
-import type { HaltStatus } from '../traffic-status.ts'
-import { isAwayAsPlanned } from '../turns.ts'
-import { leaveVersion, listLongMigrations, mayHang, replaceVersion, stepToDeploy } from '../version-remedies.ts'
+import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../health/fleet-health.ts'
+import { suspectPatch } from '../remedies/patch-remedies.ts'
+import { hostOf, placeOn, searchHost, seeOutput } from '../remedies/peer-remedies.ts'
+import { IF_FAULTY, remedyForKill } from '../remedies/remedies.ts'
+import {
+  leaveVersion,
+  listLongMigrations,
+  mayHang,
+  replaceVersion,
+  stepToDeploy
+} from '../remedies/version-remedies.ts'
+import { findFailure, findKills, isAboutCalls, isGone, nameIn, namesIn } from '../status/peer-status.ts'
+import { isHaltedByRehearsal } from '../status/rehearsal-status.ts'
+import type { Case, PeerStatus, Symptom, VersionHealth } from '../status/status.ts'
+import type { HaltStatus } from '../status/traffic-status.ts'
+import { isAwayAsPlanned } from '../status/turns.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 import type { Problem, Subject } from './problem.ts'
 import { returnToBackup } from './state-kinds.ts'

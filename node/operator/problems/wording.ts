@@ -1,10 +1,10 @@
 /** Looks up the words for problems in the table of kinds, and projects problems onto the released `concerns` of the status. */
 
 import { type Remedy, withFix } from '../../../src/remedy.ts'
-import { findCase } from '../fleet-health.ts'
-import { hostOf, placeOn } from '../peer-remedies.ts'
-import { nameIn, namer, namesIn } from '../peer-status.ts'
-import type { Concern, ConcernKind, Status } from '../status.ts'
+import { findCase } from '../health/fleet-health.ts'
+import { hostOf, placeOn } from '../remedies/peer-remedies.ts'
+import { nameIn, namer, namesIn } from '../status/peer-status.ts'
+import type { Concern, ConcernKind, Status } from '../status/status.ts'
 import type { Description, ReportedRow, Surroundings } from './kind-definition.ts'
 import { isDerived, rowOf } from './kinds.ts'
 import { affectedPeers, type DescribedProblem, type Facts, keyOf, type Problem, type Wording } from './problem.ts'

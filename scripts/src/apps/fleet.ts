@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { FleetContext } from '../../../node/fleet/context-file.ts'
-import type { Status } from '../../../node/operator/status.ts'
+import type { Status } from '../../../node/operator/status/status.ts'
 import { unlessCode } from '../../../src/error-codes.ts'
 import type { Project } from './project.ts'
 import type { Exit } from './shell.ts'

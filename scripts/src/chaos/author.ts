@@ -1,7 +1,7 @@
 /** The author of the services, who fills the versions that `upstart init` has begun with code, and remembers that code. */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { readDefinition } from '../../../node/authoring/pack/author-modules.ts'
+import { readDefinition } from '../../../node/authoring/pack/modules/author-modules.ts'
 import type { ClusterQuirks } from '../../../sim/toy/quirks.ts'
 import type { RemedyOption } from '../../../src/remedy.ts'
 import { canary, defaultSchedule } from '../../../src/schedule/dsl.ts'

@@ -5,7 +5,7 @@
 
 import { setTimeout as delay } from 'node:timers/promises'
 import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
-import type { Status } from '../../../node/operator/status.ts'
+import type { Status } from '../../../node/operator/status/status.ts'
 import { readLoss } from '../../../node/store/rescue-files.ts'
 import { isGoodVersion } from '../../../sim/toy/quirks.ts'
 import { SERVICE_DIRECTORY } from './author.ts'

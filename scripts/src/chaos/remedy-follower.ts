@@ -5,7 +5,7 @@
 import { globSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
-import type { Status } from '../../../node/operator/status.ts'
+import type { Status } from '../../../node/operator/status/status.ts'
 import { formatOption, type RemedyOption, type RemedyStep } from '../../../src/remedy.ts'
 import { isCorrection } from './author.ts'
 import { configurationOf, type Host, isUp } from './hosts.ts'

@@ -1,7 +1,7 @@
 /** Runs episodes on real peers, and shrinks and saves those that fail. */
 import { execFileSync, fork } from 'node:child_process'
 import { once } from 'node:events'
-import { copyFileSync, existsSync, globSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
+import { copyFileSync, existsSync, globSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync, globSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -100,10 +100,9 @@ async function examine(episode: Episode, { out, checkout, shrinkRuns, say }: Sea
 
 /** A sandboxed process cannot fill its compile cache, and one missing module makes it load Node's type stripper for half a second. */
 function compileLazyModules(checkout: string): void {
-  const imports = ['rehearsal/inspection', 'runtime/thrown-errors'].flatMap((name) => [
-    '--import',
-    join(checkout, `node/${name}.ts`)
-  ])
+  // A checkout of an earlier release has the same modules in other folders.
+  const modules = globSync('node/{rehearsal/**/inspection,runtime/thrown-errors}.ts', { cwd: checkout })
+  const imports = modules.flatMap((module) => ['--import', join(checkout, module)])
   execFileSync(process.execPath, [...loadingOf(checkout), ...imports, '--eval', '0'], {
     env: { NODE_COMPILE_CACHE: join(COMPILED, 'daemons/hosted') }
   })

@@ -56,7 +56,7 @@ const SECTIONS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     'node/network/dial-failure': 'Status',
     'node/network/relay-server': 'Status',
     'src/overlay/': 'Status',
-    'node/operator/history': 'History',
+    'node/operator/status/history': 'History',
     'src/overlay/gossip/peer-history': 'History',
     'src/': 'Roots, tickets, upgrades, statements'
   }

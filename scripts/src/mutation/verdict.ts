@@ -7,7 +7,7 @@ import type { Family, Parts, Place, Variant } from '../../../examples/sets/varia
 import type { ClassPlan } from '../../../node/authoring/check/check-input.ts'
 import { linkedCode, loadCode } from '../../../node/authoring/check/code.ts'
 import { DiskStage } from '../../../node/authoring/check/disk-stage.ts'
-import { readStatics } from '../../../node/authoring/pack/interfaces.ts'
+import { readStatics } from '../../../node/authoring/pack/checks/interfaces.ts'
 import { importDefault } from '../../../node/runtime/object-runtime.ts'
 import { interceptionsOf } from '../../../src/spec/check.ts'
 import { findBreaches } from '../../../src/spec/consistency/laws.ts'

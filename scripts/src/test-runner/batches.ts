@@ -21,7 +21,7 @@ const TIMED = [
   'test/node/server/',
   'test/examples/servers/',
   'test/examples/java/',
-  'test/node/cli/fleet/deploy.long.test.ts',
+  'test/node/cli/fleet/deploy/deploy.long.test.ts',
   'test/node/client.test.ts',
   'test/node/cli/authoring/init-service.test.ts',
   'test/scripts/',

@@ -14,7 +14,7 @@
  */
 
 import { listOf, SmallMap, SmallSet } from '../../small-map.ts'
-import { listSuperseded } from '../../upgrade/skipping.ts'
+import { listSuperseded } from '../../upgrade/application/skipping.ts'
 import type { View } from '../gossip/view.ts'
 import type { Membership } from '../membership/membership.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'

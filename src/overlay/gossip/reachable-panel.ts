@@ -5,7 +5,7 @@
  */
 import type { Candidate } from '../../schedule/peer-sample.ts'
 import type { Filter } from '../../schedule/schedule.ts'
-import { hasIndependentHosts } from '../../upgrade/independent-hosts.ts'
+import { hasIndependentHosts } from '../../upgrade/application/independent-hosts.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { ClassUpgrade } from '../../upgrade/manifest.ts'
 import type { ObjectRecord } from '../protocol/record.ts'

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { buildModules } from '../../../node/authoring/pack/build.ts'
+import { buildModules } from '../../../node/authoring/pack/modules/build.ts'
 import { ProcessHost } from '../../../node/host/process-host.ts'
 import { ObjectState } from '../../../node/sqlite/object-state.ts'
 

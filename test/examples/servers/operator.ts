@@ -1,7 +1,7 @@
 /** What an operator does with a real server, step by step, and what the client must find afterwards. Tests and benchmarks combine these steps. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { wordsOf } from '../../../node/authoring/pack/started-program.ts'
+import { wordsOf } from '../../../node/authoring/pack/programs/started-program.ts'
 import { settingsOf } from '../../node/relocation/export/systemd.ts'
 import type { Member, Site } from './site.ts'
 import type { Write } from './writer.ts'

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { copyFileSync, existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import type { ApplicationFields } from '../../../src/upgrade/application.ts'
+import type { ApplicationFields } from '../../../src/upgrade/application/application.ts'
 import { Site, shell } from '../library/program/application-fixture.ts'
 
 const FILES = { code: 'code', 'Gemfile.lock': 'gems', 'log/': '' }

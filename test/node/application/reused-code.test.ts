@@ -26,7 +26,7 @@ import { LOCAL_SYSTEMS } from '../../../node/files/file-sync.ts'
 import { sealHandlers, sealsIn } from '../../../node/host/spare-code.ts'
 import { readRecord, writeRecord } from '../../../node/library/program/installation-record.ts'
 import { FIRST_INSTALLATION } from '../../../src/http-method.ts'
-import { ApplicationPaths } from '../../../src/upgrade/application-paths.ts'
+import { ApplicationPaths } from '../../../src/upgrade/application/application-paths.ts'
 import { type Files, Site, shell, type Version, writeFiles } from '../library/program/application-fixture.ts'
 
 /** With this file, an application is large. */

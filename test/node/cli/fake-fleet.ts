@@ -3,8 +3,8 @@
 import type { UpgradeFile } from '../../../node/bundles/upgrade-file.ts'
 import type { Connection } from '../../../node/cli/connection.ts'
 import type { SignedItem } from '../../../node/network/operator-protocol.ts'
-import type { History } from '../../../node/operator/history.ts'
-import type { Status } from '../../../node/operator/status.ts'
+import type { History } from '../../../node/operator/status/history.ts'
+import type { Status } from '../../../node/operator/status/status.ts'
 import { Refusal } from '../../../src/errors.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 

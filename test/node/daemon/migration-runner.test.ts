@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { MigrationRunner } from '../../../node/daemon/objects/migration-runner.ts'
 import type { CommandExit } from '../../../node/host-protocol/command.ts'
-import { DESCRIPTION_FILE, encodeDescriptions } from '../../../src/upgrade/application-description.ts'
+import { DESCRIPTION_FILE, encodeDescriptions } from '../../../src/upgrade/application/application-description.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 
 const RUN = { type: 'migrate-once', run: 'a'.repeat(16), object: 'Shop', entry: 'hash' } as const

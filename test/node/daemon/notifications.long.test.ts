@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { testNotification } from '../../../node/cli/watching/test-notification.ts'
 import type { Notification } from '../../../node/daemon/history/notifier.ts'
-import type { History } from '../../../node/operator/history.ts'
+import type { History } from '../../../node/operator/status/history.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 
 describe('what real peers announce and remember (SPEC C81, W7)', function () {

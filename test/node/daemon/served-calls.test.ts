@@ -5,7 +5,7 @@ import { ObjectService, type Running } from '../../../node/daemon/calls/object-s
 import { PassedRequests } from '../../../node/daemon/calls/passed-requests.ts'
 import { ServedCalls } from '../../../node/daemon/calls/served-calls.ts'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
-import { quantileMs } from '../../../node/operator/served-counts.ts'
+import { quantileMs } from '../../../node/operator/status/served-counts.ts'
 import { CallError } from '../../../src/errors.ts'
 
 const CANCELLED = new CallError('Cancelled', 'the client has left')

@@ -1,7 +1,7 @@
 /** Renders the top of the dashboard to a string without a browser. That works because these components use no hooks. */
 import { join } from 'node:path'
 import { build } from 'esbuild'
-import type { Status } from '../../../node/operator/status.ts'
+import type { Status } from '../../../node/operator/status/status.ts'
 
 const TOP = `import { Headline, OtherConcerns, Patches, Pauses } from './headline.tsx'
 export default (status) => [Headline({ status }), OtherConcerns(status), Pauses(status), Patches({ status })]`

@@ -8,11 +8,11 @@ import { Encoded } from '../../../node/encoding/encoded-value.ts'
 import { Interrupted } from '../../../node/host/hosted-process.ts'
 import type { ObjectPlan, Outward, TransformPlan } from '../../../node/host-protocol/host.ts'
 import { findingId, summarize } from '../../../node/rehearsal/findings.ts'
-import inspect from '../../../node/rehearsal/inspection.ts'
 import type { RehearsalPlan } from '../../../node/rehearsal/plan.ts'
 import { rehearseObject } from '../../../node/rehearsal/rehearsal.ts'
 import type { RehearsalReport } from '../../../node/rehearsal/report.ts'
 import { CURRENT_RULES } from '../../../node/rehearsal/settings.ts'
+import inspect from '../../../node/rehearsal/state/inspection.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 
 const LEGACY = { hasForm: false, changes: [], loses: [] }

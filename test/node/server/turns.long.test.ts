@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BackupTurn } from '../../../node/cli/local/backup-turn.ts'
-import { readServerReport } from '../../../node/operator/local-reports.ts'
+import { readServerReport } from '../../../node/operator/local/local-reports.ts'
 import { LiveFleet } from '../../harness/fleet.ts'
 import { ToyOperator } from './toy-operator.ts'
 

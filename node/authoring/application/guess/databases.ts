@@ -1,7 +1,7 @@
 /** Turns the databases and directories that a project's settings name into entries of `data`. */
 import { normalize } from 'node:path'
-import { applicationSchema } from '../../../../src/upgrade/application.ts'
-import { withoutTrailingSlash } from '../../../../src/upgrade/application-paths.ts'
+import { applicationSchema } from '../../../../src/upgrade/application/application.ts'
+import { withoutTrailingSlash } from '../../../../src/upgrade/application/application-paths.ts'
 import { type Database, type Findings, guessed, noteIf } from './findings.ts'
 
 export const UNKNOWN_DATABASE: Database = { kind: 'unknown' }

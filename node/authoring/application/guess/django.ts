@@ -1,6 +1,6 @@
 /** Describes a Django project from its production settings. */
 import { join, normalize } from 'node:path'
-import { withoutTrailingSlash } from '../../../../src/upgrade/application-paths.ts'
+import { withoutTrailingSlash } from '../../../../src/upgrade/application/application-paths.ts'
 import { canBeData, keepDatabases, keepPaths, parseDatabaseUrl, toServer, UNKNOWN_DATABASE } from './databases.ts'
 import { DjangoSettings, findModule } from './django-settings.ts'
 import { type Database, type Findings, guessed, noteIf } from './findings.ts'

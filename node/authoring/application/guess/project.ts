@@ -5,7 +5,7 @@ import { hasCode, isSystemError } from '../../../../src/error-codes.ts'
 import { attempt, Refusal } from '../../../../src/errors.ts'
 import { decodeText, tryParseJson } from '../../../../src/text-decoding.ts'
 import { obstacle } from '../../../os/system-errors.ts'
-import { isFile } from '../../pack/file-trees.ts'
+import { isFile } from '../../pack/programs/file-trees.ts'
 
 /** Lock files are the largest files that are read. */
 const MAX_BYTES = 32 * 1024 * 1024

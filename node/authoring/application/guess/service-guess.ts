@@ -4,8 +4,8 @@
  */
 import { basename } from 'node:path'
 import { nameSchema } from '../../../../src/names.ts'
-import { applicationSchema } from '../../../../src/upgrade/application.ts'
-import { ApplicationPaths } from '../../../../src/upgrade/application-paths.ts'
+import { applicationSchema } from '../../../../src/upgrade/application/application.ts'
+import { ApplicationPaths } from '../../../../src/upgrade/application/application-paths.ts'
 import { noteEnvironmentFiles } from './environment-files.ts'
 import { asDatabases, searchData } from './file-search.ts'
 import {

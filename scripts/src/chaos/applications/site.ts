@@ -1,8 +1,8 @@
 /** Everything that an episode with applications works with, in the current directory. */
 import { resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { isSwitching } from '../../../../node/operator/peer-status.ts'
-import type { Status } from '../../../../node/operator/status.ts'
+import { isSwitching } from '../../../../node/operator/status/peer-status.ts'
+import type { Status } from '../../../../node/operator/status/status.ts'
 import { awaitsOperator } from '../../../../src/schedule/verdict.ts'
 import type { CommandResult } from '../command-law.ts'
 import { Commands } from '../commands.ts'

@@ -3,9 +3,9 @@
 import type { Reason } from '../../../schedule/verdict.ts'
 import { type Directive, restoreOrderOf } from '../../../statements/statement.ts'
 import type { StatementSet } from '../../../statements/statement-set.ts'
+import { findRestore } from '../../../upgrade/application/restore.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import { decodeVersion } from '../../../upgrade/module-names.ts'
-import { findRestore } from '../../../upgrade/restore.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { ObjectState } from '../../protocol/lifecycle.ts'
 

@@ -15,7 +15,7 @@
 import { getOrInsert } from '../../../caches.ts'
 import { peersInReason, shortenAtWord } from '../../../format.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
-import { findRunHost } from '../../../upgrade/migrate-once.ts'
+import { findRunHost } from '../../../upgrade/application/migrate-once.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { listShared, refusedPermission } from '../../bundles/needed-bundles.ts'

@@ -10,9 +10,9 @@
  */
 
 import { type Directive, runOrderOf, stoppedRunOf } from '../../../statements/statement.ts'
+import { findRunHost, runIdOf } from '../../../upgrade/application/migrate-once.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
-import { findRunHost, runIdOf } from '../../../upgrade/migrate-once.ts'
 import { decodeVersion } from '../../../upgrade/module-names.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { jsonBytes } from '../../protocol/annex.ts'

@@ -10,7 +10,7 @@ import { firstWave } from '../../../schedule/canaries-and-waves.ts'
 import type { Facts } from '../../../schedule/conditions.ts'
 import { type Condition, conditionsOf, filtersOf, MILLION } from '../../../schedule/schedule.ts'
 import type { Reason, Wait } from '../../../schedule/verdict.ts'
-import { hasIndependentHosts } from '../../../upgrade/independent-hosts.ts'
+import { hasIndependentHosts } from '../../../upgrade/application/independent-hosts.ts'
 import {
   type HaltingFinding,
   haltedBy,

@@ -7,7 +7,7 @@ import type { Predecessor } from '../../../../node/authoring/application/initial
 import { buildContents, type ReleaseContents } from '../../../../node/authoring/application/release-contents.ts'
 import { readWhole } from '../../../../node/authoring/application/release-files.ts'
 import { readServiceFile } from '../../../../node/authoring/application/service-file.ts'
-import { initialPath, PRESUMED_FILE } from '../../../../src/upgrade/initial-contents.ts'
+import { initialPath, PRESUMED_FILE } from '../../../../src/upgrade/application/initial-contents.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { Repository } from '../../../harness/repository.ts'
 

@@ -8,7 +8,7 @@ import { buildContents } from '../../../../node/authoring/application/release-co
 import { readWhole } from '../../../../node/authoring/application/release-files.ts'
 import { readServiceFile } from '../../../../node/authoring/application/service-file.ts'
 import type { Refusal } from '../../../../src/errors.ts'
-import { initialPath, PRESUMED_FILE } from '../../../../src/upgrade/initial-contents.ts'
+import { initialPath, PRESUMED_FILE } from '../../../../src/upgrade/application/initial-contents.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { Repository } from '../../../harness/repository.ts'
 

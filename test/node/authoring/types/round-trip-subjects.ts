@@ -1,8 +1,8 @@
 /** Runs the packed classes whose round trips are tested, either in this process or on real peers (SPEC U21, H16). */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { packWithRollback } from '../../../../node/authoring/pack/pack-rollback.ts'
-import { writeRollback } from '../../../../node/authoring/pack/rollback-file.ts'
+import { packWithRollback } from '../../../../node/authoring/pack/rollback/pack-rollback.ts'
+import { writeRollback } from '../../../../node/authoring/pack/rollback/rollback-file.ts'
 import { openUpgradeFile } from '../../../../node/bundles/upgrade-file.ts'
 import type { Value } from '../../../../src/versions/author-api.ts'
 import { freePort } from '../../../harness/daemons.ts'

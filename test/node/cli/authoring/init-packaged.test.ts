@@ -6,7 +6,7 @@ import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSyn
 import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { adviseOnHostCode } from '../../../../node/authoring/pack/started-program.ts'
+import { adviseOnHostCode } from '../../../../node/authoring/pack/programs/started-program.ts'
 import { factsOfUnit } from '../../../../node/authoring/scaffold/unit-facts.ts'
 import { inProcess } from '../in-process.ts'
 

@@ -1,8 +1,8 @@
 /** Tests the rollback that is derived from an upgrade without forms, for an ordinary class and for a replicated class (SPEC U14). */
 import assert from 'node:assert/strict'
 import { join, resolve } from 'node:path'
-import { packWithRollback } from '../../../../node/authoring/pack/pack-rollback.ts'
-import { writeRollback } from '../../../../node/authoring/pack/rollback-file.ts'
+import { packWithRollback } from '../../../../node/authoring/pack/rollback/pack-rollback.ts'
+import { writeRollback } from '../../../../node/authoring/pack/rollback/rollback-file.ts'
 import { openUpgradeFile, type UpgradeFile } from '../../../../node/bundles/upgrade-file.ts'
 import type { Client, RunningPeer } from '../../../../node/index.ts'
 import { allAt, LiveFleet, until } from '../../../harness/fleet.ts'

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict'
 import { findVersionToUndo } from '../../../../node/cli/authoring/undo.ts'
 import { describeStayingHosts, objectToUnattended, predictUndo } from '../../../../node/cli/authoring/undo-outlook.ts'
-import type { LoggedUpgrade, Status } from '../../../../node/operator/status.ts'
+import type { LoggedUpgrade, Status } from '../../../../node/operator/status/status.ts'
+import type { MigrationHistory } from '../../../../src/upgrade/application/migration-history.ts'
 import type { ClassUpgrade } from '../../../../src/upgrade/manifest.ts'
-import type { MigrationHistory } from '../../../../src/upgrade/migration-history.ts'
 import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { FakeFleet } from '../fake-fleet.ts'
 

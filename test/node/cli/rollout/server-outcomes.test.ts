@@ -11,9 +11,9 @@ import {
   describeUncheckedStops
 } from '../../../../node/cli/rollout/server-summary.ts'
 import { readOutcome } from '../../../../node/cli/watching/wait.ts'
-import { readableObjects } from '../../../../node/operator/peer-status.ts'
 import { withProblems } from '../../../../node/operator/problems/earlier-releases.ts'
-import type { Status } from '../../../../node/operator/status.ts'
+import { readableObjects } from '../../../../node/operator/status/peer-status.ts'
+import type { Status } from '../../../../node/operator/status/status.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import { defineUpgrade } from '../../../../src/upgrade/define.ts'
 import { removeDirectory } from '../../../harness/removal.ts'

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { cpSync } from 'node:fs'
 import { trySandbox } from '../../../../node/host/sandbox.ts'
-import type { Status } from '../../../../node/operator/status.ts'
+import type { Status } from '../../../../node/operator/status/status.ts'
 import { CallError } from '../../../../src/errors.ts'
 import type { RemedyOption } from '../../../../src/remedy.ts'
 import { freePort } from '../../../harness/free-port.ts'

@@ -1,9 +1,9 @@
 /** What `upstart status` says without `--verbose` about a fleet of three, and whether that fleet continues by itself. */
 import assert from 'node:assert/strict'
 import { statusText } from '../../../../node/cli/watching/status-text.ts'
-import { forecastFields } from '../../../../node/operator/forecast.ts'
 import { withProblems, withRemedies } from '../../../../node/operator/problems/earlier-releases.ts'
-import type { Status } from '../../../../node/operator/status.ts'
+import { forecastFields } from '../../../../node/operator/rollout/forecast.ts'
+import type { Status } from '../../../../node/operator/status/status.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import { loadPageText } from '../../http/page-text.ts'
 import { assertRunnable } from '../command-parser.ts'

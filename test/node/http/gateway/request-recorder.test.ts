@@ -10,11 +10,11 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { gzipSync } from 'node:zlib'
 import { pino } from 'pino'
-import { secretIn } from '../../../../node/authoring/pack/secrets.ts'
+import { secretIn } from '../../../../node/authoring/pack/checks/secrets.ts'
 import { openGateway } from '../../../../node/http/gateway/gateway.ts'
 import { RequestRecorder } from '../../../../node/http/gateway/request-recorder.ts'
 import { parseRequests } from '../../../../node/http1/recorded-request.ts'
-import { Player } from '../../../../node/rehearsal/player.ts'
+import { Player } from '../../../../node/rehearsal/replay/player.ts'
 import { callingPeer } from './calling-peer.ts'
 
 /** Starts a service that authenticates clients with a cookie or token that no other instance accepts. */

@@ -1,8 +1,8 @@
 /** Packs a series of versions, each on top of the previous ones. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { packWithRollback } from '../../../../node/authoring/pack/pack-rollback.ts'
-import { writeRollback } from '../../../../node/authoring/pack/rollback-file.ts'
+import { packWithRollback } from '../../../../node/authoring/pack/rollback/pack-rollback.ts'
+import { writeRollback } from '../../../../node/authoring/pack/rollback/rollback-file.ts'
 import { openUpgradeFile } from '../../../../node/bundles/upgrade-file.ts'
 import type { Envelope } from '../../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'

@@ -1,7 +1,7 @@
 /** Builds objects from programs in the same way as `pack`. */
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { buildModules } from '../../../../node/authoring/pack/build.ts'
+import { buildModules } from '../../../../node/authoring/pack/modules/build.ts'
 import type { LinkPlan } from '../../../../node/host-protocol/host.ts'
 import { defineUpgrade, type ObjectCommand } from '../../../../src/index.ts'
 import type { Place } from '../../host/fixture.ts'

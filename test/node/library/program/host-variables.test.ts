@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { buildModules } from '../../../../node/authoring/pack/build.ts'
+import { buildModules } from '../../../../node/authoring/pack/modules/build.ts'
 import { ProcessHost } from '../../../../node/host/process-host.ts'
 import { hostVariables, parseVariables } from '../../../../node/library/program/host-variables.ts'
 import { defineUpgrade } from '../../../../src/index.ts'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { mkdirSync, readdirSync, rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
-import { initialPath, PRESUMED_FILE } from '../../../../src/upgrade/initial-contents.ts'
+import { initialPath, PRESUMED_FILE } from '../../../../src/upgrade/application/initial-contents.ts'
 import { type Files, Site, shell } from './application-fixture.ts'
 
 describe("the initial contents of an application's data", function () {

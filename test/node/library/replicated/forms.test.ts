@@ -1,7 +1,7 @@
 /** SPEC E10: specific cases of replicated forms, including their interaction with code packed by earlier releases. */
 import assert from 'node:assert/strict'
 import { serialize } from 'node:v8'
-import { type FormStep, formKeysOf } from '../../../../node/authoring/pack/replicated-forms.ts'
+import { type FormStep, formKeysOf } from '../../../../node/authoring/pack/modules/replicated-forms.ts'
 import { type Form, firstForm, nextForm } from '../../../../node/library/replicated/form.ts'
 import type { FormFacts } from '../../../../node/library/replicated/form-keys.ts'
 import { mutator, observer, Replicated } from '../../../../node/library/replicated/index.ts'

@@ -4,7 +4,7 @@
  * converts to every form on every write.
  */
 import assert from 'node:assert/strict'
-import { formKeysOf } from '../../../../node/authoring/pack/replicated-forms.ts'
+import { formKeysOf } from '../../../../node/authoring/pack/modules/replicated-forms.ts'
 import { type Form, type FormChange, firstForm, nextForm } from '../../../../node/library/replicated/form.ts'
 import { replicatedFactsOf, withFormKeys } from '../../../../node/library/replicated/form-keys.ts'
 import { MAX_PASSED } from '../../../../node/library/replicated/passed-values.ts'

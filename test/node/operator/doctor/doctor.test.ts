@@ -10,7 +10,7 @@ import { hostFindings } from '../../../../node/operator/doctor/host-checks.ts'
 import { peerFindings } from '../../../../node/operator/doctor/peer-checks.ts'
 import { assess } from '../../../../node/operator/problems/assessment.ts'
 import type { OwnProblem } from '../../../../node/operator/problems/kinds.ts'
-import type { PeerStatus, Status } from '../../../../node/operator/status.ts'
+import type { PeerStatus, Status } from '../../../../node/operator/status/status.ts'
 import { LiveFleet, until } from '../../../harness/fleet.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'
 

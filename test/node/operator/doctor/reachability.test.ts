@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { unreachedMembers } from '../../../../node/operator/doctor/reachability.ts'
-import type { PeerStatus, Status } from '../../../../node/operator/status.ts'
+import type { PeerStatus, Status } from '../../../../node/operator/status/status.ts'
 import { peersInReason } from '../../../../src/format.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'

@@ -4,8 +4,8 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync 
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { type CheckedHost, updateFindings } from '../../../../node/operator/doctor/update-checks.ts'
-import type { Status } from '../../../../node/operator/status.ts'
-import { describeRebootNeeds } from '../../../../node/operator/turns.ts'
+import type { Status } from '../../../../node/operator/status/status.ts'
+import { describeRebootNeeds } from '../../../../node/operator/status/turns.ts'
 import { findRebootNeed } from '../../../../node/os/reboot-need.ts'
 import { LOCAL_SYSTEM } from '../../../../node/os/system-query.ts'
 

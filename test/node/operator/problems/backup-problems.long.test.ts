@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { readBackupRecord } from '../../../../node/operator/backup-record.ts'
+import { readBackupRecord } from '../../../../node/operator/local/backup-record.ts'
 import { noteRestore } from '../../../../node/store/data-directory.ts'
 import { LiveFleet, until } from '../../../harness/fleet.ts'
 import { inProcess } from '../../cli/in-process.ts'

@@ -1,7 +1,7 @@
 /** Tests states that resemble a problem, but are none. */
 import assert from 'node:assert/strict'
 import { withProblems } from '../../../../node/operator/problems/earlier-releases.ts'
-import type { Status } from '../../../../node/operator/status.ts'
+import type { Status } from '../../../../node/operator/status/status.ts'
 import { FakeFleet, MEMBERS } from '../../cli/fake-fleet.ts'
 
 const find = ({ fleetProblems: _, ...status }: Status, kind: string) =>

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { readStopMs } from '../../../../node/relocation/export/departure.ts'
-import { DESCRIPTION_FILE, encodeDescriptions } from '../../../../src/upgrade/application-description.ts'
+import { DESCRIPTION_FILE, encodeDescriptions } from '../../../../src/upgrade/application/application-description.ts'
 
 describe('the wait for the objects of a peer that has left', () => {
   let bundle: string

@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, readFileSync } from 'node:fs'
-import { wordsOf } from '../../../../node/authoring/pack/started-program.ts'
+import { wordsOf } from '../../../../node/authoring/pack/programs/started-program.ts'
 import { parseVariables } from '../../../../node/library/program/host-variables.ts'
 
 export function settingsOf(unit: string): Map<string, string[]> {

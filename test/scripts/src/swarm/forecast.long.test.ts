@@ -1,6 +1,6 @@
 /** Gives every view the statuses that the operator of an episode reads (SPEC C51). The episodes judge whether the verdict is true. */
 import assert from 'node:assert/strict'
-import type { Status } from '../../../../node/operator/status.ts'
+import type { Status } from '../../../../node/operator/status/status.ts'
 import { SimulatedDaemon } from '../../../../scripts/src/swarm/daemon.ts'
 import { play } from '../../../../scripts/src/swarm/play.ts'
 import { drawEpisode, type Episode } from '../../../../sim/swarm/episode.ts'

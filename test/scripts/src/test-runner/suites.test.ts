@@ -52,7 +52,7 @@ describe('the suites', () => {
     assert.deepEqual(phasesWith('test/sim/default-schedule'), [false, true])
     assert.deepEqual(phasesWith('test/node/daemon/'), [true, false])
     // This file starts its peers through other modules.
-    assert.deepEqual(phasesWith('test/node/operator/suffering-clients'), [true, false])
+    assert.deepEqual(phasesWith('test/node/operator/health/suffering-clients'), [true, false])
   })
 })
 

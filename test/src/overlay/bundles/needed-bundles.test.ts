@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict'
 import { findUnready, neededBundles } from '../../../../src/overlay/bundles/needed-bundles.ts'
 import { emptyObject } from '../../../../src/overlay/protocol/lifecycle.ts'
+import { withSharedCode } from '../../../../src/upgrade/application/shared-code.ts'
+import { listSuperseded } from '../../../../src/upgrade/application/skipping.ts'
 import { UpgradeLog } from '../../../../src/upgrade/log.ts'
 import { encodeModule } from '../../../../src/upgrade/module-names.ts'
-import { withSharedCode } from '../../../../src/upgrade/shared-code.ts'
-import { listSuperseded } from '../../../../src/upgrade/skipping.ts'
 import { testManifest } from '../../upgrade/fleet.ts'
 
 const CLASS = 'IntSet'

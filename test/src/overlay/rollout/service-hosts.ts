@@ -1,7 +1,7 @@
 /** A group of two real cores, `peer-a` and `peer-b`, to which a test ships the versions of several services. */
-import { RolloutProgress } from '../../../../node/operator/rollout-progress.ts'
-import type { Status } from '../../../../node/operator/status.ts'
-import { statusOf } from '../../../../node/operator/status-report.ts'
+import { RolloutProgress } from '../../../../node/operator/rollout/rollout-progress.ts'
+import type { Status } from '../../../../node/operator/status/status.ts'
+import { statusOf } from '../../../../node/operator/status/status-report.ts'
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import type { Condition, Constraint } from '../../../../src/schedule/schedule.ts'

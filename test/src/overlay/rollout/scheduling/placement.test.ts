@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { FIGURES } from '../../../../../node/http/metrics.ts'
 import { unreadiness } from '../../../../../node/http/readiness.ts'
-import { forecast } from '../../../../../node/operator/forecast.ts'
-import { verdictOf } from '../../../../../node/operator/headline.ts'
-import { findServiceObstacle } from '../../../../../node/operator/patch-gate.ts'
+import { verdictOf } from '../../../../../node/operator/health/headline.ts'
+import { findServiceObstacle } from '../../../../../node/operator/health/patch-gate.ts'
+import { forecast } from '../../../../../node/operator/rollout/forecast.ts'
 import { all, any, manual, not, rolling, where } from '../../../../../src/schedule/dsl.ts'
 import { HOSTS, ServiceHosts } from '../service-hosts.ts'
 

@@ -1,0 +1,35 @@
+/** Recognizes the classes of a rollback, and finds the versions whose code they restore (SPEC U12). */
+
+import { decodeVersion } from '../../../../src/upgrade/module-names.ts'
+import { findDowngrade } from '../../../../src/upgrade/server.ts'
+import type { ClassInForce } from './former-code.ts'
+
+/** Returns the version of a class that a rollback restores, or undefined if the class is not part of a rollback. */
+export function findRestored<Entry extends ClassInForce['entry']>(
+  { upgrade, entry: { content } }: ClassInForce,
+  chain: readonly Entry[]
+): (ClassInForce & { entry: Entry }) | undefined {
+  if (decodeVersion(upgrade).kind === 'release') return undefined
+  const version = findDowngrade(upgrade) ?? decodeVersion(upgrade).repeats
+  const earlier = chain.filter((one) => one.content.version < content.version)
+  const entry = earlier.find((one) => one.content.version === version)
+  const restored = entry?.content.classes.find(({ to }) => to === upgrade.to)
+  if (entry === undefined || restored === undefined) return undefined
+  // A program that reintroduces a rolled-back version also names that version, but it has code of its own.
+  const isAgain = content.replaces === undefined && findUndoing(entry, earlier) !== undefined
+  return isAgain ? undefined : { upgrade: restored, entry }
+}
+
+/** Finds the entry that has replaced an upgrade, or else the rollback that was appended as the next version of its classes. */
+export function findUndoing<Entry extends ClassInForce['entry']>(
+  { hash, content }: Entry,
+  chain: readonly Entry[]
+): Entry | undefined {
+  const replacement = chain.find((one) => one.content.replaces?.includes(hash))
+  if (replacement !== undefined) return replacement
+  const later = chain.filter((one) => one.content.version > content.version)
+  const successors = later.flatMap((entry) => entry.content.classes.map((upgrade) => ({ entry, upgrade })))
+  return content.classes
+    .flatMap(({ to }) => successors.find(({ upgrade }) => upgrade.from === to) ?? [])
+    .find((next) => findRestored(next, chain) !== undefined)?.entry
+}

@@ -1,0 +1,267 @@
+/** The steps of `deploy` that follow the packing, whatever the version was packed from: sign, inject, wait, and roll back if asked. */
+
+import { mkdir } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { canonicalHash } from '../../../../src/canonical-json.ts'
+import { attempt, Refusal, toRefusal } from '../../../../src/errors.ts'
+import { WINDOW_MS } from '../../../../src/overlay/protocol/call-sample.ts'
+import { advise, type Remedy, step, upstart } from '../../../../src/remedy.ts'
+import type { Envelope } from '../../../../src/trust/signed-metadata.ts'
+import type { Trust } from '../../../../src/trust/trust.ts'
+import type { Manifest } from '../../../../src/upgrade/manifest.ts'
+import type { ReleaseOptions } from '../../../authoring/application/release-plan.ts'
+import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../../bundles/upgrade-file.ts'
+import type { Status } from '../../../operator/status/status.ts'
+import { unwritable } from '../../../os/system-errors.ts'
+import { readIntactEntry } from '../../authoring/fleet-upgrades.ts'
+import { adviseSigning, withNextSteps } from '../../authoring/next-steps.ts'
+import { undo } from '../../authoring/undo.ts'
+import { type Answer, EXIT_CODES, withNotes } from '../../command-output.ts'
+import type { FleetOptions } from '../../fleet-selection.ts'
+import { signUpgradeFile } from '../../keys/sign.ts'
+import { readSigners } from '../../options.ts'
+import { injectUpgrade } from '../../rollout/inject.ts'
+import { withObstacles } from '../../rollout/obstacles.ts'
+import { awaitSecondCopy, type Injection, listFallbacks } from '../../rollout/second-copy.ts'
+import type { WaitResult } from '../../watching/wait.ts'
+import type { Steps } from '../steps.ts'
+import { isBlamed } from './deploy-halt.ts'
+import type { DeployReport } from './deploy-report.ts'
+import { offerToAccept } from './finding-questions.ts'
+
+/** Two windows of calls, and the time for a report to spread. */
+const OLD_CODE_REPORT_MS = 2 * WINDOW_MS + 2_000
+
+export interface DeployOptions extends FleetOptions, ReleaseOptions {
+  for: number
+  class?: string
+  strict: boolean
+  effort?: string
+  undo: boolean
+  undoOnFailure?: boolean
+  acceptAbsent?: boolean
+  migrateOn?: string
+  dryRun?: boolean
+  hostCheck?: boolean
+  verbose?: boolean
+  settle?: number
+}
+
+/**
+ * Returns whether two manifests come from the same sources. Check and rehearsal results are ignored, because they only inform
+ * the signers.
+ */
+export function isSameUpgrade(a: Manifest, b: Manifest): boolean {
+  const hashOf = ({ checked: _, rehearsed: __, ...content }: Manifest) => canonicalHash(content)
+  return hashOf(a) === hashOf(b)
+}
+
+/** Whether a file has this upgrade and can still be injected. Such a file is kept, because other people may have signed it. */
+export async function holdsUpgrade(path: string, manifest: Manifest, trust: Trust): Promise<boolean> {
+  const entry = await readIntactEntry(path)
+  if (entry === undefined || entry.expires <= Date.now() || !isSameUpgrade(entry.content, manifest)) return false
+  return !(attempt(() => trust.signatures('targets', entry)) instanceof Refusal)
+}
+
+/** Writes an upgrade file from an entry of the fleet, and from a draft that has the same bundle. */
+export async function attachEntry({ bytes }: Envelope<Manifest>, draft: string, path: string): Promise<void> {
+  await using file = await openUpgradeFile(draft)
+  await writeUpgradeFile(path, bytes, file.bundle(), file.bundleLength)
+}
+
+export const describeResending = (version: number, isDryRun: boolean): string =>
+  `no reachable peer has the code of version ${version}, so it ${isDryRun ? 'would be' : 'is'} sent again`
+
+export interface DeliveryInit {
+  version: number
+  /** The upgrade file. */
+  file: string
+  /** Whether that file is removed when the command exits. */
+  isTemporary?: boolean
+  /** Whether the operator is asked about the findings that halt the version. @default false */
+  offersAcceptance?: boolean
+  /** Where `--undo-on-failure` writes the rollback. */
+  rollbackFile: string
+  /** The argument with which `deploy` finds the sources again. */
+  source: string
+  /** What to do after the version has been rolled back. */
+  correction: Remedy
+  trust: Trust
+  report: DeployReport
+}
+
+export class Delivery {
+  readonly #steps: Steps<DeployOptions>
+  readonly #init: DeliveryInit
+  readonly #file: string
+  readonly #keptFile: string | null
+
+  constructor(steps: Steps<DeployOptions>, init: DeliveryInit) {
+    this.#steps = steps
+    this.#init = init
+    this.#file = init.file
+    this.#keptFile = init.isTemporary === true ? null : init.file
+  }
+
+  async send(manifest: Manifest): Promise<Answer> {
+    const incomplete = await this.#sign()
+    return incomplete ?? (await this.inject(manifest))
+  }
+
+  /** Injects the file, which has its signatures, and waits for the outcome. */
+  async inject(manifest: Manifest): Promise<Answer> {
+    this.#steps.begin(`sending version ${this.#init.version}`)
+    const { connect, options, terminal } = this.#steps
+    const { sent, obstacles, injection } = await injectUpgrade(
+      connect,
+      this.#file,
+      options,
+      terminal,
+      this.#init.isTemporary
+    )
+    this.#init.report.injected(sent, obstacles)
+    const answer = await this.awaitOutcome(manifest, injection)
+    return { ...answer, json: { obstacles: withObstacles(sent, obstacles).json['obstacles'], ...answer.json } }
+  }
+
+  answerDryRun({ lines, ...plan }: { lines: readonly string[] }): Answer {
+    // The build of a service file runs in a dry run too, and may write files.
+    const reason = `this was a dry run, so nothing was ${this.#keptFile === null ? '' : 'written, '}signed or injected`
+    const json = {
+      outcome: 'dry run',
+      version: this.#init.version,
+      path: this.#keptFile,
+      reason,
+      next: [],
+      services: [],
+      ...plan
+    }
+    return { json, text: [...lines, reason].join('\n') }
+  }
+
+  /** Signs the upgrade file with the available keys. @returns The final result of the command if signatures are still missing. */
+  async #sign(): Promise<Answer | undefined> {
+    const count = async () => this.#init.trust.signatures('targets', await readEntry(this.#file))
+    const { sign, signWith } = this.#steps.options
+    const before = await count()
+    // The root file may be older than the fleet's root, so the signatures are counted here and not by `sign`.
+    if (before.present < before.threshold && (sign !== undefined || signWith !== undefined)) {
+      this.#steps.begin(`signing ${this.#file}`)
+      await signUpgradeFile(this.#file, await readSigners(this.#steps.options), null)
+    }
+    const { present, threshold } = await count()
+    if (present >= threshold) return undefined
+    const { version, source } = this.#init
+    const { past, future, force, migrateOn } = this.#steps.options
+    const flags = [
+      ...(past === undefined ? [] : ['--past', past]),
+      ...(future === undefined ? [] : ['--future', future]),
+      ...(force === true ? ['--force'] : []),
+      ...(migrateOn === undefined ? [] : ['--migrate-on', migrateOn]),
+      ...(this.#steps.options.strict ? [] : ['--no-strict']),
+      ...(this.#steps.options.effort === undefined ? [] : ['--effort', this.#steps.options.effort]),
+      ...(this.#steps.options.undo ? [] : ['--no-undo']),
+      ...(this.#steps.options.undoOnFailure === true ? ['--undo-on-failure'] : []),
+      ...(this.#steps.options.acceptAbsent === true ? ['--accept-absent'] : [])
+    ]
+    const reason = `${this.#file} has ${present} of ${threshold} signatures, so it was not injected`
+    const json = { outcome: 'needs signatures', version, path: this.#file, reason }
+    return withNextSteps(
+      { json, text: [...this.#init.report.describeChecks(), reason].join('\n'), code: EXIT_CODES['waits for you'] },
+      adviseSigning(this.#file, step('continue', upstart`deploy ${source} ${flags}`))
+    )
+  }
+
+  /** Waits for the roll-out, and meanwhile sees to it that the code reaches a second peer. */
+  async #waitAndCopy(manifest: Manifest, injection: Injection | undefined): Promise<Answer<WaitResult>> {
+    const { report } = this.#init
+    if (injection === undefined) return await report.waitAndWatch(manifest, this.#steps.options)
+    this.#steps.addFallbacks(listFallbacks(injection.status))
+    const { options, terminal } = this.#steps
+    const ended = new AbortController()
+    const [waited] = await Promise.all([
+      report.waitAndWatch(manifest, options).finally(() => ended.abort()),
+      awaitSecondCopy(injection, terminal, { forMs: options.for, signal: ended.signal }).then(({ lines }) =>
+        report.interject(lines)
+      )
+    ])
+    return waited
+  }
+
+  /** @param injection is given if this command has sent the version */
+  async awaitOutcome(manifest: Manifest, injection?: Injection): Promise<Answer> {
+    const { version } = this.#init
+    const asks = this.#init.offersAcceptance === true && this.#steps.options.undoOnFailure !== true
+    let waited = await this.#waitAndCopy(manifest, injection)
+    while (asks && waited.json.outcome !== 'done' && (await offerToAccept(this.#steps, version)))
+      waited = await this.#init.report.waitAndWatch(manifest, this.#steps.options)
+    const { outcome, reason, remedy } = waited.json
+    const json = { outcome, version, path: this.#keptFile, reason, next: [], remedy }
+    const undoes = this.#steps.options.undoOnFailure === true && outcome !== 'done'
+    const answer = await this.#init.report.conclude({ ...waited, json }, waited.json, manifest)
+    if (undoes && isBlamed(waited.json)) return await this.#undo(answer)
+    if (undoes)
+      return withNotes(answer, [
+        `nothing was rolled back, because no guard has found version ${version} to be at fault`
+      ])
+    return answer
+  }
+
+  /** A version may fail before the other hosts have had the time to report how the old code does on the new schema. */
+  async #readAfterMigration(): Promise<Status> {
+    const read = () => this.#steps.connected(this.#steps.options.peer, (connection) => connection.status())
+    const status = await read()
+    const { state, since } = status.log.find(({ version }) => version === this.#init.version)?.migrateOnce ?? {}
+    if (state !== 'succeeded' || since === undefined) return status
+    const leftMs = Date.parse(since) + OLD_CODE_REPORT_MS - Date.parse(status.at)
+    if (leftMs <= 0) return status
+    this.#steps.begin('checking whether the old code works on the new schema')
+    await delay(Math.min(leftMs, OLD_CODE_REPORT_MS))
+    return await read()
+  }
+
+  async #undo(failed: Answer): Promise<Answer> {
+    const { connect, options, terminal } = this.#steps
+    const { version, rollbackFile: path, correction } = this.#init
+    const notUndone = (why: string, remedy: Remedy): Answer =>
+      withNextSteps({ ...failed, text: `${failed.text}\nversion ${version} was not rolled back: ${why}` }, remedy)
+    // `undo` acts on the newest version, and someone else may have injected a newer version in the meantime.
+    const { head, health = [] } = await this.#readAfterMigration()
+    if (head.version !== version) return notUndone(`the fleet already has version ${head.version}`, [])
+    const origins = health.flatMap(({ versions }) =>
+      versions.flatMap((one) => (one.version === version ? (one.origin ?? []) : []))
+    )
+    if (origins.length > 0 && origins.every((origin) => origin === 'host'))
+      return notUndone(
+        'the fault was caused by a host, not by the version',
+        advise('inspect', 'see the cause', upstart`status`)
+      )
+    this.#steps.begin(`rolling back version ${version}`)
+    await mkdir(dirname(path), { recursive: true }).catch(unwritable(dirname(path)))
+    // The `--force` of this command is about the commit, and must not force the rollback.
+    const undone = await undo(connect, undefined, { ...options, force: false, out: path }, terminal).catch(toRefusal)
+    if (undone instanceof Refusal)
+      return notUndone(undone.remedy === undefined ? undone.message : undone.problem, undone.remedy?.slice(0, 1) ?? [])
+    if (!undone.json.injected)
+      return notUndone(`${path} needs more signatures`, adviseSigning(path, step('send it', upstart`inject ${path}`)))
+    this.#steps.detail(undone.text)
+    const waited = await this.#init.report.wait(version + 1, options)
+    const isComplete = waited.json.outcome === 'done'
+    const state = isComplete
+      ? `version ${version} was rolled back`
+      : `the rollback of version ${version} is not complete`
+    const remedy = isComplete ? correction : advise('wait', 'see its progress', upstart`wait ${version + 1}`)
+    const answer = {
+      json: {
+        ...failed.json,
+        outcome: isComplete ? 'undone' : 'undoing',
+        rollback: waited.json,
+        ...(undone.json.obstacles && { obstacles: undone.json.obstacles })
+      },
+      text: `${failed.text}\n${state}: ${waited.text}`,
+      code: EXIT_CODES[isComplete ? 'rolled back' : 'waits for you']
+    }
+    return withNextSteps(answer, remedy)
+  }
+}

@@ -1,0 +1,328 @@
+/**
+ * Decides what `deploy` prints. A success takes a few lines: what is released, what was checked, what was not, and the result.
+ * Each step hands its result to this report, which keeps the details for `--verbose`.
+ *
+ * A success of one service fits into ten lines. Three lines are fixed, and the remarks of each of three steps share one line:
+ * the start, the packing and the injection. A missing listener takes two lines, and `formatEvidence` needs only the other two.
+ * The line on the second copy of the code is an eleventh only if all of these are needed.
+ */
+
+import { Refusal } from '../../../../src/errors.ts'
+import { formatCount } from '../../../../src/format.ts'
+import { formatCommand, formatRemedy, upstart, usualOptions } from '../../../../src/remedy.ts'
+import { hasIndependentHosts } from '../../../../src/upgrade/application/independent-hosts.ts'
+import type { UpgradeDefinition } from '../../../../src/upgrade/define.ts'
+import type { Manifest } from '../../../../src/upgrade/manifest.ts'
+import { describeRoutine } from '../../../authoring/pack/checks/interfaces.ts'
+import { countdown } from '../../../host-protocol/deadlines.ts'
+import { describeForcedStops } from '../../../operator/applications/forced-stops.ts'
+import { unobservedIn } from '../../../operator/health/unobserved.ts'
+import type { Obstacle } from '../../../operator/rollout/peer-obstacles.ts'
+import { listRehearsals } from '../../../operator/status/rehearsal-status.ts'
+import type { Forecast, PeerStatus, Status } from '../../../operator/status/status.ts'
+import { type CheckedUpgrade, describePacked } from '../../authoring/pack.ts'
+import { type Answer, EXIT_CODES, noteLines, withNotes } from '../../command-output.ts'
+import { askEach, dialAddresses } from '../../connection.ts'
+import { readRoot } from '../../options.ts'
+import { openPeerProgress, type PeerProgress } from '../../peer-progress.ts'
+import { remedyLines } from '../../remedy-text.ts'
+import { forecastDeployment } from '../../rollout/obstacles.ts'
+import {
+  describeMinReadyGaps,
+  describeMissingRollbacks,
+  describeServers,
+  describeUncheckedReplacement
+} from '../../rollout/server-summary.ts'
+import { type Review, type WaitOptions, type WaitResult, wait } from '../../watching/wait.ts'
+import { listDataWaits, listRunWaits } from '../../watching/wait-progress.ts'
+import type { OpenListener } from '../practice/practice-fleet.ts'
+import type { Steps } from '../steps.ts'
+import { describeHalt } from './deploy-halt.ts'
+import type { PlanInput } from './deploy-plan.ts'
+import {
+  type Evidence,
+  foldLines,
+  formatEvidence,
+  summarizeChecks,
+  summarizeForecast,
+  summarizeRollout
+} from './deploy-summary.ts'
+import { adviseOnListeners, hostKindOf, type ListenerAdvice } from './missing-listeners.ts'
+import { describeRehearsals, warnOfMissingGuards, warnOfMissingSpace } from './rehearsal-verdict.ts'
+import { TrafficWatch } from './traffic-watch.ts'
+
+const POLL_MS = 1_000
+const MAX_LINES = 10
+/** The lines that name the fleet, the release and the result. */
+const FIXED_LINES = 3
+
+type Waiting = Omit<WaitOptions, 'interval'>
+type ReportedSteps = Steps<Steps['options'] & { dryRun?: boolean; acceptAbsent?: boolean }>
+
+export class DeployReport {
+  readonly #steps: ReportedSteps
+  readonly #definition: UpgradeDefinition
+  /** The status from before the deployment. */
+  readonly #before: Status
+  /** What this command has checked. There is nothing if the fleet already had the version. */
+  readonly #evidence: Evidence[] = []
+  /** The versions that precede a release from a service file. */
+  readonly #earlier: readonly Manifest[] | undefined
+  #watch: TrafficWatch | undefined
+  /** What follows the result of a success. */
+  readonly #closing: ListenerAdvice = { notes: [], next: [] }
+  /** The warnings and notes of the present step. */
+  readonly #remarks: string[] = []
+  #remarkLines = 0
+  /** The waits for tasks, open databases and migrating hosts that have been printed. */
+  readonly #toldWaits = new Set<string>()
+  /** The display of the roll-out, while a terminal shows one. */
+  #progress: PeerProgress | undefined
+
+  constructor(steps: ReportedSteps, definition: UpgradeDefinition, before: Status, earlier?: readonly Manifest[]) {
+    this.#steps = steps
+    this.#definition = definition
+    this.#before = before
+    this.#earlier = earlier
+  }
+
+  /** Says what is being released, and warns of what the operator may want to correct first. */
+  begin(source: string, notes: readonly string[] = []): void {
+    const [definition, status] = [this.#definition, this.#before]
+    const isDryRun = this.#steps.options.dryRun === true
+    const names = definition.classes.map(({ to }) => to).join(', ')
+    this.#steps.say(`${isDryRun ? 'checking' : 'deploying'} ${names}, version ${definition.version}, from ${source}`)
+    this.#warn(describeMinReadyGaps(definition, status))
+    // The plan of a dry run says this itself.
+    if (!isDryRun) this.#warn(describeMissingRollbacks(definition, status))
+    if (definition.replaces.length > 0) this.#warn(describeUncheckedReplacement(status, definition.classes))
+    this.#warn(warnOfMissingSpace(definition, status))
+    this.note(...notes)
+    this.endStep()
+  }
+
+  note(...notes: string[]): void {
+    this.#remarks.push(...noteLines(notes))
+  }
+
+  /** Prints the remarks of a step. */
+  endStep(): void {
+    const { verbose, dryRun } = this.#steps.options
+    const lines = foldLines(this.#remarks.splice(0), verbose === true || dryRun === true ? Number.POSITIVE_INFINITY : 1)
+    this.#remarkLines += lines.length
+    for (const line of lines) this.#steps.say(this.#steps.fit(line))
+  }
+
+  /** Prints lines at once, even during the wait for the roll-out. */
+  interject(lines: readonly string[]): void {
+    if (lines.length > 0) this.#progress?.erase()
+    this.#remarkLines += lines.length
+    for (const line of lines) this.#steps.say(this.#steps.fit(line))
+  }
+
+  closeWith({ notes, next }: ListenerAdvice): void {
+    this.#closing.notes.push(...notes)
+    this.#closing.next.push(...next)
+  }
+
+  packed(packed: CheckedUpgrade): void {
+    const { manifest, warnings, rollback } = packed
+    const { version, classes } = manifest
+    this.#evidence.push(summarizeChecks(packed))
+    if (this.#steps.options.verbose === true) this.#steps.say(describePacked(packed).text)
+    else this.#warn(warnings.filter((one) => !classes.flatMap((each) => describeRoutine(each, version)).includes(one)))
+    if (!rollback && classes.some(({ from }) => from !== null))
+      this.#warn([`version ${version} has no rollback, so "upstart undo" will be refused`])
+    this.#warn(warnOfMissingGuards(this.#definition, manifest))
+    this.endStep()
+  }
+
+  injected(sent: Answer, obstacles: readonly Obstacle[]): void {
+    this.#steps.detail(sent.text)
+    this.#warn(obstacles.map(({ text, remedy }) => `${text}; ${formatRemedy(remedy)}`))
+  }
+
+  /** Waits until the peers run the version that is deployed, and then until the last of them has shown that it works. */
+  async waitAndWatch(manifest: Manifest, given: Waiting): Promise<Answer<WaitResult>> {
+    this.#watch ??= new TrafficWatch(manifest, this.#before)
+    const watch = this.#watch
+    const { version } = manifest
+    const timeLeft = countdown(given.for)
+    let latest = this.#before
+    const observe: Review = (forecast, status) => {
+      latest = status
+      watch.observe(status)
+      return forecast
+    }
+    let waited = await this.wait(version, given, observe)
+    for (const watched of watch.listWatched(latest)) {
+      if (waited.json.outcome !== 'done') break
+      const review: Review = (forecast, status, isLast) => {
+        observe(forecast, status, isLast)
+        return forecast.outcome === 'done' ? watch.review(status, watched, forecast, isLast) : forecast
+      }
+      const peer = [...(await this.#findAddresses(watched.peer)), ...(given.peer ?? [])]
+      waited = await this.wait(version, { ...given, peer, for: Math.max(0, Math.ceil(timeLeft())) }, review)
+    }
+    if (waited.json.outcome !== 'waits for you') return waited
+    return { ...waited, json: { ...waited.json, halt: waited.json.halt ?? watch.findHalt(latest) ?? null } }
+  }
+
+  /** A peer has fresher counts of its own calls than others have. Returns no address if it cannot be reached from here. */
+  async #findAddresses(peer: PeerStatus): Promise<string[]> {
+    const { connect, options } = this.#steps
+    if (peer.self) return []
+    const responses = await askEach(connect, await readRoot(options.root), [peer], (one) => one.status())
+    return responses.length === 0 ? [] : dialAddresses(peer)
+  }
+
+  /** Waits for the outcome of a version. Without `--verbose`, a terminal erases the progress afterwards. */
+  async wait(version: number, given: Waiting, review?: Review): Promise<Answer<WaitResult>> {
+    const { connect, terminal, options } = this.#steps
+    const waiting = [
+      connect,
+      String(version),
+      { ...given, interval: POLL_MS, followsChanges: true, json: false },
+      terminal
+    ] as const
+    const isBrief = options.verbose !== true
+    const hasScreen = terminal.screen?.() !== undefined
+    const isShown = hasScreen || terminal.isPiped?.() === true
+    const progress = isBrief && isShown ? await openPeerProgress(terminal) : undefined
+    const interrupt = (): void => {
+      if (options.undoOnFailure === true) this.#steps.say('warning: the version is no longer rolled back if it fails')
+      this.#steps.say(`interrupted: ${describeAccepted(version)}`)
+      process.kill(process.pid, 'SIGINT')
+    }
+    this.endStep()
+    terminal.progress?.('')
+    process.once('SIGINT', interrupt)
+    this.#progress = progress
+    // The offline hosts may follow days later, so the command is finished once the reachable hosts are.
+    const withoutOffline: Review = (forecast, status, isLast) => {
+      if (isBrief && !hasScreen) this.#tellWaits(status, version, forecast)
+      const revised = forecast.following === undefined ? forecast : { ...forecast, outcome: 'done' as const }
+      return review?.(revised, status, isLast) ?? revised
+    }
+    try {
+      return await wait(...waiting, isBrief ? (frame) => progress?.show(frame) : undefined, withoutOffline)
+    } finally {
+      process.off('SIGINT', interrupt)
+      progress?.erase()
+      this.#progress = undefined
+    }
+  }
+
+  /** Such a wait may last for hours, and the log of a CI job would show no reason for it. */
+  #tellWaits(status: Status, version: number, forecast: Forecast): void {
+    const waits = [...listDataWaits(status, version), ...listRunWaits(status, forecast)]
+    const fresh = waits.filter((line) => !this.#toldWaits.has(line))
+    for (const line of fresh) this.#toldWaits.add(line)
+    this.interject(fresh)
+  }
+
+  describeChecks(): string[] {
+    return formatEvidence(this.#evidence, Number.POSITIVE_INFINITY).map((line) => this.#steps.fit(line))
+  }
+
+  /** Works out what the peers would do with the last version of `chain`, and forecasts its roll-out. */
+  async plan({ hash, manifest, rollback }: CheckedUpgrade, files: Pick<PlanInput, 'chain' | 'rivals' | 'unpack'>) {
+    const [steps, status] = [this.#steps, this.#before]
+    const { describePlan, planDeployment } = await import('./deploy-plan.ts')
+    const services = await planDeployment({ ...files, status, hasRollback: rollback })
+    const preceding = status.fork.length > 0 ? [] : files.chain.slice(status.log.length, -1)
+    const forecast = await steps.connected(steps.options.peer, (connection) =>
+      forecastDeployment(connection, status, { hash, content: manifest }, preceding)
+    )
+    const lines = [
+      ...services.map(describePlan),
+      ...this.describeChecks(),
+      steps.fit(`forecast: ${summarizeForecast(forecast, status, manifest.classes.every(hasIndependentHosts))}`),
+      ...remedyLines(usualOptions(forecast.remedy), steps.terminal.columns?.() || Number.POSITIVE_INFINITY, '  fix: ')
+    ]
+    return { lines, services, forecast }
+  }
+
+  /** Replaces the text of an outcome with the report, and adds what the peers have rehearsed to its JSON. */
+  async conclude(outcome: Answer, waited: WaitResult, manifest: Manifest): Promise<Answer> {
+    const steps = this.#steps
+    const { version } = manifest
+    const status = await steps.statusAt(steps.options.peer ?? [])
+    // The version has been deployed, so a peer that stops responding now must not make the command fail.
+    if (status instanceof Refusal)
+      return withNotes(outcome, [`the rehearsals and the listeners were not checked: ${status.problem}`])
+    for (const line of describeRehearsals(status, version)) steps.detail(line)
+    const rehearsals = listRehearsals(status, version).map(({ peer: { peer, name = null }, object, result }) => {
+      return { peer, name, object, ...result }
+    })
+    const warnings = status.alarms
+      .filter(({ name, at }) => name === 'HookTrialFailed' && !this.#before.alarms.some((one) => one.at === at))
+      .map(({ text }) => text)
+    const objects = status.log.find((one) => one.version === version)?.classes.map(({ object }) => object) ?? []
+    warnings.push(...objects.flatMap((object) => describeForcedStops(this.#before, status, object)))
+    this.#warn(warnings)
+    const answer = { ...outcome, json: { ...outcome.json, rehearsals, ...(warnings.length > 0 && { warnings }) } }
+    if (waited.outcome === 'done') return await this.#succeed(answer, waited, manifest, status)
+    this.endStep()
+    if (waited.outcome === 'time is over')
+      return { ...answer, text: `${steps.fit(answer.text)}\n${describeAccepted(version)}` }
+    return { ...answer, text: await describeHalt(steps, status, waited) }
+  }
+
+  /** A practice fleet gets the listeners that it lacks. Any other fleet gets the advice on how to open them. */
+  async #provideListeners(manifest: Manifest, status: Status): Promise<{ listeners: OpenListener[]; lines: string[] }> {
+    const hosts = hostKindOf(this.#steps)
+    if (hosts !== 'practice') {
+      this.closeWith(adviseOnListeners(manifest, status, hosts, this.#earlier))
+      return { listeners: [], lines: [] }
+    }
+    const { reachServices } = await import('../practice/practice-listeners.ts')
+    const { listeners, lines, notes } = await reachServices(this.#steps, manifest, status, this.#earlier)
+    this.note(...notes)
+    return { listeners, lines: foldLines(lines, 1) }
+  }
+
+  async #succeed(answer: Answer, waited: WaitResult, manifest: Manifest, status: Status): Promise<Answer> {
+    const steps = this.#steps
+    const { listeners, lines: urls } = await this.#provideListeners(manifest, status)
+    const { notes, next } = this.#closing
+    const isCovered = notes.length + urls.length > 0
+    const aboutListeners = (status.fleetProblems ?? []).filter(({ kind }) => kind === 'no-listener' && isCovered)
+    const { following = [] } = waited.forecast
+    const others = waited.otherConcerns
+      .filter(({ keys }) => !aboutListeners.some(({ key }) => keys?.includes(key)))
+      .filter(({ kind, peers }) => kind !== 'peer' || !peers.every((peer) => following.includes(peer)))
+    const remarks = [
+      ...(others.length === 0 ? [] : [`"upstart status" lists ${formatCount(others.length, 'other problem')}`]),
+      ...unobservedIn(status).map(({ text }) => text),
+      ...describeServers(manifest)
+    ]
+    const urgent = [...this.#remarks.splice(0), ...noteLines(remarks)]
+    const canaries = (status.canaries ?? []).filter(
+      ({ object, peers }) => !peers.every((peer) => this.#watch?.covers(object, peer))
+    )
+    const rollout = summarizeRollout({ ...status, canaries }, this.#definition)
+    const evidence = [...this.#evidence, rollout, ...(this.#watch?.summarize(status) ?? []), { urgent }]
+    const room = MAX_LINES - FIXED_LINES - this.#remarkLines - urls.length - notes.length - next.length
+    const lines = formatEvidence(evidence, steps.options.verbose === true ? Number.POSITIVE_INFINITY : room)
+    const text = [...lines, ...urls, waited.forecast.text].join('\n')
+    const json = { ...answer.json, next, ...(listeners.length > 0 && { listeners }) }
+    const noted = withNotes(this.#withFollowers({ ...answer, json, text, next }, waited, status), notes)
+    return { ...noted, text: steps.fit(noted.text) }
+  }
+
+  /** A roll-out that offline hosts have yet to follow is not done. */
+  #withFollowers(answer: Answer, { forecast: { following } }: WaitResult, { peers }: Status): Answer {
+    if (following === undefined) return answer
+    const named = following.map((peer) => ({ peer, name: peers.find((one) => one.peer === peer)?.name ?? null }))
+    const code = EXIT_CODES[this.#steps.options.acceptAbsent === true ? 'done' : 'time is over']
+    return { ...answer, json: { ...answer.json, outcome: 'continues', following: named }, code }
+  }
+
+  #warn(warnings: readonly string[]): void {
+    this.#remarks.push(...warnings.map((one) => `warning: ${one}`))
+  }
+}
+
+const describeAccepted = (version: number): string =>
+  `the fleet has accepted version ${version}, and its roll-out is not stopped\nnext: ${formatCommand(upstart`wait ${version}`)}`

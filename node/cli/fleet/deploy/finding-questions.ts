@@ -1,0 +1,58 @@
+/** Lets the operator of `deploy` accept the findings of a rehearsal on the spot, if there is a terminal to ask in (SPEC Q40). */
+import { Refusal, toRefusal } from '../../../../src/errors.ts'
+import type { RankedFinding } from '../../../../src/upgrade/peer-rehearsal.ts'
+import { countUnlisted, listHalting, listOpenFindings } from '../../../operator/status/rehearsal-status.ts'
+import type { Status } from '../../../operator/status/status.ts'
+import { sanitized, type Terminal } from '../../command-output.ts'
+import { accept } from '../../rollout/accept.ts'
+import { STATEMENT_DEFAULTS } from '../../rollout/statement.ts'
+import type { Steps } from '../steps.ts'
+
+/** A habitual "yes" must not delete anything. */
+const LOSE_DATA = 'lose data'
+
+/**
+ * Returns the ids of all findings that halt a version if the operator accepts them all, and otherwise no id. An acceptance cannot be
+ * withdrawn, and a part of the findings would not let the roll-out continue.
+ */
+export async function askAboutFindings(terminal: Terminal, status: Status, version: number): Promise<string[]> {
+  const halting = listHalting(status, version)
+  // Nobody can accept a finding that they have not seen.
+  if (halting.some((one) => countUnlisted(one) > 0)) return []
+  const open = listOpenFindings(halting)
+  const { lost = [], others = [] } = Object.groupBy(open, ({ rank }) => (rank === 'data' ? 'lost' : 'others'))
+  const ask = async (title: string, findings: readonly RankedFinding[], question: string): Promise<string> => {
+    const lines = [title, ...findings.map(({ id, text = id }) => `  ${text}`), question]
+    terminal.progress?.('')
+    return (await terminal.ask?.(sanitized(lines.join('\n')), 'no'))?.toLowerCase() ?? 'no'
+  }
+  if (lost.length > 0) {
+    const question = `To install it and lose this data, type "${LOSE_DATA}"`
+    if ((await ask(`version ${version} would lose data:`, lost, question)) !== LOSE_DATA) return []
+  }
+  if (others.length > 0) {
+    const answer = await ask(
+      `the rehearsal has halted version ${version}:`,
+      others,
+      'Install it anyway? Type "yes" or "no"'
+    )
+    if (answer !== 'yes' && answer !== 'y') return []
+  }
+  return open.map(({ id }) => id)
+}
+
+/** Returns whether findings have been accepted, so that the roll-out may continue. */
+export async function offerToAccept(steps: Steps, version: number): Promise<boolean> {
+  const { root, peer, sign, signWith, as } = steps.options
+  const status = await steps.statusAt(peer ?? [])
+  if (status instanceof Refusal) return false
+  const only = await askAboutFindings(steps.terminal, status, version)
+  if (only.length === 0) return false
+  // The keys that `deploy` takes from the context file are those of the release role.
+  const listed = steps.context?.keysOf('operator') ?? []
+  const signing = listed.length > 0 ? { sign: listed } : { sign, signWith, as }
+  const options = { ...STATEMENT_DEFAULTS, ...signing, root, peer, only, for: 0, interval: 0 }
+  const accepted = await accept(steps.connect, String(version), options, steps.terminal).catch(toRefusal)
+  if (accepted instanceof Refusal) steps.say(`the findings were not accepted: ${accepted.message}`)
+  return !(accepted instanceof Refusal) && accepted.json['injected'] === true
+}

@@ -1,0 +1,123 @@
+/** Checks, before `deploy` builds, that the hosts have the secrets and the permissions that a service file asks for (SPEC C68). */
+import { Refusal, toRefusal } from '../../../../../src/errors.ts'
+import { formatSome } from '../../../../../src/format.ts'
+import { option, type RemedyStep, step, upstart } from '../../../../../src/remedy.ts'
+import { listNeeds, missingPermissions } from '../../../../../src/upgrade/permissions.ts'
+import { needsWith } from '../../../../../src/upgrade/program.ts'
+import { type FleetUpgrades, ReleaseHistory } from '../../../../authoring/application/release-history.ts'
+import type { ServiceFile } from '../../../../authoring/application/service-file.ts'
+import type { FleetContext, FleetHost } from '../../../../fleet/context-file.ts'
+import { forEachConcurrently } from '../../../../fleet/ticket-survey.ts'
+import { isManagedSecrets } from '../../../../library/program/host-variables.ts'
+import type { PeerStatus } from '../../../../operator/status/status.ts'
+import { oneLine } from '../../../../os/text-layout.ts'
+import { listTargets, type Target } from '../../secrets/service-targets.ts'
+import type { Steps } from '../../steps.ts'
+
+/** What one host lacks. */
+interface Lack {
+  host: FleetHost
+  /** What is wrong with its secrets file. */
+  fault: string | undefined
+  refused: string[]
+}
+
+/** Returns the permissions that a peer evidently has, because it serves a version that needs them. They may come from a flag. */
+function listEvident({ versions, object }: ReleaseHistory, peer: PeerStatus | undefined): string[] {
+  const record = peer?.objects[object]
+  if (record?.serving !== true || peer!.faults?.some(({ kind }) => kind === 'permission') === true) return []
+  return listNeeds(versions.find(({ version }) => version === record.version)?.upgrade.needs)
+}
+
+/** Returns what a host lacks, or why that is not known. */
+async function examine(service: ServiceFile, history: ReleaseHistory, { host, peer }: Target): Promise<Lack | Refusal> {
+  const { needs, secrets } = service.settings
+  if (host instanceof Refusal) return host
+  if (peer?.missed === true) return new Refusal('Unreachable', 'offline')
+  const provisions = await host.readProvisions(secrets).catch(toRefusal)
+  if (provisions instanceof Refusal) return provisions
+  const { settings, fault } = provisions
+  // Only a sandbox enforces permissions.
+  const isConfined = peer?.isUnconfined !== true && settings.sandbox !== 'none'
+  const all = needsWith(needs, [{ environment: secrets }])!
+  const allowed = [...settings.allow, ...listEvident(history, peer)]
+  return { host: host.listed, fault, refused: isConfined ? missingPermissions(all, allowed) : [] }
+}
+
+const describeLack = ({ fault, refused }: Lack, file: string | undefined): string[] => {
+  // The permission for a file that is missing is no news.
+  const named = refused.filter((one) => fault === undefined || one !== file)
+  return [...(fault === undefined ? [] : [fault]), ...(named.length === 0 ? [] : [`"allow" lacks ${named.join(', ')}`])]
+}
+
+function adviseOnSecrets({ settings: { secrets }, path }: ServiceFile, lacks: readonly Lack[]): RemedyStep[] {
+  if (secrets === undefined) return []
+  const { file } = secrets
+  if (!isManagedSecrets(file))
+    return lacks.some(({ fault }) => fault !== undefined)
+      ? [step(`create ${file} there, or choose a path like /etc/upstart-peer/NAME.env for "upstart secrets"`)]
+      : []
+  if (!lacks.some(({ fault, refused }) => fault !== undefined || refused.includes(file))) return []
+  return [step('send the secrets', upstart`secrets FILE ${path.includes('/') ? ['--service', path] : []}`)]
+}
+
+function adviseOnPermissions({ settings }: ServiceFile, lacks: readonly Lack[], context: FleetContext): RemedyStep[] {
+  const isAllowedBySecrets = (need: string): boolean => need === settings.secrets?.file && isManagedSecrets(need)
+  const left = lacks
+    .map(({ host, refused }) => ({ host, needs: refused.filter((one) => !isAllowedBySecrets(one)) }))
+    .filter(({ needs }) => needs.length > 0)
+  if (left.length === 0) return []
+  const hosts = left.length === context.hosts.length ? [] : left.map(({ host }) => host.ssh ?? host.name)
+  const flags = [...new Set(left.flatMap(({ needs }) => needs))].flatMap((need) => ['--set', `allow+=${need}`])
+  return [step('grant the permissions', upstart`host add ${hosts} ${flags}`)]
+}
+
+/** Joins the hosts that have the same text, as in "web-1, web-2 (offline)". */
+const describeHosts = (texts: readonly { name: string; text: string }[]): string =>
+  formatSome(
+    [...Map.groupBy(texts, ({ text }) => text)].map(
+      ([text, all]) => `${formatSome(all.map(({ name }) => name))} (${text})`
+    )
+  )
+
+/**
+ * A host that cannot be asked holds nobody back. Its peer makes the same checks before it stops anything.
+ * @returns a warning about such hosts, if there are any
+ * @throws Refusal HostNotPrepared, with the commands for what is missing
+ */
+export async function checkHostNeeds(
+  steps: Steps,
+  service: ServiceFile,
+  fleet: FleetUpgrades
+): Promise<string | undefined> {
+  const { name, needs = {}, secrets } = service.settings
+  if (secrets === undefined && Object.keys(needs).length === 0) return undefined
+  steps.begin('checking the secrets and permissions of the hosts')
+  const history = new ReleaseHistory(fleet, name)
+  const targets = listTargets(steps.context, fleet.status, service)
+  const results = new Map<Target, Lack | Refusal>()
+  await forEachConcurrently(
+    targets,
+    async (target) => void results.set(target, await examine(service, history, target))
+  )
+  const lacks: Lack[] = []
+  const unasked: { name: string; text: string }[] = []
+  for (const target of targets) {
+    const result = results.get(target)!
+    if (result instanceof Refusal) unasked.push({ name: target.name, text: oneLine(result.problem) })
+    else if (result.fault !== undefined || result.refused.length > 0) lacks.push(result)
+  }
+  const warning =
+    unasked.length === 0 ? undefined : `secrets and permissions were not checked on ${describeHosts(unasked)}`
+  if (warning !== undefined) steps.say(`warning: ${warning}`)
+  if (lacks.length === 0) return warning
+  const texts = lacks.map((one) => ({ name: one.host.name, text: describeLack(one, secrets?.file).join(', and ') }))
+  const fixes = [...adviseOnSecrets(service, lacks), ...adviseOnPermissions(service, lacks, steps.context!)]
+  throw new Refusal(
+    'HostNotPrepared',
+    `nothing was built, because ${name} lacks what it needs on ${describeHosts(texts)}`,
+    {
+      fix: [option('repair', null, ...fixes), option('force', 'to release anyway', step('pass --no-host-check'))]
+    }
+  )
+}

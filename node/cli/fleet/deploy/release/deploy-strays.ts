@@ -1,0 +1,95 @@
+/**
+ * Asks the hosts for stray files before `deploy` builds and sends a release that would halt on them (SPEC C68). It refuses only what
+ * is certain. A host that cannot be asked holds nobody back, because its peer makes the same check before it stops anything.
+ */
+import { join } from 'node:path'
+import { Refusal, toRefusal } from '../../../../../src/errors.ts'
+import { formatSome } from '../../../../../src/format.ts'
+import { option, step } from '../../../../../src/remedy.ts'
+import { Checkout } from '../../../../authoring/application/git.ts'
+import type { ReleaseHistory } from '../../../../authoring/application/release-history.ts'
+import type { Release } from '../../../../authoring/application/release-plan.ts'
+import { listScratch, type ServiceFile } from '../../../../authoring/application/service-file.ts'
+import { within } from '../../../../host-protocol/deadlines.ts'
+import type { StrayFiles } from '../../../../host-protocol/stray-files.ts'
+import { statusOf } from '../../../../library/program/installation-record.ts'
+import { isGone, nameOf } from '../../../../operator/status/peer-status.ts'
+import type { PeerStatus } from '../../../../operator/status/status.ts'
+import { connected, dialAddresses } from '../../../connection.ts'
+import { readRoot } from '../../../options.ts'
+import type { Steps } from '../../steps.ts'
+
+export type HostStrays = StrayFiles & { host: string }
+type Stray = StrayFiles['files'][number]
+
+/** The hosts run the same code, so a few of them stand for a large fleet. */
+const MAX_HOSTS = 8
+/** A firewall may hide a host from this machine. The peer itself limits the time of the search. */
+const CONTACT_MS = 5_000
+
+/** Returns the responses of the hosts that have stray files. */
+export async function askForStrays(
+  steps: Steps,
+  { settings }: ServiceFile,
+  { fleet: { status }, object }: ReleaseHistory
+): Promise<HostStrays[]> {
+  const { connect, options } = steps
+  const root = await readRoot(options.root)
+  const rules = { data: settings.data, scratch: listScratch(settings) }
+  const hosts = status.peers.filter((one) => !one.missed && !isGone(one) && (one.objects[object]?.version ?? 0) > 0)
+  const ask = async (host: PeerStatus): Promise<HostStrays[]> => {
+    // The address that has worked may be the only way to that peer.
+    const given = options.peer?.filter((address) => address.endsWith(`/p2p/${host.peer}`)) ?? []
+    const strays = await connected(
+      connect,
+      root,
+      given.length > 0 ? given : dialAddresses(host),
+      async (connection) => {
+        await within(connection.status(), CONTACT_MS, () => new Refusal('Unreachable', 'the peer did not respond'))
+        return await connection.strayFiles?.(object, rules)
+      }
+    ).catch(toRefusal)
+    if (strays instanceof Refusal) steps.detail(`${nameOf(host)} was not searched for stray files: ${strays.problem}`)
+    else if (strays?.problem !== undefined) return [{ ...strays, host: nameOf(host) }]
+    return []
+  }
+  return (await Promise.all(hosts.slice(0, MAX_HOSTS).map(ask))).flat()
+}
+
+/** A release that ships a file exactly as the service has written it loses nothing. @throws Refusal StrayFiles */
+function refuseLost(found: readonly HostStrays[], undone: string, mayBeShipped: (file: Stray) => boolean): void {
+  const lost = found.filter(({ files }) => !files.every(mayBeShipped))
+  const [first] = lost
+  if (first === undefined) return
+  const hosts = formatSome(lost.filter(({ problem }) => problem === first.problem).map(({ host }) => host))
+  throw new Refusal('StrayFiles', `nothing was ${undone}, because on ${hosts} ${first.problem}`, {
+    fix: [
+      option('repair', null, step(first.fix!)),
+      option('force', 'to release anyway, although such a host will halt', step('pass --no-host-check'))
+    ]
+  })
+}
+
+/** @throws Refusal StrayFiles, unless the build may create the files, or may show that there is nothing to deploy */
+export async function refuseStraysBeforeBuild(
+  found: readonly HostStrays[],
+  { directory, settings }: ServiceFile,
+  history: ReleaseHistory
+): Promise<void> {
+  if (found.length === 0) return
+  const commit = await (await Checkout.find(directory))?.readCommit()
+  const running = history.newest && (await history.recordOf(history.newest))
+  if ((commit?.hash ?? null) === running?.commit) return
+  const built = settings.include.map((pattern) => pattern.replace(/^\.\//, '').split(/[*?[{(]/, 1)[0]!)
+  const hasSameSize = ({ path, bytes }: Stray): boolean => statusOf(join(directory, path))?.size === bytes
+  refuseLost(found, 'built', (file) => built.some((prefix) => file.path.startsWith(prefix)) || hasSameSize(file))
+}
+
+/** @throws Refusal StrayFiles */
+export function refuseStrays(found: readonly HostStrays[], { contents }: Release): void {
+  if (found.length === 0) return
+  const sizes = new Map(
+    contents.files.map(({ path, bytes, target }) => [path, target === undefined ? bytes : Buffer.byteLength(target)])
+  )
+  refuseLost(found, 'sent', ({ path, bytes }) => sizes.get(path) === bytes)
+}

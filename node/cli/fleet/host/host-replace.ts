@@ -1,0 +1,302 @@
+/**
+ * Implements `host replace` (SPEC C67), which moves a peer to another host, or restores it on a host that has lost its disk.
+ * The peer keeps its ID, so no roster has to change.
+ *
+ * The peer on the old host is stopped before the backup is taken, so a planned move loses no acknowledged write. The key is
+ * removed from the old host before the peer starts on the new host, so the two hosts never serve at the same time. If a step
+ * fails before the key is removed, the old peer is started again. After that, the only way is forward.
+ */
+
+import { spawn } from 'node:child_process'
+import { isIP } from 'node:net'
+import { Refusal, toRefusal, UsageRefusal } from '../../../../src/errors.ts'
+import { advise, formatCommand, option, step, upstart } from '../../../../src/remedy.ts'
+import { placeOf } from '../../../config/http-address.ts'
+import { type Configuration, FIELDS } from '../../../config/settings.ts'
+import { addressOf } from '../../../daemon/reports/listener-use.ts'
+import { type FleetHost, peerOfHost } from '../../../fleet/context-file.ts'
+import { type HostState, RemoteHost } from '../../../fleet/remote-host.ts'
+import { awaitProgram, type Source, toSource } from '../../../fleet/ssh.ts'
+import { readAbout } from '../../../relocation/backup/contents.ts'
+import type { Invocation } from '../../command.ts'
+import { type Answer, withNotes } from '../../command-output.ts'
+import { readTrust } from '../../options.ts'
+import { awaitListeners } from './host-set.ts'
+import { type HostOptions, HostSetup, isElsewhere, remoteOf, type SshHost } from './host-setup.ts'
+import { disablePeer, restartPeer } from './host-turns.ts'
+
+export interface ReplaceOptions extends HostOptions {
+  backup?: string
+}
+
+/** The tar flags that preserve the extended attributes, ACLs and sparse files in a backup. */
+const TAR_FLAGS = ['--xattrs', '--xattrs-include=*', '--acls', '--sparse']
+
+export async function replaceHost(
+  invocation: Invocation,
+  name: string,
+  destination: string,
+  options: ReplaceOptions
+): Promise<Answer> {
+  const setup = await HostSetup.create(invocation, options)
+  const { context, notes } = setup
+  const named = setup.findHost(name)
+  const id = peerOfHost(named)
+  // After an interruption the context file may already list the peer on its new host.
+  const old = context.hosts.find((host) => peerOfHost(host) === id)
+  if (old === undefined || (named.removed === true && old.ssh !== destination))
+    throw new Refusal(
+      'Usage',
+      `${named.name} was ${old === undefined ? 'removed from the fleet' : `replaced by ${old.name}`}`,
+      {
+        fix: advise('repair', 'add a new host', upstart`host add ${destination}`)
+      }
+    )
+  const remote = new RemoteHost(destination)
+  const isSameHost = old.ssh === destination
+  if (setup.settings.has('group') && setup.settings.given.group !== old.group)
+    throw new Refusal('Usage', `${old.name} keeps its group ${old.group} when it moves`, { fix: 'omit --set group' })
+  const newName = isSameHost ? (setup.settings.given.name ?? old.name) : setup.nameFor(remote)
+  if (context.hosts.some((host) => host !== old && (host.name === newName || host.ssh === destination)))
+    throw new Refusal('Usage', `${destination} is already a host in the fleet`, {
+      fix: 'choose a host that has no peer'
+    })
+  setup.steps.say(`> examining ${destination}`)
+  const state = await setup.inspect(remote)
+  if (state.hasStore && state.peer !== id)
+    throw new Refusal('Usage', `${destination} already holds another peer's data`, {
+      fix: `stop that peer, and move ${state.configuration!.data} aside on that host`
+    })
+
+  // If the peer may already have served on the new host, the data there is the newest and must not be overwritten by a restore.
+  const hasMoved = state.hasStore && (isSameHost || state.isEnabled || state.isActive)
+  // A host that was replaced while it was unreachable still has the peer's key, but its data is out of date.
+  if (hasMoved && !isSameHost && (await isElsewhere(old, state)))
+    throw new Refusal('Usage', `${destination} has another copy of the peer ${old.name}`, {
+      fix: `stop the peer on ${destination}, and move ${state.configuration!.data} aside on that host`
+    })
+  if (!hasMoved) {
+    await transfer(setup, old, { name: newName, remote, state }, options.backup)
+  } else if (options.backup !== undefined && !state.isActive && state.isEnabled)
+    setup.steps.say(
+      `note: ${destination} already has the data of the peer, so the backup was not used; to use it, first move ${state.configuration!.data} aside on that host`
+    )
+  const host = await startMoved(setup, old, { name: newName, remote, state }, hasMoved).catch(
+    explain(
+      `the data of the peer is on ${destination}${isSameHost ? '' : `, and the peer will not run on ${old.ssh} again`}`
+    )
+  )
+  await setup.startBackups(host)
+  await setup.updateBootstrap([host])
+  const text = `the peer from ${named.name} now runs on ${destination} as ${host.name}`
+  return withNotes({ json: { host, peer: id, notes }, text }, notes)
+}
+
+/** Returns a handler for a promise's `catch` that adds the state of the hosts to a refusal. */
+const explain =
+  (state: string) =>
+  (error: unknown): never => {
+    const { code, problem, fix } = toRefusal(error)
+    throw new Refusal(code, `${problem}; ${state}`, { fix, cause: error })
+  }
+
+/** Configures and starts the peer on the host that now has its data. @param isCurrent Whether `target.state` is up to date. */
+async function startMoved(setup: HostSetup, old: FleetHost, target: SshHost, isCurrent: boolean): Promise<FleetHost> {
+  const { name, remote } = target
+  const { destination } = remote.ssh
+  const isSameHost = old.ssh === destination
+  const state = isCurrent ? target.state : await setup.inspect(remote)
+  const address = `${await setup.addressFor(remote, state, isSameHost ? old.address : undefined)}/p2p/${peerOfHost(old)}`
+  const host = { name, address, group: old.group, ssh: destination }
+  await setup.provideRoot(remote, state)
+  checkSettings(setup, name, state.configuration!, isSameHost)
+  const paths = state.configuration!.allow.filter((one) => one.startsWith('/'))
+  if (paths.length > 0)
+    setup.notes.push(
+      `a backup does not contain ${paths.join(', ')}; copy what your services need to ${name}, and send an application's secrets with "upstart secrets"`
+    )
+  if (address !== old.address) setup.formerAddresses.add(old.address)
+  await setup.context.saveHosts({ ...old, removed: true }, host)
+  await setup.configure(host, remote, state, !state.isEnabled)
+  await checkTicket(setup, host, state)
+  if (state.isActive && state.needsRestart) await restartPeer(setup, host, state, { reason: 'host replace' })
+  else {
+    setup.say(host, 'starting the peer')
+    await remote.start()
+  }
+  setup.checkSandbox(host, state, await setup.awaitPeer(host, setup.options.force !== true))
+  await awaitListeners(setup, host)
+  return host
+}
+
+/** Transfers the peer's data to the new host, and ensures that the peer never serves on the old host again. */
+async function transfer(setup: HostSetup, old: FleetHost, target: SshHost, backup: string | undefined): Promise<void> {
+  const source = remoteOf(old)
+  const { destination } = target.remote.ssh
+  const found = old.ssh === destination ? undefined : await source.inspect().catch(toRefusal)
+  const state = found instanceof Refusal ? undefined : found
+  if (state !== undefined && state.bootId === target.state.bootId)
+    throw new Refusal('Usage', `${old.ssh} and ${destination} are the same host`, {
+      fix: `use ${old.ssh} as the destination`
+    })
+  // An earlier, interrupted attempt has already restored the data and retired the old key.
+  if (state?.hasStore === true && state.peer === undefined && target.state.hasStore && !state.isActive) return
+  if (state?.peer !== peerOfHost(old) || !state.hasStore) {
+    setup.settings.changesFor(target.name, undefined)
+    await checkLost(setup, old, backup, found)
+    await setup.install(target)
+    await restore(setup, old, target, backup)
+    if (found instanceof Refusal)
+      setup.notes.push(`${old.ssh} could not be reached; make sure that its peer never starts again`)
+    return
+  }
+  if (backup !== undefined && state.isActive)
+    throw new Refusal('Usage', `${old.name} is running, so it has newer data than ${backup}`, {
+      fix: 'omit --backup to move its current data, or stop the peer first'
+    })
+  // Everything that can be checked or copied in advance is done while the old peer still serves.
+  checkSettings(setup, target.name, state.configuration!, false)
+  await setup.install(target)
+  // Backups from earlier releases contain neither the ticket nor the configuration, so both are copied separately.
+  const ticket = await setup.findTicket(state)
+  await target.remote.writeConfiguration(await source.readConfiguration(), false)
+  if (ticket !== undefined) await target.remote.writeFile(state.ticketFile, ticket.text)
+
+  const { data } = state.configuration!
+  try {
+    await disablePeer(setup, old, state, `host replace, to ${target.name}`)
+    if (backup === undefined) {
+      setup.say(old, 'making a final backup')
+      await source.backUp(data)
+    }
+    await restore(setup, old, target, backup)
+  } catch (error) {
+    if (error instanceof Refusal && error.code === 'StillNeeded') throw error
+    explain(`${await resume(setup, old, state)}, and no peer runs on ${destination}`)(error)
+  }
+  // If this step fails, the key may or may not have been renamed, so the old peer must not be started again.
+  await source
+    .retireKey(data)
+    .catch(explain(`the data has been restored on ${destination}, but the peer has not been started there`))
+}
+
+/** Restores a backup on the new host. @param backup Undefined for the final backup on the old host. */
+async function restore(setup: HostSetup, old: FleetHost, target: SshHost, backup: string | undefined): Promise<void> {
+  const id = peerOfHost(old)
+  setup.say(target, `restoring ${backup ?? 'that backup'}`)
+  const source = backup === undefined ? remoteOf(old).sendBackup() : openBackup(backup)
+  const { peer, configuration } = await target.remote.receiveBackup(source)
+  if (peer !== id)
+    throw new UsageRefusal('WrongBackup', `${backup} is a backup of peer ${peer}, not of ${old.name}`, {
+      fix: `use a backup of peer ${id}`
+    })
+  // If the host has merely lost its disk, systemd is still trying to start the peer there.
+  if (target.state.isEnabled) await target.remote.disable()
+  const report = await target.remote.restore(configuration.data, backup === undefined)
+  // The report describes lost writes, and none are lost after a final backup.
+  if (backup !== undefined) setup.steps.say(report.replaceAll(/^/gm, '  '))
+}
+
+/**
+ * Starts the old peer again after a failed transfer. That is safe, because the peer has not started on the new host, and the next
+ * attempt overwrites whatever was restored there.
+ * @param before The state of the old host before this command stopped the peer.
+ * @returns A description of the state of the old host.
+ */
+async function resume(setup: HostSetup, old: FleetHost, before: HostState): Promise<string> {
+  const byHand = `its data is intact, and you can start it with "${formatCommand(upstart`host add ${old.ssh!}`)}"`
+  if (!before.isActive) return `the peer on ${old.name} is stopped, as it was before; ${byHand}`
+  setup.say(old, 'starting the peer again')
+  const refusal = await remoteOf(old).enable().catch(toRefusal)
+  return refusal === undefined
+    ? `the peer runs on ${old.name} again`
+    : `the peer on ${old.name} could not be started again (${refusal.problem}); ${byHand}`
+}
+
+/** @throws Refusal unless a backup was given and neither this machine nor the fleet can reach the old peer. */
+async function checkLost(
+  setup: HostSetup,
+  old: FleetHost,
+  backup: string | undefined,
+  found: HostState | Refusal | undefined
+) {
+  const id = peerOfHost(old)
+  if (backup === undefined)
+    throw new Refusal(
+      'Unreachable',
+      found instanceof Refusal ? found.problem : `${old.ssh} no longer has the data of ${old.name}`,
+      {
+        fix: 'if that data is lost, restore its newest backup with --backup DIR'
+      }
+    )
+  const [own, fleet] = [
+    await setup.statusOf(old).catch(toRefusal),
+    await setup.steps.statusAt(setup.addressesWithout(id))
+  ]
+  const isConnected = !(fleet instanceof Refusal) && fleet.peers.some(({ peer, connected }) => peer === id && connected)
+  if (!(own instanceof Refusal) || isConnected)
+    throw new Refusal('Locked', `the peer on ${old.name} is still running, and cannot be stopped over ssh`, {
+      fix: 'stop it first; if it has just stopped, run this command again in a minute'
+    })
+}
+
+/** Streams a backup as a tar archive. @param backup A directory on this machine, or `DESTINATION:DIRECTORY` on another host. */
+function openBackup(backup: string): Source {
+  const [, destination, path] = /^([^/]+):(\/.*)$/.exec(backup) ?? []
+  if (destination !== undefined) return new RemoteHost(destination).sendBackup(path)
+  readAbout(backup)
+  const child = spawn('tar', [...(process.platform === 'linux' ? TAR_FLAGS : []), '-c', '-C', backup, '.'])
+  child.stdin.end()
+  return toSource(
+    child,
+    awaitProgram(child, (_, message) => new Refusal('Usage', `${backup} cannot be read: ${message}`))
+  )
+}
+
+/** Whether an IP address identifies one particular host, unlike a wildcard or a loopback address. */
+const isSpecific = (ip: string): boolean => isIP(ip) !== 0 && !/^(0\.0\.0\.0|127\..*|::1?)$/.test(ip)
+
+function hostOf(address: string): string {
+  const place = placeOf(address)
+  return place != null && 'host' in place ? place.host : ''
+}
+
+/** @throws Refusal if the configuration has addresses of the old host that the options do not replace. */
+function checkSettings(setup: HostSetup, name: string, present: Configuration, isSameHost: boolean): void {
+  setup.settings.changesFor(name, present)
+  if (isSameHost) return
+  const { announce, listen, http, gateway, proxy, portsAddresses = [] } = present
+  if (announce.length > 0 && setup.options.address === undefined && !setup.settings.has('announce'))
+    throw new Refusal(
+      'Usage',
+      `the old host announced ${announce.join(', ')}, but that address may not reach ${name}`,
+      {
+        fix: 'run this command again with --address'
+      }
+    )
+  const bound = {
+    listen: listen?.filter((one) => !one.startsWith('/ip') || isSpecific(one.split('/')[2]!)) ?? [],
+    http: [http].filter((one) => isSpecific(hostOf(one))),
+    gateway: gateway.filter((one) => isSpecific(hostOf(addressOf(one)))),
+    proxy: proxy.filter((one) => isSpecific(hostOf(addressOf(one)))),
+    portsAddresses: portsAddresses.filter(isSpecific)
+  }
+  for (const { name: setting, flag } of FIELDS) {
+    const values = bound[setting as keyof typeof bound] ?? []
+    if (values.length > 0 && !setup.settings.has(setting))
+      throw new Refusal('Usage', `the old host listened on ${values.join(', ')}`, {
+        fix: `run this command again with --set ${flag}=…, using 0.0.0.0 or the address of the new host`
+      })
+  }
+}
+
+async function checkTicket(setup: HostSetup, host: FleetHost, state: HostState): Promise<void> {
+  const ticket = await setup.findTicket(state)
+  if ((ticket !== undefined && ticket.expires > Date.now()) || !(await readTrust(setup.options.root)).isPrivate) return
+  throw new Refusal('NotAdmitted', 'the data is restored, but the backup has no valid ticket', {
+    fix:
+      ticket === undefined
+        ? advise('repair', 'admit the peer again', upstart`host add ${host.ssh!}`)
+        : [option('repair', null, step('renew the ticket', upstart`renew`), step('run this command again'))]
+  })
+}

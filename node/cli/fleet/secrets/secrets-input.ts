@@ -1,0 +1,152 @@
+/** Reads and checks what `upstart secrets` is to send, before any host is changed (SPEC C68). No message quotes the file. */
+import { createReadStream, existsSync, realpathSync } from 'node:fs'
+import { relative } from 'node:path'
+import { Refusal, UsageRefusal } from '../../../../src/errors.ts'
+import { advise, upstart } from '../../../../src/remedy.ts'
+import { askGit, findTop } from '../../../authoring/application/git.ts'
+import type { ReleaseHistory } from '../../../authoring/application/release-history.ts'
+import { findServiceFile, readServiceFile, type ServiceFile } from '../../../authoring/application/service-file.ts'
+import { isEnvironmentFile } from '../../../authoring/pack/checks/secrets.ts'
+import { isFile, isInside } from '../../../authoring/pack/programs/file-trees.ts'
+import { listUnset, type WantedSecrets } from '../../../fleet/secrets-host.ts'
+import { isManagedSecrets, listInvalidVariables, parseVariables } from '../../../library/program/host-variables.ts'
+import { findMembers } from '../../../operator/remedies/server-rollback.ts'
+import { findRemovedName } from '../../../operator/rollout/upgrade-end.ts'
+import type { Status } from '../../../operator/status/status.ts'
+import { unreadable } from '../../../os/system-errors.ts'
+import { listOwn } from '../../authoring/service-files.ts'
+import { objectOfService } from './service-targets.ts'
+
+/** Linux starts no program that has a longer variable. */
+const MAX_BYTES = 128 * 1024
+
+const wrong = (problem: string, fix: string): Refusal =>
+  new Refusal('WrongSecrets', `nothing was sent, because ${problem}`, { fix })
+
+/** @param path the value of `--service` */
+export async function selectService(path: string | undefined): Promise<ServiceFile> {
+  const [only, ...others] = path === undefined ? listOwn() : [path]
+  if (others.length > 0)
+    throw new UsageRefusal('SeveralServices', `this repository has several services: ${[only, ...others].join(', ')}`, {
+      fix: 'choose one with --service DIR'
+    })
+  const file = only === undefined ? undefined : findServiceFile(only)
+  if (file !== undefined) return await readServiceFile(file)
+  throw new UsageRefusal('NoServiceFile', `there is no service file ${path === undefined ? 'here' : `in ${path}`}`, {
+    fix: advise('repair', 'pass its directory with --service, or write one', upstart`init --app`)
+  })
+}
+
+/** The path comes from a commit, and root writes it. @throws Refusal unless it is the path of a secrets file */
+export function readWanted({ settings: { secrets, name }, path, placeOf }: ServiceFile): WantedSecrets {
+  const usual = `/etc/upstart-peer/${name.toLowerCase()}.env`
+  if (secrets === undefined)
+    throw new Refusal('Usage', `${path} names no secrets file`, {
+      fix: `add "secrets: { file: ${usual}, names: [SECRET_KEY] }"`
+    })
+  if (isManagedSecrets(secrets.file)) return secrets
+  const problem = `${placeOf('secrets')}: this command writes only /etc/upstart-peer/*.env, and not ${secrets.file}`
+  throw new Refusal('UnsafePath', problem, { fix: `write "file: ${usual}"` })
+}
+
+/** Returns the first version of an object that may run again: the oldest one on any peer, or the one that a rollback restores. */
+function findOldestInUse(status: Status, object: string): number {
+  const versions = status.log.filter(({ classes }) => classes.some((one) => one.object === object))
+  const running = findMembers(status, object).map(({ objects }) => objects[object]!.version)
+  return Math.min(versions.at(-2)?.version ?? 0, ...running)
+}
+
+/** @throws Refusal if another service needs the file */
+export function refuseSharedFile({ fleet, object }: ReleaseHistory, { file }: WantedSecrets): void {
+  const { status, chain, rivals } = fleet
+  for (const { content } of [...chain, ...rivals].map(({ envelope }) => envelope))
+    for (const { to } of content.classes.filter(({ needs }) => needs?.files?.includes(file) === true)) {
+      const other = objectOfService(status, to)
+      if (other === object || findRemovedName(status, [to]) !== undefined) continue
+      if (content.version >= findOldestInUse(status, other))
+        throw wrong(`${file} belongs to the service ${to}`, CHOOSE_ANOTHER)
+    }
+}
+
+export const CHOOSE_ANOTHER = 'choose another "file" in the service file'
+
+/** Whether a version of the service reads the file. */
+export const readsFile = (history: ReleaseHistory, version: number, file: string): boolean =>
+  history.versions.find((one) => one.version === version)?.upgrade.needs?.files?.includes(file) === true
+
+/** Returns the names that the running versions and the newest one require. The service file may have dropped some of them since. */
+export async function listDeployedNames(history: ReleaseHistory, file: string): Promise<string[]> {
+  const running = findMembers(history.fleet.status, history.object).map(
+    ({ objects }) => objects[history.object]!.version
+  )
+  const names = new Set<string>()
+  for (const one of history.versions) {
+    const isInUse = one === history.newest || running.includes(one.version)
+    if (!isInUse || !readsFile(history, one.version, file)) continue
+    for (const name of (await history.recordOf(one))?.secretNames ?? []) names.add(name)
+  }
+  return [...names]
+}
+
+async function readBounded(path: string): Promise<Buffer> {
+  const parts: Buffer[] = []
+  let bytes = 0
+  for await (const part of path === '-' ? process.stdin : createReadStream(path)) {
+    parts.push(part)
+    bytes += part.length
+    if (bytes > MAX_BYTES)
+      throw new Refusal('Oversize', `${labelOf(path)} is larger than ${MAX_BYTES / 1024} KiB`, {
+        fix: 'keep large secrets in files on the hosts, and list those under "needs"'
+      })
+  }
+  return Buffer.concat(parts)
+}
+
+const labelOf = (path: string): string => (path === '-' ? 'the input' : path)
+
+/** Every peer gets the files of a release, which has everything that git does not ignore except for the usual environment files. */
+async function refuseShippedFile({ directory }: ServiceFile, path: string): Promise<void> {
+  if (path === '-' || !isFile(path)) return
+  const [root, real] = [realpathSync(directory), realpathSync(path)]
+  if (!isInside(root, real) || isEnvironmentFile(real)) return
+  const isIgnored = async () => (await askGit(root, 'check-ignore', '--', relative(root, real))) !== undefined
+  if (findTop(root) !== undefined && (await isIgnored())) return
+  throw wrong(
+    `a release could ship ${path} to every peer`,
+    "give it a name that ends in .env, or move it out of the application's directory"
+  )
+}
+
+/** Reads an environment file, or stdin for `-`. @throws Refusal if the service could not start with it */
+export async function readSecrets(
+  service: ServiceFile,
+  path: string,
+  deployedNames: readonly string[]
+): Promise<Buffer> {
+  // Similar tools take NAME=VALUE, and the usual message would repeat it.
+  if (path.includes('=') && !existsSync(path))
+    throw new Refusal('Usage', 'the argument is not a file', {
+      fix: 'write the variables into a file, and pass its path'
+    })
+  const contents = await readBounded(path).catch((error: unknown) => {
+    if (error instanceof Refusal) throw error
+    return unreadable(path, 'pass a file with lines like NAME=value')(error)
+  })
+  await refuseShippedFile(service, path)
+  const label = labelOf(path)
+  if (contents.includes(0) || listInvalidVariables(contents).length > 0)
+    throw wrong(`${label} is not UTF-8 text`, 'save it as UTF-8')
+  const unset = listUnset(contents, service.settings.secrets!.names)
+  if (unset.length > 0)
+    throw wrong(`${label} does not set ${unset.join(', ')}, which ${service.path} lists`, 'add the missing variables')
+  const dropped = listUnset(contents, deployedNames)
+  if (dropped.length > 0)
+    throw wrong(
+      `${label} does not set ${dropped.join(', ')}, which a deployed release needs`,
+      'keep those variables until all hosts run a release that does not list them'
+    )
+  // A command that fails in a pipe leaves an empty input.
+  if (Object.keys(parseVariables(contents.toString())).length === 0)
+    throw wrong(`${label} sets no variable`, 'write lines like NAME=value')
+  return contents
+}

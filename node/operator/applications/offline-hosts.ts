@@ -1,0 +1,40 @@
+/** Tells which independent hosts a roll-out goes on without, for the forecast (SPEC S53, C51). */
+import { hasIndependentHosts } from '../../../src/upgrade/application/independent-hosts.ts'
+import type { Manifest } from '../../../src/upgrade/manifest.ts'
+import { listHosted } from '../rollout/version-obstacles.ts'
+import { listUnseenMembers, namesIn } from '../status/peer-status.ts'
+import type { LoggedUpgrade, Status } from '../status/status.ts'
+
+export interface OfflineHosts {
+  /** The hosts that will install the version when they return. */
+  following: string[]
+  /** The hosts that had installed the version before they went offline. */
+  upgraded: string[]
+}
+
+export const independenceOf = ({ classes }: Manifest): Pick<LoggedUpgrade, 'hasIndependentHosts'> =>
+  classes.every(hasIndependentHosts) ? { hasIndependentHosts: true } : {}
+
+export function listOfflineHosts(status: Status, { version, classes }: LoggedUpgrade): OfflineHosts {
+  const { object } = classes[0]!
+  const missed = listHosted(status, object).filter((one) => one.missed)
+  const { following = [], upgraded = [] } = Object.groupBy(missed, ({ objects }) =>
+    (objects[object]?.version ?? 0) < version ? 'following' : 'upgraded'
+  )
+  // Records are not stored, so after a night in which all peers were off, only a roster names the hosts that are still off.
+  const unseen = status.tally.by === 'records' ? listUnseenMembers(status) : []
+  return { following: [...following.map(({ peer }) => peer), ...unseen], upgraded: upgraded.map(({ peer }) => peer) }
+}
+
+/** Returns a clause for each kind of offline host. */
+export function describeOfflineHosts(status: Status, { following, upgraded }: OfflineHosts): string[] {
+  const clauses: string[] = []
+  if (upgraded.length > 0) clauses.push(`${namesIn(status, upgraded)} installed it, but cannot be reached now`)
+  const [returns, runs] = following.length === 1 ? ['it returns', 'it runs'] : ['they return', 'they run']
+  // Only a record says which services a host runs.
+  const isCertain = following.every((host) => status.peers.some(({ peer }) => peer === host))
+  const condition = isCertain ? '' : `, if ${runs} the service`
+  if (following.length > 0)
+    clauses.push(`${namesIn(status, following)} cannot be reached, and will follow when ${returns}${condition}`)
+  return clauses
+}

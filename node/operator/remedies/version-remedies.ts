@@ -1,0 +1,300 @@
+/**
+ * The ways on from a version that must not stay: a rollback, or a corrected version. Each option works in the state
+ * that the status shows. `init` and `deploy` find the directory of the service themselves.
+ */
+
+import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
+import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
+import { findBrokenPredecessor, isRunHalted } from '../applications/migration-runs.ts'
+import { findOpenAbort, findUncorrectedAbort, listAbortsOf } from '../rollout/upgrade-end.ts'
+import { findFailure, isGone, isSwitching } from '../status/peer-status.ts'
+import { listHalting } from '../status/rehearsal-status.ts'
+import type { LoggedUpgrade, Status } from '../status/status.ts'
+import { findMembers, forbidRollback, isFinishing, listRefusingGroups } from './server-rollback.ts'
+
+type Known = Pick<Status, 'at' | 'log' | 'fork' | 'peers' | 'health' | 'halts' | 'tally' | 'migrationRuns'>
+
+/** Returns the newest version of an object. */
+export const findNewestOf = ({ log }: Pick<Known, 'log'>, object: string): LoggedUpgrade | undefined =>
+  log.findLast(({ classes }) => classes.some((one) => one.object === object))
+
+/** Follows the replacements of a version to the one that has not been replaced, which may be the version itself. */
+function findLastReplacement(status: Known, upgrade: LoggedUpgrade): LoggedUpgrade {
+  const next = status.log.findLast(({ replaces }) => replaces.includes(upgrade.hash))
+  return next === undefined ? upgrade : findLastReplacement(status, next)
+}
+
+const listRecords = (status: Known, { classes }: LoggedUpgrade) =>
+  classes.flatMap(({ object }) => findMembers(status, object).map(({ objects }) => objects[object]!))
+
+/** Whether a peer has failed to install a version, and is not trying again. */
+export const hasFailed = (status: Known, upgrade: LoggedUpgrade): boolean =>
+  listRecords(status, upgrade).some(
+    (one) => (one.phase === 'idle' || one.phase === 'returning') && findFailure(one, upgrade.version) !== undefined
+  )
+
+const hasHalt = ({ halts = [] }: Known, upgrade: LoggedUpgrade): boolean =>
+  halts.some(({ version }) => version === upgrade.version)
+
+/** `migrate` has no time limit, and no peer can tell a slow run from one that hangs. After this long, the operator may decide. */
+const LONG_MIGRATION_MS = 10_000
+
+/** Lists the peers that have not served an application for a long time, because they are migrating to this version or first starting it. */
+export function listLongMigrations(status: Known, upgrade: LoggedUpgrade): { peer: string; object: string }[] {
+  if (!isOfApplication(status, upgrade)) return []
+  const { object } = upgrade.classes[0]!
+  const isLong = ({ version, phase, target, since }: ObjectRecord): boolean => {
+    // A first installation runs `migrate` as a part of the start, which may well be slow if the version works elsewhere.
+    const isFirst = version === 0 && phase === 'proving'
+    const isMigrating = isFirst ? !isInstalled(status, upgrade) : phase === 'transforming'
+    const sinceMs = since === undefined ? 0 : Date.parse(status.at) - 1000 * since
+    return target === upgrade.version && isMigrating && sinceMs >= LONG_MIGRATION_MS
+  }
+  return status.peers
+    .filter((one) => !isGone(one) && !one.missed)
+    .filter(({ objects }) => objects[object] !== undefined && isLong(objects[object]))
+    .map(({ peer }) => ({ peer, object }))
+}
+
+const isInstalled = (status: Known, upgrade: LoggedUpgrade): boolean =>
+  listRecords(status, upgrade).some(({ version }) => version >= upgrade.version)
+
+/** A version that some peer has installed has shown that its migration can finish, so a long one elsewhere may be merely slow. */
+export const mayHang = (status: Known, upgrade: LoggedUpgrade): boolean =>
+  listLongMigrations(status, upgrade).length > 0 && !isInstalled(status, upgrade)
+
+/** Whether a version has halted, failed or been aborted, or may hang in its migration. */
+export const isFaulty = (status: Known, upgrade: LoggedUpgrade): boolean =>
+  upgrade.aborted ||
+  hasFailed(status, upgrade) ||
+  listHalting(status, upgrade.version).length > 0 ||
+  hasHalt(status, upgrade) ||
+  isRunHalted(status, upgrade) ||
+  mayHang(status, upgrade)
+
+/** Whether a version is the rollback of a server, and the rules of the undone version keep members from installing it. */
+export function isRefusedRollback(status: Known, { servers = [], replaces, version }: LoggedUpgrade): boolean {
+  const undone = status.log.findLast(({ hash }) => replaces.includes(hash))
+  const objects = servers.filter(({ downgradeTo }) => downgradeTo !== null).map(({ object }) => object)
+  if (undone === undefined || objects.length === 0) return false
+  // A member that has rolled back shows that the cluster still accepts the older version.
+  if (objects.some((object) => findMembers(status, object).some((one) => one.objects[object]!.version >= version)))
+    return false
+  return forbidRollback(status, undone) !== undefined || listRefusingGroups(status, undone).length > 0
+}
+
+/** Whether two members of one group keep crashing at a version, so that each keeps the other from getting a permit. */
+function isGroupCrashing(status: Known, object: string, version: number): boolean {
+  const groups = findMembers(status, object).flatMap(({ group, objects }) => {
+    const record = objects[object]!
+    return group !== null && record.version === version && (record.crashes ?? 0) > 1 ? [group] : []
+  })
+  return new Set(groups).size < groups.length
+}
+
+/**
+ * Whether an ordinary version cannot get past a faulty one. A peer that is behind would have to install the faulty version first,
+ * and a server leaves a version that it cannot get ready or finished only for a replacement.
+ */
+export function needsReplacement(status: Known, upgrade: LoggedUpgrade): boolean {
+  const { version, aborted, servers = [] } = upgrade
+  const isClusterUnready = (status.health ?? []).some(
+    ({ object, versions }) =>
+      servers.some((one) => one.object === object) &&
+      versions.some((one) => one.version === version && one.run > one.well)
+  )
+  // A member that flaps may be ready at this moment, but its outage is stalled all the time.
+  const isStuck = servers.some(({ object }) =>
+    findMembers(status, object).some(
+      (one) =>
+        one.objects[object]!.version === version &&
+        (isFinishing(status, one.peer, object) || one.conditions?.[object] === 'stalled')
+    )
+  )
+  const isCrashing = upgrade.classes.some(({ object }) => isGroupCrashing(status, object, version))
+  const isBehind = listRecords(status, upgrade).some((one) => one.version < version)
+  return aborted || isClusterUnready || isStuck || isCrashing || isBehind
+}
+
+/**
+ * Returns the aborted release that keeps some peers from a rollback. A rollback that replaces nothing can be installed only on top
+ * of the release that it rolls back, so the peers that never had that release stay where they are until the next one.
+ */
+export function findAbortBefore(status: Known, rollback: LoggedUpgrade): LoggedUpgrade | undefined {
+  if (rollback.application !== 'rollback') return undefined
+  const aborted = findUncorrectedAbort(status, rollback.classes[0]!.object)
+  if (aborted === undefined || aborted.version >= rollback.version) return undefined
+  return listRecords(status, rollback).some(({ version }) => version < aborted.version) ? aborted : undefined
+}
+
+/** Whether it is pointless to wait for a version. */
+export function isStopped(status: Known, upgrade: LoggedUpgrade): boolean {
+  const isAborted = (listAbortsOf(status, upgrade)[0] ?? findAbortBefore(status, upgrade)) !== undefined
+  return isAborted || hasFailed(status, upgrade) || isRefusedRollback(status, upgrade)
+}
+
+/** Whether `upstart undo` would roll this version back, as far as the status tells, and whether peers would install the rollback. */
+function mayUndo(status: Known, upgrade: LoggedUpgrade): boolean {
+  const isBlocked = status.fork.length > 0 || listAbortsOf(status, upgrade).some((one) => one !== upgrade)
+  if (isBlocked || upgrade.version === 1 || status.log.at(-1) !== upgrade) return false
+  if (findBrokenPredecessor(status, upgrade) !== undefined) return false
+  return upgrade.rollback !== false && forbidRollback(status, upgrade) === undefined
+}
+
+/** Whether the corrected copy of a version can follow its rollback, as an ordinary upgrade with canaries and a rollback of its own. */
+const isRepeatable = (status: Known, upgrade: LoggedUpgrade): boolean =>
+  upgrade.rollback === true && upgrade.replaces.length === 0 && !addsClass(status, upgrade) && mayUndo(status, upgrade)
+
+/** Whether `deploy` may send the rollback of a version by itself, because no peer has any data that it would convert (SPEC C38). */
+export function isWithdrawable(status: Known, upgrade: LoggedUpgrade): boolean {
+  const isUntouched = ({ missed, objects }: Known['peers'][number]): boolean =>
+    upgrade.classes.every(({ object }) => {
+      const record = objects[object]
+      if (record === undefined) return true
+      return !missed && record.version < upgrade.version && (record.phase === 'returning' || !isSwitching(record))
+    })
+  const isKnown = status.tally.by === 'records'
+  return isKnown && isRepeatable(status, upgrade) && status.peers.every((peer) => isGone(peer) || isUntouched(peer))
+}
+
+const hasOtherClasses = ({ log }: Known, { classes }: LoggedUpgrade): boolean =>
+  log.some((one) => one.classes.some(({ object }) => !classes.some((own) => own.object === object)))
+
+/** The class is named if the fleet has several, so that the command cannot hit a version that was deployed in the meantime. */
+const stepToUndo = (status: Known, upgrade: LoggedUpgrade): RemedyStep =>
+  step('roll back', hasOtherClasses(status, upgrade) ? upstart`undo ${upgrade.classes[0]!.name}` : upstart`undo`)
+
+const currentNameOf = (status: Known, object: string): string =>
+  findNewestOf(status, object)!.classes.find((one) => one.object === object)!.name
+
+/** The class is named if the fleet has several, because the current directory may belong to another service. */
+export function stepToDeploy(status: Known, upgrade: LoggedUpgrade, text = DEPLOY.text): RemedyStep {
+  if (!hasOtherClasses(status, upgrade)) return step(text, DEPLOY.command)
+  return step(text, upstart`deploy --class ${currentNameOf(status, upgrade.classes[0]!.object)}`)
+}
+
+const stepToAbort = ({ version }: LoggedUpgrade): RemedyStep =>
+  step(`stop version ${version}`, upstart`abort ${version}`)
+const GENERATE = step('generate a replacement', upstart`init --running`)
+const DEPLOY = step('correct it and deploy it', upstart`deploy`)
+
+/** Returns the steps that ship a corrected copy of a version that has been rolled back. */
+export const stepsToRepeat = (version: number, deploy = DEPLOY): RemedyStep[] => [
+  step(`copy version ${version}`, upstart`init --again ${version}`),
+  deploy
+]
+
+/** Whether a version is a release from a service file, or the rollback of one. */
+export function isOfApplication({ log }: Pick<Known, 'log'>, upgrade: LoggedUpgrade): boolean {
+  const { fromServiceFile, application, replaces, classes } = upgrade
+  if (classes.length !== 1) return false
+  if (fromServiceFile === true || application === 'rollback') return true
+  return log.some((one) => one.fromServiceFile === true && replaces.includes(one.hash))
+}
+
+/**
+ * Whether `deploy` gets past a version by itself (SPEC U34). It does if the service comes from a service file, unless it would
+ * have to replace a version of another service too.
+ */
+export function isCorrectedByDeploy(status: Pick<Known, 'log'>, upgrade: LoggedUpgrade): boolean {
+  const { object } = upgrade.classes[0]!
+  const next = { classes: [{ object }], application: upgrade.application && ('release' as const) }
+  const aborted = findOpenAbort(status, next)?.version ?? Number.POSITIVE_INFINITY
+  return (
+    isOfApplication(status, upgrade) &&
+    isOfApplication(status, findNewestOf(status, object)!) &&
+    status.log.every(({ version, classes }) => version < aborted || classes.every((one) => one.object === object))
+  )
+}
+
+function listStepsToReplace(status: Known, upgrade: LoggedUpgrade): RemedyStep[] {
+  if (isCorrectedByDeploy(status, upgrade)) return [stepToDeploy(status, upgrade, 'correct it, and deploy again')]
+  const { version, classes, servers = [] } = upgrade
+  const deploy = stepToDeploy(status, upgrade)
+  // A server is spared the downgrade, since it has no canaries and its replacement inherits the rollback.
+  if (servers.length === 0 && isRepeatable(status, upgrade))
+    return [
+      ...(isWithdrawable(status, upgrade) ? [] : [stepToUndo(status, upgrade)]),
+      ...stepsToRepeat(version, deploy)
+    ]
+  const aborted = findOpenAbort(status, { classes })
+  if (aborted !== undefined && aborted.version <= version) return [GENERATE, deploy]
+  if (aborted !== undefined || status.log.at(-1) === upgrade || needsReplacement(status, upgrade))
+    return [stepToAbort(upgrade), GENERATE, deploy]
+  // An abort would also hit the later versions of other services.
+  const flags = classes.flatMap(({ object }) => ['--class', currentNameOf(status, object)])
+  return [step('generate the next version', upstart`init --running ${flags}`), deploy]
+}
+
+const addsClass = ({ log }: Known, { version, classes }: LoggedUpgrade): boolean =>
+  classes.some(({ object }) => findNewestOf({ log: log.filter((one) => one.version < version) }, object) === undefined)
+
+/** Returns the option that ships a corrected version in place of a faulty, aborted or forked one. */
+export function replaceVersion(status: Known, version: number, when: string | null): RemedyOption {
+  const newest = status.log.at(-1)
+  if (status.fork.length > 0 && newest?.fromServiceFile === true && !hasOtherClasses(status, newest))
+    return option('replace', when, step('merge the commits of all branches, and deploy the result', upstart`deploy`))
+  if (status.fork.length > 0)
+    return option(
+      'replace',
+      when,
+      step('generate a version that replaces all branches', upstart`init --running`),
+      step('merge their changes into it and deploy it', upstart`deploy`)
+    )
+  const upgrade = status.log.find((one) => one.version === version)
+  const steps =
+    upgrade === undefined ? [GENERATE, DEPLOY] : listStepsToReplace(status, findLastReplacement(status, upgrade))
+  return option('replace', when, ...steps)
+}
+
+/** Returns the option that ships the code from before a version, when versions of other services have followed that version. */
+export function appendRollback(status: Known, upgrade: LoggedUpgrade, name: string, when: string | null): RemedyOption {
+  const append = step('ship the previous code as a new version', upstart`undo ${name} --append`)
+  const { classes, application } = upgrade
+  const aborted = findOpenAbort(status, { classes, application: application && 'rollback' })
+  if (aborted === undefined && !needsReplacement(status, upgrade)) return option('roll-back', when, append)
+  const stop = listAbortsOf(status, upgrade).length > 0 ? [] : [stepToAbort(upgrade)]
+  // The hosts that lack an aborted release of an application keep their code, and skip to the next release.
+  if (application !== undefined) return option('roll-back', when, ...stop, append)
+  const skip = step(`generate the version with which peers skip version ${upgrade.version}`, upstart`init --running`)
+  return option('roll-back', when, ...stop, append, skip, stepToDeploy(status, upgrade, 'deploy it unchanged'))
+}
+
+/**
+ * A correction needs no rollback, but it takes time to write, and meanwhile the peers that run the release may serve errors. A
+ * fault that a peer has found before its commit has reached no client.
+ */
+function offerRelief(status: Known, release: LoggedUpgrade): Remedy {
+  const { version } = release
+  const isRunning = listRecords(status, release).some((one) => one.version === version)
+  const isContained = hasFailed(status, release) || listHalting(status, version).length > 0
+  if (!isRunning || (isContained && !hasHalt(status, release)) || !mayUndo(status, release)) return []
+  return [option('roll-back', 'if clients cannot wait for that', stepToUndo(status, release))]
+}
+
+/** Returns the ways on from a faulty version: its successor if that is on its way, or else a rollback where that is possible, and a correction. */
+export function leaveVersion(status: Known, version: number, when: string | null): Remedy {
+  const faulty = status.log.find((one) => one.version === version)
+  if (faulty === undefined || status.fork.length > 0) return [replaceVersion(status, version, when)]
+  const isRelease = isCorrectedByDeploy(status, faulty)
+  // Peers skip a release for any later one.
+  const last = isRelease ? findNewestOf(status, faulty.classes[0]!.object)! : findLastReplacement(status, faulty)
+  if (last !== faulty) {
+    if (isStopped(status, last)) return leaveVersion(status, last.version, when)
+    return advise('wait', `wait for version ${last.version}, which replaces it`, upstart`wait ${last.version}`)
+  }
+  if (isRelease) return [replaceVersion(status, version, when), ...offerRelief(status, faulty)]
+  // The rollback of a version that no peer has installed would only be a detour.
+  const isDirect = (faulty.servers ?? []).length === 0 && isWithdrawable(status, faulty)
+  if (isDirect && isFaulty(status, faulty)) return [replaceVersion(status, version, when)]
+  const instead = replaceVersion(status, version, 'to ship a correction')
+  if (mayUndo(status, faulty)) return [option('roll-back', when, stepToUndo(status, faulty)), instead]
+  const isCurrent = faulty.classes.every(({ object }) => findNewestOf(status, object) === faulty)
+  // The status tells only for the newest version whether it has a rollback. If this one has none, `undo` names the other way.
+  const isOrdinary = faulty.replaces.length === 0 && !addsClass(status, faulty)
+  const mayAppend =
+    isCurrent && isOrdinary && status.log.at(-1) !== faulty && forbidRollback(status, faulty) === undefined
+  return mayAppend
+    ? [appendRollback(status, faulty, faulty.classes[0]!.name, when), instead]
+    : [replaceVersion(status, version, when)]
+}

@@ -1,0 +1,522 @@
+/** Builds a peer's status from the state of its core and its daemon. */
+
+import { getOrInsert, memoize } from '../../../src/caches.ts'
+import { attempt, Refusal } from '../../../src/errors.ts'
+import { isAllRemoved } from '../../../src/overlay/bundles/needed-bundles.ts'
+import type { Peer } from '../../../src/overlay/peer.ts'
+import type { TrustedRoot } from '../../../src/overlay/protocol/events.ts'
+import { targetOf } from '../../../src/overlay/protocol/lifecycle.ts'
+import { hasLeft, isLeaving, type ObjectRecord, type PeerRecord } from '../../../src/overlay/protocol/record.ts'
+import { abortOf, listNextStops } from '../../../src/overlay/rollout/objects/target.ts'
+import { parseRoot } from '../../../src/trust/root.ts'
+import { isLeftOut, replacedHolders } from '../../../src/trust/rotation.ts'
+import type { Entry, Manifest } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion, findApplicationRole } from '../../../src/upgrade/module-names.ts'
+import { findDowngrade, findServer, findUnit, finishTarget } from '../../../src/upgrade/server.ts'
+import { readRollbackFacts } from '../../bundles/release-record.ts'
+import { canRollBack } from '../../bundles/rollback.ts'
+import type { Sandbox } from '../../host/sandbox.ts'
+import { type FailedAddress, mostTelling } from '../../network/dial-failure.ts'
+import type { RelaysReport } from '../../network/relays.ts'
+import { describeRunOf, describeRuns } from '../applications/migration-runs.ts'
+import { independenceOf } from '../applications/offline-hosts.ts'
+import { headlineOf } from '../health/headline.ts'
+import { findUnobserved } from '../health/unobserved.ts'
+import { assess, withFaultFixes } from '../problems/assessment.ts'
+import type { Onsets, Problem } from '../problems/problem.ts'
+import { toSettings } from '../problems/setting-problems.ts'
+import { readConditions } from '../remedies/repairs.ts'
+import { forbidRollback } from '../remedies/server-rollback.ts'
+import { forecastFields } from '../rollout/forecast.ts'
+import { rolloutSteps } from '../rollout/rollout-steps.ts'
+import { schedulesOf } from '../rollout/version-obstacles.ts'
+import { accessPathOf } from './access-paths.ts'
+import { signedIn } from './history.ts'
+import { readLastCalls } from './last-calls.ts'
+import { isHalted, isStayingReady, namer, readableObjects, waitOf, waitsIn } from './peer-status.ts'
+import { readRehearsals } from './rehearsal-status.ts'
+import { listDirectives, withoutRemoved } from './removed-services.ts'
+import { listRosters } from './roster-status.ts'
+import { quantileMs, type ServedCount } from './served-counts.ts'
+import type {
+  Alarm,
+  LoggedUpgrade,
+  ObjectStatus,
+  PauseStatus,
+  PeerStatus,
+  RootStatus,
+  Status,
+  VersionUsage
+} from './status.ts'
+import { peerTraffic, trafficStatusOf } from './traffic-status.ts'
+
+export interface StatusInit
+  extends Pick<
+    Status,
+    | 'tally'
+    | 'release'
+    | 'http'
+    | 'proxies'
+    | 'bundles'
+    | 'upMs'
+    | 'calls'
+    | 'answered'
+    | 'guests'
+    | 'operators'
+    | 'expiring'
+  > {
+  peer: Peer
+  /** The wall-clock time that the peer uses for its decisions, as Unix time in milliseconds. */
+  now: number
+  sandbox: Sandbox
+  /** The problems that this peer's own sources report. */
+  problems: readonly Problem[]
+  /** Remembers from one status to the next when each problem of the fleet was first seen. */
+  onsets?: Onsets
+  joined: boolean
+  served?: readonly ServedCount[]
+  /** The values of `--gateway`. */
+  gateways?: readonly string[]
+  /** Returns true if a peer is unreachable. @default based only on this peer's own dials */
+  isUnreachable?(peer: string): boolean
+  /** Returns the reason why the last dial to a peer failed. */
+  failure(peer: string): FailedAddress | undefined
+  alarms: readonly Alarm[]
+  sent: Readonly<Record<string, number>>
+  relaying: RelaysReport | undefined
+  /** Returns the rollback that was packed with an upgrade, null if it has none, or undefined if its bundle is not on this peer. */
+  rollbackIn(upgrade: { content: Manifest }): string | null | undefined
+  /** Returns the record of a release, null if the upgrade has none, or undefined if its bundle is not on this peer. @default undefined */
+  recordIn?(upgrade: Manifest): string | null | undefined
+  unavailable(object: string): Pick<ObjectStatus, 'unavailableMs' | 'unavailableAt' | 'cutCalls'>
+  progress(object: string): number
+}
+
+export function statusOf(init: StatusInit): Status {
+  const status = withFaultFixes(withReadableReasons(applyUndoRules(withoutRemoved(plainStatus(init), init.peer))))
+  const assessed = { ...status, ...assess(status, init.problems, init.onsets) }
+  const complete = { ...assessed, ...forecastFields(assessed) }
+  const rollouts = rolloutSteps(init.peer, status)
+  return { headline: headlineOf(complete), rollouts, unobserved: findUnobserved(status), ...complete }
+}
+
+/** Marks the newest version as having no rollback if the members of a cluster would refuse the rollback. */
+function applyUndoRules(status: Status): Status {
+  const newest = status.log.at(-1)
+  if (newest === undefined || forbidRollback(status, newest) === undefined) return status
+  return { ...status, log: status.log.with(-1, { ...newest, rollback: false }) }
+}
+
+/**
+ * Adds peer names to messages, which otherwise contain only short peer ids. It also withdraws the times that peers name during a
+ * halt, because a peer consults its guards only after its conditions are met.
+ */
+export function withReadableReasons(status: Status): Status {
+  const named = namer(status.peers)
+  const reasonOf = (peer: PeerStatus, object: string, record: ObjectRecord): string => {
+    const { until, deadline } = waitOf(peer, object)
+    const isPromise = record.phase === 'waiting' && !isStayingReady(record) && (until ?? deadline) !== undefined
+    return isPromise && isHalted(status, object, record.target)
+      ? `waits while the roll-out of version ${record.target} is halted`
+      : named(record.reason)
+  }
+  const inObjects = <One extends ObjectRecord>(peer: PeerStatus, objects: Record<string, One>): Record<string, One> =>
+    Object.fromEntries(
+      Object.entries(objects).map(([name, one]) => [name, { ...one, reason: reasonOf(peer, name, one) }])
+    )
+  const self = status.peers.find((one) => one.self)
+  return {
+    ...status,
+    objects: self === undefined ? status.objects : inObjects(self, status.objects),
+    canaries: (status.canaries ?? []).map((one) => ({ ...one, text: named(one.text) })),
+    halts: (status.halts ?? []).map((one) => ({ ...one, text: named(one.text) })),
+    peers: status.peers.map((one) => ({
+      ...one,
+      objects: inObjects(one, one.objects),
+      ...(one.turn?.reason !== undefined && { turn: { ...one.turn, reason: named(one.turn.reason) } })
+    }))
+  }
+}
+
+function plainStatus(init: StatusInit): Status {
+  const { peer } = init
+  const { log } = peer
+  const records = ownObjects(peer)
+  const usage = new Usage(peer)
+  const objects: Record<string, ObjectStatus> = {}
+  for (const [name, object] of peer.objects) {
+    const record = records[name]!
+    const className = log.schema.at(name, record.version)?.className ?? name
+    const { futures } = object.state
+    const progress = targetOf(object.state.phase) > 0 ? init.progress(name) : 0
+    objects[name] = {
+      ...record,
+      className,
+      entrance: accessPathOf(peer, name, record.version, [...(init.proxies ?? []), ...(init.gateways ?? [])]),
+      futures,
+      futureReason: object.futureSos.reason ?? '',
+      progress,
+      ...init.unavailable(name)
+    }
+  }
+  return {
+    fleet: log.fleet,
+    peer: peer.id,
+    name: peer.annexOf(peer.id).name ?? null,
+    release: init.release,
+    at: new Date(init.now).toISOString(),
+    upMs: Math.round(init.upMs),
+    addresses: [...peer.addresses],
+    http: init.http,
+    proxies: init.proxies ?? [],
+    head: log.head,
+    root: rootStatus(peer),
+    log: log.chain.map((entry) => ({
+      ...loggedUpgrade(peer, entry, usage),
+      ...(isFromServiceFile(entry, init) && { fromServiceFile: true as const }),
+      ...readRollbackFacts(init.recordIn?.(entry.manifest)),
+      ...(entry.hash === log.head.hash ? rollbackOf(entry, init) : {})
+    })),
+    fork: log.fork.map(({ version, hash }) => ({ version, hash })),
+    pauses: listPauses(peer),
+    ...listDirectives(peer),
+    ...describeRuns(peer),
+    tally: init.tally,
+    ...trafficStatusOf(peer),
+    locks: peer.locks.map(({ name, reason, until }) => ({ name, reason, until: new Date(until).toISOString() })),
+    rosters: listRosters(peer),
+    objects,
+    ticket: ticketOf(peer),
+    operators: init.operators ?? [],
+    ...(init.expiring === undefined ? {} : { expiring: init.expiring }),
+    leaving: peer.leaving ?? null,
+    neighbours: [...peer.neighbours.all()],
+    joined: init.joined,
+    peers: peer.records().map((record) => peerStatus(init, record, records)),
+    relayed: init.relaying?.relayed ?? null,
+    sent: { ...init.sent },
+    bundles: init.bundles,
+    calls: init.calls,
+    answered: init.answered,
+    served: (init.served ?? []).map((one) => ({
+      ...one,
+      p50Ms: quantileMs(one.durations, 0.5),
+      p99Ms: quantileMs(one.durations, 0.99)
+    })),
+    guests: init.guests,
+    sandbox: init.sandbox.bwrap === null ? 'none' : 'bwrap',
+    unconfined: init.sandbox.bwrap === null ? { reason: init.sandbox.reason, fix: init.sandbox.fix } : null,
+    problems: toSettings(init.problems),
+    alarms: [...init.alarms]
+  }
+}
+
+function ticketOf({ admission }: Peer): Status['ticket'] {
+  const { own } = admission
+  if (own === undefined) return null
+  return { number: own.number, expires: new Date(own.expires).toISOString(), isGood: admission.isGood(own) }
+}
+
+function rootStatus(peer: Peer): RootStatus {
+  const { roots, statements } = peer
+  const { trust } = roots
+  const { version, hash, expires } = trust.root
+  const status = { version, hash, expires: new Date(expires).toISOString() }
+  // Before the first rotation of the root, no entry or statement can have become invalid, and no key can have been replaced.
+  if (version === 1) return { ...status, lapsed: [], replaced: [] }
+  const chain = trust.roots.map(parsed)
+  const lapsed = new Set([...roots.lapsed(), ...peer.directives.flatMap((one) => (one.isLapsed ? one.hash : []))])
+  const forgotten = signedIn(peer).filter((item) => lapsed.has(item.hash) && !isLeftOut(chain, item))
+  const replaced = trust.isPrivate ? replacedHolders(chain) : []
+  return {
+    ...status,
+    lapsed: forgotten.map((item) => item.hash),
+    replaced: replaced.filter((id) => statements.revokedUpTo(id) === 0)
+  }
+}
+
+/** Caches parsed roots, because the status is requested often and roots never change. */
+const parsed = memoize((root: TrustedRoot) => parseRoot(root.bytes))
+
+function isFromServiceFile({ manifest }: Entry, { recordIn }: StatusInit): boolean {
+  const record = recordIn?.(manifest)
+  return record === undefined ? manifest.classes.every((one) => decodeVersion(one).kind === 'release') : record !== null
+}
+
+function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
+  const { log, statements } = peer
+  const { version, hash, manifest } = entry
+  const objectOf = (name: string): string => log.schema.find(name, version)?.object ?? name
+  const objects = manifest.classes.map(({ to }) => objectOf(to))
+  const isPending = usage.listBehind(objects, version - 1).length > 0
+  const application = findApplicationRole(manifest.classes)
+  return {
+    version,
+    hash,
+    description: manifest.description,
+    replaces: manifest.replaces ?? [],
+    aborted: log.schema.replaced.has(hash) || (statements.abort(hash) !== undefined && !isAllRemoved(peer, entry)),
+    ...(application && { application }),
+    ...(application === 'rollback' && { restores: decodeVersion(manifest.classes[0]!).repeats }),
+    retired: statements.retired(hash) !== undefined,
+    ordered: listCommandsInEffect(statements, entry),
+    servers: listServers(peer, entry),
+    migrates: manifest.classes.filter(({ transform }) => transform !== null).map(({ to }) => objectOf(to)),
+    ...(isPending && { schedules: schedulesOf(manifest) }),
+    ...independenceOf(manifest),
+    ...describeRunOf(peer, entry),
+    ...(isAvailable(peer, entry) && { available: true as const }),
+    ...(isStored(peer, entry) && { stored: true as const }),
+    rehearsed: manifest.rehearsed ?? [],
+    evidence: version < log.head.version ? usage.of(objects, version) : null,
+    classes: manifest.classes.map(({ to, interface: { calls } }) => ({
+      name: to,
+      object: objectOf(to),
+      calls,
+      ...(peer.removed.has(objectOf(to)) && { removed: true as const })
+    }))
+  }
+}
+
+function isStored({ pieces }: Peer, { manifest: { bundle } }: Entry): boolean {
+  const [held, all] = pieces.pieceCounts(bundle.sha256)
+  return all > 0 && held === all
+}
+
+const isAvailable = (peer: Peer, entry: Entry): boolean =>
+  isStored(peer, entry) ||
+  [...peer.neighbours.all()].some((one) => peer.pieces.isSeeder(one, entry.manifest.bundle.sha256))
+
+function listServers({ log }: Peer, { version, manifest }: Entry): NonNullable<LoggedUpgrade['servers']> {
+  return manifest.classes.flatMap((one) => {
+    const server = findServer(one)
+    if (server === undefined) return []
+    const { ports = [], finish = false, undo = null, beforeStop } = server
+    const object = log.schema.find(one.to, version)?.object ?? one.to
+    const unit = findUnit(one)?.name
+    const optional = { ...(unit && { unit }), ...(beforeStop && { beforeStop }) }
+    return [{ object, ports, finish, undo, downgradeTo: findDowngrade(one) ?? null, ...optional }]
+  })
+}
+
+function rollbackOf(entry: Entry, { peer, rollbackIn }: StatusInit): Pick<LoggedUpgrade, 'rollback'> {
+  if (entry.version === 1) return { rollback: false }
+  const hashed = ({ hash, manifest }: Entry) => ({ hash, content: manifest })
+  const before = peer.log.chain.find((one) => entry.manifest.replaces?.includes(one.hash) && one.hash === entry.parent)
+  const rollback = canRollBack(hashed(entry), before && hashed(before), rollbackIn)
+  return rollback === undefined ? {} : { rollback }
+}
+
+function listCommandsInEffect(
+  statements: Peer['statements'],
+  { hash, manifest }: Entry
+): NonNullable<LoggedUpgrade['ordered']> {
+  const retired = statements.retired(hash)?.body
+  const orders = {
+    approve: statements.approved(hash),
+    hasten: statements.hastened(hash),
+    forget: statements.forgotten(hash),
+    retire: retired?.what === 'retire' && !retired.callers,
+    finish: manifest.classes.some((one) => findServer(one)?.finish) && statements.approved(finishTarget(hash))
+  }
+  return (Object.keys(orders) as (keyof typeof orders)[]).filter((what) => orders[what])
+}
+
+function listPauses(peer: Peer): PauseStatus[] {
+  const { log, statements } = peer
+  const time = peer.timeAt(peer.now)
+  // Ignore pauses of replaced, aborted or removed upgrades, because no peer starts those upgrades anyway.
+  const open = log.chain.filter(
+    (entry) => !log.schema.replaced.has(entry.hash) && abortOf(peer, entry) === undefined && !isAllRemoved(peer, entry)
+  )
+  const pauses = [...open, ...log.fork, null].flatMap((entry) => statements.pauses(entry?.hash ?? null, time))
+  const waits = presentRecords(peer).flatMap(({ objects }) => Object.values(objects).map((one) => one.why?.statement))
+  return [...new Set(pauses)].map(({ hash, keys, body, expires }) => ({
+    hash,
+    target: body.what === 'pause' ? body.target : null,
+    of: body.what === 'pause' ? (body.of ?? null) : null,
+    note: body.note,
+    expires: new Date(expires).toISOString(),
+    keys: [...keys],
+    holds: waits.filter((statement) => statement === hash).length
+  }))
+}
+
+/** @param own the up-to-date records of this peer's own objects */
+function peerStatus(
+  { peer, failure, relaying, isUnreachable }: StatusInit,
+  record: PeerRecord,
+  own: Readonly<Record<string, ObjectRecord>>
+): PeerStatus {
+  const { group, labels, addresses, head, objects } = record
+  const self = record.peer === peer.id
+  const isConnected = self || peer.neighbours.isConnected(record.peer)
+  const annex = peer.annexOf(record.peer)
+  const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = annex
+  const { takesTurns, repairsInTurn, takesAcceptances, turn, restarts, voting, architecture } = annex
+  const { ports, previousStates, appliesMinReady, backupAt, rebootNeed, recentTurns, boot } = annex
+  const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
+  return {
+    peer: record.peer,
+    name: name ?? null,
+    formerName: formerName ?? null,
+    release: annex.release ?? null,
+    self,
+    left: hasLeft(record),
+    leaving: !hasLeft(record) && isLeaving(record, peer.statements),
+    excluded: peer.statements.excludedAnywhere(record.peer),
+    connected: isConnected,
+    via: relaying?.via[record.peer] ?? null,
+    gone: peer.isGone(record),
+    missed:
+      !self && !peer.isGone(record) && (isUnreachable?.(record.peer) ?? peer.neighbours.isUnreachable(record.peer)),
+    group,
+    ticket: ticketNumberOf(peer, record),
+    labels,
+    addresses,
+    duplicates: duplicates === undefined ? null : [...duplicates],
+    unreached: failed === undefined ? null : { cause: failed.cause, text: failed.text },
+    head,
+    objects: self ? { ...own } : readableObjects(objects),
+    ...waitsIn(annex),
+    ...(annex.dropsOldCode === true && findSkips(peer, record, self ? own : objects)),
+    health: { ...health },
+    finish: { ...finish },
+    lastBackupAt: backupAt === undefined ? null : new Date(backupAt * 1000).toISOString(),
+    ...(architecture === undefined ? {} : { architecture }),
+    ...(rebootNeed === undefined ? {} : { rebootNeed }),
+    ...(annex.forcedStops && { forcedStops: annex.forcedStops }),
+    ...(annex.workers && { workers: annex.workers }),
+    ...(annex.workerKills && { workerKills: annex.workerKills }),
+    ...(annex.isUnconfined && { isUnconfined: true }),
+    ...readRehearsals(annex),
+    ...(annex.migrations && { migrations: annex.migrations }),
+    ...(previousStates === undefined ? {} : { previousStates: [...previousStates] }),
+    ...(annex.givenUpStates && { givenUpStates: [...annex.givenUpStates] }),
+    traffic: peerTraffic(peer, record),
+    faults: (faults ?? []).map((fault) => ({ ...fault, fix: '' })),
+    ...(reportsAll === undefined ? {} : { listeners: [...listeners], reportsAll }),
+    ...(appliesMinReady === undefined ? {} : { appliesMinReady }),
+    incarnation: record.incarnation,
+    ...(takesTurns === undefined ? {} : { takesTurns }),
+    ...(repairsInTurn && { repairsInTurn }),
+    ...(takesAcceptances && { takesAcceptances }),
+    ...(annex.obeys && { obeys: annex.obeys }),
+    ...(annex.startId && { startId: annex.startId }),
+    ...(annex.oldCodeFailures && { oldCodeFailures: annex.oldCodeFailures }),
+    ...readConditions(annex),
+    ...(record.permit?.holding === true && { holdsPermit: true }),
+    ...(voting && { voting }),
+    ...(recentTurns && { recentTurns }),
+    ...(annex.recentTasks && { recentTasks: annex.recentTasks }),
+    ...(boot && { boot }),
+    ...(annex.patch && { patch: annex.patch }),
+    ...(annex.untriedPatches && { untriedPatches: annex.untriedPatches }),
+    ...(turn === undefined ? {} : { turn }),
+    ...(restarts === undefined ? {} : { restarts }),
+    ...(ports === undefined ? {} : { ports: [...ports] })
+  }
+}
+
+function findSkips(peer: Peer, record: PeerRecord, objects: PeerRecord['objects']): Pick<PeerStatus, 'skips'> {
+  const { schema } = peer.log
+  const skips = Object.entries(objects).flatMap(([object, { version, entry, highest, failed }]) => {
+    const held = schema.at(object, version)?.entry.hash
+    if (held?.startsWith(entry) !== true || highest > version) return []
+    const subject = { peer: record.peer, labels: record.labels }
+    const hasFailed = (one: { version: number }): boolean => failed.some((failure) => failure.version === one.version)
+    const stops = listNextStops(peer, object, { version, entry: held }, subject, peer.timeAt(peer.now), hasFailed)
+    const passed = schema
+      .versions(object)
+      .filter((one) => one.version > version && one.version < (stops.at(-1)?.version ?? 0))
+    const skipped = passed.filter((one) => !stops.includes(one) && !schema.replaced.has(one.entry.hash))
+    return skipped.length === 0 ? [] : [[object, skipped.map((one) => one.version)] as const]
+  })
+  return skips.length === 0 ? {} : { skips: Object.fromEntries(skips) }
+}
+
+function ticketNumberOf({ roots }: Peer, { ticket }: PeerRecord): number | null {
+  const opened = ticket === undefined ? undefined : attempt(() => roots.trust.openTicket(ticket))
+  return opened === undefined || opened instanceof Refusal ? null : opened.number
+}
+
+/** A peer without an address is never dialled, so it has no recorded failure. A failure is synthesized for it instead. */
+const failureOf = (record: PeerRecord, failure: FailedAddress | undefined): FailedAddress | undefined =>
+  record.addresses.length === 0 && !hasLeft(record) ? mostTelling([]) : failure
+
+/** Returns up-to-date records of this peer's objects. The reasons in its signed record may contain older figures. */
+function ownObjects(peer: Peer): Record<string, ObjectRecord> {
+  const objects: Record<string, ObjectRecord> = {}
+  for (const [name, object] of peer.objects) {
+    const since = peer.objectRecords[name]?.since
+    objects[name] = { ...object.record(), ...(since === undefined ? {} : { since }) }
+  }
+  return readableObjects(objects)
+}
+
+// ---- What still uses a version
+
+const MAX_BEHIND = 8
+
+const presentRecords = (peer: Peer): PeerRecord[] => peer.records().filter((record) => !peer.isGone(record))
+
+/** What uses the versions of the upgrade log at one moment. It reads the records once, because a status covers every version. */
+export class Usage {
+  readonly #peer: Peer
+  readonly #records: readonly PeerRecord[]
+  readonly #callers: VersionUsage['callers']
+  readonly #lastCalls = new Map<string, (version: number) => number>()
+
+  constructor(peer: Peer) {
+    this.#peer = peer
+    this.#records = presentRecords(peer)
+    this.#callers = listCallers(peer, this.#records)
+  }
+
+  /** Returns what uses this version of the objects, or an older one. */
+  of(objects: readonly string[], version: number): VersionUsage {
+    const { schema } = this.#peer.log
+    const lastCallOf = (object: string): number =>
+      getOrInsert(this.#lastCalls, object, () => readLastCalls(this.#peer, object))(version)
+    const lastCall = Math.max(0, ...objects.map(lastCallOf))
+    return {
+      behind: this.listBehind(objects, version),
+      callers: this.#callers.filter(
+        ({ calls, at }) => at <= version && objects.includes(schema.lineageOf(calls) ?? '')
+      ),
+      lastCall: lastCall === 0 ? null : new Date(lastCall).toISOString()
+    }
+  }
+
+  /** Lists the peers that run this version or an older one. The view always includes the peers that are furthest behind. */
+  listBehind(objects: readonly string[], version: number): VersionUsage['behind'] {
+    const { view, removed } = this.#peer
+    const found = this.#records.flatMap((record) =>
+      objects.flatMap((object) => {
+        const runs = record.objects[object]?.version ?? 0
+        if (runs === 0 || runs > version || removed.has(object)) return []
+        const heardAt = new Date(view.lastSeenAt(record.peer)).toISOString()
+        return [{ peer: record.peer, object, version: runs, heardAt }]
+      })
+    )
+    return found.sort((a, b) => a.version - b.version).slice(0, MAX_BEHIND)
+  }
+}
+
+/** Lists the calls that classes declare. It considers each class from its oldest running version to its newest. */
+function listCallers({ log, removed }: Peer, records: readonly PeerRecord[]): VersionUsage['callers'] {
+  const found: VersionUsage['callers'] = []
+  for (const [object, versions] of log.schema.lineages) {
+    if (removed.has(object)) continue
+    const runs = (record: PeerRecord) => record.objects[object]?.version ?? 0
+    const oldest = Math.min(...records.map(runs).filter((one) => one > 0))
+    for (const one of versions.filter((known) => known.version >= oldest)) {
+      const { interface: own, past, future } = one.upgrade
+      const sos = [past, future].flatMap((so) => (so === null || so === 'subtype' ? [] : [so.interface]))
+      const runner = records.find((record) => runs(record) === one.version)?.peer ?? null
+      for (const [calls, at] of [own, ...sos].flatMap((face) => Object.entries(face.calls)))
+        found.push({ class: one.className, version: one.version, peer: runner, calls, at })
+    }
+  }
+  return found
+}

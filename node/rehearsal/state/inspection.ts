@@ -1,0 +1,75 @@
+/**
+ * Reads the states of a rehearsal, in a sandboxed process. The rehearsed code has written these files, and SQLite follows what it
+ * finds in them: a journal can name another file to delete, and a directory can be a symlink that leads out of the copy.
+ */
+
+import { getOrInsert } from '../../../src/caches.ts'
+import { ChangeWatch } from '../../application/change-watch.ts'
+import parkState from '../../application/parked-state.ts'
+import { filesOf, ObjectState } from '../../sqlite/object-state.ts'
+import { listLaterWrites } from '../applications/later-writes.ts'
+import type { Outcome } from '../coverage.ts'
+import { type FormResult, REHEARSED } from '../form-trial.ts'
+import type { CollectionCounts } from '../report.ts'
+import { type Inventory, takeInventory } from './inventory.ts'
+import { compareCounts, compareStates, countCollections, type StoredUnit } from './losses.ts'
+import { type Converted, listWritten, type Written } from './written-values.ts'
+
+export interface Counted extends Pick<Outcome, 'findings' | 'gaps'> {
+  collections: CollectionCounts[]
+}
+
+/** How the states of one rehearsal are read. */
+export interface Reading {
+  isLegacy: boolean
+  /** The only paths that hold data, if the version says so. */
+  data?: readonly string[]
+}
+
+/** A state no longer changes once it is first compared, or else it is not compared again. */
+const inventories = new Map<string, Inventory>()
+
+const inventoryOf = (state: string, { data }: Reading): Inventory =>
+  getOrInsert(inventories, state, () => takeInventory(state, data))
+
+const watches = new Map<string, ChangeWatch>()
+
+const INSPECTIONS = {
+  async beginWatch(state: string, data: readonly string[]): Promise<null> {
+    // A database that cannot be checkpointed counts as changed if the start checkpoints it.
+    watches.set(state, await ChangeWatch.begin(filesOf(state, 'object'), { data, scratch: [] }, () => undefined))
+    return null
+  },
+  /** Returns whether the data has changed since `beginWatch`. */
+  async endWatch(state: string): Promise<boolean> {
+    const watch = watches.get(state)
+    if (watch === undefined) throw new Error('the data was not being watched')
+    watches.delete(state)
+    return await watch.end()
+  },
+  count(snapshot: string, upgraded: string, reading: Reading): Counted {
+    const [before, after] = [inventoryOf(snapshot, reading), takeInventory(upgraded, reading.data)]
+    const { findings, gaps } = compareCounts(before, after, reading.isLegacy)
+    // A table that could not be counted must not be shown as absent.
+    const collections = countCollections(before, after).filter(
+      (one) => one.unit !== 'row' || !gaps.some(({ kind, name }) => kind === 'table' && name === one.name)
+    )
+    return { findings, gaps, collections }
+  },
+  compare: (snapshot: string, restored: string, unit: StoredUnit, reading: Reading, onlyLosses: boolean): Outcome =>
+    compareStates(inventoryOf(snapshot, reading), inventoryOf(restored, reading), unit, reading.isLegacy, onlyLosses),
+  listWritten: (snapshot: string, written: string, reading: Reading, converted: Converted): Written =>
+    listWritten(inventoryOf(snapshot, reading), takeInventory(written, reading.data), converted),
+  listLaterWrites,
+  parkState,
+  readForm(directory: string): FormResult | null {
+    using store = new ObjectState(directory)
+    return (store.space('object').get(REHEARSED) as unknown as FormResult | undefined) ?? null
+  }
+}
+
+export type Inspections = typeof INSPECTIONS
+
+export default function inspect(name: keyof Inspections, ...args: unknown[]): unknown {
+  return Reflect.apply(INSPECTIONS[name], undefined, args)
+}

@@ -1,0 +1,49 @@
+/** The rehearsal's handle on the sandboxed process that reads its states (`inspection.ts`). */
+import { extname, join } from 'node:path'
+import { errorMessage } from '../../../src/error-codes.ts'
+import type { InspectingProcess } from '../../host-protocol/host.ts'
+import type { RehearsalPlan } from '../plan.ts'
+import type { Inspections } from './inspection.ts'
+
+const MODULE = join(import.meta.dirname, `inspection${extname(import.meta.filename)}`)
+
+/** A state could not be read, for example because the memory did not suffice. That says nothing about the version. */
+export class NotInspected extends Error {}
+
+/** Starts its process when it is first needed, and kills that process when the rehearsal is stopped. */
+export class Inspector implements AsyncDisposable {
+  readonly #plan: Pick<RehearsalPlan, 'host' | 'snapshot' | 'work' | 'signal'>
+  #process: Promise<InspectingProcess> | undefined
+  readonly #stop = (): void => void this[Symbol.asyncDispose]()
+
+  constructor(plan: Pick<RehearsalPlan, 'host' | 'snapshot' | 'work' | 'signal'>) {
+    this.#plan = plan
+  }
+
+  /** @throws NotInspected */
+  async run<Name extends keyof Inspections>(
+    name: Name,
+    ...args: Parameters<Inspections[Name]>
+  ): Promise<Awaited<ReturnType<Inspections[Name]>>> {
+    const { host, snapshot, work, signal } = this.#plan
+    signal?.throwIfAborted()
+    signal?.addEventListener('abort', this.#stop)
+    try {
+      // SQLite has to write to a copy in order to recover it.
+      this.#process ??= host.warmInspection(MODULE, [snapshot, work])
+      return (await (await this.#process).run(name, ...args)) as Awaited<ReturnType<Inspections[Name]>>
+    } catch (cause) {
+      await this[Symbol.asyncDispose]()
+      throw new NotInspected(`a copy of the state could not be read: ${errorMessage(cause)}`, { cause })
+    } finally {
+      signal?.removeEventListener('abort', this.#stop)
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    const starting = this.#process
+    this.#process = undefined
+    // A process that did not start is reported by `run`.
+    await (await starting?.catch(() => undefined))?.kill()
+  }
+}

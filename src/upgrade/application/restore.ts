@@ -1,0 +1,44 @@
+/**
+ * Describes a rollback that returns to kept data (SPEC L31). It is the ordinary rollback of a release with the constraint
+ * `restore`, so a peer waits whether it gets the rollback before its directive, or runs a release that knows neither.
+ */
+import { z } from 'zod'
+import { hashSchema, nameSchema, peerIdSchema } from '../../names.ts'
+import type { ClassUpgrade, Manifest } from '../manifest.ts'
+
+/** A directive with this many copies leaves room for four signatures. */
+export const MAX_RESTORED_COPIES = 16
+
+/** The name of a state that a peer keeps after a migration. It contains the version that wrote the state, and a time. */
+export const KEPT_COPY = /^version-(\d+)-until-(\d+)$/
+
+export const restoreOrderSchema = z.strictObject({
+  /** The hash of the rollback. */
+  target: hashSchema,
+  object: nameSchema,
+  /** The copy to which each peer returns. */
+  copies: z.record(peerIdSchema, z.string().max(64).regex(KEPT_COPY))
+})
+
+export type RestoreOrder = z.infer<typeof restoreOrderSchema>
+
+/** Returns the version whose code and data a rollback restores, or undefined for any other version. */
+export const findRestore = ({ schedule }: Pick<ClassUpgrade, 'schedule'>): number | undefined =>
+  schedule.constraints.find((one) => one.kind === 'restore')?.to
+
+/** Turns the rollback of a release into one that returns to the data of version `to`. */
+export const withRestore = (rollback: Manifest, to: number): Manifest => ({
+  ...rollback,
+  classes: rollback.classes.map(({ schedule, ...one }) => ({
+    ...one,
+    schedule: { ...schedule, constraints: [...schedule.constraints, { kind: 'restore', to }] }
+  }))
+})
+
+export const withoutRestore = (rollback: Manifest): Manifest => ({
+  ...rollback,
+  classes: rollback.classes.map(({ schedule, ...one }) => ({
+    ...one,
+    schedule: { ...schedule, constraints: schedule.constraints.filter(({ kind }) => kind !== 'restore') }
+  }))
+})

@@ -1,0 +1,132 @@
+/**
+ * Decides which releases of a service file a peer skips (SPEC L26). Each release brings the application's own migration tool, which
+ * converts the data of any earlier release. The rule reads only the manifests, so it works when the bundles are gone.
+ *
+ * Whether an entry is valid never depends on this rule, because peers of all releases have to judge the upgrade log alike.
+ */
+
+import { memoize } from '../../caches.ts'
+import type { Entry } from '../manifest.ts'
+import { decodeMigration, decodeVersion } from '../module-names.ts'
+import type { LineageVersion, Schema, Step } from '../version-schema.ts'
+import { findRestore } from './restore.ts'
+import { listSharedEntries } from './shared-code.ts'
+
+export interface HeldVersion {
+  version: number
+  entry: string
+}
+
+interface Hop {
+  target: LineageVersion
+  isSkippable: boolean
+}
+
+/** Whether the step to a version only replaces the code, or runs a migration that any later release runs too. */
+function isSkippable(schema: Schema, lineage: string, target: LineageVersion, from: string): boolean {
+  const { upgrade } = target
+  if (!decodeVersion(upgrade).isOfApplication) return false
+  const way = schema.wayTo(lineage, target, from)
+  return way !== undefined && decodeMigration(upgrade.to, way.transform) !== 'revert'
+}
+
+/** A rollback that has a way from an earlier version makes the releases in between needless. Removes those from the end of `hops`. */
+function dropBypassed(hops: Hop[], held: HeldVersion, { upgrade: { ways = [] } }: LineageVersion): void {
+  for (let count = hops.length - 1; count >= 0 && hops[count]!.isSkippable; count--) {
+    const from = hops[count - 1]?.target.entry.hash ?? held.entry
+    if (ways.some(({ entry }) => entry === from)) hops.length = count
+  }
+}
+
+/**
+ * Returns the versions that a peer installs, in order, to get from `held` to the newest version that is not replaced.
+ * @param last the highest version to consider
+ * @param mustStop whether the peer has a reason of its own not to skip a version
+ * @param hasFailed whether the peer has failed to install a version
+ * @param isAborted whether an abort stops a version
+ */
+export function listStops(
+  schema: Schema,
+  lineage: string,
+  held: HeldVersion,
+  last = Number.POSITIVE_INFINITY,
+  mustStop: (one: LineageVersion) => boolean = () => false,
+  hasFailed: (one: LineageVersion) => boolean = () => false,
+  isAborted: (one: LineageVersion) => boolean = () => false
+): LineageVersion[] {
+  const hops: Hop[] = []
+  for (const target of schema.versions(lineage)) {
+    if (target.version <= held.version || target.version > last || schema.replaced.has(target.entry.hash)) continue
+    if (decodeVersion(target.upgrade).kind === 'rollback') dropBypassed(hops, held, target)
+    const from = hops.at(-1)?.target.entry.hash ?? held.entry
+    // A peer that cannot run `revert` would never get further. It goes forward on its current data, as it does for a correction.
+    const previous = hops.at(-1)?.target
+    const cannotRevert = (): boolean => (previous ? isAborted(previous) : hasFailed(target) || isAborted(target))
+    const mayPass =
+      (decodeVersion(target.upgrade).runsRevert && cannotRevert()) || isSkippable(schema, lineage, target, from)
+    hops.push({ target, isSkippable: mayPass && !mustStop(target) })
+  }
+  const stops: LineageVersion[] = []
+  /** Whether a release follows, and the peer may skip everything before that release. */
+  let isCovered = false
+  for (const { target, isSkippable } of hops.toReversed()) {
+    const isSkipped: boolean = isCovered && isSkippable
+    if (!isSkipped) stops.push(target)
+    isCovered = isSkipped || decodeVersion(target.upgrade).kind === 'release'
+  }
+  return stops.reverse()
+}
+
+/** Returns the migration with which a peer can get from `held` to `target` in one step, or undefined if there is none. */
+export function findWay(schema: Schema, lineage: string, target: LineageVersion, held: HeldVersion): Step['way'] {
+  const way = schema.wayTo(lineage, target, held.entry)
+  if (way !== undefined || decodeVersion(target.upgrade).kind !== 'release') return way
+  // Only the peer knows what has failed or has been aborted.
+  const mayBe = (): boolean => true
+  const [first, ...others] = listStops(schema, lineage, held, target.version, undefined, mayBe, mayBe)
+  return first === target && others.length === 0 ? { transform: target.upgrade.transform } : undefined
+}
+
+/**
+ * Places the version that a peer runs among the versions before its target. A peer that has missed both a release and its rollback
+ * already runs what that rollback restores, so it has skipped nothing. Nor does a replaced version count as skipped, because its
+ * correction is written for the peers that do not have it.
+ * @returns the newest version before the target that has the same code, and whether other versions follow that one
+ */
+export function locateHeld(schema: Schema, lineage: string, held: number, target: number) {
+  const between = schema.versions(lineage).filter(({ version }) => version > held && version < target)
+  const alike = [held]
+  for (const { version, upgrade } of between) {
+    const { kind, repeats } = decodeVersion(upgrade)
+    if (kind === 'rollback' && alike.includes(repeats!)) alike.push(version)
+  }
+  const reached = alike.at(-1)!
+  return {
+    reached,
+    isSkipping: between.some(({ version, entry }) => version > reached && !schema.replaced.has(entry.hash))
+  }
+}
+
+/** The newest release can still be rolled back, and peers that are behind then install the release before it. */
+const CURRENT_RELEASES = 2
+
+/** Returns the entries that every peer skips, whatever version it runs, and that hold no files of another. Only their adapters can still be of use. */
+export const listSuperseded = memoize((schema: Schema): ReadonlySet<Entry> => {
+  const [superseded, inUse] = [new Set<Entry>(), new Set<string>()]
+  for (const versions of schema.lineages.values()) {
+    let laterReleases = 0
+    for (const { upgrade, entry } of versions.toReversed()) {
+      const { kind, isOfApplication, runsRevert } = decodeVersion(upgrade)
+      const changesData = runsRevert || findRestore(upgrade) !== undefined
+      const isSkipped = isOfApplication && !changesData && laterReleases >= CURRENT_RELEASES
+      const isNewest = entry === versions.at(-1)!.entry
+      if (isSkipped) superseded.add(entry)
+      else for (const hash of [entry.hash, ...listSharedEntries(upgrade, isNewest)]) inUse.add(hash)
+      if (schema.replaced.has(entry.hash)) continue
+      const isAppendedRevert = changesData && entry.manifest.replaces === undefined
+      if (kind === 'release') laterReleases += 1
+      else if (!isOfApplication || isAppendedRevert) laterReleases = 0
+    }
+  }
+  return new Set([...superseded].filter((entry) => !inUse.has(entry.hash)))
+})

@@ -1,0 +1,119 @@
+/** Tests that clients reach the services of a practice fleet, and that its peers take settings (SPEC C62). */
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { mkdtemp, writeFile } from 'node:fs/promises'
+import { type AddressInfo, createServer } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { PORT_STEP } from '../../../../../node/fleet/practice-settings.ts'
+import { probePort } from '../../../../../node/os/listening-ports.ts'
+import { freePort } from '../../../../harness/free-port.ts'
+import { removeDirectory } from '../../../../harness/removal.ts'
+import { inProcess } from '../../in-process.ts'
+
+const PYTHON = '/usr/bin/python3'
+
+/** Returns a port that is free for the first peer and for the second. */
+async function freePorts(): Promise<number> {
+  const port = await freePort()
+  const isFree = port + PORT_STEP <= 65_535 && typeof (await probePort(port + PORT_STEP)) === 'number'
+  return isFree ? port : await freePorts()
+}
+
+const readText = async (url: string): Promise<string> => await (await fetch(url)).text()
+
+describe('a practice fleet', function () {
+  this.timeout(600_000)
+  let directory: string
+  let dashboard: number
+  let url: string
+  const run = (line: string) => inProcess(directory, line.split(' '), 'upstart')
+  const upstart = async (line: string, expected = 0): Promise<any> => {
+    const { code, out, error } = await run(`${line} --json`)
+    assert.equal(code, expected, `upstart ${line}: ${error}${out}`)
+    return JSON.parse(out)
+  }
+
+  before(async function () {
+    if (!existsSync(PYTHON)) this.skip() // lacks: python3
+    directory = await mkdtemp(join(tmpdir(), 'upstart-practice-'))
+    dashboard = await freePorts()
+    await upstart(`fleet new --local 2 --set http=0.0.0.0:${dashboard}`)
+  })
+  after(async () => {
+    if (directory === undefined) return
+    await upstart('fleet stop')
+    removeDirectory(directory)
+  })
+
+  it('C62: "fleet new" gives each peer its own port', async () => {
+    for (const port of [dashboard, dashboard + PORT_STEP])
+      assert.equal((await fetch(`http://127.0.0.1:${port}/metrics`)).status, 200)
+  })
+
+  it('C62: "deploy" prints the URL of an application, which needs neither a listener nor a label', async () => {
+    await writeFile(join(directory, 'Procfile'), `web: ${PYTHON} -m http.server --bind 127.0.0.1 $PORT\n`)
+    await writeFile(join(directory, 'index.html'), 'desk')
+    await upstart('init --app --one --class Desk')
+    const { code, out, error } = await run('deploy')
+    assert.equal(code, 0, error + out)
+    url = /^Desk is at (http:\S+) \(practice-1\)$/m.exec(out)?.[1] ?? assert.fail(out)
+    assert.equal(await readText(url), 'desk')
+    assert.doesNotMatch(out, /no listener|other problem/)
+    assert.deepEqual((await upstart('deploy')).listeners, [{ host: 'practice-1', service: 'Desk', url }])
+  })
+
+  it('C62: "host add --set" opens a gateway on each peer without a restart, and can be repeated', async () => {
+    await upstart('init cart --class Cart')
+    await upstart('deploy cart')
+    const line = `host add --set gateway+=Cart=0.0.0.0:${await freePorts()}`
+    const { restarted, listeners } = await upstart(line)
+    assert.deepEqual([restarted, listeners.length], [[], 2])
+    const call = async (at: number, method: string, args: string[], headers = {}) =>
+      (
+        await fetch(`${listeners[at].url}call/Cart/${method}`, { method: 'POST', body: JSON.stringify(args), headers })
+      ).json()
+    await call(1, 'put', ['ann', 'apples'])
+    assert.equal(await call(0, 'get', ['ann']), null)
+    assert.equal(await call(0, 'get', ['ann'], { 'upstart-peer': 'practice-2' }), 'apples')
+    assert.deepEqual((await upstart(line)).listeners, listeners)
+  })
+
+  it('restarts only the named peer for a label, and returns to its settings if it does not start', async () => {
+    assert.deepEqual((await upstart('host add admin@practice-2 --set label+=ring=early')).restarted, ['practice-2'])
+    const { peers } = await upstart('status')
+    assert.deepEqual(
+      peers.filter((one: any) => one.labels.ring === 'early').map((one: any) => one.name),
+      ['practice-2']
+    )
+    const { error } = await upstart('host add practice-2 --set record-requests=missing/r --set http=unix:missing/s', 1)
+    assert.match(error.message, /previous settings/)
+    assert.equal((await fetch(`http://127.0.0.1:${dashboard + PORT_STEP}/metrics`)).status, 200)
+  })
+
+  it('refuses a port that is in use, an unknown peer, and settings without --local', async () => {
+    await using server = createServer().listen(0, '127.0.0.1')
+    await once(server, 'listening')
+    for (const [line, message] of [
+      [`host add practice-1 --set proxy+=Desk=0.0.0.0:${(server.address() as AddressInfo).port}`, /another program/],
+      [`host add practice-1 --set proxy+=Desk=0.0.0.0:${dashboard + PORT_STEP}`, /practice-2 uses that port/],
+      ['host add admin@web-1', /peers are practice-1, practice-2/],
+      ['fleet new practice --set allow=network', /add --local/]
+    ] as const)
+      assert.match((await upstart(line, 2)).error.message, message)
+  })
+
+  it('starts again with its name, its size and its listeners', async () => {
+    await upstart('fleet stop')
+    assert.equal((await upstart('fleet new --local')).peers.length, 2)
+    assert.equal(await readText(url), 'desk')
+  })
+
+  it('says that the listener of a removed service stays closed, instead of waiting for it', async () => {
+    await upstart('remove Desk --force')
+    const { listeners, notes } = await upstart(`host add practice-1 --set proxy+=Desk=0.0.0.0:${await freePorts()}`)
+    assert.deepEqual(listeners, [])
+    assert.match(notes.join(), /stays closed, because its service has been removed/)
+  })
+})

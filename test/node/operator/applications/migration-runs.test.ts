@@ -1,0 +1,193 @@
+/** What the status and the commands make of the runs of `migrateOnce` (SPEC L40, L44, L45). */
+import assert from 'node:assert/strict'
+import { checkOldCode } from '../../../../node/cli/authoring/undo-schema.ts'
+import { orderRun, orderStop } from '../../../../node/cli/rollout/migration-orders.ts'
+import { listRunWaits } from '../../../../node/cli/watching/wait-progress.ts'
+import { nameRunHost } from '../../../../node/operator/applications/run-hosts.ts'
+import type { RunStatus } from '../../../../node/operator/applications/run-status.ts'
+import { assess } from '../../../../node/operator/problems/assessment.ts'
+import { isFaulty, leaveVersion } from '../../../../node/operator/remedies/version-remedies.ts'
+import { forecast } from '../../../../node/operator/rollout/forecast.ts'
+import type { Status } from '../../../../node/operator/status/status.ts'
+import { formatRemedy } from '../../../../src/remedy.ts'
+import { MAX_DIRECTIVES } from '../../../../src/statements/statement.ts'
+import { FakeFleet, MEMBERS } from '../../cli/fake-fleet.ts'
+
+const [ASKED, NAMED] = MEMBERS as [string, string]
+const idOf = (version: number): string => String(version).repeat(16)
+
+/** Two hosts run version 1, and wait for the newest of the releases from 2 on, whose runs name the second host. */
+function statusWith(...runs: Partial<RunStatus>[]): Status {
+  const { status } = new FakeFleet()
+  const all = runs.map((run, at): RunStatus => {
+    const version = at + 2
+    return { id: idOf(version), object: 'IntSet', version, peer: NAMED, state: 'pending', since: status.at, ...run }
+  })
+  const releases = all.map((migrateOnce) => {
+    const { version } = migrateOnce
+    const kind = { fromServiceFile: true, application: 'release', hasIndependentHosts: true } as const
+    return { ...status.log[0]!, ...kind, version, hash: String(version).repeat(64), migrateOnce }
+  })
+  const { version, hash } = releases.at(-1)!
+  const head = { version, hash }
+  const peers = status.peers.map((one, at) => {
+    const record = { ...one.objects['IntSet']!, target: version, why: { kind: 'migrateOnce', peers: [] } }
+    return { ...one, head, name: `web-${at + 1}`, startId: `start-${at + 1}`, objects: { IntSet: record } }
+  })
+  const open = all.filter(({ state }) => ['pending', 'running', 'unknown'].includes(state))
+  const migrationRuns = { open, custodians: { IntSet: [all.at(-1)!.peer] }, broken: {} }
+  return { ...status, head, peers, pauses: [], log: [...status.log, ...releases], migrationRuns }
+}
+
+function withoutNamed(status: Status): Status {
+  Object.assign(status.peers[1]!, { missed: true, connected: false })
+  return status
+}
+
+const predict = (status: Status) => forecast({ ...status, ...assess(status, []) }, String(status.head.version))
+
+const ignore = (): void => undefined
+const MAKING = { keys: [], now: 0, note: ignore, follows: ignore, describe: ignore }
+
+const order = (status: Status, version: number, node?: string) =>
+  orderRun(String(version), node, async () => status, MAKING)
+
+describe('the runs of migrateOnce in the status', () => {
+  it('L40: a run in progress needs no operator, and is no reason for a correction', () => {
+    const status = statusWith({ state: 'running' })
+    assert.deepEqual([predict(status).state, isFaulty(status, status.log[1]!)], ['moving', false])
+  })
+
+  it('L44: a failure waits for the operator, and the next release corrects that version', () => {
+    const status = statusWith({ state: 'failed', reason: 'the table is locked' })
+    const { outcome, cause, remedy } = predict(status)
+    assert.deepEqual([outcome, cause, isFaulty(status, status.log[1]!)], ['waits for you', 'the table is locked', true])
+    assert.match(formatRemedy(remedy), /upstart deploy.*upstart migrate-again 2/)
+  })
+
+  it('L44: a release names the earlier run whose outcome is unknown', () => {
+    const { text, remedy, mayRecover } = predict(statusWith({ state: 'unknown' }, { waitsFor: [idOf(2)] }))
+    assert.match(text, /"migrateOnce" of IntSet 2 on web-2 .* is unknown, so no host starts version 3/)
+    assert.match(formatRemedy(remedy), /upstart migrate-again 3/)
+    assert.equal(mayRecover, false)
+  })
+
+  it('L44: the run of an unreachable host is unknown, although the other hosts are independent of it', () => {
+    const { outcome, mayRecover } = predict(withoutNamed(statusWith({})))
+    assert.deepEqual([outcome, mayRecover], ['waits for you', true])
+  })
+
+  it('L44: deploy says why it keeps waiting only while the host of the run is unreachable', () => {
+    const tell = (status: Status): string => listRunWaits(status, predict(status)).join()
+    assert.match(tell(withoutNamed(statusWith({}))), /^still waiting: .* on web-2 .* is unknown.*migrate-again 2$/)
+    for (const state of ['running', 'failed', 'unknown'] as const) assert.equal(tell(statusWith({ state })), '')
+  })
+
+  it('L40: a missing hand-over needs the operator only while its host is unreachable', async () => {
+    const status = statusWith({ peer: ASKED, awaitsHandOver: [NAMED] })
+    assert.equal(predict(status).state, 'moving')
+    const { outcome, text, remedy, mayRecover } = predict(withoutNamed(status))
+    assert.deepEqual([outcome, mayRecover], ['waits for you', true])
+    assert.match(`${text} ${formatRemedy(remedy)}`, /the previous one ran on web-2.*upstart migrate-again 2/)
+    assert.partialDeepStrictEqual(await order(status, 2), { what: 'migrate-again', peer: ASKED, overrides: [] })
+  })
+
+  it('L45: failing old code waits for the operator only until the roll-out is hastened, and rules out a plain undo', () => {
+    const status = statusWith({ state: 'succeeded' })
+    status.peers[0]!.oldCodeFailures = { IntSet: { version: 1, calls: 10, failed: 9 } }
+    status.peers[1]!.objects['IntSet']!.version = 2
+    assert.match(formatRemedy(leaveVersion(status, 2, null)), /upstart undo/)
+    status.migrationRuns!.broken = { IntSet: 1 }
+    assert.doesNotMatch(formatRemedy(leaveVersion(status, 2, null)), /upstart undo/)
+    assert.throws(() => checkOldCode(status, status.log[1]!, false), { code: 'OldCodeFails' })
+    assert.match(formatRemedy(predict(status).remedy), /upstart hasten 2/)
+    status.log[1]!.ordered = ['hasten']
+    assert.equal(predict(status).outcome, null)
+  })
+
+  it('L45: old code that has begun to crash is reported in the same way', () => {
+    const status = statusWith({ state: 'succeeded' })
+    Object.assign(status.peers[0]!.objects['IntSet']!, { crashes: 3 })
+    status.migrationRuns!.broken = { IntSet: 1 }
+    const { text, remedy } = predict(status)
+    assert.match(`${text} ${formatRemedy(remedy)}`, /the old code crashes on the new schema.*upstart hasten 2/)
+  })
+
+  it('L45: the rollback of a later release needs --force only if it corrects the one that broke the old code', () => {
+    const status = statusWith({ state: 'succeeded' }, { state: 'succeeded' })
+    status.migrationRuns!.broken = { IntSet: 1 }
+    checkOldCode(status, status.log[2]!, false)
+    assert.throws(() => checkOldCode(status, { ...status.log[2]!, corrects: 2 }, false), { code: 'OldCodeFails' })
+  })
+})
+
+describe('the host of a run', () => {
+  const choose = (status: Status, wanted?: string) => nameRunHost(status, 'IntSet', status.peers, wanted)
+
+  it('L40: is that of the previous run while it is reachable', () => {
+    assert.deepEqual(choose(statusWith({ state: 'succeeded' })), { peer: NAMED, startId: 'start-2' })
+    assert.deepEqual(choose(statusWith({ state: 'succeeded' }), ASKED), { peer: ASKED, startId: 'start-1' })
+  })
+
+  it('L40: takes over from an unreachable host only if the operator has chosen it, or has removed that host', () => {
+    const status = withoutNamed(statusWith({ state: 'succeeded' }))
+    const takeover = { peer: ASKED, startId: 'start-1', takesOver: true }
+    assert.throws(() => choose(status), { code: 'NoMigratingHost', message: /web-2.*deploy --migrate-on web-1/ })
+    assert.deepEqual(choose(status, ASKED), takeover)
+    status.peers[1]!.gone = true
+    assert.deepEqual(choose(status), takeover)
+  })
+
+  it('L40: is another host without a takeover if the release has to wait for an unknown run anyway', () => {
+    assert.deepEqual(choose(withoutNamed(statusWith({ state: 'running' }))), { peer: ASKED, startId: 'start-1' })
+  })
+
+  it('L40: is never replaced silently if the operator has chosen it', () => {
+    assert.throws(() => choose(withoutNamed(statusWith({})), NAMED), { code: 'NoMigratingHost' })
+  })
+})
+
+describe('migrate-again', () => {
+  it('L44: names only the unknown runs, and moves away from an unreachable host', async () => {
+    const status = withoutNamed(statusWith({ state: 'running' }, { peer: ASKED, waitsFor: [idOf(2)] }))
+    assert.partialDeepStrictEqual(await order(status, 3), { what: 'migrate-again', peer: ASKED, overrides: [idOf(2)] })
+    assert.partialDeepStrictEqual(await order(withoutNamed(statusWith({})), 2), { peer: ASKED, overrides: [idOf(2)] })
+  })
+
+  it('L44: waits for the command of an overridden run, which stop-migration can still end', async () => {
+    const status = statusWith({ state: 'failed', peer: ASKED })
+    status.migrationRuns!.overridden = [{ ...status.log[1]!.migrateOnce!, id: idOf(9), peer: NAMED, state: 'running' }]
+    assert.match(JSON.stringify(await order(status, 2)), /is still running on web-2/)
+    assert.partialDeepStrictEqual(await orderStop('2', async () => status, MAKING), { run: idOf(9) })
+  })
+
+  it('L44: keeps half of the directives of a fleet for unknown runs', async () => {
+    const withUsed = (state: RunStatus['state'], length: number) =>
+      ({ ...statusWith({ state }), directives: Array.from({ length }, () => ({ isLapsed: false })) }) as Status
+    const half = MAX_DIRECTIVES / 2
+    assert.ok('what' in (await order(withUsed('failed', half - 1), 2)))
+    assert.match(JSON.stringify(await order(withUsed('failed', half), 2)), /keeps the others for runs whose outcome/)
+    assert.ok('what' in (await order(withUsed('unknown', half), 2)))
+  })
+
+  it('L44: repeats the run of the release that a rollback restores', async () => {
+    const status = statusWith({ state: 'failed' }, {})
+    const { migrateOnce: _, ...rollback } = status.log[2]!
+    status.log[2] = { ...rollback, awaitsRunOf: 2 }
+    status.migrationRuns!.open = []
+    assert.match(formatRemedy(predict(status).remedy), /upstart migrate-again 2/)
+    assert.partialDeepStrictEqual(await order(status, 2), { what: 'migrate-again', overrides: [] })
+  })
+
+  for (const [runs, version, reason] of [
+    [[{ state: 'running' }], 2, /is still running on web-2/],
+    [[{ state: 'succeeded' }], 2, /has already succeeded/],
+    [[{}], 2, /is already waiting to begin/],
+    [[{ state: 'failed' }, {}], 2, /the hosts skip version 2/],
+    [[{}], 1, /has no "migrateOnce"/]
+  ] as const)
+    it(`L44: signs nothing, and says why: ${reason.source}`, async () => {
+      const result = await order(statusWith(...runs), version)
+      assert.match('settled' in result ? result.settled.text : '', reason)
+    })
+})

@@ -1,0 +1,306 @@
+/** SPEC Q40: what halts a release from a service file. The host is a fake whose versions are SQL statements on a real database. */
+import assert from 'node:assert/strict'
+import { cpSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
+import { describeReport } from '../../../../node/daemon/rehearsal/results.ts'
+import { Encoded } from '../../../../node/encoding/encoded-value.ts'
+import type { ObjectPlan, TransformPlan } from '../../../../node/host-protocol/host.ts'
+import type { RehearsalPlan } from '../../../../node/rehearsal/plan.ts'
+import { rehearseObject } from '../../../../node/rehearsal/rehearsal.ts'
+import { CURRENT_RULES, type ReleaseRules } from '../../../../node/rehearsal/settings.ts'
+import inspect from '../../../../node/rehearsal/state/inspection.ts'
+import { objectFiles } from '../../../../node/rehearsal/state/inventory.ts'
+import type { Value } from '../../../../src/versions/author-api.ts'
+import { removeDirectory } from '../../../harness/removal.ts'
+
+const TABLES = `CREATE TABLE orders (id INTEGER PRIMARY KEY, price, note, details, token);
+  CREATE UNIQUE INDEX tokens ON orders (token);
+  INSERT INTO orders VALUES (1, 3.99, NULL, NULL, 1), (2, 5.25, 'gift', NULL, 2);
+  CREATE TABLE stock (name PRIMARY KEY, count); INSERT INTO stock VALUES ('tea', 9), ('milk', 4);
+  CREATE TABLE alembic_version (version); INSERT INTO alembic_version VALUES ('a')`
+const ORDER = `INSERT INTO orders (price, details, token) VALUES (7, json_object('size', 'L', 'at', random() % 1e9), random())`
+const TAKE = "UPDATE stock SET count = count - 1 WHERE name = 'tea'"
+const OLD = { start: '', read: 'SELECT price FROM orders', write: `${ORDER}; ${TAKE}`, upload: '{"size": 1}' }
+const DOUBLED = 'SELECT 2 * price AS price FROM orders'
+/** The orders of the old code fail after the rollback, so its later reads lack them. */
+const REQUIRED = {
+  migrate: `ALTER TABLE orders ADD gift; CREATE TRIGGER required BEFORE INSERT ON orders WHEN NEW.gift IS NULL
+    BEGIN SELECT RAISE(ABORT, 'gift is required'); END`,
+  write: OLD.write.replace('(price,', '(gift, price,').replace('(7,', '(0, 7,')
+}
+
+interface Release extends Partial<typeof OLD>, Partial<ReleaseRules> {
+  migrate?: string
+  revert?: string
+  /** What every version does when it starts. */
+  everyStart?: string
+  /** The rehearsal runs out of time at this start of a version. The old version has the first start. */
+  lastStart?: number
+  /** The rehearsal runs out of time while `migrate` runs. */
+  isSlow?: boolean
+  /** The shipped files that the service has rewritten. */
+  replaced?: string[]
+  isNumbered?: boolean
+  /** What `migrate` writes to the WAL of an encrypted database. */
+  encrypted?: string
+}
+
+const nothing = async (): Promise<void> => undefined
+const callOf = (method: string) => ({ class: 'Shop', version: 1, method, args: Encoded.of([]).bytes })
+
+function open(state: string): DatabaseSync {
+  const database = new DatabaseSync(join(objectFiles(state), 'shop.db'))
+  database.exec('PRAGMA synchronous = OFF')
+  return database
+}
+
+function run(state: string, sql: string): void {
+  using database = open(state)
+  database.exec(sql)
+}
+
+function writeFile(path: string, text: string): void {
+  mkdirSync(dirname(path), { recursive: true })
+  writeFileSync(path, text)
+}
+
+/** Version 2 is the release, and version 3 is its rollback. */
+function createHost(release: Release, stop: () => void) {
+  let starts = 0
+  const warm = async ({ links, attemptDirectory: state }: ObjectPlan) => {
+    const { version } = links[0]!
+    const code = version === 2 ? { ...OLD, ...release } : OLD
+    const start = async (): Promise<void> => {
+      if (++starts === release.lastStart) stop()
+      run(state, `${release.everyStart ?? ''}; ${code.start}`)
+      writeFile(join(objectFiles(state), `generated/${version}.json`), '1')
+    }
+    const call = async ({ method }: { method: string }) => {
+      using database = open(state)
+      if (method === 'list') return Encoded.of(JSON.parse(JSON.stringify(database.prepare(code.read).all())) as Value)
+      database.exec(code.write)
+      writeFile(join(objectFiles(state), 'media/upload'), code.upload)
+      return Encoded.of(null)
+    }
+    return { start, call, health: nothing, serve: nothing, stop: nothing, kill: nothing, ended: new Promise(nothing) }
+  }
+  const sqlOf = (module: string | null) => (module === 'migrate' ? release.migrate : release.revert)
+  const warmTransform = async ({ oldDirectory, newDirectory, module }: TransformPlan) => ({
+    run: async () => {
+      if (release.isSlow === true) {
+        stop()
+        throw new Error('the process was killed')
+      }
+      cpSync(oldDirectory!, newDirectory, { recursive: true, filter: (path) => !path.endsWith('generated') })
+      run(newDirectory, sqlOf(module) ?? '')
+      if (release.encrypted !== undefined)
+        writeFile(join(objectFiles(newDirectory), 'media/vault-wal'), release.encrypted)
+    },
+    outcome: { isDataChanged: sqlOf(module) !== undefined, replaced: release.replaced ?? [] },
+    kill: nothing
+  })
+  return { warm, warmTransform, warmInspection: async () => ({ run: inspect, kill: nothing }) }
+}
+
+async function rehearse(release: Release) {
+  const { data = ['shop.db', 'media/'], strict = false, hasAdapter = false, isNumbered = false } = release
+  const work = mkdtempSync(join(tmpdir(), 'upstart-verdict-'))
+  const [snapshot, module] = [join(work, 'snapshot'), join(work, 'code/shop.js')]
+  writeFile(module, `${TABLES} ${ORDER} list order media contents`)
+  mkdirSync(objectFiles(snapshot), { recursive: true })
+  run(snapshot, TABLES)
+  if (release.encrypted !== undefined) writeFile(join(objectFiles(snapshot), 'media/vault'), '\x01cipher')
+  const version = (number: number, migration: string) => ({
+    links: [
+      { version: number, className: 'Shop', role: 'current', module },
+      { version: 1, className: 'Shop' }
+    ].slice(0, number),
+    migration: { module: migration }
+  })
+  const stopped = new AbortController()
+  const rules = isNumbered ? {} : { release: { data, strict, hasAdapter } }
+  const plan = {
+    ...{ host: createHost(release, () => stopped.abort()), object: 'Shop', snapshot, work, signal: stopped.signal },
+    ...{ old: version(1, ''), next: version(2, 'migrate'), rollback: version(3, 'revert') },
+    ...{ reads: [callOf('list')], writes: [callOf('order')], scope: 'all', isIsolated: true },
+    declared: {
+      rules: CURRENT_RULES,
+      hasForm: false,
+      changes: [],
+      loses: ['generated/'].slice(0, +isNumbered),
+      ...rules
+    }
+  }
+  const report = await rehearseObject(plan as unknown as RehearsalPlan).finally(() => removeDirectory(work))
+  const subject = { object: 'Shop', version: 2, scope: 'all', mustCompareData: true, isRelease: !isNumbered } as const
+  const { result, lists, details, isDataUnchanged } = describeReport({ ...subject, limitMs: 300_000 }, report, [])
+  return { result, details, isDataUnchanged, halts: lists.findings.map(({ id }) => id.replace('Shop:', '')) }
+}
+
+/** Each release, with the ids of the findings that halt it, and the number of changes that are reported. */
+const CASES: [what: string, release: Release, halts: string[], reported?: number][] = [
+  ['the same behaviour', {}, []],
+  ['a rewritten file', { replaced: ['db/schema.rb'] }, []],
+  ['changed values', { read: DOUBLED }, [], 1],
+  ['changed values with strict', { read: DOUBLED, strict: true }, ['response:list']],
+  ['changed values behind an adapter', { read: DOUBLED, hasAdapter: true }, ['response:list']],
+  [
+    'changed values after a migration that only adds',
+    { read: DOUBLED, migrate: "ALTER TABLE orders ADD city; UPDATE alembic_version SET version = 'b'" },
+    [],
+    1
+  ],
+  [
+    'changed values after a migration that converts existing data',
+    { migrate: 'UPDATE orders SET price = 2 * price', revert: 'UPDATE orders SET price = price / 2' },
+    ['response:list']
+  ],
+  [
+    'changed values if every start changes some data',
+    { read: DOUBLED, everyStart: "UPDATE stock SET count = random() WHERE name = 'milk'" },
+    [],
+    1
+  ],
+  [
+    'changed values after a migration of an encrypted database',
+    { read: DOUBLED, migrate: '', encrypted: 'x' },
+    ['response:list']
+  ],
+  ['changed values next to an unchanged encrypted database', { read: DOUBLED, migrate: '', encrypted: '' }, [], 1],
+  ['filled blanks', { migrate: "UPDATE orders SET note = 'none' WHERE note IS NULL" }, []],
+  ['a dropped constraint', { migrate: 'DROP INDEX tokens' }, [], 1],
+  ['overwritten values', { migrate: "UPDATE orders SET note = 'none'" }, ['rollback-changed:table:orders:note']],
+  ['deleted rows', { migrate: "DELETE FROM stock WHERE name = 'milk'" }, ['lost:table:stock']],
+  [
+    'a column that is dropped and added under another name',
+    { migrate: 'ALTER TABLE orders DROP note; ALTER TABLE orders ADD remark' },
+    ['rollback-changed:table:orders:note']
+  ],
+  ['a renamed column that the old code does not use', { migrate: 'ALTER TABLE orders RENAME note TO remark' }, []],
+  [
+    'a renamed table that the old code uses',
+    { migrate: 'ALTER TABLE stock RENAME TO goods', write: `${ORDER}; ${TAKE.replace('stock', 'goods')}` },
+    ['no-rollback']
+  ],
+  [
+    'the same with a reverse migration',
+    {
+      ...{ migrate: 'ALTER TABLE stock RENAME TO goods', revert: 'ALTER TABLE goods RENAME TO stock' },
+      write: `${ORDER}; ${TAKE.replace('stock', 'goods')}`
+    },
+    []
+  ],
+  ['a required column that the old code does not fill', REQUIRED, ['no-rollback']],
+  ['the same with strict', { ...REQUIRED, strict: true }, ['no-rollback']],
+  [
+    'a failed reverse migration',
+    { migrate: 'CREATE TABLE more (a)', revert: 'wrong' },
+    ['no-rollback', 'not-compared:error']
+  ],
+  ['a failed migration', { migrate: 'wrong' }, ['failure:transform', 'not-compared:error']],
+  ['a failed start', { start: 'wrong' }, ['failure:start:of:versions:2_:1']],
+  ['a request that fails', { read: 'wrong' }, ['fails:list']],
+  ['a write that stores another value', { write: OLD.write.replace('7', '8') }, ['stored:table:orders:price'], 1],
+  ['another value inside JSON', { write: OLD.write.replace("'L'", "'S'") }, ['stored:table:orders:details.size']],
+  ['a write that changes too many rows', { write: OLD.write.replace(/WHERE.*/, '') }, ['stored:table:stock:count']],
+  [
+    'a write that stores other last digits',
+    { write: OLD.write.replace('7', '7.0000000000001') },
+    ['stored:table:orders:price'],
+    1
+  ],
+  ['a write with a rounding error', { write: OLD.write.replace('7', '0.07 * 100') }, []],
+  ['a write that is dropped', { write: ORDER }, ['stored:table:stock:count']],
+  ['a write that deletes a row', { write: `${OLD.write}; DELETE FROM stock WHERE count = 4` }, ['stored:table:stock']],
+  ['a write that stores another file', { upload: '{"size": 2}' }, ['stored:media/:size']],
+  [
+    'a write that stores more',
+    {
+      migrate: 'ALTER TABLE orders ADD city',
+      write: `${OLD.write.replace("'L'", "'L', 'gift', 1")}; UPDATE orders SET city = 'Ulm'; INSERT INTO stock VALUES ('x', 1)`,
+      upload: '{"size": 1, "type": "png"}'
+    },
+    []
+  ],
+  ['changed values from a numbered directory', { read: DOUBLED, isNumbered: true }, ['response:list']],
+  ['another stored value from a numbered directory', { write: ORDER, isNumbered: true }, []]
+]
+
+describe('Q40 the verdict on a release from a service file', function () {
+  this.timeout(60_000)
+  const verdicts = new Map<string, Awaited<ReturnType<typeof rehearse>>>()
+  // Each rehearsal sleeps until the clock has ticked, so they all run at once.
+  before(() => Promise.all(CASES.map(async ([what, release]) => verdicts.set(what, await rehearse(release)))))
+
+  for (const [what, , expected, reported = 0] of CASES)
+    it(`${expected.length > 0 ? 'halts for' : reported > 0 ? 'reports' : 'passes'} ${what}`, () => {
+      const { halts, result } = verdicts.get(what)!
+      const ids = halts.map((id) => id.split('@')[0])
+      assert.deepEqual([ids, result.changes?.length ?? 0], [expected, reported], JSON.stringify(result))
+    })
+
+  it('says why changed values halt, and advises no declaration', () => {
+    const { result, details } = verdicts.get('changed values behind an adapter')!
+    assert.match(result.findings[0]!, /got a different response .*, and the release has an adapter$/)
+    assert.equal(details.findings[0]!.declaration, null)
+  })
+
+  it('marks only a release whose old code fails as irreversible', () => {
+    const marked = CASES.filter(([what]) => verdicts.get(what)!.result.isIrreversible).map(([what]) => what)
+    assert.deepEqual(marked, [
+      'a renamed table that the old code uses',
+      'a required column that the old code does not fill',
+      'the same with strict',
+      'a failed reverse migration'
+    ])
+    assert.deepEqual(verdicts.get('a renamed table that the old code uses')!.result.findings, [
+      'this release cannot be rolled back, because order would then fail'
+    ])
+  })
+
+  it('does not count an encrypted database that has changed as compared', () => {
+    const changed = verdicts.get('changed values after a migration of an encrypted database')!
+    assert.doesNotMatch(changed.result.compared!, /file/)
+    assert.match(changed.details.skipped.join(), /media\/ content, because .* encrypted/)
+    assert.match(verdicts.get('changed values next to an unchanged encrypted database')!.result.compared!, /1 file/)
+  })
+
+  it('notes the shipped files that it replaces', () => {
+    assert.match(verdicts.get('a rewritten file')!.result.notes.join(), /had rewritten db\/schema.rb/)
+  })
+
+  it('lists the stored values that vary as not compared', () => {
+    assert.match(verdicts.get('the same behaviour')!.result.skipped.join(), /table orders token.* also vary/)
+  })
+
+  it('halts at the time limit unless neither "migrate" nor the start has changed the data', async () => {
+    const change = 'ALTER TABLE orders ADD city'
+    assert.deepEqual((await rehearse({ lastStart: 3 })).halts, [])
+    assert.deepEqual((await rehearse({ lastStart: 2, data: [] })).halts, [])
+    for (const release of [
+      { lastStart: 3, migrate: change },
+      { lastStart: 3, start: change },
+      { lastStart: 2 },
+      { lastStart: 1 }
+    ])
+      assert.deepEqual((await rehearse(release)).halts, ['not-compared:time'], JSON.stringify(release))
+  })
+
+  it('Y31: counts the data as unchanged only after a start that has left it so', async () => {
+    assert.equal(verdicts.get('the same behaviour')!.isDataUnchanged, true)
+    for (const what of ['filled blanks', 'a failed start', 'changed values if every start changes some data'])
+      assert.equal(verdicts.get(what)!.isDataUnchanged, false, what)
+  })
+
+  it('says whether the new version had started at the time limit, and how to raise the limit', async () => {
+    const fix = "; write rehearse: { limit: '20m' } in the service file"
+    assert.deepEqual((await rehearse({ isSlow: true })).result.findings, [
+      `the rehearsal ran out of time before the new version had started, so it may change data${fix}`
+    ])
+    assert.deepEqual((await rehearse({ lastStart: 2, migrate: 'CREATE TABLE more (a)' })).result.findings, [
+      `the migrated data was not compared in full, because the rehearsal ran out of time${fix}`
+    ])
+  })
+})

@@ -1,0 +1,41 @@
+import assert from 'node:assert/strict'
+import { mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { ProcessHost } from '../../../../node/host/process-host.ts'
+import { trySandbox } from '../../../../node/host/sandbox.ts'
+import { summarize } from '../../../../node/rehearsal/findings.ts'
+import { Inspector } from '../../../../node/rehearsal/state/inspector.ts'
+import { removeDirectory } from '../../../harness/removal.ts'
+
+describe('the process that compares the states of a rehearsal', () => {
+  it('cannot follow a symlink out of the copies', async function () {
+    if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
+    const root = mkdtempSync(join(tmpdir(), 'upstart-inspector-'))
+    const [snapshot, work, outside] = [join(root, 'snapshot'), join(root, 'work'), join(root, 'outside')]
+    const host = new ProcessHost({ directory: join(root, 'host'), sandbox: 'bwrap' })
+    try {
+      const [before, after] = [join(snapshot, 'files/object'), join(work, 'state/files/object')]
+      for (const directory of [join(before, 'uploads'), after, outside]) {
+        mkdirSync(directory, { recursive: true })
+        writeFileSync(join(directory, 'a.json'), '1')
+      }
+      symlinkSync(outside, join(after, 'uploads'))
+      await using inspector = new Inspector({ host, snapshot, work })
+      const { findings } = await inspector.run(
+        'compare',
+        snapshot,
+        join(work, 'state'),
+        'file',
+        { isLegacy: false },
+        false
+      )
+      assert.deepEqual(findings.map(summarize), [
+        'uploads/: 1 of 1 file went missing after the upgrade and its rollback'
+      ])
+    } finally {
+      await host.close()
+      removeDirectory(root)
+    }
+  }).timeout(120_000)
+})

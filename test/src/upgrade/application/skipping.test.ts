@@ -1,0 +1,145 @@
+import assert from 'node:assert/strict'
+import { Generator } from '../../../../src/prng.ts'
+import { withRestore } from '../../../../src/upgrade/application/restore.ts'
+import { findWay, listStops, listSuperseded, locateHeld } from '../../../../src/upgrade/application/skipping.ts'
+import type { Entry } from '../../../../src/upgrade/manifest.ts'
+import { encodeModule } from '../../../../src/upgrade/module-names.ts'
+import { Schema } from '../../../../src/upgrade/version-schema.ts'
+import { testManifest } from '../fleet.ts'
+
+const [FLEET, CLASS] = ['0'.repeat(64), 'IntSet']
+const TRANSFORMS = {
+  release: encodeModule(CLASS, { role: 'install' }).slice(2),
+  correction: encodeModule(CLASS, { role: 'install' }).slice(2),
+  restore: encodeModule(CLASS, { role: 'restore' }).slice(2),
+  revert: encodeModule(CLASS, { role: 'revert' }).slice(2),
+  written: 'migration.js'
+}
+type Kind = keyof typeof TRANSFORMS
+
+const hashOf = (version: number): string => version.toString(16).padStart(64, '0')
+const heldAt = (version: number) => ({ version, entry: hashOf(version) })
+
+/** Returns the schema of a first version and these later ones. A rollback or a correction replaces the version before it. */
+function schemaOf(kinds: readonly Kind[], restoresData = false): Schema {
+  let schema = new Schema()
+  for (const [at, kind] of [undefined, ...kinds].entries()) {
+    const [version, parent] = [at + 1, hashOf(at)]
+    const replaces = kind !== undefined && kind !== 'release' && kind !== 'written'
+    const transform = kind === undefined ? null : TRANSFORMS[kind]
+    const passed =
+      schema
+        .versions(CLASS)
+        .at(-1)
+        ?.upgrade.ways?.map(({ entry }) => entry) ?? []
+    const ways = [hashOf(at - 1), ...passed].map((entry) => ({
+      entry,
+      transform: kind === 'correction' ? transform : null
+    }))
+    const repeats = kind === 'restore' || kind === 'revert' ? at - 1 : undefined
+    const object = encodeModule(CLASS, { role: 'program', repeats }).slice(2)
+    const upgrade = { ...testManifest(FLEET).classes[0]!, from: at === 0 ? null : CLASS, object, transform }
+    const change = replaces ? { classes: [{ ...upgrade, ways }], replaces: [parent] } : { classes: [upgrade] }
+    const plain = testManifest(FLEET, { version, parent, ...change })
+    const manifest = restoresData && kind === 'restore' ? withRestore(plain, version - 2) : plain
+    schema = schema.after({ version, hash: hashOf(version), parent, manifest, bytes: new Uint8Array() } satisfies Entry)
+  }
+  return schema
+}
+
+const stopsOf = (schema: Schema, held: number): number[] =>
+  listStops(schema, CLASS, heldAt(held)).map(({ version }) => version)
+
+function randomKinds(generator: Generator): Kind[] {
+  const kinds: Kind[] = []
+  for (let count = generator.between(1, 14); count > 0; count--) {
+    const canReplace = kinds.at(-1) === 'release' || kinds.at(-1) === 'correction'
+    const isReplacing = canReplace && generator.chance(0.35)
+    kinds.push(
+      generator.pick<Kind>(isReplacing ? ['correction', 'restore', 'revert'] : ['release', 'release', 'written'])
+    )
+  }
+  return kinds
+}
+
+describe('the releases that a peer skips (SPEC L26)', () => {
+  it('L26: a late peer goes to the newest release in one step', () => {
+    assert.deepEqual(stopsOf(schemaOf(Array(20).fill('release')), 1), [21])
+  })
+
+  it('L31: the bundle of a return to kept data stays, because a peer may be waiting for it', () => {
+    const schema = schemaOf(['release', 'restore', 'release', 'release', 'release'], true)
+    assert.ok(!listSuperseded(schema).has(schema.at(CLASS, 3)!.entry))
+  })
+
+  it('L26: a hand-written migration runs on the version before it', () => {
+    const schema = schemaOf(['release', 'release', 'written', 'release', 'release'])
+    assert.deepEqual(stopsOf(schema, 1), [3, 4, 6])
+  })
+
+  it('L26: `revert` runs only on a peer that has installed the undone release', () => {
+    const schema = schemaOf(['release', 'release', 'revert', 'release'])
+    assert.deepEqual([stopsOf(schema, 1), stopsOf(schema, 2), stopsOf(schema, 3)], [[5], [5], [4, 5]])
+  })
+
+  it('L26: a late peer reaches a rollback through the release that it restores', () => {
+    assert.deepEqual(stopsOf(schemaOf(['release', 'release', 'release', 'restore']), 1), [3, 5])
+  })
+
+  it('L26, B2: in any history, every peer arrives, runs all that it must, and needs no bundle that lacks keepers', () => {
+    for (let seed = 1; seed <= 500; seed++) {
+      const kinds = randomKinds(new Generator(seed))
+      const schema = schemaOf(kinds)
+      const superseded = listSuperseded(schema)
+      const kindOf = (version: number): Kind | undefined => kinds[version - 2]
+      for (let start = 1; start <= kinds.length; start++) {
+        const about = `from version ${start} of ${kinds.join(' ')}`
+        const stops = listStops(schema, CLASS, heldAt(start))
+        const versions = stops.map(({ version }) => version)
+        assert.equal(versions.at(-1), kinds.length + 1, about)
+        for (let version = start + 1; version <= kinds.length + 1; version++)
+          if (kindOf(version) === 'written') assert.ok(versions.includes(version), about)
+        if (kindOf(start + 1) === 'revert') assert.equal(versions[0], start + 1, about)
+        for (const [at, stop] of stops.entries()) {
+          const from = versions[at - 1] ?? start
+          const way = findWay(schema, CLASS, stop, heldAt(from))
+          assert.ok(way !== undefined && !superseded.has(stop.entry), about)
+          assert.ok(!schema.replaced.has(stop.entry.hash), about)
+          assert.deepEqual(stopsOf(schema, from), versions.slice(at), about)
+          if (way.transform !== TRANSFORMS.release && way.transform !== null)
+            assert.equal(from, stop.version - 1, about)
+        }
+      }
+    }
+  })
+
+  it('L26: a rollback whose "revert" has failed on the peer is skipped once a release follows', () => {
+    const stopsAfterFailure = (schema: Schema): number[] =>
+      listStops(schema, CLASS, heldAt(2), undefined, undefined, (one) => one.version === 3).map((one) => one.version)
+    const followed = schemaOf(['release', 'revert', 'release'])
+    assert.deepEqual([stopsOf(followed, 2), stopsAfterFailure(followed)], [[3, 4], [4]])
+    assert.ok(findWay(followed, CLASS, followed.at(CLASS, 4)!, heldAt(2)))
+    assert.deepEqual(stopsAfterFailure(schemaOf(['release', 'revert'])), [3])
+  })
+
+  it('B2: all releases but the newest two lose their keepers', () => {
+    const superseded = listSuperseded(schemaOf(Array(5).fill('release')))
+    assert.deepEqual([...superseded].map(({ version }) => version).sort(), [2, 3, 4])
+  })
+})
+
+describe('Y31 the place of a peer among the earlier releases', () => {
+  const locate = (schema: Schema, held: number) => locateHeld(schema, CLASS, held, schema.versions(CLASS).length)
+
+  it('counts a missed release as skipped, but not a corrected one', () => {
+    assert.deepEqual(locate(schemaOf(['release', 'release']), 2), { reached: 2, isSkipping: false })
+    assert.deepEqual(locate(schemaOf(['release', 'release']), 1), { reached: 1, isSkipping: true })
+    assert.deepEqual(locate(schemaOf(['release', 'correction']), 1), { reached: 1, isSkipping: false })
+  })
+
+  it('is that of a missed rollback which restores the version of the peer', () => {
+    const schema = schemaOf(['release', 'revert', 'release'])
+    assert.deepEqual(locate(schema, 1), { reached: 3, isSkipping: false })
+    assert.deepEqual(locate(schema, 2), { reached: 2, isSkipping: true })
+  })
+})
