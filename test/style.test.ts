@@ -1,5 +1,5 @@
 /**
- * Enforces the project rules that can be checked automatically: the direction of imports, the purity of src/, file sizes, no
+ * Enforces the project rules that can be checked automatically: the direction of imports, the purity of src/, no
  * swallowed errors, no local paths in tracked files, and exact versions. Each test lists the offenders.
  */
 import assert from 'node:assert/strict'
@@ -53,6 +53,21 @@ const packageOf = (specifier: string) =>
     .split('/')
     .slice(0, specifier.startsWith('@') ? 2 : 1)
     .join('/')
+
+/** Returns the lines of declarations like `const [a, b] = [x, y]`. A list that is spread or passed on to a method is not one. */
+function findPairedDeclarations(code: string): number[] {
+  return [...code.matchAll(/\b(?:const|let) \[[^\n]*?\](?::[^=\n]+)? = \[/g)].flatMap(({ index, 0: head }) => {
+    let end = index + head.length
+    let isSpread = false
+    for (let depth = 1; depth > 0; end++) {
+      if ('[({'.includes(code[end]!)) depth++
+      if ('])}'.includes(code[end]!)) depth--
+      if (depth === 1 && code.startsWith('...', end)) isSpread = true
+    }
+    const isPassedOn = /^\s*[.[]/.test(code.slice(end, end + 80))
+    return isSpread || isPassedOn ? [] : [code.slice(0, index).split('\n').length]
+  })
+}
 
 /** What the sans-IO core may import from outside, and why that is neither I/O, nor a clock, nor entropy. */
 const CORE_MAY_IMPORT: Record<string, { by: string; because: string }> = {
@@ -108,11 +123,17 @@ describe('style', () => {
     assert.deepEqual([...matches(others, withExtension, 'text'), ...matches(others, distinctive, 'text')], [])
   })
 
-  it('no source is longer than 800 lines', () => {
-    const long = sources
-      .map(({ file, text }) => ({ file, lines: text.split('\n').length }))
-      .filter(({ lines }) => lines > 800)
-    assert.deepEqual(long, [])
+  it('a declaration does not destructure a list that it has just written', () => {
+    const offenders = sources
+      .filter(({ file }) => !file.startsWith('test/fixtures/'))
+      .flatMap(({ file, code }) => findPairedDeclarations(code).map((line) => `${file}:${line}`))
+    assert.deepEqual(offenders, [], 'write one declaration on each line')
+  })
+
+  it('the search for such declarations finds them, and spares real destructuring', () => {
+    const find = (text: string) => findPairedDeclarations(blank(text))
+    assert.deepEqual(find('const [a, b] = [x, f(y)]\nlet [c, [d]]: [T, U[]] = [\n  [...x],\n  y\n] as const\n'), [1, 2])
+    assert.deepEqual(find('const [a, b] = [x, y].map(f)\nconst [c] = [...set]\nconst [d, e] = [x, y]\n  .sort()\n'), [])
   })
 
   it('every source of the product begins with a comment that says what it is for', () => {

@@ -120,7 +120,8 @@ class Session {
   }
 
   async perform(request: Request): Promise<unknown> {
-    const [system, { unit }] = [this.#system, request]
+    const system = this.#system
+    const { unit } = request
     const grant = readGrant(system, unit)
     if ('packages' in request) checkListed(request.packages, unit, grant)
     if ('after' in request) checkListed(request.after, unit, grant)
@@ -195,7 +196,8 @@ class Session {
       this.#cause = undefined
       return state
     }
-    const [change, at] = [`${unit} ${changedAt}`, performance.now()]
+    const change = `${unit} ${changedAt}`
+    const at = performance.now()
     if (isAfterStop || this.#cause?.change !== change || at >= this.#cause.at + CAUSE_MS) {
       const warn = (line: string): void => writeMessage(this.#connection, { line })
       this.#cause = { change, at, found: isAfterStop ? Promise.resolve({}) : findCause(this.#system, Id || unit, warn) }
@@ -217,7 +219,8 @@ class Session {
     }
     const words = resolveCommand(this.#system, unit, installation)
     if (words === undefined) return ''
-    const [settings, directory] = [await this.#examine(unit), directoryOf(this.#system, unit, installation.directory!)]
+    const settings = await this.#examine(unit)
+    const directory = directoryOf(this.#system, unit, installation.directory!)
     checkProgram(this.#system, unit, installation)
     checkCommand(this.#system, unit, words[0]!, directory, settings)
     return formatDropIn(words, readDropIn(this.#system, unit), settings['NoExecPaths'] === '' ? undefined : directory)
@@ -225,7 +228,9 @@ class Session {
 
   /** @throws Error if a command of a bundle could get privileges through the unit */
   async #examine(unit: string): Promise<Settings> {
-    const [last, stamp, at] = [this.#examined, this.#apt.stamp(), performance.now()]
+    const last = this.#examined
+    const stamp = this.#apt.stamp()
+    const at = performance.now()
     if (last?.unit === unit && last.stamp === stamp && at < last.at + EXAMINED_MS) return last.settings
     // systemd would read new files together with the drop-in, and `NeedDaemonReload` misses a new directory of drop-ins.
     await output(this.#system, ['systemctl', 'daemon-reload'])
@@ -238,7 +243,8 @@ class Session {
   async #compare(unit: string, installation: Installation): Promise<string[]> {
     const differing = await this.#apt.compare(installation.packages)
     const differences = differing.map(({ name, found, version }) => `${name} is ${found} instead of ${version}`)
-    const [words, dropIn] = [resolveCommand(this.#system, unit, installation), readDropIn(this.#system, unit)]
+    const words = resolveCommand(this.#system, unit, installation)
+    const dropIn = readDropIn(this.#system, unit)
     if (words === undefined ? dropIn !== '' : !dropIn.startsWith(formatExecStart(words)))
       return [...differences, `the drop-in ${DROP_IN} of ${unit} is missing or has another command`]
     const other = words && (await describeOtherCommand(this.#system, unit, words[0]!))

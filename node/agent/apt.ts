@@ -29,7 +29,9 @@ import type { Packages } from './requests.ts'
 import { NOT_FOUND, output, type System } from './system.ts'
 
 const CACHE = 'var/cache/upstart-agent'
-const [STATUS, JOURNAL, LISTS] = ['var/lib/dpkg/status', 'var/lib/dpkg/updates', 'var/lib/apt/lists']
+const STATUS = 'var/lib/dpkg/status'
+const JOURNAL = 'var/lib/dpkg/updates'
+const LISTS = 'var/lib/apt/lists'
 const ABSENT = ['not-installed', 'config-files']
 /** How many versions of each package are kept. */
 const KEPT = 4
@@ -176,7 +178,8 @@ export class Apt {
   /** Returns every package that the installation changes, once the files of those packages are kept. */
   async #plan(differing: readonly Wanted[], packages: Packages, listed: Listed): Promise<Step[]> {
     const files = await this.#fetchOrUpdate(differing)
-    const [last, stamp] = [this.#approved, this.stamp(packages, listed)]
+    const last = this.#approved
+    const stamp = this.stamp(packages, listed)
     const installed = this.#stampOf([STATUS, JOURNAL], [packages, listed])
     const steps = last?.stamp === stamp ? last.steps : await this.#simulate(files, packages, listed, [])
     await this.#fetchOrUpdate(steps)

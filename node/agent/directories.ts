@@ -36,7 +36,8 @@ export const DIRECTORIES = '/opt/upstart-units'
 
 /** How many directories of a unit are kept, in addition to the directory that its drop-in names. */
 const KEPT = 4
-const [MAX_ENTRIES, MAX_BYTES] = [200_000, 4 * 2 ** 30]
+const MAX_ENTRIES = 200_000
+const MAX_BYTES = 4 * 2 ** 30
 /** An upload never takes the last free space from the server. */
 const RESERVE_BYTES = 64 * 2 ** 20
 

@@ -14,7 +14,9 @@ export const PACKAGE_NAME = /^[a-z0-9][a-z0-9+.-]{1,99}$/
 export const ACCOUNT_NAME = /^\w[\w.-]{0,63}$/
 const VERSION = /^\d[A-Za-z0-9.+:~-]{0,99}$/
 const DIRECTORY_ID = /^[0-9a-f]{16}$/
-const [MAX_PACKAGES, MAX_WORDS, MAX_TEXT_LENGTH] = [32, 64, 4000]
+const MAX_PACKAGES = 32
+const MAX_WORDS = 64
+const MAX_TEXT_LENGTH = 4000
 
 /** The version of each package. */
 export type Packages = Readonly<Record<string, string>>

@@ -80,7 +80,8 @@ function findHidingSetting(file: string, settings: Settings): string | undefined
 }
 
 function findInterpreter(program: string): string[] {
-  const [header, descriptor] = [Buffer.alloc(HEADER_BYTES), openSync(program, 'r')]
+  const header = Buffer.alloc(HEADER_BYTES)
+  const descriptor = openSync(program, 'r')
   try {
     return /^#![ \t]*(\/[^ \t\n\0]*)/.exec(header.toString('utf8', 0, readSync(descriptor, header)))?.slice(1) ?? []
   } finally {
@@ -127,7 +128,8 @@ export function checkCommand(
       throw new UnusableCommand(
         `${path} cannot be executed; check that it exists, and that it is not mounted with noexec`
       )
-    const [file, allowed] = [realpathSync(path), [directory, ...itemsOf(settings['ExecPaths'])]]
+    const file = realpathSync(path)
+    const allowed = [directory, ...itemsOf(settings['ExecPaths'])]
     checkVisible(path)
     if (depthOf(file, itemsOf(settings['NoExecPaths'])) > depthOf(file, allowed))
       throw new UnusableCommand(`NoExecPaths of ${unit} forbids ${path}; add that program to the unit's ExecPaths`)

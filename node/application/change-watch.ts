@@ -63,7 +63,8 @@ export class ChangeWatch {
     const after = this.#list()
     const written = [...after].filter(([path, status]) => !status.isSymbolicLink() && !this.#isDurable(path, status))
     await syncAll(new Map(written.map(([path, { dev }]) => [path, dev])))
-    const [old, now] = [listContents(this.#before), listContents(after)]
+    const old = listContents(this.#before)
+    const now = listContents(after)
     return old.length !== now.length || now.some(([path, status]) => !this.#isSame(path, status))
   }
 

@@ -30,7 +30,8 @@ import {
 import { readSealedRecord, readStamps, type Stamps, sealRecord, withStamps } from './file-stamps.ts'
 
 /** Below both of these limits, writing all files takes less time than keeping a directory for the next version. */
-const [LARGE_BYTES, MANY_FILES] = [8 * 2 ** 20, 500]
+const LARGE_BYTES = 8 * 2 ** 20
+const MANY_FILES = 500
 /** The space that a large installation leaves to the version that is serving. */
 const RESERVE_BYTES = 64 * 2 ** 20
 /** An entry whose name is not UTF-8 gets this name before it is removed. */
@@ -160,7 +161,8 @@ export class CodeDirectory {
 
   /** Returns false if the entry has to go. */
   #keep(path: string): boolean {
-    const [mode, file] = [this.#directories.get(path), this.#listed.get(path)]
+    const mode = this.#directories.get(path)
+    const file = this.#listed.get(path)
     if (mode === undefined && file === undefined) return false
     const status = lstatSync(this.#at(path))
     if (file === undefined ? !status.isDirectory() : !this.#isCurrent(file, status)) return false
@@ -204,7 +206,8 @@ export class CodeDirectory {
 
   #setTimes(chooseTime: ChooseTime): void {
     for (const [path, print] of this.files) {
-      const [mtimeMs, status] = [chooseTime(path, print), this.#present.get(path)]
+      const mtimeMs = chooseTime(path, print)
+      const status = this.#present.get(path)
       if (mtimeMs === undefined || (status !== undefined && hasSameTime(status, { mtimeMs }))) continue
       lutimesSync(this.#at(path), Date.now() / 1000, mtimeMs / 1000)
       this.#unsynced.add(path)

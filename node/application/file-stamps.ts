@@ -35,7 +35,8 @@ export function readStamps({ files, stamps }: InstallationRecord): Stamps {
 
 /** Returns the record of a directory, unless it differs from the one that the host has sealed. */
 export function readSealedRecord(directory: string, seals: Seals): InstallationRecord | undefined {
-  const [seal, file] = [readSeal(seals.directory, directory), join(directory, RECORD)]
+  const seal = readSeal(seals.directory, directory)
+  const file = join(directory, RECORD)
   const status = seal && statusOf(file)
   if (status?.isFile() !== true || status.size > MAX_RECORD_BYTES) return undefined
   const bytes = unlessCode(() => readFileSync(file), undefined, 'EACCES')

@@ -66,7 +66,8 @@ function listEntries(directory: string, paths: ApplicationPaths): Listing {
 function listTraces(before: Listing, after: Listing, paths: ApplicationPaths): string[] {
   const parents = new Set([...after.keys()].map(dirname))
   const isTrace = (path: string): boolean => {
-    const [old, now] = [before.get(path), after.get(path)]
+    const old = before.get(path)
+    const now = after.get(path)
     if (now === undefined) return true
     // A directory that was created for a log is judged by its contents.
     if (old === undefined) return !parents.has(path)

@@ -123,7 +123,8 @@ export class CodeSplit {
 
 /** Renames an entry, even a directory that the application has made read-only. Both are byte paths. */
 function moveEntry(from: string, to: string): void {
-  const [source, target] = [systemPath(from), systemPath(to)]
+  const source = systemPath(from)
+  const target = systemPath(to)
   const status = lstatSync(source)
   const isLocked = status.isDirectory() && (status.mode & 0o200) === 0
   if (isLocked) chmodSync(source, status.mode | 0o200)
@@ -142,7 +143,9 @@ function moveEntry(from: string, to: string): void {
  * @throws Error if an entry cannot be moved, such as a directory of another account. The state is then whole again.
  */
 export default async function parkState(attempt: string): Promise<null> {
-  const [directory, parking, parked] = [join(attempt, 'files/object'), join(attempt, PARKING), join(attempt, PARKED)]
+  const directory = join(attempt, 'files/object')
+  const parking = join(attempt, PARKING)
+  const parked = join(attempt, PARKED)
   const isResumed = statusOf(parking) !== undefined
   let split: CodeSplit | undefined
   if (!isResumed) {
@@ -153,7 +156,8 @@ export default async function parkState(attempt: string): Promise<null> {
   }
   if (existsSync(parked)) {
     split ??= CodeSplit.of(parking, (readMigration(parking) ?? readMigration(parked))?.data)!
-    const [from, to] = [bytePath(parking), bytePath(parked)]
+    const from = bytePath(parking)
+    const to = bytePath(parked)
     try {
       for (const path of split.rest) moveEntry(`${from}/${path}`, `${to}/${path}`)
     } catch (error) {
@@ -218,7 +222,8 @@ function mergeInto(from: string, to: string, below = '.'): string[] {
   chmodSync(systemPath(from), mode | 0o700)
   for (const bytes of readdirSync(systemPath(from), 'latin1')) {
     if (below === '.' && bytes === RECORD) continue
-    const [source, target] = [`${from}/${bytes}`, `${to}/${bytes}`]
+    const source = `${from}/${bytes}`
+    const target = `${to}/${bytes}`
     const shipped = lstatSync(systemPath(target), { throwIfNoEntry: false })
     if (shipped?.isDirectory() === true && lstatSync(systemPath(source)).isDirectory())
       merged.push(...mergeInto(source, target, join(below, fromBytePath(bytes)!)))

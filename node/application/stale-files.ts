@@ -15,7 +15,9 @@ import { SAVED } from '../library/program/installation-plan.ts'
 import { readMigration } from './application-record.ts'
 
 /** The search is part of the downtime, so it is bounded. It goes breadth first, because such files are never deep inside uploads. */
-const [MAX_DEPTH, MAX_ENTRIES, MAX_PER_DIRECTORY] = [5, 20_000, 2_000]
+const MAX_DEPTH = 5
+const MAX_ENTRIES = 20_000
+const MAX_PER_DIRECTORY = 2_000
 const SKIPPED: ReadonlySet<string> = new Set(['node_modules', '__pycache__', SAVED])
 
 /** Linux has process ids up to 4,194,304. A process that was killed early may have left the file empty. */

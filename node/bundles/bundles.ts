@@ -199,7 +199,8 @@ export class Bundles {
       }
     const own = this.#pieces.of(table.sha256)
     const found = table.pieces.flatMap((sha256, index) => {
-      const [name, from] = [`${index}-${sha256}`, sources.get(sha256)]
+      const name = `${index}-${sha256}`
+      const from = sources.get(sha256)
       if (from === undefined || own.get(index)?.name === name) return []
       const { length } = pieceRange(table, index)
       return [{ index, name, length, from, file: this.#file(table.sha256, name), sha256 }]

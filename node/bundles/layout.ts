@@ -100,7 +100,8 @@ export function readUnpacked(root: string, bundle: string, offset: number, lengt
     const parts = partsOf(root, bundle)
     for (let at = firstWith(parts, offset); at < parts.length; at++) {
       const part = parts[at]!
-      const [begin, end] = [Math.max(part.offset, offset), Math.min(part.offset + part.length, offset + length)]
+      const begin = Math.max(part.offset, offset)
+      const end = Math.min(part.offset + part.length, offset + length)
       if (part.offset >= offset + length) break
       if (begin >= end) continue
       const into = target.subarray(begin - offset, end - offset)
@@ -122,7 +123,8 @@ export function readUnpacked(root: string, bundle: string, offset: number, lengt
 
 /** Returns the index of the last part that starts at or before `offset`. */
 function firstWith(parts: readonly Part[], offset: number): number {
-  let [low, high] = [0, parts.length - 1]
+  let low = 0
+  let high = parts.length - 1
   while (low < high) {
     const middle = (low + high + 1) >> 1
     if (parts[middle]!.offset <= offset) low = middle

@@ -41,7 +41,8 @@ function readArchive(table: BundleTable, pieces: readonly PieceSource[], offset:
   const parts: Uint8Array[] = []
   for (const [index, from] of pieces.entries()) {
     const piece = pieceRange(table, index)
-    const [begin, end] = [Math.max(piece.offset, offset), Math.min(piece.offset + piece.length, offset + length)]
+    const begin = Math.max(piece.offset, offset)
+    const end = Math.min(piece.offset + piece.length, offset + length)
     if (begin >= end) continue
     const part = readPiece(from, begin - piece.offset, end - begin)
     if (part === null)

@@ -122,7 +122,8 @@ const findSubcommand = (parent: Command, word: string): Command | undefined =>
 
 /** Finds the command in the arguments, such as `pack` or `root new`. Options may precede it. */
 function findCommand(args: readonly string[], program: Command): { name: string; command: Command } | undefined {
-  let [command, name] = [program, '']
+  let command = program
+  let name = ''
   for (const word of args.filter((one) => !one.startsWith('-'))) {
     const next = findSubcommand(command, word)
     if (next === undefined) break

@@ -138,7 +138,8 @@ export class FleetSelection {
   followRoots(connection: Connection): Connection {
     const file = this.context?.root
     if (file === undefined) return connection
-    const [readRoots, injectRoot] = [connection.trust.bind(connection), connection.injectRoot.bind(connection)]
+    const readRoots = connection.trust.bind(connection)
+    const injectRoot = connection.injectRoot.bind(connection)
     connection.trust = async () => {
       const trust = await readRoots()
       const stored = await readTrust(file)

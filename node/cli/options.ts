@@ -25,7 +25,8 @@ const SIGNING = 'Signing:'
  * only one set on a peer's host.
  */
 function variable(name: 'ROOT' | 'DATA'): string {
-  const [own, ofPeer] = [`UPSTART_${name}`, `UPSTART_PEER_${name}`]
+  const own = `UPSTART_${name}`
+  const ofPeer = `UPSTART_PEER_${name}`
   return process.env[own] === undefined && process.env[ofPeer] ? ofPeer : own
 }
 

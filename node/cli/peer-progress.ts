@@ -118,7 +118,8 @@ function appendChanges(terminal: Terminal): PeerProgress {
   return {
     show({ lines, note }) {
       const width = (pick: (line: PeerLine) => string): number => Math.max(...lines.map((line) => pick(line).length))
-      const [nameWidth, labelWidth] = [width(({ name }) => name), width(({ label = '' }) => label)]
+      const nameWidth = width(({ name }) => name)
+      const labelWidth = width(({ label = '' }) => label)
       const changed = lines.filter((line) => printed.get(line.name) !== changeOf(line))
       for (const alike of Map.groupBy(changed, changeOf).values()) {
         const names = alike.map(({ name }) => name)

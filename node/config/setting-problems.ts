@@ -144,7 +144,8 @@ export function recordRefusal(directory: string, refusal: Refusal, log: Logger):
   const { name, problem, fix = '', remedy } = refusal
   const ofFlag = refusal instanceof PlacedRefusal && refusal.place.startsWith('--') ? refusal : undefined
   const [source = 'start', ...words] = ofFlag?.place.split(' ') ?? []
-  const [value, text] = [words.join(' '), ofFlag?.detail ?? problem]
+  const value = words.join(' ')
+  const text = ofFlag?.detail ?? problem
   const found: Problem = { source, value, grade: 'bad', cause: `${name}: ${text}`, fix, ...(remedy && { remedy }) }
   write(directory, [{ ...found, since: new Date().toISOString() }], log)
 }

@@ -53,7 +53,8 @@ export class DashboardPort {
   /** Reports problems with the listener. `source` and `value` identify the setting in the report. */
   problems(source: string, value: string): Problem[] {
     if (this.#refusal !== undefined) return [{ ...portProblem(source, value, this.#refusal), grade: 'poor' }]
-    const [place, host] = [this.#place, this.#listener?.address]
+    const place = this.#place
+    const host = this.#listener?.address
     if ('path' in place || host === undefined || isIP(place.host) !== 0 || isOwnHost(place)) return []
     if (!isOwnHost({ host, port: place.port })) return []
     // Debian's /etc/hosts maps the name of the host to 127.0.1.1.

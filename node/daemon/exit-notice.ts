@@ -19,7 +19,8 @@ function classify(error: unknown, data: string): PeerExit {
 }
 
 export function toExitNotice(error: unknown, data: string, now: number): Fault {
-  const [facts, since] = [{ cause: classify(error, data) }, new Date(now).toISOString()]
+  const facts = { cause: classify(error, data) }
+  const since = new Date(now).toISOString()
   const detail = (error as { problem?: string } | undefined)?.problem ?? errorMessage(error)
   return toFault({ kind: 'exited', subject: {}, severity: 'bad', since, facts, detail })
 }

@@ -5,8 +5,13 @@
  */
 const MAX_BYTES = 1024
 const MAX_FIELDS = 16
-const [NUMBER, TEXT, ARRAY] = [0x00, 0x60, 0x80]
-const [FALSE, TRUE, NULL, UNDEFINED] = [0xf4, 0xf5, 0xf6, 0xf7]
+const NUMBER = 0x00
+const TEXT = 0x60
+const ARRAY = 0x80
+const FALSE = 0xf4
+const TRUE = 0xf5
+const NULL = 0xf6
+const UNDEFINED = 0xf7
 /** The maximum size of a field, not counting the contents of a string. */
 const INITIAL_BYTES = 5
 

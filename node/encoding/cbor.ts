@@ -86,7 +86,8 @@ function decodeWithMarks(bytes: Uint8Array): unknown {
   let at = 0
   const item = (): unknown => {
     const start = at
-    const [major, short] = [bytes[at]! >> 5, bytes[at]! & 31]
+    const major = bytes[at]! >> 5
+    const short = bytes[at]! & 31
     if (major < 3 || major > 5) {
       at += walk.run(bytes.subarray(start))
       return codec.decode(bytes.subarray(start, at))

@@ -206,7 +206,8 @@ export class Pass {
   /** The generator behind `copy`, for callers that have to be synchronous. */
   *steps(source: string, target: string, owner?: Owner): Steps {
     this.#owner = owner ?? this.#init.owner ?? 'directory'
-    const [from, to] = [bytePath(resolve(source)), bytePath(resolve(target))]
+    const from = bytePath(resolve(source))
+    const to = bytePath(resolve(target))
     this.#roots.push(from)
     if (fileCalls() === undefined) noteUnkept(this.#unkept, ATTRIBUTES, dirname(from), new Error(MISSING_LIBRARY))
     using above = this.#open(dirname(from), false)
@@ -330,7 +331,8 @@ export class Pass {
   }
 
   *#copyEntries(from: HeldDirectory, to: HeldDirectory): Steps {
-    const [wanted, present] = [new Set(from.names()), new Set(to.names())]
+    const wanted = new Set(from.names())
+    const present = new Set(to.names())
     for (const name of present) {
       if (wanted.has(name) || this.#init.isMerged === true) continue
       const status = to.statusOf(name)

@@ -49,14 +49,20 @@ export interface NewNames extends Disposable {
 /** Linux's size limit for an attribute value and for the list of attribute names. */
 const MAX_ATTRIBUTE_BYTES = 65_536
 /** The `whence` values for `lseek`. */
-const [SEEK_DATA, SEEK_HOLE] = [3, 4]
+const SEEK_DATA = 3
+const SEEK_HOLE = 4
 /** The `ioctl` request that creates a reflink. */
 const FICLONE = 0x40049409
 /** The `fcntl` commands for open file description locks, and the types of a lock. */
-const [F_OFD_GETLK, F_OFD_SETLK] = [36, 37]
-const [F_RDLCK, F_UNLCK] = [0, 2]
-const [IN_MOVED_TO, IN_CREATE, IN_Q_OVERFLOW] = [0x80, 0x100, 0x4000]
-const [IN_NONBLOCK, IN_CLOEXEC] = [0o4000, 0o2000000]
+const F_OFD_GETLK = 36
+const F_OFD_SETLK = 37
+const F_RDLCK = 0
+const F_UNLCK = 2
+const IN_MOVED_TO = 0x80
+const IN_CREATE = 0x100
+const IN_Q_OVERFLOW = 0x4000
+const IN_NONBLOCK = 0o4000
+const IN_CLOEXEC = 0o2000000
 /** The size of `struct inotify_event` without its name. */
 const EVENT_BYTES = 16
 const { EACCES, EAGAIN, ENODATA, ENOTSUP, ENXIO, EINVAL } = constants.errno

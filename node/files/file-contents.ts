@@ -32,7 +32,8 @@ const UNSYNCED_BYTES = 256 * 1024 * 1024
  */
 const UNSYNCED_BESIDE_BYTES = CHUNK_BYTES
 
-const [ours, theirs] = [Buffer.allocUnsafe(CHUNK_BYTES), Buffer.allocUnsafe(CHUNK_BYTES)]
+const ours = Buffer.allocUnsafe(CHUNK_BYTES)
+const theirs = Buffer.allocUnsafe(CHUNK_BYTES)
 
 /**
  * A long-running task that yields between steps, so that the caller can handle other work such as signals. If the task yields a

@@ -18,7 +18,8 @@ export async function copyForeignRights(from: string, to: string): Promise<strin
   const copyEntry = (original: HeldDirectory, copy: HeldDirectory, name: string): void => {
     using source = new HeldFile(original.at(name), constants.O_RDONLY | ITSELF)
     using target = new HeldFile(copy.at(name), constants.O_RDONLY | ITSELF)
-    const [status, now] = [fstatSync(source.descriptor), fstatSync(target.descriptor)]
+    const status = fstatSync(source.descriptor)
+    const now = fstatSync(target.descriptor)
     const refused = (what: string, cause: unknown): void => noteUnkept(unkept, what, original.pathOf(name), cause)
     if (copyAttributes(source, target, { status, owner: status, keepsSetuid: true }, now, refused))
       changed.set(copy.pathOf(name), now.dev)

@@ -11,7 +11,8 @@ import { allocatedBytes } from './state-files.ts'
 
 const STEP_BYTES = 32 * 2 ** 20
 /** These bounds keep a tree with very many files from using up descriptors or time. The rest of such a tree is freed at once. */
-const [MOST_FILES, MOST_ENTRIES] = [64, 2_000]
+const MOST_FILES = 64
+const MOST_ENTRIES = 2_000
 const SLASH = Buffer.from('/')
 
 export interface GradualRemovalInit {
@@ -22,7 +23,8 @@ export interface GradualRemovalInit {
 
 /** Opens the files that are larger than one step. A file that cannot be opened is simply freed at once. */
 async function openLargeFiles(root: string, stepBytes: number, opened: AsyncDisposableStack): Promise<FileHandle[]> {
-  const [paths, files]: [Buffer[], FileHandle[]] = [[Buffer.from(root)], []]
+  const paths: Buffer[] = [Buffer.from(root)]
+  const files: FileHandle[] = []
   for (const path of paths) {
     if (files.length === MOST_FILES) break
     try {

@@ -29,7 +29,8 @@ export function withRightsOf<T>(owner: Owner, act: () => T): T {
  */
 export function takeRightsOf({ uid, gid }: Owner): Disposable | undefined {
   if (uid === 0 || process.geteuid?.() !== 0) return undefined
-  const [group, groups] = [process.getegid!(), process.getgroups!()]
+  const group = process.getegid!()
+  const groups = process.getgroups!()
   process.setgroups!([gid])
   process.setegid!(gid)
   process.seteuid!(uid)

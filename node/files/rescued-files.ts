@@ -49,7 +49,9 @@ export async function moveCopiesBack(
   const displaced: string[] = []
   for (const [index, path] of paths.entries()) {
     using stack = new DisposableStack()
-    const [directory, name, copy] = [openParent(stack, state, path), basename(path), join(copies, String(index))]
+    const directory = openParent(stack, state, path)
+    const name = basename(path)
+    const copy = join(copies, String(index))
     // SQLite finds a WAL or a journal by the name of its database, and would apply it to the wrong one.
     const [, stem, ending = ''] = /^(.*?)(-wal)?$/s.exec(name)!
     const aside = `${stem}${suffix}${ending}`

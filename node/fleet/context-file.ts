@@ -119,7 +119,8 @@ export class FleetContext {
   /** The files of an operator who has the identity but not its ticket, as after restoring saved keys into a new checkout. */
   get missingTicket(): { ticket: string; identity: string } | undefined {
     if (this.#fields.ticket === undefined || this.#fields.identity === undefined) return undefined
-    const [ticket, identity] = [this.#locate(this.#fields.ticket), this.#locate(this.#fields.identity)]
+    const ticket = this.#locate(this.#fields.ticket)
+    const identity = this.#locate(this.#fields.identity)
     return existsSync(identity) && !existsSync(ticket) ? { ticket, identity } : undefined
   }
 

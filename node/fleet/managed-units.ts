@@ -104,7 +104,8 @@ function describeUnfitAccount(
     return hookUser === undefined
       ? `${unit} has no unprivileged user on ${host}, and hooks never run as root`
       : `${hookUser} is not an unprivileged account on ${host}`
-  const [name, group] = [hookUser ?? `the user of ${unit}`, account?.groups.find((one) => PRIVILEGED_GROUPS.has(one))]
+  const name = hookUser ?? `the user of ${unit}`
+  const group = account?.groups.find((one) => PRIVILEGED_GROUPS.has(one))
   if (group !== undefined) return `${name} is in the privileged group ${group} on ${host}`
   return account?.hasSudo === true ? `${name} can become root with sudo on ${host}` : undefined
 }

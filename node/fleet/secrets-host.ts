@@ -53,7 +53,8 @@ const toState = (facts: Facts): SecretsState => ({
 
 /** Returns the names to which an environment file gives no value that a peer can use. */
 export function listUnset(contents: Buffer, names: readonly string[]): string[] {
-  const [found, invalid] = [parseVariables(contents.toString()), listInvalidVariables(contents)]
+  const found = parseVariables(contents.toString())
+  const invalid = listInvalidVariables(contents)
   return names.filter((name) => !Object.hasOwn(found, name) || invalid.includes(name))
 }
 

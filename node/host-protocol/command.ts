@@ -81,7 +81,8 @@ export interface CommandControls {
 export type AttachedCommand = HostedCommand & CommandControls
 
 /** The limits on what has been sent but not written. They bound the memory of every process on the way. */
-const [WINDOW_BYTES, WINDOW_CHUNKS] = [1024 * 1024, 256]
+const WINDOW_BYTES = 1024 * 1024
+const WINDOW_CHUNKS = 256
 
 /** Sends a stream, and resolves once it has been written. The source is closed early if nobody reads it anymore. */
 export async function forwardStream(source: Readable, send: Send): Promise<void> {

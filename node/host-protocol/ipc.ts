@@ -59,7 +59,8 @@ const CALL_BYTES = 4096
  * The limits on log lines. They bound how much output can be ahead of a response, such as that to a health check. They are below
  * the limits of an object's log file, which therefore gets every line that is sent.
  */
-const [LOGGED_PER_SECOND, LOGGED_AT_ONCE] = [750, 10_000]
+const LOGGED_PER_SECOND = 750
+const LOGGED_AT_ONCE = 10_000
 /** The lines that are kept from the end of a burst. Ruby prints an error first, and then a stack that may be this long. */
 const LAST_LOGGED = 200
 

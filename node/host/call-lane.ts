@@ -13,7 +13,8 @@ import type { HostCall } from '../host-protocol/host.ts'
 /** The initial window: how many calls may be sent but not yet started, until the throughput of the process has been measured. */
 const FIRST_WINDOW = 64
 /** The bounds of the window. A smaller window would leave the process idle between calls, and a larger window would only waste memory. */
-const [LEAST_WINDOW, MOST_WINDOW] = [2, 4096]
+const LEAST_WINDOW = 2
+const MOST_WINDOW = 4096
 /** How many milliseconds of work to queue in the process. This is enough to keep it from idling while the daemon is busy. */
 const UNBEGUN_MS = 100
 /** The minimum duration of a throughput sample, in milliseconds. */
@@ -31,12 +32,14 @@ const HELD_SAMPLES = 100
 /** A call is refused if its expected wait exceeds this fraction of its timeout. The margin allows for a drop in throughput. */
 const WAIT_SHARE = 1 / 3
 /** The time reserved for executing a call and returning its response, as a fraction of its timeout and as a minimum in milliseconds. */
-const [ANSWER_SHARE, LEAST_ANSWER_MS] = [0.1, 10]
+const ANSWER_SHARE = 0.1
+const LEAST_ANSWER_MS = 10
 /** The memory limit for queued calls. Each call is counted as the size of its arguments plus an estimated overhead of `CALL_BYTES`. */
 const MOST_WAITING_BYTES = 64 * 1024 * 1024
 const CALL_BYTES = 1024
 /** The bounds of the retry-after hint. A shorter hint would only attract more calls while the object is overloaded. */
-const [LEAST_RETRY_MS, MOST_RETRY_MS] = [1_000, 10_000]
+const LEAST_RETRY_MS = 1_000
+const MOST_RETRY_MS = 10_000
 
 type EnteringCall = Pick<HostCall, 'from' | 'timeoutMs' | 'signal' | 'args'>
 

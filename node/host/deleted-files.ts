@@ -21,7 +21,8 @@ import { type Content, hasDataName, isDraft, isLog, isRenamedOnPurpose, isRotate
 const DELETED = ' (deleted)'
 /** A sandbox shows this path for a file that was moved out of the directory that it has mounted. */
 const UNREACHABLE = '/'
-const [MAX_LISTED_DIRECTORIES, MAX_SIBLINGS] = [64, 200]
+const MAX_LISTED_DIRECTORIES = 64
+const MAX_SIBLINGS = 200
 
 export interface StateFile {
   path: string
@@ -191,7 +192,8 @@ class Scan {
 
   /** Returns the path at which the program will look for a file when it starts again. */
   #locate(file: OpenFile): { path: string; isInPlace: boolean } {
-    const [seen, { shown, link }] = [this.#recall(file), file]
+    const seen = this.#recall(file)
+    const { shown, link } = file
     if (seen !== undefined && this.#isAt(seen.path, file)) return { path: seen.path, isInPlace: true }
     const isFollowed = shown !== undefined && (seen === undefined || this.#isRenamedOnPurpose(file, seen, shown))
     const path = isFollowed ? shown : seen!.path

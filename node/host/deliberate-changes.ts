@@ -61,7 +61,8 @@ const seriesOf = (name: string): string =>
  * gone too. An idle connection of PostgreSQL, for example, keeps a removed WAL segment open for days.
  */
 export function isSuperseded(directory: string, path: string): boolean {
-  const [name, parent] = [basename(path), systemPath(join(bytePath(directory), dirname(path)))]
+  const name = basename(path)
+  const parent = systemPath(join(bytePath(directory), dirname(path)))
   const names = unlessCode(() => readdirSync(parent, { encoding: 'latin1' }), [] as string[], 'ENOENT', 'ENOTDIR')
   if (names.includes(name)) return true
   const series = names.filter((one) => one.length === name.length && seriesOf(one) === seriesOf(name))

@@ -68,7 +68,8 @@ export class EtcCopies {
   #copyChanged(settleMs: number): void {
     for (const [group, names] of Object.entries(ETC_FILES))
       for (const name of names) {
-        const [source, copy] = [join(this.#source, name), join(this.directory, group, name)]
+        const source = join(this.#source, name)
+        const copy = join(this.directory, group, name)
         const status = unlessCode(() => statSync(source, { throwIfNoEntry: false }), undefined, ...UNREADABLE)
         const stamp = `${status?.dev}:${status?.ino}:${status?.size}:${status?.ctimeMs}`
         if (this.#copied.get(copy) === stamp || Math.abs(Date.now() - (status?.ctimeMs ?? 0)) < settleMs) continue

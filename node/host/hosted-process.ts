@@ -288,7 +288,8 @@ export class HostedProcess {
   #watchMemory(processes: ProcessFamily, maxBytes: number): void {
     const resident = new MemoryUsage(processes, maxBytes)
     let isBlind = false
-    let [everyMs, end] = [0, (): void => undefined]
+    let everyMs = 0
+    let end = (): void => undefined
     const watch = (ms: number): void => {
       if (ms === everyMs || this.#isOver) return
       end()

@@ -35,7 +35,8 @@ import { hasMark, isMarked, markOfHost, type ProcessMark, WORK_PREFIX } from './
 const POLL_MS = 10
 const SCANNED_AT_ONCE = 16
 /** The first and the longest interval between reports that a killed process has not exited. */
-const [FIRST_REPORT_MS, LAST_REPORT_MS] = [2_000, 60_000]
+const FIRST_REPORT_MS = 2_000
+const LAST_REPORT_MS = 60_000
 /** How long to wait for a killed process to disappear. This takes milliseconds unless the process is stuck in the kernel. */
 const GONE_TIMEOUT_MS = 10_000
 
@@ -231,7 +232,8 @@ export async function awaitKilled(
   waiting: KillReports['waiting'],
   reportMs = FIRST_REPORT_MS
 ): Promise<void> {
-  let [intervalMs, reportAt] = [reportMs, performance.now() + reportMs]
+  let intervalMs = reportMs
+  let reportAt = performance.now() + reportMs
   // Poll quickly at first, because an upgrade is waiting and most processes exit immediately.
   for (const pid of pids)
     for (let waitMs = 1; !isEnding(pid); waitMs = Math.min(POLL_MS, 2 * waitMs)) {

@@ -16,7 +16,8 @@ import { obstacle } from '../os/system-errors.ts'
  * and waits on descriptor 6 until the network is ready.
  */
 export const NETWORK_PIPES = ['pipe', 'pipe'] as const
-const [INFO, READY] = [5, 6] as const
+const INFO = 5
+const READY = 6
 /** The outer bubblewrap maps the user to root in a new user namespace, which the inner bubblewrap needs in order to create the sandbox. */
 export const OUTER_FLAGS: readonly string[] = [
   ...['--unshare-user', '--unshare-net', '--uid', '0', '--gid', '0', '--cap-add', 'ALL', '--die-with-parent'],
@@ -49,7 +50,8 @@ export async function connectNetwork(child: ChildProcess): Promise<void> {
 
 async function connect(child: ChildProcess): Promise<void> {
   const stdio = child.stdio as readonly unknown[]
-  const [info, ready] = [stdio[INFO] as Readable, stdio[READY] as Writable]
+  const info = stdio[INFO] as Readable
+  const ready = stdio[READY] as Writable
   const flags = ['--configure', '--disable-host-loopback', '--exit-fd=3', '--ready-fd=4']
   const slirp = spawn('slirp4netns', [...flags, String(await processIn(info)), 'tap0'], {
     stdio: ['ignore', 'ignore', 'pipe', 'pipe', 'pipe'],
@@ -61,7 +63,8 @@ async function connect(child: ChildProcess): Promise<void> {
     })
   })
   const said = text(slirp.stderr!)
-  const [lives, connected] = [slirp.stdio[3]!, slirp.stdio[4]!]
+  const lives = slirp.stdio[3]!
+  const connected = slirp.stdio[4]!
   // slirp4netns exits when this descriptor is closed, so it also exits if the daemon dies.
   child.once('exit', () => lives.destroy())
   const ended = once(slirp, 'exit')

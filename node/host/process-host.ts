@@ -322,7 +322,8 @@ export class ProcessHost implements ServerHost {
       import('../files/foreign-rights.ts'),
       import('../sqlite/object-state.ts')
     ])
-    const [from, to] = [filesOf(oldDirectory, ''), filesOf(newDirectory, '')]
+    const from = filesOf(oldDirectory, '')
+    const to = filesOf(newDirectory, '')
     // Files written by a transform function keep the permissions that the function gave them.
     const left = isCopy ? await copyForeignRights(from, to) : unkept
     if (left.length > 0) log('some file metadata could not be preserved when the state was copied', { unkept: left })
@@ -365,7 +366,8 @@ export class ProcessHost implements ServerHost {
     const { object, title, plan, isWriting, runningVersion, needs } = launch
     if (isWriting) await makeDurableDirectory(plan.attemptDirectory)
     const log = this.#logOf(object, title, launch.log)
-    const [data, code] = [[plan.attemptDirectory], [dirname(plan.module)]]
+    const data = [plan.attemptDirectory]
+    const code = [dirname(plan.module)]
     const paths = isWriting ? { writable: data, readable: code } : { writable: [], readable: [...code, ...data] }
     const places: Places = { ...paths, needs, modules: [plan.module], seesHardware: true }
     if (isWriting) places.watchedAs = object

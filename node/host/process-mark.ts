@@ -34,7 +34,9 @@ const SHELL = '/bin/sh'
 const SET_LIMIT =
   '{ ulimit -w "$1" || ulimit -x "$1"; } 2>/dev/null; shift; exec env -u PWD -u OLDPWD -u SHLVL -u _ "$@"'
 /** Twelve digits identify the host's directory, and six digits identify the hosted process. The combined number is less than 2⁶². */
-const [LEAST_HOST, HOSTS, PROCESSES] = [10n ** 11n, 9n * 10n ** 11n, 1_000_000]
+const LEAST_HOST = 10n ** 11n
+const HOSTS = 9n * 10n ** 11n
+const PROCESSES = 1_000_000
 
 /** Returns the mark that matches all processes of the host whose private directory is `directory`. */
 export function markOfHost(directory: string): ProcessMark {

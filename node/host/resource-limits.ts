@@ -159,10 +159,12 @@ export async function throttle(
   resume: (go: () => void) => Promise<void>
 ): Promise<void> {
   const allowance = new CpuAllowance(maxProcessors)
-  let [usedMs, atMs] = [0, performance.now()]
+  let usedMs = 0
+  let atMs = performance.now()
   while (!isOver()) {
     const family = processes.members()
-    const [nowUsedMs, nowMs] = [processorMsOf(family), performance.now()]
+    const nowUsedMs = processorMsOf(family)
+    const nowMs = performance.now()
     const stopMs = allowance.spend(Math.max(0, nowUsedMs - usedMs), nowMs - atMs)
     usedMs = nowUsedMs
     atMs = nowMs

@@ -131,7 +131,8 @@ async function injectPieces(
 ): Promise<void> {
   const table = parseEntry(entry).content.bundle
   let held: Uint8Array[] = []
-  let [length, index] = [0, 0]
+  let length = 0
+  let index = 0
   for await (const chunk of bundle) {
     let rest = chunk
     while (rest.length > 0 && index < table.pieces.length) {

@@ -14,7 +14,8 @@ export interface BodyChunk {
 }
 
 /** A piece waits up to 5 ms for each additional chunk. The total wait is limited to 50 ms, because a source may never pause. */
-const [CHUNK_WAIT_MS, MAX_WAIT_MS] = [5, 50]
+const CHUNK_WAIT_MS = 5
+const MAX_WAIT_MS = 50
 /**
  * A piece is sized so that the reader can consume it within this time. The reader's speed is estimated from the previous piece.
  * Without this limit, a slow reader could take so long over a large piece that it would be mistaken for a disconnected client.
@@ -63,7 +64,8 @@ export class BodyChunks {
 
   async #collect(timeoutMs: number, most: number): Promise<BodyChunk> {
     const chunks: Uint8Array[] = []
-    let [size, end] = [0, 0]
+    let size = 0
+    let end = 0
     this.#count(0)
     for (;;) {
       const room = Math.min(most, allowedBytes()) - size

@@ -12,7 +12,8 @@ const MAX_BYTES = 24 * 1024 * 1024
 /** The fraction of the remaining budget that one body may use. */
 const SHARE = 1 / 16
 /** The minimum and maximum allowance of one body. */
-export const [MIN_PIECE_BYTES, MAX_PIECE_BYTES] = [32 * 1024, 1024 * 1024]
+export const MIN_PIECE_BYTES = 32 * 1024
+export const MAX_PIECE_BYTES = 1024 * 1024
 
 /**
  * Each upgrade includes its own copy of this module. This global symbol lets all copies in a process share one counter, even

@@ -23,7 +23,8 @@ export function readFrom(received: Connection, onRead: (connection: Connection, 
  * are never delivered synchronously. A writer waits while the reader is paused. Destroying one end closes the other.
  */
 export function connectionPair(): [Connection, Connection] {
-  const [one, other] = [new PairedEnd(), new PairedEnd()]
+  const one = new PairedEnd()
+  const other = new PairedEnd()
   one.other = other
   other.other = one
   return [one, other]

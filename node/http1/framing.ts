@@ -73,7 +73,8 @@ interface Fields {
 }
 
 /** The two most common values of `connection`. These sets are shared and must not be modified. */
-const [NO_NAMES, KEEP_ALIVE] = [new Set<string>(), new Set(['keep-alive'])]
+const NO_NAMES = new Set<string>()
+const KEEP_ALIVE = new Set(['keep-alive'])
 
 function readFields(text: string, isStrict: boolean): Fields {
   const fields: Fields = {

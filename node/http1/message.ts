@@ -62,7 +62,8 @@ const isSpace = (code: number): boolean => code === 32 || code === 9
  * reads it differently.
  */
 export function trimSpace(text: string): string {
-  let [from, end] = [0, text.length]
+  let from = 0
+  let end = text.length
   while (from < end && isSpace(text.charCodeAt(from))) from += 1
   while (end > from && isSpace(text.charCodeAt(end - 1))) end -= 1
   return text.slice(from, end)

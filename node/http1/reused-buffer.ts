@@ -5,7 +5,8 @@
 import { Socket, type SocketConstructorOpts } from 'node:net'
 
 /** The initial and maximum buffer sizes. The buffer grows to the maximum once a read fills it. */
-const [FIRST_BYTES, MAX_BYTES] = [16 * 1024, 64 * 1024]
+const FIRST_BYTES = 16 * 1024
+const MAX_BYTES = 64 * 1024
 
 /** Receives the data of a read. Returns true if it keeps a reference to `bytes`, in which case the buffer is not reused. */
 export type OnRead = (bytes: Buffer) => boolean

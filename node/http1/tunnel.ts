@@ -67,7 +67,8 @@ export type Answer = (request: HttpRequest) => Promise<HttpResponse>
  * How long `open` waits for the first piece of the response body, and the maximum size of that piece. The piece is small
  * because the client's speed is not known yet.
  */
-const [HEAD_MS, HEAD_BYTES] = [20, 64 * 1024]
+const HEAD_MS = 20
+const HEAD_BYTES = 64 * 1024
 /** A `read` call returns an empty piece after this long without data, and the reader then calls again. */
 const READ_MS = 20_000
 /** A client that makes no call for this long is considered disconnected. */
@@ -129,7 +130,8 @@ function answeredBody(opened: Opened, method: string, id: string, call: Caller):
   const { status, body, more, trailers, length, peer } = opened
   if (isBodiless(method, status)) return null
   if (!more) return body.length === 0 && trailers === undefined ? null : new BytesBody(body, trailers)
-  let [first, isOver]: [Uint8Array | null, boolean] = [body.length === 0 ? null : body, false]
+  let first: Uint8Array | null = body.length === 0 ? null : body
+  let isOver: boolean = false
   const rest: Body & { trailers?: Headers | undefined } = {
     length,
     async read() {

@@ -11,7 +11,8 @@ import { keyIdOf } from '../../src/trust/keys.ts'
 import { readPublicKey } from './operator-keys.ts'
 
 /** The maximum number of files to read per directory, and the maximum size of each file. */
-const [MAX_FILES, MAX_BYTES] = [256, 4096]
+const MAX_FILES = 256
+const MAX_BYTES = 4096
 
 /** Maps a key ID to the name of its file, without `.pub`. */
 export type KeyNames = ReadonlyMap<string, string>

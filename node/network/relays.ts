@@ -132,7 +132,8 @@ export interface RelayedNode {
  * The delay between the opening of a relayed connection and the first direct dial. There is no delay if the remote peer opened
  * the connection, because that peer may have become reachable.
  */
-const [FIRST_INBOUND_MS, FIRST_OUTBOUND_MS] = [0, 60_000]
+const FIRST_INBOUND_MS = 0
+const FIRST_OUTBOUND_MS = 60_000
 const MAX_RETRY_MS = 60 * 60_000
 const BACKOFF_FACTOR = 4
 

@@ -39,9 +39,12 @@ export class SlotPool {
   #leastValuable(): SlotHolder | undefined {
     const counts = new Map<string, number>()
     for (const { holder } of this.#holders) counts.set(holder, (counts.get(holder) ?? 0) + 1)
-    let [found, most, least]: [SlotHolder | undefined, number, number] = [undefined, 0, Number.POSITIVE_INFINITY]
+    let found: SlotHolder | undefined
+    let most: number = 0
+    let least: number = Number.POSITIVE_INFINITY
     for (const one of this.#holders) {
-      const [count, value] = [counts.get(one.holder)!, one.value()]
+      const count = counts.get(one.holder)!
+      const value = one.value()
       if (value === Number.POSITIVE_INFINITY || count < most || (count === most && value >= least)) continue
       found = one
       most = count

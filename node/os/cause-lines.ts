@@ -54,7 +54,8 @@ const TIME_OF_DAY = /\d\d:\d\d:\d\d(?:[.,]\d+)?/
 /** How many lines after a statement may still belong to its message. */
 const MESSAGE_LINES = 4
 /** An excerpt has up to this many lines of the stack before the error, and this many from the end of the output. */
-const [LEADING_LINES, FINAL_LINES] = [4, 2]
+const LEADING_LINES = 4
+const FINAL_LINES = 2
 const GAP = '…'
 
 /** Python's exceptions can have any name, but each follows the last frame of its traceback. */

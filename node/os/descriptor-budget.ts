@@ -9,7 +9,8 @@ import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { isAtLimit } from './system-errors.ts'
 
 /** The reserve is an eighth of the limit within these bounds, but never more than half of the limit. */
-const [LEAST_RESERVE, MOST_RESERVE] = [128, 4096]
+const LEAST_RESERVE = 128
+const MOST_RESERVE = 4096
 /** A shortage is reported for this long after its last effect on a client, so that the report does not flap. */
 const REMEMBERED_MS = 5 * 60_000
 
@@ -118,7 +119,8 @@ export class DescriptorBudget {
   }
 
   #findIdlest(): ClientSlot | undefined {
-    let [found, earliest]: [ClientSlot | undefined, number] = [undefined, Number.POSITIVE_INFINITY]
+    let found: ClientSlot | undefined
+    let earliest: number = Number.POSITIVE_INFINITY
     for (const client of this.#clients) {
       const since = client.idleSince()
       if (since < earliest) [found, earliest] = [client, since]

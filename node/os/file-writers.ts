@@ -9,8 +9,10 @@ import { loadCLibrary } from './c-library.ts'
 import { readProcessFile } from './processes.ts'
 
 const FCNTL = 'int fcntl(int, int, ...)'
-const [F_SETSIG, F_SETLEASE] = [10, 1024]
-const [F_RDLCK, F_UNLCK] = [0, 2]
+const F_SETSIG = 10
+const F_SETLEASE = 1024
+const F_RDLCK = 0
+const F_UNLCK = 2
 
 /**
  * Returns whether any process has the file open for writing, which is when the kernel refuses a read lease. Returns undefined if

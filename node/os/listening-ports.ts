@@ -130,7 +130,8 @@ function* linesOf(table: string): Iterable<string> {
   const descriptor = openSync(table, 'r')
   try {
     const chunk = Buffer.allocUnsafe(CHUNK_BYTES)
-    let [rest, isHeading] = ['', true]
+    let rest = ''
+    let isHeading = true
     for (let read = readSync(descriptor, chunk); read > 0; read = readSync(descriptor, chunk)) {
       const lines = (rest + chunk.toString('latin1', 0, read)).split('\n')
       rest = lines.pop()!

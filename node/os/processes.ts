@@ -35,7 +35,8 @@ export function statusOf(task: number | string): ProcessStatus | null {
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ')
   const ticks = fields.slice(11, 15).reduce((sum, field) => sum + Number(field), 0)
   const [parent, group, flags] = [fields[1], fields[2], fields[6]].map(Number) as [number, number, number]
-  const [session, hasTerminal] = [Number(fields[3]), fields[4] !== '0']
+  const session = Number(fields[3])
+  const hasTerminal = fields[4] !== '0'
   return { state: fields[0]!, parent, group, session, hasTerminal, flags, ticks, started: fields[19]! }
 }
 

@@ -107,7 +107,8 @@ function programsOf(commands: readonly SimpleCommand[]): NeededProgram[] {
   const lastList = commands.findLastIndex(({ after }) => after === ';')
   if (commands.slice(lastList).some(({ after }) => after === '||')) return []
   const found: NeededProgram[] = []
-  let [knowsPath, knowsDirectory] = [true, true]
+  let knowsPath = true
+  let knowsDirectory = true
   for (const [at, command] of commands.entries()) {
     const [first, second] = withoutAssignments(command)
     const isExec = first?.text === 'exec'
@@ -153,7 +154,10 @@ export function parseShellLine(line: string): SimpleCommand[] | undefined {
 
 /** Reads the word that starts at `start`. Returns undefined if there is none, or if it is not understood. */
 function readWord(line: string, start: number): Word | undefined {
-  let [text, isLiteral, isQuoted, at] = ['', true, false, start]
+  let text = ''
+  let isLiteral = true
+  let isQuoted = false
+  let at = start
   while (at < line.length && (isQuoted || !' \t\n;&|<>()'.includes(line[at]!))) {
     const character = line[at]!
     let end = at + 1
@@ -179,7 +183,7 @@ function readWord(line: string, start: number): Word | undefined {
 function endOfExpansion(line: string, start: number): number {
   const [open, close] = line[start] === '(' ? '()' : line[start] === '{' ? '{}' : ''
   if (open === undefined) return line[start] === "'" ? 0 : start
-  for (let [at, depth] = [start, 0]; at < line.length && !`'"\\#`.includes(line[at]!); at++) {
+  for (let at = start, depth = 0; at < line.length && !`'"\\#`.includes(line[at]!); at++) {
     depth += line[at] === open ? 1 : line[at] === close ? -1 : 0
     if (depth === 0) return at + 1
   }

@@ -29,7 +29,11 @@ interface Koffi {
 }
 
 /** The constants of Linux. */
-const [AF_UNIX, AF_INET, AF_INET6, F_DUPFD_CLOEXEC, ADDRESS_BYTES] = [1, 2, 10, 1030, 128]
+const AF_UNIX = 1
+const AF_INET = 2
+const AF_INET6 = 10
+const F_DUPFD_CLOEXEC = 1030
+const ADDRESS_BYTES = 128
 const FLUSH_MICROSECONDS = 5_000_000
 
 /** Formats an IP address in its canonical form, so that equal addresses have equal strings. */
@@ -64,7 +68,8 @@ export async function releaseStoredSockets({ LISTEN_PID, LISTEN_FDNAMES }: NodeJ
 /** @throws Error if koffi or libsystemd cannot be loaded */
 export function openSocketStore(): SocketStore {
   const koffi = createRequire(import.meta.url)('koffi') as Koffi
-  const [system, systemd] = [koffi.load(null), koffi.load('libsystemd.so.0')]
+  const system = koffi.load(null)
+  const systemd = koffi.load('libsystemd.so.0')
   const getsockname = system.func('int getsockname(int, void *, void *)')
   const fcntl = system.func('int fcntl(int, int, ...)')
   const notify = systemd.func('int sd_pid_notify_with_fds(int, int, const char *, const void *, unsigned int)')

@@ -23,7 +23,8 @@ export function wrappedTable(rows: readonly (readonly string[])[], columns: numb
   const starts = table(rows.map((row) => [...row.slice(0, -1), '|'])).split('\n')
   return rows
     .map((row, at) => {
-      const [start, last] = [starts[at]!.slice(0, -1), row.at(-1)!]
+      const start = starts[at]!.slice(0, -1)
+      const last = row.at(-1)!
       const room = columns - start.length
       if (last.length <= room || last === '') return `${start}${last}`.trimEnd()
       if (room < NARROWEST_COLUMN) return `${start.trimEnd()}\n${wrapped(`    ${last}`, columns)}`

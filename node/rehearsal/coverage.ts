@@ -73,7 +73,8 @@ export function partition({ findings, compared, gaps }: Outcome): Coverage {
   const different = distinct(
     findings.filter(({ kind }) => kind !== 'failure' && kind !== 'unmatched').flatMap(placesOf)
   )
-  const [differing, affected] = [new Set(different.map(keyOf)), new Set(different.map(nameOf))]
+  const differing = new Set(different.map(keyOf))
+  const affected = new Set(different.map(nameOf))
   const open = gaps
     .map((gap) => (affected.has(nameOf(gap)) ? { element: REST, ...gap } : gap))
     .filter((gap) => !differing.has(keyOf(gap)))

@@ -8,7 +8,8 @@ const keyOf = ({ kind, unit, subject, fields }: Finding): string => JSON.stringi
 
 /** Returns a finding that has the names of a place, or undefined if the place has only fixed names. */
 function asFinding(place: Place): Finding | undefined {
-  const [unit, { name: subject, element }] = [unitOf(place), place]
+  const unit = unitOf(place)
+  const { name: subject, element } = place
   const fields = element === undefined ? [] : [element]
   return (
     unit && { kind: 'changed', after: 'upgrade', unit, subject, fields, count: 0, of: 0, halts: false, examples: [] }

@@ -219,7 +219,8 @@ class Rehearsal {
   async #migrate(after: Moment, from: string, noService: Why | undefined): Promise<Migrated> {
     const { next, rollback, isIsolated } = this.#plan
     const { legs } = this.#steps
-    const [version, directory] = [after === 'upgrade' ? next : rollback!, await this.#stage.newDirectory()]
+    const version = after === 'upgrade' ? next : rollback!
+    const directory = await this.#stage.newDirectory()
     const isMigrationOnly = noService !== undefined
     let isWatched = false
     const migrated: Run['migrated'] = async ({ isDataChanged, replacedFiles }) => {
@@ -325,7 +326,8 @@ class Rehearsal {
   }
 
   #judgeLosses(): Outcome {
-    const [restored, own] = [joinOutcomes(this.#restored), joinOutcomes(this.#ownChanges).findings]
+    const restored = joinOutcomes(this.#restored)
+    const own = joinOutcomes(this.#ownChanges).findings
     const losses = combineLosses(this.#counted?.findings ?? [], restored)
     const { findings, gaps } = joinOutcomes(losses.map((one) => withoutOwnChanges(one, own, this.#isLegacy)))
     const { declared } = this.#plan

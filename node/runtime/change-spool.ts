@@ -56,7 +56,8 @@ export class ChangeSpool {
   /** Removes the oldest changes, and returns them. */
   take(): StateChanges['entries'] {
     const entries: StateChanges['entries'] = []
-    let [bytes, last] = [0, 0]
+    let bytes = 0
+    let last = 0
     for (const { id, space, key, value } of this.#oldest.iterate(TAKEN_AT_ONCE) as Iterable<Row>) {
       entries.push([space, Buffer.from(key).toString(), value])
       last = id

@@ -6,6 +6,7 @@ import { basename, dirname, join } from 'node:path'
  * state, so a symlink may still point into one of these directories.
  */
 export function staleSymlinkTargets(attemptDirectory: string): string[] {
-  const [object, attempt] = [dirname(attemptDirectory), Number(basename(attemptDirectory))]
+  const object = dirname(attemptDirectory)
+  const attempt = Number(basename(attemptDirectory))
   return Number.isInteger(attempt) ? Array.from({ length: attempt }, (_, one) => join(object, String(one))) : []
 }

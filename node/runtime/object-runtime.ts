@@ -294,7 +294,8 @@ export class ObjectRuntime {
 
   /** Continues as a later version that has the same code (SPEC L27). @param links the new past links, and then that version */
   async renumber(links: readonly LinkPlan[], isTrial: boolean): Promise<void> {
-    const [pasts, next] = [links.slice(0, -1), links.at(-1)!]
+    const pasts = links.slice(0, -1)
+    const next = links.at(-1)!
     const { attemptDirectory } = this.#plan
     const raw = new Set(this.#rawVersions)
     try {

@@ -339,7 +339,8 @@ export class Transform {
     await stores.carryOver()
     stores.finish()
     stores.fresh.close()
-    const [from, to] = [filesOf(this.#input, OBJECT), filesOf(newDirectory, OBJECT)]
+    const from = filesOf(this.#input, OBJECT)
+    const to = filesOf(newDirectory, OBJECT)
     removeTreeSync(to)
     move(from, to)
     await pass.sync({ from, to })

@@ -51,7 +51,8 @@ const SHORT_MS = 500
  */
 const KEEP_ALIVE_MS = 60_000
 /** How many held connections are released at first, and after how many milliseconds without a closed connection that count doubles. */
-const [FIRST_RELEASED, DOUBLING_MS] = [16, 250]
+const FIRST_RELEASED = 16
+const DOUBLING_MS = 250
 const BACKLOG = 4096
 const MAX_QUEUED_BYTES = 64 * 2 ** 20
 /** The error codes on a host without IPv6. */
@@ -88,7 +89,8 @@ export class HeldPorts {
    */
   async check(pairs: PortPairs, ownPids: (() => Promise<number[]>) | undefined): Promise<NotStarted | undefined> {
     const isOwn = async (port: number): Promise<boolean> => {
-      const [holders, own] = [holdersOf(port), (await ownPids?.()) ?? []]
+      const holders = holdersOf(port)
+      const own = (await ownPids?.()) ?? []
       return holders.length > 0 && holders.every(({ pid }) => own.includes(pid))
     }
     const held = new Set([...this.#listeners.values()].map(({ port }) => port))

@@ -35,7 +35,8 @@ export interface ReadinessWatchInit {
 
 /** While the server is not ready, the pause between probes is this fraction of the time that it has been unready. */
 const PAUSE_SHARE = 0.05
-const [SHORTEST_PAUSE_MS, LONGEST_PAUSE_MS] = [5, 1_000]
+const SHORTEST_PAUSE_MS = 5
+const LONGEST_PAUSE_MS = 1_000
 /** The interval between probes of a ready server when no rollout is in progress, in milliseconds. */
 const QUIET_MS = 5_000
 /** How long a previously ready server may be unready before that counts as a fault, in milliseconds. Leader elections take less time. */
@@ -58,9 +59,12 @@ export async function watchReadiness({
   signal
 }: ReadinessWatchInit): Promise<void> {
   let last: Readiness = { ready: false, overdue: false, reason: '' }
-  let [unreadySince, allowedMs, reportedAt] = [performance.now(), startMs, performance.now()]
+  let unreadySince = performance.now()
+  let allowedMs = startMs
+  let reportedAt = performance.now()
   /** When the server became ready, and the durations of `minReady` that have not been reported since, shortest first. */
-  let [readySince, pendingMs] = [0, [] as number[]]
+  let readySince = 0
+  let pendingMs = [] as number[]
   const durationsMs = minReady === null ? [] : [minReady.firstMs, minReady.othersMs].sort((a, b) => a - b)
   const pause = (ms: number): Promise<void> => delay(ms, undefined, { ref: false })
   for (let isDue = isContinued; !signal.aborted; isDue = false) {
@@ -72,7 +76,8 @@ export async function watchReadiness({
       })
     )
     if (signal.aborted) return
-    const [now, ready] = [performance.now(), code === 0]
+    const now = performance.now()
+    const ready = code === 0
     if (last.ready) [unreadySince, allowedMs] = [now, shortened(LAPSE_MS)]
     else [readySince, pendingMs] = [now, durationsMs.filter((ms) => ms > 0)]
     const isEmpty = (!ready && hasNoProcess?.()) || undefined

@@ -141,7 +141,8 @@ export class ServerChannel implements ServerRunner {
   }
 
   async findRestartReasons(): Promise<string[]> {
-    const [{ needs, attemptDirectory }, { recipe }] = [this.#version, await this.readContents()]
+    const { needs, attemptDirectory } = this.#version
+    const { recipe } = await this.readContents()
     if (process.platform !== 'linux') throw new Error('only Linux shows which files a process uses')
     const pid = (await this.findsServer()) ? await this.findPid() : undefined
     if (pid === undefined) return ['the server is not running']

@@ -262,7 +262,8 @@ export class ServerProcess implements ObjectProcess {
       onReported?.()
     }
     const hasNoProcess = (): boolean => this.#channel.hasNoProcess === true
-    const [signal, isContinued] = [AbortSignal.any([this.#over.signal, this.#watch.signal]), onReported !== undefined]
+    const signal = AbortSignal.any([this.#over.signal, this.#watch.signal])
+    const isContinued = onReported !== undefined
     void watchReadiness({ probe, hasNoProcess, report, isRollingOut, startMs, minReady, isContinued, signal })
   }
 

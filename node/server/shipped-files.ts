@@ -28,7 +28,8 @@ export async function readShipped(archive: string | undefined, searched: readonl
     const { name, type, mode, linkname } = entry.header
     const hash = createHash('sha256').update(JSON.stringify([type, mode, linkname]))
     const mentions = new Set(searched.filter((text) => linkname?.includes(text)))
-    let [head, window] = ['', Buffer.alloc(0)]
+    let head = ''
+    let window = Buffer.alloc(0)
     for await (const chunk of entry.contents as AsyncIterable<Buffer>) {
       hash.update(chunk)
       head += chunk.toString('latin1', 0, 2 - head.length)

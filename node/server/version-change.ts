@@ -99,7 +99,8 @@ export async function compareVersions(
       triedHooks: isUnit ? triable : [],
       isTrialAdvisory: isReplacing
     }
-  const [before, after]: Partial<Record<Field, unknown>>[] = [old.recipe, recipe]
+  const before: Partial<Record<Field, unknown>> = old.recipe
+  const after: Partial<Record<Field, unknown>> = recipe
   const fields = (Object.keys(AFFECTS) as Field[]).filter(
     (field) => AFFECTS[field] !== 'archive' && !isDeepStrictEqual(before![field], after![field])
   )

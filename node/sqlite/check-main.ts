@@ -18,7 +18,9 @@ interface Result {
   rows?: number
 }
 
-const [SQLITE_ERROR, SQLITE_CORRUPT, SQLITE_NOT_A_DATABASE] = [1, 11, 26]
+const SQLITE_ERROR = 1
+const SQLITE_CORRUPT = 11
+const SQLITE_NOT_A_DATABASE = 26
 const COUNTED_TABLES =
   "SELECT name FROM pragma_table_list WHERE type IN ('table', 'shadow') AND name NOT GLOB 'sqlite_*'"
 const ALL_TABLES = "SELECT name FROM sqlite_schema WHERE type = 'table'"

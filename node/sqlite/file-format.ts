@@ -22,9 +22,13 @@ const MAGIC = 'SQLite format 3\0'
 const WAL_MAGIC = 0x377f0683
 const JOURNAL_MAGIC = Buffer.from('d9d505f920a163d7', 'hex')
 const FORMAT_OF_WAL_INDEX = 3007000
-const [WAL_HEADER_BYTES, FRAME_HEADER_BYTES, INDEX_COPY_BYTES] = [32, 24, 48]
+const WAL_HEADER_BYTES = 32
+const FRAME_HEADER_BYTES = 24
+const INDEX_COPY_BYTES = 48
 
-const [header, index, frame] = [Buffer.alloc(100), Buffer.alloc(136), Buffer.alloc(FRAME_HEADER_BYTES)]
+const header = Buffer.alloc(100)
+const index = Buffer.alloc(136)
+const frame = Buffer.alloc(FRAME_HEADER_BYTES)
 
 /** An encrypted database is not recognized. */
 export const isDatabase = (file: number): boolean =>

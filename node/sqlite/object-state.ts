@@ -493,7 +493,8 @@ const NOTICE_POLL_MS = 20
 /** Returns a function that reports whether a backup is running. */
 export function watchBackups(workDirectory: string): () => boolean {
   const file = join(workDirectory, BACKUP_NOTICE)
-  let [isNoticed, pollAt] = [false, 0]
+  let isNoticed = false
+  let pollAt = 0
   return () => {
     const now = performance.now()
     if (now < pollAt) return isNoticed

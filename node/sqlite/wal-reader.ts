@@ -117,7 +117,8 @@ export class WalReader {
     const size = this.#pageBytes
     const parts: Changes['parts'] = []
     for (const number of Uint32Array.from(pages.numbers).sort()) {
-      const [last, end] = [parts.at(-1), number * size]
+      const last = parts.at(-1)
+      const end = number * size
       if (last?.end === end - size) last.end = end
       else parts.push({ at: end - size, end })
     }

@@ -90,7 +90,8 @@ export class WatchedDatabase implements Disposable {
       this.#countCreations()
     })
     const reader = this.#session?.reader
-    const [gap, changes] = [this.#gap, reader?.isTracking === true ? reader.take() : undefined]
+    const gap = this.#gap
+    const changes = reader?.isTracking === true ? reader.take() : undefined
     this.#gap = undefined
     this.#untracked = changes ? undefined : { stamp: stampOf(fstatSync(this.#main)), reason: this.#obstacle }
     return gap ?? changes ?? this.#obstacle
@@ -175,7 +176,8 @@ export class WatchedDatabase implements Disposable {
   /** Verifies that the main file was not written after the WAL was deleted. The deletion has set the WAL's ctime. */
   #checkClosed(): void {
     if (this.#session === undefined) return
-    const [main, wal] = [fstatSync(this.#main), fstatSync(this.#session.wal)]
+    const main = fstatSync(this.#main)
+    const wal = fstatSync(this.#session.wal)
     if (wal.nlink > 0) return
     if (main.ctimeMs > wal.ctimeMs || (main.ctimeMs === wal.ctimeMs && hasWholeSeconds(wal.ctimeMs)))
       throw new Untracked(WRITTEN_DIRECTLY)

@@ -46,7 +46,8 @@ export type PrebuiltName = 'daemon' | 'command'
 
 export const prebuiltFileOf = (name: PrebuiltName): string => `${name}.cjs`
 /** A cache file begins with a checksum, because V8 does not notice damage, and with a byte that tells whether the run was typical. */
-const [CHECKSUM_BYTES, HEADER_BYTES] = [4, 5]
+const CHECKSUM_BYTES = 4
+const HEADER_BYTES = 5
 
 /** Returns the header of a prebuilt file, or undefined if a source or a package has changed since the file was generated. */
 export function currentHeaderOf(text: string, root = fileURLToPath(ROOT)): PrebuiltHeader | undefined {

@@ -263,7 +263,8 @@ function finishRestore(directory: string): void {
 
 /** Moves the restored copy into place. Every step can safely be repeated after a crash. */
 function replaceByRestored(directory: string): void {
-  const [restored, swept] = [join(directory, RESTORED), join(directory, RESTORED, SWEPT)]
+  const restored = join(directory, RESTORED)
+  const swept = join(directory, RESTORED, SWEPT)
   // Another process may have finished the restore before this process got the lock.
   if (!existsSync(restored)) return
   if (!existsSync(swept)) {

@@ -98,4 +98,5 @@ export interface RescueResponse extends RescueFindings {
 /** Whether the object serves after `rescued` or `discarded`. The released format has no field for that, but gives a reason otherwise. */
 export const isServingAgain = ({ reason }: RescueResponse): boolean => reason === ''
 
-export const [REQUEST, RESPONSE] = ['.request', '.response']
+export const REQUEST = '.request'
+export const RESPONSE = '.response'

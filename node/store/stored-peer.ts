@@ -108,7 +108,7 @@ export class StoredPeer {
    */
   findClass({ object, current }: InstalledObject): LineageVersion | undefined {
     const chain: Entry[] = []
-    for (let [hash, version] = [current.entry, current.version]; version > 0; version--) {
+    for (let hash = current.entry, version = current.version; version > 0; version--) {
       const bytes = this.#snapshot.get(entryKey({ version, hash })) as Uint8Array | undefined
       if (bytes === undefined) return undefined
       const { content } = parseEntry(bytes)

@@ -207,7 +207,8 @@ export class ManagedUnit {
   /** Compares a state with the previous one. Returns an exit if a run has ended that has not been reported yet. */
   observe(state: UnitState): UnitExit | undefined {
     const { InvocationID: id, NRestarts: restarts } = state
-    const [last, runs] = [this.#run, isRunning(state)]
+    const last = this.#run
+    const runs = isRunning(state)
     // The job that the peer has queued has not begun yet.
     if (last !== undefined && last.id === undefined && !runs && state.Job !== '' && !awaitsRestart(state))
       return undefined

@@ -108,7 +108,8 @@ export class UnitRunner implements ServerRunner {
   }
 
   async stage(): Promise<StagedFiles> {
-    const [unit, { installation, attemptDirectory }] = [this.#unit, this.#version]
+    const unit = this.#unit
+    const { installation, attemptDirectory } = this.#version
     const record = await readRecord(attemptDirectory)
     const state = await unit.inspect()
     if (state.LoadState !== 'loaded')
@@ -172,7 +173,8 @@ export class UnitRunner implements ServerRunner {
   }
 
   async #prepareRollback({ packages }: UnitRecord): Promise<void> {
-    const [unit, { installation, version, isRollback }] = [this.#unit, this.#version]
+    const unit = this.#unit
+    const { installation, version, isRollback } = this.#version
     try {
       if (isRollback !== true) await unit.request('prepare-rollback', { packages, after: installation.packages })
       unit.troubles.noRollback = undefined
@@ -190,7 +192,8 @@ export class UnitRunner implements ServerRunner {
 
   /** After a crash or a reboot, the upgrade resumes without a stop, although the previous version may be running again. */
   async prepareCommit(): Promise<string | undefined> {
-    const [unit, { attemptDirectory }] = [this.#unit, this.#version]
+    const unit = this.#unit
+    const { attemptDirectory } = this.#version
     const killed = unit.stopped === undefined ? await this.#stop() : undefined
     const before = unit.beforeStop
     if (before === undefined || !this.#mustStayStopped(before)) {
@@ -222,7 +225,8 @@ export class UnitRunner implements ServerRunner {
   }
 
   async #launch(): Promise<void> {
-    const [unit, { installation, version, attemptDirectory }] = [this.#unit, this.#version]
+    const unit = this.#unit
+    const { installation, version, attemptDirectory } = this.#version
     const installed = { version, packages: installation.packages, isStoppedByPeer: false }
     if (performance.now() < unit.restartDueUntil) await this.#stopAgain()
     const record = (await readRecord(attemptDirectory)) ?? (await this.#takeOver(installed))
@@ -314,8 +318,10 @@ export class UnitRunner implements ServerRunner {
 
   /** Reports the first exit, and compares the host with the version, until the runner ends or stops the unit. */
   async #watch(): Promise<void> {
-    const [unit, { pollMs, activeMs, inactiveMs, compareMs }] = [this.#unit, this.#times]
-    let [inspectAt, compareAt] = [0, 0]
+    const unit = this.#unit
+    const { pollMs, activeMs, inactiveMs, compareMs } = this.#times
+    let inspectAt = 0
+    let compareAt = 0
     for (;;) {
       await delay(pollMs, undefined, { ref: false })
       if (!this.#isActive) return
@@ -452,7 +458,8 @@ export class UnitRunner implements ServerRunner {
   }
 
   async #stop(): Promise<string | undefined> {
-    const [unit, { attemptDirectory }] = [this.#unit, this.#version]
+    const unit = this.#unit
+    const { attemptDirectory } = this.#version
     unit.restartDueUntil = 0
     const record = (await readRecord(attemptDirectory)) ?? { version: 0, packages: {}, isStoppedByPeer: false }
     const known = this.#seen?.state
@@ -473,7 +480,7 @@ export class UnitRunner implements ServerRunner {
   async #awaitSurvivors({ MainPID }: UnitState, stopped: UnitState): Promise<string | undefined> {
     // If the main process is known and gone, the others are children that `KillMode` spares on purpose.
     const mayServe = (state: UnitState): boolean => hasSurvivors(state) && (MainPID === 0 || processExists(MainPID))
-    for (let [state, looks] = [stopped, 0]; mayServe(state); state = await this.#unit.inspect()) {
+    for (let state = stopped, looks = 0; mayServe(state); state = await this.#unit.inspect()) {
       if (++looks > SURVIVOR_LOOKS)
         return `processes of ${this.#unit.name} have survived its stop, so the old server may still be running`
       await delay(this.#times.inactiveMs)

@@ -50,7 +50,8 @@ export async function readUnitVersion(
  * belong to a rollback too. The modules of released versions do not say where they are, so the folders are followed.
  */
 function findArchive(directory: string, className: string, archive: string): string {
-  const [own, former] = [join(directory, archive), join(directory, `${className}.former`)]
+  const own = join(directory, archive)
+  const former = join(directory, `${className}.former`)
   return existsSync(own) || !existsSync(former) ? own : findArchive(former, className, archive)
 }
 

@@ -158,7 +158,8 @@ function missedBy(replay: () => Peer): string[] {
 
 /** Runs components again and describes what they do. @param component the component to run, or undefined to run all of them */
 function whatFollows(peer: Peer, component?: ComponentName): string[] {
-  const [planned, records] = [peer.plannedRuns, peer.objectRecords]
+  const planned = peer.plannedRuns
+  const records = peer.objectRecords
   const states = new Map([...peer.objects].map(([name, { state }]) => [`object/${name}`, withoutProgress(state)]))
   const firstVersions = firstVersionsOf(peer)
   const components = component === undefined ? CHECKED : [component]

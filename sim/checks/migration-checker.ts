@@ -68,7 +68,8 @@ export class MigrationChecker {
    * common run, or a restore has erased that host's choice, or there is no such run.
    */
   #lacksArbiter(a: Entry, b: Entry): boolean {
-    const [left, right] = [this.#listReleases(a), this.#listReleases(b)]
+    const left = this.#listReleases(a)
+    const right = this.#listReleases(b)
     const common = left.find((one) => right.includes(one))
     if (common === undefined) return hostOf(a)!.peer !== hostOf(b)!.peer
     const since = [...left, ...right].filter(({ version }) => version >= common.version)

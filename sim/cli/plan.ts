@@ -150,7 +150,8 @@ function groupNotes({ peers, groupSize, unavailable, inventory }: Scenario): str
  */
 function versionNotes({ versions = [] }: Partial<PeerList>, { actions }: Scenario): string[] {
   if (versions.length === 0 || labelsNamedIn(actions).has('version')) return []
-  const [old, next] = [versions[0]!, versions[1]!]
+  const old = versions[0]!
+  const next = versions[1]!
   const model = `{ byLabel: [version, { ${next}: immediately, ${old}: { after: { delay: 1h } } }] }`
   return [
     `the peers in the inventory run versions ${versions.join(', ')}, but simulated peers all start on the same version; to model this, add an initial upgrade with the schedule ${model}`

@@ -36,7 +36,8 @@ import { lastsUntilMs, patienceMs } from './patience.ts'
 export const CHECK_MS = 1000
 const MINUTE_MS = 60_000
 /** How long it takes for a change to reach every peer. The second value applies to fleets that are larger than a view (O21). */
-const [INFORMED_MS, INFORMED_OF_MANY_MS] = [10 * MINUTE_MS, 90 * MINUTE_MS]
+const INFORMED_MS = 10 * MINUTE_MS
+const INFORMED_OF_MANY_MS = 90 * MINUTE_MS
 /** These waits have a timer too, but only to ask or to try again, which may go on forever. */
 const POLLING: ReadonlySet<string | undefined> = new Set(['custom', 'turn'])
 

@@ -9,7 +9,11 @@ import { roundTo } from '../numbers.ts'
 import type { Scenario } from '../scenario.ts'
 
 /** Per-peer flags: has served before, is cut off by a partition, was removed, is permanently lost, is outside its online hours. */
-const [ENROLLED, CUT, GONE, LOST, OFF] = [1, 2, 4, 8, 16]
+const ENROLLED = 1
+const CUT = 2
+const GONE = 4
+const LOST = 8
+const OFF = 16
 
 /** A peer is absent if it has never served, was removed by an operator, or is outside its online hours. Absence is not downtime. */
 type PeerState = 'absent' | 'serving' | 'down'

@@ -112,7 +112,8 @@ export class Load {
 
   /** Computes the flow from the last update until now. The set of serving peers was constant during this period. */
   #advance(service: number): void {
-    const [fromMs, toMs] = [this.#untilMs[service]!, this.#now()]
+    const fromMs = this.#untilMs[service]!
+    const toMs = this.#now()
     this.#untilMs[service] = toMs
     if (this.#calls.perSecond === 0) return
     if (this.#downtime.serving[service] === 0) {
@@ -140,7 +141,8 @@ export class Load {
       this.#highestAtMs = atMs
     }
     if (!this.#hasCapacity) return
-    const [over, overAfter] = [from[1] - 1, to[1] - 1]
+    const over = from[1] - 1
+    const overAfter = to[1] - 1
     if (over * overAfter < 0) {
       const crossesMs = from[0] + ((to[0] - from[0]) * over) / (over - overAfter)
       this.#flow(service, from, [crossesMs, 1])

@@ -22,7 +22,8 @@ import type { Fleet } from './fleet.ts'
 export const MIGRATING_PEER = { annex: { startId: '0', obeys: Object.keys(DIRECTIVE_KINDS) } }
 
 /** The operator looks at the status this often, and stops a run that has lasted for `PATIENCE_MS`. */
-const [LOOK_MS, PATIENCE_MS] = [20_000, 120_000]
+const LOOK_MS = 20_000
+const PATIENCE_MS = 120_000
 const STOP_MS = 500
 
 interface Command {
@@ -188,7 +189,8 @@ export class Migrations {
     const { world } = this.#fleet
     const common = { format: 1, fleet: world.fleet, sequence: this.#directives.size + 1, note: '', role: 'operator' }
     const body = { ...common, ...fields } as DirectiveBody
-    const [bytes, hash] = [world.makeDocument(body), hash64(JSON.stringify(body))]
+    const bytes = world.makeDocument(body)
+    const hash = hash64(JSON.stringify(body))
     this.#directives.set(hash, { bytes, root: world.roots.length })
     onSigned?.(hash)
     machine.step({ type: 'inject', request: -1, topic: 'directive', bytes })

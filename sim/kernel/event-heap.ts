@@ -5,7 +5,8 @@
 
 /** The number of fields in an event record. The first two are the event's time and its scheduling order. */
 export const FIELDS = 4
-export const [TIME, ORDER] = [0, 1]
+export const TIME = 0
+export const ORDER = 1
 
 export class EventHeap {
   /** The event records, with `FIELDS` numbers per slot. */

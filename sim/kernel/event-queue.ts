@@ -56,11 +56,13 @@ const FIRST_CAPACITY = 1024
  * The remaining fields of an event record. `WHAT` packs the kind and the node into one number, and the meaning of `ABOUT`
  * depends on the kind.
  */
-const [WHAT, ABOUT] = [2, 3]
+const WHAT = 2
+const ABOUT = 3
 const KINDS = 32
 const CANCELLED = -1
 /** These values replace the link to the previous slot when a slot is not in any list. */
-const [IN_HEAP, FREE] = [-20_000, -20_001]
+const IN_HEAP = -20_000
+const FREE = -20_001
 const BEYOND = SPAN + SPANS
 
 /**

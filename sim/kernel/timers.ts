@@ -7,7 +7,9 @@ import { EventKind, type Kernel } from './event-queue.ts'
 
 const FIELDS = 3
 /** The fields for each peer: the requested wake-up time, the slot of its queued event (or `NONE`), and the time of that event. */
-const [WAKE, EVENT, COMES] = [0, 1, 2]
+const WAKE = 0
+const EVENT = 1
+const COMES = 2
 const NONE = -1
 const NEVER = Number.POSITIVE_INFINITY
 

@@ -212,7 +212,8 @@ export class Machine implements ObservedMachine, HostContext {
 
   /** Called when the batch has become durable. Performs its actions, and then processes the queued events as the next batch. */
   onSynced(process: number): void {
-    const [effects, waiting] = [this.#syncing, this.#waiting]
+    const effects = this.#syncing
+    const waiting = this.#waiting
     if (process !== this.process || effects === undefined || waiting === undefined) return
     this.#syncing = undefined
     const { persist, actions } = batchOf(effects)

@@ -73,7 +73,8 @@ export function lost(
     return `serves with ${held.writes} of ${acknowledged.writes} acknowledged writes`
   if (held.own.size === 0 && acknowledged.own.size === 0) return undefined
   for (const version of listVersions(links)) {
-    const [has, should] = [held.own.get(version) ?? 0, acknowledged.own.get(version) ?? 0]
+    const has = held.own.get(version) ?? 0
+    const should = acknowledged.own.get(version) ?? 0
     if (has !== should) return `has ${has} of the ${should} writes that were made at version ${version}`
   }
   const dropped = acknowledged

@@ -14,13 +14,18 @@ type Told = typeof NEVER | typeof CONNECTED | typeof GONE
  * the latency, and eight bytes per end for the arrival time of the last message.
  */
 const RECORD_BYTES = 32
-const [SHORTS, LONGS] = [RECORD_BYTES / 4, RECORD_BYTES / 8]
-const [FLAGS, LATENCY, LAST] = [2, 3, 2]
+const SHORTS = RECORD_BYTES / 4
+const LONGS = RECORD_BYTES / 8
+const FLAGS = 2
+const LATENCY = 3
+const LAST = 2
 /**
  * The layout of the flags. One bit says that the connection is open. Each end has two bits for what it knows about the
  * connection, and one bit that is set if the messages in flight to that end are lost.
  */
-const [OPEN, TOLD, CUT] = [1, 1, 5]
+const OPEN = 1
+const TOLD = 1
+const CUT = 5
 /**
  * The initial capacity, in connections per node. Two nodes share each connection, so this is a little more than half the usual
  * number of neighbours.
@@ -121,7 +126,8 @@ export class Connections {
 /** The initial capacity for each node, which covers its neighbours and a few other connections. */
 const FIRST_PLACES = 12
 const ROOM_FIELDS = 4
-const [USES, HAS] = [1, 2]
+const USES = 1
+const HAS = 2
 
 /**
  * Maps each node's neighbours to the ids of their connections. Every node owns a contiguous range of places in one array, in no
@@ -201,7 +207,8 @@ export class NeighbourTable {
   /** Moves a node's range to the end of the array, and doubles its capacity. The old range is not reused, because few nodes ever move. */
   #move(node: number): void {
     const at = node * ROOM_FIELDS
-    const [first, room] = [this.#rooms[at]!, this.#rooms[at + HAS]! * 2]
+    const first = this.#rooms[at]!
+    const room = this.#rooms[at + HAS]! * 2
     if (2 * (this.#used + room) > this.#places.length) {
       const places = new Int32Array(Math.ceil(this.#places.length * 1.25) + 2 * room)
       places.set(this.#places)

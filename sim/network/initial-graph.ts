@@ -44,7 +44,8 @@ function addCycle(graph: PackedLists, peers: readonly number[], random: Generato
   const { length } = order
   const last = step === 2 ? length - 1 : length === 2 ? 1 : length
   for (let at = 0; at < last; at += step) {
-    const [here, next] = [order[at]!, (at + 1) % length]
+    const here = order[at]!
+    const next = (at + 1) % length
     // If this peer is already connected to the next peer in the cycle, swap the next peer with a random peer later in the
     // cycle.
     for (let tries = 0; tries < MAX_TRIES && next > at && areJoined(graph, here, order[next]!); tries++) {

@@ -278,7 +278,8 @@ export class Network implements GossipTransport {
     if (cells === undefined) return
     for (let node = 0; node < this.#neighbours.nodes; node++) {
       for (const id of this.#neighbours.connectionsOf(node)) {
-        const [a, b] = [this.#connections.nodeAt(2 * id), this.#connections.nodeAt(2 * id + 1)]
+        const a = this.#connections.nodeAt(2 * id)
+        const b = this.#connections.nodeAt(2 * id + 1)
         if (this.#connections.isOpen(id) && this.#isSeparated(a, b)) this.#break(id)
       }
     }

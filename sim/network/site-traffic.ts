@@ -27,7 +27,8 @@ export class SiteTraffic {
   }
 
   add(from: number, to: number, bytes: number, leftMs: number, arrivedMs: number): void {
-    const [sender, receiver] = [this.#sites.of[from]!, this.#sites.of[to]!]
+    const sender = this.#sites.of[from]!
+    const receiver = this.#sites.of[to]!
     if (sender !== receiver) this.#meter.add(sender, receiver, bytes, leftMs, arrivedMs)
   }
 

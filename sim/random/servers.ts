@@ -107,7 +107,8 @@ function addMinReady(random: Generator, actions: Action[]): void {
     if (!isUpgrade(action) || action.server === undefined) continue
     const { server } = action
     if (afterAbort && server.beforeStop === true) server.afterAbort = true
-    const [firstMs, othersMs] = [random.pick([0, 5000, 60_000, 60_000]), random.pick([0, 1000, 10_000, 10_000])]
+    const firstMs = random.pick([0, 5000, 60_000, 60_000])
+    const othersMs = random.pick([0, 1000, 10_000, 10_000])
     if (random.chance(0.85)) server.minReady = { firstMs, othersMs }
     if (!replaced.has(index) || action.broken !== undefined || !random.chance(0.4)) continue
     server.fault = 'crashes'

@@ -26,10 +26,13 @@ export function withTurns(scenario: Scenario): Scenario {
 
 function drawTurn(random: Generator, atMs: number, node: number): Fault {
   if (random.chance(0.4)) {
-    const [isReload, unlessLeader, onlyIfDown] = [random.chance(0.2), random.chance(0.4), random.chance(0.15)]
+    const isReload = random.chance(0.2)
+    const unlessLeader = random.chance(0.4)
+    const onlyIfDown = random.chance(0.15)
     return { atMs, what: 'restart', node, lineage: random.below(3), isReload, unlessLeader, onlyIfDown }
   }
   const purpose = random.pick(['maintenance', 'reboot', 'reboot', 'backup'] as const)
-  const [workMs, downMs] = [random.pick([0, 2000, 40_000]), random.pick([500, 15_000, 60_000])]
+  const workMs = random.pick([0, 2000, 40_000])
+  const downMs = random.pick([500, 15_000, 60_000])
   return { atMs, what: 'maintain', node, purpose, workMs, downMs }
 }

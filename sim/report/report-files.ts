@@ -85,7 +85,9 @@ export function formatSeriesCsv(runs: readonly Run[]): string {
   const points = runs.flatMap(({ curves }) => curves.points)
   const all = (of: 'versions' | 'phases' | 'reasons') =>
     [...new Set(points.flatMap((point) => Object.keys(point[of])))].sort()
-  const [versions, phases, reasons] = [all('versions'), all('phases'), all('reasons')]
+  const versions = all('versions')
+  const phases = all('phases')
+  const reasons = all('reasons')
   const head = ['variant', 'seed', 'atMs', ...COUNTS]
   const named = [...versions.map((one) => `version ${one}`), ...phases, ...reasons.map((one) => `waits: ${one}`)]
   const rows = runs.flatMap(({ outcome, curves }) =>

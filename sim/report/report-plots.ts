@@ -109,7 +109,8 @@ function waiting(points: readonly Point[]): Plot {
   for (const { reasons } of points)
     for (const [reason, count] of Object.entries(reasons)) weights.set(reason, (weights.get(reason) ?? 0) + count)
   const all = [...weights].sort(([, a], [, b]) => b - a).map(([reason]) => reason)
-  const [drawn, rest] = [all.slice(0, MOST_REASONS), all.slice(MOST_REASONS)]
+  const drawn = all.slice(0, MOST_REASONS)
+  const rest = all.slice(MOST_REASONS)
   const lines = drawn.map((reason) => series(reason, points, ({ reasons }) => reasons[reason] ?? 0))
   if (rest.length > 0) lines.push(series('others', points, ({ reasons }) => sum(rest.map((one) => reasons[one] ?? 0))))
   return {

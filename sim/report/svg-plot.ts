@@ -67,7 +67,8 @@ interface Scale {
 
 function xScale({ x, lines }: Plot): Scale {
   const values = lines.flatMap(({ points }) => points.map(([one]) => one)).filter((one) => x.log !== true || one > 0)
-  const [least, most] = [Math.min(...values), Math.max(...values)]
+  const least = Math.min(...values)
+  const most = Math.max(...values)
   const range = [MARGIN.left, WIDTH - MARGIN.right]
   if (x.log === true)
     return scaleLog()
@@ -156,11 +157,13 @@ function axes({ x, y }: Plot, toX: Scale, toY: Scale, top: number): string {
 
 /** Lays out the legend, wrapping to a new row at the right edge. */
 function legend(names: readonly string[]): { text: string; rows: number } {
-  let [left, row] = [MARGIN.left, 0]
+  let left = MARGIN.left
+  let row = 0
   const items = names.map((name, index) => {
     const width = 24 + name.length * LETTER
     if (left + width > WIDTH - MARGIN.right && left > MARGIN.left) [left, row] = [MARGIN.left, row + 1]
-    const [x, y] = [left, 28 + row * LEGEND_ROW]
+    const x = left
+    const y = 28 + row * LEGEND_ROW
     left += width
     return `<rect x="${x.toFixed(1)}" y="${y}" width="10" height="10" fill="${COLOURS[index % COLOURS.length]}"/><text x="${(x + 14).toFixed(1)}" y="${y + 9}">${escapeXml(name)}</text>`
   })
@@ -205,7 +208,8 @@ function shapes(plot: Plot, toX: Scale, toY: Scale): string {
 export function renderSvg(plot: Plot): string {
   const { text, rows } = legend(plot.lines.map(({ name }) => name))
   const top = MARGIN.top + rows * LEGEND_ROW
-  const [toX, toY] = [xScale(plot), yScale(plot, top)]
+  const toX = xScale(plot)
+  const toY = yScale(plot, top)
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${HEIGHT}" font-family="system-ui, sans-serif" font-size="11" fill="#333" role="img" aria-label="${escapeXml(plot.title)}">`,
     `<rect width="${WIDTH}" height="${HEIGHT}" fill="#fff"/>`,

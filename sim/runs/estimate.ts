@@ -46,19 +46,26 @@ const EVENTS = {
  * With limited bandwidth, all peers download at once. Above `CACHED_TRANSFERS` peers, the transfers no longer fit into the CPU
  * cache. The cost of a piece then grows with the fleet size to the power of `TRANSFER_EXPONENT`, by at most `MAX_FACTOR`.
  */
-const [CACHED_TRANSFERS, TRANSFER_EXPONENT, MAX_FACTOR] = [400, 0.25, 1.7]
+const CACHED_TRANSFERS = 400
+const TRANSFER_EXPONENT = 0.25
+const MAX_FACTOR = 1.7
 /** The CPU time of a call and of a client write, in microseconds. */
-const [CALL_US, WRITE_US] = [4, 3]
+const CALL_US = 4
+const WRITE_US = 3
 /**
  * The CPU time of an event in microseconds. Above `CACHED_PEERS` peers, cache misses make it grow with the fleet size to the
  * power of `EVENT_EXPONENT`.
  */
-const [EVENT_US, CACHED_PEERS, EVENT_EXPONENT] = [12, 50_000, 0.2]
+const EVENT_US = 12
+const CACHED_PEERS = 50_000
+const EVENT_EXPONENT = 0.2
 /**
  * Peers that wait for other peers compare whole views, which adds `RECORD_US` microseconds per record to an event. Above
  * `CACHED_RECORDS` peers, cache misses make this grow with the fleet size to the power of `RECORD_EXPONENT`.
  */
-const [RECORD_US, CACHED_RECORDS, RECORD_EXPONENT] = [0.25, 600, 0.15]
+const RECORD_US = 0.25
+const CACHED_RECORDS = 600
+const RECORD_EXPONENT = 0.15
 /** The memory that the simulator needs without any peers. */
 const BARE_BYTES = 200e6
 /** The memory per peer, including what other peers store about it. */
@@ -78,7 +85,9 @@ const BYTES = {
  * Each event leaves `GARBAGE_BYTES` of garbage. A full garbage collection starts when the heap reaches `FIRST_GC_BYTES`
  * (`node/cli/sim-launcher.ts`), or has grown by the fraction `GROWTH` of its live size (`optimizing.ts`).
  */
-const [GARBAGE_BYTES, FIRST_GC_BYTES, GROWTH] = [170, 512e6, 0.8]
+const GARBAGE_BYTES = 170
+const FIRST_GC_BYTES = 512e6
+const GROWTH = 0.8
 
 const HOUR_MS = 3_600_000
 /** The number of pieces in the bundles with which `EVENTS.upgrade` was measured. */

@@ -12,7 +12,8 @@ const HUGE = 50_000
  * A huge fleet still uses 300%, because a full collection is slow with so many peers, and frees little memory since all peers
  * stay alive.
  */
-const [GROWTH_PERCENT, HUGE_GROWTH_PERCENT] = [80, 300]
+const GROWTH_PERCENT = 80
+const HUGE_GROWTH_PERCENT = 300
 /**
  * The census sketches live outside the heap. By default, each 30% growth of external memory triggers a full garbage collection,
  * which takes a minute with a million peers. The second flag is omitted on Node 24, where V8 would print an error for it.

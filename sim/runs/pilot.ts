@@ -14,7 +14,9 @@ import { type RunProgress, reportProgress, type Task } from './outcome.ts'
 /** Runs that are shorter than this are not worth a pilot. */
 const WORTH_SECONDS = 10
 /** The size of the pilot fleet: a fraction of the real fleet, with a minimum and a maximum. */
-const [SHARE, LEAST, MOST] = [1 / 20, 300, 1000]
+const SHARE = 1 / 20
+const LEAST = 300
+const MOST = 1000
 
 type Watch = (progress: RunProgress) => void
 
@@ -25,7 +27,8 @@ export function correctedByPilot(
   watch: Watch = () => undefined
 ): readonly Estimate[] {
   const longest = estimates.reduce((at, one, index) => (one.seconds > estimates[at]!.seconds ? index : at), 0)
-  const [task, estimate] = [tasks[longest], estimates[longest]]
+  const task = tasks[longest]
+  const estimate = estimates[longest]
   if (task === undefined || estimate === undefined || !('document' in task)) return estimates
   const size = Math.round(Math.min(MOST, Math.max(LEAST, estimate.peers * SHARE)))
   if (estimate.seconds < WORTH_SECONDS || size * 4 > estimate.peers) return estimates
@@ -67,7 +70,8 @@ function measureSlowdown(
   look(simulator)
   simulator.run()
   look(simulator)
-  const [middle, last] = [seen[Math.floor((seen.length - 1) / 2)]!, seen.at(-1)!]
+  const middle = seen[Math.floor((seen.length - 1) / 2)]!
+  const last = seen.at(-1)!
   if (last.events <= middle.events) return 1
   const seconds = ((last.ms - middle.ms) / (last.events - middle.events)) * (last.events / 1000)
   // Never lower the estimate. The pilot fits into the CPU cache, so a fast pilot says nothing about a large fleet.

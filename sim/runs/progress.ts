@@ -9,7 +9,8 @@ import type { RunProgress } from './outcome.ts'
 const BAR_WIDTH = 24
 const REDRAW_MS = 100
 /** The time until the first line of progress in a file, and between further lines. A short run writes none. */
-const [FIRST_LINE_MS, LINE_MS] = [5_000, 10_000]
+const FIRST_LINE_MS = 5_000
+const LINE_MS = 10_000
 
 /** The index under which the pilot run reports its progress. */
 export const PILOT = -1
@@ -90,7 +91,8 @@ function describeWait({ reasons = {} }: RunProgress): string {
 }
 
 /** The remaining time is shown only if it exceeds `MIN_LEFT_MS`, and only once the fraction `MIN_PASSED` of the run is complete. */
-const [MIN_LEFT_MS, MIN_PASSED] = [10_000, 0.05]
+const MIN_LEFT_MS = 10_000
+const MIN_PASSED = 0.05
 
 /** Estimates the remaining time, assuming that virtual time advances at a constant rate. */
 function timeLeft({ atMs, endMs, tookMs }: RunProgress): string {

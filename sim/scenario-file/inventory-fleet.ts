@@ -24,7 +24,8 @@ function copiesOf(units: readonly Unit[], size: number, wanted: number): number[
   const order = units
     .map((_, index) => index)
     .sort((a, b) => (units[a]!.kind < units[b]!.kind ? -1 : units[a]!.kind > units[b]!.kind ? 1 : a - b))
-  let [due, taken] = [0, 0]
+  let due = 0
+  let taken = 0
   for (const index of order) {
     const { length } = units[index]!.members
     due += (length * wanted) / size
@@ -49,7 +50,9 @@ export function buildInventory({ peers }: Pick<PeerList, 'peers'>, wanted: numbe
   }
   const rows: ListedPeer[] = []
   const indexes = new Map<ListedPeer, number>()
-  const [rowOf, groupOf, groups]: [number[], number[], [number, number][]] = [[], [], []]
+  const rowOf: number[] = []
+  const groupOf: number[] = []
+  const groups: [number, number][] = []
   for (const { members } of chosen) {
     const there = members.slice(0, wanted - rowOf.length)
     const isGroup = members[0]!.group !== null && there.length > 0

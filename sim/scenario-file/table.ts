@@ -48,7 +48,8 @@ function parseRows(
   most = Infinity
 ): TableRow[] {
   const rows: TableRow[] = []
-  let [at, number] = [0, first]
+  let at = 0
+  let number = first
   for (; at < text.length && rows.length < most; number++) {
     const cells: string[] = []
     for (let ended = false; !ended; ) {

@@ -51,7 +51,8 @@ export function shrink(failing: Scenario, breaks: (candidate: Scenario) => boole
 
 /** Removes steps and quirks from an episode. @param breaks returns whether an episode still fails in the same way */
 export function shrinkEpisode(failing: Episode, breaks: (candidate: Episode) => boolean, runs: number): Episode {
-  let [best, left] = [failing, runs]
+  let best = failing
+  let left = runs
   const takes = (candidate: Episode): boolean => {
     if (JSON.stringify(candidate) === JSON.stringify(best) || left-- <= 0 || !breaks(candidate)) return false
     best = candidate

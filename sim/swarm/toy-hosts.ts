@@ -53,7 +53,8 @@ export class ToyHosts {
   }
 
   killPeer(node: number, downMs: number | null): void {
-    const [machine, command] = [this.#fleet.machines[node]!, this.#commands.get(node)]
+    const machine = this.#fleet.machines[node]!
+    const command = this.#commands.get(node)
     // The real command reads the report of its turn from a file, which outlasts the peer.
     if (command !== undefined) this.#beginIfGranted(machine, command)
     machine.crash()
@@ -92,7 +93,8 @@ export class ToyHosts {
 
   /** Restores the whole host from its last backup, if it has one. The command announces that later writes are lost. */
   restore(node: number): void {
-    const [machine, backup] = [this.#fleet.machines[node]!, this.#backedUp.get(node)]
+    const machine = this.#fleet.machines[node]!
+    const backup = this.#backedUp.get(node)
     if (backup === undefined || !this.#cluster.members[node]!.isListed) return
     this.cutPower(node, REBOOT_MS)
     if (machine.restore()) this.#fleet.checkers.onRestored(machine)
@@ -148,7 +150,8 @@ export class ToyHosts {
   }
 
   #advance(machine: Machine, command: Command): void {
-    const [{ now }, node] = [this.#fleet.kernel, machine.index]
+    const { now } = this.#fleet.kernel
+    const node = machine.index
     const { id, purpose, isForced } = command.request
     const turn = (machine.peer as Peer | undefined)?.turn
     this.#beginIfGranted(machine, command)

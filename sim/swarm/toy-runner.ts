@@ -17,12 +17,15 @@ export const OBJECT = objectName(LINEAGE)
 export const UNIT = 'toy.service'
 
 /** The recipe's usual `start.within`, and its `stop.within`. */
-const [START_MS, STOP_MS] = [60_000, 30_000]
+const START_MS = 60_000
+const STOP_MS = 30_000
 /** The time limits of `ready`, `alive` and `leader`, and of the other hooks. */
-const [PROBE_LIMIT_MS, HOOK_LIMIT_MS] = [10_000, 60_000]
+const PROBE_LIMIT_MS = 10_000
+const HOOK_LIMIT_MS = 60_000
 /** A server that has been ready is overdue after it has been unready for this long. */
 const LAPSE_MS = 10_000
-const [ALIVE_INTERVAL_MS, ALIVE_FAILURES] = [10_000, 3]
+const ALIVE_INTERVAL_MS = 10_000
+const ALIVE_FAILURES = 3
 /** The unit has `Restart=on-failure` with this delay. */
 const UNIT_RESTART_MS = 2000
 
@@ -94,7 +97,9 @@ export class ToyRunner implements HostClusters {
 
   onLaunched(node: number, object: string, version: number): void {
     if (object !== OBJECT) return
-    const [host, member, { now }] = [this.#hosts[node]!, this.#cluster.members[node]!, this.#fleet.kernel]
+    const host = this.#hosts[node]!
+    const member = this.#cluster.members[node]!
+    const { now } = this.#fleet.kernel
     if (!this.#isUnit || host.isStoppedByPeer) {
       // A reboot may have started the previous version again.
       if (member.version !== version || member.process?.isStopping) this.#cluster.exit(node, 'installation')
@@ -110,7 +115,8 @@ export class ToyRunner implements HostClusters {
   }
 
   onKept(node: number, version: number): void {
-    const [host, { now }] = [this.#hosts[node]!, this.#fleet.kernel]
+    const host = this.#hosts[node]!
+    const { now } = this.#fleet.kernel
     const { ready, overdueAtMs } = host.watch!
     this.#cluster.keep(node, version)
     host.watch = {
@@ -162,7 +168,8 @@ export class ToyRunner implements HostClusters {
 
   /** Tries the new hooks, and finds out whether the version can keep the process. */
   #assess(node: number, version: number): Course | undefined {
-    const [cluster, { watch }] = [this.#cluster, this.#hosts[node]!]
+    const cluster = this.#cluster
+    const { watch } = this.#hosts[node]!
     const member = cluster.members[node]!
     if (!cluster.assessing.includes(node) || watch === undefined || member.process === undefined) return undefined
     const kept: Course = cluster.haveSameProgram(member.version, version) ? { keepsProcess: true } : {}
@@ -218,7 +225,8 @@ export class ToyRunner implements HostClusters {
 
   /** Ends the process without the peer's doing. systemd restarts the unit neither after a `clean` stop nor after an exit with `zero`. */
   end(node: number, how: 'clean' | 'zero' | 'crash' | 'kill', cause: string): void {
-    const [host, { process }] = [this.#hosts[node]!, this.#cluster.members[node]!]
+    const host = this.#hosts[node]!
+    const { process } = this.#cluster.members[node]!
     if (how === 'clean') host.restartsAtMs = undefined
     if (process === undefined) return
     host.isOwnExit = how === 'zero'
@@ -250,7 +258,9 @@ export class ToyRunner implements HostClusters {
   }
 
   #stop(node: number, purpose: string): Course | undefined {
-    const [host, member, { kernel }] = [this.#hosts[node]!, this.#cluster.members[node]!, this.#fleet]
+    const host = this.#hosts[node]!
+    const member = this.#cluster.members[node]!
+    const { kernel } = this.#fleet
     const { process } = member
     host.wasStoppedBefore = this.isUnitStopped(node)
     host.isStoppedByPeer = true

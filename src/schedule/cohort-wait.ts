@@ -70,7 +70,8 @@ const PATIENCE = 2
 
 export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, evaluation: Evaluation): Verdict {
   const { path, passedMs, now } = evaluation
-  const [patience, counting] = [`${path}/patience`, `${path}/counts`]
+  const patience = `${path}/patience`
+  const counting = `${path}/counts`
   const settledMs = Math.min(...cohorts.map((one) => one.settledMs ?? Number.NEGATIVE_INFINITY))
   const isSettled = settledMs >= shortened(SETTLE_MS)
   const isCutOff = settledMs === Number.NEGATIVE_INFINITY

@@ -19,7 +19,8 @@ export const DURATION_FORM = 'a number and ms, s, m, h, d or w, like 90s, 10m or
 export function parseDuration(text: string): number | undefined {
   const compact = text.trim()
   if (!/^(\d{1,12}\s*[a-z]+\s*)+$/.test(compact) || compact.length > 60) return undefined
-  let [sum, last] = [0, Number.POSITIVE_INFINITY]
+  let sum = 0
+  let last = Number.POSITIVE_INFINITY
   for (const [, amount, name] of compact.matchAll(/(\d+)\s*([a-z]+)/g)) {
     const unit = UNITS.get(name!)
     if (unit === undefined || unit >= last) return undefined

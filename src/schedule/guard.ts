@@ -152,7 +152,8 @@ const isAbove = (bad: number, all: number, limit: number): boolean =>
 function tooManyFailed(evidence: Evidence, limit: number | undefined): Halt | undefined {
   const { of, mayRun } = evidence
   const beside = limit === 0 ? evidence.failedOutsideSample : 0
-  const [failed, tried] = [evidence.failed + beside, evidence.tried + beside]
+  const failed = evidence.failed + beside
+  const tried = evidence.tried + beside
   if (limit === undefined || !isAbove(failed, tried + mayRun, limit)) return undefined
   const others = mayRun === 0 ? '' : `, and ${mayRun} others may have tried it`
   const finding = `${failed} of ${tried} ${of} that tried the version failed to install it${others} (limit ${formatPercent(limit / MILLION)})`
@@ -201,10 +202,8 @@ function tooManyErrors(evidence: Evidence, limits: Worse): Halt | undefined {
 function worseThanBaseline(evidence: Evidence, limits: Worse): Comparison | undefined {
   const { calls, failed, expected, before: callsBefore } = evidence.calls
   if (calls < limits.calls || callsBefore < limits.calls) return undefined
-  const [now, before] = [
-    { calls, failed },
-    { calls: callsBefore, failed: (callsBefore * expected) / calls }
-  ]
+  const now = { calls, failed }
+  const before = { calls: callsBefore, failed: (callsBefore * expected) / calls }
   if (!failsMore(now, before, limits)) return undefined
   return { now, before, when: 'before the upgrade', examples: culpritsOf(evidence, 'worse') }
 }

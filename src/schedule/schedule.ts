@@ -450,7 +450,8 @@ export interface FirstWave {
 
 /** Returns the largest first wave in a condition and its descendants. */
 export function firstWaveIn(condition: Condition, classes?: readonly string[]): FirstWave {
-  let [perMillion, count] = [0, 1]
+  let perMillion = 0
+  let count = 1
   for (const one of conditionsOf(condition, classes)) {
     if (one.kind === 'waves') perMillion = Math.max(perMillion, one.ends[0]!)
     if (one.kind !== 'canary') continue

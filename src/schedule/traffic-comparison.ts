@@ -50,7 +50,9 @@ export function deviation(a: CallCounts, b: CallCounts): number {
  * rate counts too.
  */
 export function exceedsLimits(now: CallCounts, before: CallCounts, limits = DEFAULT_WORSE): boolean {
-  const [rate, baseline, factor] = [failureRate(now), failureRate(before), limits.factorPercent / 100]
+  const rate = failureRate(now)
+  const baseline = failureRate(before)
+  const factor = limits.factorPercent / 100
   const isMultiple = rate > baseline * factor || (1 - rate) * factor < 1 - baseline
   return isMultiple && (rate - baseline) * 1e6 > limits.differencePerMillion
 }
@@ -95,7 +97,8 @@ export const latencyLimitMs = (baselineMs: number, { factorPercent, differenceMs
 export const MOST_WEIGHT = 4096
 
 export function pool(all: readonly CallCounts[]): CallCounts {
-  let [calls, failed] = [0, 0]
+  let calls = 0
+  let failed = 0
   for (const one of all) {
     const weight = Math.min(one.calls, MOST_WEIGHT)
     calls += weight

@@ -264,7 +264,8 @@ class Check {
   ): Promise<void> {
     this.#progress(name, progress)
     const coverage = this.#coverage
-    const [calls, histories] = [coverage.calls, coverage.histories]
+    const calls = coverage.calls
+    const histories = coverage.histories
     coverage.longest = 0
     const { mutators = null, share = 1, violation = null } = (await run()) ?? {}
     this.passes.push({

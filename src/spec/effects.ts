@@ -82,7 +82,8 @@ async function checkHistory(
         const state = above === 'new' ? pair.next : pair.old
         const wanted = above === 'new' ? after(spec, pair, call).next : after(spec, pair, call).old
         const got = recorded.reduce((left, one) => effectOf(methodOf(spec, one), left, one.args), state)
-        const [made, must] = [stateKey(got), stateKey(wanted)]
+        const made = stateKey(got)
+        const must = stateKey(wanted)
         if (made !== must) {
           const effects = recorded.map((one) => formatCall(code, one)).join(', ') || 'nothing'
           const text = `"effects" translates ${formatCall(code, call)} into ${effects}, which leads to ${made}, but the shadow leads to ${must}`

@@ -20,7 +20,10 @@ export interface RestartOrder {
 export const MARK = 'e1f8098e555f72f1'
 export const FLAGS = ['isReload', 'unlessLeader', 'onlyIfDown', 'isLast'] as const
 /** Where each part of a target begins, in hex digits. */
-export const [FLAGS_AT, RUN_AT, INCARNATION_AT, OBJECT_AT] = [16, 18, 30, 44]
+export const FLAGS_AT = 16
+export const RUN_AT = 18
+export const INCARNATION_AT = 30
+export const OBJECT_AT = 44
 
 export const isRestartOrder = (target: string): boolean => target.startsWith(MARK)
 

@@ -38,7 +38,8 @@ export const findingIdSchema = z
   .regex(/^\w[\w./:@-]*$/)
 
 /** The limits on a result, which keep an annex small. */
-export const [MAX_RESULT_LINES, MAX_RESULT_TEXT] = [3, 160]
+export const MAX_RESULT_LINES = 3
+export const MAX_RESULT_TEXT = 160
 
 export const MAX_GAP_TEXT = 400
 

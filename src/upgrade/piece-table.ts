@@ -190,7 +190,8 @@ function chooseLeast(length: number, earlier: BundleTable | undefined): number {
  * @param earlier the table of the previous version, whose pieces the peers already have
  */
 export function pieceTable(bundle: Uint8Array, earlier?: BundleTable): BundleTable {
-  const [{ length }, sha256] = [bundle, hashOf(bundle)]
+  const { length } = bundle
+  const sha256 = hashOf(bundle)
   if (length <= MIN_PIECE_BYTES) return { length, sha256, pieceLength: pieceLengthFor(length), pieces: [sha256] }
   const { lengths, most, hashes } = cutLike(bundle, earlier)
   let offset = 0
@@ -203,9 +204,12 @@ export function pieceTable(bundle: Uint8Array, earlier?: BundleTable): BundleTab
 
 async function cutStream(chunks: AsyncIterable<Uint8Array>, least: number): Promise<BundleTable> {
   const most = Math.min(4 * least, MAX_PIECE_BYTES)
-  const [whole, window] = [createHash('sha256'), new Uint8Array(most)]
-  const [pieces, lengths]: [string[], number[]] = [[], []]
-  let [length, filled] = [0, 0]
+  const whole = createHash('sha256')
+  const window = new Uint8Array(most)
+  const pieces: string[] = []
+  const lengths: number[] = []
+  let length = 0
+  let filled = 0
   const cutPiece = (): void => {
     const end = findEnd(window.subarray(0, filled), 0, least, most)
     pieces.push(hashOf(window.subarray(0, end)))

@@ -127,7 +127,8 @@ export class Link {
   }
 
   #hasSameCodeAs(earlier: Link): boolean {
-    const [own, { methods }] = [this.interface.methods, earlier.interface]
+    const own = this.interface.methods
+    const { methods } = earlier.interface
     const versions = [earlier.version, ...(earlier.#init.sameAs ?? [])]
     return (
       this.#init.sameAs?.some((one) => versions.includes(one)) === true &&

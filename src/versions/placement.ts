@@ -85,7 +85,8 @@ export function checkPlacement(
   const served = links
     .filter(({ fault }) => fault === null)
     .flatMap(({ version, earlier = [] }) => [...earlier, version])
-  const [low, high] = [Math.min(delegate, simulated), Math.max(delegate, simulated)]
+  const low = Math.min(delegate, simulated)
+  const high = Math.max(delegate, simulated)
   const better = served.find((version) => version !== delegate && low <= version && version <= high)
   if (better === undefined) return
   const serves = [Math.min(...served), Math.max(...served)] as const

@@ -38,7 +38,8 @@ describe('the pages on classes', function () {
       classes: { Phones: { object: former, upgrades: [{ object, transform, past, future }] } }
     })
     const peer = group.peers[0]!
-    const [v1, v2] = [peer.object<any>('Phones', 1), peer.object<any>('Phones', 2)]
+    const v1 = peer.object<any>('Phones', 1)
+    const v2 = peer.object<any>('Phones', 2)
     await v1.set('ann', '1')
     await v2.save('bob', { phone: '2' })
     assert.deepEqual([await v2.find('ann'), await v1.get('bob'), await v2.find('eve')], [{ phone: '1' }, '2', null])

@@ -13,7 +13,8 @@ const shown = [...rows].map(([, args]) => args!.split(' '))
 export async function answerOf(scenario: string, ...smaller: string[]): Promise<Outcome[]> {
   const args = shown.find(([name]) => name === scenario)
   assert.ok(args !== undefined, `the page shows no command for ${scenario}`)
-  let [out, error] = ['', '']
+  let out = ''
+  let error = ''
   await simulate([...args, ...smaller, '--json'], {
     out: (text) => {
       out += text

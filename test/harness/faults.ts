@@ -37,7 +37,8 @@ export type Kill = (typeof KILLS)[number]
 export type Fault = Kill | 'stop' | 'disk' | 'clock'
 
 const MOST_DOWN_MS = 1_000
-const [LEAST_HELD_MS, MOST_HELD_MS] = [500, 3_500]
+const LEAST_HELD_MS = 500
+const MOST_HELD_MS = 3_500
 const DISK_MB = 192
 /** The module that is preloaded into a daemon to make its clock wrong. */
 const CLOCK = import.meta.resolve('../fixtures/wrong-clock.ts')
@@ -81,7 +82,8 @@ export interface Happened {
 }
 
 /** Most faults follow the next step of a peer's upgrade within `AFTER_STEP_MS`. If there is no step, a fault comes after `NO_STEP_MS`. */
-const [AFTER_STEP_MS, NO_STEP_MS] = [300, 1_500]
+const AFTER_STEP_MS = 300
+const NO_STEP_MS = 1_500
 const COMMAND = /"msg":"host command".*/
 
 export class Faults {

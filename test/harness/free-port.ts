@@ -3,7 +3,8 @@ import { randomInt } from 'node:crypto'
 import { createServer, type ListenOptions, type Server } from 'node:net'
 
 /** The range lies below the ephemeral ports, which the kernel hands to outgoing connections and to listeners on port 0. */
-const [FIRST, END] = [20_000, 30_000]
+const FIRST = 20_000
+const END = 30_000
 
 function tryListening(options: ListenOptions): Promise<Server | undefined> {
   return new Promise((resolve, reject) => {

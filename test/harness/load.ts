@@ -192,7 +192,8 @@ export class Load<State> {
 
   async #operate(): Promise<void> {
     const { random, keys, subject } = this.#init
-    const [key, version] = [random.pick(keys), random.pick(this.#versions)]
+    const key = random.pick(keys)
+    const version = random.pick(this.#versions)
     if (!isKnown(key, version)) return
     await this.ledger.alone(key.name, async () => {
       if (random.chance(0.5)) await this.#read(key, version)

@@ -46,7 +46,8 @@ export class TillFleet {
     for (const line of ['keygen me', 'root new --open --root me.pub --sign me'])
       assert.equal((await inProcess(this.directory, line.split(' '), 'upstart')).code, 0)
     for (const [at, own] of flags.entries()) {
-      const [name, port] = [`till-${at + 1}`, await freePort()]
+      const name = `till-${at + 1}`
+      const port = await freePort()
       const listening = ['--listen', `/ip4/127.0.0.1/tcp/${await freePort()}`, '--proxy', `Till=127.0.0.1:${port}`]
       const bootstrap = this.tills.map(({ daemon }) => daemon.addresses[0]!)
       const init = { name, group: 'shops', bootstrap, environment, flags: ['--name', name, ...listening, ...own] }

@@ -120,7 +120,9 @@ describe('client', () => {
   })
 
   it('discovers other peers, spreads calls over them, and fails over when a peer is Unavailable', async () => {
-    const [a, b, c] = [await serve(), await serve(), await serve()]
+    const a = await serve()
+    const b = await serve()
+    const c = await serve()
     const one = await client(a)
     const call = (to: 'any' | { group: string } | { peer: string } = 'any') =>
       one.call({ class: 'Kv', version: 1, method: 'get', args: ['x'], to })
@@ -138,7 +140,9 @@ describe('client', () => {
   })
 
   it('N27: routes a key by an older roster too, and picks up later rosters', async () => {
-    const [a, b, c] = [await serve(), await serve(), await serve()]
+    const a = await serve()
+    const b = await serve()
+    const c = await serve()
     const ids = peers.map(({ network }) => network.peer)
     const common = { format: 1, fleet: trust.fleet, sequence: 1, note: '' } as const
     const roster = (number: number, members: string[]): StatementBody => ({
@@ -161,7 +165,8 @@ describe('client', () => {
   })
 
   it('connects to any of the configured peers', async () => {
-    const [a, b] = [await serve(), await serve()]
+    const a = await serve()
+    const b = await serve()
     const one = await client(a, b)
     await a.network.close()
     assert.equal((await one.status()).peer, b.network.peer)

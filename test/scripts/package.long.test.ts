@@ -41,7 +41,8 @@ describe('the package, installed by its git URL', function () {
   after(() => removeDirectory(directory))
 
   it('is built, and runs', function () {
-    const [repository, project] = [join(directory, 'repository'), join(directory, 'project')]
+    const repository = join(directory, 'repository')
+    const project = join(directory, 'project')
     makeRepository(repository)
     mkdirSync(project)
     copyLibraries(project)

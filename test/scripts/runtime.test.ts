@@ -46,7 +46,8 @@ describe('the programs when a library that Node needs is missing', () => {
     // Hide the library from one process.
     const libraries = readdirSync('/usr/lib').map((name) => join('/usr/lib', name))
     const place = libraries.find((one) => spawnSync('test', ['-e', join(one, 'libatomic.so.1')]).status === 0)
-    const [upper, work] = [join(directory, 'upper'), join(directory, 'work')]
+    const upper = join(directory, 'upper')
+    const work = join(directory, 'work')
     for (const one of [upper, work]) mkdirSync(one)
     const hidden = `mount -t overlay overlay -o 'lowerdir=${place},upperdir=${upper},workdir=${work}' '${place}' && rm -f '${place}'/libatomic.so.1 || exit 9; exec "$@"`
     const without = (...command: string[]) => {

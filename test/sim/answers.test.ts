@@ -120,7 +120,8 @@ describe('the results of the simulator', () => {
   })
 
   it('peers that return after all their neighbours have gone rejoin through their contacts @long', () => {
-    const [peers, minute] = [16, 60_000]
+    const peers = 16
+    const minute = 60_000
     const upgrade = { what: 'upgrade', pieces: 2, future: true, past: true, schedule: immediateSchedule } as const
     // All peers except one go down at once, and then come back in turn for ten minutes each.
     const faults = Array.from({ length: peers - 1 }, (_, index) => {

@@ -160,10 +160,8 @@ describe('migrateOnce on simulated hosts', function () {
   })
 
   it('L40: a run that has not begun is renounced only when a later one asks', () => {
-    const [second, third] = [
-      release(RELEASED, {}, { schedule: MANUAL }),
-      release(40_000, { node: 1 }, { schedule: MANUAL })
-    ]
+    const second = release(RELEASED, {}, { schedule: MANUAL })
+    const third = release(40_000, { node: 1 }, { schedule: MANUAL })
     const shop = new Shop(second, third, { atMs: 100_000, what: 'approve', upgrade: 2 })
     assert.equal(shop.at(99_000).stateOf(2), undefined)
     assert.deepEqual([shop.pass(MINUTE_MS).begun, shop.versions], [2, [3, 3, 3]])

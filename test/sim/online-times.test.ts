@@ -50,7 +50,8 @@ describe('sim/online-times', () => {
   })
 
   it('equally many peers are online at any hour, and their arrivals match the formula for any session length', () => {
-    const [DAY, peers] = [24 * HOUR, 4_000]
+    const DAY = 24 * HOUR
+    const peers = 4_000
     for (const sessionMs of [HOUR / 3, 0.4 * DAY, 0.9 * DAY])
       for (const startsAt of ['2027-01-11T00:00Z', '2027-01-11T12:00Z']) {
         const times = { ...shop, fromMinute: 0, toMinute: 1440, days: [0, 1, 2, 3, 4, 5, 6], sessionMs }

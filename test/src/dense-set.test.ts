@@ -6,7 +6,8 @@ describe('dense set', () => {
   it('property: it holds what a Set holds, in whatever order it came', () => {
     fc.assert(
       fc.property(fc.array(fc.integer({ min: 0, max: 40 }), { maxLength: 80 }), (numbers) => {
-        const [dense, set] = [new DenseSet(), new Set<number>()]
+        const dense = new DenseSet()
+        const set = new Set<number>()
         for (const number of numbers) {
           dense.add(number)
           set.add(number)

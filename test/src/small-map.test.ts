@@ -16,7 +16,8 @@ describe('small tables', () => {
   it('property: a SmallMap holds what a Map holds, in its order', () => {
     fc.assert(
       fc.property(actions, (list) => {
-        const [small, map] = [new SmallMap<number, number>(), new Map<number, number>()]
+        const small = new SmallMap<number, number>()
+        const map = new Map<number, number>()
         for (const { what, key: at, value } of list) {
           if (what === 'put') assert.equal(small.set(at, value).get(at), map.set(at, value).get(at))
           else if (what === 'delete') assert.equal(small.delete(at), map.delete(at))
@@ -36,7 +37,8 @@ describe('small tables', () => {
   it('property: a SmallSet holds what a Set holds, in its order', () => {
     fc.assert(
       fc.property(actions, (list) => {
-        const [small, set] = [new SmallSet<number>(), new Set<number>()]
+        const small = new SmallSet<number>()
+        const set = new Set<number>()
         for (const { what, key: at } of list) {
           if (what === 'put') for (const table of [small, set]) table.add(at)
           else if (what === 'delete') assert.equal(small.delete(at), set.delete(at))

@@ -22,7 +22,8 @@ function metadataOf({ customMetaData, ...headers }: OldMetadata): Record<string,
 }
 
 export default function transform({ old, new: next, progress }: TransformContext): void {
-  const [from, to] = [join(old.directory, 'data'), join(next.directory, 'data')]
+  const from = join(old.directory, 'data')
+  const to = join(next.directory, 'data')
   mkdirSync(to, { recursive: true })
   // A bucket may be empty.
   for (const bucket of readdirSync(from)) mkdirSync(join(to, bucket), { recursive: true })

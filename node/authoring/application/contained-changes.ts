@@ -13,14 +13,17 @@ import type { ReleaseRecord } from './packed-release.ts'
 export type RecentChanges = NonNullable<ReleaseRecord['recent']>
 
 /** The record is in every bundle, so it covers a branch of the usual size and no more. */
-const [MAX_COMMITS, MAX_FILES] = [50, 500]
+const MAX_COMMITS = 50
+const MAX_FILES = 500
 /** How much of this clone's history is searched, in all and for one file. */
-const [MAX_SEARCHED, MAX_MERGES] = [10_000, 50]
+const MAX_SEARCHED = 10_000
+const MAX_MERGES = 50
 const KEY_DIGITS = 16
 /** A file's state is its mode and the id of its contents, or this. */
 const ABSENT = ''
 /** `merge-file` exits with the number of conflicts, or with this if a file is binary. */
-const [MAX_CONFLICTS, BINARY] = [127, 255]
+const MAX_CONFLICTS = 127
+const BINARY = 255
 
 /** Peers need not learn the names of files that are not shipped. */
 const keyOf = (path: string): string => hash('sha256', path).slice(0, KEY_DIGITS)
@@ -110,14 +113,16 @@ async function hasChangeAmongOthers(
   states: { base: string; theirs: string; ours: readonly string[] },
   running: RunningCommit
 ): Promise<boolean> {
-  const [base, theirs] = [parseState(states.base), parseState(states.theirs)]
+  const base = parseState(states.base)
+  const theirs = parseState(states.theirs)
   if (!isRegular(base.mode) || !isRegular(theirs.mode)) return false
   const hasTheirMode = (mode: string): boolean => (theirs.mode === base.mode ? isRegular(mode) : mode === theirs.mode)
   const candidates = states.ours.map(parseState).filter(({ mode }) => hasTheirMode(mode))
   const ids = candidates.slice(0, MAX_MERGES).map(({ id }) => id)
   if (ids.length === 0) return false
   const blobs = await readBlobs(top, [base.id, theirs.id, ...ids])
-  const [before, after] = [blobs.get(base.id), blobs.get(theirs.id) ?? (await running.findShipped(theirs.id))]
+  const before = blobs.get(base.id)
+  const after = blobs.get(theirs.id) ?? (await running.findShipped(theirs.id))
   if (before === undefined || after === undefined) return false
   for (const id of ids) if (blobs.has(id) && (await isMergedInto(top, blobs.get(id)!, before, after))) return true
   return false
@@ -147,7 +152,8 @@ export async function containsChanges(
   const history = new Map<string, Set<string>>()
   for (const { key, state } of await listChanges(top, since)) getOrInsert(history, key, () => new Set()).add(state)
   for (const [key, theirs] of found.files) {
-    const [base, ours] = [before.get(key) ?? ABSENT, [...(history.get(key) ?? [])]]
+    const base = before.get(key) ?? ABSENT
+    const ours = [...(history.get(key) ?? [])]
     if (theirs === base || ours.includes(theirs)) continue
     if (!(await hasChangeAmongOthers(top, { base, theirs, ours }, running))) return false
   }

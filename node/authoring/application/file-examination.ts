@@ -64,10 +64,11 @@ export function examineFile(service: Place, file: Named, committedId: string | u
   try {
     using opened = new HeldFile(join(service.directory, file.path))
     const { size } = fstatSync(opened.descriptor)
-    const [digest, blob] = [createHash('sha256'), committedId && beginBlob(size, committedId)]
+    const digest = createHash('sha256')
+    const blob = committedId && beginBlob(size, committedId)
     window ??= Buffer.allocUnsafe(WINDOW_BYTES)
     let facts = undefined as ReturnType<typeof examineHead> | undefined
-    for (let [at, kept] = [0, 0]; facts === undefined || at < size; ) {
+    for (let at = 0, kept = 0; facts === undefined || at < size; ) {
       const fresh = window.subarray(kept, Math.min(WINDOW_BYTES, kept + size - at))
       if (readFully(opened.descriptor, fresh, at) < fresh.length) throw refuseChanged(file.path)
       at += fresh.length

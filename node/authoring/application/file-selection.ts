@@ -29,7 +29,8 @@ const UPGRADE_FILE = /^(v\d+|undo-\d+|rival-\w+)\.upgrade(\.\w+)*$/
 const isUpgradeFile = (name: string): boolean =>
   UPGRADE_FILE.test(name) && !PROGRAM.test(name) && !name.endsWith('.sql')
 /** Git records only whether a file is executable. Any other bit would depend on the umask of the checkout. */
-export const [EXECUTABLE, PLAIN] = [0o755, 0o644]
+export const EXECUTABLE = 0o755
+export const PLAIN = 0o644
 const PACKAGE_DIRECTORY = /\/(node_modules|site-packages)(\/|$)/
 
 export function listParents(path: string): string[] {

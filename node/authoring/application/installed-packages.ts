@@ -43,7 +43,8 @@ const lockSchema = z.object({ packages: z.record(z.string(), z.object({ resolved
 const NPM_PACKAGE = /^(?<root>(?:.*\/)?node_modules\/(?<name>(?:@[^/]+\/)?[^/.][^/]*))\//
 const INSTALL_SCRIPTS = ['preinstall', 'install', 'postinstall']
 /** How npm's lock file and the directories of pnpm name a source that is no registry. */
-const [NPM_OWN_SOURCE, PNPM_OWN_SOURCE] = [/^(file:|git[+:])/, /\/\.pnpm\/([^/]*@)?(file|git)\+[^/]*\/node_modules\//]
+const NPM_OWN_SOURCE = /^(file:|git[+:])/
+const PNPM_OWN_SOURCE = /\/\.pnpm\/([^/]*@)?(file|git)\+[^/]*\/node_modules\//
 /** RubyGems compiles extensions into a directory of their own. */
 const GEM =
   /^(?<root>(?<home>.+?)\/(?:gems|extensions\/[^/]+\/[^/]+)\/(?<full>(?<name>[^/]+?)-\d[^/-]*(?<platform>-[^/]+)?))\//

@@ -11,7 +11,9 @@ export interface Range {
 }
 
 const BLOCK = 512
-const [SIZE_AT, SIZE_BYTES, TYPE_AT] = [124, 11, 156]
+const SIZE_AT = 124
+const SIZE_BYTES = 11
+const TYPE_AT = 156
 /** The type of a tar entry that only extends the header of the next one. */
 const EXTENSION = 'x'.charCodeAt(0)
 const DOWNLOADS_IN_FLIGHT = 4
@@ -60,7 +62,7 @@ export class RemoteBundle {
 
   async #readHeaders(): Promise<Map<string, Range>> {
     const files = new Map<string, Range>()
-    for (let [start, at] = [0, 0]; ; ) {
+    for (let start = 0, at = 0; ; ) {
       const block = await this.read({ offset: at, length: BLOCK })
       const length = Number.parseInt(block.toString('latin1', SIZE_AT, SIZE_AT + SIZE_BYTES), 8)
       // The archive ends with blocks of zeros.

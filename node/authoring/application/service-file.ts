@@ -73,7 +73,8 @@ const PER_RELEASE: Readonly<Record<string, string>> = {
 function mapping<Shape extends z.ZodRawShape>(shape: Shape) {
   const error: z.core.$ZodErrorMap = (issue) => {
     if (issue.code !== 'unrecognized_keys') return undefined
-    const [key, keys] = [issue.keys[0]!, Object.keys(shape)]
+    const key = issue.keys[0]!
+    const keys = Object.keys(shape)
     if (Object.hasOwn(PER_RELEASE, key)) return `unknown key; remove it, because ${PER_RELEASE[key]}`
     const meant = keys.find((one) => one === SYNONYMS[key]) ?? key
     return `unknown key${didYouMean(meant, keys) || `; the keys are ${keys.join(', ')}`}`
@@ -355,7 +356,8 @@ const PATH_KEYS = ['include', 'exclude', 'data', 'scratch', 'caches']
 function listSinglePaths({ document, values, sourceOf }: YamlFile, directory: string): Record<string, string[]> {
   const lists: Record<string, string[]> = {}
   for (const key of PATH_KEYS) {
-    const [node, value] = [document.get(key, true), values[key]]
+    const node = document.get(key, true)
+    const value = values[key]
     if (typeof value !== 'string' || !isScalar(node) || sourceOf(node).includes('\n')) continue
     const isQuoted = node.type === 'QUOTE_SINGLE' || node.type === 'QUOTE_DOUBLE'
     if (isQuoted || existsSync(join(directory, value))) lists[key] = [value]

@@ -29,7 +29,9 @@ const ENVIRONMENT_FILE = 'an environment file'
 /** The modules of a release and of its rollback need far less. */
 const MODULES_BYTES = 16 * 2 ** 20
 /** An entry has a header, padding, an extended header if its path is long, and a row in the list. */
-const [ENTRY_BYTES, LONG_PATH, LONG_ENTRY_BYTES] = [1200, 99, 1536]
+const ENTRY_BYTES = 1200
+const LONG_PATH = 99
+const LONG_ENTRY_BYTES = 1536
 
 /** @throws Refusal Oversize unless the files fit into one bundle, which a release needs whenever it cannot refer to earlier ones */
 function checkBundleSize({ path: definedIn }: ServiceFile, files: readonly FoundFile[]): void {

@@ -79,7 +79,8 @@ async function run(work: ChainWork): Promise<InvisibilityReport> {
   const { needs = {} } = plan.versions[plan.target]!.upgrade
   const isOutOfTime = (): boolean => {
     const { user, system } = process.cpuUsage()
-    const [cpuMs, waitedMs] = [(user + system) / 1000, process.uptime() * 1000]
+    const cpuMs = (user + system) / 1000
+    const waitedMs = process.uptime() * 1000
     return cpuMs > work.histories * CPU_MS_PER_HISTORY || waitedMs > work.histories * WAITING_MS_PER_HISTORY
   }
   // In a longer chain each call passes through more adapters. Running fewer histories keeps the total cost about the same.

@@ -143,9 +143,11 @@ async function checkClass(
   watchdog: Watchdog,
   progress: Progress
 ): Promise<ClassReport> {
-  const [Old, New] = [await importDefault(plan.old.module), await importDefault(plan.new.module)]
+  const Old = await importDefault(plan.old.module)
+  const New = await importDefault(plan.new.module)
   const code = await loadCode(plan)
-  const [old, next] = [asCalled(plan.old.interface), asCalled(plan.new.interface)]
+  const old = asCalled(plan.old.interface)
+  const next = asCalled(plan.new.interface)
   const known = { old: arities(Old, Object.keys(old.methods)), new: arities(New, Object.keys(next.methods)) }
   const spec = plan.spec === null ? null : await loadSpec(plan.spec)
   const stages = createStages(plan, spec, { directory, stateDirectory }, watchdog)
@@ -192,7 +194,8 @@ async function suggestionsFor(
  */
 async function play(plan: ClassPlan, work: Work, { steps }: KeptHistory, watchdog: Watchdog): Promise<Replay> {
   if (plan.spec === null) throw new Refusal('Malformed', `class ${plan.new.className} no longer has a specification`)
-  const [spec, code] = [await loadSpec(plan.spec), await loadCode(plan)]
+  const spec = await loadSpec(plan.spec)
+  const code = await loadCode(plan)
   if (!isModelled(spec, steps))
     throw new Refusal(
       'Usage',

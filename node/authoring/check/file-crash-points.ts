@@ -87,7 +87,8 @@ let isIntercepting = false
 function interceptFileChanges(): void {
   if (isIntercepting) return
   isIntercepting = true
-  const [promises, plain] = [fs.promises, fs] as unknown as [Operations, Operations]
+  const promises = fs.promises as unknown as Operations
+  const plain = fs as unknown as Operations
   for (const name of CHANGES) replace(promises, name, (original) => interceptPromise(original))
   const openFile = promises['open']!
   replace(promises, 'open', (original) => interceptOpen(original))

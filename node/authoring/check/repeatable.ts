@@ -44,7 +44,8 @@ function now(original: () => number): number {
 export function interceptChance(): void {
   if (isIntercepting) return
   isIntercepting = true
-  const [clock, random] = [Date.now, Math.random]
+  const clock = Date.now
+  const random = Math.random
   Date.now = () => now(clock)
   Math.random = () => conditions?.draws.fraction() ?? random()
   globalThis.Date = new Proxy(Date, {

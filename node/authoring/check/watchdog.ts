@@ -133,7 +133,9 @@ if (!isMainThread && workerData?.shared !== undefined) {
   const watched = workerData as Watched
   const numbers = new Int32Array(watched.shared, 0, 1)
   const { stuckMs } = watched
-  let [seen, polls, began] = [-1, 0, process.cpuUsage()]
+  let seen = -1
+  let polls = 0
+  let began = process.cpuUsage()
   setInterval(() => {
     const now = Atomics.load(numbers, 0)
     if (now !== seen) {

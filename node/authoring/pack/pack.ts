@@ -487,7 +487,8 @@ export async function packBuilt(
     options.parents.map((one) => one.content)
   )
   if (options.beside !== undefined) {
-    const [unsigned, own] = [signEntry(manifest, options.expiresMs, []), bundle]
+    const unsigned = signEntry(manifest, options.expiresMs, [])
+    const own = bundle
     const files = await options.beside(parseEntry(unsigned), built, (path) => writeWith(path, unsigned, own))
     contents.push(...[...files].map(describeOwnFile))
     contents.sort(largestFirst)

@@ -78,7 +78,8 @@ export async function rehearse(init: RehearsalInit): Promise<Rehearsal[]> {
 }
 
 async function rehearseIn(work: string, init: RehearsalInit, files: readonly UpgradeFile[]): Promise<Rehearsal[]> {
-  const [upgrade, parents] = [files[0]?.envelope, await Promise.all(init.parents.map(readEntry))]
+  const upgrade = files[0]?.envelope
+  const parents = await Promise.all(init.parents.map(readEntry))
   await checkIsolation(upgrade!.content, init.sandbox)
   const observers = await readObservers(init)
   const found = await (init.state === undefined
@@ -270,7 +271,8 @@ class ObjectRehearsal {
 
   /** Migrates the state or installs a first version, and starts the object. Returns the directory with the new state. */
   async #runObject({ plan: version, result }: Step, copy: string): Promise<string> {
-    const [directory, leg] = [await this.#stage.newDirectory(), emptyLeg()]
+    const directory = await this.#stage.newDirectory()
+    const leg = emptyLeg()
     await mkdir(directory)
     await this.#stage.run({ version, directory, leg, ...(result.from > 0 && { from: copy }) })
     const { transformMs, startMs } = leg
@@ -280,7 +282,9 @@ class ObjectRehearsal {
 
   async #runServer({ schema, plan: { links, needs, migration }, result }: Step, copy: string): Promise<string> {
     const isRollback = findDowngrade(schema.at(result.object, result.to)!.upgrade) !== undefined
-    const [host, fresh, log] = [this.#host, await this.#stage.newDirectory(), this.#stage.log]
+    const host = this.#host
+    const fresh = await this.#stage.newDirectory()
+    const log = this.#stage.log
     const begin = (step: string) => this.#stage.begin(step)
     const init = { host, link: links.at(-1)!, needs, isRollback, migration, copy, fresh, log, begin }
     const state = await rehearseServer(init, result)

@@ -25,7 +25,8 @@ export function findSystemProgram(command: string): string | undefined {
 }
 
 function isScript(path: string): boolean {
-  const [descriptor, start] = [openSync(path, 'r'), Buffer.alloc(2)]
+  const descriptor = openSync(path, 'r')
+  const start = Buffer.alloc(2)
   try {
     readSync(descriptor, start)
   } finally {

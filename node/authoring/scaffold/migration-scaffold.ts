@@ -47,7 +47,8 @@ export async function listOlderAdapters(
     const before = own && (await readSignatures(own, lineage, paths))
     const after = await readSignatures(next, lineage, paths)
     const isSame = (method: string): boolean => {
-      const [one, other] = [before?.get(method), after.get(method)]
+      const one = before?.get(method)
+      const other = after.get(method)
       if (next.upgrade.interface.methods[method]?.kind !== methods[method]!.kind) return false
       return one === undefined || other === undefined || isSameSignature(one, other)
     }

@@ -82,7 +82,8 @@ export function dataOf({ directory, writes, runsIn }: Places): ServiceData[] {
   const taken = new Set<string>()
   return writes.map((path) => {
     if (isInside(directory, path)) return { path, name: relative(directory, path) }
-    const [last, above] = [basename(path), basename(dirname(path))]
+    const last = basename(path)
+    const above = basename(dirname(path))
     const names = [last, ...['', '-2', '-3', '-4', '-5'].map((end) => `${above}-${last}${end}`)]
     const name = names.find((one) => !taken.has(one) && isFree(join(directory, one), path)) ?? last
     taken.add(name)

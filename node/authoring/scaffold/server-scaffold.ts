@@ -42,7 +42,8 @@ export interface FirstServer {
   needs: readonly string[]
 }
 
-const [OF_CLASS, OF_RECIPE] = [' '.repeat(6), ' '.repeat(8)]
+const OF_CLASS = ' '.repeat(6)
+const OF_RECIPE = ' '.repeat(8)
 const writeNeeds = (files: readonly string[] | undefined): string =>
   formatFields({ needs: unlessEmpty(files) && { files } }, OF_CLASS)
 

@@ -46,7 +46,8 @@ export function formatCommand(words: readonly string[], hasVariables = true): Co
     const [login, before = '', password] = LOGIN.exec(word) ?? []
     if (login === undefined || !isHidden(login)) return hasVariables ? withVariables(word) : quoted(word)
     const at = word.indexOf(login)
-    const [head, tail] = [word.slice(0, at) + before, word.slice(at + login.length)]
+    const head = word.slice(0, at) + before
+    const tail = word.slice(at + login.length)
     return `${quoted(head)}${hide('LOGIN_PASSWORD', password!)}${quoted(tail)}`
   })
   return { text: text.join(' '), secrets }

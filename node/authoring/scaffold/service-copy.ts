@@ -32,7 +32,9 @@ export async function copyService(service: RunningService, to: string, upgrades:
       fix: 'correct the path'
     })
   const data = new Set(service.writes)
-  const [left, inPackages, notes]: [string[], string[], string[]] = [[], [], []]
+  const left: string[] = []
+  const inPackages: string[] = []
+  const notes: string[] = []
   const isLeftOut = async (path: string, entry: Dirent): Promise<boolean> => {
     if (data.has(path.replace(COMPANIONS, '')) || NEVER_PACKED.has(entry.name)) return true
     if (dirname(path) === resolve(upgrades) && UPGRADE.test(entry.name)) return true
@@ -59,7 +61,8 @@ export async function copyService(service: RunningService, to: string, upgrades:
   const copy = async (from: string, target: string): Promise<void> => {
     await mkdir(target, { recursive: true, mode: await modeOfCopy(from) }).catch(unwritable(target))
     for (const entry of await readdir(from, { withFileTypes: true })) {
-      const [path, place] = [join(from, entry.name), join(target, entry.name)]
+      const path = join(from, entry.name)
+      const place = join(target, entry.name)
       if (await isLeftOut(path, entry)) continue
       if (entry.isDirectory()) await copy(path, place)
       else if (entry.isSymbolicLink()) {

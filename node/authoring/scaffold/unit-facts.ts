@@ -183,7 +183,8 @@ async function readVariables({ environment, files: patterns, unset }: UnitSettin
       return undefined
     })
     if (text === undefined) continue
-    const [read, values] = [parseVariables(text, 'systemd'), parseVariables(text, 'peer')]
+    const read = parseVariables(text, 'systemd')
+    const values = parseVariables(text, 'peer')
     Object.assign(variables, read)
     files.push({ path, values })
     const ignored = Object.keys(values).filter((name) => values[name] !== read[name])

@@ -76,7 +76,8 @@ class Lineage {
       findServer(one.upgrade) !== undefined && restoredBy(one)?.entry.hash === hash
     const at = this.#versions.findLastIndex((one) => wayTo(one) !== undefined || isSame(one))
     if (at < 0) return undefined
-    const [before, next] = [this.#versions[at - 1]!, this.#versions[at]!]
+    const before = this.#versions[at - 1]!
+    const next = this.#versions[at]!
     const rest = this.pathFrom(next.entry.hash)!
     const module = wayTo(next)?.transform ?? null
     if (module === null) return rest
@@ -124,7 +125,8 @@ export function findPaths(known: KnownUpgrades, replaces: ReadonlySet<string>): 
   if (replaces.size === 0) return paths
   const { chain, rivals } = known
   const { fleet } = chain[0]!.content
-  const [{ schema }, forked] = [buildLog(fleet, chain), buildLog(fleet, [...chain, ...rivals])]
+  const { schema } = buildLog(fleet, chain)
+  const forked = buildLog(fleet, [...chain, ...rivals])
   for (const [object, versions] of schema.lineages) {
     const branches = rivals
       .map(({ hash }) => ({ hash, versions: forked.schemaOf(hash).versions(object) }))

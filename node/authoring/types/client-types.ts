@@ -121,7 +121,8 @@ export class ClientTypes implements Extension {
       this.#partsOf(some)
     )
     const unsendable = (parts: string[]) => parts.find((part) => part === FUNCTION || UNSENDABLE.has(part))
-    const [inArguments, inResult] = [unsendable(sent!), unsendable(returned!)]
+    const inArguments = unsendable(sent!)
+    const inResult = unsendable(returned!)
     const place = inArguments === undefined ? `its result contains ${inResult}` : `a parameter contains ${inArguments}`
     return {
       ...method,
@@ -175,7 +176,8 @@ export class ClientTypes implements Extension {
     const nodes = new Set([start])
     for (const node of nodes) {
       const name = referenced(node)?.[0].name ?? ''
-      const [argument, found] = [scope.get(name), this.module.find(name)]
+      const argument = scope.get(name)
+      const found = this.module.find(name)
       if (argument !== undefined) mentions.push(...this.#hiddenPartsOf([argument]))
       else if (typeof found === 'object' && 'node' in found) nodes.add(found.node)
       else mentions.push(PARTS_OF_NODES[node.type] ?? PARTS_OF_NAMES[name] ?? name)

@@ -132,7 +132,8 @@ class Writer {
 
   /** Returns the source of a type, with comments removed and references changed to their output names. */
   #text(module: SourceModule, node: Node, scope: ReadonlySet<string> = new Set()): string {
-    const [start, end] = [node.start!, node.end!]
+    const start = node.start!
+    const end = node.end!
     const edits = module.comments
       .filter((one) => one.start >= start && one.end <= end)
       .map((one) => ({ start: one.start, end: one.end, text: '' }))

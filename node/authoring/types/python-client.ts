@@ -31,7 +31,8 @@ function formatParameters({ name, signature }: TypedMethod, { hints, shapes, inC
   if (signature === undefined) return [['*args: Any'], ['*args']]
   shapes.add(name, signature.parameters)
   const names = PythonNames.local()
-  const [declared, sent]: [string[], string[]] = [[], []]
+  const declared: string[] = []
+  const sent: string[] = []
   let hasDefaults = false
   for (const one of signature.parameters) {
     const own = names.take(one.name)
@@ -66,7 +67,8 @@ export function pythonClient(plan: ClientPlan): GeneratedClient {
   const types = new ClientTypes(plan)
   const whyNot = ({ obstacle, hidesBigint }: TypedMethod) => obstacle ?? (hidesBigint ? HIDDEN_BIGINT : undefined)
   const { methods, leftOut } = types.select(whyNot)
-  const [moduleNames, methodNames] = [PythonNames.ofModule(), PythonNames.local()]
+  const moduleNames = PythonNames.ofModule()
+  const methodNames = PythonNames.local()
   const own = moduleNames.take(className)
   // Methods whose names are Python keywords are named last. That way, a method that is really called `from_` keeps its name,
   // and `from` gets a different one.

@@ -37,7 +37,8 @@ class TypeWriter {
   }
 
   textOf(node: Node): string {
-    let [text, at] = ['', node.start!]
+    let text = ''
+    let at = node.start!
     for (const { name, start, end } of namesIn(node).sort((a, b) => a.start! - b.start!)) {
       text += this.#text.slice(at, start!) + (this.#renamed.get(name) ?? name)
       at = end!

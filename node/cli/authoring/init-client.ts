@@ -87,8 +87,10 @@ async function writeClients(files: readonly Parent[], wanted: string[] | undefin
  */
 function addModules(plan: ClientPlan, texts: Map<string, string>, directory: string): string[] {
   const { className } = plan
-  const [typescript, python] = [typescriptClient(plan), pythonClient(plan)]
-  const [plain, module] = [words(className, '_'), pythonModuleName(className)]
+  const typescript = typescriptClient(plan)
+  const python = pythonClient(plan)
+  const plain = words(className, '_')
+  const module = pythonModuleName(className)
   const files = { [`${words(className, '-')}.ts`]: typescript, [`${module}.py`]: python }
   for (const [file, { text }] of Object.entries(files)) {
     if (texts.has(file))

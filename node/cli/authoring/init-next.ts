@@ -342,7 +342,8 @@ export async function planNextVersion(groundwork: Groundwork, options: NextOptio
   const previous = new PreviousSources(service, version, directories, known.rivals)
   const next: NextClasses = { running: [], programs: [], servers: [] }
   for (const name of [...wanted, ...added]) {
-    const [one, own = []] = [classes.get(name)!, paths.get(name)]
+    const one = classes.get(name)!
+    const own = paths.get(name) ?? []
     if (findServer(one.upgrade) !== undefined) next.servers.push(await describeServer(previous, one, own, status))
     else if (decodeVersion(one.upgrade).isProgram) next.programs.push(await previous.describeProgram(one, own))
     else next.running.push(await previous.describeClass(one, own))
@@ -352,13 +353,7 @@ export async function planNextVersion(groundwork: Groundwork, options: NextOptio
     next.servers = latest.servers
     notes.push(...latest.notes)
   }
-  for (const { upgrade, recipe } of next.servers) {
-    const lacking = 'unit' in recipe ? findLackingHooks(recipe) : undefined
-    if (lacking !== undefined)
-      notes.push(
-        `${describeLack(upgrade.to, lacking)}; upgrade.ts has them as comments, for you to review and uncomment`
-      )
-  }
+  notes.push(...next.servers.flatMap(noteLackingHooks))
   const isRepacked = options.repack === true && next.running.length > 0
   const unlinked = next.running.find(({ form }) => form?.acceptsRequests === false)?.name
   const place = { version, directory: previous.directory }
@@ -381,4 +376,10 @@ export async function planNextVersion(groundwork: Groundwork, options: NextOptio
     /** `check` runs no servers, and takes no rivals. */
     isCheckable: next.running.length + next.programs.length > 0 && known.rivals.length === 0
   }
+}
+
+function noteLackingHooks({ upgrade, recipe }: NextClasses['servers'][number]): string[] {
+  const lacking = 'unit' in recipe ? findLackingHooks(recipe) : undefined
+  if (lacking === undefined) return []
+  return [`${describeLack(upgrade.to, lacking)}; upgrade.ts has them as comments, for you to review and uncomment`]
 }

@@ -366,7 +366,8 @@ async function writeService(
 ): Promise<Answer> {
   // The names of the data paths depend on which files are next to the code, so the names are determined before anything is
   // written.
-  const [data, { host }] = [dataOf(service), variablesOf(service)]
+  const data = dataOf(service)
+  const { host } = variablesOf(service)
   const files = await writeSources(directory, sources)
   const hasFiles = service.hasFiles || service.program !== undefined
   const copying = hasFiles ? copyService(service, directory, upgrades) : Promise.resolve<string[]>([])

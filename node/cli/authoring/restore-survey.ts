@@ -65,7 +65,8 @@ export async function surveyHosts(
   await Promise.all(Array.from({ length: MAX_CONCURRENT }, work))
   const survey: HostSurvey = { covered: [], uncovered: [] }
   for (const host of hosts) {
-    const [result, name] = [results.get(host)!, nameOf(host)]
+    const result = results.get(host)!
+    const name = nameOf(host)
     if (typeof result === 'string') survey.uncovered.push({ peer: host.peer, name, reason: result })
     else survey.covered.push({ ...result, name })
   }

@@ -55,7 +55,8 @@ function listCandidates(contextFile: string | undefined): string[] {
   if (enclosing === '.') return [enclosing]
   if (isVersionDirectory('.') || findNewestVersion('.') > 0) return []
   if (enclosing !== undefined && !isInOtherProject(enclosing)) return [enclosing]
-  const [files, numbered] = [listServices(contextFile, hasServiceFile), listServices(contextFile)]
+  const files = listServices(contextFile, hasServiceFile)
+  const numbered = listServices(contextFile)
   const below = files.filter((one) => isWithin('.', one))
   if (below.length > 0 && numbered.length > 0) chooseService([...below, ...numbered], (one) => upstart`deploy ${one}`)
   if (below.length > 0 || numbered.some((one) => isWithin('.', one))) return below

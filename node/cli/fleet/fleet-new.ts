@@ -125,7 +125,8 @@ async function writeFleet(
   const pathOf = (one: string): string => join(directory, one)
   await mkdir(directory, { recursive: true, mode: 0o700 }).catch(unwritable(directory))
   await writeWhole(pathOf('.gitignore'), Buffer.from(IGNORED))
-  const [root, ticket] = [pathOf('root.json'), pathOf('operator.ticket')]
+  const root = pathOf('root.json')
+  const ticket = pathOf('operator.ticket')
   const steps = new Steps(invocation, { root, verbose })
   steps.begin(`writing the keys, the root and your ticket to ${directory}`)
   for (const key of ['root', 'release', 'operator'].map(pathOf)) {

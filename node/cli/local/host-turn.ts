@@ -198,10 +198,13 @@ async function goAhead(
 async function awaitTurn(request: RequestFile, wish: TurnWish, isOver: () => boolean): Promise<TurnBasis | NoTurn> {
   const { data, waiting } = wish
   const begun = performance.now()
-  let [lookedAt, runningAt, wasVisible] = [Number.NEGATIVE_INFINITY, begun, false]
+  let lookedAt = Number.NEGATIVE_INFINITY
+  let runningAt = begun
+  let wasVisible = false
   for (; ; await delay(POLL_MS)) {
     const { seen, held, refused, reason = '', isAway } = readTurnReport(data) ?? {}
-    const [now, isSeen] = [performance.now(), seen === request.id]
+    const now = performance.now()
+    const isSeen = seen === request.id
     if (held?.id === request.id) {
       if (hasLostPermit(data, request.id)) return { outcome: 'failed', reason: LOST_PERMIT }
       const why = `the peer does not see it as a ready member, and has asked for no permit; see "${formatCommand(upstart`status`)}"`

@@ -66,7 +66,8 @@ export async function leaveWithExport(
       fix: 'specify its data directory with --data, or omit --export'
     })
   if (options.out !== undefined) throw conflict('--out and --export cannot be used together')
-  const [data, to] = [resolve(options.data), resolve(options.export)]
+  const data = resolve(options.data)
+  const to = resolve(options.export)
   checkPlace(data, to)
   const isSigned = (options.sign ?? options.signWith) !== undefined
   const held = isSigned ? await readHeld(data) : await waitForLeaveStatement(data)

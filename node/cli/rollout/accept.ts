@@ -132,7 +132,8 @@ export async function accept(
   let ids: string[] | undefined
   let subject!: Subject
   const made = await makeStatement(connect, options, async (ask, making) => {
-    const [hash, status] = [await findEntryHash(upgrade, ask), await ask()]
+    const hash = await findEntryHash(upgrade, ask)
+    const status = await ask()
     subject = { status, hash, version: status.log.find((one) => one.hash === hash)?.version ?? 0 }
     ids = options.only && narrowIds(status, subject.version, options.only)
     return ids === undefined ? acceptAll(subject, making) : acceptSome(subject, ids, making)

@@ -284,7 +284,8 @@ export class RestartPlan {
   }
 
   #findBlockedRepair(status: Status): PlanStep['end'] {
-    const [active, now] = [this.#members.filter((member) => this.#isActive(member)), Date.parse(status.at)]
+    const active = this.#members.filter((member) => this.#isActive(member))
+    const now = Date.parse(status.at)
     const [cause, ...others] = active.map((member) => findRepairObstacle(status, member.status, this.object))
     this.#blockedSince = cause === undefined || others.includes(undefined) ? undefined : (this.#blockedSince ?? now)
     if (now < (this.#blockedSince ?? now) + shortened(BLOCKED_MS)) return undefined

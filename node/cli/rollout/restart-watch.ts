@@ -45,7 +45,8 @@ export class RestartWatch {
     if (watched.some(({ peer }) => isAtWork(peer))) this.#seen.clear()
     const faults = watched.flatMap(({ peer, object }) => {
       const { crashes = 0, serving } = peer.objects[object]!
-      const [key, fault] = [`${peer.peer} ${object}`, findOutage(status, peer, object)]
+      const key = `${peer.peer} ${object}`
+      const fault = findOutage(status, peer, object)
       const before = this.#seen.get(key)
       const seen = {
         crashes: Math.min(crashes, before?.crashes ?? crashes),

@@ -74,7 +74,8 @@ export async function restart(
   if (signers.length === 0)
     throw new Refusal('Unsigned', 'a restart needs the operator key', { fix: 'pass --sign KEYFILE' })
   return await withConnection(connect, options, async (connection) => {
-    const [trust, status] = [await connection.trust(), await connection.status()]
+    const trust = await connection.trust()
+    const status = await connection.status()
     const only = options.node === undefined ? options.member?.peer : await findPeer(options.node, async () => status)
     const plan = new RestartPlan(status, {
       name,
@@ -140,7 +141,10 @@ async function drive({ plan, connection, status: first, sign, options, terminal 
   const send = async (): Promise<void> => {
     for (; unsent.length > 0; unsent.shift()) await connection.injectStatement(unsent[0]!)
   }
-  let [status, note, done, advancedAt] = [first, '', 0, performance.now()]
+  let status = first
+  let note = ''
+  let done = 0
+  let advancedAt = performance.now()
   try {
     for (;;) {
       const now = Date.parse(status.at)

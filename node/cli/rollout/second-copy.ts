@@ -15,11 +15,13 @@ import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status/st
 import type { Terminal } from '../command-output.ts'
 import { askEach, type Connect, type Connection, dialAddresses } from '../connection.ts'
 
-const [FIRST_POLL_MS, LAST_POLL_MS] = [50, 1_000]
+const FIRST_POLL_MS = 50
+const LAST_POLL_MS = 1_000
 /** A host that has lost its power closes no connection, so silence has to count as a failure. */
 const SILENCE_MS = 10_000
 /** The number of peers that each poll asks directly, and the number to which a command may turn if its peer fails. */
-const [MAX_ASKED, MAX_FALLBACKS] = [3, 8]
+const MAX_ASKED = 3
+const MAX_FALLBACKS = 8
 
 /** An upgrade that a peer has accepted. */
 export interface Injection {
@@ -149,7 +151,8 @@ class CopyWatch implements AsyncDisposable {
     await connection.injectUpgrade(file, (done, of) =>
       this.#terminal.progress?.(`sending version ${version}`, done / of)
     )
-    const [former, next] = [nameIn(status, this.#holder), nameIn(status, status.peer)]
+    const former = nameIn(status, this.#holder)
+    const next = nameIn(status, status.peer)
     this.#lines.push(`${former} stopped responding, so the rest of version ${version} was sent to ${next}`)
     this.#failed.add(this.#holder)
     this.#failed.delete(status.peer)

@@ -149,7 +149,8 @@ const SAME_TIME_MS = 60_000
  * expire pauses by their own clocks.
  */
 export function chooseSigningTime({ at }: Status, notes: string[]): number {
-  const [own, theirs] = [Date.now(), Date.parse(at)]
+  const own = Date.now()
+  const theirs = Date.parse(at)
   const aheadMs = own - theirs
   if (Math.abs(aheadMs) < SAME_TIME_MS) return own
   const how = `${formatDuration(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'}`

@@ -10,7 +10,8 @@ const FORWARDED: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SI
 const readSize = (): WindowSize => ({ rows: process.stdout.rows ?? 0, columns: process.stdout.columns ?? 0 })
 
 function isSameFile(one: number, other: number): boolean {
-  const [a, b] = [fstatSync(one, { bigint: true }), fstatSync(other, { bigint: true })]
+  const a = fstatSync(one, { bigint: true })
+  const b = fstatSync(other, { bigint: true })
   return a.dev === b.dev && a.ino === b.ino
 }
 

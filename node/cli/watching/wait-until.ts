@@ -13,7 +13,8 @@ export async function waitUntil(
   for (const timeLeft = countdown(options.for); ; await delay(Math.min(options.interval, Math.max(0, timeLeft())))) {
     const { isDone, json, text, share } = await look()
     if (isDone) return { json: { outcome: 'done', ...json }, text }
-    const [outcome, reason] = ['time is over', `after ${formatDuration(options.for)} ${text}`] as const
+    const outcome = 'time is over'
+    const reason = `after ${formatDuration(options.for)} ${text}`
     if (timeLeft() <= 0)
       return { json: { outcome, reason, ...json }, text: `${outcome}: ${reason}`, code: EXIT_CODES[outcome] }
     terminal.progress?.(text, share)

@@ -31,7 +31,8 @@ import type { ReturningService } from './returning-service.ts'
 import type { TrialStart } from './trial-start.ts'
 
 /** The polling intervals for a port that the service is about to release, and for checking that the command is still running. */
-const [PORT_POLL_MS, COMMAND_POLL_MS] = [5, 1_000]
+const PORT_POLL_MS = 5
+const COMMAND_POLL_MS = 1_000
 /** The polling interval for requests when none has arrived within `ACTIVE_MS`. */
 const IDLE_POLL_MS = 250
 const ACTIVE_MS = 60_000

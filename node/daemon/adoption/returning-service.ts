@@ -10,7 +10,8 @@ import type { Service } from '../../http/gateway/passthrough.ts'
 import { isPortTaken, isWildcard } from '../../os/listening-ports.ts'
 
 /** Time limits for the service to start, and for the held requests to be forwarded afterwards. */
-const [START_MS, ANSWERS_MS] = [60_000, 60_000]
+const START_MS = 60_000
+const ANSWERS_MS = 60_000
 const POLL_MS = 10
 
 /**

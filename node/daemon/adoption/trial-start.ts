@@ -51,7 +51,9 @@ export class TrialStart implements Trial {
 
   async #run(): Promise<void> {
     const { data, name, warm } = this.#init
-    const [copy, files, directory] = [copyOf(data, name), trialCopyOf(data, name), trialOf(data, name)]
+    const copy = copyOf(data, name)
+    const files = trialCopyOf(data, name)
+    const directory = trialOf(data, name)
     // Recover the copy in case an earlier daemon exited in the middle of a trial.
     if (!moveDirectory(files, copy)) await removeTree(directory)
     if (!moveDirectory(copy, files)) throw new Error(`${copy} is missing; run the command again`)

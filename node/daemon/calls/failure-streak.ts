@@ -14,7 +14,8 @@ const RECOVERED_SHARE = 0.25
  * publish has by then heard of the others, and does not mistake a shared outage for a local one.
  */
 const GRACE_MS = 10_000
-const [FIRST_VERDICT_MS, LONGEST_VERDICT_MS] = [30_000, 300_000]
+const FIRST_VERDICT_MS = 30_000
+const LONGEST_VERDICT_MS = 300_000
 
 export class FailureStreak {
   readonly #isPublished: () => boolean

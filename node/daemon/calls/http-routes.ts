@@ -28,7 +28,8 @@ import type { Running } from './object-service.ts'
 import { candidates, isRemoved } from './service-directory.ts'
 
 /** How long to wait at most for a process that keeps failing and for a simulation object to start, in milliseconds. */
-const [RESTART_MS, SIMULATE_MS] = [5_000, 30_000]
+const RESTART_MS = 5_000
+const SIMULATE_MS = 30_000
 
 export interface HttpRoutesInit
   extends Pick<RunningCore, 'core' | 'changes' | 'post'>,

@@ -280,7 +280,8 @@ export class ObjectService {
   }
 
   async #stopCurrent(boundMs: number, stopped?: () => Promise<void>): Promise<Stopped> {
-    const [before, since] = [this.#state, performance.now()]
+    const before = this.#state
+    const since = performance.now()
     this.#gate.close()
     if (before.name === 'stopping') return { cut: 0 }
     this.#state = before.name === 'serving' ? { ...before, name: 'stopping', since } : { name: 'stopped', since }
@@ -355,7 +356,8 @@ export class ObjectService {
   }
 
   async #callLate(call: HostCall, by: string | undefined, from: string | undefined): Promise<Encoded> {
-    const [object, gate] = [this.#object, this.#gate]
+    const object = this.#object
+    const gate = this.#gate
     for (let left = call.timeoutMs; ; ) {
       const isLate = !gate.isOpen
       if (isLate && isContinued(call)) return await this.#continue(call)

@@ -115,7 +115,8 @@ export class EventTracker {
     const current = new Map((status.fleetProblems ?? []).map((one) => [idOf(status, one.key), one]))
     for (const open of this.#open.values()) if (!current.has(open.id)) this.#onMissing(open, status, changes)
     for (const [id, problem] of current) this.#onPresent(id, problem, status, changes)
-    const [crashes, ends] = [this.#findCrashes(status), this.#findRolloutEnds(status)]
+    const crashes = this.#findCrashes(status)
+    const ends = this.#findRolloutEnds(status)
     if (!this.#isBlank) {
       changes.recorded.push(...crashes, ...ends)
       changes.announced.push(...ends)

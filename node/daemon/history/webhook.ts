@@ -63,7 +63,8 @@ async function readStart(response: IncomingMessage): Promise<string> {
 }
 
 function describeError(error: unknown, hasProxy: boolean): string {
-  const [code = 'unknown error', { statusCode }] = [errorCode(error), error as { statusCode?: number }]
+  const code = errorCode(error) ?? 'unknown error'
+  const { statusCode } = error as { statusCode?: number }
   if (code === 'ERR_PROXY_INVALID_CONFIG') return 'HTTPS_PROXY or HTTP_PROXY is not an http or https URL'
   if (code === 'ERR_PROXY_TUNNEL')
     return statusCode ? `the proxy responds with status ${statusCode}` : 'the proxy does not open a connection'

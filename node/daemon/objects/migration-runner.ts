@@ -89,7 +89,8 @@ export class MigrationRunner {
     const replaced = release.replaced()
     if (replaced !== undefined) throw new Error(`${replaced}; restart the peer`)
     if (host.startCommand === undefined) throw new Error('this peer starts no processes')
-    const [schema, { version }] = [core.log.schemaOf(hash), core.log.get(hash)!]
+    const schema = core.log.schemaOf(hash)
+    const { version } = core.log.get(hash)!
     const code = await commandVersion(schema, object, version, (sha256) => loop.bundles.codeOf(sha256))
     const { migrateOnce: words, stopMs } = withDefaults(readDescription(code.module) ?? { requires: [] })
     if (words === undefined) throw new Error(`the bundle of version ${version} has no such command`)

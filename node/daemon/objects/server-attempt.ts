@@ -148,7 +148,8 @@ export class ServerAttempt implements Attempt {
 
   /** The first version of a unit finds its server running already. */
   async #assessFirst(): Promise<Assessment> {
-    const [next, { version, signed }] = [this.#migration?.process, this.#init]
+    const next = this.#migration?.process
+    const { version, signed } = this.#init
     if (!(next instanceof ServerProcess) || !(await next.runner.findsServer())) return {}
     await next.prepare()
     const change = await compareVersions(

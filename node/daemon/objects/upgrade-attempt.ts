@@ -38,7 +38,8 @@ const AFTER_LOSS: Record<CopyStrategy, string> = {
  * running mutator to finish. After that, the upgrade proceeds without the copy, and its drain aborts any call that never
  * finishes.
  */
-const [LEAST_HELD_MS, CONVERTED_BYTES_PER_MS] = [1_000, 20_000]
+const LEAST_HELD_MS = 1_000
+const CONVERTED_BYTES_PER_MS = 20_000
 
 /** The copy of the old state in the directory of the attempt. */
 type NewState =
@@ -242,7 +243,8 @@ export class UpgradeAttempt {
 
   async #copyOnce(transform: TransformProcess, old: Running): Promise<number> {
     const { progress } = this.#init
-    const [state, strategy] = [this.#state, this.#strategy]
+    const state = this.#state
+    const strategy = this.#strategy
     if (state.name === 'following') return await state.copy.catchUp(progress)
     if (state.name === 'caught up') throw new Error('the object has resumed serving since its last changes were copied')
     if (strategy === 'none') return 0

@@ -7,7 +7,8 @@ import type { CommandExit, HostedCommand } from '../../host-protocol/command.ts'
 import { isTransient } from './upgrade-attempt.ts'
 
 /** The delay before a restart doubles between these limits. */
-const [FIRST_DELAY_MS, LONGEST_DELAY_MS] = [500, 30_000]
+const FIRST_DELAY_MS = 500
+const LONGEST_DELAY_MS = 30_000
 /** A worker may exit on purpose, for example after a number of jobs. An earlier exit is a crash even if its code is 0. */
 const SHORTEST_RUN_MS = 5_000
 /** Most faults of a new version show within this time, so `deploy` waits for it. */
@@ -15,7 +16,8 @@ const STARTING_MS = 10_000
 /** After a run of this length, the earlier exits are forgotten. */
 const STEADY_MS = 60_000
 /** A worker keeps crashing after this many exits in a row. Kills by other programs and faults of the host say less about the code. */
-const [MANY_CRASHES, MANY_EXITS] = [2, 5]
+const MANY_CRASHES = 2
+const MANY_EXITS = 5
 
 /** @param exits the number of exits in a row */
 export const findRestartDelay = (exits: number): number => Math.min(LONGEST_DELAY_MS, FIRST_DELAY_MS * 2 ** (exits - 1))

@@ -18,7 +18,8 @@ const MIB = 1024 * 1024
  * The pause of the live service that a snapshot may cause at first, and on a busy host. A peer without a snapshot would upgrade
  * untested, and on such a host that upgrade would pause the service for longer than the snapshot does.
  */
-const [SHORT_PAUSE_MS, LONGEST_PAUSE_MS] = [1_000, 8_000]
+const SHORT_PAUSE_MS = 1_000
+const LONGEST_PAUSE_MS = 8_000
 
 export type RehearsingPeer = Pick<Resources, 'options' | 'host' | 'sandbox' | 'release'> &
   Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post'> & { objects: ObjectSupervisor }
@@ -36,7 +37,9 @@ export async function rehearseHosted(
 ): Promise<Rehearsed> {
   const { object } = order
   const { data, group } = options
-  const [entry, hosted, running] = [core.log.get(hash)!, core.objects.get(object)!, objects.serving(object)]
+  const entry = core.log.get(hash)!
+  const hosted = core.objects.get(object)!
+  const running = objects.serving(object)
   const { current, futures, withheld } = hosted.state
   const hasSandbox = sandbox.bwrap !== null
   const hasStarts = current !== null && order.settings.release !== undefined

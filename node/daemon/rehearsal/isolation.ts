@@ -25,7 +25,8 @@ import { locateSecrets } from '../../library/program/host-variables.ts'
 /** The maximum number of files that are mounted into one replica. Each mount slows down the start of a sandbox. */
 const MAX_MOUNTS = 256
 /** A tree with more entries, or with more bytes to copy, is withheld as a whole. */
-const [MAX_ENTRIES, MAX_COPIED_BYTES] = [200_000, 1024 * 1024 * 1024]
+const MAX_ENTRIES = 200_000
+const MAX_COPIED_BYTES = 1024 * 1024 * 1024
 /** `EINVAL` means that a symlink has been replaced by something else. */
 const UNREADABLE = ['ENOENT', 'EACCES', 'ENOTDIR', 'ELOOP', 'ENAMETOOLONG', 'EINVAL']
 
@@ -102,7 +103,8 @@ function provide(path: string, replica: string): Provided {
   // The replica of a directory that contains the rehearsal itself would lack the mount points of the sandboxes.
   const tree = replica.startsWith(join(path, '/')) ? undefined : listTree(path)
   const files = tree?.files.toSorted((a, b) => b.bytes - a.bytes) ?? []
-  const [mounted, copied] = [files.slice(0, MAX_MOUNTS), files.slice(MAX_MOUNTS)]
+  const mounted = files.slice(0, MAX_MOUNTS)
+  const copied = files.slice(MAX_MOUNTS)
   if (tree === undefined || copied.reduce((sum, { bytes }) => sum + bytes, 0) > MAX_COPIED_BYTES)
     return { mounts: [], isWhole: false }
   for (const name of tree.directories) mkdirSync(join(replica, name))

@@ -13,7 +13,8 @@ const RESERVE_BYTES = 128 * MIB
 const COPIES: Readonly<Record<RehearsalScope, number>> = { all: 4, data: 4, conversions: 2 }
 /** The pause between two measurements is this many times their duration, because a state may have millions of files. */
 const PAUSE_FACTOR = 200
-const [LEAST_PAUSE_MS, LONGEST_PAUSE_MS] = [5_000, 3_600_000]
+const LEAST_PAUSE_MS = 5_000
+const LONGEST_PAUSE_MS = 3_600_000
 
 export const neededBytes = (stateBytes: number, scope: RehearsalScope = 'all'): number =>
   COPIES[scope] * stateBytes + RESERVE_BYTES

@@ -47,7 +47,8 @@ const MIB = 1024 * 1024
 const RESERVE_MEMORY_BYTES = 128 * MIB
 const WATCH_MS = 100
 /** How long writes are collected after the snapshot. There is no wait unless the object was written to within `WRITTEN_MS`. */
-const [COLLECT_MS, WRITTEN_MS] = [3_000, 60_000]
+const COLLECT_MS = 3_000
+const WRITTEN_MS = 60_000
 /** The share of the time limit after which the comparison stops, so that its report arrives within the limit. */
 const COMPARING_SHARE = 0.95
 /** The share of the time limit that a rehearsal may spend waiting for a CPU at its low priority. */

@@ -8,11 +8,13 @@ import { admit, type Called, MAX_RESPONSE_BYTES, toRequest } from './sampling.ts
 
 /** Returns a tap for a request on a proxy's connection, or undefined if the request is not sampled. */
 export function tapRequest(sample: RequestSample, called: Called, head: RequestHead): Tap | undefined {
-  const [isRead, begun] = [isReadingMethod(head.method), performance.now()]
+  const isRead = isReadingMethod(head.method)
+  const begun = performance.now()
   const add = admit(sample, isRead, isRead && sample.takeTurn(begun), begun)
   if (add === undefined || head.upgrade !== undefined) return undefined
   const chunks: Buffer[] = []
-  let [sentBytes, receivedBytes] = [0, 0]
+  let sentBytes = 0
+  let receivedBytes = 0
   return {
     sent(data) {
       sentBytes += data.length

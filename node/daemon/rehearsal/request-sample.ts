@@ -7,7 +7,8 @@ import { isCall, isCondition, routeOf, type Sample } from '../../rehearsal/repla
 const KIB = 1024
 export const MAX_READS = 256
 export const MAX_WRITES = 64
-const [MAX_READ_BYTES, MAX_WRITE_BYTES] = [1024 * KIB, 4096 * KIB]
+const MAX_READ_BYTES = 1024 * KIB
+const MAX_WRITE_BYTES = 4096 * KIB
 /** A larger request is not sampled. */
 export const MAX_REQUEST_BYTES = 256 * KIB
 /** At most this many requests are examined in a second, so the cost of sampling does not grow with the load. */
@@ -60,7 +61,8 @@ export class RequestSample {
   addRead(sample: Sample, now: number): void {
     const bytes = bytesOf(sample)
     if (bytes > MAX_REQUEST_BYTES) return
-    const [route, key] = [this.#placeOf(sample), identityOf(sample)]
+    const route = this.#placeOf(sample)
+    const key = identityOf(sample)
     this.#remove(route, key)
     const reads = this.#routes.get(route) ?? new Map<string, Kept>()
     this.#routes.delete(route)

@@ -31,7 +31,8 @@ import type { EarlierStarts } from './earlier-starts.ts'
 /** How many lines of the code's output the details include for a failed step. */
 const MAX_OUTPUT_LINES = 20
 /** The number of findings that keep their examples, and the number that the details list at all. */
-const [MAX_DETAILED, MAX_LISTED] = [50, 500]
+const MAX_DETAILED = 50
+const MAX_LISTED = 500
 const MAX_EXAMPLE_LENGTH = 1_000
 const MAX_NAMED_CHANGES = 4
 /** A rehearsal runs the migration and its reverse several times, so a limit that is only a little higher would fail again. */
@@ -166,7 +167,10 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
   const detailed: DetailedFinding[] = []
   const sorted = observed.findings.toSorted(worstFirst)
   for (const one of sorted) {
-    const [id, rank, summary, { halts }] = [findingId(object, one), rankOf(one), summarize(one), one]
+    const id = findingId(object, one)
+    const rank = rankOf(one)
+    const summary = summarize(one)
+    const { halts } = one
     if (halts || rank === 'presentation') counts[rank] += 1
     const level = isAboutResponses(one) ? 'responses' : 'data'
     if (halts) halting.push({ id, rank, text: clip(summary), level, widerIds: listWiderIds(object, one) })

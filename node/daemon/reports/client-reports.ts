@@ -26,7 +26,8 @@ export type ClientReportsInit = Pick<Resources, 'snapshot' | 'options'> &
 export function connectClientReports(init: ClientReportsInit): void {
   const { snapshot, now, annex, problems, listeners } = init
   const stopped = (snapshot.get(STOPPED_TRAFFIC) ?? []) as Record<string, number>[]
-  const [flows, servers] = [new FlowWatches(stopped[0]), new FlowWatches(stopped[1])]
+  const flows = new FlowWatches(stopped[0])
+  const servers = new FlowWatches(stopped[1])
   const use = new ListenerUse((snapshot.get(LISTENER_USE) ?? {}) as Record<string, number>, flows, (name) =>
     init.core.log.schema.firstVersionOf(name)
   )

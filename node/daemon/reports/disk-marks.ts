@@ -110,7 +110,9 @@ export class DiskMarks {
     const { core } = this.#init
     const forgotten: { peer: string; mark: number }[] = []
     for (const peer of new Set([...this.#seen.keys(), ...core.neighbours.all()])) {
-      const [{ disk }, incarnation, seen] = [core.annexOf(peer), core.view.get(peer)?.incarnation, this.#seen.get(peer)]
+      const { disk } = core.annexOf(peer)
+      const incarnation = core.view.get(peer)?.incarnation
+      const seen = this.#seen.get(peer)
       if (disk === undefined || incarnation === undefined) continue
       // The clock of a host may have gone back with its disk.
       if (seen && (findGap(disk, seen.mark) || (incarnation > seen.incarnation && disk.mark < seen.mark)))

@@ -54,7 +54,8 @@ export class ListenerUse {
     const reported = all.map((one): ReportedListener => {
       const { class: className, version } = pin(pinnedOf(one.text)!, this.#firstVersion)
       const address = addressOf(one.text).slice(0, MAX_FAULT_TEXT)
-      const [inUse, traffic] = [keyOf(one) in this.#lastHours, flows.get(keyOf(one))]
+      const inUse = keyOf(one) in this.#lastHours
+      const traffic = flows.get(keyOf(one))
       return {
         flag: one.flag,
         class: className,

@@ -28,7 +28,8 @@ export function readMigrationRecord(directory: string): Partial<MigrationRecord>
 function readReport(directory: string, version: number): MigrationReport | undefined {
   const { history } = readMigrationRecord(directory) ?? {}
   if (history === undefined) return undefined
-  const [changed, unchanged] = [history.changed.slice(-MAX_REPORTED_HOPS), history.unchanged.slice(-MAX_REPORTED_HOPS)]
+  const changed = history.changed.slice(-MAX_REPORTED_HOPS)
+  const unchanged = history.unchanged.slice(-MAX_REPORTED_HOPS)
   return migrationReportSchema.parse({ version, changed, unchanged })
 }
 

@@ -58,7 +58,8 @@ export class OwnProblems {
     const faults = this.current()
       .filter(isDue)
       .map((problem): [string, Fault] => {
-        const [key, fault] = [keyOf(problem), toFault(problem)]
+        const key = keyOf(problem)
+        const fault = toFault(problem)
         const before = this.#published.get(key)
         return [key, before !== undefined && plain(before) === plain(fault) ? before : fault]
       })

@@ -108,7 +108,8 @@ function watchData({ options: { data, bundleQuotaMib }, core, bundles, now, anne
 }
 
 function watchRebootNeed({ annex, now, options: { log } }: Below): void {
-  let [readAt, rebootNeed] = [Number.NEGATIVE_INFINITY, undefined as string | undefined]
+  let readAt = Number.NEGATIVE_INFINITY
+  let rebootNeed = undefined as string | undefined
   annex.addFields(() => {
     if (Math.abs(now() - readAt) < REBOOT_NEED_MS) return { rebootNeed }
     const isFirst = readAt < 0

@@ -125,7 +125,8 @@ export class PatchWatch {
     const isFine = ending === undefined || ending.state === 'patched'
     // A hand-over may make a server unready, and that server is still expected to return.
     if (isFine && services.turn !== 'working' && services.turn !== 'handing over') this.#faultyBefore = services.faulty
-    const [check, timer] = [files.read('check'), files.read('timer')]
+    const check = files.read('check')
+    const timer = files.read('timer')
     const known = record instanceof Error ? undefined : record
     if (known !== undefined && ending?.state === 'patched') this.#forgetTried(known, services)
     this.untried = selectUntried(this.#verdict, services, this.#init.now())

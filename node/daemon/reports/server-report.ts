@@ -53,7 +53,8 @@ function buildReport({ objects, log }: Peer): ServerReport {
 /** Reports the servers that keep running although a `beforeStop` hook may have drained them (SPEC X7). */
 export function* findUnreversed({ objects, log }: Peer): Iterable<Problem> {
   for (const [object, hosted] of objects) {
-    const [{ outage }, { version, isReported } = {}] = [hosted.host, hosted.state.handedOver]
+    const { outage } = hosted.host
+    const { version, isReported } = hosted.state.handedOver ?? {}
     const stall = outage.record?.stage === 'reversing' ? outage.stall : undefined
     if (version === undefined || (stall === undefined && isReported !== true)) continue
     const hasHook = outage.canReverse(hosted)

@@ -14,7 +14,8 @@ const BUSY_REQUESTS = 3
  * Traffic stops being steady well before it counts as stopped. If the clients of all peers go away together, no peer then still
  * says "steady" when the first one says "stopped".
  */
-const [QUIET_SLOTS, STOPPED_SLOTS] = [3, 6]
+const QUIET_SLOTS = 3
+const STOPPED_SLOTS = 6
 /** A listener that has had no request for a day is taken to be unused. */
 const UNUSED_SLOTS = (24 * 3_600_000) / SLOT_MS
 const MOST_STEADY_SLOTS = 360

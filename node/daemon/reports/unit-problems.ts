@@ -12,7 +12,8 @@ export function* findUnitProblems(
   isInTurn: boolean,
   now: number
 ): Iterable<OwnProblem> {
-  const [subject, facts] = [{ object }, { unit: name }]
+  const subject = { object }
+  const facts = { unit: name }
   if (drift !== undefined) yield { kind: 'unit-drift', subject, severity: 'poor', facts, detail: drift }
   if (isStopped === true && !isInTurn) yield { kind: 'unit-stopped', subject, severity: 'bad', facts }
   const missing = { kind: 'unit-no-rollback', severity: 'poor', facts } as const

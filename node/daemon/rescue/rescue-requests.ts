@@ -97,14 +97,16 @@ export class RescueRequests {
   }
 
   async #restart(id: string, request: RescueRequest, loss: StateLoss, response: RescueResponse): Promise<Outcome> {
-    const [{ object, action, isForced, until }, core] = [request, this.#core]
+    const { object, action, isForced, until } = request
+    const core = this.#core
     loss.failure = undefined
     response.reason = 'copies the files'
     if (action !== 'discard' && core.objects.get(object)!.isServing) await loss.copyEarly()
     if (loss.failure !== undefined) throw new Error(loss.failure)
     if (this.#newest.get(object) === id) this.#guard.wish(object, { id, isForced })
     for (; ; await delay(POLL_MS, undefined, { ref: false })) {
-      const [hosted, isInTurn] = [core.objects.get(object)!, core.outage?.id === id]
+      const hosted = core.objects.get(object)!
+      const isInTurn = core.outage?.id === id
       const isOver = Date.now() >= until || !existsSync(join(this.#directory, id + REQUEST))
       response.reason = (isInTurn ? core.turn?.held?.reason : core.turn?.reason) || hosted.reason
       if (loss.record === undefined) {

@@ -19,7 +19,8 @@ import { StateWatch, type WatchedWorkers } from './state-watch.ts'
 const DISPLACED = 'displaced-files'
 const REQUEST_POLL_MS = 1_000
 /** A shutdown allows for a disk that copies this slowly. */
-const [SLOWEST_BYTES_PER_MS, SYNC_MS] = [5_000, 30_000]
+const SLOWEST_BYTES_PER_MS = 5_000
+const SYNC_MS = 30_000
 
 interface Supervisor {
   serving(object: string): Running | undefined

@@ -152,7 +152,8 @@ export class StateLoss {
    * @param installed the record of the shipped files, as it was when the process started
    */
   review(attempt: number, deleted: Deleted, known: ReadonlySet<string>, installed: string): void {
-    const [now, obsolete] = [performance.now(), new Map<number, StateFile>()]
+    const now = performance.now()
+    const obsolete = new Map<number, StateFile>()
     this.#attempt = attempt
     this.#installed = installed
     // A database precedes its WAL, and the files that are written precede those that are only read.
@@ -292,7 +293,8 @@ export class StateLoss {
   }
 
   #updateRecord(): void {
-    const [{ object, log, changed }, lost] = [this.#init, this.#lost]
+    const { object, log, changed } = this.#init
+    const lost = this.#lost
     const paths = lost.filter((held) => !this.#isInPlace(held)).map(({ path }) => path)
     if (paths.join('\0') === (this.record?.paths ?? []).join('\0')) return
     if (paths.length === 0) return this.#forget()
@@ -358,7 +360,8 @@ export class StateLoss {
   copyEarly(): Promise<void> {
     this.#copied.notBefore = Number.POSITIVE_INFINITY
     return this.#inBackground(async () => {
-      const [begun, before] = [performance.now(), this.record?.copy]
+      const begun = performance.now()
+      const before = this.record?.copy
       const stamp = this.#lost.map(({ file }) => fstatSync(file.descriptor).ctimeMs).join()
       try {
         if (stamp !== '' && stamp !== this.#copied.stamp) await this.#copy(undefined)
@@ -371,7 +374,8 @@ export class StateLoss {
   }
 
   async #copy(verdict: 'put back' | undefined): Promise<void> {
-    const [lost, at] = [this.#lost, Math.max(Date.now(), (this.record?.copy?.at ?? 0) + 1)]
+    const lost = this.#lost
+    const at = Math.max(Date.now(), (this.record?.copy?.at ?? 0) + 1)
     makeDirectories(this.#directory, 0o700)
     // The final copy matters more than an early one, and may take its room.
     const missing = this.bytes - freeBytes(this.#init.data)

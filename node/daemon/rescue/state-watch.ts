@@ -17,7 +17,8 @@ const LONGEST_GAP_MS = 120_000
 const REST_FACTOR = 20
 /** All processes of the host are searched this rarely, for those that have left their parents. */
 const SCANS_PER_SEARCH = 10
-const [MAX_DIRECTORIES, MAX_SAMPLED_FILES] = [64, 16]
+const MAX_DIRECTORIES = 64
+const MAX_SAMPLED_FILES = 16
 const TICK_MS = 10
 /** A process opens most of its files within this time. */
 const STARTING_MS = 10_000
@@ -89,7 +90,8 @@ export class StateWatch {
 
   /** Whether `look` may find something new. */
   get isDue(): boolean {
-    const [watched, now] = [this.#watched, performance.now()]
+    const watched = this.#watched
+    const now = performance.now()
     if (this.#init.serving() === undefined) return false
     if (watched === undefined || watched.running !== this.#init.serving()) return true
     if (now < watched.notBefore) return false
@@ -150,7 +152,8 @@ export class StateWatch {
     const { workers } = this.#init
     if (watched.scans % SCANS_PER_SEARCH === 0 || watched.launches !== workers?.launches)
       await findRoots(watched, workers)
-    const [{ known, startedAt }, begun] = [watched, performance.now()]
+    const { known, startedAt } = watched
+    const begun = performance.now()
     // The stamp precedes the scan, so that a deletion during the scan causes another one.
     const stamp = stampOf(directory, watched.parents)
     const pids = watched.roots.flatMap(familyOf)

@@ -23,7 +23,8 @@ const MAX_ENTRIES = 10_000
 const AT_ONCE = 32
 const MIN_PAGE_BYTES = 512
 /** A service that connects for each request may close its database between the lease and the scan, so one round proves nothing. */
-const [UNSEEN_ROUNDS, ROUND_MS] = [5, 20]
+const UNSEEN_ROUNDS = 5
+const ROUND_MS = 20
 
 /** A killed process keeps its files while the kernel frees its memory, and /proc no longer shows them. */
 const EXITING_ROUNDS = 100

@@ -10,7 +10,8 @@ import type { Holder } from './task-protocol.ts'
 const ALL = 'all'
 /** The kernel keeps this many bytes of a program's name. */
 const MAX_NAME_LENGTH = 15
-const [FIRST_RETRY_MS, LAST_RETRY_MS] = [30_000, 3_600_000]
+const FIRST_RETRY_MS = 30_000
+const LAST_RETRY_MS = 3_600_000
 /** Only another stop may show whether an unseen holder has gone. This is long enough for the operator to be told first. */
 const FIRST_UNSEEN_MS = 120_000
 

@@ -63,7 +63,8 @@ export class TaskConnection {
     if (this.#hasRun) throw new Refusal('Malformed', 'a connection can run only one task')
     this.#hasRun = true
     if (request.pingMs !== undefined) this.#expectPings(request.pingMs)
-    const [channel, closed] = [this.#channel, this.#closed.signal]
+    const channel = this.#channel
+    const closed = this.#closed.signal
     const task = await this.#users.tasks.start(request, {
       closed,
       onWaiting: (reason) => channel.notify('waiting', reason),

@@ -9,7 +9,8 @@ import type { LocalTurns, LocalTurnsInit } from './local-turns.ts'
 import { createOrderReader } from './secrets-orders.ts'
 
 /** Polling is what wakes an idle peer most often, so a peer polls less often until its first request. */
-const [POLL_MS, IDLE_POLL_MS] = [500, 1_000]
+const POLL_MS = 500
+const IDLE_POLL_MS = 1_000
 
 /** Returns a function that ends the watch. */
 export function watchTurns(
@@ -18,7 +19,8 @@ export function watchTurns(
   const { options, core, upcalls } = init
   const has = (name: string): boolean => existsSync(join(options.data, name))
   let turns: LocalTurns | undefined
-  let [isClosed, failure] = [false, '']
+  let isClosed = false
+  let failure = ''
   const poll = async (): Promise<void> => {
     if (turns === undefined) {
       if (core.turn?.held === undefined && !has(TURN_FILES.request) && !has(TURN_FILES.report)) return

@@ -149,7 +149,9 @@ const SAFE_METHODS = new Set(['GET', 'HEAD', 'OPTIONS'])
 /** An upstream connection is reused only if it has been idle for less than this time, which is shorter than common keep-alive timeouts. */
 const REUSE_MS = 1_000
 /** Timeouts for a request head, for further input from a refused client, and for an idle client. */
-const [HEAD_MS, REFUSED_MS, IDLE_MS] = [10_000, 10_000, 300_000]
+const HEAD_MS = 10_000
+const REFUSED_MS = 10_000
+const IDLE_MS = 300_000
 /** Body data up to this size is copied into one buffer with the response head, to save a write. */
 const MAX_COPIED_BYTES = 16 * 1024
 

@@ -21,7 +21,9 @@ import {
 import type { Tap } from '../../http1/tap.ts'
 
 /** Size limits for the file, for a request body, and for a response that is searched for tokens. */
-const [MAX_FILE_BYTES, MAX_BODY_BYTES, MAX_RESPONSE_BYTES] = [64 * 1024 * 1024, 1024 * 1024, 64 * 1024]
+const MAX_FILE_BYTES = 64 * 1024 * 1024
+const MAX_BODY_BYTES = 1024 * 1024
+const MAX_RESPONSE_BYTES = 64 * 1024
 /**
  * The maximum backlog of unwritten bytes. If a slow disk lets the backlog exceed this limit, requests are not recorded until it
  * shrinks.
@@ -31,7 +33,8 @@ const MAX_WAITING_BYTES = 8 * 1024 * 1024
 const MAX_RUNNING_BYTES = 32 * 1024 * 1024
 /** The maximum number of values from responses to remember. A client might later send these values as credentials. */
 const MAX_GIVEN = 10_000
-const [LEAST_TOKEN, LONGEST_TOKEN] = [8, 8 * 1024]
+const LEAST_TOKEN = 8
+const LONGEST_TOKEN = 8 * 1024
 /** The maximum JSON nesting depth to search for tokens. A limit is needed because a service may echo any client input. */
 const MAX_DEPTH = 16
 const CREDENTIAL = /auth|token|secret|session|credential|passw|jwt|signature|csrf|xsrf|(?<!idempotency-)key\b/i

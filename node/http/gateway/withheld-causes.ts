@@ -6,7 +6,8 @@ import { RateLimit } from '../../host-protocol/log-throttle.ts'
 /** Clients retry, so the same cause is logged again only after this many milliseconds. */
 const AGAIN_MS = 60_000
 /** A cause may quote the URL of a request, so different causes are limited too. */
-const [CAUSES_PER_SECOND, CAUSES_AT_ONCE] = [0.1, 10]
+const CAUSES_PER_SECOND = 0.1
+const CAUSES_AT_ONCE = 10
 
 export type LogCause = (cause: string) => void
 

@@ -143,11 +143,9 @@ export function Pauses({ pauses, log }: Pick<Status, 'pauses' | 'log'>) {
 /** Lists the concerns that follow the one in the headline, most severe first, each with its cause and its fix. */
 export function OtherConcerns({ concerns: all = [] }: Pick<Status, 'concerns'>) {
   const concerns = all.slice(1).map((one) => ({ ...one, ...one.heading }))
-  const [wrong, decisions] = [
-    concerns.filter(({ grade }) => grade !== DECISION),
-    // Pauses are listed separately.
-    concerns.filter(({ grade, kind }) => grade === DECISION && kind !== 'pause')
-  ]
+  const wrong = concerns.filter(({ grade }) => grade !== DECISION)
+  // Pauses are listed separately.
+  const decisions = concerns.filter(({ grade, kind }) => grade === DECISION && kind !== 'pause')
   return (
     <>
       <ConcernList id="troubles" title="Also to fix" concerns={wrong} />

@@ -103,7 +103,8 @@ function spotsIn(keys: readonly string[], { left, top, width, height }: Room, ce
     Math.max(Math.ceil(Math.sqrt(keys.length)), Math.ceil(keys.length / Math.max(1, Math.floor(height / cell + 1e-6))))
   )
   const rows = Math.ceil(keys.length / columns)
-  const [startX, startY] = [left + (width - columns * cell) / 2, top + (height - rows * cell) / 2]
+  const startX = left + (width - columns * cell) / 2
+  const startY = top + (height - rows * cell) / 2
   return keys.map((key, index) => ({
     key,
     x: startX + ((index % columns) + 0.5) * cell,

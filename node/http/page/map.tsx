@@ -129,7 +129,8 @@ function paintLinks(
   brush.lineWidth = 1
   for (const one of spots) {
     if (!linked.has(now.get(one.key)?.peer.peer ?? '')) continue
-    const [acrossX, acrossY] = [one.x - self.x, one.y - self.y]
+    const acrossX = one.x - self.x
+    const acrossY = one.y - self.y
     brush.beginPath()
     brush.moveTo(self.x, self.y)
     // Draw curves, because straight lines through a row of peers would overlap.

@@ -6,7 +6,8 @@ import { painted, useTheme, useWidth } from './colours.ts'
 import { Card } from './parts.tsx'
 
 const WAITING = new Set(['waiting', 'fetching'])
-const [AREAS_PX, LINES_PX] = [190, 90]
+const AREAS_PX = 190
+const LINES_PX = 90
 const COMPACT = new Intl.NumberFormat('en', { notation: 'compact' })
 const STEPPED = uPlot.paths.stepped!({ align: 1 })
 

@@ -64,7 +64,8 @@ export function checkedConversion(convert: Convert, which: string): Convert {
   const unstable = (why: string) => new BadConversion(`"${which}" ${why}, so each read would differ; ${STABLE_VALUES}`)
   const converted: Convert = (value, last, name) => {
     const run = (circumstances?: Circumstances) => {
-      const [own, ownLast] = [copied(value), copied(last)]
+      const own = copied(value)
+      const ownLast = copied(last)
       const [result, source] = watched(() => convert(own, ownLast, name), circumstances)
       return { result: checkedResult(result, which, [value, last]), source }
     }

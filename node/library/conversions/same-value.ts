@@ -10,7 +10,8 @@ export function isSame(a: Value, b: Value): boolean {
   if (a instanceof Uint8Array || b instanceof Uint8Array)
     return a instanceof Uint8Array && b instanceof Uint8Array && Buffer.compare(a, b) === 0
   if (Array.isArray(a) !== Array.isArray(b)) return false
-  const [fields, others] = [Object.entries(a), Object.entries(b)]
+  const fields = Object.entries(a)
+  const others = Object.entries(b)
   return (
     fields.length === others.length &&
     fields.every(([name, value], at) => name === others[at]![0] && isSame(value, others[at]![1]))

@@ -60,7 +60,8 @@ function selectAdapters(context: TransformContext, step: MigrationStep, spare: L
 }
 
 async function runSteps(context: TransformContext, steps: readonly MigrationStep[]): Promise<void> {
-  const [first, last] = [unwrap(context.old), unwrap(context.new)]
+  const first = unwrap(context.old)
+  const last = unwrap(context.new)
   if (steps.length === 0) return moveState(first, last)
   const spare = steps.length === 1 ? undefined : (context.skipped.at(-1) ?? context).past
   let old = first

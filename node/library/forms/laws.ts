@@ -127,7 +127,8 @@ export function tryForm(
   generated?: GeneratedValues
 ): FormReport {
   const report: FormReport = { tried: 0, broken: [], changed: [], untried: [] }
-  const [oldEntries, newEntries] = [[...older], [...newer]]
+  const oldEntries = [...older]
+  const newEntries = [...newer]
   for (const [name, { was = name, from, to, examples }] of Object.entries(form.entries)) {
     if (from === undefined) continue
     if (isAsync(from) || isAsync(to)) {

@@ -316,7 +316,8 @@ export class StateView implements LinkState, Dependent {
     const stored = this.#below.storedKey(source)
     const key = this.#conversion.placeOf(source)
     if (key === undefined) return
-    let [next, seen]: [next: Value, seen: Value] = [undefined, undefined]
+    let next: Value
+    let seen: Value
     try {
       const last = this.#readSideRow(key, source, stored, before)
       seen = last ?? this.#conversion.convert(key, before)
@@ -358,7 +359,8 @@ export class StateView implements LinkState, Dependent {
 
   /** Returns the entry's value according to its side rows, or undefined if it has none. @param value the underlying value */
   #readSideRow(key: string, source: string, stored: string, value: Value): Value {
-    const [earlier, { rows }] = [this.#earlier, this]
+    const earlier = this.#earlier
+    const { rows } = this
     const row = rows.get(this.#space, stored) ?? (earlier === undefined ? undefined : rows.get(earlier, stored))
     if (row !== undefined)
       return this.#isCorrected && value !== undefined ? this.#conversion.reconciled(key, value, row) : row

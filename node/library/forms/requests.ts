@@ -37,7 +37,8 @@ export function carriersOf(methods: Methods): Carriers | undefined {
     return kind === 'mutator' && concurrent !== true
   }
   const names = Object.keys(methods).sort()
-  const [read, change] = [names.find((name) => !holds(name)), names.find(holds)]
+  const read = names.find((name) => !holds(name))
+  const change = names.find(holds)
   return read === undefined || change === undefined ? undefined : { read, change }
 }
 

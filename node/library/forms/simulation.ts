@@ -260,7 +260,8 @@ class Simulation {
    * must pass that validation too.
    */
   async #validated(run: () => Promise<void>): Promise<void> {
-    const [view, validate] = [this.#view, this.#below!.validate]
+    const view = this.#view
+    const validate = this.#below!.validate
     if (this.#plan.role === 'future' || view === undefined || validate === undefined) return await run()
     const written = new Map<string, Value>()
     view.written = written

@@ -32,7 +32,8 @@ export function formSpec(Newer: AnyClass, older: TypeModel<any>, newer: TypeMode
     throw new Refusal('CheckFailed', `the form does not fit the entries of the two models: ${broken.join('; ')}`, {
       fix: 'if the data format has changed, update the new model or remove "spec" from upgrade.ts, and otherwise correct the form'
     })
-  const [up, down] = [new Conversion(form, 'newer'), new Conversion(form, 'older')]
+  const up = new Conversion(form, 'newer')
+  const down = new Conversion(form, 'older')
   const validate = validatorOf(Newer, Object.create(Newer.prototype))
   /** Builds the shadow methods, which describe how each mutator of one version affects the other version's state. */
   const shadows = (type: TypeModel<any>, isOlder: boolean) =>

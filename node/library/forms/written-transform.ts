@@ -97,7 +97,8 @@ function restoreValues({ old, new: next, from, to }: TransformContext, conversio
 /** Copies the side rows of older versions. @param conversion undefined if both versions have the same form */
 function carryRows({ old, new: next, from, to }: TransformContext, conversion: Conversion | undefined): void {
   const stored = storedIn(old.state)
-  const [rows, nextRows] = [new SideRows(stored, from), new SideRows(next.state, to)]
+  const rows = new SideRows(stored, from)
+  const nextRows = new SideRows(next.state, to)
   const placeOf = (key: string) => (conversion === undefined ? key : conversion.placeOf(key))
   const spaces = rows.spaces().filter((space) => space === storedBaseline('older') || Number.parseInt(space, 10) < from)
   for (const space of spaces) {

@@ -43,7 +43,8 @@ export interface Stop {
  * How long to wait for the remaining output after an exit, in milliseconds. The wait is bounded because other processes may keep
  * the pipes open. It is shorter for commands with a time limit, because probes run often.
  */
-const [OUTPUT_MS, PROBE_OUTPUT_MS] = [1_000, 200]
+const OUTPUT_MS = 1_000
+const PROBE_OUTPUT_MS = 200
 
 /** A running command. Its output is forwarded line by line, and it is killed if this process exits first. */
 export class Command {

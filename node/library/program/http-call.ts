@@ -90,14 +90,12 @@ function decodedKey(header: string | undefined): string | undefined {
 
 function parseTarget(headers: IncomingHttpHeaders): CallTarget {
   const of = (name: keyof typeof CALL_HEADERS): string | undefined => headers[name] as string | undefined
-  const [group, key, roster, peer, id, deadline] = [
-    of('upstart-group'),
-    decodedKey(of('upstart-encoded-key')) ?? of('upstart-key'),
-    of('upstart-roster'),
-    of('upstart-peer'),
-    of('upstart-call-id'),
-    of('upstart-deadline')?.replace(NEEDS_THIS_RELEASE, '')
-  ]
+  const group = of('upstart-group')
+  const key = decodedKey(of('upstart-encoded-key')) ?? of('upstart-key')
+  const roster = of('upstart-roster')
+  const peer = of('upstart-peer')
+  const id = of('upstart-call-id')
+  const deadline = of('upstart-deadline')?.replace(NEEDS_THIS_RELEASE, '')
   if (deadline !== undefined && !/^[1-9]\d{0,7}$/.test(deadline))
     throw new Refusal('Malformed', 'upstart-deadline must be a number of milliseconds from 1 to 99999999')
   if (key !== undefined && group === undefined)

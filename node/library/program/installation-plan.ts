@@ -37,7 +37,8 @@ interface Rule {
 }
 
 const OR_EXCLUDE = 'or add it to "exclude" in upgrade.ts'
-const [INSTALL, LEAVE]: [Rule, Rule] = [{ action: 'install' }, { action: 'leave' }]
+const INSTALL: Rule = { action: 'install' }
+const LEAVE: Rule = { action: 'leave' }
 
 /** No rule is needed if the service's file is identical to the new version's file. */
 const RULES: Readonly<Record<Shipped, Partial<Record<Done, Rule>>>> = {
@@ -266,7 +267,8 @@ function planDirectories(
   for (const [path, mode] of shipped) {
     const status = parentsOf(path).some((one) => obstacles.has(one)) ? undefined : statusOf(join(directory, path))
     if (status !== undefined && !obstacles.has(path)) {
-      const [old, found] = [before.directories.get(path) ?? null, status.mode & 0o7777]
+      const old = before.directories.get(path) ?? null
+      const found = status.mode & 0o7777
       // The service may have restricted the permissions on purpose, and may refuse to start with wider ones. They are therefore
       // never widened by a rollback, or if the old permissions are unknown.
       const next = old === mode ? found : old === null || plan.isReturn ? found & (mode | UNSTORED_MODES) : mode
@@ -283,7 +285,8 @@ function planDirectories(
 
 /** Lists the fingerprints of the files and the permissions of the directories, skipping the packages. */
 export function listShipped(unpacked: string, trees: ReadonlySet<string>) {
-  const [files, directories] = [new Map<string, string>(), new Map<string, number>()]
+  const files = new Map<string, string>()
+  const directories = new Map<string, number>()
   const list = (prefix: string): void => {
     for (const entry of readdirSync(join(unpacked, prefix), { withFileTypes: true })) {
       const path = `${prefix}${entry.name}`

@@ -83,7 +83,8 @@ export function installedLinks(directory: string): string[] {
 
 export function readInstalled(directory: string, record = readRecord(directory)): Installed {
   const archive = record.replacing ?? record.sha256
-  const [files, dropped] = [new Map(Object.entries(record.files)), new Map(Object.entries(record.dropped ?? {}))]
+  const files = new Map(Object.entries(record.files))
+  const dropped = new Map(Object.entries(record.dropped ?? {}))
   const directories = new Map(
     record.directories === undefined
       ? [...files.keys()].flatMap(parentsOf).map((path) => [path, null])
@@ -137,7 +138,8 @@ export function noteDeletions(from: string): (to: string) => void {
         ...where(before, (path) => deleted.has(path) && isMissing(to, path)),
         ...where(after, (path) => !isMissing(to, path))
       ])
-    const [files, dropped] = [merge(old.files, copied.files), merge(old.dropped, copied.dropped)]
+    const files = merge(old.files, copied.files)
+    const dropped = merge(old.dropped, copied.dropped)
     const directories = merge(old.directories, copied.directories)
     writeRecord(to, toRecord({ archive: '', files, directories, dropped, history: old.history }))
   }

@@ -109,7 +109,8 @@ async function beginUnpacking(
   { archive, sha256 }: PackedFiles,
   place: string
 ): Promise<{ directory: string; synced: Promise<void> }> {
-  const [directory, complete] = [join(place, 'files'), join(place, 'complete')]
+  const directory = join(place, 'files')
+  const complete = join(place, 'complete')
   if (existsSync(complete) && readFileSync(complete, 'latin1') === sha256)
     return { directory, synced: Promise.resolve() }
   await removeTree(place)

@@ -18,8 +18,14 @@ export interface Span {
   hasOwnOrder: boolean
 }
 
-const [SPACE, QUOTE, COMMA, BACKSLASH] = [32, 34, 44, 92]
-const [OPENING_BRACKET, CLOSING_BRACKET, OPENING_BRACE, CLOSING_BRACE] = [91, 93, 123, 125]
+const SPACE = 32
+const QUOTE = 34
+const COMMA = 44
+const BACKSLASH = 92
+const OPENING_BRACKET = 91
+const CLOSING_BRACKET = 93
+const OPENING_BRACE = 123
+const CLOSING_BRACE = 125
 
 export const textOf = ({ text, start, end }: Span): string => text.slice(start, end)
 export const isArraySpan = (span: Span | undefined): span is Span =>

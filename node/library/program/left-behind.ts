@@ -8,7 +8,8 @@ import { unlessCode } from '../../../src/error-codes.ts'
 import { familyOf, isEnding, nameOf, readProcessFile, readProcessLink, signal, statusOf } from '../../os/processes.ts'
 import { isAtLimit } from '../../os/system-errors.ts'
 
-const [FIRST_PAUSE_MS, LONGEST_PAUSE_MS] = [1, 20]
+const FIRST_PAUSE_MS = 1
+const LONGEST_PAUSE_MS = 20
 
 /** Tracks the descendants of one main process. A process is identified by its id and its start time, since the system reuses ids. */
 export class LeftBehind {

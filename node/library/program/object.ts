@@ -35,7 +35,8 @@ const SOCKET = 'http.sock'
 const CALLS_SOCKET = 'calls.sock'
 /** The request that tells an early-started program that its state is now ready. */
 const START_REQUEST = { method: 'POST', path: '/start', headers: {} }
-const [FIRST_PAUSE_MS, MAX_PAUSE_MS] = [5, 100]
+const FIRST_PAUSE_MS = 5
+const MAX_PAUSE_MS = 100
 /** Nothing announces that a program listens. A refused connection costs little, so it is retried after this share of the time so far. */
 const REFUSED_SHARE = 1 / 32
 /** The timeout of the health command. It is slightly shorter than the host's timeout, so that the command's output can be reported. */

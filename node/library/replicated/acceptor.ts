@@ -115,7 +115,9 @@ export class Acceptor<E extends Entry = Entry> {
     const { prefix = '', after = '', since = NO_BALLOT } = query
     const limit = Math.min(query.limit ?? MAX_PAGE_ROWS, MAX_PAGE_ROWS)
     const rows: Page<E>['rows'] = []
-    let [bytes, scanned, last] = [0, 0, null as string | null]
+    let bytes = 0
+    let scanned = 0
+    let last = null as string | null
     for (const [cell, row] of this.#cells.rows(prefix, after)) {
       if (rows.length >= limit || bytes > MAX_PAGE_BYTES || scanned >= MAX_SCANNED)
         return { rows, next: last, clock: this.#clock.latest }

@@ -77,7 +77,8 @@ export class Arrivals {
    */
   *#after(isLater: (arrival: Arrival) => boolean): Iterable<Arrival> {
     const log = this.#log
-    let [from, to] = [0, log.length]
+    let from = 0
+    let to = log.length
     while (from < to) {
       const middle = (from + to) >> 1
       if (isLater(log[middle]!)) to = middle

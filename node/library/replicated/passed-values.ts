@@ -38,7 +38,8 @@ export function thinned(values: Value[], present: Value): Value[] {
   // The parts of the first value that are present in every value kept so far.
   const intact = listParts(first)
   const lacksMore = (value: Value): boolean => {
-    const [parts, { size }] = [listParts(value), intact]
+    const parts = listParts(value)
+    const { size } = intact
     for (const part of intact) if (!parts.has(part)) intact.delete(part)
     return intact.size < size
   }

@@ -15,7 +15,8 @@ const ACCOUNT = 'upstart-peer'
 
 /** Returns the account that the peer runs as. Root may have replaced the whole data directory of an installed peer. */
 export function findPeerAccount(data: string): Pick<Stats, 'uid' | 'gid'> {
-  const [own, parent] = [statSync(data), statSync(dirname(resolve(data)))]
+  const own = statSync(data)
+  const parent = statSync(dirname(resolve(data)))
   return own.uid === 0 && nameOfUser(parent.uid) === ACCOUNT ? parent : own
 }
 

@@ -38,7 +38,8 @@ async function checkPorts(name: string, ports: readonly number[], peer: number):
   if (process.platform !== 'linux') return []
   const findings: Finding[] = []
   for (const port of ports) {
-    const [holders, own] = [holdersOf(port), familyOf(peer)]
+    const holders = holdersOf(port)
+    const own = familyOf(peer)
     if (holders.some(({ pid }) => own.includes(pid)) || !(await isPortTaken(port))) continue
     const holder =
       holders[0] === undefined ? 'a process of another user' : `process ${holders[0].pid} (${holders[0].name})`

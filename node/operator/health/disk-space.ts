@@ -26,7 +26,8 @@ export interface Room {
 /** Measures and grades the free space. @param before the grade of the previous measurement */
 export function roomIn(directory: string, before?: Room['grade']): Room {
   const { bavail, bsize, blocks } = statfsSync(directory)
-  const [freeBytes, allBytes] = [bavail * bsize, blocks * bsize]
+  const freeBytes = bavail * bsize
+  const allBytes = blocks * bsize
   return { grade: roomGrade(freeBytes, allBytes, before), freeBytes, allBytes }
 }
 

@@ -66,7 +66,8 @@ export function findCase(
   // Earlier releases report call counts only in the record, and only when a guard needs them.
   const { recent = calls?.now, baseline = calls?.before, usual } = traffic?.[object] ?? {}
   if (recent !== undefined && baseline !== undefined && failsMore(recent, baseline)) {
-    const [now, before] = [formatFailureRate(recent), formatFailureRate(baseline)]
+    const now = formatFailureRate(recent)
+    const before = formatFailureRate(baseline)
     return {
       peer,
       symptom: 'worse',

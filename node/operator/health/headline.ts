@@ -21,7 +21,8 @@ export const findUnlisted = ({ forecast }: Status): Forecast | undefined =>
   forecast?.state === 'needs-operator' && forecast.keys.length === 0 ? forecast : undefined
 
 export function headlineOf(status: Status): Headline {
-  const [worst, unlisted] = [status.concerns?.[0], findUnlisted(status)]
+  const worst = status.concerns?.[0]
+  const unlisted = findUnlisted(status)
   if (worst !== undefined) {
     const { text, cause } = worst.heading ?? worst
     return { state: worst.grade, text, cause, fix: worst.fix, remedy: remedyOf(worst), leftMs: null }

@@ -14,7 +14,8 @@ export function findLostMajority(
   members: readonly string[],
   absent: readonly string[]
 ): LostMajority | undefined {
-  const [remaining, needed] = [members.length - absent.length, quorum(members.length, 1)]
+  const remaining = members.length - absent.length
+  const needed = quorum(members.length, 1)
   return absent.length > 0 && remaining < needed ? { roster, remaining, needed, absent: [...absent] } : undefined
 }
 

@@ -135,7 +135,8 @@ export async function withBackupRecord<Made>(
 export function intervalOf({ everyMs, goodAt }: BackupRecord): number | undefined {
   if (everyMs !== undefined || goodAt.length < REGULAR_COUNT) return everyMs
   const gapsMs = goodAt.slice(1).map((at, index) => at - goodAt[index]!)
-  const [shortestMs, longestMs] = [Math.min(...gapsMs), Math.max(...gapsMs)]
+  const shortestMs = Math.min(...gapsMs)
+  const longestMs = Math.max(...gapsMs)
   return shortestMs >= SHORTEST_INFERRED_MS && longestMs <= OVERDUE_FACTOR * shortestMs ? longestMs : undefined
 }
 
@@ -158,7 +159,8 @@ export function findBackupProblem(record: BackupRecord, now: number): OwnProblem
 /** Returns a problem if backups are made regularly, and the last one has failed or the next one is overdue. */
 function findStoppedBackups(record: BackupRecord, now: number): OwnProblem[] {
   const { goodAt, failure } = record
-  const [intervalMs, lastAt] = [intervalOf(record), goodAt.at(-1)]
+  const intervalMs = intervalOf(record)
+  const lastAt = goodAt.at(-1)
   if (intervalMs === undefined) return []
   const writtenAt = record.shortfall?.at ?? record.damage?.at ?? lastAt
   const overdueAt = (writtenAt ?? Number.POSITIVE_INFINITY) + OVERDUE_FACTOR * intervalMs

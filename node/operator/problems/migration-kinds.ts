@@ -135,7 +135,8 @@ export const MIGRATION_KINDS = {
     concern: 'failed',
     find: ({ status }) =>
       listAwaitedRuns(status).flatMap(({ run }) => {
-        const [{ object, version }, peers] = [run, listMissingHandOvers(status, run)]
+        const { object, version } = run
+        const peers = listMissingHandOvers(status, run)
         return peers.length === 0 ? [] : [{ subject: { object, version }, severity: 'bad', facts: {}, peers }]
       }),
     text: ({ subject: { object, version } }, { status, peers }) =>

@@ -49,7 +49,8 @@ type Read = Observation & { kind: string }
 export function fromFaults(peer: string, faults: readonly Fault[], now: number): Read[] {
   const read = faults.map(({ kind, grade, text, fields = {} }): Read => {
     const { object: named, version: numbered, id, asks, since, ...facts } = fields
-    const [object, version] = [nameSchema.safeParse(named).data, versionSchema.safeParse(numbered).data]
+    const object = nameSchema.safeParse(named).data
+    const version = versionSchema.safeParse(numbered).data
     const isPast = typeof since === 'number' && since > 0 && since * 1000 <= now
     return {
       kind: KIND.test(kind) && !isDerived(rowOf(kind)) ? kind : 'unknown',

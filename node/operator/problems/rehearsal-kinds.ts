@@ -23,7 +23,8 @@ const haltedBy = (
         return [...Map.groupBy(halting, ({ object }) => object)].flatMap(([object, own]) => {
           const className = classes.find((one) => one.object === object)?.name
           if (className === undefined) return []
-          const [peers, detail] = [own.map(({ peer }) => peer.peer), describe(own[0]!.result)]
+          const peers = own.map(({ peer }) => peer.peer)
+          const detail = describe(own[0]!.result)
           return [{ subject: { object, version }, severity: 'bad', facts: { className }, peers, detail }]
         })
       }),

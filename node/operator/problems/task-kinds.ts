@@ -43,7 +43,8 @@ export const TASK_KINDS = {
     text: ({ subject }) =>
       `version ${subject.version} of ${subject.object} waits, because it would lose the writes of another process`,
     remedy: (problem, status) => {
-      const [object, { program }] = [problem.subject.object ?? '', problem.facts]
+      const object = problem.subject.object ?? ''
+      const { program } = problem.facts
       const once = upstart`tasks ${object} --ignore-open`
       const always = upstart`host add --set ignore-open-by+=${program}`
       const search = program === '' ? [overSsh('find the process', upstart`tasks ${object}`, problem, status)] : []

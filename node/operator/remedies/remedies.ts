@@ -102,7 +102,8 @@ export function remedyForFinding(status: Status, version: number, peer: string):
   const retry = hasGap
     ? [option('retry', 'once the cause is gone', step('rehearse again', upstart`retry ${version}`))]
     : []
-  const [leave, accept] = [leaveVersion(status, version, IF_FAULTY), offerAcceptance(status, version)]
+  const leave = leaveVersion(status, version, IF_FAULTY)
+  const accept = offerAcceptance(status, version)
   return isOnlyIncomplete(status, version)
     ? [...advise('inspect', 'see the cause', details), ...retry, ...accept, ...leave]
     : [...advise('inspect', 'see examples', details), ...leave, ...retry, ...accept]

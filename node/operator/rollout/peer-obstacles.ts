@@ -41,7 +41,8 @@ export interface Obstacle {
 /** Describes a problem together with those that are alike, in the words of the status. */
 export function describeProblem({ concerns = [] }: Status, problem: DescribedProblem): Obstacle {
   const concern = concerns.find(({ keys }) => keys?.includes(problem.key))
-  const [{ subject }, shown] = [problem, concern ?? problem]
+  const { subject } = problem
+  const shown = concern ?? problem
   // A kind that only a later release knows is passed on to programs, and matches no table of this release.
   const kind = problem.kind as ProblemKind
   // On the queried peer, the text of this kind only names the server.

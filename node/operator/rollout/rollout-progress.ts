@@ -38,7 +38,8 @@ export class Pace {
    * times the average interval between changes.
    */
   isGrowing(now: number): boolean {
-    const [first, last] = [this.#samples[0], this.#samples.at(-1)]
+    const first = this.#samples[0]
+    const last = this.#samples.at(-1)
     if (first === undefined || last === undefined || last.run <= first.run) return false
     const stepMs = (last.at - first.at) / (this.#samples.length - 1)
     return now - last.at <= 3 * Math.max(stepMs, LEAST_STEP_MS)
@@ -47,7 +48,8 @@ export class Pace {
   /** Returns the number of peers that upgraded per minute, measured over at most the last hour. Returns null if the count did not grow. */
   perMinute(now: number): number | null {
     const recent = this.#samples.filter((one) => one.at >= now - WINDOW_MS)
-    const [first, last] = [recent[0], recent.at(-1)]
+    const first = recent[0]
+    const last = recent.at(-1)
     if (first === undefined || last === undefined || last.run <= first.run) return null
     return ((last.run - first.run) * 60_000) / Math.max(1000, now - first.at)
   }

@@ -43,7 +43,8 @@ const UNKNOWN = { written: null, returning: null }
 
 /** @param work an empty directory for the copies */
 export function listLaterWrites(keptState: string, state: string, work: string): LaterWrites[] {
-  const [kept, current] = [objectFiles(keptState), objectFiles(state)]
+  const kept = objectFiles(keptState)
+  const current = objectFiles(state)
   const data = [kept, current].flatMap((directory) => readMigration(directory)?.data ?? [])
   const paths = new ApplicationPaths({ data, scratch: [] })
   const found: LaterWrites[] = []
@@ -51,7 +52,8 @@ export function listLaterWrites(keptState: string, state: string, work: string):
     const skip = (path: string): void => void found.push({ name: groupOf(path), unit: 'file', ...UNKNOWN })
     return new Set(listFiles(root, skip, (path) => paths.isData(path) || paths.containsData(path)))
   }
-  const [before, now] = [list(kept), list(current)]
+  const before = list(kept)
+  const now = list(current)
   const all = new Set([...before, ...now])
   for (const file of all) {
     const owner = withoutCompanionSuffix(file)
@@ -61,7 +63,8 @@ export function listLaterWrites(keptState: string, state: string, work: string):
       found.push({ ...group, written: Number(now.has(file)), returning: Number(before.has(file)) })
       continue
     }
-    const [was, is] = [join(kept, file), join(current, file)]
+    const was = join(kept, file)
+    const is = join(current, file)
     try {
       if (isDatabase(was) && isDatabase(is)) found.push(...compareDatabases(was, is, work))
       else if (!isSameFile(was, is)) found.push({ ...group, written: 1, returning: 0 })
@@ -83,7 +86,8 @@ function sumUp(found: readonly LaterWrites[]): LaterWrites[] {
 }
 
 function isSameFile(was: string, is: string): boolean {
-  const [old, now] = [lstatSync(was), lstatSync(is)]
+  const old = lstatSync(was)
+  const now = lstatSync(is)
   if (old.size !== now.size || listJournals(is).length > 0) return false
   // A copy keeps the modification time.
   if (Math.abs(old.mtimeMs - now.mtimeMs) < 1) return true
@@ -141,7 +145,8 @@ function compareTables(database: DatabaseSync, name: string): Pick<LaterWrites, 
       .prepare('SELECT name FROM pragma_table_info(?, ?)')
       .all(name, schema)
       .map((one) => String(one['name']))
-  const [kept, current] = [columnsIn('kept'), columnsIn('main')]
+  const kept = columnsIn('kept')
+  const current = columnsIn('main')
   const count = (rows: string): number => queryCounts(database, ['count(*)'], `FROM ${rows}`)[0]!
   const table = (schema: string): string => `${schema}.${quoted(name)} NOT INDEXED`
   const shared = current.filter((one) => kept.includes(one)).map((one) => `${quoted(one)} COLLATE BINARY`)

@@ -113,10 +113,8 @@ export class Evidence {
       for (const sample of comparison.compared) compared[after].add(sample)
       for (const gap of comparison.notCompared) gaps.push(gap)
       for (const { finding: found, samples } of comparison.findings) {
-        const [excuse, judged] = [
-          this.#excuseFor(found, observed, samples),
-          applyDeclarations(found, this.#plan.declared)
-        ]
+        const excuse = this.#excuseFor(found, observed, samples)
+        const judged = applyDeclarations(found, this.#plan.declared)
         const finding = excuse === undefined ? judged : excused(judged, excuse)
         responses.push({ finding, phase, samples, isConfirmed, controls: this.#controls[phase] })
       }
@@ -155,7 +153,8 @@ export class Evidence {
 
   /** Whether a write fails only in the new version, and may have failed because an earlier write got a random id there. */
   #missesRandomIds(): boolean {
-    const [old, again] = [this.old.writes[0]!, this.repeated.writes ?? []]
+    const old = this.old.writes[0]!
+    const again = this.repeated.writes ?? []
     if (![...again].some(([sample, { outcome }]) => outcome === 'refusal' && old.get(sample)?.outcome === 'success'))
       return false
     const known = noiseIn(this.old.writes, this.#isLegacy)

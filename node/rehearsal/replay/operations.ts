@@ -12,7 +12,9 @@ function namesInQuery(query: string): string[] {
   const tokens = (query.match(TOKEN) ?? []).filter((one) => !'"#@$'.includes(one[0]!))
   if (!/^(\{|query|mutation|subscription|fragment)$/.test(tokens[0] ?? '') || !tokens.includes('{')) return []
   const fields: string[] = []
-  let [depth, parentheses, keyword] = [0, 0, '']
+  let depth = 0
+  let parentheses = 0
+  let keyword = ''
   for (const [at, token] of tokens.entries()) {
     if (token === '(' || token === ')') parentheses += token === '(' ? 1 : -1
     else if (parentheses > 0 || token === ':') continue

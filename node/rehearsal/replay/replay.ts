@@ -28,7 +28,8 @@ import { isCall, routeOf, type Sample } from './samples.ts'
 /** Further runs of the old version make it unlikely that a random value is the same in all of them. */
 const MAX_CONTROL_RUNS = 3
 /** In each such run, a few reads of each finding are sent several times. */
-const [REPEATED_READS, REPEATS] = [2, 4]
+const REPEATED_READS = 2
+const REPEATS = 4
 /** After this pause, a time in whole seconds has changed. */
 const TICK_MS = 1100
 /**

@@ -68,7 +68,9 @@ function readItems(text: string): unknown[] {
 /** Splits CSV into rows and cells (RFC 4180). */
 function splitTable(text: string, delimiter: string): string[][] {
   const rows: string[][] = []
-  let [row, cell, isQuoted] = [[] as string[], '', false]
+  const row = [] as string[]
+  let cell = ''
+  let isQuoted = false
   for (let at = 0; at < text.length; at++) {
     const character = text[at]!
     if (character === '"' && isQuoted && text[at + 1] === '"') cell += text[at++]
@@ -115,7 +117,8 @@ export function contentOf(sample: Sample, { body, headers }: Observation, isLega
   const structure = (value: unknown): Content => ({ format: 'structure', value })
   if (isCall(sample)) return structure(Encoded.from(bytes).value ?? null)
   const type = headers?.['content-type']?.toLowerCase() ?? ''
-  const [isUnicode, summary] = [isUtf8(bytes), `${bytes.length} bytes with the SHA-256 ${digest}`]
+  const isUnicode = isUtf8(bytes)
+  const summary = `${bytes.length} bytes with the SHA-256 ${digest}`
   if (!isUnicode && (isLegacy || !type.startsWith('text/'))) return structure(summary)
   const text = bytes.toString(isUnicode ? 'utf8' : 'latin1')
   const json = parseJson(text)

@@ -86,7 +86,8 @@ function findSurplus(
   after: readonly unknown[],
   toKey: (value: unknown) => string
 ): Pick<FieldDifference, 'was' | 'now'> | undefined {
-  const [old, now] = [before.map(toKey), after.map(toKey)]
+  const old = before.map(toKey)
+  const now = after.map(toKey)
   const surplus = new Map<string, number>()
   for (const key of old) surplus.set(key, (surplus.get(key) ?? 0) + 1)
   for (const key of now) surplus.set(key, (surplus.get(key) ?? 0) - 1)
@@ -98,7 +99,8 @@ function findSurplus(
 
 export function differingColumns(before: Columns, after: Columns): FieldDifference[] {
   return [...new Set([...before.keys(), ...after.keys()])].flatMap((path) => {
-    const [old, now] = [before.get(path) ?? [], after.get(path) ?? []]
+    const old = before.get(path) ?? []
+    const now = after.get(path) ?? []
     const exact = findSurplus(old, now, scalarKey)
     if (exact === undefined) return []
     const beyondRounding = old.some(isComputed) || now.some(isComputed) ? findSurplus(old, now, roundedKey) : exact
@@ -146,7 +148,8 @@ export const findComputed = (...all: readonly Columns[]): Set<string> =>
  * @param mayGrow whether the second value may have additional fields
  */
 export function changedPaths(before: unknown, after: unknown, mayGrow: boolean): string[] {
-  const [old, now] = [columnsOf(before), columnsOf(after)]
+  const old = columnsOf(before)
+  const now = columnsOf(after)
   const differences = differingColumns(old, now)
   const ignored = new Set(pathsOf(differences.filter(({ isAdded }) => isAdded && mayGrow)))
   const paths = pathsOf(differences.filter(({ path, isRounded }) => !isRounded && !ignored.has(path)))

@@ -15,7 +15,8 @@ export class Decimal {
 /** A result that has a rounding error uses nearly all digits of a double. */
 const COMPUTED_DIGITS = 15
 /** Rounding errors add up in long sums, but stay behind this many significant digits, and behind this many decimal places. */
-const [STABLE_DIGITS, STABLE_PLACES] = [12, 6]
+const STABLE_DIGITS = 12
+const STABLE_PLACES = 6
 const NEARLY_ZERO = 1e-9
 
 /** Splits a literal into its significant digits, and the number of places before the decimal point. */

@@ -22,7 +22,8 @@ export function keysOfPage(page: Page): Keys {
 /** Matches values at the same path first, so that a value that occurs several times is missed in the right place. */
 function unmatched(before: readonly PageValue[], after: readonly PageValue[]): [PageValue[], PageValue[]] {
   const placedKeyOf = (one: PageValue) => `${one.path}\n${keyOf(one)}`
-  const [gone, come] = [surplusOf(before, after, placedKeyOf), surplusOf(after, before, placedKeyOf)]
+  const gone = surplusOf(before, after, placedKeyOf)
+  const come = surplusOf(after, before, placedKeyOf)
   return [surplusOf(gone, come, keyOf), surplusOf(come, gone, keyOf)]
 }
 
@@ -90,7 +91,8 @@ export interface PageChanges {
 
 /** @param old the pages that the old version returned for one request */
 export function comparePages(old: readonly Page[], after: Page, variation: Variation): PageChanges {
-  const [before, runs] = [old[0]!, old.map(keysOfPage)]
+  const before = old[0]!
+  const runs = old.map(keysOfPage)
   const steady = new Set(
     [...byPath(before.values)].flatMap(([path, some]) => some.filter((_, at) => variation.isSteady(runs, path, at)))
   )

@@ -167,7 +167,8 @@ class PageReader {
   }
 
   #endText(): void {
-    const [text, element] = [this.#text, this.#open.at(-1)]
+    const text = this.#text
+    const element = this.#open.at(-1)
     this.#text = ''
     if (element?.name === 'script') this.page.scripts += text
     else if (element?.name === 'textarea') this.#addSubmitted(element, text.replace(/^\r?\n/, ''))

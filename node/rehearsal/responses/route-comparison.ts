@@ -118,7 +118,8 @@ function findRespelled({ json: was }: Content, { json: now }: Content, ignored: 
 function findFilled(before: Columns, after: Columns, added: readonly Change[]): string[] {
   const isEmpty = (one: unknown) => scalarKey(one) === scalarKey({})
   return [...before.keys()].filter((path) => {
-    const [was, now] = [before.get(path)!, after.get(path) ?? []]
+    const was = before.get(path)!
+    const now = after.get(path) ?? []
     if (!was.some(isEmpty)) return false
     const hasGained = added.some((one) => (path === ROOT ? !one.path.startsWith('[') : one.path.startsWith(`${path}.`)))
     return hasGained && surplusOf(was, now, scalarKey).every(isEmpty) && surplusOf(now, was, scalarKey).length === 0
@@ -239,7 +240,8 @@ export class RouteComparison {
    * @param isRounded whether the path may hold rounding errors
    */
   #compareSteady(runs: readonly Keys[], after: Keys, path: string, isRounded = false): Change[] {
-    const [before, now] = [runs[0]!.get(path) ?? [], after.get(path) ?? []]
+    const before = runs[0]!.get(path) ?? []
+    const now = after.get(path) ?? []
     const steady = before.filter((_, at) => this.#variation.isSteady(runs, path, at))
     const [was] = surplusOf(steady, now, isRounded ? roundKey : String)
     if (was !== undefined) return [{ path, was, now: now.find((one, at) => before[at] === was && one !== was) }]
@@ -249,7 +251,8 @@ export class RouteComparison {
 
   #compareHeaders(pair: Pair): Difference | undefined {
     if (this.#init.isLegacy) return undefined
-    const [runs, after] = [successesIn(pair.old).map(headerValuesOf), headerValuesOf(pair.now)]
+    const runs = successesIn(pair.old).map(headerValuesOf)
+    const after = headerValuesOf(pair.now)
     return toDifference(
       pair.sample,
       [...after.keys()].flatMap((path) => this.#compareSteady(runs, after, path))
@@ -283,7 +286,8 @@ export class RouteComparison {
   #compareValues(pair: Pair, old: readonly Content[], now: Content): (Difference | undefined)[] {
     const { sample } = pair
     const { noise } = this
-    const [before, after] = [columnsOf(old[0]!.value), columnsOf(now.value)]
+    const before = columnsOf(old[0]!.value)
+    const after = columnsOf(now.value)
     const columns = differingColumns(before, after)
     const added = this.#init.subtypes.includes(sample.version) ? columns.filter(({ isAdded }) => isAdded) : []
     const filled = this.#init.isLegacy || added.length === 0 ? [] : findFilled(before, after, added)
@@ -292,7 +296,8 @@ export class RouteComparison {
     const changes: Change[] = compared.filter(({ isRounded }) => !isRounded)
     const rounded = findComputed(before, after)
     if (!this.#init.isLegacy && noise.size > 0) {
-      const [runs, keys] = [old.map((one) => this.#keysOf(one)), this.#keysOf(now)]
+      const runs = old.map((one) => this.#keysOf(one))
+      const keys = this.#keysOf(now)
       for (const path of noise) changes.push(...this.#compareSteady(runs, keys, path, rounded.has(path)))
     }
     const notes = [
@@ -314,7 +319,8 @@ export class RouteComparison {
 
   #compareArrangement(pair: Pair, old: readonly Content[], now: Content, leniency: Leniency): Difference | undefined {
     const { sample, elsewhere } = pair
-    const [before, after] = [old[0]!.value, now.value]
+    const before = old[0]!.value
+    const after = now.value
     for (const isOrdered of [false, true]) {
       const arrange = (one: Content): string => arrangementOf(one, leniency, isOrdered)
       const [was, ...rest] = old.map(arrange)

@@ -39,7 +39,8 @@ export class Variation {
   learn([first, ...others]: readonly Keys[]): void {
     for (const other of others)
       for (const path of new Set([...first!.keys(), ...other.keys()])) {
-        const [was, now] = [first!.get(path) ?? [], other.get(path) ?? []]
+        const was = first!.get(path) ?? []
+        const now = other.get(path) ?? []
         if (was.length !== now.length) this.#resized.add(path)
         else if (was.every((one, at) => one === now[at])) continue
         for (const value of [...surplusOf(was, now, String), ...surplusOf(now, was, String)])

@@ -48,7 +48,8 @@ const INSPECTIONS = {
     return await watch.end()
   },
   count(snapshot: string, upgraded: string, reading: Reading): Counted {
-    const [before, after] = [inventoryOf(snapshot, reading), takeInventory(upgraded, reading.data)]
+    const before = inventoryOf(snapshot, reading)
+    const after = takeInventory(upgraded, reading.data)
     const { findings, gaps } = compareCounts(before, after, reading.isLegacy)
     // A table that could not be counted must not be shown as absent.
     const collections = countCollections(before, after).filter(

@@ -220,7 +220,8 @@ export function* listFiles(
 }
 
 export function readStart(path: string, length: number): Buffer {
-  const [file, start] = [openSync(path, 'r'), Buffer.alloc(length)]
+  const file = openSync(path, 'r')
+  const start = Buffer.alloc(length)
   try {
     return start.subarray(0, readFully(file, start, 0))
   } finally {
@@ -241,7 +242,9 @@ function isMessageLog(root: string, file: string): boolean {
 
 /** Sorts the object's files into databases, other data and gaps. Files that a version installed are code, unless they have changed. */
 function sortFiles(root: string, data: readonly string[] | undefined): Pick<Inventory, 'databases' | 'files' | 'gaps'> {
-  const [databases, files, gaps] = [new Map<string, CountedTable[]>(), [] as string[], [] as Gap[]]
+  const databases = new Map<string, CountedTable[]>()
+  const files = [] as string[]
+  const gaps = [] as Gap[]
   const shipped = isFile(join(root, RECORD)) ? readRecord(root).files : {}
   const skipped = new Map<string, Gap>()
   const skip = (file: string, why: Why): void => {

@@ -84,7 +84,8 @@ function walk(tokens: Tokens, add: (path: string, location: string, value?: unkn
   const visitField = (token: string, path: string, location: string): void => {
     expect(token.startsWith('"') && tokens.next() === ':')
     const key: string = JSON.parse(token)
-    const [name, inner] = [withoutId(key), location + JSON.stringify(key)]
+    const name = withoutId(key)
+    const inner = location + JSON.stringify(key)
     if (name !== key) add(path, inner)
     visit(tokens.next(), path === ROOT ? name : `${path}.${name}`, inner)
   }
@@ -122,7 +123,8 @@ type Checksums = ReadonlyMap<string, Checksum>
 const digestOf = (fact: string): number => Number.parseInt(hash('sha256', fact).slice(0, CHECKSUM_DIGITS), 16)
 
 function addTo(sum: Checksum, location: string, value: unknown): void {
-  const [exact, rounded] = [scalarKey(value), typeof value === 'number' ? roundedKey(value) : undefined]
+  const exact = scalarKey(value)
+  const rounded = typeof value === 'number' ? roundedKey(value) : undefined
   const digest = digestOf(location + exact)
   const roundedDigest = rounded === undefined || rounded === exact ? digest : digestOf(location + rounded)
   sum.exact = (sum.exact + digest) % 16 ** CHECKSUM_DIGITS

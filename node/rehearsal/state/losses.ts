@@ -79,7 +79,8 @@ const keyOfCollection = ({ name, unit }: Collection): string => `${unit} ${name}
 const byKey = ({ collections }: Inventory) => new Map(collections.map((one) => [keyOfCollection(one), one]))
 
 export function countCollections(before: Inventory, after: Inventory): CollectionCounts[] {
-  const [old, now] = [byKey(before), byKey(after)]
+  const old = byKey(before)
+  const now = byKey(after)
   return [...new Map([...old, ...now])].map(([key, { name, unit }]) => ({
     name,
     unit,
@@ -137,7 +138,8 @@ export function compareCounts(
 
 /** Whether the upgrade has written anything that could hold the contents of the files that it has deleted. */
 function hasNewData(before: Inventory, after: Inventory): boolean {
-  const [old, files] = [byKey(before), new Set(before.files)]
+  const old = byKey(before)
+  const files = new Set(before.files)
   const sizeOf = ({ directory }: Inventory, file: string): number => {
     const path = join(objectFiles(directory), file)
     return ['', ...listJournals(path)].reduce((sum, suffix) => sum + statSync(path + suffix).size, 0)
@@ -166,7 +168,8 @@ function findShrunk(before: Inventory, after: Inventory, isLegacy: boolean): Fin
         return missing > 0 ? [{ column, missing }] : []
       })
       if (emptied.length === 0) return []
-      const [fields, most] = [emptied.map((one) => one.column), Math.max(...emptied.map((one) => one.missing))]
+      const fields = emptied.map((one) => one.column)
+      const most = Math.max(...emptied.map((one) => one.missing))
       return [findingOf({ kind: 'changed', after: 'upgrade', subject, unit, fields, count: most, of })]
     }
     const finding = findingOf({ kind: 'lost', after: 'upgrade', subject, unit, count, of })
@@ -184,7 +187,8 @@ function findShrunk(before: Inventory, after: Inventory, isLegacy: boolean): Fin
 /** Whether two different values of a column mean the same, because they are rounded differently or are the same JSON. */
 function isEquivalent(before: unknown, after: unknown): boolean {
   if (typeof before === 'string' && typeof after === 'string') {
-    const [was, now] = [parseJson(before), parseJson(after)]
+    const was = parseJson(before)
+    const now = parseJson(after)
     return isRecord(was) && now !== undefined && changedPaths(was, now, false).length === 0
   }
   if (typeof before !== 'number' && typeof after !== 'number') return false

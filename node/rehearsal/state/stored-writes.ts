@@ -22,11 +22,13 @@ const byName = ({ fields }: Written) => new Map(fields.map((one) => [keyOf(one),
 /** Describes how the second run differs from the first, or returns undefined if it has stored all that the first has. */
 function describeDifference(was: WrittenField | undefined, now: WrittenField | undefined): string | undefined {
   const list = was?.isComputed === true || now?.isComputed === true ? 'rounded' : 'values'
-  const [old, values] = [was?.[list] ?? [], now?.[list] ?? []]
+  const old = was?.[list] ?? []
+  const values = now?.[list] ?? []
   const [missing] = surplusOf(old, values, String)
   const [instead = 'nothing'] = surplusOf(values, old, String)
   if (missing !== undefined) return `the new version stores ${instead}, but the old version stored ${missing}`
-  const [before, after] = [was?.replaced ?? 0, now?.replaced ?? 0]
+  const before = was?.replaced ?? 0
+  const after = now?.replaced ?? 0
   if (before === after) return undefined
   return `the new version replaces or deletes ${after} of the existing values, but the old version did that to ${before}`
 }
@@ -61,7 +63,8 @@ export function compareStoredWrites(
   old: readonly Written[],
   now: Written
 ): Pick<Outcome, 'findings' | 'gaps'> & { isOpen: boolean } {
-  const [[reference, ...controls], after] = [old.map(byName), byName(now)]
+  const [reference, ...controls] = old.map(byName)
+  const after = byName(now)
   const skipped = [...old, now].flatMap(({ gaps }) => gaps)
   const gaps = [...skipped]
   const differing: { written: WrittenField; example: string }[] = []

@@ -139,7 +139,8 @@ class WrittenValues {
     const key = table.key.length === 0 ? ['rowid'] : table.key.map(quoted)
     const columns = table.columns.filter(isKept)
     const on = key.map((one) => `x.${one} IS y.${one}`).join(' AND ')
-    const [was, is] = [`main.${quoted(name)} x`, `written.${quoted(name)} y`]
+    const was = `main.${quoted(name)} x`
+    const is = `written.${quoted(name)} y`
     const deleted = `SELECT count(*) AS count FROM ${was} WHERE NOT EXISTS (SELECT 1 FROM ${is} WHERE ${on})`
     const count = Number(database.prepare(deleted).get()!['count'])
     if (count > 0) this.#fieldOf('row', name, '').replaced += count
@@ -179,7 +180,8 @@ class WrittenValues {
   }
 
   #readFiles(): void {
-    const [before, after] = [new Set(this.#before.files), new Set(this.#after.files)]
+    const before = new Set(this.#before.files)
+    const after = new Set(this.#after.files)
     const converted = new Set(this.#converted.flatMap(({ unit, subject }) => (unit === 'file' ? [subject] : [])))
     for (const file of new Set([...before, ...after])) {
       const group = groupOf(file)
@@ -194,7 +196,8 @@ class WrittenValues {
   }
 
   #readFile(file: string, hasExisted: boolean): void {
-    const [was, now] = [join(objectFiles(this.#before.directory), file), join(objectFiles(this.#after.directory), file)]
+    const was = join(objectFiles(this.#before.directory), file)
+    const now = join(objectFiles(this.#after.directory), file)
     if (hasExisted && isUnchanged(was, now) && hasSameJournals(was, now)) return
     const group = groupOf(file)
     // The name of a new file may be random.
@@ -216,7 +219,8 @@ class WrittenValues {
 }
 
 function isUnchanged(was: string, now: string): boolean {
-  const [before, after] = [statSync(was), statSync(now)]
+  const before = statSync(was)
+  const after = statSync(now)
   return before.size === after.size && (hasSameTime(before, after) || sha256OfFile(was) === sha256OfFile(now))
 }
 

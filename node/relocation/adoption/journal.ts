@@ -85,7 +85,8 @@ export function findJournalDirectory(data: string, name: string): string {
 }
 
 export function readJournal(data: string, name: string): KnownJournal | undefined {
-  const [directory, records] = [directoryOf(data, name), findJournalDirectory(data, name)]
+  const directory = directoryOf(data, name)
+  const records = findJournalDirectory(data, name)
   const isOfPeer = records === directory || asPeer(data, (at) => existsSync(join(directoryOf(at, name), FILE)))
   // Without the pointer, root's journal is stale: the data directory has been deleted, and a new peer now uses the same path.
   if (!isOfPeer) return undefined
@@ -118,7 +119,8 @@ export function enterStep(
   step: Step
 ): void {
   const { sources, port, addresses, commands, unit, owner, bytes, untouchedSince } = plan
-  const [directory, records] = [directoryOf(data, name), findJournalDirectory(data, name)]
+  const directory = directoryOf(data, name)
+  const records = findJournalDirectory(data, name)
   const since = new Date().toISOString()
   const journal: Journal = {
     format: 1,

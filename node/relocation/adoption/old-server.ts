@@ -35,7 +35,8 @@ export class OldServer {
   constructor(init: OldServerInit) {
     const { server, paths, unit, port } = init
     const found = unit === undefined ? usersOf(paths) : processesOfUnit(unit)
-    const [own, outer] = [addressesOf(found).map((one) => one.port), server.ports.map(([one]) => one)]
+    const own = addressesOf(found).map((one) => one.port)
+    const outer = server.ports.map(([one]) => one)
     this.#init = init
     this.port = port ?? outer.find((one) => own.includes(one)) ?? own.toSorted((a, b) => a - b)[0] ?? outer[0] ?? null
     this.#pids = [...new Set([...found, ...(this.port === null ? [] : holdersOf(this.port).map(({ pid }) => pid))])]

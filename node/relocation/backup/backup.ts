@@ -179,8 +179,10 @@ async function copyInstant(
     }
     say('copying what has changed')
     const pause = await pauseObjects(data)
-    const [begun, at] = [performance.now(), new Date().toISOString()]
-    let [isWhole, isOver] = [false, false]
+    const begun = performance.now()
+    const at = new Date().toISOString()
+    let isWhole = false
+    let isOver = false
     let store: StoredPeer
     let compared: string[]
     try {

@@ -22,7 +22,8 @@ import { asPeer, readJson, writeJson } from '../adoption/adoption-directory.ts'
 import type { About } from './contents.ts'
 
 /** Logs and compactions make a healthy state halve, so only a state that has shrunk by this factor and this amount counts. */
-const [SHRINK_FACTOR, LEAST_LOST_BYTES] = [4, 256 * 1024]
+const SHRINK_FACTOR = 4
+const LEAST_LOST_BYTES = 256 * 1024
 const MAX_DATABASES = 1_000
 const MAX_NOTES = 3
 /** The files of other databases than SQLite. A name with a number belongs to a series, whose files come and go. */

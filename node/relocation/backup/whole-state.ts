@@ -39,7 +39,8 @@ export async function askAboutFiles(
     writeJson(join(at, stem + REQUEST), request, false)
   })
   try {
-    let [last, heardAt] = [0, performance.now()]
+    let last = 0
+    let heardAt = performance.now()
     for (; performance.now() - heardAt < SILENT_MS && signal?.aborted !== true; await delay(POLL_MS)) {
       const response = asPeer(data, (at) => readJson<RescueResponse & { at: number }>(join(at, stem + RESPONSE)))
       if (response === undefined || response.at === last) continue

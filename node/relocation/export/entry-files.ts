@@ -129,7 +129,8 @@ function* readOtherEntries(
 
 /** Writes the lines and returns their number. @param isExpected whether to create the file even if there are no lines */
 function writeLines(file: string, lines: Iterable<Line>, isExpected = true): number {
-  let [count, text] = [0, '']
+  let count = 0
+  let text = ''
   const write = (): void => {
     writeFileSync(file, text, { flag: 'a', mode: 0o600 })
     text = ''

@@ -335,7 +335,8 @@ function describeEntries(className: string, written: WrittenEntries & { file: st
 
 /** Installs the files of a program that are kept separately from its state, in the same layout that its peer used. */
 async function installProgram({ directory, owner }: Plan, { program, packed, bundle }: PackedProgram): Promise<void> {
-  const [place, packages] = [join(directory, 'program'), join(directory, 'packages')]
+  const place = join(directory, 'program')
+  const packages = join(directory, 'packages')
   // Take back ownership of the directory first. An earlier run may have given it to the program's user, who could plant
   // symlinks to redirect root.
   if (owner !== undefined && existsSync(directory)) lchownSync(directory, 0, 0)

@@ -4,7 +4,8 @@
  * excerpt also has the first lines of the last burst of output.
  */
 
-const [FIRST_LINES, LAST_LINES] = [2, 3]
+const FIRST_LINES = 2
+const LAST_LINES = 3
 /** A failure reason in a peer's record is limited to 300 characters, and some of those are needed to name the process that exited. */
 const MAX_LENGTH = 220
 const MAX_FIRST_LENGTH = 100
@@ -37,7 +38,8 @@ export class OutputTail {
     const first = this.#first.slice(0, earlierLines).join(' | ')
     const cut = first.length <= MAX_FIRST_LENGTH ? first : `${first.slice(0, MAX_FIRST_LENGTH - 1)}…`
     const head = first === '' ? '' : `${cut}${earlierLines > FIRST_LINES ? ' | … | ' : ' | '}`
-    const [last, room] = [this.#last.join(' | '), MAX_LENGTH - head.length]
+    const last = this.#last.join(' | ')
+    const room = MAX_LENGTH - head.length
     return `${sentence}: ${head}${last.length <= room ? last : `…${last.slice(1 - room)}`}`
   }
 }

@@ -157,7 +157,9 @@ export class ServerFiles {
  * commit use it as their working directory.
  */
 export function makeView(view: string, directory: string, { unpacked, kept, removed }: StagedFiles): void {
-  const [isKept, isRemoved, hasKept] = [new Set(kept), new Set(removed), new Set(kept.flatMap(parentsOf))]
+  const isKept = new Set(kept)
+  const isRemoved = new Set(removed)
+  const hasKept = new Set(kept.flatMap(parentsOf))
   const statusIn = (root: string | null, path: string) => (root === null ? undefined : statusOf(join(root, path)))
   const namesIn = (root: string | null, path: string): string[] =>
     statusIn(root, path)?.isDirectory() === true ? readdirSync(join(root!, path)) : []

@@ -13,7 +13,8 @@ const WRITE_PAUSE_MS = 500
 /** The number of rows that the task writes after the release has begun to wait for it. */
 const LATE_WRITES = 10
 /** The client's own keys stay far below these numbers. */
-const [CONSOLE_KEY, FIRST_TASK_KEY] = ['key-800000', 900_000]
+const CONSOLE_KEY = 'key-800000'
+const FIRST_TASK_KEY = 900_000
 
 /** A command that the operator types into. */
 class Conversation implements Disposable {

@@ -24,7 +24,8 @@ const { values } = parseArgs({
     json: { type: 'boolean', default: false }
   }
 })
-const [mib, rounds] = [Number(values.mib), Number(values.rounds)]
+const mib = Number(values.mib)
+const rounds = Number(values.rounds)
 const bytes = mib * 2 ** 20
 const BOUND_MS = 300_000
 /** The daemon's garbage collection flags. The baselines use the same flags. */
@@ -92,7 +93,8 @@ class RawTransfer {
   async run(file: string, sha256: string): Promise<Round> {
     const spentMs = async () =>
       (await Promise.all(this.#workers.map(({ call }) => call.cpuMs()))).reduce((sum, one) => sum + one, 0)
-    const [before, begunMs] = [await spentMs(), performance.now()]
+    const before = await spentMs()
+    const begunMs = performance.now()
     const to = this.#addresses.slice(1)
     await this.#workers[0]!.call.send(to, file, sha256)
     const ms = performance.now() - begunMs

@@ -19,7 +19,9 @@ const { values } = parseArgs({
     seconds: { type: 'string', default: '1' }
   }
 })
-const [browsers, seats, seconds] = [Number(values.browsers), Number(values.seats), Number(values.seconds)]
+const browsers = Number(values.browsers)
+const seats = Number(values.seats)
+const seconds = Number(values.seconds)
 
 const BOOKINGS = 5
 

@@ -25,7 +25,8 @@ const { values } = parseArgs({
     json: { type: 'boolean', default: false }
   }
 })
-const [peers, processes] = [Number(values.peers), Number(values.processes)]
+const peers = Number(values.peers)
+const processes = Number(values.processes)
 
 /** Creates a version 2 that contains 1 MiB of incompressible data. */
 async function heavy(fleet: LiveFleet): Promise<string> {

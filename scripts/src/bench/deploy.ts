@@ -31,7 +31,8 @@ const { values } = parseArgs({
 if (![undefined, 'releases', 'rails'].includes(values.only)) throw new Error('--only takes "releases" or "rails"')
 
 const RAILS_TARGET = 1.3
-const [MIB, rounds] = [2 ** 20, Number(values.rounds)]
+const MIB = 2 ** 20
+const rounds = Number(values.rounds)
 
 function median(numbers: readonly number[]): number {
   const sorted = numbers.toSorted((a, b) => a - b)

@@ -72,7 +72,9 @@ async function checkOut(commit: string, directory: string): Promise<string> {
 
 /** Starts a peer that runs version 2 of the service, in a sandbox if bubblewrap works. @returns the peer's process ids and ports */
 async function startPeer(fleet: LiveFleet, name: string, program?: string) {
-  const [direct, simulated, calls] = [await freePort(), await freePort(), await freePort()]
+  const direct = await freePort()
+  const simulated = await freePort()
+  const calls = await freePort()
   const proxies = ['--proxy', `Service@2=127.0.0.1:${direct}`, '--proxy', `Service@1=127.0.0.1:${simulated}`]
   const flags = ['--sandbox', 'auto', ...proxies, '--gateway', `Echo@1=127.0.0.1:${calls}`]
   const daemon = await fleet.spawn(name, 'g0', [], { flags, ...(program === undefined ? {} : { program }) })
@@ -155,7 +157,8 @@ try {
   }
   const contenders = found.filter(({ topic }) => topics.includes(topic))
   const baseline = nginx === undefined ? 'service' : 'nginx'
-  const [rows, figures]: [Row[], Figure[]] = [[], []]
+  const rows: Row[] = []
+  const figures: Figure[] = []
   const against = (what: string, row: Omit<Row, 'what' | 'baseline'>) => rows.push({ what, baseline, ...row })
 
   for (const [index, { load, connections, requests, least }] of LOADS.entries()) {

@@ -23,7 +23,8 @@ const { values } = parseArgs({
     json: { type: 'boolean', default: false }
   }
 })
-const [peers, seconds] = [Number(values.peers), Number(values.seconds)]
+const peers = Number(values.peers)
+const seconds = Number(values.seconds)
 const BARE = new URL('./idle/bare.ts', import.meta.url)
 
 interface Use {

@@ -35,7 +35,8 @@ const PIECE_BYTES = 256 * 1024
 /** A run is stopped after this multiple of the minimum time. */
 const MOST_UPLOADS = 8
 /** By default, real daemons get a bundle that takes one minute to upload. Its size is capped at what their CPUs can process in a minute. */
-const [REAL_MS, MOST_REAL_MIB] = [60_000, 128]
+const REAL_MS = 60_000
+const MOST_REAL_MIB = 128
 /** Up to this bandwidth, daemons mostly wait, so both releases run concurrently. Faster daemons and simulators are CPU-bound. */
 const SLOW_KBITS = 10_000
 
@@ -60,7 +61,8 @@ type Release = Pick<FrozenRelease['old'], 'release'>
 const uploadMs = (bytes: number, kbits: number): number => (8 * bytes) / kbits
 
 async function simulated({ release }: Release, kbits: number, directory: string): Promise<Outcome> {
-  const [peers, mib] = [Number(values.peers), Number(values.mib)]
+  const peers = Number(values.peers)
+  const mib = Number(values.mib)
   const wholeMs = uploadMs(mib * 2 ** 20, kbits)
   const begunMs = 20_000
   const scenario = [
@@ -100,7 +102,8 @@ const realMib = (kbits: number): number =>
 
 /** Measures real daemons of one release on loopback, with an upload limit. */
 async function real({ release }: Release, kbits: number): Promise<Outcome> {
-  const [count, mib] = [Number(values.daemons), realMib(kbits)]
+  const count = Number(values.daemons)
+  const mib = realMib(kbits)
   const limit = Math.max(1, Math.round(kbits / 8.192))
   const fleet = await LiveFleet.create()
   try {
@@ -114,7 +117,8 @@ async function real({ release }: Release, kbits: number): Promise<Outcome> {
     const upgrade = await makeUpgrade(fleet.keys, [], ballast(mib * 2 ** 20), immediateSchedule)
     const { length, pieces } = upgrade.envelope.content.bundle
     await clients[0]!.injectUpgrade(upgrade)
-    const [begunMs, wholeMs] = [performance.now(), length / (limit * 1.024)]
+    const begunMs = performance.now()
+    const wholeMs = length / (limit * 1.024)
     const countWhole = async () =>
       (await statuses()).filter(({ objects }) => hasBundle(objects['Register']?.phase)).length
     const endMs = begunMs + 240_000 + MOST_UPLOADS * wholeMs

@@ -15,7 +15,9 @@ const { values } = parseArgs({
     seed: { type: 'string', default: '1' }
   }
 })
-const [peers, releases, seed] = [Number(values.peers), Number(values.releases), Number(values.seed)]
+const peers = Number(values.peers)
+const releases = Number(values.releases)
+const seed = Number(values.seed)
 if (![peers - 3, releases, seed].every((one) => Number.isInteger(one) && one > 0)) {
   console.error('--peers must be a whole number from 4 on, and --releases and --seed from 1 on')
   process.exit(2)
@@ -46,7 +48,8 @@ async function bringBack(till: Till, release: number): Promise<number> {
   await fleet.switchOn(till)
   await fleet.untilServes(till, release)
   const seconds = secondsSince(begun)
-  const [acknowledged, lost] = [till.sales.length, await fleet.listLost(till)]
+  const acknowledged = till.sales.length
+  const lost = await fleet.listLost(till)
   console.log(
     `  ${till.name} is current ${seconds} s after its return, and lacks ${lost.length} of ${acknowledged} writes`
   )

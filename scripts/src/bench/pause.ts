@@ -97,7 +97,8 @@ function p99(all: readonly number[]): number {
 
 /** Compares each run of a case with the median of a baseline case. Returns no rows unless both cases ran. */
 function compared(name: Name, baseline: Name, figure: 'awayMs' | 'tookMs' | 'peakMib', target?: number): Row[] {
-  const [ours, theirs] = [found.get(name), found.get(baseline)]
+  const ours = found.get(name)
+  const theirs = found.get(baseline)
   if (ours === undefined || theirs === undefined) return []
   const ratio = spreadOf(ours.map((one) => one[figure] / median(theirs.map((other) => other[figure]))))
   const what = `${{ awayMs: 'pause', tookMs: 'whole time', peakMib: 'memory of the conversion' }[figure]}: ${name}`

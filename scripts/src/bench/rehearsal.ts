@@ -37,7 +37,8 @@ async function copySources(site: Site, copy: string): Promise<string> {
 }
 
 async function measureSampling(site: Site): Promise<Row[]> {
-  const [sampled, plain] = [await freePort(), await freePort()]
+  const sampled = await freePort()
+  const plain = await freePort()
   await site.start('a', ['--proxy', `Service@1=127.0.0.1:${sampled}`], await copySources(site, 'sampled'))
   const withoutSampling = await copySources(site, 'plain')
   await site.edit('plain/node/daemon/calls/http-routes.ts', 'tapRequest(sample, called, head)', 'undefined')

@@ -23,7 +23,8 @@ const { values } = parseArgs({
     deployed: { type: 'string', default: 'Infinity' }
   }
 })
-const [FIRST_MEASURED, last] = [3, Number(values.releases)]
+const FIRST_MEASURED = 3
+const last = Number(values.releases)
 const copies = Math.max(0, last - Number(values.deployed))
 const ASSETS = randomBytes(Number(values.mb) * 1e6)
 const ROUNDS = Number(values.rounds)
@@ -110,7 +111,9 @@ class Subject {
     const cwd = fleet.path('checkout')
     fleet.commit(++this.release)
     fleet.app.git('clone', '--quiet', '.', cwd)
-    const [began, command, peer] = [performance.now(), readCpuMs(process.pid).children, this.#peerCpuMs]
+    const began = performance.now()
+    const command = readCpuMs(process.pid).children
+    const peer = this.#peerCpuMs
     await promisify(execFile)(process.execPath, [UPSTART, 'deploy', ...this.#signing, ...fleet.access], { cwd })
     const commandMs = readCpuMs(process.pid).children - command
     const figures = {
@@ -132,7 +135,8 @@ class Subject {
   }
 
   async measureRequests(): Promise<Figures> {
-    const [began, before] = [performance.now(), this.#peerCpuMs]
+    const began = performance.now()
+    const before = this.#peerCpuMs
     for (let count = 0; count < REQUESTS; count++) await this.fleet.ask(this.fleet.first)
     const inMicroseconds = (ms: number): number => (1000 * ms) / REQUESTS
     return {
@@ -146,7 +150,8 @@ class Subject {
     const { fleet } = this
     const running = (await fleet.listEntries()).at(-1)!.content.bundle.sha256
     await fleet.stop(fleet.first)
-    const [data, bundles] = [fleet.path('first'), fleet.path('first/bundles')]
+    const data = fleet.path('first')
+    const bundles = fleet.path('first/bundles')
     const own = readdirSync(bundles).filter((name) => name.startsWith(running))
     const others = sizeKb(bundles) - sizeKb(...own.map((name) => join(bundles, name)))
     const figures = { 'needed disk space, KiB': sizeKb(data) - others, 'copies for late hosts, KiB': others }

@@ -12,7 +12,8 @@ import { FIXTURES, LiveFleet, until } from '../../../test/harness/fleet.ts'
 import { nodeStartMs } from '../demo/measure.ts'
 import { spreadOf } from './calls/alternating.ts'
 
-const [POLL_MS, LONGEST_MS] = [20, 30_000]
+const POLL_MS = 20
+const LONGEST_MS = 30_000
 /** The target for the downtime, as a multiple of the start of a Node process. */
 const TARGET = 12
 
@@ -55,7 +56,8 @@ try {
   await until('the object serves', async () => (await call('insert')) !== null)
   console.log('| signal | downtime, ms | × the start of a Node process | target |\n|---|---|---|---|')
   for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
-    const [downMs, ratios]: [number[], number[]] = [[], []]
+    const downMs: number[] = []
+    const ratios: number[] = []
     for (let round = 0; round < Number(values.rounds); round++) {
       const bareMs = await nodeStartMs()
       const began = performance.now()

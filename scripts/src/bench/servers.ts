@@ -19,7 +19,9 @@ const { values } = parseArgs({
     gb: { type: 'string', default: '10' }
   }
 })
-const [names, rounds, gb] = [values.only.split(','), Number(values.rounds), Number(values.gb)]
+const names = values.only.split(',')
+const rounds = Number(values.rounds)
+const gb = Number(values.gb)
 if (!names.every((name) => name in TOPICS) || ![rounds, gb].every((one) => Number.isInteger(one) && one > 0)) {
   console.error(`--only takes ${Object.keys(TOPICS).join(', ')}; --rounds and --gb take positive integers`)
   process.exit(2)

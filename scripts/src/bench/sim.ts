@@ -150,15 +150,19 @@ function keptBytes(): number {
 
 function measure(peers: number): Figures {
   const bare = keptBytes()
-  const [begun, begunAt] = [cpuS(), performance.now()]
+  const begun = cpuS()
+  const begunAt = performance.now()
   const plan = planned(peers)
   optimizeFor(peers)
   const simulator = new Simulator(plan, values.events ? { makePeer: (...parts) => new MeasuredPeer(...parts) } : {})
   simulator.advance(restedMs(peers) - 1)
-  const [formedCpuS, formedEvents] = [cpuS() - begun, simulator.kernel.events / peers]
-  const [rested, restedAt] = [cpuS(), performance.now()]
+  const formedCpuS = cpuS() - begun
+  const formedEvents = simulator.kernel.events / peers
+  const rested = cpuS()
+  const restedAt = performance.now()
   const bytesPerPeer = (keptBytes() - bare) / peers
-  const [lookedS, lookedMs] = [cpuS() - rested, performance.now() - restedAt]
+  const lookedS = cpuS() - rested
+  const lookedMs = performance.now() - restedAt
   const violations = rollOut(simulator)
   const wholeS = cpuS() - begun - lookedS
   const { kernel, network, measures, operator } = simulator
@@ -202,7 +206,8 @@ function rollOut(simulator: Simulator): string[] {
 function idle(simulator: Simulator, hours: number): Figures['idle'] {
   const { kernel, scenario } = simulator
   simulator.advance(kernel.now + HOUR_MS)
-  const [events, begun] = [kernel.events, cpuS()]
+  const events = kernel.events
+  const begun = cpuS()
   simulator.advance(kernel.now + hours * HOUR_MS)
   return {
     eventsPerHour: (kernel.events - events) / scenario.peers / hours,
@@ -279,7 +284,8 @@ function stepTable(steps: readonly StepCost[]): string {
 function exponentOf(all: readonly Figures[]): number {
   const points = all.map(({ peers, cpuS }) => [Math.log(peers), Math.log(cpuS)] as const)
   const mean = (of: 0 | 1) => points.reduce((sum, point) => sum + point[of], 0) / points.length
-  const [x, y] = [mean(0), mean(1)]
+  const x = mean(0)
+  const y = mean(1)
   const over = points.reduce((sum, point) => sum + (point[0] - x) * (point[1] - y), 0)
   return over / points.reduce((sum, point) => sum + (point[0] - x) ** 2, 0)
 }

@@ -31,7 +31,9 @@ if (![gb, rounds, writes].every((one) => one > 0)) {
   process.exit(2)
 }
 
-const [BASELINE, UPGRADE, BACKUP] = ['upgrade, empty database', `upgrade, ${gb} GB`, `backup, ${gb} GB`]
+const BASELINE = 'upgrade, empty database'
+const UPGRADE = `upgrade, ${gb} GB`
+const BACKUP = `backup, ${gb} GB`
 const waits = new Map<string, Waits[]>()
 
 async function measure(peer: SqlitePeer, name: string, step: () => Promise<unknown>): Promise<void> {

@@ -14,7 +14,8 @@ const OVER_MS = 60 * MINUTE_MS
 /** The mean latencies to evaluate. The latency of a connection is at least half of the mean. */
 const LATENCIES_MS = [5, 20, 100]
 /** The CPU time of one event, and of one synchronization between the threads, in microseconds. */
-const [EVENT_US, MEETING_US] = [20, 10]
+const EVENT_US = 20
+const MEETING_US = 10
 
 function planned(peers: number): Scenario {
   const upgrade = { what: 'upgrade', pieces: 1, future: true, past: true } as const
@@ -32,7 +33,8 @@ function eventsOf(peers: number): { times: number[]; isFirst: boolean[] } {
   const simulator = new Simulator(planned(peers), {})
   const { kernel } = simulator
   simulator.advance(2 * MINUTE_MS - 1)
-  const [times, isFirst]: [number[], boolean[]] = [[], []]
+  const times: number[] = []
+  const isFirst: boolean[] = []
   const { next } = kernel
   kernel.next = (untilMs) => {
     if (!next.call(kernel, untilMs)) return false
@@ -48,14 +50,16 @@ const { positionals } = parseArgs({ allowPositionals: true })
 for (const peers of positionals.length > 0 ? positionals.map(Number) : [10_000]) {
   const { times, isFirst } = eventsOf(peers)
   for (const latencyMs of LATENCIES_MS) {
-    let [windows, longest] = [0, 0]
+    let windows = 0
+    let longest = 0
     for (let at = 0; at < times.length; windows++) {
       const endMs = times[at]! + latencyMs / 2
       const counts = [0, 0]
       for (; at < times.length && times[at]! < endMs; at++) counts[isFirst[at] ? 0 : 1]! += 1
       longest += Math.max(...counts)
     }
-    const [bound, likely] = [times.length / longest, times.length / (longest + (windows * MEETING_US) / EVENT_US)]
+    const bound = times.length / longest
+    const likely = times.length / (longest + (windows * MEETING_US) / EVENT_US)
     console.log(
       `${peers} peers, latency ${latencyMs} ms: ${(times.length / windows).toFixed(1)} events a window, at most ${bound.toFixed(2)} x; ${likely.toFixed(2)} x if threads take ${MEETING_US} µs to meet`
     )

@@ -39,10 +39,12 @@ export function pooled(runs: readonly Run[], step: Step): number[] {
 
 export function compare(real: readonly Run[], simulated: readonly Run[]): Compared[] {
   return STEPS.flatMap((step) => {
-    const [here, there] = [pooled(real, step), pooled(simulated, step)]
+    const here = pooled(real, step)
+    const there = pooled(simulated, step)
     return PERCENTILES.map((percentile) => {
       const share = Number(percentile.slice(1)) / 100
-      const [realMs, simulatedMs] = [quantileOf(here, share), quantileOf(there, share)]
+      const realMs = quantileOf(here, share)
+      const simulatedMs = quantileOf(there, share)
       const deviation = simulatedMs / realMs - 1
       return { step, percentile, realMs, simulatedMs, deviation, isWithin: Math.abs(deviation) <= BOUNDS[percentile] }
     })

@@ -40,7 +40,8 @@ export async function measureCosts(scale = 1): Promise<Costs> {
     await here.connect(peer, addresses)
     /** Returns the CPU time at each end, and the elapsed time, per operation. */
     const each = async (count: number, work: () => Promise<unknown>) => {
-      const [before, begunMs] = [await Promise.all([here.cpuMs(), there.cpuMs()]), performance.now()]
+      const before = await Promise.all([here.cpuMs(), there.cpuMs()])
+      const begunMs = performance.now()
       await work()
       const wallMs = (performance.now() - begunMs) / count
       const after = await Promise.all([here.cpuMs(), there.cpuMs()])

@@ -12,9 +12,12 @@ export const MEMBERS = 3
 /** How long the transform function sleeps, in milliseconds. */
 export const TRANSFORM_MS = 8_000
 /** The late member goes down `BEFORE_MS` before the upgrade, and comes back `LATE_MS` after the upgrade. */
-export const [BEFORE_MS, LATE_MS] = [5_000, 10_000]
+export const BEFORE_MS = 5_000
+export const LATE_MS = 10_000
 /** The delay between a member's stop and its fault, the downtime after a kill, and the duration of the partition. */
-const [STRIKES_MS, OFF_MS, CUT_MS] = [3_000, 5_000, 20_000]
+const STRIKES_MS = 3_000
+const OFF_MS = 5_000
+const CUT_MS = 20_000
 const LATE = MEMBERS - 1
 const TURNS = ['first', 'second', 'third'] as const
 const STOPPED: ReadonlySet<string> = new Set(['draining', 'transforming', 'proving', 'activating'])
@@ -106,7 +109,8 @@ export function compareTimelines(real: readonly Timeline[], simulated: readonly 
       const sorted = all.flatMap((one) => one.get(event) ?? []).sort((a, b) => a - b)
       return [Math.round(quantileOf(sorted, 0.5)), Math.round(quantileOf(sorted, 0.95))]
     }
-    const [here, there] = [percentilesOf(real), percentilesOf(simulated)]
+    const here = percentilesOf(real)
+    const there = percentilesOf(simulated)
     const isWithin = [BOUNDS.p50, BOUNDS.p95].every((bound, at) => Math.abs(there[at]! / here[at]! - 1) <= bound)
     return { event, real: here, simulated: there, isWithin }
   })

@@ -66,7 +66,8 @@ async function play(): Promise<{ work: Work; degree: number; real: Record<string
       if (run === 1) await fleet.work()
       await fleet.upgrade(gradual(CALM_OVER_MS))
     }
-    const [observed, degree] = [await fleet.work(), await fleet.degree()]
+    const observed = await fleet.work()
+    const degree = await fleet.degree()
     await wait(SETTLE_MS)
     const idleFromMs = await fleet.processorMs()
     await wait(IDLE_MS)

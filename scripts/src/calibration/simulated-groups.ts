@@ -15,7 +15,8 @@ export interface HostTimes {
   between: Range
 }
 
-const [LOOK_MS, BOUND_MS] = [100, 600_000]
+const LOOK_MS = 100
+const BOUND_MS = 600_000
 const VERSION = 2
 /** The latency of a network bridge within one machine. */
 const DELAY_MS = 0.1

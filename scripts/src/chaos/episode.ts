@@ -146,7 +146,8 @@ function drawCode(random: Generator, service: Service, quirks: ClusterQuirks): C
 }
 
 function drawDeed(random: Generator, what: Drawn, quirks: ClusterQuirks): Deed {
-  const [member, service] = [random.below(MEMBERS), random.pick([...SERVICES, 'Toy', 'Toy'] as const)]
+  const member = random.below(MEMBERS)
+  const service = random.pick([...SERVICES, 'Toy', 'Toy'] as const)
   switch (what) {
     case 'deploy':
       return {

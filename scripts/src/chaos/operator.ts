@@ -18,7 +18,8 @@ type StepOf<What> = Extract<Step, { what: What }>
 export const LIMIT = ['--for', '10s']
 export const NO_WAIT = ['--for', '1s']
 
-const [REHEARSAL_MS, POLL_MS] = [60_000, 1_000]
+const REHEARSAL_MS = 60_000
+const POLL_MS = 1_000
 
 export const newestOf = ({ log }: Pick<Status, 'log'>, service: Service): number =>
   log.findLast(({ classes }) => classes.some(({ name }) => name === service))?.version ?? 1

@@ -6,7 +6,8 @@ import type { DescribedProblem } from '../../../node/operator/problems/problem.t
 import type { Breach } from './breach.ts'
 
 /** The number of looks for which the operator awaits progress, and that number if the status says that the fleet is moving. */
-const [SETTLING_LOOKS, MOVING_LOOKS] = [3, 12]
+const SETTLING_LOOKS = 3
+const MOVING_LOOKS = 12
 /** A fleet is stuck after this long without progress. That is fifteen minutes of the product's waiting times. */
 const STUCK_MS = 90_000
 const MAX_REMEDIES = 15
@@ -35,7 +36,9 @@ export interface Recovery {
 /** Follows remedies until the fleet is healthy and its status has no problem. */
 export async function heal(fleet: Recovery): Promise<Breach | undefined> {
   const seen = new Set<string>()
-  let [progressMs, looks, followed] = [fleet.now(), 0, 0]
+  let progressMs = fleet.now()
+  let looks = 0
+  let followed = 0
   for (;;) {
     const look = await fleet.look()
     const { ailment, builds, current, outdated } = look

@@ -1,7 +1,7 @@
 /** Runs episodes on real peers, and shrinks and saves those that fail. */
 import { execFileSync, fork } from 'node:child_process'
 import { once } from 'node:events'
-import { copyFileSync, existsSync, globSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync, globSync } from 'node:fs'
+import { copyFileSync, existsSync, globSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -75,7 +75,8 @@ export async function runEpisode(
 /** Returns whether the episode has passed. */
 async function examine(episode: Episode, { out, checkout, shrinkRuns, say }: SearchInit): Promise<boolean> {
   const { seed } = episode
-  const [directory, beganMs] = [join(out, `seed-${seed}`), performance.now()]
+  const directory = join(out, `seed-${seed}`)
+  const beganMs = performance.now()
   const { breach, error, steps, acknowledged } = await runEpisode(episode, () => directory, checkout)
   const verdict = breach ? `LAW ${breach.law}: ${breach.text}` : error ? `ERROR: ${error}` : 'passed'
   say(

@@ -13,7 +13,8 @@ import { type Host, isUp } from './hosts.ts'
 import { holdsWithin, slowdown } from './patience.ts'
 import type { Site } from './site.ts'
 
-const [NOTICE_MS, POLL_MS] = [60_000, 1_000]
+const NOTICE_MS = 60_000
+const POLL_MS = 1_000
 /** Within three report intervals, a peer has seen the open files of its objects and the marks of its neighbours. */
 const SEEN_MS = 6_000
 /** The program keeps no file open, so only these two services can lose one unnoticed. */

@@ -38,7 +38,8 @@ export function judgeStops(evidence: StopEvidence): Breach | undefined {
   const running = new Map<string, number | undefined>()
   const removed = new Set<string>()
   const countRunning = (): number => [...running.keys()].filter((member) => !removed.has(member)).length
-  let [exitedAtMs, isBootstrapped] = [Number.POSITIVE_INFINITY, false]
+  let exitedAtMs = Number.POSITIVE_INFINITY
+  let isBootstrapped = false
   for (const seen of journal) {
     const { member, what, atMs, process: sender } = seen
     // The tester notices an exit late, so the member may have started its next process by then.

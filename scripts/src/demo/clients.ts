@@ -39,7 +39,8 @@ const TIMEOUT_MS = 30_000
 const PATIENCE_MS = 90_000
 /** The load leaves most of two cores to the fleet, which starts three processes a peer. */
 const PAUSE_MS = 120
-const [WORKERS_FOR_EACH_GROUP, MOST_WORKERS] = [8, 16]
+const WORKERS_FOR_EACH_GROUP = 8
+const MOST_WORKERS = 16
 
 interface Found {
   value: string

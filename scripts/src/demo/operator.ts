@@ -64,7 +64,8 @@ export class Operator {
 
   /** Another key takes the operator's place, and the old one loses its ticket. */
   async replaceKey(peer: string): Promise<void> {
-    const [old, next] = [this.#key, this.#path('2.root.json')]
+    const old = this.#key
+    const next = this.#path('2.root.json')
     this.#key = 'operator-2'
     await this.#upstart('keygen', this.#path(this.#key))
     this.#credentials = await this.admitOperator(this.#key)

@@ -18,7 +18,8 @@ export const USAGE = `scripts/demo: a fleet of real processes upgrades itself un
 const GROUP_SIZE = 3
 const MAX_PEERS = 60
 /** Of the small fleet on which schedules are shown. */
-const [LEAST_ACTORS, MOST_ACTORS] = [4, 12]
+const LEAST_ACTORS = 4
+const MOST_ACTORS = 12
 /** More interruptions of one upgrade would be taken for a failure of its version (L20). */
 const MAX_KILLS = 4
 

@@ -17,7 +17,8 @@ import { formatVerdict } from './verdict.ts'
 const API = fileURLToPath(new URL('../../../src/index.ts', import.meta.url))
 const PROGRAM = fileURLToPath(new URL('../../../test/fixtures/adoption/v1/notes.py', import.meta.url))
 const DATA = '/var/lib/upstart-peer/data'
-const [BOUND_MS, LOOK_MS] = [120_000, 200]
+const BOUND_MS = 120_000
+const LOOK_MS = 200
 
 export class AdoptionRun {
   readonly #directory: string

@@ -54,7 +54,8 @@ export async function makeImage(directory: string, say: (line: string) => void):
   })
   const [{ filename }] = JSON.parse(stdout.slice(stdout.indexOf('[\n'))) as [{ filename: string }]
   const file = join(directory, filename)
-  const [debian, newer] = [await debianLayer('debian', say), await debianLayer('newer', say)]
+  const debian = await debianLayer('debian', say)
+  const newer = await debianLayer('newer', say)
   const { dependencies, optionalDependencies } = JSON.parse(await readFile(join(ROOT, 'package.json'), 'utf8'))
   const downloaded = JSON.stringify({ ...dependencies, ...optionalDependencies })
   const node = await layer('node', [process.version, downloaded], async (target) => {
@@ -101,7 +102,8 @@ export async function layer(name: string, recipe: string[], make: (target: strin
 
 /** Runs a script without a network, in an overlay whose upper directory is the new layer. */
 export async function runInLayer(script: string, target: string, work: string, base: string): Promise<void> {
-  const [root, scratch] = [join(work, 'root'), join(work, 'scratch')]
+  const root = join(work, 'root')
+  const scratch = join(work, 'scratch')
   for (const directory of [root, scratch]) await mkdir(directory)
   await writeFile(join(target, 'install.sh'), script)
   const outside = [

@@ -17,7 +17,8 @@ import { verdictOf } from './verdict.ts'
 
 /** The clients write for a while between two incidents. */
 const CALM_MS = 2_000
-const [BOUND_MS, LOOK_MS] = [180_000, 200]
+const BOUND_MS = 180_000
+const LOOK_MS = 200
 /** Each release has a directory of its own. */
 const CURRENT = 'readlink /opt/upstart-peer/current'
 const DATA = '/var/lib/upstart-peer/data'

@@ -54,7 +54,8 @@ export class Machine {
 
   async boot(): Promise<void> {
     const { name, address, directory, layers, network } = this.#init
-    const [changes, work] = [join(directory, 'changes'), join(directory, 'work')]
+    const changes = join(directory, 'changes')
+    const work = join(directory, 'work')
     for (const one of [this.disk, changes, work]) await mkdir(one, { recursive: true })
     const options = `lowerdir=${layers.join(':')},upperdir=${changes},workdir=${work}`
     await run('mount', ['-t', 'overlay', 'overlay', '-o', options, this.disk])

@@ -65,7 +65,8 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
 The script must run as root, and lists any Debian packages that are missing. The first run downloads Debian and the npm
 dependencies.
 `
-const [LEAST, MOST] = [3, 6]
+const LEAST = 3
+const MOST = 6
 const TOOLS = { mmdebstrap: 'mmdebstrap', nsenter: 'util-linux', ip: 'iproute2' }
 const WITH_SSH = { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client' }
 const WITH_EMULATOR = { ...WITH_SSH, debugfs: 'e2fsprogs', 'qemu-system-x86_64': 'qemu-system-x86' }
@@ -96,7 +97,8 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
 const EARLIER = join(import.meta.dirname, '../../../test/fixtures/releases/0.1.0-a584021c/package.tgz')
 const BOUND_MS = 7_200_000
 /** What was killed may take a moment to go. */
-const [END_MS, LOOK_MS] = [10_000, 50]
+const END_MS = 10_000
+const LOOK_MS = 50
 /** Its first process is a shell, which waits for what others leave behind. */
 const NAMESPACES = ['--mount', '--net', '--pid', '--fork', '--kill-child', '--mount-proc', '--propagation', 'private']
 
@@ -116,7 +118,8 @@ function readOptions(args: string[]): Omit<Order, 'image'> | null {
   if (values.help) return null
   const on = PLACES.find((one) => one === values.on)
   if (on === undefined) throw new Error(`--on ${values.on}: expected one of ${PLACES.join(', ')}`)
-  const [peers, keys] = [Number(values.peers), Number(values.keys)]
+  const peers = Number(values.peers)
+  const keys = Number(values.keys)
   if (!Number.isInteger(peers) || peers < LEAST || peers > MOST)
     throw new Error(`--peers ${values.peers}: expected a number from ${LEAST} to ${MOST}`)
   if (!Number.isInteger(keys) || keys < 1 || keys > 100_000)

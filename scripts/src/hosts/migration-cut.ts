@@ -15,7 +15,9 @@ const ARM = { name: 'arm-1', address: '203.0.113.9' }
 const GATEWAY = 'Cart@2=0.0.0.0:8080'
 /** Emulated machines that share two cores may need more than the default limit. */
 const REHEARSE = "rehearse: { peers: 'canaries', limit: '20m' }"
-const [ENTRIES, PAUSE_MS, MIGRATION_MS] = [300, 5_000, 45_000]
+const ENTRIES = 300
+const PAUSE_MS = 5_000
+const MIGRATION_MS = 45_000
 
 const classOf = (prefix: string): string => `import type { ObjectContext } from 'upstart-peer'
 
@@ -128,7 +130,9 @@ export async function migrateWithPowerCut(
   const written = new Map(addresses.map((host) => [host, Array.from({ length: ENTRIES }, (_, at) => `entry ${at}`)]))
   written.get(first)!.push('slow')
   for (const [host, names] of written) await call(host, 'add', names)
-  let [isOver, failed, wasCut] = [false, 0, false]
+  let isOver = false
+  let failed = 0
+  let wasCut = false
   const writers = [...written].map(async ([host, names]) => {
     for (let count = 0; !isOver; count += 1, await delay(PAUSE_MS))
       await call(host, 'add', [`write ${count}`]).then(

@@ -12,8 +12,10 @@ import { Machine } from './machine.ts'
 import { PACKAGED, type PackagedService } from './packaged-services.ts'
 import { BRIDGE, idIn, type Order, PORT } from './site.ts'
 
-const [CONFIG, DATA] = ['/etc/upstart-peer/peer.yaml', '/var/lib/upstart-peer/data']
-const [BOUND_MS, WRITE_MS] = [120_000, 100]
+const CONFIG = '/etc/upstart-peer/peer.yaml'
+const DATA = '/var/lib/upstart-peer/data'
+const BOUND_MS = 120_000
+const WRITE_MS = 100
 /** So many further writes have to be acknowledged after each step. */
 const WRITES_PER_STEP = 5
 
@@ -196,7 +198,8 @@ export class PackageRun {
   async #check(step: string, place: keyof typeof PLACES): Promise<void> {
     for (const service of PACKAGED) {
       const written = this.#written.get(service)!
-      const [wanted, end] = [written.size + WRITES_PER_STEP, performance.now() + BOUND_MS]
+      const wanted = written.size + WRITES_PER_STEP
+      const end = performance.now() + BOUND_MS
       for (; written.size < wanted; await delay(WRITE_MS))
         if (performance.now() > end) throw new Error(`${step}: ${service.name} does not acknowledge any writes`)
       await this.#checkWrites(service)

@@ -74,7 +74,8 @@ export class PatchRun {
   }
 
   async #setUp(): Promise<void> {
-    const [hosts, { on }] = [this.#hosts, this.#order]
+    const hosts = this.#hosts
+    const { on } = this.#order
     await hosts.boot()
     await startRedis(hosts.machines)
     for (const machine of hosts.machines) {

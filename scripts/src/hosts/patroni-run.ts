@@ -160,7 +160,8 @@ export class PatroniRun {
     const seconds = Math.round((performance.now() - begun) / 1000)
     const after = await findLeaders()
     for (const [at, { name, home }] of SERVERS.entries()) {
-      const [from, to] = [before[at]!, after[at]!]
+      const from = before[at]!
+      const to = after[at]!
       const { acknowledged, failed, longestPauseMs, mostDown } = this.#watches[at]!.takeReport()
       this.#checks.note(
         from.host === home && to.term - from.term === moves[at] && mostDown <= moves[at]! && acknowledged > 0,

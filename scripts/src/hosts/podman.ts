@@ -13,7 +13,8 @@ const BASE = 'docker.io/library/node:26-slim'
 /** Variables for podman, whose files are in the directory. @param images where it keeps images */
 async function settings(directory: string, images: string): Promise<Record<string, string>> {
   await mkdir(join(directory, 'networks'), { recursive: true })
-  const [conf, storage] = [join(directory, 'containers.conf'), join(directory, 'storage.conf')]
+  const conf = join(directory, 'containers.conf')
+  const storage = join(directory, 'storage.conf')
   await writeFile(
     conf,
     `[containers]

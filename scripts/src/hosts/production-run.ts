@@ -217,7 +217,8 @@ export class ProductionRun {
 
   /** @returns a line for the verdict, if no request was allowed to fail */
   async #runPhase({ title, commands, isSeamless }: Phase, writer: LedgerWriter): Promise<string[]> {
-    const [acknowledged, failed] = [writer.acknowledged, writer.failures.length]
+    const acknowledged = writer.acknowledged
+    const failed = writer.failures.length
     await this.#hosts.type(title, commands)
     await this.#awaitWrites(writer)
     const failures = writer.failures.slice(failed)

@@ -72,7 +72,8 @@ export class RecipeRun {
     note(consents.join() === '0,0,0', `with Debian's configuration, "beforeStop" exits with ${consents}`)
 
     for (const machine of machines) await machine.run(`systemctl stop ${unit}`)
-    const [ready, leader] = [await runHook('ready', last), await runHook('leader', last)]
+    const ready = await runHook('ready', last)
+    const leader = await runHook('leader', last)
     note(ready !== 0 && leader === 2, `without a server, "ready" exits with ${ready} and "leader" with ${leader}`)
     const stopped = await remote.inspectUnit(unit)
     note(stopped.ports.length + stopped.libraries.length === 0, 'the stopped unit has no ports and no libraries')

@@ -29,7 +29,8 @@ import type { Order } from './site.ts'
 const RUNS = 3
 /** The first whole groups above a hundred. */
 const SIMULATED_PEERS = 102
-const [LOOK_MS, BOUND_MS] = [20, 180_000]
+const LOOK_MS = 20
+const BOUND_MS = 180_000
 const TRANSFORM = `export default () => new Promise((resolve) => setTimeout(resolve, ${TRANSFORM_MS}))\n`
 /** A hardware address that no host has: packets vanish without an error, as behind a dead switch. */
 const NOWHERE = '02:00:00:00:00:01'
@@ -182,7 +183,8 @@ export class SimulatorRun {
 
   /** Until each has said since now that it serves the newest version, and has the two others for neighbours. */
   async #untilAllServe(): Promise<void> {
-    const [since, version] = [now(), this.#made.length]
+    const since = now()
+    const version = this.#made.length
     const serves = (seen: Audit['seen'][number]): boolean =>
       seen.askedMs > since && runs(version)(seen) && seen.status?.neighbours.length === MEMBERS - 1
     await until(`all hosts serve version ${version}`, () => this.#audit.seen.every(serves), BOUND_MS)

@@ -17,7 +17,8 @@ export const OUTER_SOCKET = '/var/agent.socket'
 export const SLEEPS = 'ExecStart=/bin/sleep infinity'
 export const NOTHING: Installation = { packages: {}, directory: null, command: null }
 const TIMES = { pollMs: 100, activeMs: 500, inactiveMs: 500, compareMs: 60_000, keepMs: 60_000 }
-const [BOUND_MS, LOOK_MS] = [120_000, 200]
+const BOUND_MS = 120_000
+const LOOK_MS = 200
 
 export async function until(isMet: () => boolean | Promise<boolean>): Promise<void> {
   for (const bound = performance.now() + BOUND_MS; !(await isMet()); await delay(LOOK_MS))

@@ -57,7 +57,8 @@ export class SshHosts {
 
   /** Gives the hosts their names, and the operator a key for root and for the unprivileged user. */
   async #connect(): Promise<void> {
-    const [ssh, bin] = [join(this.#directory, 'ssh'), join(this.#directory, 'bin')]
+    const ssh = join(this.#directory, 'ssh')
+    const bin = join(this.#directory, 'bin')
     await mkdir(ssh)
     await mkdir(bin)
     const names = this.machines.map(({ name, address }) => `${address} ${name}\n`).join('')

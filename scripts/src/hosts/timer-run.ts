@@ -22,7 +22,8 @@ import { Checks } from './verdict.ts'
 const HOSTS = ['db-1', 'db-2', 'db-3']
 const NOTIFY_PORT = 9000
 const NOTIFY_FILE = '/etc/notify-url'
-const [SECURITY, UPDATES] = ['/srv/security', '/srv/updates']
+const SECURITY = '/srv/security'
+const UPDATES = '/srv/updates'
 const STATE = '/var/lib/upstart-patch'
 /** The time that the command gets to install the timers before their window opens. */
 const LEAD_MS = 60_000

@@ -212,7 +212,8 @@ export class ClusterWatch {
   }
 
   takeReport(): ClusterReport {
-    const [outages, writes] = [this.#outages, this.#writes]
+    const outages = this.#outages
+    const writes = this.#writes
     this.#outages = outages.filter(({ to }) => to === Number.POSITIVE_INFINITY)
     this.#writes = { ...NO_WRITES }
     const downAt = (time: number): number => outages.filter(({ from, to }) => from <= time && time < to).length

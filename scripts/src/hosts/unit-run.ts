@@ -32,7 +32,8 @@ const FAULTS: Readonly<Record<string, string>> = {
 }
 
 function median(values: readonly number[]): number {
-  const [sorted, middle] = [values.toSorted((a, b) => a - b), (values.length - 1) / 2]
+  const sorted = values.toSorted((a, b) => a - b)
+  const middle = (values.length - 1) / 2
   return Math.round((sorted[Math.floor(middle)]! + sorted[Math.ceil(middle)]!) / 2)
 }
 
@@ -114,7 +115,8 @@ export class UnitRun {
     const { machines } = this.#hosts
     for (const machine of machines) await machine.run('systemctl stop upstart-peer')
     for (const script of scripts) for (const machine of machines) await machine.run(...script)
-    const [managed, byHand] = [rollOuts.flatMap((one) => one.outagesMs), watch.takeReport().outagesMs]
+    const managed = rollOuts.flatMap((one) => one.outagesMs)
+    const byHand = watch.takeReport().outagesMs
     for (const machine of machines) await machine.run('systemctl start upstart-peer', 'upstart ready --for 10m')
     const compare = (of: (values: number[]) => number): string =>
       `${of(managed)} ms against ${of(byHand)} ms by hand, ratio ${(of(managed) / of(byHand)).toFixed(2)}`

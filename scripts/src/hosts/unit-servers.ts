@@ -137,7 +137,8 @@ const install = (fields: object) => ({
   command: null,
   ...fields
 })
-const [ID, NATS] = ['0123456789abcdef', 'nats-server.service']
+const ID = '0123456789abcdef'
+const NATS = 'nats-server.service'
 
 /** Requests that the agent must refuse. The requests in `before` are allowed, and only set the stage. */
 export const FORBIDDEN: readonly { before?: object[]; request: object }[] = [

@@ -38,7 +38,8 @@ async function packedBefore(version: number, example: string): Promise<string[]>
   const files: string[] = []
   const parents: Envelope<Manifest>[] = []
   for (let before = 1; before < version; before++) {
-    const [source, out] = [join(example, `v${before}`), join(example, `v${before}.upgrade`)]
+    const source = join(example, `v${before}`)
+    const out = join(example, `v${before}.upgrade`)
     await pack({ source, fleet: 'ab'.repeat(32), parents, files, expiresMs: Date.parse('2090-01-01T00:00:00Z'), out })
     const file = await openUpgradeFile(out)
     await file.close()

@@ -53,7 +53,8 @@ export interface Speed {
 export async function exhaustShipped(): Promise<Speed> {
   const family = families[0]!
   const loaded = await load(SETS, family, family.shipped, family.spec)
-  const [begin, used] = [performance.now(), process.cpuUsage()]
+  const begin = performance.now()
+  const used = process.cpuUsage()
   const { found, coverage } = await verdictOf(loaded, EXTENTS.full.memory.slice(0, 2))
   if (found !== null) throw new Error(`the shipped upgrade is wrong: ${found.history.join('; ')}`)
   const { user, system } = process.cpuUsage(used)

@@ -36,7 +36,8 @@ export interface DaemonCuts extends DiskCuts {
 function record(): { data: string; steps: Step[] } {
   const folder = mkdtempSync(join(tmpdir(), 'upstart-cuts-'))
   try {
-    const [acknowledgements, trace] = [join(folder, 'acknowledged'), join(folder, 'trace')]
+    const acknowledgements = join(folder, 'acknowledged')
+    const trace = join(folder, 'trace')
     const [command, ...options] = recorder(trace)
     const work = [process.execPath, import.meta.filename, folder]
     const { status, stdout, stderr } = spawnSync(command!, [...options, ...work], { encoding: 'utf8' })

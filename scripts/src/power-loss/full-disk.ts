@@ -160,7 +160,8 @@ class Trial {
 
   /** Saves the data of the stopped peer. @returns a function that restores the data */
   #save(): () => void {
-    const [saved, writes] = [join(this.#fleet.directory, 'saved'), this.#acknowledged.length]
+    const saved = join(this.#fleet.directory, 'saved')
+    const writes = this.#acknowledged.length
     const replace = (from: string, to: string): void => {
       rmSync(to, { recursive: true, force: true })
       execFileSync('cp', ['-a', from, to])

@@ -85,7 +85,8 @@ export class DiskModel {
         return file && this.#change(file, { length: step.length })
       }
       case 'copy': {
-        const [from, file] = [this.#file(step.from), this.#file(step.path)]
+        const from = this.#file(step.from)
+        const file = this.#file(step.path)
         if (from === undefined || file === undefined) return
         const part = from.contents.subarray(file.end, Math.min(from.contents.length, file.end + step.length))
         const at = file.end

@@ -19,7 +19,8 @@ import { createOpenFleet, FAR, launchPeer, type Place, removeCaches, until, upst
 
 export const DESK_HOSTS = ['a', 'b', 'late'] as const
 
-const [ROLLED_BACK, TIME_IS_OVER] = [3, 6]
+const ROLLED_BACK = 3
+const TIME_IS_OVER = 6
 
 export interface DeskHost {
   daemon: Daemon
@@ -30,7 +31,8 @@ export interface DeskHost {
 
 /** Starts a host, which joins the first running peer. */
 export async function startDeskHost(daemons: Daemons, place: Place, name: string): Promise<DeskHost> {
-  const [desk, board] = [await freePort(), await freePort()]
+  const desk = await freePort()
+  const board = await freePort()
   const other = daemons.all.find(({ process }) => process.exitCode === null && process.signalCode === null)
   const flags = ['--data', name, '--name', name, '--root', 'root.json', '--report-interval', '1s']
   const listeners = ['--proxy', `Desk=127.0.0.1:${desk}`, '--proxy', `Board=127.0.0.1:${board}`]

@@ -20,10 +20,8 @@ try {
   console.log(`daemons, after a third of the time     then   at the end    a minute: median, most     an upgrade`)
   for (const measure of MEASURES) {
     const slopes = later.map((samples) => slope(samples, measure))
-    const [first, last] = [
-      later.map((samples) => samples[0]![measure]),
-      later.map((samples) => samples.at(-1)![measure])
-    ]
+    const first = later.map((samples) => samples[0]![measure])
+    const last = later.map((samples) => samples.at(-1)![measure])
     const figures = [median(first), median(last), median(slopes), Math.max(...slopes)]
     const each = (median(slopes) * report.minutes) / report.upgrades
     const cells = [...figures, each].map((figure, index) => figure.toFixed(index < 2 ? 0 : 2).padStart(13))

@@ -17,7 +17,8 @@ function sample(): void {
   // Collect first, so that garbage is not counted.
   collect()
   const { heapUsed, external, rss } = process.memoryUsage()
-  const [handles, descriptors] = [process.getActiveResourcesInfo().length, readdirSync('/proc/self/fd').length]
+  const handles = process.getActiveResourcesInfo().length
+  const descriptors = readdirSync('/proc/self/fd').length
   const line = {
     atMs: performance.now(),
     heapKb: (heapUsed + external) / 1024,

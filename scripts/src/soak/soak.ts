@@ -32,7 +32,8 @@ const SAMPLER = import.meta.resolve('./sampler.ts')
 export function slope(samples: readonly Sample[], measure: Measure): number {
   if (samples.length < 2) throw new Error(`${samples.length} samples have no slope`)
   const mean = (of: (sample: Sample) => number) => samples.reduce((sum, one) => sum + of(one), 0) / samples.length
-  const [atMs, value] = [mean((one) => one.atMs), mean((one) => one[measure])]
+  const atMs = mean((one) => one.atMs)
+  const value = mean((one) => one[measure])
   const spread = mean((one) => (one.atMs - atMs) ** 2)
   return (mean((one) => (one.atMs - atMs) * (one[measure] - value)) / spread) * 60_000
 }
@@ -52,7 +53,8 @@ export async function soak(
   const run = async (): Promise<SoakReport> => {
     const loop = await UpgradeLoop.start(fleet, inits, new Generator(1), { workersForEachPeer: 1, pauseMs: 400 })
     await loop.release(1)
-    const [before, begunMs] = [await samples(), performance.now()]
+    const before = await samples()
+    const begunMs = performance.now()
     const took = () => (performance.now() - begunMs) / 60_000
     let version = 1
     while (took() < minutes) {

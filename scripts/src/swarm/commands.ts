@@ -29,10 +29,12 @@ import type { Site } from './site.ts'
 const GROUP = groupName(0)
 const PAUSE_MS = 7 * 24 * 3_600_000
 /** How often `restart` reads the status, and how long it runs at most. */
-const [POLL_MS, RESTART_MS] = [4000, 600_000]
+const POLL_MS = 4000
+const RESTART_MS = 600_000
 const MIN_READY = { firstMs: 60_000, othersMs: 10_000 }
 
-const [TEXT, FLAG] = [{ type: 'string' }, { type: 'boolean' }] as const
+const TEXT = { type: 'string' } as const
+const FLAG = { type: 'boolean' } as const
 const LIST = { type: 'string', multiple: true } as const
 const OPTIONS = {
   only: LIST,

@@ -18,7 +18,8 @@ import type { Site } from './site.ts'
 /** The interval at which the operator reads the status. It is prime, so that it does not keep step with a server that flaps. */
 const LOOK_MS = 47_000
 /** How long the operator lets a step or a remedy take effect, and how long if the status says that the fleet is still moving. */
-const [SETTLE_MS, MOVING_MS] = [3 * MINUTE_MS, 12 * MINUTE_MS]
+const SETTLE_MS = 3 * MINUTE_MS
+const MOVING_MS = 12 * MINUTE_MS
 /** A fleet is stuck after this long without progress. The default schedule may wait for 40 minutes. */
 const STUCK_MS = 45 * MINUTE_MS
 const MAX_REMEDIES = 20

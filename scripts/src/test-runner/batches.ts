@@ -42,15 +42,19 @@ const COMPUTING = [
  * The long suite consists of all tests in files with the first suffix, and all tests that have the tag in their own title or in
  * an enclosing `describe`.
  */
-const [LONG_FILE, LONG_TAG, SEARCH_FILE] = ['.long.test.ts', '@long', '.search.test.ts']
+const LONG_FILE = '.long.test.ts'
+const LONG_TAG = '@long'
+const SEARCH_FILE = '.search.test.ts'
 
 /**
  * Quick files that test the same area share a process, because startup and JIT warm-up cost more than most files do. The tests
  * of the core are so short that more files fit into one process.
  */
-const [FILES_PER_PROCESS, CORE_FILES_PER_PROCESS] = [16, 40]
+const FILES_PER_PROCESS = 16
+const CORE_FILES_PER_PROCESS = 40
 /** In the other suites, only files that take less than this time share a process. */
-const [SHORT_SECONDS, SHORT_FILES_PER_PROCESS] = [20, 5]
+const SHORT_SECONDS = 20
+const SHORT_FILES_PER_PROCESS = 5
 
 /** The default timeout of tests that only compute. They run at a low priority, so their duration depends on the other tests. */
 const COMPUTING_TIMEOUT_MS: Record<Suite, number> = { quick: 200_000, long: 1_200_000, search: 1_200_000 }

@@ -70,7 +70,9 @@ export class MochaProcess {
   }
 
   async ended(): Promise<Exit> {
-    const [child, exit, { print, niceness }] = [this.#child, this.#exit, this.#init]
+    const child = this.#child
+    const exit = this.#exit
+    const { print, niceness } = this.#init
     for (const stream of [child.stdout!, child.stderr!])
       stream.setEncoding('utf8').on('data', (text: string) => {
         if (print === undefined) exit.output = (exit.output + text).slice(-KEPT_CHARACTERS)

@@ -142,7 +142,8 @@ export default class ProgressReporter {
   /** Charges the time since the last call to the current file. */
   #lap(): void {
     if (this.#file === '') return
-    const [wallMs, spentMs] = [performance.now(), cpuMs()]
+    const wallMs = performance.now()
+    const spentMs = cpuMs()
     const { result } = this.#current()
     result.wallMs += wallMs - this.#wallMs
     result.cpuMs += spentMs - this.#cpuMs

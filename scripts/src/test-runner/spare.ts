@@ -20,7 +20,8 @@ export class Spare {
 
   /** @returns the fraction of CPU time that was spare since the last call, from 0 to 1 */
   share(): number {
-    const [now, last] = [this.#readTimes(), this.#last]
+    const now = this.#readTimes()
+    const last = this.#last
     this.#last = now
     return now.all > last.all ? (now.spare - last.spare) / (now.all - last.all) : 0
   }

@@ -25,7 +25,8 @@ type Logged = Pick<PeerContext, 'log' | 'removed'>
 type NeedingObject = Pick<ObjectView, 'state' | 'pastOf'>
 
 /** The base priorities for the upgrade in progress and for all other bundles. Lower values are fetched first. */
-const [CURRENT_UPGRADE, OTHERS] = [0, 1_000_000]
+const CURRENT_UPGRADE = 0
+const OTHERS = 1_000_000
 const NONE: readonly LineageVersion[] = []
 
 /** Returns the version that an object is upgrading to, or 0 if there is none or the upgrade is already committed. */

@@ -133,7 +133,8 @@ export class PieceSet implements Iterable<number> {
 
   /** Returns the nth piece of the set, counting from 0. @param nth must be less than `size` */
   at(nth: number): number {
-    let [at, left] = [0, nth]
+    let at = 0
+    let left = nth
     for (; left >= bitsIn(this.#words[at]!); at++) left -= bitsIn(this.#words[at]!)
     let word = this.#words[at]!
     for (; left > 0; left--) word = withoutLowest(word)

@@ -228,7 +228,8 @@ export class PieceTransfer {
    */
   announceTo(peer: string): void {
     const { log, outbox, self, statements } = this.#context
-    const [theirs, own] = [this.#view.get(peer), this.#view.get(self)]
+    const theirs = this.#view.get(peer)
+    const own = this.#view.get(self)
     const isLeaving = statements.leaveOrders(peer).length > 0
     for (const bundle of this.#bundles.values()) {
       const entry = log.at(bundle.version)

@@ -243,7 +243,8 @@ export class Census {
   #sketchesOf(object: string): Sketches {
     const sketches = new SmallMap<number, Record<Counted, Sketch>>()
     for (const counted of this.#refresh().byObject.get(object) ?? []) {
-      const [line, last] = [this.#lineOf(this.#lines, counted), this.#lineOf(this.#previous, counted)]
+      const line = this.#lineOf(this.#lines, counted)
+      const last = this.#lineOf(this.#previous, counted)
       const both = (what: Counted): Sketch => union(line[what] ?? EMPTY, last[what] ?? EMPTY)
       sketches.set(counted.entry.version, { run: both('run'), simulate: both('simulate'), failed: both('failed') })
     }

@@ -12,7 +12,9 @@ import type { PeerContext } from '../protocol/peer-context.ts'
  * The factors by which the interval between rounds grows. They apply to a small fleet, a large fleet with new updates, and a
  * large fleet without new updates.
  */
-const [GROWTH, UPDATES_GROWTH, LARGE_GROWTH] = [2, 4, 16]
+const GROWTH = 2
+const UPDATES_GROWTH = 4
+const LARGE_GROWTH = 16
 /** The number of rounds after which a large fleet reaches its longest interval. */
 const ROUNDS_UNTIL_REST = 3
 /** A peer whose schedule waits for other peers uses this fraction of a large fleet's longest interval. */

@@ -2,7 +2,8 @@
 import { setBounded } from '../../caches.ts'
 
 /** The cache holds the places for this many upgrades and peers, which takes a few megabytes at most. */
-const [MAX_SALTS, MAX_PLACES] = [8, 32_768]
+const MAX_SALTS = 8
+const MAX_PLACES = 32_768
 
 interface Hashing {
   hash53(text: string): number

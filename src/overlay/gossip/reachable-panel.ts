@@ -18,7 +18,9 @@ export interface PanelHosts {
   isOffline(candidate: Candidate): boolean
 }
 
-const [HAS_TRIED, IS_AT_WORK, IS_WAITING] = [0, 1, 2]
+const HAS_TRIED = 0
+const IS_AT_WORK = 1
+const IS_WAITING = 2
 const PREPARING: ReadonlySet<string | undefined> = new Set(['rehearsal', 'assets', 'migrateOnce'])
 
 /** Returns the upgrade of an object if its hosts are independent. */

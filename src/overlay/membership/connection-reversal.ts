@@ -11,7 +11,8 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import type { AddressBook } from './address-book.ts'
 
 /** The initial and the maximum back-off between two requests for the same peer. */
-const [FIRST_MS, MAX_MS] = [5_000, 10 * 60_000]
+const FIRST_MS = 5_000
+const MAX_MS = 10 * 60_000
 /** The minimum time between two attempts to dial back the same peer. */
 const ANSWER_AGAIN_MS = 2_000
 /**

@@ -11,7 +11,8 @@ import type { AddressBook } from './address-book.ts'
 /** The time between two dials. About a hundred peers store any given record, so few dials are needed. */
 const NEXT_MS = 2_000
 /** The initial and the maximum back-off after all known peers have been asked. The pause lets this peer learn of more peers. */
-const [FIRST_REST_MS, MAX_REST_MS] = [60_000, 4 * 60 * 60_000]
+const FIRST_REST_MS = 60_000
+const MAX_REST_MS = 4 * 60 * 60_000
 
 export class GroupSearch {
   readonly #context: PeerContext

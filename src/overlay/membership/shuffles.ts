@@ -20,7 +20,8 @@ const CHANGED_MS = 60 * 60_000
 /** A shuffle may start early by this fraction of its interval if that saves a timer. */
 const EARLY = 1 / 4
 /** The factors by which the interval grows before and after the passive view is half full. */
-const [GROWTH, FILLED_GROWTH] = [2, 16]
+const GROWTH = 2
+const FILLED_GROWTH = 16
 /** A neighbour may start only one shuffle in this time, so that it cannot flood the passive view. */
 const ACCEPT_AGAIN_MS = 2_000
 /** The number of neighbours in a shuffle. The other contacts are this peer itself and a sample of the passive view. */

@@ -110,7 +110,8 @@ const trafficFields = {
   countsTraffic: lenient(z.boolean())
 }
 
-export const [HELD_HASH_LENGTH, MAX_OFFERED] = [8, 2]
+export const HELD_HASH_LENGTH = 8
+export const MAX_OFFERED = 2
 
 /** The abbreviated hashes of the documents that the peer passes on, and some of the documents that other peers lack. */
 const listingSchema = (maxCount: number, maxBytes: number) =>

@@ -55,7 +55,8 @@ export const scaleSample = ({ calls, failed, durations }: CallSample, factor: nu
  * like failure rates.
  */
 export function countTail({ durations }: CallSample, bucket: number): CallCounts {
-  let [calls, failed] = [0, 0]
+  let calls = 0
+  let failed = 0
   for (const [at, count] of durations.entries()) {
     calls += count
     if (at >= bucket) failed += count

@@ -139,7 +139,9 @@ export function estimate(sketch: Sketch): number {
 
 /** Ertl's σ function, which accounts for the share of empty registers. */
 function sigma(share: number): number {
-  let [x, y, z] = [share, 1, share]
+  let x = share
+  let y = 1
+  let z = share
   for (let before = -1; before !== z; ) {
     before = z
     x *= x
@@ -152,7 +154,9 @@ function sigma(share: number): number {
 /** Ertl's τ function, which accounts for the share of saturated registers. */
 function tau(share: number): number {
   if (share === 0 || share === 1) return 0
-  let [x, y, z] = [share, 1, 1 - share]
+  let x = share
+  let y = 1
+  let z = 1 - share
   for (let before = -1; before !== z; ) {
     before = z
     x = Math.sqrt(x)

@@ -130,7 +130,8 @@ export class HostedObjects {
   }
 
   #publish(now: number): void {
-    const [{ outage }, { annex }] = [this.#host, this.#context]
+    const { outage } = this.#host
+    const { annex } = this.#context
     let conditions: Record<string, PublishedCondition> | undefined
     let unreadiness: Record<string, Unreadiness> | undefined
     let probeTimeouts: Record<string, boolean> | undefined

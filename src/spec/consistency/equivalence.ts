@@ -40,7 +40,8 @@ function differ<State>(
   const known = new Set<string>()
   const open: [State, State][] = []
   const add = (one: State, other: State) => {
-    const [left, right] = [keyOf(one), keyOf(other)]
+    const left = keyOf(one)
+    const right = keyOf(other)
     const key = `${left} / ${right}`
     if (left === right || known.has(key) || open.length >= MAX_COMPARED) return
     known.add(key)
@@ -48,7 +49,8 @@ function differ<State>(
   }
   add(one, other)
   for (const [left, right] of open) {
-    const [seen, others] = [look(left), look(right)]
+    const seen = look(left)
+    const others = look(right)
     work.spend((seen.length + others.length) * KNOWN_STEP)
     for (const [at, { call, outcome, answer, next }] of seen.entries()) {
       const second = others[at]!

@@ -248,7 +248,8 @@ function findOtherMapping(spec: Specification, pair: Pair, work: Work): string |
   // If the mapping fails for this state, the failure is reported when the state itself is examined.
   if ('lacks' in mapped) return undefined
   const pairs = pairsOf(spec)
-  const [one, other] = [pairs.placeOf({ old: pair.old, next: mapped.next }), pairs.placeOf(pair)]
+  const one = pairs.placeOf({ old: pair.old, next: mapped.next })
+  const other = pairs.placeOf(pair)
   return one !== other && differInCalls(spec, one, other, work) ? keyOf(mapped.next) : undefined
 }
 

@@ -60,7 +60,8 @@ export class Pairs {
   }
 
   placeOf(pair: Pair): NumberedPair {
-    const [old, next] = [keyOf(pair.old), keyOf(pair.next)]
+    const old = keyOf(pair.old)
+    const next = keyOf(pair.next)
     const key = canonical(`${old} / ${next}`)
     const known = this.#byKey.get(key)
     if (known !== undefined) return known

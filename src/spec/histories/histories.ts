@@ -174,10 +174,12 @@ export async function tryWithin(
 ): Promise<Tried> {
   const trial = new Trial(setup, { alike, seed }, weave, coverage)
   const end = coverage.calls + calls
-  let [last, share] = [1, 1]
+  let last = 1
+  let share = 1
   for (let length = 0; length <= most; length++) {
     const before = coverage.calls
-    const [left, needed] = [end - before, last * growth]
+    const left = end - before
+    const needed = last * growth
     if (length > least && needed > left && left < calls * MIN_SHARE_LEFT)
       return { mutators: length - 1, share, violation: undefined }
     // Even the shortest histories of a type may need more calls than the whole budget.

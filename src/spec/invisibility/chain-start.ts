@@ -45,7 +45,8 @@ const levelsFrom = (first: number, last: number): number[] =>
 /** @param needsHost whether the code reads files on its host, which may not exist on this machine */
 export async function startChain(setup: ChainSetup, needsHost: boolean): Promise<ChainStart> {
   const { versions, target } = setup
-  const [base, { version }] = [target - 1, versions[target]!]
+  const base = target - 1
+  const { version } = versions[target]!
   const found: ChainStart = { first: undefined, findings: [], gaps: [] }
   const report = (what: string, failure: Failure | undefined): boolean => {
     if (failure === undefined) return false

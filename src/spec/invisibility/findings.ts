@@ -56,7 +56,8 @@ export function historyRows(
       return { step: callText(setup, step), responses }
     }
     const responses = runs.map((_, side) => {
-      const [from, to] = [levels[side]!, step.levels[side]!]
+      const from = levels[side]!
+      const to = step.levels[side]!
       levels[side] = to
       if (to === from) return 'restarts'
       if (to <= setup.target) return `upgrades to version ${setup.versions[to]!.version}`

@@ -188,7 +188,8 @@ export class GeneratedArguments {
       return typeof unusual === 'number' && WHOLE_NAME.test(name) ? Math.ceil(unusual) : unusual
     }
     const ofKind = (values: readonly unknown[] = []) => values.filter((one) => typeof one === kind) as Value[]
-    const [named, returned] = [ofKind(this.#named.get(name)), ofKind(this.#returned)]
+    const named = ofKind(this.#named.get(name))
+    const returned = ofKind(this.#returned)
     let value: Value
     if (this.#isDistinct) value = kind === 'string' ? `k${++this.#serial}` : ++this.#serial
     else if (returned.length > 0 && draws.chance(ID_NAME.test(name) ? 0.7 : 0.2)) value = draws.pick(returned)
@@ -198,7 +199,8 @@ export class GeneratedArguments {
   }
 
   #guess(name: string): ValueType {
-    const [string, number] = [{ kind: 'string' }, { kind: 'number' }] as const
+    const string = { kind: 'string' } as const
+    const number = { kind: 'number' } as const
     if (NUMERIC_NAME.test(name)) return number
     if (STRING_NAME.test(name)) return string
     const records = this.#known.examples.filter(isRecord)

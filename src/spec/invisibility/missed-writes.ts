@@ -84,7 +84,8 @@ async function compareVersions(
   const upgrade = { do: 'move', levels: [target, target], seed: 1 } as const
   const old = { first: target - 1, steps: [...writes, upgrade, ...reads] }
   const next = { first: target, steps: [...writes.map((call) => ({ ...call, level: target })), upgrade, ...reads] }
-  const [one, other] = [await playAndList(setup, old), await playAndList(setup, next)]
+  const one = await playAndList(setup, old)
+  const other = await playAndList(setup, next)
   if (one === undefined || other === undefined) return undefined
   const [oldShapes, newShapes] = [one, other].map(({ responses }) =>
     responses.map((got) => (got.kind === 'value' ? shapeOf(got.value) : got.kind))
@@ -99,7 +100,8 @@ async function compareVersions(
     const shorter = await compareVersions(setup, writes.toSpliced(at, 1), reads)
     if (shorter !== undefined) return shorter
   }
-  const [from, to] = [versions[target - 1]!.version, versions[target]!.version]
+  const from = versions[target - 1]!.version
+  const to = versions[target]!.version
   const names = [...new Set(writes.map(({ method }) => method.name))]
   return {
     severity: 'different',

@@ -176,10 +176,12 @@ export function compare(
 ): Comparison {
   const found: Comparison = { compared: [] }
   let levels: Move['levels'] = [first, first]
-  let [hasDiverged, isSameCode] = [false, true]
+  let hasDiverged = false
+  let isSameCode = true
   let changed: string | undefined
   for (const [at, step] of steps.entries()) {
-    const [a, b] = [one[at], other[at]]
+    const a = one[at]
+    const b = other[at]
     if (a === undefined || b === undefined || isFinal(step, a) || isFinal(step, b)) break
     if (step.do === 'move') levels = step.levels
     if (step.do !== 'call') continue

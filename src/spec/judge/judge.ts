@@ -410,7 +410,8 @@ class Run {
       const missing = await this.#simulateFor(call)
       if (missing !== undefined) return missing
     }
-    const [first, second] = [this.#prepare(step.first), step.do === 'cut' ? null : this.#prepare(step.second)]
+    const first = this.#prepare(step.first)
+    const second = step.do === 'cut' ? null : this.#prepare(step.second)
     if (first === undefined || second === undefined) return undefined
     const end = step.do === 'cut' ? 'killed' : 'waits'
     const { held, answer } = this.#gate.hold(step.heldAt, end, () => this.#answer(first))

@@ -57,7 +57,8 @@ export function suggestRemedy(
 function remedyOfAnswer(setup: CheckSetup, call: CallStep, wanted: unknown, got: unknown): string | undefined {
   const { spec } = setup
   // Ignore placeholder names, because the code and the model number their generated values differently.
-  const [answer, expected] = [withoutNames(got), withoutNames(wanted)]
+  const answer = withoutNames(got)
+  const expected = withoutNames(wanted)
   if (methodOf(spec, call).accepts === undefined && !same(answer, expected)) {
     if (anyOrder(answer, expected))
       return `if ${call.method} does not guarantee an order, set "accepts" to anyOrder in its model`

@@ -49,7 +49,8 @@ export function nameFresh(value: any, name: string, before?: any): unknown {
     return rename(value, (one) => (one.startsWith(FRESH) ? `${MARK}${name}${one.slice(FRESH.length)}` : one))
   let copy: any
   for (const key of isList ? value.keys() : Object.keys(value)) {
-    const [member, earlier] = [value[key], before?.[key]]
+    const member = value[key]
+    const earlier = before?.[key]
     const named = member === earlier ? member : nameFresh(member, name, earlier)
     if (Object.is(named, member)) continue
     copy ??= isList ? [...value] : { ...value }

@@ -376,7 +376,8 @@ export function defineSpec<O, N, OM extends Methods<O>, NM extends Methods<N>>(
 
 function checkCorrected({ old, new: next, corrects = [] }: SpecificationInit<any, any, any, any>): void {
   for (const name of corrects) {
-    const [one, other] = [old.methods[name], next.methods[name]]
+    const one = old.methods[name]
+    const other = next.methods[name]
     if (one === undefined || other === undefined || one.kind !== other.kind || !hasSameArguments(one, other))
       throw new Refusal(
         'Malformed',

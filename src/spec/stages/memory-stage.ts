@@ -259,7 +259,9 @@ export class MemoryNode implements Subject {
 
   /** Runs the transform function on a copy of the state, so that it can be run again, and returns the new store. */
   async #transformed(upgrades = 1, beforeWrite = (): void => undefined): Promise<MemoryStore> {
-    const [before, after, from] = [this.#upgrades, this.#upgrades + upgrades, this.current]
+    const before = this.#upgrades
+    const after = this.#upgrades + upgrades
+    const from = this.current
     const { to, ways, transform: direct } = this.#codes[after - 1]!
     const transform = upgrades === 1 ? direct : ways!.get(from)!
     const skipped = this.#codes.slice(before, after - 1).map((code) => code.to)
@@ -273,7 +275,8 @@ export class MemoryNode implements Subject {
     old.begin()
     const fresh = new MemoryStore()
     fresh.begin()
-    const [kept, marks] = [new QuarantineMarks(old.space(CHAIN_SPACE)), new QuarantineMarks(fresh.space(CHAIN_SPACE))]
+    const kept = new QuarantineMarks(old.space(CHAIN_SPACE))
+    const marks = new QuarantineMarks(fresh.space(CHAIN_SPACE))
     for (const version of kept.started()) {
       if (version === to || skipped.includes(version)) continue
       fresh.adopt(old, simulationSpace(version))
@@ -344,7 +347,8 @@ export class MemoryNode implements Subject {
    * past simulation objects. The past links stop at the first older version that has no simulation object.
    */
   #links(): LinkInit[] {
-    const [first, last] = [this.#codes[0]!, this.#codes[this.#upgrades - 1]]
+    const first = this.#codes[0]!
+    const last = this.#codes[this.#upgrades - 1]
     const { className, ...current } = last === undefined ? first.old : last.new
     const links = [this.#link('current', last?.to ?? first.from, className, { ...current, intercepts: [] })]
     for (const { from, old, past } of this.#codes.slice(0, this.#upgrades).toReversed()) {

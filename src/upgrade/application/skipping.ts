@@ -112,7 +112,8 @@ const CURRENT_RELEASES = 2
 
 /** Returns the entries that every peer skips, whatever version it runs, and that hold no files of another. Only their adapters can still be of use. */
 export const listSuperseded = memoize((schema: Schema): ReadonlySet<Entry> => {
-  const [superseded, inUse] = [new Set<Entry>(), new Set<string>()]
+  const superseded = new Set<Entry>()
+  const inUse = new Set<string>()
   for (const versions of schema.lineages.values()) {
     let laterReleases = 0
     for (const { upgrade, entry } of versions.toReversed()) {

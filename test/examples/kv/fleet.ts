@@ -143,7 +143,9 @@ export class Member {
   async crash({ emptyAt }: { emptyAt?: Version } = {}): Promise<void> {
     assert.ok(this.#chain)
     this.up = false
-    const [chain, instances, directory] = [this.#chain, this.#instances, this.#directory]
+    const chain = this.#chain
+    const instances = this.#instances
+    const directory = this.#directory
     this.#chain = null
     this.#instances = []
     this.#directory = this.#fresh()

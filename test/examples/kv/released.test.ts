@@ -28,7 +28,8 @@ describe('examples/kv, state of a released version', () => {
     const { cells, cutBytes } = await FileCells.open(old)
     assert.deepEqual([cells.get('greeting')?.entry.value, cells.joined, cutBytes], ['hello', true, 0])
     await cells.close()
-    const [before, after] = [new MemoryStore(), new MemoryStore()]
+    const before = new MemoryStore()
+    const after = new MemoryStore()
     after.begin()
     await transform({
       ...{ from: 1, to: 2, peer: 'p4', group: 'shop', future: null, skipped: [] },

@@ -97,7 +97,8 @@ describe('the shipped recipes refuse a fatal stop', function () {
   })
 
   describe('PostgreSQL', () => {
-    const [bin, settings] = ['/usr/lib/postgresql/15/bin', '/etc/postgresql/15/main']
+    const bin = '/usr/lib/postgresql/15/bin'
+    const settings = '/etc/postgresql/15/main'
     const start = `${bin}/pg_ctl -D ${settings} -l log start`
     const bench = benchOfSuite(
       'postgresql@15-main.service',

@@ -79,7 +79,8 @@ class Guests {
     const key = `${kind} ${guest}`
     this.#owed.set(key, 0)
     for (let call = 0; !this.#isOver; call++) {
-      const [round, at] = [this.#round + Math.floor(call / SEATS.length), call % SEATS.length]
+      const round = this.#round + Math.floor(call / SEATS.length)
+      const at = call % SEATS.length
       const isNew = kind === 'Seats' && this.knowsNew && (round + at) % 2 === 0
       await this.#book(kind, SEATS[at]!, guest, `${guest}/${round}`, isNew)
       this.#owed.set(key, this.#owed.get(key)! - 1)

@@ -46,7 +46,8 @@ describe('examples/seats, one owner for each seat', () => {
   it('seats move back with the bookings that were made in the meantime', () => {
     for (const seat of SEATS) {
       assert.equal(at(ownerOf(seat, 2)).book(seat, 'joe'), 'waiting')
-      const [from, to] = [ownerOf(seat, 2), ownerOf(seat, 1)]
+      const from = ownerOf(seat, 2)
+      const to = ownerOf(seat, 1)
       if (from !== to) at(to).take(seat, at(from).release(seat))
     }
     for (const seat of SEATS) assert.equal(at(ownerOf(seat, 1)).seat(seat)?.waiting.at(-1), 'joe', seat)

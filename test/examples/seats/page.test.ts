@@ -11,7 +11,8 @@ type Shown = Record<string, { guest: string }>
 
 /** Yields the seats that a browser shows after each event. */
 async function* shownIn(body: AsyncIterable<Uint8Array>): AsyncGenerator<Shown> {
-  let [text, seats] = ['', {} as Shown]
+  let text = ''
+  let seats = {} as Shown
   for await (const part of body) {
     text += Buffer.from(part).toString()
     for (let end = text.indexOf('\n\n'); end >= 0; end = text.indexOf('\n\n')) {

@@ -93,7 +93,8 @@ export class Site {
     const segment = network.segment()
     this.operator = network.host('operator').join(segment, '203.0.113.100/24')
     for (let number = 1; number <= system.size; number++) {
-      const [name, address] = [`m${number}`, `203.0.113.${number}`]
+      const name = `m${number}`
+      const address = `203.0.113.${number}`
       const [home, data] = ['home', 'peer'].map((part) => join(this.directory, name, part)) as [string, string]
       mkdirSync(home, { recursive: true })
       const host = network.host(name).join(segment, `${address}/24`)

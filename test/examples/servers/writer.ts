@@ -92,7 +92,8 @@ let timer: NodeJS.Timeout | undefined
 
 export function start({ protocol, addresses, intervalMs, timeoutMs }: WriterInit): void {
   timer = setInterval(() => {
-    const [number, at] = [next++, Date.now()]
+    const number = next++
+    const at = Date.now()
     const address = addresses[number % addresses.length]!
     const write: Promise<void> = PROTOCOLS[protocol](address, number, AbortSignal.timeout(timeoutMs))
       .then(

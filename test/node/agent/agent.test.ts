@@ -354,7 +354,8 @@ describe('the agent', () => {
 
     it('gets no drop-in while another connection installs a package whose unit runs as root', async () => {
       await upload()
-      const [begun, finished] = [Promise.withResolvers<void>(), Promise.withResolvers<undefined>()]
+      const begun = Promise.withResolvers<void>()
+      const finished = Promise.withResolvers<undefined>()
       host.intercept = (command) => {
         // systemd learns of the new unit file only when it is reloaded.
         if (command.endsWith('daemon-reload') && host.events.includes('install 2')) host.unit['User'] = ''

@@ -24,7 +24,8 @@ describe('Y30: the caches of an application', function () {
   it('outlive a release and its rollback with their times, unlike other scratch files', async () => {
     site.write({ 'tmp/cache/page': 'stale' })
     utimesSync(join(site.live, 'var/compiled/a/b'), 5, 5)
-    const [good, faulty] = [await release({ code: '2' }), await release({ code: '3' })]
+    const good = await release({ code: '2' })
+    const faulty = await release({ code: '3' })
     await site.upgrade(good)
     assert.deepEqual(site.read(), { code: '2', 'var/compiled/a/b': 'cached' })
     assert.match(site.said.join('\n'), /were dropped: tmp\/cache\/page$/m)

@@ -31,7 +31,9 @@ describe('an application on a late host', function () {
 
     for (const kind of ['new', 'late'])
       it(`fails before the stop on a ${kind} host, unless the release is known to have no migration`, async () => {
-        const [first, good, faulty] = [await release('1', 'a'), await release('2', 'ab'), await release('3', 'ab')]
+        const first = await release('1', 'a')
+        const good = await release('2', 'ab')
+        const faulty = await release('3', 'ab')
         if (kind === 'late') await site.install(first)
         site.skip(good)
         await (kind === 'late' ? site.upgrade(faulty) : site.install(faulty))
@@ -42,7 +44,8 @@ describe('an application on a late host', function () {
       })
 
     it('runs "revert" if the host has skipped only releases that are undone too', async () => {
-      const [good, fixed] = [await release('1', 'a'), await release('3', 'abc')]
+      const good = await release('1', 'a')
+      const fixed = await release('3', 'abc')
       await site.install(good)
       site.skip(await release('2', 'ab'))
       await site.upgrade(fixed)
@@ -52,7 +55,8 @@ describe('an application on a late host', function () {
     })
 
     it('does not trust the record of release 0.5.0, which does not say where the migration began', async () => {
-      const [good, fixed] = [await release('1', 'a'), await release('3', 'ab')]
+      const good = await release('1', 'a')
+      const fixed = await release('3', 'ab')
       await site.install(good)
       await site.upgrade(await release('2', 'ab'))
       const { archive, changedBy, data } = readMigration(site.live)!

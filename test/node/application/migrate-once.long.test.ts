@@ -58,7 +58,9 @@ describe('migrateOnce on real peers', function () {
   let fleet: TillFleet
   let secrets: string
   const database = new Database()
-  let [first, second, third] = [] as Till[] as [Till, Till, Till]
+  let first: Till
+  let second: Till
+  let third: Till
 
   before(async () => {
     fleet = new TillFleet()

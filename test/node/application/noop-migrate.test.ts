@@ -55,7 +55,8 @@ describe('Y31: the trial of "migrate"', function () {
   ] as const
   for (const [what, line, reason] of TRACES)
     it(`runs a command that ${what}, and its trial leaves the old version intact`, async () => {
-      const [next, before] = [await release(line, { scratch: ['/static'] }), site.read()]
+      const next = await release(line, { scratch: ['/static'] })
+      const before = site.read()
       const trial = await site.tryMigrate(next)
       assert.deepEqual(site.read(), before)
       await site.upgrade(next, undefined, trial)

@@ -283,7 +283,8 @@ describe('an application with "overlap"', function () {
 
   it('Y38: a stream is closed cleanly when the time to drain is over', async () => {
     const old = await serving()
-    const [stream, socket] = [await openEvents(ports.a), await openWebSocket()]
+    const stream = await openEvents(ports.a)
+    const socket = await openWebSocket()
     await Promise.all([deploy('h'), stream.ended, once(socket.resume(), 'end')])
     await untilStopped(old)
   })

@@ -109,9 +109,11 @@ describe('the reused directories of a large application', function () {
 
   it('Y43: unchanged files stay with their times, and a changed file gets a new time even if it was there before @long', async function () {
     moveToDisk.call(this)
-    const [one, two] = [await large({ app: '1', 'old/file': '' }), await large({ app: '2', 'new/file': '' })]
+    const one = await large({ app: '1', 'old/file': '' })
+    const two = await large({ app: '2', 'new/file': '' })
     await site.install(one)
-    const [ballast, first] = [statusOf(BALLAST), statusOf('app')]
+    const ballast = statusOf(BALLAST)
+    const first = statusOf('app')
     site.write({ 'db/rows': 'row' })
     await site.upgrade(two)
     const second = statusOf('app')
@@ -219,7 +221,9 @@ describe('the reused directories of a large application', function () {
   it('Y43: a state with an entry that cannot be moved stays whole', async () => {
     await site.install(await site.version({ app: '1', 'db/schema': '' }, DATA))
     site.write({ 'db/rows': 'row', 'one/file': '', 'two/file': '' })
-    const [attempt, whole, record] = [join(site.live, '../..'), readTree(site.live), readRecord(site.live)]
+    const attempt = join(site.live, '../..')
+    const whole = readTree(site.live)
+    const record = readRecord(site.live)
     let moves = 0
     const refuse = (from: string): void => {
       if (from.includes('/.parking/') && ++moves === 4) throw new Error('this entry belongs to another account')
@@ -264,7 +268,8 @@ describe('the reused directories of a large application', function () {
     await site.installNumbered(one)
     writeMigration(site.live, { archive: one.packed.sha256, ...DATA })
     site.write({ 'db/rows': 'row' })
-    const [before, { mtimeMs }] = [readTree(site.live), statusOf('kept')]
+    const before = readTree(site.live)
+    const { mtimeMs } = statusOf('kept')
     await site.upgrade(await site.version({ app: '2', kept: 'same' }, DATA))
     assert.deepEqual(readTree(site.live), { ...before, app: '2' })
     assert.ok(Math.abs(statusOf('kept').mtimeMs - mtimeMs) < 0.01)

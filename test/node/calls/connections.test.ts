@@ -113,7 +113,8 @@ for (const [name, create] of forms) {
     })
 
     it('N8: values are returned as they were sent, many at once, in both directions', async () => {
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       const values: Value[] = [null, true, 1, 2.5, 10n ** 30n, 'é', new Date(0), [1, [2]], { a: { b: undefined } }]
       assert.deepEqual(await call(a, b, message('echo', ...values)), values)
       assert.deepEqual([...((await call(a, b, message('echo', Uint8Array.from([1, 2])))) as [Uint8Array])[0]], [1, 2])
@@ -129,7 +130,8 @@ for (const [name, create] of forms) {
     })
 
     it('N9: call errors keep their name and retry hint, and other errors become ApplicationError', async () => {
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       await assert.rejects(call(a, b, message('busy')), { name: 'Unavailable', retryAfterMs: 123 })
       await assert.rejects(call(a, b, message('nothing')), { name: 'ApplicationError', message: 'no nothing' })
       await assert.rejects(call(a, b, message('odd')), { name: 'ApplicationError' })
@@ -141,7 +143,8 @@ for (const [name, create] of forms) {
     })
 
     it('N8: large payloads pass, and the window bounds what a callee holds', async () => {
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       const payload = new Uint8Array(4 * 1024 * 1024).fill(7)
       // The payload is encoded only once, because copying it dominates the test's time on a busy machine.
       const request = message('late', payload)
@@ -154,7 +157,9 @@ for (const [name, create] of forms) {
     })
 
     it('the calls of one caller that run at once are bounded; other callers are not delayed', async () => {
-      const [a, b, c] = [await make(), await make({ concurrency: 2 }), await make()]
+      const a = await make()
+      const b = await make({ concurrency: 2 })
+      const c = await make()
       const queued = Array.from({ length: 5 }, (_, index) => call(a, b, message('late', index)))
       await until('two are running', () => b.running.length === 2)
       assert.deepEqual(await call(c, b, message('echo', 'past the queue')), ['past the queue'])
@@ -170,7 +175,9 @@ for (const [name, create] of forms) {
     })
 
     it('a flooding caller uses only its own share, and other callers are still served', async () => {
-      const [flooding, b, c] = [await make(), await make(), await make()]
+      const flooding = await make()
+      const b = await make()
+      const c = await make()
       const flood = Array.from({ length: 4_000 }, (_, index) => call(flooding, b, message('late', index), 60_000))
       await until('its share is running', () => b.running.length === 256)
       for (let index = 0; index < 50; index++) assert.deepEqual(await call(c, b, message('echo', index)), [index])
@@ -181,7 +188,8 @@ for (const [name, create] of forms) {
     })
 
     it('N9: a deadline ends the call on both the caller and the callee', async () => {
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       await call(a, b, message('echo'))
       await assert.rejects(call(a, b, message('hang'), 50), { name: 'DeadlineExceeded' })
       await until('the callee has given up', () => b.running.length === 0)
@@ -189,8 +197,10 @@ for (const [name, create] of forms) {
     })
 
     it('N9: a cancellation reaches a running call, and removes a waiting one', async () => {
-      const [a, b] = [await make(), await make({ concurrency: 1 })]
-      const [first, second] = [new AbortController(), new AbortController()]
+      const a = await make()
+      const b = await make({ concurrency: 1 })
+      const first = new AbortController()
+      const second = new AbortController()
       const running = call(a, b, message('hang', 1), 10_000, first.signal)
       await until('it runs', () => b.running.length === 1)
       const waiting = call(a, b, message('echo', 2), 10_000, second.signal)
@@ -205,7 +215,8 @@ for (const [name, create] of forms) {
     })
 
     it('N9: when the connection breaks, sent calls fail with OutcomeUnknown and unsent calls with Unavailable', async () => {
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       const payload = new Uint8Array(7 * 1024 * 1024)
       const request = message('late', payload)
       const sent = [call(a, b, request), call(a, b, request)]
@@ -220,7 +231,8 @@ for (const [name, create] of forms) {
     })
 
     it('N9: a peer that cannot be reached, or serves nothing, is Unavailable', async () => {
-      const [a, b] = [await make(), await make({}, false)]
+      const a = await make()
+      const b = await make({}, false)
       await assert.rejects(call(a, b, message('echo')), { name: 'Unavailable' })
       const addresses = b.network.addresses()
       await b.network.close()
@@ -249,7 +261,8 @@ for (const [name, create] of forms) {
     })
 
     it('an idle wire is closed, and is reopened on demand', async () => {
-      const [a, b] = [await make({ idleMs: 20 }), await make()]
+      const a = await make({ idleMs: 20 })
+      const b = await make()
       await call(a, b, message('echo'))
       a.network.disconnect(b.network.peer, 'not while it is used')
       await until('nothing holds the connection any more', () => {
@@ -260,7 +273,8 @@ for (const [name, create] of forms) {
     })
 
     it('N8: malformed frames, and calls beyond the window, end that wire only', async () => {
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       const held = call(a, b, message('late', 'honest'))
       await until('it runs', () => b.running.length === 1)
       const fields = [1, 'Echo', 1, 'late', 'one', 60_000, 0]

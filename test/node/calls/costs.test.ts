@@ -161,7 +161,8 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
     const number = fc.oneof(fc.nat(300), fc.integer({ min: 2 ** 40, max: 2 ** 40 + 5_000 }))
     fc.assert(
       fc.property(fc.array(number, { maxLength: 400 }), (ids) => {
-        const [found, expected] = [new InFlight<{ id: number }>(), new Map<number, { id: number }>()]
+        const found = new InFlight<{ id: number }>()
+        const expected = new Map<number, { id: number }>()
         for (const id of ids) {
           assert.equal(found.get(id), expected.get(id))
           const isKnown = expected.delete(id)
@@ -217,7 +218,8 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
 
   it('values are encoded in one shared buffer, and copied where they must outlive the next one', () => {
     assert.equal(encodeToScratch([1]).buffer, encodeToScratch([2]).buffer)
-    const [one, other] = [encode([1]), encode([2])]
+    const one = encode([1])
+    const other = encode([2])
     assert.deepEqual([decode(one), decode(other)], [[1], [2]])
     encodeToScratch(new Uint8Array(4 * 1024 * 1024))
     assert.ok(encodeToScratch([3]).buffer.byteLength <= 1024 * 1024, 'the largest value does not stay')
@@ -282,7 +284,9 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
       hook.disable()
       return promises
     }
-    const [none, one, five] = [await made(0), await made(1), await made(5)]
+    const none = await made(0)
+    const one = await made(1)
+    const five = await made(5)
     assert.ok(none <= 2, `${none} promises`)
     assert.ok(one <= 8 && (five - one) / 4 <= 3, `${one} promises with one, ${five} with five`)
   })

@@ -258,7 +258,9 @@ describe('upstart', function () {
   it('P10: leave keeps excluded members excluded, and refuses to sign a roster without a majority', async () => {
     const line = ['leave', MEMBERS[1]!, '--root', at('root.json'), '--peer', ADDRESS, '--sign', at('dora.key')]
     const [lost, other] = ['L', 'M'].map((letter) => MEMBERS[0]!.slice(0, -4) + letter.repeat(4)) as [string, string]
-    const [before, { rosters }, { left }] = [fleet.injected.length, fleet.status, fleet.status.peers[1]!]
+    const before = fleet.injected.length
+    const { rosters } = fleet.status
+    const { left } = fleet.status.peers[1]!
     fleet.status.peers[1]!.left = false
     fleet.status.rosters = [{ group: 'g', number: 4, members: [...MEMBERS, lost], excluded: [lost] }]
     await refused('Usage', ...line)

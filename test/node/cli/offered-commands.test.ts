@@ -138,7 +138,8 @@ describe('commands that messages suggest', () => {
   it('the remedy for every kind of wait is runnable, also without a group or a name', () => {
     const { status } = new FakeFleet()
     status.log.push({ ...status.log[0]!, version: 2, hash: '2'.repeat(64) })
-    const [pause, peer] = [status.pauses[0]!, status.peers[1]!]
+    const pause = status.pauses[0]!
+    const peer = status.peers[1]!
     for (const isNamed of [false, true]) {
       Object.assign(peer, { missed: true, group: isNamed ? 'shop' : null, name: isNamed ? 'web-2' : null })
       if (isNamed) Object.assign(pause, { of: { peer: peer.peer }, note: noteOfHold('') })

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { Bootstrap, type BootstrapInit, Dials } from '../../../node/daemon/joining/joining.ts'
 
-const [OLD, NEW] = ['/dns4/old/tcp/1/p2p/moved', '/ip4/127.0.0.1/tcp/2/p2p/moved']
+const OLD = '/dns4/old/tcp/1/p2p/moved'
+const NEW = '/ip4/127.0.0.1/tcp/2/p2p/moved'
 
 describe('the bootstrap address of a peer that has moved', () => {
   it('is not given as the cause of an outage, and is forgotten when the configuration changes', async () => {

@@ -81,10 +81,8 @@ describe('call metrics', () => {
     seconds(9, 20)
     assert.deepEqual(told, [])
     seconds(1, 20)
-    const [low, high] = [
-      (quiet: boolean) => ({ type: 'load', below: 5, quiet }),
-      (quiet: boolean) => ({ type: 'load', below: 50, quiet })
-    ]
+    const low = (quiet: boolean) => ({ type: 'load', below: 5, quiet })
+    const high = (quiet: boolean) => ({ type: 'load', below: 50, quiet })
     assert.deepEqual(told.splice(0), [low!(false), high!(true)])
     seconds(10, 4)
     assert.deepEqual(told, [], 'four a second are too near to five for one that was busy')
@@ -106,7 +104,8 @@ describe('failed calls in the record of a real peer', function () {
   const fleet = LiveFleet.ofEachTest()
 
   it('a neighbour receives the failure rates before and after an upgrade @long', async () => {
-    const [busy, other] = [await fleet.embed('busy', null), await fleet.embed('other', null)]
+    const busy = await fleet.embed('busy', null)
+    const other = await fleet.embed('other', null)
     const client = await fleet.client()
     await client.injectUpgrade(await fleet.pack('', await fleet.variant('v1', 'v1', [])))
     const seen = () => other.status().peers.find(({ peer }) => peer === busy.id)?.objects['IntSet']

@@ -10,7 +10,8 @@ import { canary, guard } from '../../../src/schedule/dsl.ts'
 import { OBJECT } from '../../src/overlay/lone-peer.ts'
 import { PeerNetwork } from '../../src/overlay/peer-network.ts'
 
-const [CANARY, FOLLOWER] = ['peerCanary', 'peerFollower']
+const CANARY = 'peerCanary'
+const FOLLOWER = 'peerFollower'
 const MINUTE_WINDOWS = 60_000 / WINDOW_MS
 
 class TwoPeers {

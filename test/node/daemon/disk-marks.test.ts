@@ -43,7 +43,8 @@ describe('an older copy of a data directory', () => {
   for (const isClockBack of [false, true])
     it(`a snapshot of a running peer is reported once, ${isClockBack ? 'with' : 'without'} its clock`, () => {
       const pair = begin()
-      const [copy, then] = [pair.disks['a']!, pair.now]
+      const copy = pair.disks['a']!
+      const then = pair.now
       pair.run().disks['a'] = copy
       if (isClockBack) pair.now = then
       assert.deepEqual(pair.start('a').start('b').run().start('a').run().reports, [copy.own.mark])
@@ -51,7 +52,9 @@ describe('an older copy of a data directory', () => {
 
   it('a snapshot is reported if its clock is corrected right after the start', () => {
     const pair = begin()
-    const [copy, then, present] = [pair.disks['a'], pair.now, pair.run().now]
+    const copy = pair.disks['a']
+    const then = pair.now
+    const present = pair.run().now
     pair.disks['a'] = copy
     pair.now = then + 20_000
     pair.start('a').now = present
@@ -60,7 +63,8 @@ describe('an older copy of a data directory', () => {
 
   it('restarts, a clock that is set back and an announced restore report nothing', () => {
     const pair = begin()
-    const [copy, idle] = [pair.disks['a'], pair.disks['b']!.own]
+    const copy = pair.disks['a']
+    const idle = pair.disks['b']!.own
     pair.start('a').run().disks['a'] = copy
     pair.start('a', pair.now).run().now -= 1e7
     assert.deepEqual(pair.start('a').run().reports, [])

@@ -169,7 +169,8 @@ describe('conversion while the object serves (SPEC H15)', function () {
   it('more changes than the object can list are drained while the store is converted @long', async () => {
     const following = transform.following!
     // Together, the keys of all rounds exceed the size limit of the object's change list.
-    const [rounds, rows] = [4, 9_000]
+    const rounds = 4
+    const rows = 9_000
     let left = 0
     const watched: typeof following = {
       ...following,

@@ -27,7 +27,8 @@ describe('a fork: two upgrades with the same parent, injected at different peers
     await atRight.injectUpgrade(v1)
     for (const peer of [left, right]) await until('v1 serves', () => allAt(peer.status(), 'IntSet', 1, 1))
 
-    const [a, b] = [await waiting('one'), await waiting('another')]
+    const a = await waiting('one')
+    const b = await waiting('another')
     await atLeft.injectUpgrade(a)
     await atRight.injectUpgrade(b)
     await assert.rejects(atLeft.injectUpgrade(b), { name: 'StaleParent' })

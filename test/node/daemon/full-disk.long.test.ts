@@ -16,7 +16,8 @@ describe('a peer whose disk stays full (SPEC D40)', function () {
       symlinkSync(disk.directory, join(fleet.directory, 'full'))
       const other = await fleet.spawn('other', 'g0')
       const full = await fleet.spawn('full', 'g1')
-      const [atOther, atFull] = [await fleet.client(other.addresses), await fleet.client(full.addresses)]
+      const atOther = await fleet.client(other.addresses)
+      const atFull = await fleet.client(full.addresses)
       await fleet.rosters(atOther, 2)
       await atOther.injectUpgrade(await fleet.pack('', await fleet.variant('v1', 'v1', [])))
       await until('version 1 runs', async () => allAt(await atOther.status(), 'IntSet', 1, 2))

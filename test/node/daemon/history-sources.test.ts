@@ -49,7 +49,8 @@ describe('what a peer publishes for the history', () => {
   })
 
   it('traffic that has stopped stays stopped across a restart, until a client comes', () => {
-    let [watches, now] = [new FlowWatches(), 0]
+    let watches = new FlowWatches()
+    let now = 0
     const poll = (requests: number) => {
       now += 10_000
       return watches.poll(new Map([['proxy', requests]]), now).get('proxy')

@@ -51,7 +51,8 @@ describe('how a peer joins its fleet (SPEC W7)', function () {
     let peer = await begin('joiner', bootstrap)
     const bootstrapProblems = () => peer.status().problems?.filter(({ source }) => source === 'bootstrap') ?? []
     await until('both are tried', () => bootstrapProblems().length === 2)
-    const [problems, { joined }] = [bootstrapProblems(), peer.status()]
+    const problems = bootstrapProblems()
+    const { joined } = peer.status()
     assert.deepEqual(
       problems.map(({ source, value, grade }) => [source, value, grade]),
       bootstrap.map((address) => ['bootstrap', address, 'bad'])

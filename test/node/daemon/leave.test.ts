@@ -26,7 +26,9 @@ describe('upstart leave (real processes, SPEC O12, P11)', function () {
     const key = join(fleet.directory, 'operator.key')
     const pem = privateKeyFromSeed(OPERATOR_SEED).export({ format: 'pem', type: 'pkcs8' }) as string
     await writeFile(key, pem, { mode: 0o600 })
-    const [first] = [await fleet.spawn('p0'), await fleet.spawn('p1'), await fleet.spawn('p2')]
+    const first = await fleet.spawn('p0')
+    await fleet.spawn('p1')
+    await fleet.spawn('p2')
     const leaver = fleet.daemons[2]!
     const client = await fleet.client(first.addresses)
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'v1')))

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { ListenerUse } from '../../../node/daemon/reports/listener-use.ts'
 
 const HOUR_MS = 3_600_000
-const [OLD, NEW] = ['Cart@1=127.0.0.1:8001', 'Cart@2=unix:/run/cart']
+const OLD = 'Cart@1=127.0.0.1:8001'
+const NEW = 'Cart@2=unix:/run/cart'
 const CONFIGURED = { proxy: [OLD], gateway: [NEW] }
 
 describe('the use of listeners', () => {

@@ -9,7 +9,8 @@ describe('locks taken by programs on a peer’s host (real peers)', function () 
   const fleet = LiveFleet.ofEachTest()
 
   it('a lock blocks the upgrade of its peer until it is released, and other hosts cannot take one', async () => {
-    const [held, free] = [await fleet.embed('held', null), await fleet.embed('free', null)]
+    const held = await fleet.embed('held', null)
+    const free = await fleet.embed('free', null)
     const client = await fleet.client()
     const object = (peer: typeof held) => peer.status().objects['IntSet']
     await client.injectUpgrade(await fleet.pack('', await fleet.variant('v1', 'v1', [])))

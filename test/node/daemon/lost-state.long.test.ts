@@ -164,7 +164,8 @@ describe('lost state (SPEC D44; real peers)', function () {
   })
 
   it('D34, D35: the remedy for a damaged database restores the service, which then upgrades again', async () => {
-    const [good, saved] = [join(fleet.directory, `backup-${backups}`), peer.written]
+    const good = join(fleet.directory, `backup-${backups}`)
+    const saved = peer.written
     const next = await peer.packNext()
     await peer.upgrade(next)
     await write()

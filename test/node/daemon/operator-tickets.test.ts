@@ -8,7 +8,8 @@ const isValid = () => true
 
 describe('the tickets of operators that a peer has seen', () => {
   it('once one peer has seen a renewal, all peers stop announcing the old ticket', () => {
-    const [a, b] = [new OperatorTickets([old]), new OperatorTickets([renewed])]
+    const a = new OperatorTickets([old])
+    const b = new OperatorTickets([renewed])
     assert.deepEqual([a.update([], isValid, 0), b.update([], isValid, 0)], [[old], []])
     assert.deepEqual(b.update([old], isValid, 0), [renewed])
     assert.deepEqual(new OperatorTickets([]).mergeWith([old, renewed]), [renewed])

@@ -214,7 +214,8 @@ describe("a peer's own annex", () => {
   })
 
   it('a small change in free space does not change the grade of a disk', () => {
-    const [mib, all] = [2 ** 20, 2 ** 40]
+    const mib = 2 ** 20
+    const all = 2 ** 40
     assert.equal(roomGrade(300 * mib, all), 'poor')
     assert.equal(roomGrade(300 * mib, all, 'poor'), 'poor')
     assert.equal(roomGrade(300 * mib, all, 'bad'), 'bad')

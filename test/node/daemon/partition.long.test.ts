@@ -54,7 +54,8 @@ describe('a partition of real peers (network namespaces)', function () {
   it('P1, P8, O2: both halves of six peers stay safe and keep answering, even in a one-way partition; after it heals, all reach one version, one member of a group at a time', async () => {
     const [here, there] = network!.sides
     const root = join(fleet.directory, 'root.json')
-    const [a, b] = [network!.client(here, root), network!.client(there, root)]
+    const a = network!.client(here, root)
+    const b = network!.client(there, root)
     const begin = (name: string, client: NamespaceClient, group: string, bootstrap: string[]) => {
       const listen = [`/ip4/${(client === a ? here : there).address}/tcp/0`]
       return client.start({ data: join(fleet.directory, name), group, bootstrap, listen, mdns: false })
@@ -71,7 +72,8 @@ describe('a partition of real peers (network namespaces)', function () {
     const oneThere = await start('one', b, 2)
     const whole = await start('whole', a, 3)
     const side = { here: [...oneHere, ...whole], there: oneThere }
-    const [v1, v2] = [await fleet.pack('', join(FIXTURES, 'v1')), await fleet.pack('', join(FIXTURES, 'rolling'))]
+    const v1 = await fleet.pack('', join(FIXTURES, 'v1'))
+    const v2 = await fleet.pack('', join(FIXTURES, 'rolling'))
     const all = (version: number, client: NamespaceClient) =>
       until(
         `all run version ${version}`,

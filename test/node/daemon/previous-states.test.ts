@@ -23,7 +23,9 @@ import {
 const HOUR_MS = 3_600_000
 
 describe('the state from before a migration', () => {
-  let [data, now, free] = ['', 0, 0]
+  let data = ''
+  let now = 0
+  let free = 0
   /** How far the wall clock is ahead of the monotonic clock. */
   let jumpMs = 0
   let published: number[] = []

@@ -73,7 +73,8 @@ describe('a private fleet (real libp2p)', function () {
   })
 
   it('a job on the host takes a lock without a ticket', async () => {
-    const [data, root] = [join(fleet.directory, 'p0'), join(fleet.directory, 'root.json')]
+    const data = join(fleet.directory, 'p0')
+    const root = join(fleet.directory, 'root.json')
     const where = ['--data', data, '--root', root, '--peer', peers[0]!.addresses()[0]!]
     const connect = (bytes: Uint8Array, addresses: readonly string[]) => createClient({ root: bytes, peers: addresses })
     const { code, out } = await runUpstart(['lock', '--reason', 'a backup', '--for', '1h', ...where], connect)

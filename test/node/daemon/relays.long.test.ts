@@ -9,7 +9,8 @@ import { allAt, type Daemon, LiveFleet, until } from '../../harness/fleet.ts'
 import { FrozenRelease, releases } from '../../harness/frozen-release.ts'
 import { type Host, HostNetwork, NamespaceClient } from '../../harness/host-network.ts'
 
-const [HUB, EARLIER] = ['198.51.100.1', '198.51.100.2']
+const HUB = '198.51.100.1'
+const EARLIER = '198.51.100.2'
 
 describe('two members of a group in an open fleet, behind routers (network namespaces)', function () {
   this.timeout(180_000)

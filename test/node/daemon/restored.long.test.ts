@@ -41,7 +41,8 @@ describe('a data directory restored from an older copy (real processes, SPEC P12
     await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'v1')))
     await fleet.rosters(client, 3)
     await upgraded(client, 1)
-    const [data, copy] = [join(fleet.directory, 'p2'), join(fleet.directory, 'copy')]
+    const data = join(fleet.directory, 'p2')
+    const copy = join(fleet.directory, 'copy')
     await cp(data, copy, { recursive: true, filter: (path) => !path.endsWith('.sock') })
 
     await client.injectUpgrade(await fleet.pack('', await fleet.variant('second', 'trivial', [ROLLING])))

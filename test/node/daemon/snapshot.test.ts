@@ -29,7 +29,8 @@ describe('a snapshot of a serving object @long', () => {
   beforeEach(async () => {
     place = new Place()
     host = new ProcessHost({ directory: join(place.directory, 'host'), sandbox: 'none', compiledDirectory })
-    const [from, to] = [place.attempt(1), place.attempt(2)]
+    const from = place.attempt(1)
+    const to = place.attempt(2)
     const process = await serve(1)
     init = { host, data: place.directory, object: 'object', process, from, to, atMostMs: 20_000, log: () => undefined }
   })

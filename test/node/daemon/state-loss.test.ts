@@ -82,7 +82,8 @@ describe('deleted files of a state (SPEC D44)', () => {
   })
 
   it('D44: a return that stops halfway follows no symlink, and the next peer completes it', async () => {
-    const [loss, first] = [create(), openAndDelete('first')]
+    const loss = create()
+    const first = openAndDelete('first')
     openAndDelete('below/second')
     await review(loss)
     fs.writeSync(first, ' and late')

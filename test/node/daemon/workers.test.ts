@@ -54,7 +54,8 @@ describe('the workers of one application', () => {
     return new Workers({
       labels: { clock: 'there' },
       launch: async (launch) => {
-        const [command, exit] = [new FakeCommand(), exits.shift()]
+        const command = new FakeCommand()
+        const exit = exits.shift()
         launched.push({ ...launch, command })
         if (exit instanceof Error) throw exit
         if (exit !== undefined) command.exit(exit)

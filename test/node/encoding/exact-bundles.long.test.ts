@@ -97,7 +97,8 @@ describe('values that the store would change', function () {
     const fleet = await LiveFleet.create()
     try {
       const { pack } = await releasedModule(directory, '0.1.0-a511d902', 'authoring/pack/pack.js')
-      const [out, signers] = [join(fleet.directory, 'v1.upgrade'), fleet.keys.release.slice(0, 2)]
+      const out = join(fleet.directory, 'v1.upgrade')
+      const signers = fleet.keys.release.slice(0, 2)
       await pack({ source: sources[0], fleet: fleet.keys.trust.fleet, parents: [], expiresMs: FAR, out, signers })
       const { stderr } = await fleet.spawn('p0')
       const client = await fleet.client()

@@ -36,7 +36,8 @@ describe('file calls', () => {
   }
 
   it("H8: without koffi, Node's own functions preserve attributes and holes @long", () => {
-    const [from, to] = [join(place, 'from'), join(place, 'to')]
+    const from = join(place, 'from')
+    const to = join(place, 'to')
     mkdirSync(from)
     const tree = new RandomTree(from, new Generator(7))
     tree.grow(60)
@@ -48,7 +49,8 @@ describe('file calls', () => {
   })
 
   it('H8: without koffi, the holes of a long file are neither read nor written', () => {
-    const [from, to] = [join(place, 'long'), join(place, 'copy')]
+    const from = join(place, 'long')
+    const to = join(place, 'copy')
     const file = openSync(from, 'w')
     writeSync(file, 'begin')
     // Reading a file of this size would take hours.
@@ -62,7 +64,8 @@ describe('file calls', () => {
   })
 
   it('H8: if Node lacks those functions too, the result lists what was not preserved', () => {
-    const [from, to] = [join(place, 'from'), join(place, 'to')]
+    const from = join(place, 'from')
+    const to = join(place, 'to')
     mkdirSync(from)
     const said = copyWithoutKoffi(from, to, '--no-experimental-ffi')
     assert.match(said, /could not preserve extended attributes and access lists \(ACL\)/)

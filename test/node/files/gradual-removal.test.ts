@@ -20,7 +20,9 @@ const STEP = 64 * 1024
 const CONTENTS = randomBytes(4 * STEP)
 
 describe('the gradual removal of a tree', () => {
-  let [directory, tree, large] = ['', '', '']
+  let directory = ''
+  let tree = ''
+  let large = ''
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), 'removal-'))
     tree = join(directory, 'tree')
@@ -45,7 +47,8 @@ describe('the gradual removal of a tree', () => {
   })
 
   it('leaves files intact that are linked from outside of the tree, or that a symlink points to', async () => {
-    const [linked, outside] = [join(directory, 'linked'), join(directory, 'outside')]
+    const linked = join(directory, 'linked')
+    const outside = join(directory, 'outside')
     linkSync(large, linked)
     mkdirSync(outside)
     writeFileSync(join(outside, 'file'), CONTENTS)

@@ -49,7 +49,8 @@ describe('mirror', () => {
     const disk = quotaDisk(200)
     if (disk === undefined) return this.skip() // lacks: btrfs-progs and the right to mount
     try {
-      const [file, copy] = [join(disk.directory, 'file'), join(disk.directory, 'copy')]
+      const file = join(disk.directory, 'file')
+      const copy = join(disk.directory, 'copy')
       writeFileSync(file, randomBytes(10_000_000))
       for (const head of ['one', 'two']) {
         writeFileSync(file, head, { flag: 'r+' })
@@ -87,7 +88,8 @@ describe('mirror', () => {
       }
     })()
     const copy = () => new Pass({ copied }).copy(from, to)
-    const [source, target] = [join(from, 'notes/b'), join(to, 'notes/b')]
+    const source = join(from, 'notes/b')
+    const target = join(to, 'notes/b')
     // Wait, because a file that was just written could change again without getting a new timestamp.
     while (Date.now() - statSync(source).ctimeMs < 100);
     await copy()
@@ -140,7 +142,8 @@ describe('mirror', () => {
   })
 
   it('a database is copied with its log, and a stale log is removed', async () => {
-    const [database, copy] = [join(from, 'notes.db'), join(to, 'data/notes.db')]
+    const database = join(from, 'notes.db')
+    const copy = join(to, 'data/notes.db')
     for (const end of ['', '-wal', '-shm']) writeFileSync(database + end, `main${end}`)
     const pairs = () => withCompanions({ from: database, to: copy })
     await mirror(pairs())
@@ -286,7 +289,8 @@ describe('mirror', () => {
 
   it('H8: a file is read again if its second ended only during the sync', () => {
     const status = { ...statSync(join(from, 'notes/b')), ctimeMs: 5000 } as Stats
-    const [{ now }, { fsyncSync }] = [Date, fs]
+    const { now } = Date
+    const { fsyncSync } = fs
     const copied = new CopiedFiles()
     Date.now = () => 5500
     fs.fsyncSync = () => {
@@ -306,7 +310,8 @@ describe('mirror', () => {
 
   it('H8: a file whose copy has failed does not count as copied', async () => {
     const copied = new CopiedFiles()
-    const [source, copy] = [statSync(join(from, 'notes/a')), statSync(join(from, 'notes/b'))]
+    const source = statSync(join(from, 'notes/a'))
+    const copy = statSync(join(from, 'notes/b'))
     source.ctimeMs = 1.5
     copied.note('a', source)
     copied.noteCopy('a', copy)

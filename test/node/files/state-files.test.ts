@@ -24,7 +24,9 @@ import { InlineHost } from '../../harness/inline-host.ts'
 import { caller, links, Place, World } from '../host/fixture.ts'
 
 /** Three distinct timestamps in the distant past, in seconds. */
-const [OLD, OLDER, OLDEST] = [1_500_000_000.25, 1_400_000_000.5, 1_300_000_000.75]
+const OLD = 1_500_000_000.25
+const OLDER = 1_400_000_000.5
+const OLDEST = 1_300_000_000.75
 const timeOf = (path: string): number => lstatSync(path).mtimeMs / 1000
 const modeOf = (path: string): number => statSync(path).mode & 0o7777
 
@@ -72,7 +74,8 @@ describe('host: copies of state', () => {
   })
 
   it('the packages of a program are neither copied nor counted, but a state file with the same name is', async () => {
-    const [packages, own] = [packagesIn(from), join(from, 'files/object/object.packed')]
+    const packages = packagesIn(from)
+    const own = join(from, 'files/object/object.packed')
     for (const directory of [packages, own]) {
       mkdirSync(directory, { recursive: true })
       writeFileSync(join(directory, 'file'), Buffer.alloc(100_000, 1))
@@ -120,7 +123,8 @@ describe('host: copies of state', () => {
   })
 
   it('H8 a leftover socket does not stop an upgrade and is reported once; adopted files keep their timestamps', async () => {
-    const [host, world] = [new InlineHost(), new World()]
+    const host = new InlineHost()
+    const world = new World()
     const object = await host.warm(place.plan(1, links.register), world)
     await object.start()
     object.serve()

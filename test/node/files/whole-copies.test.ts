@@ -73,7 +73,8 @@ describe('complete copies', () => {
 
   for (let seed = 1; seed <= 6; seed++) {
     it(`a changing tree is copied completely in both directions (seed ${seed})${seed === 1 ? '' : ' @long'}`, async () => {
-      const [from, to] = [at('from'), at('to')]
+      const from = at('from')
+      const to = at('to')
       const tree = makeTree(from, seed)
       const copied = seed % 2 === 0 ? new CopiedFiles() : undefined
       const moves = [{ from, to }]
@@ -88,7 +89,8 @@ describe('complete copies', () => {
   }
 
   it('a copy that was interrupted before any of its steps is completed by the next one @long', async () => {
-    const [from, to] = [at('from'), at('to')]
+    const from = at('from')
+    const to = at('to')
     const tree = new RandomTree(from, new Generator(3))
     mkdirSync(from)
     tree.grow(12)
@@ -131,7 +133,8 @@ describe('complete copies', () => {
   })
 
   it("H8: paths that exceed the system's length limit are copied, checked, measured and removed", async () => {
-    const [from, backup] = [at('from'), at('backup')]
+    const from = at('from')
+    const backup = at('backup')
     for (const path of [from, backup]) mkdirSync(path)
     const made =
       'for i in $(seq 25); do mkdir $0 && cd -P $0 || exit 1; done 2> /dev/null; echo text > first && ln first second'
@@ -171,7 +174,8 @@ describe('complete copies', () => {
 
   it('H8: owners and ACLs that a sandbox cannot see are applied from outside', async function () {
     if (process.getuid?.() !== 0) this.skip() // lacks: root, who alone can give files away
-    const [from, to] = [at('from'), at('to')]
+    const from = at('from')
+    const to = at('to')
     makeTree(from, 8)
     await mirror([{ from, to }], { moves: [{ from, to }] })
     const wanted = describeTree(to)
@@ -184,7 +188,8 @@ describe('complete copies', () => {
   })
 
   it('H8: an upgrade without a transform has all files of the old version', async () => {
-    const [old, next] = [at('1'), at('2')]
+    const old = at('1')
+    const next = at('2')
     new ObjectState(old).close()
     makeTree(join(old, 'files/object'), 7)
     const plan = {

@@ -26,7 +26,8 @@ describe('an atomic file write', () => {
   const text = Buffer.from('new')
 
   it('keeps the permissions of the replaced file, and symlinks to it', async () => {
-    const [file, link] = [join(directory, 'file'), join(directory, 'link')]
+    const file = join(directory, 'file')
+    const link = join(directory, 'link')
     writeFileSync(file, 'old')
     chmodSync(file, 0o640)
     symlinkSync('file', link)
@@ -69,7 +70,8 @@ describe('an atomic file write', () => {
   })
 
   it('does not follow a symlink at its temporary name', async () => {
-    const [file, other] = [join(directory, 'file'), join(directory, 'other')]
+    const file = join(directory, 'file')
+    const other = join(directory, 'other')
     writeFileSync(other, 'kept')
     symlinkSync(other, `${file}.partial`)
     await writeWhole(file, text)

@@ -19,7 +19,8 @@ describe('the archive for hosts', function () {
   it('has exactly the locked packages and the locked node, and is reproducible', async function () {
     // A frozen package keeps this test from building in the clone, which other tests use at the same time.
     const packageFile = join(ROOT, 'test/fixtures/releases/0.1.0-a511d902/package.tgz')
-    const [first, second] = [join(directory, 'first.tar.gz'), join(directory, 'second.tar.gz')]
+    const first = join(directory, 'first.tar.gz')
+    const second = join(directory, 'second.tar.gz')
     try {
       for (const out of [first, second])
         await buildHostArchive({ out, architecture: 'x64', packageFile, say: () => undefined })

@@ -59,7 +59,8 @@ describe("the queue of calls for an object's process", () => {
   it('under twofold and tenfold overload, throughput stays near capacity and the excess is Unavailable', async () => {
     for (const times of [2, 10]) {
       const one = new Load()
-      const [msPerCall, steps] = [5, 2_000]
+      const msPerCall = 5
+      const steps = 2_000
       for (let step = 0; step < steps; step++) {
         for (let count = 0; count < times; count++) one.offer('', 'a', 1_000)
         await one.pass(msPerCall, msPerCall)
@@ -125,7 +126,8 @@ describe("the queue of calls for an object's process", () => {
 
   it('a process that starts calls in batches keeps receiving large batches', async () => {
     // The process behaves as if it were waiting for its disk, so a batch takes the same time whatever its size.
-    const [cycleMs, cycles] = [300, 400]
+    const cycleMs = 300
+    const cycles = 400
     let given = 0
     let done = 0
     const offer = () => {

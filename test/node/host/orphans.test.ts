@@ -34,7 +34,9 @@ describe('processes left behind by a hosted process', () => {
   })
 
   it('H5 are found after PIDs have wrapped around, however many PIDs in use were skipped', () => {
-    const [highest, reserved, alive] = [32_768, 300, 5_000]
+    const highest = 32_768
+    const reserved = 300
+    const alive = 5_000
     const since = { pid: highest - 3, started: 1_000_000, alive }
     // The lowest PIDs belong to processes that were already running.
     const isUsed = (pid: number): boolean => pid < reserved + alive

@@ -23,7 +23,9 @@ describe('host, resource limits', () => {
     fc.assert(
       fc.property(fc.double({ min: 0.1, max: 4, noNaN: true }), bursts, (part, used) => {
         const allowance = new CpuAllowance(part)
-        let [usedMs, passedMs, stopMs] = [0, 0, 0]
+        let usedMs = 0
+        let passedMs = 0
+        let stopMs = 0
         for (const burst of used) {
           passedMs += 50 + stopMs
           // The process may exceed its share by one burst before the next poll.

@@ -126,7 +126,8 @@ export default class { write() { try { writeFileSync('/db', 'x'); return 'writte
     writeFileSync(at('etc/hosts'), '127.0.0.2 member')
     writeFileSync(at('etc/db.env'), 'PASSWORD=secret')
     etc.update()
-    const [online, offline] = [startShell({ network: true, readable: ['/etc/hosts'] }), startShell()]
+    const online = startShell({ network: true, readable: ['/etc/hosts'] })
+    const offline = startShell()
     assert.equal(await online.run('cat /etc/hosts'), '127.0.0.2 member')
     writeFileSync(at('etc/hosts.new'), '127.0.0.3 member')
     renameSync(at('etc/hosts.new'), at('etc/hosts'))
@@ -155,7 +156,8 @@ export default class { write() { try { writeFileSync('/db', 'x'); return 'writte
 
   it("H9 a server reads the memory limit of the peer's control group", async function () {
     const groups = readFileSync('/proc/self/cgroup', 'utf8')
-    const [first, second] = [/^\d+:memory:(.*)$/m.exec(groups)?.[1], /^0::(.*)$/m.exec(groups)?.[1]]
+    const first = /^\d+:memory:(.*)$/m.exec(groups)?.[1]
+    const second = /^0::(.*)$/m.exec(groups)?.[1]
     const [top, name] =
       first === undefined ? ['/sys/fs/cgroup', 'memory.max'] : ['/sys/fs/cgroup/memory', 'memory.limit_in_bytes']
     const own = join(top, first ?? second ?? '', name)

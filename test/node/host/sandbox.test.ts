@@ -111,7 +111,8 @@ describe('host, sandbox', () => {
   it('H11 code gets the access that its upgrade needs and the operator allows, and nothing else', async function () {
     if (bwrap === null) this.skip() // lacks: bubblewrap
     const place = new Place()
-    const [asked, other] = [join(place.directory, 'asked'), join(place.directory, 'other')]
+    const asked = join(place.directory, 'asked')
+    const other = join(place.directory, 'other')
     for (const directory of [asked, other]) {
       mkdirSync(directory)
       writeFileSync(join(directory, 'file'), '')

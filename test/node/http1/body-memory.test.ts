@@ -11,7 +11,8 @@ import { HttpSimulation } from '../../../node/library/program/http.ts'
 import { ReusedConnections } from '../../../node/library/program/reused-connections.ts'
 import type { Value } from '../../../src/index.ts'
 
-const [MIB, CLIENTS] = [1024 * 1024, 200]
+const MIB = 1024 * 1024
+const CLIENTS = 200
 const PIECE = Buffer.alloc(64 * 1024)
 
 class Past extends HttpSimulation {

@@ -141,7 +141,8 @@ describe('tunnelled requests and responses', () => {
     const answers: Record<string, unknown>[] = []
     class Read extends HttpSimulation {
       async fetch(request: Request): Promise<Response> {
-        const [one, two] = [await this.next(new Request(request)), await this.next(new Request(request.url))]
+        const one = await this.next(new Request(request))
+        const two = await this.next(new Request(request.url))
         const copy = one.clone()
         answers.push({
           is: one instanceof Response,

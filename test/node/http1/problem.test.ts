@@ -39,7 +39,8 @@ describe('problem details', () => {
       const called = { class: 'Value', version: 1, method: 'get' }
       return (await performCall(called, async () => null, asked as Parameters<typeof performCall>[2], cbor)).type
     }
-    const [CBOR, JSON_TYPE] = ['application/cbor', 'application/json']
+    const CBOR = 'application/cbor'
+    const JSON_TYPE = 'application/json'
     for (const accept of [CBOR, `${CBOR}, */*`, `${JSON_TYPE};q=0.5, Application/CBOR`])
       assert.equal(await typeFor(accept), CBOR, accept)
     for (const accept of [undefined, '*/*', `${JSON_TYPE}, ${CBOR};q=0.5`, `${CBOR};q=0, */*`])

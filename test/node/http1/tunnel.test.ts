@@ -6,7 +6,8 @@ import { MIN_PIECE_BYTES, waitingBytes } from '../../../node/http1/body-memory.t
 import { forward, HttpTunnels, type Step } from '../../../node/http1/tunnel.ts'
 import { answerOf, bodyOf } from '../../../node/library/program/http.ts'
 
-const [POST, NOTHING] = [{ method: 'POST', path: '/', headers: [] }, new Uint8Array()]
+const POST = { method: 'POST', path: '/', headers: [] }
+const NOTHING = new Uint8Array()
 const textOf = (bytes: Uint8Array) => new TextDecoder().decode(bytes)
 /** Creates the receiving end of the tunnel for a service that is implemented by `fetch`. */
 const tunnels = (fetch: (request: Request) => Promise<Response>) => new HttpTunnels('me', answerOf(fetch))
@@ -58,7 +59,8 @@ describe('HTTP tunnelled through calls', () => {
         ? new Response(events, { headers: { 'content-type': 'text/event-stream' } })
         : new Response(body)
     )
-    const [head, body] = [{ method: 'POST', headers: [] }, new Uint8Array(5)]
+    const head = { method: 'POST', headers: [] }
+    const body = new Uint8Array(5)
     await exchanges.receive({
       step: 'open',
       id: 'events',
@@ -128,7 +130,8 @@ describe('HTTP tunnelled through calls', () => {
       const answer = exchanges.receive({ step: 'open', id, ...POST, body: new Uint8Array(3), more: true })
       return answer.then((opened) => textOf((opened as unknown as BodyChunk).body)).catch((error: Error) => error.name)
     }
-    const [still, moving] = [begun('still'), begun('moving')]
+    const still = begun('still')
+    const moving = begun('moving')
     await pass(30)
     const drained = exchanges.receive({ step: 'drain' })
     for (let piece = 0; piece < 5; piece++) {

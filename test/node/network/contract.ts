@@ -97,7 +97,8 @@ export function networkContract(form: Form): void {
     })
 
     it('N1: each peer reports a connection once, however often and from which side they connect', async () => {
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       assert.ok(a.network.addresses().every((address) => address.endsWith(`/p2p/${a.network.peer}`)))
       await Promise.all([join(a, b), join(b, a), join(a, b)])
       await meet(a, b)
@@ -107,7 +108,9 @@ export function networkContract(form: Form): void {
     })
 
     it('N1: an absent peer, the peer itself and a peer of another fleet are refused by name', async () => {
-      const [a, b, stranger] = [await make(), await make(), await make(OTHER_FLEET)]
+      const a = await make()
+      const b = await make()
+      const stranger = await make(OTHER_FLEET)
       await assert.rejects(join(a, stranger), { name: 'WrongFleet' })
       assert.deepEqual(a.connected, [])
       await assert.rejects(a.network.connect(b.network.peer, []), { name: 'Unreachable' })
@@ -118,7 +121,8 @@ export function networkContract(form: Form): void {
     })
 
     it('messages arrive whole and in order, both ways, and pieces after those that were sent meanwhile', async () => {
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       await meet(a, b)
       const large = randomBytes(4 * 1024 * 1024)
       const sent: Message[] = [want(0), want(1), piece(2, large), want(3), piece(4, large), want(5)]
@@ -165,7 +169,8 @@ export function networkContract(form: Form): void {
     })
 
     it('both peers report a broken connection once, and can connect again', async () => {
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       await meet(a, b)
       form.cut(a.network, b.network)
       await until('both are told', () => a.disconnected.length === 1 && b.disconnected.length === 1)
@@ -178,7 +183,8 @@ export function networkContract(form: Form): void {
     })
 
     it('a disconnect gives its reason here and ends the session there', async () => {
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       await meet(a, b)
       a.network.send(b.network.peer, want(6))
       await until('the session works', () => b.messages.length === 1)
@@ -190,7 +196,8 @@ export function networkContract(form: Form): void {
     })
 
     it('a disconnect without blame leaves the connection to the calls that use it; with blame it does not', async () => {
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       await b.network.serve('call', (wire) =>
         wire.listen({ data: (chunk) => void wire.send(chunk), closed: () => undefined })
       )
@@ -219,7 +226,8 @@ export function networkContract(form: Form): void {
         ['an index beyond the bound', frame(encode(want(1_000_000)), 1000)],
         ['oversize', Uint8Array.from([0x7f, 0, 0, 0])]
       ]
-      const [a, honest] = [await make(), await make()]
+      const a = await make()
+      const honest = await make()
       await meet(honest, a)
       for (const [what, bytes] of wrong) {
         const evil = await make()
@@ -236,7 +244,10 @@ export function networkContract(form: Form): void {
     })
 
     it('N5: a message that is published before there is a subscriber, or over a chain of peers, reaches every peer once', async () => {
-      const [alone, b, c, d] = [await make(), await make(), await make(), await make()]
+      const alone = await make()
+      const b = await make()
+      const c = await make()
+      const d = await make()
       alone.network.publish('entry', Buffer.from('alone'))
       await meet(b, c)
       await meet(c, d)
@@ -254,7 +265,9 @@ export function networkContract(form: Form): void {
     })
 
     it('N5: a message that does not verify is not forwarded, and its sender is disconnected', async () => {
-      const [evil, a, b] = [await make(), await make(), await make()]
+      const evil = await make()
+      const a = await make()
+      const b = await make()
       await meet(evil, a)
       await meet(a, b)
       await gossiping(evil, b)
@@ -269,7 +282,8 @@ export function networkContract(form: Form): void {
     })
 
     it('a wire that is paused after each chunk, and resumed later, delivers everything', async () => {
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       let taken = 0
       let rest: NodeJS.Timeout | undefined
       await b.network.serve('call', (wire) => {
@@ -287,7 +301,8 @@ export function networkContract(form: Form): void {
       const wire = await a.network.wire(b.network.peer, b.network.addresses(), 'call')
       let drained = (): void => undefined
       wire.listen({ data: () => undefined, drained: () => drained(), closed: () => undefined })
-      const [chunk, count] = [new Uint8Array(1024 * 1024), 24]
+      const chunk = new Uint8Array(1024 * 1024)
+      const count = 24
       for (let sent = 0; sent < count; sent++) {
         const next = new Promise<void>((resolve) => {
           drained = resolve
@@ -298,7 +313,8 @@ export function networkContract(form: Form): void {
     })
 
     it('other protocols have wires of their own; a protocol that is not served is refused', async () => {
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       const wires: Wire[] = []
       await b.network.serve('call', (wire) => void wires.push(wire))
       await assert.rejects(a.network.wire(b.network.peer, b.network.addresses(), 'nothing'), { name: 'WrongFleet' })
@@ -325,7 +341,8 @@ export function networkContract(form: Form): void {
         return verdict.promise
       }
       for (const isTaken of verdicts) {
-        const [a, b] = [await make(), await make(FLEET, { entered })]
+        const a = await make()
+        const b = await make(FLEET, { entered })
         await join(a, b)
         a.network.send(b.network.peer, want(0))
         a.network.send(b.network.peer, want(1))
@@ -342,11 +359,9 @@ export function networkContract(form: Form): void {
 
     it('I8: a withdrawn network has no sessions; connections of callers are closed, other protocols continue', async () => {
       const entered: string[] = []
-      const [a, b, c] = [
-        await make(),
-        await make(FLEET, { entered: (wire) => void entered.push(wire.peer) }),
-        await make()
-      ]
+      const a = await make()
+      const b = await make(FLEET, { entered: (wire) => void entered.push(wire.peer) })
+      const c = await make()
       for (const name of ['call', 'control'])
         await a.network.serve(name, (wire) => wire.listen({ data: () => undefined, closed: () => undefined }))
       await meet(a, b)
@@ -365,7 +380,8 @@ export function networkContract(form: Form): void {
     })
 
     it('a second wire on the same connection leads to the same process', async () => {
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       const accepted: Wire[] = []
       const returned: Wire[] = []
       await b.network.serve('call', (wire) => void accepted.push(wire))

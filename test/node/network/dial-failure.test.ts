@@ -8,7 +8,8 @@ import { loadPeerKey } from '../../../node/keys/peer-key.ts'
 import { type DialCause, type FailedAddress, failedAddresses, mostTelling } from '../../../node/network/dial-failure.ts'
 import { createNetwork, type Network } from '../../../node/network/network.ts'
 
-const [FLEET, OTHER_FLEET] = ['a'.repeat(64), 'b'.repeat(64)]
+const FLEET = 'a'.repeat(64)
+const OTHER_FLEET = 'b'.repeat(64)
 
 describe('why a dial fails', function () {
   this.timeout(30_000)
@@ -58,7 +59,9 @@ describe('why a dial fails', function () {
   }
 
   it('distinguishes a wrong peer, a wrong fleet, another service, a closed port and an unknown name', async () => {
-    const [own, other, stranger] = [await open(FLEET), await open(FLEET), await open(OTHER_FLEET)]
+    const own = await open(FLEET)
+    const other = await open(FLEET)
+    const stranger = await open(OTHER_FLEET)
     const closing = await serve((socket) => socket.end())
     const cases: [cause: DialCause, address: string, text: RegExp, peer?: string][] = [
       ['other-peer', placeOf(other), /12D3\w+.* 127\.0\.0\.1 port \d+$/],

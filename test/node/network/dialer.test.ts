@@ -118,7 +118,8 @@ describe('network: dialling', () => {
   })
 
   it('an abort ends the dial only when nothing else waits for it', async () => {
-    const [one, other] = [new AbortController(), new AbortController()]
+    const one = new AbortController()
+    const other = new AbortController()
     const dials = [dial(2, one.signal), dial(2, other.signal)].map((all) => assert.rejects(all, { message: 'enough' }))
     one.abort(new Error('enough'))
     await dials[0]

@@ -89,7 +89,8 @@ describe('two processes with one identity, over libp2p (SPEC I7)', () => {
   })
 
   it('a common neighbour informs both, and one of them stops', async () => {
-    const [original, clone] = [await start(), await start()]
+    const original = await start()
+    const clone = await start()
     original.duplicates.onNeighbours(true)
     await enter(original)
     await enter(clone)
@@ -129,7 +130,8 @@ describe('two processes with one identity, over libp2p (SPEC I7)', () => {
   })
 
   it('a process of an older release is found, too', async () => {
-    const [older, newer] = [await start(false), await start()]
+    const older = await start(false)
+    const newer = await start()
     await enter(older)
     await enter(newer)
     await until('the neighbour knows', () => found.length === 1)
@@ -145,7 +147,8 @@ describe('two processes with one identity, over libp2p (SPEC I7)', () => {
   })
 
   it('the stopped process proves through a neighbour that it is alive', async () => {
-    const [original, clone] = [await start(true, key, []), await start()]
+    const original = await start(true, key, [])
+    const clone = await start()
     original.duplicates.onNeighbours(true)
     await enter(original)
     await enter(clone)
@@ -158,7 +161,8 @@ describe('two processes with one identity, over libp2p (SPEC I7)', () => {
   })
 
   it('records that a process did not sign reveal the other one', async () => {
-    const [original, clone] = [await start(), await start()]
+    const original = await start()
+    const clone = await start()
     original.duplicates.onNeighbours(true)
     original.duplicates.suspect(original.network.addresses())
     original.duplicates.suspect(clone.network.addresses())

@@ -78,7 +78,8 @@ describe('gossip: the library and its model @long', () => {
     const dialled = new Set(pairs.map(([a, b]) => `${a}/${b}`))
     const mesh = new GossipsubMesh(PEERS, productionGossip, (a, b) => dialled.has(`${a}/${b}`), new Generator(1))
     for (const [a, b] of pairs) mesh.onConnection(a, b, 0)
-    const [theirs, ours] = [sizesOf(nodes), all.map((node) => mesh.size(node))]
+    const theirs = sizesOf(nodes)
+    const ours = all.map((node) => mesh.size(node))
     const text = `the library's meshes have ${theirs.join(' ')} links, the model's ${ours.join(' ')}`
     assert.ok(Math.abs(mean(theirs) - mean(ours)) <= 1.5, text)
     assert.ok(Math.abs(Math.max(...theirs) - Math.max(...ours)) <= 4, text)

@@ -91,7 +91,8 @@ describe('keep-alive pings and gossip heartbeats', () => {
   }
 
   it('the dialler pings in every interval, and the listener only if it has received nothing', () => {
-    const [dialler, listener] = [kept('outbound'), kept('inbound')]
+    const dialler = kept('outbound')
+    const listener = kept('inbound')
     assert.deepEqual([dialler.pings(), listener.pings()], [1, 1], 'both measure the round trip at once')
     for (let interval = 0; interval < 3; interval++) {
       for (const one of [dialler, listener]) {

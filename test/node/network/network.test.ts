@@ -49,12 +49,10 @@ describe('network: libp2p', () => {
       networks.push(network)
       return record(network)
     }
-    const [a, member, caller, idler] = [
-      await create(FLEET),
-      await create(FLEET),
-      await create(FLEET),
-      await create(OTHER_FLEET)
-    ]
+    const a = await create(FLEET)
+    const member = await create(FLEET)
+    const caller = await create(FLEET)
+    const idler = await create(OTHER_FLEET)
     await member.network.connect(a.network.peer, a.network.addresses())
     await a.network.serve('call', (wire) => wire.listen({ data: () => undefined, closed: () => undefined }))
     await caller.network.wire(a.network.peer, a.network.addresses(), 'call')
@@ -130,10 +128,8 @@ describe('network: sessions', () => {
       }
     )
     mock.timers.enable({ apis: ['setTimeout'] })
-    const [one, other] = [
-      await createMemoryNetwork({ hub, fleet: FLEET, peer: `memory${++names}x` }),
-      await createMemoryNetwork({ hub, fleet: FLEET, peer: `memory${++names}x` })
-    ]
+    const one = await createMemoryNetwork({ hub, fleet: FLEET, peer: `memory${++names}x` })
+    const other = await createMemoryNetwork({ hub, fleet: FLEET, peer: `memory${++names}x` })
     try {
       for (const network of [one, other]) record(network)
       const connecting = one.connect(other.peer, other.addresses())
@@ -203,7 +199,8 @@ describe('network: peer key', () => {
 
   it("N1: root follows a symlink to a key only with the permissions of the directory's owner, and changes nothing", async function () {
     if (process.getuid?.() !== 0) return this.skip() // lacks: root
-    const [path, target] = [join(directory, 'peer.key'), join(directory, 'target')]
+    const path = join(directory, 'peer.key')
+    const target = join(directory, 'target')
     const { peer } = await loadPeerKey(target)
     await symlink(target, path)
     await chown(directory, 65_534, 65_534)

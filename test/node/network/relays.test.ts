@@ -52,7 +52,8 @@ describe('network: relays (SPEC N24)', () => {
 
   /** Creates two peers that do not listen and are connected to the relay. The first peer is reachable through the relay. */
   async function apart(server: Peer, handlers: Partial<NetworkHandlers> = {}): Promise<[Peer, Peer]> {
-    const [a, b] = [await make({}, handlers), await make()]
+    const a = await make({}, handlers)
+    const b = await make()
     await connect(a, server)
     await connect(b, server)
     await reserved(a, server)
@@ -130,7 +131,8 @@ describe('network: relays (SPEC N24)', () => {
       b.network.send(a.network.peer, { kind: 'piece', bundle: '0'.repeat(64), index, bytes: randomBytes(4 * MIB) })
     const relayed = (): number => server.network.relays!.report().relayed!.bytes
     // Ignore the small amount of traffic from pings and heartbeats.
-    let [before, same] = [0, 0]
+    let before = 0
+    let same = 0
     const hasStopped = (): boolean => {
       const moved = relayed() - before > 64 * 1024
       if (moved) before = relayed()
@@ -172,7 +174,8 @@ describe('network: relays (SPEC N24)', () => {
         {},
         handlers((peer) => admitted.has(peer))
       )
-      const [a, b] = [await make(), await make()]
+      const a = await make()
+      const b = await make()
       await connect(a, server)
       await connect(b, server)
       const report = () => server.network.relays!.report().relayed!
@@ -215,7 +218,8 @@ describe('network: relays (SPEC N24)', () => {
   it('a direct connection replaces a relayed one, and cuts no call', async () => {
     const server = await relay()
     const known = new Map<string, string[]>()
-    const [a, b] = [await make({}, { addressesOf: (peer) => known.get(peer) ?? [] }), await make({ listen: LOOPBACK })]
+    const a = await make({}, { addressesOf: (peer) => known.get(peer) ?? [] })
+    const b = await make({ listen: LOOPBACK })
     await connect(a, server)
     await connect(b, server)
     await reserved(a, server)
@@ -225,7 +229,8 @@ describe('network: relays (SPEC N24)', () => {
     const ends = [createCalls({ wires: a.network }), createCalls({ wires: b.network, idleMs: 400 })] as const
     await ends[0].serve(serve)
     const call = async (method: string): Promise<Value> => {
-      const [about, args] = [{ class: 'Echo', version: 1, callId: method }, Encoded.of([method])]
+      const about = { class: 'Echo', version: 1, callId: method }
+      const args = Encoded.of([method])
       const message = { ...about, method, args, held: false, timeoutMs: 30_000, observersOnly: false }
       return (await ends[1].call(a.network.peer, waysTo(a), message)).value
     }

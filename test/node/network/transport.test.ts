@@ -38,7 +38,8 @@ describe('network: addresses and round trips', () => {
   })
 
   it('a peer that listens elsewhere announces its new address, and is reached only there', async () => {
-    const [moving, other] = [await create(LOOPBACK), await create(LOOPBACK)]
+    const moving = await create(LOOPBACK)
+    const other = await create(LOOPBACK)
     const told: string[][] = []
     record(moving, { addresses: (addresses) => void told.push(addresses) })
     record(other)
@@ -51,7 +52,8 @@ describe('network: addresses and round trips', () => {
   })
 
   it('chunks stay as they arrived while others of all sizes are received, and their memory freed', async () => {
-    const [from, to] = [await create(LOOPBACK), await create(LOOPBACK)]
+    const from = await create(LOOPBACK)
+    const to = await create(LOOPBACK)
     for (const network of [from, to]) record(network)
     const all: { kept: Uint8Array[]; bytes: number }[] = []
     await to.serve('chunks', (wire) => {
@@ -81,8 +83,10 @@ describe('network: addresses and round trips', () => {
   })
 
   it('pieces that are freed once they are sent arrive whole, between other messages', async () => {
-    const [from, to] = [await create(LOOPBACK), await create(LOOPBACK)]
-    const [, { messages }] = [record(from), record(to)]
+    const from = await create(LOOPBACK)
+    const to = await create(LOOPBACK)
+    record(from)
+    const { messages } = record(to)
     await from.connect(to.peer, to.addresses())
     const bundle = 'ab'.repeat(32)
     const lengths = [4_194_304, 20_000, 1_000_001, 65_519, 300_000]

@@ -15,7 +15,8 @@ describe('submissions of operators (SPEC D25)', () => {
       bundles: { has: () => new Uint8Array(1), reuse: async () => new Uint8Array(1), store } as unknown as Bundles,
       inject: async () => 'known'
     })
-    const [operator, stranger] = [{}, {}]
+    const operator = {}
+    const stranger = {}
     const piece = new Uint8Array(1)
     assert.deepEqual(await injection.entry(Uint8Array.of(1), operator), { need: [0] })
     for (let number = 2; number < 50; number++) await injection.entry(Uint8Array.of(number), stranger)

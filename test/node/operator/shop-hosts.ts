@@ -104,7 +104,8 @@ export class ShopHosts {
   }
 
   async #addHost(name: string): Promise<boolean> {
-    const [disk, etc] = [this.#at(name), this.#at(`${name}-etc`)]
+    const disk = this.#at(name)
+    const etc = this.#at(`${name}-etc`)
     for (const path of [disk, etc]) mkdirSync(path)
     if (spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=400m', 'tmpfs', disk]).status !== 0) return false
     this.#mounted.push(disk)

@@ -8,7 +8,8 @@ const on =
   (stream: PrintedLine['stream']) =>
   (...texts: string[]): PrintedLine[] =>
     texts.map((text) => ({ text, stream }))
-const [out, err] = [on('stdout'), on('stderr')]
+const out = on('stdout')
+const err = on('stderr')
 const times = (count: number, ...lines: string[]): string[] => Array.from({ length: count }, () => lines).flat()
 
 const RUBY_FRAMES = times(60, "\tfrom /usr/lib/ruby/gems/3.1.0/gems/boot-1.0/lib/boot.rb:7:in `load'")

@@ -4,7 +4,9 @@ import { type ClientSlot, DescriptorBudget } from '../../../node/os/descriptor-b
 const BUSY = Number.POSITIVE_INFINITY
 
 describe('the budget of file descriptors', () => {
-  let [limit, own, now] = [0, 0, 0]
+  let limit = 0
+  let own = 0
+  let now = 0
   let open: Set<number>
   let isExhausted: boolean
   let budget: DescriptorBudget

@@ -15,7 +15,8 @@ import { assertRunnable } from '../cli/command-parser.ts'
 import { FakeFleet } from '../cli/fake-fleet.ts'
 import { loadPageText } from '../http/page-text.ts'
 
-const [MINUTE_MS, WEEK_MS] = [60_000, 7 * 86_400_000]
+const MINUTE_MS = 60_000
+const WEEK_MS = 7 * 86_400_000
 const SUNDAY = Date.parse('2030-01-06T03:00Z')
 const TIMER = { every: 'Sun 03:00', withinMs: 120 * MINUTE_MS, isSecurity: true, mayReboot: true, since: SUNDAY - 1 }
 /** The id belongs to a later process, as it may after a reboot. */

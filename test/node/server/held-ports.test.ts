@@ -20,11 +20,13 @@ const readAll = (socket: Socket) => buffer(socket.iterator({ destroyOnReturn: fa
 
 describe('the ports of a server (SPEC X10)', () => {
   let ports: HeldPorts
-  let [outer, inner] = [0, 0]
+  let outer = 0
+  let inner = 0
   let failures: string[]
   let abandoned: number
   let accepted: Socket[]
-  const [sockets, servers] = [[] as Socket[], [] as Server[]]
+  const sockets = [] as Socket[]
+  const servers = [] as Server[]
 
   async function open(init = {}, halfClose = false) {
     const counted = (error?: Error) => {
@@ -66,7 +68,8 @@ describe('the ports of a server (SPEC X10)', () => {
 
   it('bytes pass unchanged in both directions at once', async () => {
     const [client, server] = await pair()
-    const [up, down] = [numbered(2 ** 23), numbered(2 ** 23).reverse()]
+    const up = numbered(2 ** 23)
+    const down = numbered(2 ** 23).reverse()
     client.end(up)
     server.end(down)
     const received = await Promise.all([readAll(server), readAll(client)])

@@ -23,7 +23,9 @@ describe('what pack makes of servers (SPEC X; real peers)', function () {
 
   it('files that object, migration and rollback share are packed once, and arrive unchanged', async () => {
     await cluster.start(1)
-    const [old, next, common] = [randomBytes(2 * MIB), randomBytes(2 * MIB + 1), randomBytes(2 * MIB)]
+    const old = randomBytes(2 * MIB)
+    const next = randomBytes(2 * MIB + 1)
+    const common = randomBytes(2 * MIB)
     const long = `lib/${'deep/'.repeat(30)}common`
     put('v2/service/bin/engine', old)
     put(`v2/service/${long}`, common)

@@ -30,7 +30,8 @@ describe('servers that write outside of their directory (SPEC H9; real peers)', 
       `import { defineUpgrade } from 'upstart-peer'\nexport default defineUpgrade(${JSON.stringify(upgrade)})`
     )
     const { pack } = await releasedModule(fleet.directory, '0.2.0-b996f7db', 'authoring/pack/pack.js')
-    const [out, signers] = [host.at('1.upgrade'), fleet.keys.release.slice(0, 2)]
+    const out = host.at('1.upgrade')
+    const signers = fleet.keys.release.slice(0, 2)
     await pack({ source: host.at('v1'), fleet: fleet.keys.trust.fleet, parents: [], expiresMs: FAR, out, signers })
     await host.client.injectUpgrade(out)
     await host.runs(1)

@@ -30,7 +30,8 @@ describe('what a version changes about a server', () => {
 
   async function build(...layers: Given[]): Promise<ComparedVersion> {
     const merge = (key: keyof Given) => Object.assign({}, ...layers.map((one) => one[key]))
-    const [tar, archive] = [pack(), join(directory, `${layers.length}.tar`)]
+    const tar = pack()
+    const archive = join(directory, `${layers.length}.tar`)
     for (const [name, text] of Object.entries<string>({ ...FILES, ...merge('files') })) tar.entry({ name }, text)
     tar.finalize()
     await writeFile(archive, tar as AsyncIterable<Buffer>)
@@ -104,7 +105,8 @@ describe('what a version changes about a server', () => {
 })
 
 describe('the trial of hooks', () => {
-  const [yes, no] = [async () => true, async () => false]
+  const yes = async () => true
+  const no = async () => false
   const attempt = (name: TriedHook, codes: number[], control: Partial<TrialControl> = {}) =>
     tryHooks({
       ...{ triedHooks: [name], isTrialAdvisory: false, patienceMs: 0 },

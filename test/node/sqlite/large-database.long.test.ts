@@ -23,7 +23,8 @@ describe('a program with a large SQLite database', () => {
     assert.deepEqual(databaseFindings(peer.data), [])
 
     await peer.call('run', 'PRAGMA wal_autocheckpoint = 10')
-    const [backup, written] = [join(fleet.directory, 'backup'), peer.written]
+    const backup = join(fleet.directory, 'backup')
+    const written = peer.written
     await peer.writeDuring(50, async () => assert.doesNotMatch(await peer.backUp(backup), /compared in full/))
     using copy = new DatabaseSync(globSync(join(backup, 'objects/Shop/*/files/object/app.db'))[0]!)
     assert.equal(copy.prepare('PRAGMA integrity_check').get()?.['integrity_check'], 'ok')

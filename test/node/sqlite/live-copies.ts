@@ -152,7 +152,8 @@ export function testLiveCopies(seeds: readonly number[], instants: number): void
     const hazards = [...CHECKPOINTS.filter(() => seed % 8 < 2 || random.chance(0.5)), ...others]
     it(`every copy is intact and has every acknowledged row (seed ${seed}: ${hazards.join(', ')})`, async () => {
       await using scenario = new Scenario(seed, hazards)
-      const [copierKilledAt, writerKilledAt] = [random.below(instants), random.below(instants)]
+      const copierKilledAt = random.below(instants)
+      const writerKilledAt = random.below(instants)
       for (let instant = 0; instant < instants; instant++) {
         if (instant === copierKilledAt) await scenario.killCopier()
         await scenario.copyInstant(instant === writerKilledAt ? 'SIGKILL' : 'SIGSTOP')

@@ -17,7 +17,8 @@ describe('databases (SPEC D1, H3)', () => {
       return exec.call(this, sql)
     }
     try {
-      const [store, state] = [openStore(directory), new ObjectState(join(directory, 'state'))]
+      const store = openStore(directory)
+      const state = new ObjectState(join(directory, 'state'))
       const inUse = [...opened].filter((database) => database.isOpen)
       for (const database of inUse)
         for (const setting of ['fullfsync', 'checkpoint_fullfsync'])

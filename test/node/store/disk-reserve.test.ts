@@ -17,7 +17,8 @@ import { DiskReserve } from '../../../node/store/disk-reserve.ts'
 /** Whether neither compression nor deduplication could shrink the file. */
 function isDense(file: string): boolean {
   const bytes = readFileSync(file)
-  const [first, last] = [bytes.subarray(0, 65_536), bytes.subarray(-65_536)]
+  const first = bytes.subarray(0, 65_536)
+  const last = bytes.subarray(-65_536)
   return deflateSync(first).length >= first.length && !first.equals(last)
 }
 

@@ -15,7 +15,8 @@ export interface QuotaDisk {
 /** Returns undefined if the machine lacks btrfs-progs, a loop device or permission to mount. */
 export function quotaDisk(quotaMib: number): QuotaDisk | undefined {
   const base = mkdtempSync(join(tmpdir(), 'upstart-quota-'))
-  const [image, mount] = [join(base, 'image'), join(base, 'mount')]
+  const image = join(base, 'image')
+  const mount = join(base, 'mount')
   const directory = join(mount, 'limited')
   const run = (command: string, ...args: string[]) => execFileSync(command, args, { stdio: 'pipe' })
   const remove = () => {

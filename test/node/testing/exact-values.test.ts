@@ -47,7 +47,8 @@ describe('odd values in a test group', () => {
   for (const object of [Plain, Shared])
     it(`H16: the state of the class ${object.name} keeps a value exactly or refuses it`, async () => {
       await using group = await createTestGroup({ classes: { Shop: { object } }, peers: object === Shared ? 3 : 1 })
-      const [writer, reader] = [group.peers[0]!.object('Shop'), group.peers.at(-1)!.object('Shop')]
+      const writer = group.peers[0]!.object('Shop')
+      const reader = group.peers.at(-1)!.object('Shop')
       for (const [name, value] of Object.entries(ALL)) {
         if (name in EXACT) await writer.put(name)
         else await assert.rejects(writer.put(name), { name: 'ApplicationError' }, name)

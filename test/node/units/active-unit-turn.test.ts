@@ -97,7 +97,10 @@ describe('a turn on a host whose member counts as down', function () {
       createDatabase(data)
       return data
     }
-    const [free, damaged, locked, survived] = [makePeer(), makePeer(), makePeer(), makePeer()]
+    const free = makePeer()
+    const damaged = makePeer()
+    const locked = makePeer()
+    const survived = makePeer()
     writeFileSync(storeFile(damaged), 'damaged'.repeat(1000))
     const unreadable = makeDirectory()
     symlinkSync(storeFile(free), storeFile(unreadable))

@@ -64,7 +64,8 @@ describe('the packages of a server', () => {
 })
 
 describe('init --latest', () => {
-  const [OLD, NEW] = ['5:7.0.15-1~deb12u7', '5:7.0.15-1~deb12u10']
+  const OLD = '5:7.0.15-1~deb12u7'
+  const NEW = '5:7.0.15-1~deb12u10'
   const host = (name: string, candidate: string, refreshFailure?: string) => {
     const policy = `redis-tools:\n  Installed: ${OLD}\n  Candidate: ${candidate}\n  Version table:\n     ${NEW} 500\n        500 file:/srv/repository ./ Packages\n *** ${OLD} 500\n        100 /var/lib/dpkg/status`
     return { name, facts: { candidates: parseCandidates(policy), refreshFailure } }

@@ -63,7 +63,8 @@ describe('packing a server under its own unit', function () {
     await upstart('pack f1 --root root.json --sign me -o f1.upgrade')
     await upstart('pack f2 --parent f1.upgrade --root root.json --sign me -o f2.upgrade')
     await using file = await openUpgradeFile(join(directory, 'f2.upgrade'))
-    const [out, bundle] = [join(directory, 'f3.upgrade'), join(directory, 'f3')]
+    const out = join(directory, 'f3.upgrade')
+    const bundle = join(directory, 'f3')
     const init = { upgrade: file.envelope, bundle: file.bundle(), expiresMs: 0, signers: async () => [] }
     const module = join(bundle, (await writeRollback({ ...init, out }))!.classes[0]!.object)
     await unpackUpgrade(out, bundle)

@@ -186,10 +186,12 @@ describe('a server under its own unit', function () {
 
   it('X32: "check" can neither write nor choose the program that confines it', async function () {
     if (spawnSync('bwrap', ['--unshare-all', '--ro-bind', '/', '/', 'true']).status !== 0) this.skip() // lacks: bubblewrap
-    const [bin, variables] = [
-      host.path('bin'),
-      { PATH: `${host.path('bin')}:/usr/bin:/bin`, TEXT: `it's "$a"`, NETWORK: readlinkSync('/proc/self/ns/net') }
-    ]
+    const bin = host.path('bin')
+    const variables = {
+      PATH: `${host.path('bin')}:/usr/bin:/bin`,
+      TEXT: `it's "$a"`,
+      NETWORK: readlinkSync('/proc/self/ns/net')
+    }
     mkdirSync(bin)
     writeFileSync(join(bin, 'bwrap'), '#!/bin/sh\nexit 1\n', { mode: 0o755 })
     const check =
@@ -227,7 +229,8 @@ describe('a server under its own unit', function () {
   })
 
   it('X35: a unit that an administrator stops just before the peer does stays stopped', async () => {
-    const [old, next] = [await takeOver(), await warm(2, false)]
+    const old = await takeOver()
+    const next = await warm(2, false)
     host.end()
     await old.ended
     await assert.rejects(next.prepareCommit(), { name: 'NotStarted' })
@@ -282,7 +285,8 @@ describe('a server under its own unit', function () {
 
     for (const step of ['systemctl stop', 'apt-get install', 'systemctl start'])
       it(`after a kill of the agent during ${step}`, async () => {
-        const [old, next] = [await takeOver(), await warm(2, false)]
+        const old = await takeOver()
+        const next = await warm(2, false)
         host.intercept = (command) => {
           if (!command.startsWith(step)) return undefined
           host.intercept = () => undefined
@@ -327,7 +331,8 @@ describe('a server under its own unit', function () {
     const first = await takeOver()
     host.end('timeout')
     await first.ended
-    const [failing, next] = [await warm(1, true), await warm(2, false)]
+    const failing = await warm(1, true)
+    const next = await warm(2, false)
     failing.serve()
     assert.deepEqual(await failing.stop(0), { cut: 0 })
     await serve(next)
@@ -380,7 +385,8 @@ describe('a server under its own unit', function () {
     await until(() => !isEmpty())
     host.end('signal')
     await until(isEmpty)
-    const [next, hanging] = [await warm(1, true), Promise.withResolvers<undefined>()]
+    const next = await warm(1, true)
+    const hanging = Promise.withResolvers<undefined>()
     host.intercept = () => hanging.promise
     next.serve()
     await until(() => !isEmpty())

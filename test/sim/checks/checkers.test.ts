@@ -168,7 +168,8 @@ describe('sim/checks/checkers: each checker finds a defect that is planted in th
   it('M15: a member that was restored from a backup and is omitted from the roster does not count as down', () => {
     const { actions } = scenario({ seed: 1, peers: 3 })
     // The members migrate in turn for 20 s each, so one of them is migrating at this time.
-    const [atMs, durationsMs] = [30_000, { ...calmHost.durationsMs, transform: [20_000, 20_000] as const }]
+    const atMs = 30_000
+    const durationsMs = { ...calmHost.durationsMs, transform: [20_000, 20_000] as const }
     for (const node of [0, 1, 2]) {
       const others = [0, 1, 2].filter((one) => one !== node)
       const result = run(

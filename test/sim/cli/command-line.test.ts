@@ -79,7 +79,8 @@ describe('sim/cli/command-line', () => {
 
   it('M1: equal command lines give equal runs, also in a worker thread @long', async () => {
     const args = ['--peers', '4', '--json', '--seeds', '2', '--set', 'upgrades.0.at=5s']
-    const [here, there] = [await say(args), await say([...args, '--jobs', '2'])]
+    const here = await say(args)
+    const there = await say([...args, '--jobs', '2'])
     const runs = ({ lines }: Said) => lines.slice(0, 2).map(without)
     assert.deepEqual(runs(here), runs(there))
     assert.equal(here.lines.length, 3)
@@ -264,7 +265,8 @@ describe('sim/cli/command-line', () => {
     const rehearsal = join(folder, 'rehearsal.json')
     await writeFile(rehearsal, JSON.stringify({ ok: true, objects: [{ transformMs: 40_000, startMs: 2000 }] }))
     const args = ['--peers', '3', '--upgrade', upgrade, '--json', '--set', 'upgrades.last.at=5s']
-    const [plain, slow] = [await say(args), await say([...args, '--rehearsal', rehearsal])]
+    const plain = await say(args)
+    const slow = await say([...args, '--rehearsal', rehearsal])
     assert.ok(plain.lines[0].messages.bytesPerPeer > (2 / 3) * bundle.length, 'two of three receive it from another')
     assert.ok(slow.lines[0].upgraded.p50 > plain.lines[0].upgraded.p50 + 30_000, slow.out)
     await writeFile(rehearsal, JSON.stringify({ ok: false, objects: [{ transformMs: 1, startMs: 1 }] }))
@@ -354,7 +356,8 @@ describe('sim/cli/command-line', () => {
 
   it('the progress bar does not hide the cursor, because that would delay Ctrl-C until the run ends', () => {
     const { stderr } = process
-    const [before, write] = [stderr.isTTY, stderr.write]
+    const before = stderr.isTTY
+    const write = stderr.write
     const written: string[] = []
     Object.assign(stderr, { isTTY: true, write: (text: string) => written.push(text) > 0 })
     try {

@@ -48,7 +48,8 @@ describe('reports for planning a roll-out', function () {
     const alone = await shops('')
     assert.equal(alone.sites, undefined)
     // A single run depends on which peers become neighbours.
-    let [sharedMs, aloneMs] = [0, 0]
+    let sharedMs = 0
+    let aloneMs = 0
     for (const seed of [1, 2, 3, 4, 5]) {
       sharedMs += (await shops('sites: shop\n', seed)).fetched.max
       aloneMs += (await shops('', seed)).fetched.max

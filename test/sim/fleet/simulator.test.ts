@@ -111,7 +111,8 @@ describe('sim/fleet/simulator', () => {
   })
 
   it('M21: a fleet larger than its views stays connected through churn and a long partition, and forgets departed peers @long', () => {
-    const [peers, hourMs] = [100, 3_600_000]
+    const peers = 100
+    const hourMs = 3_600_000
     const seed = 11
     const random = new Generator(seed, 9)
     const limits = { view: 32, passive: 16, silentMs: hourMs }

@@ -13,7 +13,8 @@ const upgrade = { what: 'upgrade', pieces: 1, future: true, past: true } as cons
 /** Returns a function that advances the run, and gives the mean wake-ups and messages per peer since the previous call. */
 function counter(simulator: Simulator) {
   const { kernel, network } = simulator
-  let [wakes, sent] = [0, 0]
+  let wakes = 0
+  let sent = 0
   const { next } = kernel
   kernel.next = (until) => {
     const isTaken = next.call(kernel, until)

@@ -65,7 +65,9 @@ describe('sim/machine/machine', () => {
 
   /** Peer 0 persists and sends for each of three locks. The later locks arrive while the first lock is being synced. */
   function playLocks(changes: Partial<Scenario> = {}) {
-    const [steps, arrivals, disks]: [number[], number[], string[]] = [[], [], []]
+    const steps: number[] = []
+    const arrivals: number[] = []
+    const disks: string[] = []
     const faults = [1000, 1100, 1200].map((atMs) => ({ atMs, what: 'lock' as const, node: 0, forMs: 1 }))
     play(
       (event, now, node, snapshot) => {

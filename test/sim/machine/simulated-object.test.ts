@@ -14,7 +14,9 @@ function idleHost(copied: number): ObjectTable {
 
 describe('the objects of simulated hosts', () => {
   it('idle hosts share an object only if they have the same copy in progress', () => {
-    const [abandoned, alike, copying] = [idleHost(0), idleHost(0), idleHost(2)]
+    const abandoned = idleHost(0)
+    const alike = idleHost(0)
+    const copying = idleHost(2)
     assert.equal(alike.get('Thing'), abandoned.get('Thing'))
     assert.equal(copying.get('Thing')!.copied, 2)
   })

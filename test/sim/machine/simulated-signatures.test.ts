@@ -46,7 +46,8 @@ describe('sim/machine/simulated-signatures', () => {
 
   it('a rival replaces the entry that it competes with, even if later entries follow that entry', () => {
     const world = new SigningWorld(1, true)
-    const [first, lost] = [world.makeEntry(REQUEST), world.makeEntry(REQUEST)]
+    const first = world.makeEntry(REQUEST)
+    const lost = world.makeEntry(REQUEST)
     const rival = world.makeRival(REQUEST)
     const orphan = world.makeEntry({ ...REQUEST, replaces: [lost, rival] })
     assert.deepEqual(world.replaceBy(rival), [orphan])

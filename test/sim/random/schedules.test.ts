@@ -81,7 +81,8 @@ describe('conditions on other peers on a simulated fleet of sixty', function () 
     ] as const) {
       const served = of(rolled.served, 'Thingv1').filter(([node]) => regionOf(node) === before)
       const begun = of(rolled.begun, 'Thingv1').filter(([node]) => regionOf(node) === own)
-      const [last, first] = [Math.max(...served.map((one) => one[1])), Math.min(...begun.map((one) => one[1]))]
+      const last = Math.max(...served.map((one) => one[1]))
+      const first = Math.min(...begun.map((one) => one[1]))
       assert.ok(first >= last + 2 * MINUTE, `${own} from ${first}, ${before} until ${last}`)
     }
   })

@@ -71,7 +71,8 @@ describe('sim/runs/estimate', () => {
   it('the estimate includes the wait until a window opens', () => {
     const at = (cron: string) =>
       `peers: 12\nstart: formed\nupgrades: [{ schedule: { window: { cron: "${cron}", duration: 1h } } }]`
-    const [night, month] = [estimated(at('0 22 * * *')), estimated(at('0 2 1 * *'))]
+    const night = estimated(at('0 22 * * *'))
+    const month = estimated(at('0 2 1 * *'))
     assert.ok(month.seconds > 20 * night.seconds, `${night.seconds} s, ${month.seconds} s`)
     assert.equal(checkResources([night], { jobs: 1, memoryBytes: 16 * GB }), undefined)
   })

@@ -33,10 +33,8 @@ describe('sim/scenario-file/inventory', function () {
   const fleet = LiveFleet.ofSuite()
 
   it('the output of "upstart status --json" is a valid inventory', async () => {
-    const [first, last] = [
-      await fleet.embed('p0', 'web', { labels: { region: 'eu' } }),
-      await fleet.embed('p1', 'web', { labels: { region: 'us' } })
-    ]
+    const first = await fleet.embed('p0', 'web', { labels: { region: 'eu' } })
+    const last = await fleet.embed('p1', 'web', { labels: { region: 'us' } })
     await until('they know each other', () => first.status().peers.length === 2)
     const { peers, labels } = parse(JSON.stringify(first.status()))
     const told = new Set(peers.map((one) => `${one.group} ${one.labels['region']}`))

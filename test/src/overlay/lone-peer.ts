@@ -172,7 +172,8 @@ export class LonePeer {
     const next = this.commands.shift()
     if (next?.command !== command) throw new Error(`the host was told to ${next?.command ?? 'do nothing'}`)
     const { object } = next
-    const [attempt, version] = ['attempt' in next ? next.attempt : 0, 'version' in next ? next.version : 0]
+    const attempt = 'attempt' in next ? next.attempt : 0
+    const version = 'version' in next ? next.version : 0
     this.step({ type: 'done', command, object, attempt, version, ...outcome })
   }
 

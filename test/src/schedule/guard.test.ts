@@ -77,10 +77,8 @@ describe('a guard on failed calls', () => {
 })
 
 describe('a guard on latency', () => {
-  const [slow, fast] = [
-    { recent: taking(300), baseline: taking(100) },
-    { recent: taking(100), baseline: taking(100) }
-  ]
+  const slow = { recent: taking(300), baseline: taking(100) }
+  const fast = { recent: taking(100), baseline: taking(100) }
 
   it('the p99 must exceed both limits, with enough calls before and after the upgrade', () => {
     assert.equal(causeOf(LATENCY, [slow]), 'latency')

@@ -80,7 +80,8 @@ describe('conditions on the node itself (SPEC S27)', () => {
 
   it('S27: a peer with an unreliable clock satisfies neither a time condition nor its negation', () => {
     const wrong = { ...CONSTRAINT_FACTS, clockError: () => 'the clock of this peer is 8m behind' }
-    const [past, open] = [at('2026-01-01T00:00:00Z'), window({ cron: '0 * * * *', duration: '1h' })]
+    const past = at('2026-01-01T00:00:00Z')
+    const open = window({ cron: '0 * * * *', duration: '1h' })
     for (const condition of [past, not(past), open, not(open), not(not(open)), sequence(immediately(), open)]) {
       const verdict = evaluate(condition, {}, 0, wrong)
       assert.ok(!verdict.go && verdict.unsure === true && verdict.reason.kind === 'clock' && verdict.inMs === undefined)

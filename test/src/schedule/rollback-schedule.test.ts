@@ -17,7 +17,8 @@ describe('the schedule of a rollback (SPEC U12)', () => {
   })
 
   it('U12: a hand-written rollback gets the guard, unless its author has set a limit on failures', () => {
-    const [lenient, unhealthy] = [guard({ failedAbove: 0.05 }), guard({ unhealthyAbove: 0.5 })]
+    const lenient = guard({ failedAbove: 0.05 })
+    const unhealthy = guard({ unhealthyAbove: 0.5 })
     const constraintsOf = (constraints: Constraint[], when = immediately()) =>
       rollbackSchedule({ when, constraints }, undefined).constraints
     assert.deepEqual(constraintsOf([]), [STRICT])

@@ -58,19 +58,13 @@ describe('statements (SPEC T)', () => {
   })
 
   it('T7: if operators in two partitions disagree, the more cautious statement wins, and a replay changes nothing', () => {
-    const [mine, theirs] = [
-      statement(1, { what: 'pause', target: UPGRADE }),
-      statement(2, { what: 'pause', target: null })
-    ]
+    const mine = statement(1, { what: 'pause', target: UPGRADE })
+    const theirs = statement(2, { what: 'pause', target: null })
     const resume = statement(3, { what: 'resume', lifts: mine.hash })
-    const [approve, abort] = [
-      statement(4, { what: 'approve', target: UPGRADE }),
-      statement(5, { what: 'abort', target: UPGRADE })
-    ]
-    const [here, there] = [
-      [mine, resume, approve],
-      [theirs, abort]
-    ]
+    const approve = statement(4, { what: 'approve', target: UPGRADE })
+    const abort = statement(5, { what: 'abort', target: UPGRADE })
+    const here = [mine, resume, approve]
+    const there = [theirs, abort]
     for (const order of [
       [...here, ...there],
       [...there, ...here]

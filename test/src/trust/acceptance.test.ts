@@ -7,11 +7,15 @@ import type { AcceptanceBody } from '../../../src/upgrade/peer-rehearsal.ts'
 import { FAR, testSigner } from '../upgrade/fleet.ts'
 
 describe('trust: the acceptance of single findings', () => {
-  const [owner, first, second, control] = [testSigner(1), testSigner(2), testSigner(3), testSigner(4)]
+  const owner = testSigner(1)
+  const first = testSigner(2)
+  const second = testSigner(3)
+  const control = testSigner(4)
   const all = (...signers: Signer[]) => ({ keys: signers.map(({ key }) => key), threshold: signers.length })
   const roles = { root: all(owner), targets: all(owner), operator: all(first, second), control: all(control) }
   const trust = openTrust(signRoot({ roles, expiresMs: FAR }, [owner]))
-  const [fleet, target] = [trust.fleet, 'ab'.repeat(32)]
+  const fleet = trust.fleet
+  const target = 'ab'.repeat(32)
   const body: AcceptanceBody = { format: 1, what: 'accept', fleet, sequence: 1, target, ids: ['A:lost:x'], note: '' }
   const sign = (signers: Signer[], change = {}) => signAcceptance({ ...body, ...change }, FAR, signers)
   const open = (bytes: Uint8Array) => trust.openAcceptance(Buffer.from(bytes).toString())

@@ -7,7 +7,10 @@ import { openTrust } from '../../../src/trust/trust.ts'
 import { FAR, testSigner } from '../upgrade/fleet.ts'
 
 describe('trust: directives', () => {
-  const [owner, first, second, control] = [testSigner(1), testSigner(2), testSigner(3), testSigner(4)]
+  const owner = testSigner(1)
+  const first = testSigner(2)
+  const second = testSigner(3)
+  const control = testSigner(4)
   const all = (...signers: Signer[]) => ({ keys: signers.map(({ key }) => key), threshold: signers.length })
   const roles = { root: all(owner), targets: all(owner), operator: all(first, second), control: all(control) }
   const trust = openTrust(signRoot({ roles, expiresMs: FAR }, [owner]))

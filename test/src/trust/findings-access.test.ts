@@ -7,7 +7,9 @@ import { openTrust } from '../../../src/trust/trust.ts'
 import { FAR, testSigner } from '../upgrade/fleet.ts'
 
 describe('trust: access to the examples of a rehearsal', () => {
-  const [owner, operator, control] = [testSigner(1), testSigner(2), testSigner(3)]
+  const owner = testSigner(1)
+  const operator = testSigner(2)
+  const control = testSigner(3)
   const holder = ({ key }: Signer) => ({ keys: [key], threshold: 1 })
   const roles = { root: holder(owner), targets: holder(owner), operator: holder(operator), control: holder(control) }
   const trust = openTrust(signRoot({ roles, expiresMs: FAR }, [owner]))

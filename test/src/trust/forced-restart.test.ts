@@ -7,7 +7,9 @@ import { openTrust } from '../../../src/trust/trust.ts'
 import { FAR, testSigner } from '../upgrade/fleet.ts'
 
 describe('trust: the order of a forced restart', () => {
-  const [owner, operator, control] = [testSigner(1), testSigner(2), testSigner(3)]
+  const owner = testSigner(1)
+  const operator = testSigner(2)
+  const control = testSigner(3)
   const holder = ({ key }: Signer) => ({ keys: [key], threshold: 1 })
   const roles = { root: holder(owner), targets: holder(owner), operator: holder(operator), control: holder(control) }
   const { fleet, root } = openTrust(signRoot({ roles, expiresMs: FAR }, [owner]))

@@ -12,7 +12,8 @@ const ADMISSION = [testSigner(7), testSigner(8)]
 /** These belong to the fleet that all tests use, in which both admission keys must sign a ticket. */
 function privateFleet() {
   const holders = (...signers: typeof ADMISSION) => ({ keys: signers.map(({ key }) => key), threshold: signers.length })
-  const [root, operator] = [testSigner(1), testSigner(5)]
+  const root = testSigner(1)
+  const operator = testSigner(5)
   const roles = {
     root: holders(root),
     targets: holders(root),

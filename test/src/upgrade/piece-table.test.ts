@@ -107,7 +107,8 @@ describe('piece tables', () => {
   it('an insertion, deletion or edit changes only the pieces around it', () => {
     const before = randomBytes(60 * MIN_PIECE_BYTES)
     const at = 20 * MIN_PIECE_BYTES + 7
-    const [head, tail] = [before.subarray(0, at), before.subarray(at + 1000)]
+    const head = before.subarray(0, at)
+    const tail = before.subarray(at + 1000)
     const old = new Set(pieceTable(before).pieces)
     for (const between of [Buffer.alloc(0), randomBytes(1000), randomBytes(77_777)]) {
       const bundle = Buffer.concat([head, between, tail])

@@ -191,7 +191,8 @@ describe('trust: the effect of a rotation on earlier signatures', () => {
   it('T14: a root can vouch only for a bounded list', () => {
     const hashes = Array.from({ length: MAX_VOUCHED + 1 }, (_, n) => n.toString(16).padStart(64, '0'))
     refuses('Oversize', () => next(trust.root, [holder], { entries: hashes }))
-    const [entries, statements] = [hashes.slice(1), hashes.slice(1)]
+    const entries = hashes.slice(1)
+    const statements = hashes.slice(1)
     assert.equal(parseRoot(next(trust.root, [holder], { entries, statements })).rotation!.entries.length, MAX_VOUCHED)
   })
 

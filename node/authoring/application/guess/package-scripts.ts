@@ -45,7 +45,8 @@ function expandCall(node: NodePackage, line: string, { words, prefix }: Call, de
   }
   const sourceOf = (some: readonly Word[]): string => some.map(({ start, end }) => line.slice(start, end)).join(' ')
   const body = expandScript(node, target.text, sourceOf(args.filter(({ text }) => text !== '--')), depth)
-  const [start, end] = [(prefix[0] ?? words[0]!).start, words.at(-1)!.end]
+  const start = (prefix[0] ?? words[0]!).start
+  const end = words.at(-1)!.end
   const assignments = sourceOf(prefix.filter(({ text }) => text !== 'exec'))
   if (isChain(body) && listCalls(body)!.length === 1) return { start, end, text: `${assignments} ${body}`.trim() }
   const text = assignments === '' ? body : `export ${assignments} && ${body}`

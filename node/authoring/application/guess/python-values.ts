@@ -36,7 +36,8 @@ export function evaluate(tokens: readonly Token[], scope: Scope): Value {
   if (has('or')) return operands('or').find((value) => value !== null) ?? null
   if (has('+')) return concatenate(operands('+'))
   if (has('/')) return joinPaths(operands('/'))
-  const [last, head] = [tokens.at(-1), tokens.slice(0, -1)]
+  const last = tokens.at(-1)
+  const head = tokens.slice(0, -1)
   if (last === undefined) return null
   if (tokens.every(({ kind }) => kind === 'string')) return concatenate(tokens.map((one) => evaluateAtom(one, scope)))
   if (head.length === 0) return evaluateAtom(last, scope)

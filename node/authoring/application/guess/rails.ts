@@ -29,7 +29,8 @@ const PACKS = [
   ['config/vite.json', 'public/vite']
 ] as const
 const ASSETS = 'public/assets'
-const [MIGRATE, PREPARE] = ['bin/rails db:migrate', 'bin/rails db:prepare']
+const MIGRATE = 'bin/rails db:migrate'
+const PREPARE = 'bin/rails db:prepare'
 
 export const isRails = (project: Project): boolean => project.has('Gemfile') && project.has('config/application.rb')
 

@@ -55,7 +55,8 @@ const MAX_PREFIX_BYTES = 1000
 /** Matches a field of a JWK in JSON, in a string that contains JSON, or in built code, where property names have no quotes. */
 const field = (name: string, value: string): RegExp =>
   new RegExp(String.raw`\b${name}\\?["']?\s*:\s*\\?["'\x60](?:${value})\\?["'\x60]`)
-const [KEY_TYPE, PRIVATE_PART] = [field('kty', 'RSA|EC|OKP'), field('d', String.raw`[\w-]{40,}`)]
+const KEY_TYPE = field('kty', 'RSA|EC|OKP')
+const PRIVATE_PART = field('d', String.raw`[\w-]{40,}`)
 const LONGEST_TYPE = 32
 /** Enough bytes for an 8,192-bit RSA key and its certificate. */
 const LONGEST_JWK = 16 * 1024
@@ -81,7 +82,8 @@ const SMALL: readonly [key: RegExp, what: string][] = [
 ]
 /** The magic number of a Java key store. It is followed by the version, the number of entries, and the type of the first entry. */
 const JAVA_STORE = 0xfeedfeed
-const [JAVA_KIND_AT, JAVA_KEY] = [12, 1]
+const JAVA_KIND_AT = 12
+const JAVA_KEY = 1
 const DER_SEQUENCE = 0x30
 /** The PKCS#12 object identifiers for a key and for an encrypted key. A file with only certificates contains neither. */
 const KEY_BAGS = ['\x01', '\x02'].map((kind) => `\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x0a\x01${kind}`)

@@ -164,8 +164,11 @@ export async function collectAssets(
   const assets = new Map<string, Asset>()
   /** Caches the analysis of each source file, because the modules of an upgrade share most of their sources. */
   const known = new Map<string, RelativeReads | undefined>()
-  const [found, lacking, loaders] = [new Map<string, Set<string>>(), new Set<string>(), new Set<string>()]
-  const [left, shared] = [new Map<string, string>(), new Set<string>()]
+  const found = new Map<string, Set<string>>()
+  const lacking = new Set<string>()
+  const loaders = new Set<string>()
+  const left = new Map<string, string>()
+  const shared = new Set<string>()
   const sources = [...outputs.values()].flatMap(({ inputs }) => Object.keys(inputs)).filter((one) => !one.includes(':'))
   for (const [built, { inputs }] of outputs)
     for (const [input, { bytesInOutput }] of Object.entries(inputs)) {

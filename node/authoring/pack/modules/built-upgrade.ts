@@ -115,7 +115,8 @@ export async function buildUpgrade(
     const { lineage, again } = earlier.get(one.to) ?? {}
     if (lineage === undefined) continue
     const found = await derivedFor(one, { built, declared, types }, { lineage, again: again! }, files)
-    const [object, past] = [declared.get(one.object)!.statics, declared.get(one.past ?? '')?.statics]
+    const object = declared.get(one.object)!.statics
+    const past = declared.get(one.past ?? '')?.statics
     const hasNewForm = found.former !== undefined
     const older = await checkOlderVersions({
       definition: one,

@@ -156,10 +156,8 @@ function whyNot({ definition, object, before, former }: Succession): { past?: st
     return { past: why, future: why }
   }
   const why: { past?: string; future?: string } = {}
-  const [more, less] = [
-    missingPermissions(upgrade.needs ?? {}, listNeeds(needs ?? {})),
-    missingPermissions(needs ?? {}, listNeeds(upgrade.needs))
-  ]
+  const more = missingPermissions(upgrade.needs ?? {}, listNeeds(needs ?? {}))
+  const less = missingPermissions(needs ?? {}, listNeeds(upgrade.needs))
   if (more.length > 0 && past !== 'form')
     why.past = `the class of version ${version} needs ${more.join(', ')}, but this version does not; add the same permissions to "needs", or write past: 'form' if the old methods work without them`
   if (!acceptsRequests(upgrade.interface.methods, codeOf(before, former.files)))
@@ -181,7 +179,8 @@ function checkThrough(
   old: Interface
 ): void {
   for (const [method, other] of Object.entries(statics.form?.through ?? {})) {
-    const [from, through] = [old.methods[method], next.methods[other]]
+    const from = old.methods[method]
+    const through = next.methods[other]
     if (from === undefined || through === undefined)
       throw new Refusal(
         'Malformed',

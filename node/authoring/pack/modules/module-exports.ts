@@ -140,7 +140,8 @@ export async function inspect(inspections: readonly Inspection[]): Promise<unkno
 
 async function requestExports({ child, ended }: Reader, inspections: readonly Inspection[]): Promise<InspectionResult> {
   const { promise, resolve, reject } = Promise.withResolvers<InspectionResult>()
-  const [beganMs, usedMs] = [performance.now(), readCpuMs(child)]
+  const beganMs = performance.now()
+  const usedMs = readCpuMs(child)
   const refuse = (what: string, fix: string) =>
     reject(new Refusal('Malformed', `importing ${inspections.map((one) => one.name).join(', ')} ${what}`, { fix }))
   const timer = setInterval(() => {

@@ -44,7 +44,8 @@ function findMethodChange({ old, next, untyped }: ClassChange, method: string): 
   if (!Object.hasOwn(next.interface.methods, method)) return `this version has no ${method}()`
   const changed = `the signature of ${method}() has changed`
   if (!isDeepStrictEqual(old.interface.methods[method], next.interface.methods[method])) return changed
-  const [before, after] = [old.signatures.get(method), next.signatures.get(method)]
+  const before = old.signatures.get(method)
+  const after = next.signatures.get(method)
   if (before !== undefined && after !== undefined && !untyped.includes(method))
     return isSameSignature(before, after) ? undefined : changed
   if (old.statics.code?.[method] === next.statics.code?.[method]) return undefined

@@ -107,7 +107,8 @@ export async function packPrograms(directory: string, programs: Programs): Promi
     }
     const lenders = program.role === 'transform' ? shared : undefined
     const service = program.role === 'transform' ? undefined : program.directory
-    const [single, packed]: [string[], FoundFile[]] = [[], []]
+    const single: string[] = []
+    const packed: FoundFile[] = []
     for (const one of found.get(module)!) {
       const isSingle = service === undefined && isPlain(one) && (!areMany || isSource(one.path))
       if (!isSingle) packed.push(one)

@@ -36,7 +36,8 @@ export function checkServerUpgrade(
   upgrade: ClassUpgrade,
   former: ClassUpgrade | null
 ): string[] | undefined {
-  const [server, before] = [findServer(upgrade), findServer(former ?? undefined)]
+  const server = findServer(upgrade)
+  const before = findServer(former ?? undefined)
   if (server === undefined && before === undefined) return undefined
   const { from, to, future, past, transform } = upgrade
   if (future !== null || past !== null)
@@ -67,7 +68,8 @@ export function checkServerUpgrade(
  * @returns a note if the rollback would leave packages at their new versions
  */
 function checkUnitUpgrade(upgrade: ClassUpgrade, former: ClassUpgrade): string[] {
-  const [unit, before] = [findUnit(upgrade), findUnit(former)]
+  const unit = findUnit(upgrade)
+  const before = findUnit(former)
   if (unit?.name !== before?.name)
     throw new Refusal(
       'Malformed',

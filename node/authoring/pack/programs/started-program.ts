@@ -42,7 +42,8 @@ export function findStarted(command: string | readonly string[]): Started | unde
   if (program === undefined || program.includes('$')) return undefined
   if (!isInterpreter(program)) return { code: program, kind: 'program' }
   const first = args.findIndex((word) => !word.startsWith('-'))
-  const [option = '', code] = [args[first - 1], args[first]]
+  const option = args[first - 1] ?? ''
+  const code = args[first]
   if (code === undefined) return undefined
   if (SHELL.test(basename(program)) && /^-[a-z]*c$/.test(option)) return findStarted(code)
   if (['-c', '-e', '-p'].includes(option) || code.includes('$')) return undefined

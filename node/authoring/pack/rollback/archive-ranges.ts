@@ -8,7 +8,11 @@ import { isProgramArchive } from '../../../../src/upgrade/module-names.ts'
 import { type FileRange, listArchive } from '../shared-files.ts'
 
 const BLOCK = 512
-const [NAME_BYTES, SIZE_AT, SIZE_BYTES, PREFIX_AT, PREFIX_BYTES] = [100, 124, 11, 345, 155]
+const NAME_BYTES = 100
+const SIZE_AT = 124
+const SIZE_BYTES = 11
+const PREFIX_AT = 345
+const PREFIX_BYTES = 155
 const COMPARED_BYTES = 256
 
 /** A header of a tar archive, together with its contents and their padding. */
@@ -98,7 +102,8 @@ class Lender {
 
   /** An edit of a large file leaves its beginning and its end as they are. */
   #describeEdited(bytes: Buffer, namesake: TarRecord, list: RangeList): void {
-    const [end, otherEnd] = [Math.min(withoutPadding(bytes), bytes.length), withoutPadding(namesake.bytes)]
+    const end = Math.min(withoutPadding(bytes), bytes.length)
+    const otherEnd = withoutPadding(namesake.bytes)
     const most = Math.min(end, otherEnd) - BLOCK
     const head = countEqual(bytes, BLOCK, namesake.bytes, BLOCK, COMPARED_BYTES, most)
     const tail = countEqual(bytes, end, namesake.bytes, otherEnd, -COMPARED_BYTES, most - head)

@@ -270,7 +270,8 @@ const copyUndo = (from: string, { module, files }: BuiltTransform, copied: Parts
   copyModule(`${from}.undo`, module, files, copied)
 
 function writtenTransform(from: string, isCommand: boolean, undo: BuiltTransform, { texts, copied }: Parts): string {
-  const [name, written] = [`./${from}.conversion.js`, copyUndo(from, undo, copied)]
+  const name = `./${from}.conversion.js`
+  const written = copyUndo(from, undo, copied)
   texts[name] = isCommand ? again(written) : linkedTransformText(written)
   return name
 }

@@ -48,7 +48,8 @@ async function findWrittenRollback(source: string): Promise<WrittenRollback | un
   const upgrade = await findUpgrade(source)
   const directory = join(dirname(upgrade), DIRECTORY)
   if (!['upgrade.ts', 'upgrade.js'].some((name) => existsSync(join(directory, name)))) return undefined
-  const [there, back] = [await readDefinition(upgrade), await readDefinition(await findUpgrade(directory))]
+  const there = await readDefinition(upgrade)
+  const back = await readDefinition(await findUpgrade(directory))
   if (forbidsRollback(there.classes))
     throw new Refusal('Malformed', `version ${there.version} has undo: 'never', but ${directory} has a rollback`, {
       fix: 'remove either that setting or the rollback'

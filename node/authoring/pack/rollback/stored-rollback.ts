@@ -40,7 +40,8 @@ async function findRanges(bundle: Uint8Array, others: ReadonlyMap<string, Uint8A
   const ranges: FileRange[] = []
   const own: Uint8Array[] = []
   // `start` is the first byte of the bundle that `ranges` does not cover yet. `ownBytes` is the total length of `own` so far.
-  let [start, ownBytes] = [0, 0]
+  let start = 0
+  let ownBytes = 0
   const keepUntil = (end: number): void => {
     own.push(bundle.subarray(start, end))
     ranges.push([OWN_BYTES, ownBytes, end - start])

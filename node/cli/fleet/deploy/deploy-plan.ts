@@ -92,7 +92,8 @@ class ServicePlanner {
   }
 
   async plan(): Promise<ServicePlan> {
-    const [{ hasRollback, unpack }, { upgrade, entry, object }] = [this.#input, this.#target]
+    const { hasRollback, unpack } = this.#input
+    const { upgrade, entry, object } = this.#target
     const server = findServer(upgrade)
     const members = await this.#planMembers()
     const stops = members.some(({ restarts }) => restarts !== false)
@@ -182,7 +183,8 @@ class ServicePlanner {
   }
 
   async #judgeServer(old: Version, migrates: boolean, isEarlier: boolean): Promise<Verdict> {
-    const [before, next] = [await this.#read(old), (await this.#read(this.#target))!]
+    const before = await this.#read(old)
+    const next = (await this.#read(this.#target))!
     if (before === undefined) return unreadable(old.version)
     const {
       fields,
@@ -201,7 +203,8 @@ class ServicePlanner {
       return { changes, restarts: isKnown || reasons.length > 0 || null, reasons: [...reasons, reason], ...UNTRIED }
     }
     if (reasons.length > 0) return { changes, restarts: true, reasons, ...trial }
-    const [unit, installed = {}] = [findUnit(next.upgrade), findUnit(old.upgrade)?.packages]
+    const unit = findUnit(next.upgrade)
+    const installed = findUnit(old.upgrade)?.packages ?? {}
     const others = Object.entries(unit?.packages ?? {}).filter(([name, version]) => installed[name] !== version)
     if (others.length > 0) {
       this.#unknown.add('whether a host already runs these packages, in which case it does not restart')

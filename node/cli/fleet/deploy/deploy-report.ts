@@ -88,7 +88,8 @@ export class DeployReport {
 
   /** Says what is being released, and warns of what the operator may want to correct first. */
   begin(source: string, notes: readonly string[] = []): void {
-    const [definition, status] = [this.#definition, this.#before]
+    const definition = this.#definition
+    const status = this.#before
     const isDryRun = this.#steps.options.dryRun === true
     const names = definition.classes.map(({ to }) => to).join(', ')
     this.#steps.say(`${isDryRun ? 'checking' : 'deploying'} ${names}, version ${definition.version}, from ${source}`)
@@ -227,7 +228,8 @@ export class DeployReport {
 
   /** Works out what the peers would do with the last version of `chain`, and forecasts its roll-out. */
   async plan({ hash, manifest, rollback }: CheckedUpgrade, files: Pick<PlanInput, 'chain' | 'rivals' | 'unpack'>) {
-    const [steps, status] = [this.#steps, this.#before]
+    const steps = this.#steps
+    const status = this.#before
     const { describePlan, planDeployment } = await import('./deploy-plan.ts')
     const services = await planDeployment({ ...files, status, hasRollback: rollback })
     const preceding = status.fork.length > 0 ? [] : files.chain.slice(status.log.length, -1)

@@ -76,7 +76,8 @@ export function summarizeChecks({ manifest, chains, types, hints, oldClients }: 
  * the running version, such as a stopped unit, would hold the new version up.
  */
 export function summarizeForecast(forecast: Forecast, status: Status, areHostsIndependent = false): string {
-  const [{ state, text, cause, of }, { concerns = [] }] = [forecast, status]
+  const { state, text, cause, of } = forecast
+  const { concerns = [] } = status
   if (state === 'needs-operator') return `the roll-out will need you: ${text}${cause === null ? '' : `: ${cause}`}`
   if (of === 0) return text
   const isOffline = (id: string): boolean => status.peers.some(({ peer, missed }) => peer === id && missed)

@@ -446,7 +446,8 @@ class Deployment {
    */
   async #compareWithFleet({ hash }: LoggedUpgrade, out?: string): Promise<Manifest> {
     const { service, directory, version } = this.#sources
-    const [envelope, draft] = [await this.#readFromFleet(hash), this.#draft]
+    const envelope = await this.#readFromFleet(hash)
+    const draft = this.#draft
     const { root, undo } = this.#steps.options
     const options = { ...(await this.#fetchParents()), root, undo, check: false, out: draft }
     try {
@@ -546,7 +547,8 @@ export async function deploy(
     throw conflict(`--undo-on-failure needs a rollback, but version ${sources.version} has undo: 'never'`)
   const fleet = await steps.connected(options.peer, async (connection) => {
     const status = await connection.status()
-    const [disputed, trust] = [await listDisputed(connection, status), await connection.trust()]
+    const disputed = await listDisputed(connection, status)
+    const trust = await connection.trust()
     return { status, disputed, trust, lost: await listLost(steps, status) }
   })
   return await withScratchDirectory('deploy', (work) => new Deployment(steps, sources, fleet, work).run())

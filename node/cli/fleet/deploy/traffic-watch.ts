@@ -20,7 +20,8 @@ const DEFAULT_LIMIT_MS = 60_000
 /** It is more than `DECISIVE_FAILURES`, and a peer publishes its count when it reaches this number. */
 const ENOUGH_CALLS = 16
 /** The requests have stopped once this many are overdue, and none has been counted for this long. */
-const [OVERDUE_CALLS, LEAST_SILENCE_MS] = [4, 15_000]
+const OVERDUE_CALLS = 4
+const LEAST_SILENCE_MS = 15_000
 /** The symptoms that a guard would blame on the version. */
 const CAUSES: Partial<Record<Symptom, HaltCause>> = {
   down: 'unhealthy',

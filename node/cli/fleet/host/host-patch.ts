@@ -155,7 +155,8 @@ class HostRun {
   }
 
   async survey(owned: readonly string[]): Promise<HostPatch> {
-    const [setup, { host }] = [this.#setup, this]
+    const setup = this.#setup
+    const { host } = this
     setup.say(host, 'looking for updates')
     const isReal = this.#options.dryRun !== true
     const search = (flags: string[]) => this.#remote.survey(owned, ['--refresh', ...flags])
@@ -204,10 +205,13 @@ class HostRun {
 
   /** @param done The peers that need no further turn, to which a leader can hand over. */
   async takeTurn(mayPostpone: boolean, done: readonly string[]): Promise<Visit> {
-    const [setup, { host, patch }, { force }] = [this.#setup, this, this.#options]
+    const setup = this.#setup
+    const { host, patch } = this
+    const { force } = this.#options
     const mode = force === true ? ['--force'] : mayPostpone ? ['--unless-leader'] : []
     // A version may have been deployed while the other hosts were patched.
-    const [id, owned] = [randomUUID(), await findRecipePackages(setup)]
+    const id = randomUUID()
+    const owned = await findRecipePackages(setup)
     const wait = force === true || this.isDown ? undefined : await findWait(setup, host)
     if (wait === undefined) setup.say(host, force === true ? 'patching' : 'patching when it is its turn')
     else setup.say(host, `waiting for its turn, because ${wait.reason}`)
@@ -243,7 +247,8 @@ class HostRun {
 
   /** Waits for the end of the job and of its reboot, through any number of lost connections. */
   async #awaitJob(): Promise<PatchJob> {
-    const [setup, { host }] = [this.#setup, this]
+    const setup = this.#setup
+    const { host } = this
     let job: PatchJob | Refusal | undefined
     const findObstacle = async (): Promise<string | undefined> => {
       job = await withProgress(setup, host, this.#remote.readJob(true).catch(toRefusal))
@@ -273,7 +278,8 @@ class HostRun {
   }
 
   async awaitServices(): Promise<void> {
-    const [setup, { host, patch }] = [this.#setup, this]
+    const setup = this.#setup
+    const { host, patch } = this
     const after = patch.state === 'nothing to do' ? patch.state : 'patched'
     patch.state = 'not ready'
     // Nothing would start such a unit, so waiting is pointless.

@@ -229,10 +229,8 @@ async function checkLost(
         fix: 'if that data is lost, restore its newest backup with --backup DIR'
       }
     )
-  const [own, fleet] = [
-    await setup.statusOf(old).catch(toRefusal),
-    await setup.steps.statusAt(setup.addressesWithout(id))
-  ]
+  const own = await setup.statusOf(old).catch(toRefusal)
+  const fleet = await setup.steps.statusAt(setup.addressesWithout(id))
   const isConnected = !(fleet instanceof Refusal) && fleet.peers.some(({ peer, connected }) => peer === id && connected)
   if (!(own instanceof Refusal) || isConnected)
     throw new Refusal('Locked', `the peer on ${old.name} is still running, and cannot be stopped over ssh`, {

@@ -91,7 +91,8 @@ export async function onAllHosts<Host, Result>(
   hosts: readonly Host[],
   work: (host: Host) => Promise<Result>
 ): Promise<Result[]> {
-  const [results, errors] = [[] as Result[], [] as unknown[]]
+  const results = [] as Result[]
+  const errors = [] as unknown[]
   await forEachConcurrently([...hosts.entries()], async ([index, host]) => {
     try {
       if (errors.length === 0) results[index] = await work(host)

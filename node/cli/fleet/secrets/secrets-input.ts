@@ -107,7 +107,8 @@ const labelOf = (path: string): string => (path === '-' ? 'the input' : path)
 /** Every peer gets the files of a release, which has everything that git does not ignore except for the usual environment files. */
 async function refuseShippedFile({ directory }: ServiceFile, path: string): Promise<void> {
   if (path === '-' || !isFile(path)) return
-  const [root, real] = [realpathSync(directory), realpathSync(path)]
+  const root = realpathSync(directory)
+  const real = realpathSync(path)
   if (!isInside(root, real) || isEnvironmentFile(real)) return
   const isIgnored = async () => (await askGit(root, 'check-ignore', '--', relative(root, real))) !== undefined
   if (findTop(root) !== undefined && (await isIgnored())) return

@@ -119,7 +119,8 @@ class SecretsChange {
   }
 
   #selectTargets(): Target[] {
-    const [context, { service, history }] = [this.#context, this.#plan]
+    const context = this.#context
+    const { service, history } = this.#plan
     const { status } = history.fleet
     const named = this.#steps.options.host?.map((name) => {
       const listed = context.hosts.find((one) => one.name === name || one.ssh === name)

@@ -3,7 +3,8 @@ import type { Driver } from '../driver.ts'
 import type { Http } from '../http.ts'
 import type { Project } from '../project.ts'
 
-const [OLD, NEW] = ['25.6.0', '26.8.1']
+const OLD = '25.6.0'
+const NEW = '26.8.1'
 const FILE = 'budget'
 const EPOCH = '1970-01-01T00:00:00.000Z-0000-0000000000000000'
 

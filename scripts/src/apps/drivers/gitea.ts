@@ -8,7 +8,8 @@ import type { Http } from '../http.ts'
 import type { Project } from '../project.ts'
 import type { ServiceFile } from '../service-file.ts'
 
-const [OLD, NEW] = ['1.25.4', '1.25.5']
+const OLD = '1.25.4'
+const NEW = '1.25.5'
 const REPOSITORY = '/api/v1/repos/ann/notes'
 const FAULTY_TEMPLATE = 'custom/templates/custom/footer.tmpl'
 const COMMAND = 'cp -n app.ini data/ && bin/gitea web --work-path "$PWD" --config "$PWD/data/app.ini" --port $PORT'

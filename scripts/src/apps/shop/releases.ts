@@ -8,7 +8,8 @@ const SHORT_SOAK = '3s'
 const BASELINE_MS = 30_000
 /** The old version finishes its requests within this time. */
 const SETTLE_MS = 3_000
-const [MAX_DELAY_MS, MAX_REPORT_MS] = [500, 15_000]
+const MAX_DELAY_MS = 500
+const MAX_REPORT_MS = 15_000
 
 const formatSeconds = (ms: number): string => `${(ms / 1000).toFixed(2)} s`
 const findSlowest = (visits: readonly Visit[]): number => Math.max(...visits.map(({ ms }) => ms))

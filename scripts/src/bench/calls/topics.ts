@@ -64,7 +64,8 @@ async function baselines(): Promise<{ contenders: Contender[]; sides: Caller[] }
   const sides: Caller[] = []
   const contenders: Contender[] = []
   for (const name of ['raw', 'raw+hop', 'grpc'] satisfies Baseline[]) {
-    const [served, side] = [newCaller(), newCaller()]
+    const served = newCaller()
+    const side = newCaller()
     await side.call.connect(name, await served.call.serve(name))
     sides.push(served, side)
     contenders.push({ name, side, pids: [served.process.pid!, side.process.pid!] })
@@ -304,7 +305,8 @@ async function upgradeUnderCalls(
     await until('v2 serves', async () => allAt(await client.status(), 'IntSet', 2, 1))
     const calls = await endCalls()
     const { unavailableMs, unavailableAt } = (await client.status()).objects['IntSet']!
-    const [awayMs, awayAt] = [unavailableMs[0]!, unavailableAt[0]! - performance.timeOrigin]
+    const awayMs = unavailableMs[0]!
+    const awayAt = unavailableAt[0]! - performance.timeOrigin
     // Only calls during the downtime count. At other times, calls are delayed by the packing and polling in this process.
     const late = calls.filter(({ begunMs }) => begunMs >= awayAt && begunMs < awayAt + awayMs)
     const longestMs = Math.max(0, ...late.map(({ tookMs }) => tookMs))
@@ -349,7 +351,8 @@ const upgrade: Topic = async (pace) => {
 const arriving: Topic = async (pace) => {
   const fleet = await LiveFleet.create()
   try {
-    const [source, callee] = [await fleet.spawn('source', 'g0'), await fleet.spawn('callee', 'g1')]
+    const source = await fleet.spawn('source', 'g0')
+    const callee = await fleet.spawn('callee', 'g1')
     const client = await fleet.client(source.addresses)
     const made: MadeUpgrade[] = []
     await client.injectUpgrade(await makeUpgrade(fleet.keys, made, new Map(), immediateSchedule))

@@ -87,7 +87,9 @@ const readRelease = (port: number): Promise<string | undefined> =>
 
 /** Returns the longest time between two responses, until a change has finished and its release responds. */
 async function measureWait(port: number, release: string, change: () => Promise<unknown>): Promise<number> {
-  let [longestMs, lastAt, isChanged] = [0, performance.now(), false]
+  let longestMs = 0
+  let lastAt = performance.now()
+  let isChanged = false
   const changed = change().finally(() => {
     isChanged = true
   })

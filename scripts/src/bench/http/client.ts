@@ -43,7 +43,9 @@ export async function run({ port, request, connections, requests }: Load): Promi
     sockets.map(
       (socket) =>
         new Promise<void>((resolve, reject) => {
-          let [index, atMs, left] = [0, 0, 0]
+          let index = 0
+          let atMs = 0
+          let left = 0
           const next = (): void => {
             if (begun === requests) return resolve()
             index = begun++

@@ -22,10 +22,12 @@ const run = promisify(execFile)
 
 const UPSTART = join(import.meta.dirname, '../../../../node/bin/upstart.js')
 /** The amount of data that one call stores. */
-const [ENTRIES_AT_ONCE, MIB_AT_ONCE] = [4000, 64]
+const ENTRIES_AT_ONCE = 4000
+const MIB_AT_ONCE = 64
 const LONGEST_MS = 3_600_000
 /** The durations of the JIT warm-up, and of the quiet period in which the baseline latency is measured. */
-const [WARM_MS, QUIET_MS] = [1_000, 2_000]
+const WARM_MS = 1_000
+const QUIET_MS = 2_000
 /** The peer's status is polled rarely, and at the same rate during the quiet period. */
 const POLL_MS = 250
 const HEAD = 'written when the object stopped'
@@ -76,7 +78,8 @@ export class PauseRuns {
     for (const name of ['v1', 'program'] as const) await runs.#pack(name)
     for (const name of ['same', 'form', 'hand'] as const) await runs.#pack(name, 'v1')
     await runs.#pack('program-same', 'program')
-    const [form, out] = [runs.#upgrades.get('form')!, runs.#pathOf('undo')]
+    const form = runs.#upgrades.get('form')!
+    const out = runs.#pathOf('undo')
     const signers = async () => runs.#fleet.keys.release.slice(0, 2)
     await writeRollback({ upgrade: form.envelope, bundle: form.bundle(), out, expiresMs: FAR, signers })
     runs.#upgrades.set('undo', await openUpgradeFile(out))
@@ -138,7 +141,8 @@ export class PauseRuns {
     const orderedAt = unixMs()
     const { awayAt, awayMs, peakMib } =
       step === 'backup' ? await peer.backUp(this.#data) : await peer.upgrade(this.#upgrades.get(step)!)
-    const [quietMs, meanwhileMs] = [clients.between(quietAt, orderedAt), clients.between(orderedAt, awayAt)]
+    const quietMs = clients.between(quietAt, orderedAt)
+    const meanwhileMs = clients.between(orderedAt, awayAt)
     return { awayMs, tookMs: awayAt + awayMs - orderedAt, quietMs, meanwhileMs, peakMib }
   }
 

@@ -9,7 +9,9 @@ import { type Size, withSite } from './restarts.ts'
 
 const DOWNLOAD_MIB = 1024
 /** The ports for Redis traffic. The download uses the next higher port in each case. */
-const [PEER, HAPROXY, SERVER] = [6000, 7000, 8000]
+const PEER = 6000
+const HAPROXY = 7000
+const SERVER = 8000
 
 const SOURCE = `const piece = Buffer.alloc(2 ** 20)
   net.createServer((socket) => {
@@ -49,7 +51,8 @@ function loadsOf(site: Site): Record<string, (port: number) => Promise<number>> 
 }
 
 async function measure(site: Site, { rounds }: Size): Promise<Row[]> {
-  const [member, haproxy] = [site.members[0]!, site.programs['haproxy']]
+  const member = site.members[0]!
+  const haproxy = site.programs['haproxy']
   writeFileSync(join(member.home, 'haproxy.cfg'), configuration(member.address))
   site.startByHand(
     member,
@@ -62,7 +65,10 @@ async function measure(site: Site, { rounds }: Size): Promise<Row[]> {
   ])
   await site.allRun(1)
   await site.until('the download is served', () => member.host.run('ss', '-Hlt', `sport = ${SERVER + 1}`) !== '')
-  const pids = { [PEER]: member.daemon.process.pid!, [HAPROXY]: Number(readFileSync(join(member.home, 'pid'), 'utf8')) }
+  const pids: Record<number, number> = {
+    [PEER]: member.daemon.process.pid!,
+    [HAPROXY]: Number(readFileSync(join(member.home, 'pid'), 'utf8'))
+  }
   const rows: Row[] = []
   for (const [what, load] of Object.entries(loadsOf(site))) {
     const timed = async (port: number) => {

@@ -52,12 +52,14 @@ async function upgrade(site: Site, part: 'v1' | 'v2', version: number): Promise<
 }
 
 async function measure(site: Site, { rounds, gb }: Size): Promise<Row[]> {
-  const [member, line] = [site.members[0]!, POSTGRES.byHand(site)]
+  const member = site.members[0]!
+  const line = POSTGRES.byHand(site)
   await POSTGRES.prepare!(member, site)
   addBallast(site, member.home, gb)
   startInLoop(site, member, line)
   await untilAnswering(site)
-  const [plain, inPlace] = [[] as number[], [] as number[]]
+  const plain = [] as number[]
+  const inPlace = [] as number[]
   while (plain.length < RESTARTS * rounds)
     plain.push(downtimeOf(await underLoad(site, () => restartInLoop(site, member, line)), member))
   await adopt(site)
@@ -73,7 +75,8 @@ async function measure(site: Site, { rounds, gb }: Size): Promise<Row[]> {
   console.log(
     `PostgreSQL 15 to 18: ${failedOf(during)} of ${during.length} requests failed in ${readyAt - stoppedAt} ms`
   )
-  const [failed, longer] = [[failedOf(during) / during.length], inPlace.map((ms) => ms / median(plain))]
+  const failed = [failedOf(during) / during.length]
+  const longer = inPlace.map((ms) => ms / median(plain))
   return [
     {
       what: 'PostgreSQL 15 to 18: failed requests',

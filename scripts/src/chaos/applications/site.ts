@@ -78,7 +78,8 @@ export class Site {
 
   /** Waits until the running hosts have done what they do without an operator. Returns whether they have. */
   async settle(): Promise<boolean> {
-    let [last, polls] = ['', 0]
+    let last = ''
+    let polls = 0
     const isAtRest = async (): Promise<boolean> => {
       const status = await this.commands.status()
       const view = status === undefined ? undefined : this.#viewAtRest(status)

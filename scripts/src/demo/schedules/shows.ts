@@ -35,7 +35,8 @@ const saysOf =
 const siteOf = ({ member }: Seen): string => member.group
 
 /** The window opens every ten seconds, for six. */
-const [EVERY_MS, OPEN_MS] = [10_000, 6_000]
+const EVERY_MS = 10_000
+const OPEN_MS = 6_000
 /** Between the decision to stop and the stop lie a durable write and a message to the object's process. */
 const STOPPING_MS = 1_000
 

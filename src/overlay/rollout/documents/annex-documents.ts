@@ -16,7 +16,8 @@ import { entriesUnder, type Snapshot } from '../../protocol/snapshot.ts'
 /** The share of the annex for offers. A larger document is offered alone. */
 const OFFER_BYTES = 1_800
 /** How long an offer stands while others wait. The time doubles while nobody takes anything, because the peers in need may be down. */
-const [MIN_OFFER_MS, MAX_OFFER_MS] = [5_000, 600_000]
+const MIN_OFFER_MS = 5_000
+const MAX_OFFER_MS = 600_000
 
 export abstract class AnnexDocuments<Document extends AnnexDocument<{ readonly sequence: number }>> {
   /** Rises whenever a document is stored. */

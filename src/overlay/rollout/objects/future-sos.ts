@@ -218,7 +218,8 @@ export class FutureSos {
     const { host, state } = this.#owner
     if (state.futures.length === 0) return
     const isStray = (version: number) => {
-      const [own, chain] = [state.simulated?.[version], host.log.at(version)?.hash]
+      const own = state.simulated?.[version]
+      const chain = host.log.at(version)?.hash
       return own !== undefined && chain !== undefined && own !== chain
     }
     const stray = this.loaded().find(isStray)

@@ -337,7 +337,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const attempt = copy?.attempt ?? this.state.attempts + 1
     this.#preparation = { name: 'warming', copy, since: now }
     this.persistState(enter(this.state, { name: 'warming', target: target.version, entry: target.entry.hash, attempt }))
-    const [past, future] = [this.pastOf(target.version), this.futureSos.loaded()]
+    const past = this.pastOf(target.version)
+    const future = this.futureSos.loaded()
     this.#warmPast = past
     const { object } = this.state
     this.run({ command: 'warm', object, attempt, version: target.version, past, future, ...this.server?.inPlace })
@@ -373,7 +374,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     return { attempt: this.state.attempts + 1, entry: entry.hash, hosted: this.#current.hosted }
   }
   #startCopy(copy: StateCopy, { version }: LineageVersion): void {
-    const [{ object }, { attempt }] = [this.state, copy]
+    const { object } = this.state
+    const { attempt } = copy
     this.#preparation = { name: 'copying', copy }
     this.run({ command: 'copy', object, attempt, version, future: this.futureSos.loaded(), ...this.server?.inPlace })
   }
@@ -431,7 +433,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const target = this.#confirmTarget(now)
     if (target === undefined) return this.#waitAgain()
     if (event.overlaps === true && this.isServing && this.server === undefined) return this.#overlap(now)
-    const [{ outage }, claim] = [this.host, this.decision.claim(target, now)]
+    const { outage } = this.host
+    const claim = this.decision.claim(target, now)
     if (claim === undefined) return this.#stopCurrent()
     if (this.server?.assessment.skipsTurn(event.attempt, claim, now)) return this.#commit({ keepsProcess: true })
     // The permit may have been released while the new code was imported (S5).
@@ -567,7 +570,8 @@ export class HostedObject implements AdoptedObject, DecisionOwner, FutureSosOwne
     const { target: version, attempt } = this.#attempt()
     this.persistState(enter(this.state, { ...this.#attempt(), name: 'proving' }))
     // The future simulation objects above the new version keep running, with the new version as their delegate.
-    const [past, future] = [this.pastOf(version), this.futureSos.loaded().filter((one) => one > version)]
+    const past = this.pastOf(version)
+    const future = this.futureSos.loaded().filter((one) => one > version)
     this.run({ command: 'prove', object: this.state.object, attempt, version, past, future, ...this.server?.inPlace })
   }
 

@@ -55,7 +55,8 @@ const scopes = new WeakMap<Entry, AbortScope>()
 function scopeOf(log: UpgradeLog, entry: Entry): AbortScope {
   const known = scopes.get(entry)
   if (known !== undefined) return known
-  const [schema, { classes }] = [log.schemaOf(entry.hash), entry.manifest]
+  const schema = log.schemaOf(entry.hash)
+  const { classes } = entry.manifest
   const scope: AbortScope = {
     classes: classes.map(({ to }) => ({ object: schema.find(to, entry.version)?.object ?? to })),
     application: findApplicationRole(classes)

@@ -45,7 +45,8 @@ import {
 import { type Claim, conditionOf, hookOf, LASTING_MS, type OutageObject, repairOf, type Work } from './outage-work.ts'
 
 /** The delays before a hook runs again after it has responded with "not yet", and after it has failed. */
-export const [NOT_YET_MS, BROKEN_MS] = [1_000, 30_000]
+export const NOT_YET_MS = 1_000
+export const BROKEN_MS = 30_000
 /** How long a hook may respond with "not yet", unless its recipe says otherwise. */
 const DRAIN_MS = 600_000
 /** The minimum ready time of a class, a program, or a server whose bundle names none. */
@@ -53,7 +54,8 @@ const DEFAULT_STAY_MS = 5_000
 /** The least time that a server gets to react to its reload signal, and the delay after a failed final probe. */
 const SETTLE_MS = 1_000
 /** An object that has lost its readiness this often is not expected to stay ready, until it has done so for this long. */
-const [MAX_LAPSES, CALM_MS] = [3, 60_000]
+const MAX_LAPSES = 3
+const CALM_MS = 60_000
 /** If other members lose their readiness during this many hand-overs for the same work, the hand-over itself may be the cause. */
 const MAX_YIELDS = 3
 const NEVER = Number.POSITIVE_INFINITY
@@ -162,7 +164,8 @@ export class Outage {
   absenceOf(object: OutageObject): Reason | undefined {
     // Work on the host also reaches an object that was down, or not yet installed, when it began.
     if (!(this.affects(object) || (this.isHostAtWork && object.isUp)) || isSwitching(object)) return undefined
-    const [{ purpose, work }, { permit, context }] = [this.record!, this.#host]
+    const { purpose, work } = this.record!
+    const { permit, context } = this.#host
     // The guards of every release read the kind `ready` as a normal start, and not as a fault.
     if (!object.isUp) {
       const isStarting = work !== 'upgrade' && (object.service === 'stopped' || object.service === 'starting')
@@ -237,7 +240,8 @@ export class Outage {
 
   /** Returns the record under which a claim may take its objects out of service. Every hand-over and every stop passes here. */
   #entitle(claim: Claim, now: number): Omit<OutageRecord, 'stage'> {
-    const [basis, { holding, asking }] = [this.admit(claim, now), this.#host.permit.state]
+    const basis = this.admit(claim, now)
+    const { holding, asking } = this.#host.permit.state
     assert(typeof basis === 'string', 'nothing that runs is stopped without the permit')
     const record = this.record ?? { ...BLANK, work: claim.kind, purpose: claim.kind, since: this.#unixSeconds }
     return { ...record, basis: basis as TurnBasis, permit: holding ? asking : 0 }
@@ -285,7 +289,9 @@ export class Outage {
 
   /** Handles the completion of a hook or a stop. Commands that the machine is not waiting for are ignored. */
   onDone(object: OutageObject, event: Done, now: number): void {
-    const [running, memory, { command, ok, reason, killed }] = [this.#running, this.#memory!, event]
+    const running = this.#running
+    const memory = this.#memory!
+    const { command, ok, reason, killed } = event
     if (running?.command !== command || running.object !== event.object) return
     if ('attempt' in running && running.attempt !== event.attempt) return
     this.#running = undefined
@@ -435,7 +441,8 @@ export class Outage {
   // ---- working
 
   #start(work: Pick<Work, 'request' | 'start'>, claim: Claim, now: number): void {
-    const [earlier, { request }] = [this.#entitle(claim, now), work]
+    const earlier = this.#entitle(claim, now)
+    const { request } = work
     if (earlier.order !== undefined && request?.order !== undefined)
       this.report(earlier.order, 'failed', 'it was not ready yet when another restart began')
     // A pause cannot make an object ready, so a backup does not wait for one that was not.
@@ -567,7 +574,8 @@ export class Outage {
     }
     memory.steady ??= { since: now, probed: [] }
     memory.reason = { kind: 'minReady', sentence: 'has to stay ready for its minimum time' }
-    const [{ since, probed }, { purpose, work, order, outcome }] = [memory.steady, this.record!]
+    const { since, probed } = memory.steady
+    const { purpose, work, order, outcome } = this.record!
     // A new version has a minimum time of its own, which `isSettled` covers.
     const watched = purpose === 'upgrade' && work === 'upgrade' ? [] : objects
     const endsAt = since + Math.max(0, ...watched.map((object) => this.#stayMs(object)))
@@ -628,7 +636,8 @@ export class Outage {
   }
 
   #enter(held: OutageRecord | undefined): void {
-    const [from, to] = [this.record?.stage ?? 'waiting', held?.stage ?? 'waiting'] as const
+    const from = this.record?.stage ?? 'waiting'
+    const to = held?.stage ?? 'waiting'
     const isLegal = STAGES[from].next.includes(to) || (from === to && held?.basis === 'forced')
     assert(isLegal, 'only the transitions of the table are taken')
     this.#memory = held && { since: this.#host.context.time, agreed: 0, lapses: 0 }
@@ -641,7 +650,8 @@ export class Outage {
 
   /** The writes of a step are durable before its commands run. */
   #store(change: Partial<StoredOutage>): void {
-    const [stored, { outbox }] = [{ ...this.stored, ...change }, this.#host.context]
+    const stored = { ...this.stored, ...change }
+    const { outbox } = this.#host.context
     this.stored = stored.held === undefined && stored.results.length === 0 ? EMPTY : stored
     if (this.stored === EMPTY) outbox.forget(OUTAGE)
     else outbox.persist(OUTAGE, JSON.parse(JSON.stringify(stored)))

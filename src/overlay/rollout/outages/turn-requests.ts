@@ -165,7 +165,9 @@ export class TurnRequests {
 
   /** Requests a restart for as long as the `alive` hook calls for it. An operator's order takes the place of that request. */
   #reviewHang(hosted: HostedObject, now: number): void {
-    const [{ object }, hang, { departure, incarnation }] = [hosted.state, hosted.server?.readiness?.hang, this.#host]
+    const { object } = hosted.state
+    const hang = hosted.server?.readiness?.hang
+    const { departure, incarnation } = this.#host
     if (this.#host.deletedFiles?.findObstacle(object) !== undefined) return
     const request = this.#requests.find((one) => one.object === object)
     // A drain may be why the server is not ready, and a server whose `beforeStop` has not agreed stops only on an operator's order.
@@ -180,7 +182,8 @@ export class TurnRequests {
   }
 
   #review(request: TurnRequest, now: number): void {
-    const [{ order, onlyIfDown, isForced }, { outage }] = [request, this.#host]
+    const { order, onlyIfDown, isForced } = request
+    const { outage } = this.#host
     if (order === undefined) return
     const [object] = this.#objectsOf(request)
     if (object === undefined) return this.#refuse(request, 'failed', 'this peer does not run it')
@@ -212,7 +215,8 @@ export class TurnRequests {
   /** Begins the work of a request, or returns what it is waiting for. */
   #offer(request: TurnRequest, now: number): string | undefined {
     if (request.passesOffline) request.noticedAt ??= now + NOTICE_MS
-    const [{ outage }, claim] = [this.#host, this.#claimOf(request, now)]
+    const { outage } = this.#host
+    const claim = this.#claimOf(request, now)
     request.awaits = outage.findAwaitedMembers(claim, now)
     const obstacle = outage.findObstacle(claim, now)?.sentence ?? this.#prepare(request, claim)
     if (obstacle !== undefined) return obstacle
@@ -248,7 +252,8 @@ export class TurnRequests {
   }
 
   #claimOf(request: TurnRequest, now: number): Claim {
-    const [{ id, purpose: kind, isForced = false, isPeerOnly }, objects] = [request, this.#objectsOf(request)]
+    const { id, purpose: kind, isForced = false, isPeerOnly } = request
+    const objects = this.#objectsOf(request)
     const isRepair = request.object !== undefined && objects.every((object) => needsRepair(object, now))
     // A unit may be serving although the peer has not taken it over yet.
     const awaitsUnit = ({ state: { object, current }, isElsewhere }: HostedObject): boolean =>
@@ -264,7 +269,8 @@ export class TurnRequests {
 
   #workOf(request: TurnRequest, now: number): Work {
     const { id, purpose, object, order, isPeerOnly } = request
-    const [{ outage }, objects] = [this.#host, this.#objectsOf(request)]
+    const { outage } = this.#host
+    const objects = this.#objectsOf(request)
     // A stop of the peer does not affect a server that systemd runs, unless the peer holds a port for it.
     const isSpared = ({ server }: HostedObject) => isPeerOnly && server?.isUnit && server.recipe?.ports === undefined
     const running = objects.filter((one) => one.isServing && conditionOf(one, now) !== 'stopped' && !isSpared(one))

@@ -146,7 +146,8 @@ export class OwnPermit {
    */
   findObstacle(limit: number, repair: Repair, isKept: boolean, now: number): Reason | undefined {
     if (this.#permitView === undefined) return { kind: 'permit', sentence: NO_GROUP, peers: [] }
-    const [{ state }, view] = [this, this.#viewFor(repair)]
+    const { state } = this
+    const view = this.#viewFor(repair)
     const isHeld = (isKept || (state.holding && state.unavailable <= limit)) && !this.#isCancelled
     if (!isHeld || this.#context.duplicates !== undefined)
       return { kind: 'permit', sentence: explainPermit(state, view, limit), peers: permitBlockers(state, view, limit) }
@@ -197,7 +198,8 @@ export class OwnPermit {
   /** Returns the excluded members if the others are too few to grant a permit. A permit from before that loss is not used. */
   #findExcludedMajority(): string[] | undefined {
     const { self, statements, group } = this.#context
-    const [members, others] = [statements.currentRoster(group)?.members ?? [], this.listOthers() ?? []]
+    const members = statements.currentRoster(group)?.members ?? []
+    const others = this.listOthers() ?? []
     const excluded = members.filter((peer) => peer !== self && !others.includes(peer))
     return excluded.length > 0 && others.length + 1 < quorum(members.length, 1) ? excluded : undefined
   }
@@ -240,7 +242,8 @@ export class OwnPermit {
 
   /** Counts the other members of the newest roster that serve an object and that are down. Excluded members are not counted. */
   otherMembers(object: string): { group: string; serving: number; down: number } | undefined {
-    const [view, others] = [this.#permitView, this.listOthers()]
+    const view = this.#permitView
+    const others = this.listOthers()
     if (view === undefined || others === undefined) return undefined
     const up = others.filter((peer) => view.down(peer) === undefined)
     const serving = up.filter((peer) => this.#view.get(peer)?.objects[object]?.serving !== false)
@@ -254,7 +257,8 @@ export class OwnPermit {
    */
   decide(wish: Wish): boolean {
     if (this.#permitView === undefined) return false
-    const [{ state: before, reports }, { statements, connected, duplicates, self, log }] = [this, this.#context]
+    const { state: before, reports } = this
+    const { statements, connected, duplicates, self, log } = this.#context
     if (this.#isCancelled) {
       this.#persist(endAttempt(before, self))
       return true

@@ -65,7 +65,8 @@ export function awaitRun(runs: MigrationRuns | undefined, target: LineageVersion
 }
 
 function describeWait(ledger: RunLedger, run: Run): string {
-  const [state, host] = [ledger.stateOf(run), peersInReason(run.peer)]
+  const state = ledger.stateOf(run)
+  const host = peersInReason(run.peer)
   if (state === 'running') return `waits while "migrateOnce" runs on ${host}`
   if (!isUnbegun(state) || !ledger.open.includes(run))
     return `waits for an operator, because "migrateOnce" is not known to have succeeded on ${host}`
@@ -233,7 +234,8 @@ export class MigrationRuns {
    * run after all. The peer waits until the later run asks.
    */
   #isUnwanted(run: Run): boolean {
-    const [ledger, { log, statements, removed }] = [this.#ledger, this.#host]
+    const ledger = this.#ledger
+    const { log, statements, removed } = this.#host
     const { hash } = run.entry
     if (!ledger.isOnChain(run) || log.schema.replaced.has(hash) || statements.abort(hash) !== undefined) return true
     if (removed.has(run.object) || ledger.isStopOrdered(run) || ledger.runsOf(hash).at(-1) !== run) return true
@@ -314,7 +316,8 @@ export class MigrationRuns {
   }
 
   #commit(): void {
-    const [{ context, outbox }, ledger] = [this.#host, this.#ledger]
+    const { context, outbox } = this.#host
+    const ledger = this.#ledger
     if (ledger.revision !== this.#storedRevision) outbox.persist(RUN_FACTS, ledger.stored)
     this.#storedRevision = ledger.revision
     if (ledger.revision === this.#publishedRevision) return

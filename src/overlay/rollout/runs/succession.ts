@@ -78,7 +78,8 @@ export class Succession {
 
   /** Publishes the claim of this process, and its verdicts as a witness. Returns the time of the next call. */
   advance(now: number): number {
-    const [context, will] = [this.#context, this.#will]
+    const context = this.#context
+    const will = this.#will
     if (this.#standing === 'claiming') this.#standing = this.#readVerdict(will!, now)
     const isClaiming = this.#standing === 'claiming'
     const claim = isClaiming ? { predecessor: will!.startId, witness: will!.witness.startId } : undefined
@@ -121,7 +122,8 @@ export class Succession {
   #chooseWitness(): Will['witness'] | undefined {
     const context = this.#context
     for (const peer of context.neighbours) {
-      const [record, annex] = [this.#view.get(peer), this.#view.annexes.get(peer)?.annex]
+      const record = this.#view.get(peer)
+      const annex = this.#view.annexes.get(peer)?.annex
       if (record === undefined || annex?.startId === undefined) continue
       if (context.isConnected(peer) && !isWrittenOff(record, context.statements))
         return { peer, startId: annex.startId, incarnation: annex.incarnation }

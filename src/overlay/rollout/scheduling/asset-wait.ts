@@ -47,7 +47,8 @@ export class AssetWait {
     context: Pick<PeerContext, 'timeAt'>,
     now: number
   ): Pick<Wait, 'reason' | 'inMs'> | undefined {
-    const [object, version] = [this.#object, this.#version]
+    const object = this.#object
+    const version = this.#version
     // Once a host serves the release, its pages exist anyway, and a slow host must not delay each further one.
     if (now >= this.#endsAt || hosts.some(({ record }) => record.objects[object]!.version >= version)) return undefined
     const isEarly = now < this.#heardAt

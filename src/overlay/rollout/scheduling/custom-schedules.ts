@@ -16,7 +16,8 @@ import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isWrittenOff, type PeerRecord } from '../../protocol/record.ts'
 
 /** The initial and the maximum back-off before failed code runs again. */
-const [FIRST_RETRY_MS, LAST_RETRY_MS] = [10_000, 600_000]
+const FIRST_RETRY_MS = 10_000
+const LAST_RETRY_MS = 600_000
 const MAX_KEPT = 64
 const MAX_REASON = 160
 

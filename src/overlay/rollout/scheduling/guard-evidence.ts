@@ -176,7 +176,8 @@ export class Guards {
   #count(entry: Entry, object: string, except: string | undefined): Evidence {
     const counts = { tried: 0, mayRun: 0, failed: 0, failedOutsideSample: 0, run: 0, unhealthy: 0 }
     const culprits: Culprit[] = []
-    const [upgraded, behind]: [PeerTraffic[], PeerTraffic[]] = [[], []]
+    const upgraded: PeerTraffic[] = []
+    const behind: PeerTraffic[] = []
     const calls = { calls: 0, failed: 0, expected: 0, before: 0 }
     const blame = (peer: string, what: Culprit['what'], reason: string): void => {
       if (culprits.filter((one) => one.what === what).length < MAX_CULPRITS) culprits.push({ peer, what, reason })

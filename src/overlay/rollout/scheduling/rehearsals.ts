@@ -36,7 +36,8 @@ import { areFindingsAccepted } from '../objects/target.ts'
 const HOLD_MARGIN_MS = 60_000
 
 /** The share of the annex for the results and their lists, and the least that the lists get of it. */
-const [REPORT_BYTES, LEAST_LIST_BYTES] = [3_400, 600]
+const REPORT_BYTES = 3_400
+const LEAST_LIST_BYTES = 600
 /** This many findings are published with their text, however many ids follow them. */
 const LEAST_DESCRIBED = 4
 

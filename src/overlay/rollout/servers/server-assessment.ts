@@ -24,7 +24,8 @@ export class ServerAssessment {
 
   /** Takes the completion of `copy` or `warm`. Returns it as a failure if the trial of the hooks rules out the version. */
   review(event: Done): Done {
-    const [{ host, state }, { attempt, version, keepsProcess, hookFailure }] = [this.#owner, event]
+    const { host, state } = this.#owner
+    const { attempt, version, keepsProcess, hookFailure } = event
     if (attempt !== state.attempts) return event
     this.#keeping = keepsProcess === true ? attempt : undefined
     this.#hasDoubtfulHooks = hookFailure !== undefined || event.isReadyUnproven === true
@@ -40,7 +41,8 @@ export class ServerAssessment {
 
   /** The hook may also be wrong only on this host, so a running server stops for it only after the operator's `retry`. */
   get #mayOverrule(): boolean {
-    const [{ statements, self }, { current, phase }] = [this.#owner.host, this.#owner.state]
+    const { statements, self } = this.#owner.host
+    const { current, phase } = this.#owner.state
     return current === null || ('entry' in phase && statements.retries(phase.entry, self) > 0)
   }
 

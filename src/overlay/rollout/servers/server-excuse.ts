@@ -61,7 +61,8 @@ export class ServerExcuse {
   #isOtherStopped(): boolean {
     const { host, state } = this.#owner
     return host.otherMembers(state.object).some(({ record, annex: { turn, conditions }, isConnected }) => {
-      const [other, unixMs] = [record?.objects[state.object], host.context.unixTime()]
+      const other = record?.objects[state.object]
+      const unixMs = host.context.unixTime()
       if (other === undefined || isTurnOverdue(turn, unixMs) || conditions?.[state.object] === 'stalled') return false
       const holdsPermit = record!.permit?.holding === true
       // A host that already held the permit may have gone down before it could announce that its turn had begun.

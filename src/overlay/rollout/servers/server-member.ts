@@ -124,7 +124,8 @@ export class ServerMember {
    * until a member reports that the version has stayed ready. A member that merely runs the version may have just joined.
    */
   get #trialMs(): number {
-    const [{ host, state }, { firstMs = 0, othersMs = 0 } = {}] = [this.#owner, this.readiness?.last?.minReady]
+    const { host, state } = this.#owner
+    const { firstMs = 0, othersMs = 0 } = this.readiness?.last?.minReady ?? {}
     const others = host.context.group === null ? [] : host.otherMembers(state.object)
     const { version } = state.current!
     if (others.length === 0) return 0
@@ -166,7 +167,9 @@ export class ServerMember {
   }
 
   onReadiness(event: ReadinessEvent, now: number): void {
-    const [owner, { outage }, { readiness }] = [this.#owner, this.#owner.host, this]
+    const owner = this.#owner
+    const { outage } = this.#owner.host
+    const { readiness } = this
     // The probe may have finished just before the server was told to stop.
     const isStale = event.ready && owner.service === 'stopped' && owner.state.phase.name !== 'activating'
     if (readiness === undefined || isStale || event.version !== owner.state.current?.version) return
@@ -190,7 +193,8 @@ export class ServerMember {
 
   /** @param fault why the server exited, unless its stop was planned */
   onStopped(fault?: string): void {
-    const [{ host, state }, { trial }] = [this.#owner, this]
+    const { host, state } = this.#owner
+    const { trial } = this
     const hasExited = fault !== undefined
     if (hasExited && trial?.hasCrashed === false) host.outage.setTrial(state.object, { ...trial, hasCrashed: true })
     this.#hasExitedSinceReplaced = hasExited && this.#owner.isReplaced
@@ -199,7 +203,8 @@ export class ServerMember {
 
   /** Forgets a kill that has been retried, and advances `finish` and the readiness. Returns the time of the next run. */
   advance(now: number): number {
-    const [owner, { context }] = [this.#owner, this.#owner.host]
+    const owner = this.#owner
+    const { context } = this.#owner.host
     const state = withoutRetriedKill(owner)
     if (state !== owner.state) owner.persistState(state)
     const blameAt = this.readiness?.spare(this.#maintenance, now)
@@ -217,7 +222,8 @@ export class ServerMember {
 
   /** Ends the trial of a ready server once that is due. Returns whether the other members may follow. */
   settle(now: number): boolean {
-    const [owner, { trial, readiness }] = [this.#owner, this]
+    const owner = this.#owner
+    const { trial, readiness } = this
     const { host, state } = owner
     if (trial?.hasBeenReady === false) {
       host.outage.setTrial(state.object, { ...trial, hasBeenReady: true })

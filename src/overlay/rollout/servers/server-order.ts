@@ -70,7 +70,9 @@ export class ServerOrder {
    * versions, and a check that fails on any host halts the rollout before a member has stopped.
    */
   awaitPreparations(now: number): Wait | undefined {
-    const [{ host }, { object }, { version }] = [this.#owner, this.#owner.state, this.target]
+    const { host } = this.#owner
+    const { object } = this.#owner.state
+    const { version } = this.target
     this.#preparedSince ??= now
     const leftMs = this.#preparedSince + shortened(PATIENCE_MS) - now
     if (leftMs <= 0 || this.#blocksOthers) return undefined
@@ -89,7 +91,8 @@ export class ServerOrder {
 
   /** Returns the hooks that have to agree to the stop once the member holds its permit. */
   listHooks(attempt: number, now: number): HookCommand[] {
-    const [{ object }, { version, upgrade }] = [this.#owner.state, this.target]
+    const { object } = this.#owner.state
+    const { version, upgrade } = this.target
     const hooks: HookCommand[] = []
     // This member may have become the leader while it was waiting for its permit.
     if (this.#findEarlierMembers(now).length > 0) hooks.push({ command: 'leader', object, attempt, version })
@@ -113,7 +116,8 @@ export class ServerOrder {
 
   /** Returns the members that upgrade before this member if it is the leader. */
   #findEarlierMembers(now: number): string[] {
-    const [{ host }, { object }] = [this.#owner, this.#owner.state]
+    const { host } = this.#owner
+    const { object } = this.#owner.state
     // A member must not wait for the members that it blocks.
     if (findServer(this.target.upgrade)!.leader !== true || this.#blocksOthers) return []
     const isPatient = now < (this.#deferringSince ?? now) + shortened(PATIENCE_MS)
@@ -121,7 +125,9 @@ export class ServerOrder {
   }
 
   #goesEarlier({ peer, record, isConnected }: OtherMember, isPatient: boolean): boolean {
-    const [{ host }, { object }, { version }] = [this.#owner, this.#owner.state, this.target]
+    const { host } = this.#owner
+    const { object } = this.#owner.state
+    const { version } = this.target
     const state = record?.objects[object]
     // Unreachable members are not waited for here, because the permit protocol already counts them as down.
     if (record === undefined || state === undefined || !isConnected) return false

@@ -17,9 +17,11 @@ export type ReadinessEvent = EventOf<'readiness'>
 export type Excuse = 'valid' | 'over' | 'void'
 
 /** A server flaps if it has lost its readiness this often, and each time within this long of the time before. */
-const [MANY_LAPSES, CALM_MS] = [5, 60_000]
+const MANY_LAPSES = 5
+const CALM_MS = 60_000
 /** The least time that a server gets to catch up after the planned stop of another member, and how often it checks for that stop. */
-const [RECONNECT_MS, LOOK_MS] = [10_000, 1_000]
+const RECONNECT_MS = 10_000
+const LOOK_MS = 1_000
 /** How long the peer may need to notice that maintenance has stopped or started a server. */
 const NOTICE_MS = 10_000
 

@@ -202,7 +202,8 @@ export class ObjectTraffic {
 
   /** Tells the fleet when the calls begin or cease to fail on the schema of a later release. */
   #publishOldCode(now: number): void {
-    const [{ object, current }, { annex }] = [this.#owner.state, this.#context]
+    const { object, current } = this.#owner.state
+    const { annex } = this.#context
     const { failing, windows = [] } = this.#history.oldCode ?? {}
     const ledger = this.#runs?.ledger
     const isFailingNow = failing !== undefined && windows[0]!.failed > 0
@@ -456,7 +457,8 @@ function withAlarmsOf(last: TrafficReport, measured: TrafficReport): TrafficRepo
 
 function hasMoved(last: TrafficReport, next: TrafficReport): boolean {
   const differ = (a = 0, b = 0, factor = MOVED): boolean => Math.max(a, b) > factor * Math.min(a, b)
-  const [before, now] = [last.recent, next.recent]
+  const before = last.recent
+  const now = next.recent
   // The first figures after a change are based on few calls, so publish again when there are many more.
   const isFirmer = before.calls < MOST_WEIGHT && now.calls >= 8 * Math.max(1, before.calls)
   const isTimed = now.calls >= DEFAULT_SLOWER.calls

@@ -146,7 +146,8 @@ function differ(a: CallSample, b: CallSample): boolean {
 
 function isWorse(now: CallSample, usual: CallSample): boolean {
   if (failsMore(now, usual)) return true
-  const [recent, before] = [figuresOf(now, usual.calls), figuresOf(usual)]
+  const recent = figuresOf(now, usual.calls)
+  const before = figuresOf(usual)
   return isSlower(recent, before) || isMuchSlower(recent, before)
 }
 

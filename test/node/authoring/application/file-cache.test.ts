@@ -57,7 +57,8 @@ describe('the cache of the files of a release', () => {
 
   it('U31: an unchanged file is read once, and the repository stays as it is', async () => {
     app.commit('first')
-    const [first, second] = [await build(), await build()]
+    const first = await build()
+    const second = await build()
     assert.deepEqual([first.hasReadLarge, second.hasReadLarge], [true, false])
     assert.deepEqual([second.sha256, second.notes], [first.sha256, []])
     assert.equal(app.git('status', '--porcelain', '--ignored'), '')
@@ -106,7 +107,8 @@ describe('the cache of the files of a release', () => {
     app.commit('first')
     for (const home of [top, app.directory]) {
       Object.assign(process.env, { XDG_CACHE_HOME: app.path('caches'), HOME: home })
-      const [first, second] = [await build(), await build()]
+      const first = await build()
+      const second = await build()
       assert.deepEqual([second.sha256, second.hasReadLarge], [first.sha256, home !== top])
       assert.equal(app.git('status', '--porcelain', '--ignored'), '')
     }

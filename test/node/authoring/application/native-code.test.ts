@@ -6,7 +6,10 @@ import { checkNativeCode } from '../../../../node/authoring/application/native-c
 describe('native code', () => {
   const elf = (machine: number): Buffer => Buffer.from([0x7f, 69, 76, 70, 2, 1, ...Array(12).fill(0), machine, 0])
   const starting = (hex: string): Buffer => Buffer.from(hex.padEnd(40, '0'), 'hex')
-  const [INTEL, ARM, MAC, WINDOWS] = [elf(62), elf(183), starting('cffaedfe'), starting('4d5a')]
+  const INTEL = elf(62)
+  const ARM = elf(183)
+  const MAC = starting('cffaedfe')
+  const WINDOWS = starting('4d5a')
   const check = (files: Record<string, Buffer | string>, ...architectures: string[]): void =>
     checkNativeCode(
       Object.entries(files).map(([path, contents]) =>

@@ -39,7 +39,8 @@ describe('the bundles of a large application', function () {
   let app: Repository
   const { XDG_CACHE_HOME: usual } = process.env
   const { status } = new FakeFleet()
-  const [logged, peer] = [status.log[0]!, status.peers[0]!]
+  const logged = status.log[0]!
+  const peer = status.peers[0]!
   const files: UpgradeFile[] = []
 
   before(() => {

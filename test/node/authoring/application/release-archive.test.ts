@@ -56,7 +56,8 @@ describe('the archive of a release', () => {
     ]
     const version = chain.length + 1
     const sha256 = hash('sha256', String(version))
-    const [bundle, path] = [join(top, sha256), join(top, sha256, ARCHIVE)]
+    const bundle = join(top, sha256)
+    const path = join(top, sha256, ARCHIVE)
     const shared = list === undefined ? NOTHING_SHARED : chooseShared(files, { list, chain: chain as never })
     mkdirSync(bundle)
     await writeArchive(listOwnFiles(files, shared), path)

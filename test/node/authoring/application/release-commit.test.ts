@@ -204,7 +204,8 @@ describe('a release and its commit', () => {
   })
 
   it('U31: a submodule is compared with its recorded commit, and a nested repository is not committed', async () => {
-    const [inner, linked] = [new Repository(app.path('vendor')), new Repository(whole.path('shared'))]
+    const inner = new Repository(app.path('vendor'))
+    const linked = new Repository(whole.path('shared'))
     for (const one of [inner, linked]) one.commit('first', { 'a.js': '1' })
     symlinkSync('../shared', app.path('shared'))
     commit()

@@ -243,7 +243,8 @@ include: [out/lib]\nexclude: ['*.map', /docs]`,
   })
 
   it('U33: git tells how two commits are related, or that a shallow clone cannot tell', async () => {
-    const [first, second] = [app.commit('first'), app.commit('second')]
+    const first = app.commit('first')
+    const second = app.commit('second')
     app.git('clone', '--quiet', '--depth=1', `file://${app.directory}`, '../shallow')
     const compare = async (hash: string, directory = app.directory) =>
       (await Checkout.find(directory))!.compareWith(hash)

@@ -55,7 +55,9 @@ function toUpgrade({ name = 'Desk', transform, replaces, restores, corrects, irr
 /** @param later the versions that follow a first release */
 function historyOf(later: Shipped[], held: Held[]): ReleaseHistory {
   const { status } = new FakeFleet()
-  const [all, [logged], [peer]] = [[{}, ...later] as Shipped[], status.log, status.peers]
+  const all = [{}, ...later] as Shipped[]
+  const [logged] = status.log
+  const [peer] = status.peers
   status.log = all.map(({ name = 'Desk', replaces = [], aborted = false }: Shipped, at) => ({
     ...logged!,
     ...{ version: at + 1, hash: hashOf(at + 1), replaces: replaces.map(hashOf), rollback: true },

@@ -101,7 +101,8 @@ describe('the hosts of a release', () => {
       hosts.peers.map(({ name }) => name),
       ['a', 'c']
     )
-    const [{ settings }, place] = [serviceFor(TILLS), where({ role: 'till' })]
+    const { settings } = serviceFor(TILLS)
+    const place = where({ role: 'till' })
     assert.deepEqual(scheduleRelease(settings, hosts, 'first'), { when: place, constraints: [] })
     assert.deepEqual(scheduleRelease(settings, hosts, 'next').when, all(place, defaultSchedule().when))
   })

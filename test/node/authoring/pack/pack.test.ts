@@ -115,7 +115,8 @@ describe('pack', function () {
   })
 
   it('U9: the same sources build to the same bytes in any directory', async () => {
-    const [one, two] = [await second(), await second()]
+    const one = await second()
+    const two = await second()
     assert.equal(one.hash, two.hash)
     assert.deepEqual(readFileSync(one.path), readFileSync(two.path))
     const text = readFileSync(one.path, 'latin1')

@@ -26,7 +26,8 @@ describe('the settings for rehearsals in a bundle', function () {
   after(() => removeDirectory(directory))
 
   async function peersOf(path: string) {
-    const [file, code] = [await openUpgradeFile(path), newPath()]
+    const file = await openUpgradeFile(path)
+    const code = newPath()
     await unpackBundle(file.bundle(), code, file.envelope.content.bundle).finally(() => file.close())
     return (await readRehearsalSettings(code, 'IntSet')).peers
   }
@@ -46,7 +47,8 @@ export default defineUpgrade({ version: 2, description: 'sets',
   }
 
   it('ask the canaries to rehearse a version, but not its rollback', async () => {
-    const [path, out] = [await packSecond(true), `${newPath()}.upgrade`]
+    const path = await packSecond(true)
+    const out = `${newPath()}.upgrade`
     const file = await openUpgradeFile(path)
     await writeRollback({ upgrade: file.envelope, bundle: file.bundle(), out, expiresMs: FAR, signers: async () => [] })
     await file.close()

@@ -32,7 +32,8 @@ describe('the routing file of a bundle', function () {
       const [packed] = await packVersions(directory, [await writeSources(join(directory, 'v1'), SOURCES)])
       await unpackUpgrade(packed!.file, join(directory, 'code'))
       const { classes } = JSON.parse(await readFile(join(directory, 'code', ROUTING_FILE), 'utf8'))
-      const [yes, no] = [{ interchangeable: true }, { interchangeable: false }]
+      const yes = { interchangeable: true }
+      const no = { interchangeable: false }
       assert.deepEqual(classes, { Plain: no, Declared: yes, Mistaken: no, Seats: yes, Program: no, Pool: yes })
       assert.match(packed!.warnings.join('\n'), /mistaken\.js: "static interchangeable" is ignored/)
     }))

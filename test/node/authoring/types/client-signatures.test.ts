@@ -99,7 +99,8 @@ except TypeError:
 export interface Service { run(): void }
 export type Pick1<T> = T extends string ? never : T`
     )
-    const [typescript, python] = [typescriptClient(plan), pythonClient(plan)]
+    const typescript = typescriptClient(plan)
+    const python = pythonClient(plan)
     assert.deepEqual(
       typescript.leftOut.map(({ method }) => method),
       ['map', 'nested', 'callback', 'service']

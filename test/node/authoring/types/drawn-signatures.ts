@@ -92,7 +92,8 @@ export class Types {
   type(depth: number): DrawnType {
     const draw = this.#draw
     if (depth === 0 || draw.chance(0.3)) return draw.pick(this.#leaves)
-    const [first, second] = [this.type(depth - 1), this.type(depth - 1)]
+    const first = this.type(depth - 1)
+    const second = this.type(depth - 1)
     const makers: (() => DrawnType)[] = [
       () => ({ text: `(${first.text})[]`, value: (is) => listOf(some(draw, () => first.value(is))) }),
       () => ({ text: `[${first.text}, ${second.text}]`, value: (is) => listOf([first.value(is), second.value(is)]) }),

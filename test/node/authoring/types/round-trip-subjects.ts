@@ -45,11 +45,13 @@ async function packSigned(fleet: LiveFleet, sources: string[]): Promise<string[]
   const files: string[] = []
   const signers = fleet.keys.release.slice(0, 2)
   for (const source of sources) {
-    const [out, parents] = [`${source}.upgrade`, await Promise.all(files.map(envelopeOf))]
+    const out = `${source}.upgrade`
+    const parents = await Promise.all(files.map(envelopeOf))
     await packWithRollback({ source, fleet: fleet.keys.trust.fleet, parents, files, expiresMs: FAR, out, signers })
     files.push(out)
   }
-  const [second, out] = [await openUpgradeFile(files[1]!), join(fleet.directory, 'undo.upgrade')]
+  const second = await openUpgradeFile(files[1]!)
+  const out = join(fleet.directory, 'undo.upgrade')
   await writeRollback({
     upgrade: second.envelope,
     bundle: second.bundle(),

@@ -138,7 +138,8 @@ export async function playRoundTrips(
     ]) {
       if (kept.length > 0) await subject.advance()
       const shops = [1, 2].map((version) => connectShop(subject.url(version)))
-      const [ofTypescript, ofPython] = [drawCalls(), drawCalls()]
+      const ofTypescript = drawCalls()
+      const ofPython = drawCalls()
       for (const { key, method, args, expected } of ofTypescript) {
         const result = draw.pick(shops)[method](key, ...args.map(evaluated))
         if (expected === undefined) await assert.rejects(result, { name: 'Malformed', executed: 'no' }, key)

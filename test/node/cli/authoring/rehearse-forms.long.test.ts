@@ -33,7 +33,8 @@ describe('forms that do not fit the entries', function () {
       await client.call({ class: 'BoxOffice', version: 1, method: 'put', args: [key, { price: 1 }], to: 'any' })
     await client.injectStatement(fleet.statement({ what: 'retire', target: first.envelope.hash, callers: false }))
 
-    const [data, copy] = [join(fleet.directory, 'p0'), join(fleet.directory, 'copy')]
+    const data = join(fleet.directory, 'p0')
+    const copy = join(fleet.directory, 'copy')
     assert.equal((await runUpstart(['backup', copy, '--data', data])).code, 0)
     const source = await writeSources(
       join(fleet.directory, 'typo'),

@@ -87,7 +87,8 @@ describe('a service on a copy of its data', function () {
     const said = text(child.stderr)
     const ended = once(child, 'exit')
     const lines = createInterface(child.stdout)[Symbol.asyncIterator]()
-    const [newer, older] = [JSON.parse((await lines.next()).value!), JSON.parse((await lines.next()).value!)]
+    const newer = JSON.parse((await lines.next()).value!)
+    const older = JSON.parse((await lines.next()).value!)
     assert.deepEqual([newer.version, older.version], [2, 1])
     assert.deepEqual(await (await fetch(`${older.url}/books`)).json(), ['one', 'two'])
     const headers = { authorization: 'Bearer shelf' }

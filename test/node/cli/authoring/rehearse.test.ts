@@ -65,7 +65,8 @@ describe('upstart rehearse', function () {
   })
 
   it('refuses a credential that is not valid UTF-8, but only if a request uses it', async () => {
-    const [requests, credentials] = [join(fleet.directory, 'requests'), join(fleet.directory, 'credentials')]
+    const requests = join(fleet.directory, 'requests')
+    const credentials = join(fleet.directory, 'credentials')
     const headers = [['authorization', '{{TOKEN}}']]
     const request = { id: '1', class: 'Web', version: 1, method: 'GET', target: '/', headers, status: 200 }
     await writeFile(requests, `${JSON.stringify(request)}\n`)

@@ -41,11 +41,9 @@ describe('the rollback of a correction', function () {
     const pack = { fleet: fleet.keys.trust.fleet, expiresMs: FAR, signers, check: false }
     const files: UpgradeFile[] = []
     for (const version of [1, 2, 3]) {
-      const [source, out, parents] = [
-        at(`sets/v${version}`),
-        at(`${version}.upgrade`),
-        files.map((one) => one.envelope)
-      ]
+      const source = at(`sets/v${version}`)
+      const out = at(`${version}.upgrade`)
+      const parents = files.map((one) => one.envelope)
       await packWithRollback({ ...pack, source, parents, out })
       files.push(await openUpgradeFile(out))
       await client.injectUpgrade(out)

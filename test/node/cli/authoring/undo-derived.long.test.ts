@@ -45,7 +45,8 @@ describe('the rollback that is derived from an upgrade', function () {
     }
     for (const [at, source] of sources.entries()) {
       const out = join(fleet.directory, `${at + 1}.upgrade`)
-      const [parents, paths] = [files.map((one) => one.envelope), files.map((one) => one.path)]
+      const parents = files.map((one) => one.envelope)
+      const paths = files.map((one) => one.path)
       await packWithRollback({ ...init, source, parents, files: paths, out })
       files.push(await openUpgradeFile(out))
       await run(out, at + 1)

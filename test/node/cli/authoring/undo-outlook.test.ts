@@ -22,7 +22,8 @@ interface Host {
 /** Version 1 is the last good one. */
 function statusOf(newest: number, hosts: Host[], logged: Partial<LoggedUpgrade> = {}): Status {
   const { status } = new FakeFleet()
-  const [[first], [peer]] = [status.log, status.peers]
+  const [first] = status.log
+  const [peer] = status.peers
   const log = Array.from({ length: newest }, (_, at) => ({ ...first!, version: at + 1, hash: `h${at + 1}` }))
   Object.assign(log.at(-1)!, logged)
   const peers = hosts.map(({ runs, history, phase = 'idle', missed = false, rehearsal }, at) => ({

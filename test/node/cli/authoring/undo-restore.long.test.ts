@@ -30,7 +30,9 @@ setTimeout(() => server.listen(process.env.PORT), Number(read('hold')))
 describe('undo --restore-data', function () {
   this.timeout(600_000)
   let fleet: ReleaseFleet
-  let [first, second, third]: Host[] = []
+  let first: Host
+  let second: Host
+  let third: Host
 
   const write = async (host: Host, row: string): Promise<void> =>
     assert.equal((await fetch(`http://127.0.0.1:${host.port}/${row}`, { method: 'POST' })).status, 200)

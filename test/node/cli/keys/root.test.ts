@@ -72,7 +72,8 @@ describe('upstart root', () => {
   }
 
   it('C19: several people rotate the keys in turn, and earlier statements stay valid', async () => {
-    const [first, second] = [await said(1), await said(2)]
+    const first = await said(1)
+    const second = await said(2)
     const made = await json(
       ...['root', 'rotate', ...asked(), '--holders', `2:${pub('ben', 'carl')}`, '--operator', pub('new')],
       ...['--control', pub('warden'), '--lapse', second.slice(0, 12), '--sign', at('ben'), '--out', at('2.json')]

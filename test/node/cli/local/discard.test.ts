@@ -4,7 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { discard, discardGivenUp } from '../../../../node/cli/local/discard.ts'
 
-const [KEPT, GIVEN_UP] = ['version-1-until-2000000000', 'version-2-given-up-1900000000']
+const KEPT = 'version-1-until-2000000000'
+const GIVEN_UP = 'version-2-given-up-1900000000'
 
 describe('discard', () => {
   let data = ''

@@ -88,7 +88,8 @@ describe('the end of the work of maintain (SPEC X24)', function () {
   for (const [kind, script] of Object.entries(steps))
     it(`X24: after SIGTERM, the turn waits for ${kind}, but not for a daemon`, async () => {
       const run = start(...maintain(`setsid sh step.sh daemon & ${script}`))
-      const [daemon, work] = [await awaitStep('daemon'), await awaitStep('work')]
+      const daemon = await awaitStep('daemon')
+      const work = await awaitStep('work')
       run.child.kill('SIGTERM')
       await run.says(`${work} (sh)`)
       assert.equal(purpose(), 'maintenance')

@@ -12,7 +12,9 @@ import { findNextWindow, findOpenWindow, parseWeekly } from '../../../../src/sch
 import { FakeFleet } from '../fake-fleet.ts'
 
 const OPENS = Date.parse('2030-01-06T03:00Z')
-const [WINDOW_MS, PATCH_MS, GOSSIP_MS] = [600_000, 30_000, 2_000]
+const WINDOW_MS = 600_000
+const PATCH_MS = 30_000
+const GOSSIP_MS = 2_000
 const TIMER = { every: 'Sun 03:00', withinMs: WINDOW_MS, isSecurity: false, mayReboot: true, since: 0 }
 
 interface Plan {

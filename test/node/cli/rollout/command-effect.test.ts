@@ -183,7 +183,8 @@ describe('the effects of operator commands', function () {
       core.upgrade({ schedule: MANUAL }, [2], await createArchive(new Map([['int-set.js', new Uint8Array([3])]])))
     if (state === 'lapsed') core.inject('root', rotated())
     await rm(at('ticket'), { force: true })
-    const [before, size] = [seen(core), accepted(core)]
+    const before = seen(core)
+    const size = accepted(core)
     const { code, answer, text } = await give(core, other, state === 'unknown' ? order.unknown : order.line)
     const isChanged = accepted(core) > size
     const told = code !== 0 ? (answer.error === undefined ? 'none' : 'refused') : answer.already ? 'already' : 'acts'
@@ -359,7 +360,8 @@ describe('the effects of operator commands', function () {
       const { core, other } = await begin({}, 'open')
       await give(core, other, 'approve 2')
       const next = { what: 'approve', target: core.upgrade({ schedule: MANUAL }) } as const
-      const [status, connection] = [core.status(), await core.connect()]
+      const status = core.status()
+      const connection = await core.connect()
       const second = status.log[1]!
       second.servers = [{ object: 'IntSet', ports: [], finish: true, undo: null, downgradeTo: null }]
       assert.deepEqual(kinds(await findObstacles(connection, next, status)), ['unfinished'])

@@ -41,10 +41,8 @@ describe('the advice after a finding', () => {
     const commands = () => adviceFor(status).match(/(?<=upstart accept 2 )[^;]+/g)
     assert.deepEqual(commands(), ['--wait'])
     const ranks = ['values', 'failures', 'data', 'data', 'values', 'failures'] as const
-    const [ranked, totals] = [
-      ranks.map((rank, at) => ({ id: `${rank}:${at}`, rank })),
-      { open: 6, accepted: 0, notCompared: 0 }
-    ]
+    const ranked = ranks.map((rank, at) => ({ id: `${rank}:${at}`, rank }))
+    const totals = { open: 6, accepted: 0, notCompared: 0 }
     const current = {
       ...earlier!,
       peer: 'other',

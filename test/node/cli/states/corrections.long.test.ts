@@ -155,7 +155,8 @@ describe('a correction', function () {
   })
 
   it('U34: replaces the adapter of the faulty version, or drops it together with its file', async () => {
-    const [old, newer] = [await freePort(), await freePort()]
+    const old = await freePort()
+    const newer = await freePort()
     await fleet.start('a', { proxy: [`Web=127.0.0.1:${old}`, `Web@2=127.0.0.1:${newer}`] })
     await deploy(release('good'))
     const adapters = { 'past.ts': adapter('/wrong'), 'future.ts': adapter('/') }

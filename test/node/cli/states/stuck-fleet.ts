@@ -85,7 +85,8 @@ export class StuckFleet {
   /** Starts or restarts a peer as the only member of its group, unless the settings name a group, whose roster the test then signs. */
   async start(name: string, settings: Record<string, unknown> = {}): Promise<void> {
     await this.peers.get(name)?.close()
-    const [data, isNew] = [this.dataOf(name), !this.peers.delete(name)]
+    const data = this.dataOf(name)
+    const isNew = !this.peers.delete(name)
     ownDirectory(data)
     if (isNew) await this.upstart(`admit ${(await loadPeerKey(join(data, 'peer.key'))).peer} -o ${name}.ticket`)
     const bootstrap = this.peers.get('a')?.addresses() ?? []

@@ -62,7 +62,9 @@ class Row {
     this.#fleet.until(`version ${version} fails`, () => this.#record().failed.some((one) => one.version === version))
 
   async enter(): Promise<void> {
-    const [fleet, service, has] = [this.#fleet, this.#service, this.#has]
+    const fleet = this.#fleet
+    const service = this.#service
+    const has = this.#has
     const isProxied = isHttp(service) && has('halted by a guard')
     if (isProxied) this.#port = await freePort()
     await fleet.start('a', {
@@ -120,7 +122,8 @@ class Row {
   }
 
   async #rollOut(command: string): Promise<void> {
-    const [fleet, has] = [this.#fleet, this.#has]
+    const fleet = this.#fleet
+    const has = this.#has
     const hasFollower = has('halted by a guard') && !has('forked')
     if (hasFollower) {
       await fleet.upstart('hold b', 'b')
@@ -155,7 +158,8 @@ class Row {
 
   /** A colleague, whose sources are elsewhere, deploys another version 2 while the peers cannot reach each other. */
   async #fork(first: string): Promise<void> {
-    const [fleet, service] = [this.#fleet, this.#service]
+    const fleet = this.#fleet
+    const service = this.#service
     await fleet.upstart(await this.#prepare('.colleague', this.#writeRival(), first), 'b')
     await fleet.until('b runs the other branch', () => fleet.runs('b', service, 2))
     await fleet.start('b')
@@ -163,7 +167,8 @@ class Row {
   }
 
   #writeRival(): Record<string, string> {
-    const [fleet, service] = [this.#fleet, this.#service]
+    const fleet = this.#fleet
+    const service = this.#service
     if (service === RELEASE) return service.second(2, 1, [], 'words')
     cpSync(fleet.path(service.directory, 'v1'), fleet.path('.colleague/v1'), { recursive: true })
     // The reverse migration of a form is in its bundle. That of a command would have to be chained by hand, so there is none.
@@ -192,7 +197,8 @@ class Row {
 
   /** Follows remedies until every peer runs the newest version. Each state may take one remedy. */
   async leave(): Promise<void> {
-    const [fleet, service] = [this.#fleet, this.#service]
+    const fleet = this.#fleet
+    const service = this.#service
     const page = await loadPageText()
     const actions = ['proceed', 'replace'] as const
     const isStuck = (status = fleet.status()) =>
@@ -226,7 +232,9 @@ class Row {
   }
 
   async checkRollback(): Promise<void> {
-    const [fleet, service, has] = [this.#fleet, this.#service, this.#has]
+    const fleet = this.#fleet
+    const service = this.#service
+    const has = this.#has
     const { version } = fleet.status().head
     await fleet.untilAllRun(service, version)
     // The version that resolves a fork extends the form of one branch, and its rollback would have to reverse two forms at once.

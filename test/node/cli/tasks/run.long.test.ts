@@ -142,7 +142,8 @@ describe('tasks, on a practice fleet', function () {
   })
 
   it('Y41: a write from outside during the migration makes the old version serve again, and is kept', async () => {
-    const [database, before] = [await fleet.findDatabase(), await fleet.ask()]
+    const database = await fleet.findDatabase()
+    const before = await fleet.ask()
     await fleet.release({ slow: '' })
     const migrating = await fleet.untilMigrating()
     const written = await fleet.start([process.execPath, 'write.cjs', database]).finish()
@@ -163,7 +164,8 @@ describe('tasks, on a practice fleet', function () {
   })
 
   it('Y41: a release waits while another process has the database open, and keeps every row', async () => {
-    const [database, { rows }] = [await fleet.findDatabase(), await fleet.ask()]
+    const database = await fleet.findDatabase()
+    const { rows } = await fleet.ask()
     const holder = await fleet.start([process.execPath, 'write.cjs', database]).untilPrinted('.')
     const worker = await fleet.findWorker()
     rmSync(fleet.app.path('slow'), { force: true })

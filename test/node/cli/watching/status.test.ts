@@ -202,7 +202,8 @@ describe('status and explain', () => {
   })
 
   it('--watch appends each status to a pipe, without cursor movements', async () => {
-    let [looks, out] = [0, '']
+    let looks = 0
+    let out = ''
     const connect = async () => {
       const connection = await fleet.connect()
       const status = async () => {

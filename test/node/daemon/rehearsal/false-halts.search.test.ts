@@ -181,7 +181,8 @@ const SERVICES: Record<string, Service> = {
 /** A `retry` that arrives during a rehearsal makes the peer rehearse again instead of committing. */
 async function orderRetry(site: Site, version: number): Promise<void> {
   const { fleet, log } = await site.client.status()
-  const [target, sequence] = [log.find((one) => one.version === version)!.hash, sequenceAt(Date.now())]
+  const target = log.find((one) => one.version === version)!.hash
+  const sequence = sequenceAt(Date.now())
   const body = { format: 1, fleet, sequence, note: '', what: 'retry', target, peer: null } as const
   const signers = await readSigners({ sign: [site.at('me')] })
   await site.client.injectStatement(signStatement(body, Date.now() + BOUND_MS, signers))

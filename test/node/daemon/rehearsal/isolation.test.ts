@@ -48,7 +48,8 @@ describe('what a rehearsal may access', () => {
 
   it('has no network, and nothing that the operator has not allowed', () => {
     writeFileSync(place('a'), '')
-    const [online, denied] = [isolate({ network: true }), isolate({ files: [join(root, 'a')] }, [])]
+    const online = isolate({ network: true })
+    const denied = isolate({ files: [join(root, 'a')] }, [])
     assert.deepEqual([online.allowed, online.isWithheld], [[], true])
     assert.deepEqual([denied.allowed, denied.isWithheld], [[], false])
   })

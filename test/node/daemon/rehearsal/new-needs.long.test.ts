@@ -14,7 +14,8 @@ describe('upstart deploy, with a version that needs the network to start', funct
   beforeEach(async function () {
     if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
     Object.assign(process.env, { UPSTART_SETTLE: '1s' })
-    const [port, ratesPort] = [await freePort(), await freePort()]
+    const port = await freePort()
+    const ratesPort = await freePort()
     rates = createServer((_, response) => response.end()).listen(ratesPort, '127.0.0.1')
     await once(rates, 'listening')
     site = await Site.create()

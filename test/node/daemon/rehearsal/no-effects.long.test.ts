@@ -52,7 +52,8 @@ describe('a rehearsal of a service with side effects', function () {
   let site: Site
   const mocks: Server[] = []
   /** The processes that have reached the mail server and the socket. */
-  const [mailed, queued] = [new Set<string>(), new Set<string>()]
+  const mailed = new Set<string>()
+  const queued = new Set<string>()
 
   async function mock(senders: Set<string>, place: object): Promise<Server> {
     const receive = async (socket: Socket) => senders.add(await text(socket).catch(String))

@@ -86,7 +86,8 @@ describe('sampling at the proxy', () => {
     const sample = new RequestSample()
     assert.equal(tapRequest(sample, SHOP, head('POST')), undefined)
     using writes = sample.collectWrites()
-    const [tap, buffer] = [tapRequest(sample, SHOP, head('POST'))!, Buffer.from('abc')]
+    const tap = tapRequest(sample, SHOP, head('POST'))!
+    const buffer = Buffer.from('abc')
     tap.sent(buffer)
     tap.sent(buffer.fill('d'))
     tap.end(OK)

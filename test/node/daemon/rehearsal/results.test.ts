@@ -138,7 +138,8 @@ describe('the result of a rehearsal on a peer', () => {
   })
 
   it('keeps the findings of a starved run, unless the second run is complete', () => {
-    const [first, second] = [reportOf([LOST]), reportOf([])]
+    const first = reportOf([LOST])
+    const second = reportOf([])
     assert.deepEqual(withEarlierFindings(second, first).findings, [])
     second.coverage.notCompared.push({ kind: 'data', name: '', cause: 'time', reason: 'the time was over' })
     assert.deepEqual(withEarlierFindings(second, first).findings, [LOST])

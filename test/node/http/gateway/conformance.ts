@@ -50,7 +50,8 @@ class Client {
   /** Reads the next final response. */
   async receive(method = 'GET', isOld = false): Promise<Response> {
     const [, code, reason] = /^HTTP\/1\.1 (\d{3}) (.*)$/s.exec(await this.reader.line())!
-    const [status, headers] = [Number(code), await this.reader.fields()]
+    const status = Number(code)
+    const headers = await this.reader.fields()
     if (isOld) assert.ok(status >= 200 && !fieldOf(headers, 'transfer-encoding'), 'HTTP/1.0 has no 1xx and no chunks')
     if (status < 200) return await this.receive(method)
     const hasBody = method !== 'HEAD' && status !== 204 && status !== 304
@@ -104,8 +105,10 @@ async function forSeeds(
 }
 
 async function runValidStream(random: Generator, path: Path, { portOf, longBytes }: ConformanceInit): Promise<void> {
-  const [stream, length] = [randomUUID(), random.between(1, 6)]
-  const [isPipelined, closesHalf] = [random.chance(0.5), random.chance(0.3)]
+  const stream = randomUUID()
+  const length = random.between(1, 6)
+  const isPipelined = random.chance(0.5)
+  const closesHalf = random.chance(0.3)
   const exchanges = Array.from({ length }, (_, index) =>
     drawExchange(random, { stream, longBytes, isLast: index === length - 1 })
   )

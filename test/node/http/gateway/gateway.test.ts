@@ -213,7 +213,8 @@ describe('the gateway', function () {
     const gateway = await openGateway({ gateway: [], proxy: [] }, nobody, silent)
     try {
       const free = await freePort()
-      const [kept, dropped] = [`Value@1=unix:${join(fleet.directory, 'kept')}`, `Value@1=127.0.0.1:${free}`]
+      const kept = `Value@1=unix:${join(fleet.directory, 'kept')}`
+      const dropped = `Value@1=127.0.0.1:${free}`
       await Promise.all([
         gateway.update({ gateway: [kept, dropped], proxy: [] }),
         gateway.update({ gateway: [kept], proxy: [] })
@@ -226,7 +227,8 @@ describe('the gateway', function () {
 
   it('a new listener that cannot open yet is reported, opens later, and does not block other listeners', async () => {
     const gateway = await openGateway({ gateway: [], proxy: [] }, nobody, silent)
-    const [later, other] = [join(fleet.directory, 'later', 'socket'), join(fleet.directory, 'other')]
+    const later = join(fleet.directory, 'later', 'socket')
+    const other = join(fleet.directory, 'other')
     try {
       await gateway.update({ gateway: [], proxy: [`Value@1=unix:${later}`, `Value@1=unix:${other}`] })
       await asked(other, '/')

@@ -99,7 +99,9 @@ export default defineUpgrade({ version: ${version}, description: 'notes', classe
     const upload = Buffer.alloc(300_000)
     const clients = Array.from({ length: 8 }, async (_, client) => {
       while (!isOver) {
-        const [short, long, down] = [idOf(client), idOf(client), idOf(client)]
+        const short = idOf(client)
+        const long = idOf(client)
+        const down = idOf(client)
         assert.equal(await ask(`/?id=${short}`), `${short} 0`)
         assert.equal(await ask(`/?id=${long}`, upload), `${long} ${upload.length}`)
         assert.equal((await ask(`/?id=${down}&length=1000000`)).length, 1_000_000)

@@ -89,7 +89,8 @@ for (const flag of ['gateway', 'proxy'] as Flag[])
     it('a drain finishes a running request, and serves a client that has connected but not sent yet', async () => {
       const release = Promise.withResolvers<void>()
       answering = release.promise
-      const [silent, running] = [await connected(), await connected()]
+      const silent = await connected()
+      const running = await connected()
       running.write(REQUEST)
       await until('the first request runs', () => arrived === 1)
       const stopped = gateway.drain(60_000).then(() => gateway.close(0))

@@ -118,7 +118,8 @@ export default class Future extends adapterOf(Cart, { forwards: Object.keys(Cart
       'upgrade.ts': `import { any, defineUpgrade, manual, where } from 'upstart-peer'
 export default defineUpgrade({ version: ${version}, description: 'shop', classes: { ${listed.join()} } })`
     })
-    const [files, out] = [[...this.#files], `${source}.upgrade`]
+    const files = [...this.#files]
+    const out = `${source}.upgrade`
     const parents = await Promise.all(files.map(envelopeOf))
     await pack({ source, fleet: keys.trust.fleet, parents, files, expiresMs: FAR, out, signers: keys.release })
     this.#files.push(out)
@@ -127,7 +128,8 @@ export default defineUpgrade({ version: ${version}, description: 'shop', classes
 
   async undo(): Promise<void> {
     await using file = await openUpgradeFile(this.#files.at(-1)!)
-    const [out, signers] = [`${file.path}.undo`, async () => this.fleet.keys.release]
+    const out = `${file.path}.undo`
+    const signers = async () => this.fleet.keys.release
     assert.ok(await writeRollback({ upgrade: file.envelope, bundle: file.bundle(), out, expiresMs: FAR, signers }))
     this.#files.push(out)
     await this.client.injectUpgrade(out)
@@ -246,7 +248,8 @@ describe('the gateway of a peer that runs the class', function () {
 
     const { directory } = shop.fleet
     const { connectCart } = await writeClients(directory, planOf('Cart', ['put(key: string): string']))
-    const [{ warn }, printed] = [console, [] as string[]]
+    const { warn } = console
+    const printed = [] as string[]
     console.warn = (line) => printed.push(line)
     try {
       for (const key of ['one', 'two']) await connectCart(shop.urlOf('edge')).put(key)

@@ -165,7 +165,8 @@ describe('requests that pass through', () => {
   it('Y42 a large file replaces a large 404, for GET and for HEAD', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'upstart-asset-'))
     closing.push(() => removeDirectory(directory))
-    const [file, contents] = [join(directory, 'large.bin'), randomBytes(3_000_000)]
+    const file = join(directory, 'large.bin')
+    const contents = randomBytes(3_000_000)
     writeFileSync(file, contents)
     const missing = `HTTP/1.1 404 Not Found\r\nContent-Length: 200000\r\n\r\n${' '.repeat(200_000)}`
     const port = await serve(answering([missing, missing, missing]))
@@ -393,7 +394,8 @@ describe('requests that pass through', () => {
       await received(send(port, head(lines)), 'ok')
       return seen.at(-1)!
     }
-    const [own, claimed] = ['X-Forwarded-For: 127.0.0.1\r\n', 'x-forwarded-FOR: 198.51.100.7\r\n']
+    const own = 'X-Forwarded-For: 127.0.0.1\r\n'
+    const claimed = 'x-forwarded-FOR: 198.51.100.7\r\n'
     assert.equal(await pass(), head())
     Object.assign(route, { isApplication: true })
     assert.equal(await pass(), head(own))

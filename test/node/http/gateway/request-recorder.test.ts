@@ -19,7 +19,8 @@ import { callingPeer } from './calling-peer.ts'
 
 /** Starts a service that authenticates clients with a cookie or token that no other instance accepts. */
 async function startService(): Promise<{ server: Server; port: number; done: string[] }> {
-  const [cookie, token] = [randomUUID(), randomUUID()]
+  const cookie = randomUUID()
+  const token = randomUUID()
   const done: string[] = []
   const server = createServer(async (request, response) => {
     const { url, headers } = request

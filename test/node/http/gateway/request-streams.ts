@@ -102,7 +102,8 @@ const drawHopFields = (random: Generator): Fields =>
   ])
 
 function drawReply(random: Generator, method: string, isOld: boolean, { longBytes, isLast }: ExchangeInit) {
-  const [status, reason] = [random.pick(STATUSES), random.pick(['OK', 'Quite  Fine', 'Citt\xc3\xa0'])]
+  const status = random.pick(STATUSES)
+  const reason = random.pick(['OK', 'Quite  Fine', 'Citt\xc3\xa0'])
   const headers = drawFields(random, 4)
   const { body, length, trailers, framing, framed } = status === 204 ? NO_BODY : drawBody(random, longBytes, true)
   const hasBody = method !== 'HEAD' && status !== 204 && status !== 304

@@ -87,7 +87,8 @@ describe('requests of local programs', () => {
       return Promise.resolve({ peer: 'me', status: 204, headers: [], body: new Uint8Array(), more: false } as never)
     }
     const room = new MemoryBudget(610_000)
-    const [calls, raw] = [await listen('gateway', call, room), await listen('proxy', call, room)]
+    const calls = await listen('gateway', call, room)
+    const raw = await listen('proxy', call, room)
     const send = (port: number, path = '/call/Value/set') =>
       fetch(`http://127.0.0.1:${port}${path}`, { method: 'POST', body: `["${'x'.repeat(600_000)}"]` })
     const first = send(calls)

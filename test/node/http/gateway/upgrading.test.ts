@@ -77,7 +77,9 @@ describe('long requests across an upgrade', function () {
   it('Y9: the old object finishes active uploads and downloads, but does not wait for a stalled client', async () => {
     await begin(60_000)
     const answers = [await download(near), await download(far)].map(text)
-    const [set, echo, still] = [asked(near, '/set', 'POST'), asked(far, '/echo', 'POST'), asked(near, '/set', 'POST')]
+    const set = asked(near, '/set', 'POST')
+    const echo = asked(far, '/echo', 'POST')
+    const still = asked(near, '/set', 'POST')
     for (const { sent } of [set, echo, still]) sent.write(`["${LONG}`)
     const echoed = echo.answer.then(text)
     const stood = refused(still.answer)

@@ -54,10 +54,8 @@ describe('a class that an earlier release packed', function () {
         [2, "'subtype'"],
         [3, "'./past.ts'"]
       ] as const) {
-        const [source, out] = [
-          await writeSources(join(own, `v${version}`), byHand(version, past)),
-          `${first!.file}${version}`
-        ]
+        const source = await writeSources(join(own, `v${version}`), byHand(version, past))
+        const out = `${first!.file}${version}`
         const parents = await Promise.all(files.map(envelopeOf))
         await pack({ source, fleet: testFleet().trust.fleet, parents, expiresMs: FAR, out })
         files.push(out)

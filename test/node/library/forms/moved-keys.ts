@@ -46,7 +46,8 @@ export const pastAdapter = (kinds: readonly Kind[]) =>
       return this.context.delegate.remove(moved(kinds, key)[0])
     }
     async replace(key: string, value: Row, throws: boolean) {
-      const [[place, kind], found] = [moved(kinds, key), await this.get(key)]
+      const [place, kind] = moved(kinds, key)
+      const found = await this.get(key)
       await this.context.delegate.replace(place, kind?.from?.(value) ?? value, throws)
       return found
     }

@@ -22,7 +22,8 @@ export async function packVersions(
   before: readonly string[] = [],
   fleet = trust.fleet
 ): Promise<PackedVersion[]> {
-  const [files, parents]: [string[], Envelope<Manifest>[]] = [[...before], []]
+  const files: string[] = [...before]
+  const parents: Envelope<Manifest>[] = []
   for (const file of before) parents.push(await envelopeOf(file))
   const packed: PackedVersion[] = []
   for (const source of sources) {

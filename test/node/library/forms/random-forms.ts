@@ -166,7 +166,8 @@ export class SequentialObject {
   wayBetween(from: number, to: number): PlannedVersion[] {
     const line = (version: number | undefined): PlannedVersion[] =>
       version === undefined ? [] : [this.#at(version), ...line(this.#at(version).before)]
-    const [up, down] = [line(from), line(to)]
+    const up = line(from)
+    const down = line(to)
     const common = up.find((one) => down.includes(one))!
     return [...up.slice(1, up.indexOf(common) + 1), ...down.slice(0, down.indexOf(common)).reverse()]
   }

@@ -68,7 +68,10 @@ describe('transform functions of forms', () => {
       const contextOf = (old: KeyValueStore, next: KeyValueStore) =>
         ({ from: 4, to, old: { state: old }, new: { state: next }, future, skipped }) as unknown as TransformContext
       const transform = transformBy(steps) as ReturnType<typeof transformBy> & { [CONVERT_GRADUALLY]: MakeConversion }
-      const [old, copy, inParts, whole] = [emptyState(), emptyState(), emptyState(), emptyState()]
+      const old = emptyState()
+      const copy = emptyState()
+      const inParts = emptyState()
+      const whole = emptyState()
       for (let left = draw.below(40); left > 0; left--) change(draw, old, first)
       for (const [key, value] of old.entries()) copy.put(key, value)
       const conversion = transform[CONVERT_GRADUALLY](contextOf(copy, inParts))

@@ -125,7 +125,8 @@ export class Site {
   }
 
   async #transform(code: () => never, version: Version, beforeStop?: () => void, trial?: MigrateTrial) {
-    const [to, newDirectory] = [this.#number(version), this.#newPath()]
+    const to = this.#number(version)
+    const newDirectory = this.#newPath()
     const transform = this.#createTransform(code, version, to, newDirectory)
     await this.spare?.lend(newDirectory)
     try {

@@ -151,7 +151,8 @@ describe('an application from a service file', function () {
     }
 
     it("Y30: only the application's own patterns drop a database, and a rollback saves it with its WAL", async () => {
-      const [first, second] = [await site.version({ a: '1' }, { data }), await site.version({ a: '2' }, { data })]
+      const first = await site.version({ a: '1' }, { data })
+      const second = await site.version({ a: '2' }, { data })
       const create = (): DatabaseSync => {
         site.write({ '.cache/other': 'cached' })
         const database = new DatabaseSync(join(site.live, '.cache/jobs'))
@@ -436,10 +437,8 @@ describe('an application from a service file', function () {
 
     it('Y32: runs "revert" if only the migration of a corrected version has changed something', async () => {
       const application = { data: ['db'], migrate: shell('[ -e db ] || echo rows > db'), revert }
-      const [good, fixed] = [
-        await site.version({ a: '1' }, { data: ['db'] }),
-        await site.version({ a: '3' }, application)
-      ]
+      const good = await site.version({ a: '1' }, { data: ['db'] })
+      const fixed = await site.version({ a: '3' }, application)
       await site.install(good)
       await site.upgrade(await site.version({ a: '2' }, application))
       assert.equal((await site.upgrade(fixed)).isDataChanged, false)
@@ -449,7 +448,8 @@ describe('an application from a service file', function () {
 
     it('Y32: does not run "revert" if only the migration of an earlier version has changed something', async () => {
       const application = { data: ['db'], migrate: shell('[ -e db ] || echo rows > db'), revert }
-      const [first, second] = [await site.version({ a: '1' }, application), await site.version({ a: '2' }, application)]
+      const first = await site.version({ a: '1' }, application)
+      const second = await site.version({ a: '2' }, application)
       await site.install(first)
       await site.upgrade(second)
       await site.rollBack(second, first)

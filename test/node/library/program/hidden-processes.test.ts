@@ -97,13 +97,15 @@ describe('processes that are hard to attribute to an object', function () {
     })
 
   it('H5 a leftover process of an earlier release is terminated if it writes to the state, but not if it only reads', async () => {
-    const [directory, state] = [join(data(), 'host'), join(data(), 'objects')]
+    const directory = join(data(), 'host')
+    const state = join(data(), 'objects')
     for (const one of [directory, state]) mkdirSync(one, { recursive: true })
     const opened = join(state, 'file')
     writeFileSync(opened, '')
     const start = (redirection: string) =>
       spawn('sh', ['-c', `exec sleep 600 ${redirection} "$0"`, opened], { env: {}, detached: true, stdio: 'ignore' })
-    const [writer, reader] = [start('>>'), start('<')]
+    const writer = start('>>')
+    const reader = start('<')
     try {
       await until('both have it open', () =>
         [writer, reader].every(({ pid }) => /sleep/.test(readFileSync(`/proc/${pid}/comm`, 'latin1')))

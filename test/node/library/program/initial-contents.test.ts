@@ -44,7 +44,8 @@ describe("the initial contents of an application's data", function () {
   it('Y30: the record outlasts a release without them, and a rollback', async () => {
     await site.install(await release({ a: '1' }))
     remove('a')
-    const [without, again] = [await release({}), await release({ a: '1', b: '2' })]
+    const without = await release({})
+    const again = await release({ a: '1', b: '2' })
     await site.upgrade(without)
     await site.upgrade(again)
     assert.deepEqual(readStore(), { b: '2' })

@@ -22,7 +22,9 @@ describe('a migration that is a program', () => {
   const shell = (script: string) => transformOf({ command: ['sh', '-c', script], files: [] }, '')
 
   it('a file that the program itself uses for its entries remains part of its state', async () => {
-    const [old, next, past] = [await link('old'), await link('new'), await link('past')]
+    const old = await link('old')
+    const next = await link('new')
+    const past = await link('past')
     await writeFile(join(old.directory, 'entries.json'), '{"guest":"Ada"}')
     const context: TransformContext = { ...around, to: 2, old, new: next, past, skipped: [] }
     await shell('cp "$UPSTART_OLD_STATE"/* "$UPSTART_NEW_STATE"')(context)
@@ -31,7 +33,9 @@ describe('a migration that is a program', () => {
   })
 
   it('R5: the program reads the future state and writes the past state of a skipped version', async () => {
-    const [old, next, past] = [await link('old'), await link('new'), await link('past')]
+    const old = await link('old')
+    const next = await link('new')
+    const past = await link('past')
     const kept: [string, Value][] = []
     const skipped = { version: 2, future: await link('future-2', [['guest', 'Ada']]), past: await link('past-2', kept) }
     const context: TransformContext = { ...around, to: 3, old, new: next, past, skipped: [skipped] }

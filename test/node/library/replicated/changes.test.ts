@@ -78,7 +78,8 @@ async function followBusyKeys(seed: number): Promise<void> {
 describe('the change feed of a replicated group', () => {
   it('E14: following the feed is equivalent to reading each key, across faults, restarts, upgrades and rollbacks', async () => {
     const earlier = await earlierCode()
-    let [answers, listings] = [0, 0]
+    let answers = 0
+    let listings = 0
     for (let seed = 1; seed <= SCHEDULES; seed++) {
       const outcome = await runSchedule(seed, { followers, earlier })
       assert.equal(outcome.wrong, undefined)

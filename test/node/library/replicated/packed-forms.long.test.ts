@@ -47,7 +47,8 @@ export default defineUpgrade({ version: ${version}, description: 'a shop', ${fie
     mkdirSync(source, { recursive: true })
     for (const [name, text] of Object.entries(sources)) writeFileSync(join(source, name), text)
     if (releasedPack !== undefined) {
-      const [out, parents] = [`${source}.upgrade`, await Promise.all(files.map(envelopeOf))]
+      const out = `${source}.upgrade`
+      const parents = await Promise.all(files.map(envelopeOf))
       await releasedPack({ source, fleet: testFleet().trust.fleet, parents, expiresMs: FAR, out })
       await install(out)
       return []

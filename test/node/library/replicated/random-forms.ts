@@ -123,7 +123,9 @@ class History {
 
   async step(): Promise<void> {
     const prng = this.#prng
-    const [version, key, drawn] = [prng.pick(this.#versions), prng.pick(KEYS), prng.fraction()]
+    const version = prng.pick(this.#versions)
+    const key = prng.pick(KEYS)
+    const drawn = prng.fraction()
     if (drawn < 0.2) await this.#release()
     else if (drawn < 0.24) await this.#delete(version, key)
     else if (drawn < 0.27) await this.#tryBadForm(key)
@@ -138,8 +140,10 @@ class History {
   }
 
   async #release(): Promise<void> {
-    const [versions, prng] = [this.#versions, this.#prng]
-    const [current, number] = [versions.at(-1)!, versions.length + 1]
+    const versions = this.#versions
+    const prng = this.#prng
+    const current = versions.at(-1)!
+    const number = versions.length + 1
     const undone = versions.at(-2)
     if (number > 7) return
     if (undone !== undefined && undone.isUndone !== true && prng.chance(0.4)) {
@@ -177,9 +181,11 @@ class History {
 
   /** Returns a change that modifies the value in place, as authors often do. */
   #edit(kind: Kind, action: Action): (found: Shape | undefined) => Shape {
-    const [prng, token] = [this.#prng, ++this.#tokens]
+    const prng = this.#prng
+    const token = ++this.#tokens
     const kinds = lineage(kind).slice(1)
-    const [name, field] = [prng.pick(NAMES), kinds.length === 0 ? undefined : prng.pick(kinds).field]
+    const name = prng.pick(NAMES)
+    const field = kinds.length === 0 ? undefined : prng.pick(kinds).field
     if (action !== 'count') this.steps.push(`  ${action} ${name} ${field ?? ''}`)
     const made = (guests: Shape['guests']) =>
       kinds.reduce<Shape>((value, one) => from(one, value, undefined), { count: 0, guests })
@@ -229,7 +235,8 @@ class History {
 
   /** Tries a next version whose conversion is invalid. Its calls must fail without changing anything. */
   async #tryBadForm(key: string): Promise<void> {
-    const [bad, which] = [this.#prng.pick(BAD), this.#prng.pick(['from', 'to'])]
+    const bad = this.#prng.pick(BAD)
+    const which = this.#prng.pick(['from', 'to'])
     const { form, kind } = this.#versions.at(-1)!
     if (!this.#values.get(key)!.has(kind)) return
     this.steps.push(`a next version's "${which}" is wrong: ${bad}`)

@@ -134,7 +134,8 @@ describe('upstart doctor', () => {
     const fleet = await LiveFleet.create()
     try {
       const named = { flags: ['--name', 'web-2'] }
-      const [first, other] = [await fleet.spawn('p0'), await fleet.spawn('p1', 'g0', fleet.bootstrap, named)]
+      const first = await fleet.spawn('p0')
+      const other = await fleet.spawn('p1', 'g0', fleet.bootstrap, named)
       const data = join(fleet.directory, 'p0')
       const root = join(fleet.directory, 'root.json')
       const client = await fleet.client()

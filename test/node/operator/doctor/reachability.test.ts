@@ -5,7 +5,9 @@ import { peersInReason } from '../../../../src/format.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'
 
-const [HUB, ONE, TWO] = ['12D3KooWhub00001', '12D3KooWone00001', '12D3KooWtwo00001']
+const HUB = '12D3KooWhub00001'
+const ONE = '12D3KooWone00001'
+const TWO = '12D3KooWtwo00001'
 
 /** Builds the status of one peer from its connections and its knowledge of each other peer. */
 function statusOf(peer: string, connected: readonly string[], about: Record<string, Partial<PeerStatus>>): Status {

@@ -158,7 +158,8 @@ describe('concerns', () => {
   })
 
   describe('a leader that is merely unready (SPEC X4)', () => {
-    let [leader, follower] = [] as unknown as [PeerStatus, PeerStatus]
+    let leader: PeerStatus
+    let follower: PeerStatus
     const kinds = () => withProblems(status).fleetProblems!.map(({ kind }) => kind)
     const advice = (): string => JSON.stringify(withRemedies(status))
     const STARTING = { serving: false, why: { kind: 'ready', peers: [] } }

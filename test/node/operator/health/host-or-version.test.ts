@@ -14,7 +14,9 @@ const OF_FLEET = /upstart (undo|abort)/
 
 describe('a problem of one host, or of the version', () => {
   let status: Status
-  let [asked, second, third] = [] as unknown as [PeerStatus, PeerStatus, PeerStatus]
+  let asked: PeerStatus
+  let second: PeerStatus
+  let third: PeerStatus
 
   const health = () => withProblems(status).health!
   const concerns = (): Concern[] => withProblems(status).concerns!

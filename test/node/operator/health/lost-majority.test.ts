@@ -84,7 +84,8 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
     const REMEDY =
       /bring back .*peer\.key.*loses that peer's data; then sign the next roster: upstart roster --group g$/
     let status: Status
-    let [own, other] = ['', '']
+    let own = ''
+    let other = ''
 
     beforeEach(() => {
       status = { ...new FakeFleet().status, pauses: [] }

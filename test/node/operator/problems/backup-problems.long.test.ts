@@ -10,10 +10,8 @@ describe('problems with the data of a host, at another peer (SPEC C50; real peer
   const fleet = LiveFleet.ofSuite()
 
   it('D34, D35: a failed backup and a restore begin and end at every peer, under the same key', async () => {
-    const [host, other] = [
-      await fleet.embed('p0', null, { reportIntervalMs: 200 }),
-      await fleet.embed('p1', null, { reportIntervalMs: 200 })
-    ]
+    const host = await fleet.embed('p0', null, { reportIntervalMs: 200 })
+    const other = await fleet.embed('p1', null, { reportIntervalMs: 200 })
     const untilAllShow = (...kinds: string[]) => {
       const keys = () =>
         [host, other].map((one) => one.status().fleetProblems!.flatMap(({ kind, key }) => (kind === 'disk' ? [] : key)))

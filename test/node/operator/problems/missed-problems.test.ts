@@ -19,7 +19,8 @@ const THIRD = '12D3KooWJWoaqZhDaoEFshF7Rh1bpY9ohihFhzcW6d69Lr2NASuq'
 
 describe('problems that are easy to miss', () => {
   let status: Status
-  let [second, third] = [] as unknown as [PeerStatus, PeerStatus]
+  let second: PeerStatus
+  let third: PeerStatus
   const concerns = () => assess(status, []).concerns
   const change = (peer: PeerStatus, record: object) => Object.assign(peer.objects['IntSet']!, record)
 

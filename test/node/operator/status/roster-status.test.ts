@@ -3,7 +3,8 @@ import { listRosters } from '../../../../node/operator/status/roster-status.ts'
 import { LonePeer } from '../../../src/overlay/lone-peer.ts'
 
 describe('the former members for which a group waits (SPEC P10, P12)', () => {
-  const [group, peer] = ['g', 'peer-c']
+  const group = 'g'
+  const peer = 'peer-c'
   let member: LonePeer
   const sign = (number: number, ...others: string[]) =>
     member.state({ what: 'roster', group, number, members: ['peer-a', 'peer-b', ...others] })

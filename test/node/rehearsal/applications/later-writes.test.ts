@@ -15,7 +15,8 @@ const TABLES = `PRAGMA synchronous = OFF; CREATE TABLE pages (text); INSERT INTO
 
 describe('the writes since a state was kept', () => {
   let root: string
-  let [kept, current]: Repository[] = []
+  let kept: Repository | undefined
+  let current: Repository | undefined
   beforeEach(() => {
     root = mkdtempSync(join(tmpdir(), 'later-writes-'))
     mkdirSync(join(root, 'work'))

@@ -107,7 +107,8 @@ function createHost(release: Release, stop: () => void) {
 async function rehearse(release: Release) {
   const { data = ['shop.db', 'media/'], strict = false, hasAdapter = false, isNumbered = false } = release
   const work = mkdtempSync(join(tmpdir(), 'upstart-verdict-'))
-  const [snapshot, module] = [join(work, 'snapshot'), join(work, 'code/shop.js')]
+  const snapshot = join(work, 'snapshot')
+  const module = join(work, 'code/shop.js')
   writeFile(module, `${TABLES} ${ORDER} list order media contents`)
   mkdirSync(objectFiles(snapshot), { recursive: true })
   run(snapshot, TABLES)

@@ -67,7 +67,9 @@ function writeState(directory: string, all: readonly Stored[], run: number): str
 /** Returns a copy that lacks a row, has another value, or has two values swapped. */
 function plant(random: Generator, stored: Stored): Stored {
   const rows = structuredClone(stored.rows)
-  const [row, other, field] = [random.pick(rows), random.pick(rows), random.pick(['a', 'b'] as const)]
+  const row = random.pick(rows)
+  const other = random.pick(rows)
+  const field = random.pick(['a', 'b'] as const)
   if (random.chance(0.25)) random.take(rows)
   else if (random.chance(0.4) && row[field] !== other[field]) [row[field], other[field]] = [other[field], row[field]]
   else row[field] = random.pick(VALUES.filter((value) => value !== row[field]))
@@ -86,9 +88,13 @@ function checkSeed(root: string, seed: number): void {
   const target = random.pick(all)
   const stateOf = (some: Stored[], run: number) => takeInventory(writeState(mkdtempSync(join(root, 's')), some, run))
   const changed = all.map((one) => (one === target ? plant(random, one) : one))
-  const [before, after, control] = [stateOf(all, 0), stateOf(changed, 1), stateOf(all, 2)]
+  const before = stateOf(all, 0)
+  const after = stateOf(changed, 1)
+  const control = stateOf(all, 2)
   const compare = (other: typeof before) => joinOutcomes(STORED_UNITS.map((unit) => compareStates(before, other, unit)))
-  const [counted, restored, own] = [compareCounts(before, after), compare(after), compare(control).findings]
+  const counted = compareCounts(before, after)
+  const restored = compare(after)
+  const own = compare(control).findings
   const losses = combineLosses(counted.findings, restored).map((one) => withoutOwnChanges(one, own))
   const outcome = joinOutcomes([...losses, { gaps: counted.gaps }, { ...restored, findings: [] }])
   const { equal, different, notCompared } = partition(outcome)

@@ -163,7 +163,8 @@ describe('the comparison of responses', () => {
   })
 
   it('accepts random ids of the new version after a write, but not in the existing data', () => {
-    const [POST, PATCH] = [request('POST', '/orders'), request('PATCH', '/orders/2')]
+    const POST = request('POST', '/orders')
+    const PATCH = request('PATCH', '/orders/2')
     const version = { links: [], needs: undefined }
     const declared = { changes: [], loses: [] }
     const evidence = new Evidence({ old: version, next: version, rollback: undefined, declared, isIsolated: true })
@@ -288,7 +289,8 @@ describe('Q34 a place that varies in one comparison', () => {
   it('includes a page, a header, a status and an order', () => {
     const page = (text: string) => ({ ...response(`<p>${text} minutes ago`), headers: { 'content-type': 'text/html' } })
     const moved = (location: string) => ({ ...response({}), headers: { location } })
-    const [sorted, reversed] = [response(items(1, 2, 3, 4, 5, 6)), response(items(6, 5, 4, 3, 2, 1))]
+    const sorted = response(items(1, 2, 3, 4, 5, 6))
+    const reversed = response(items(6, 5, 4, 3, 2, 1))
     for (const [usual, other] of [
       [page('0'), page('2')],
       [moved('/a'), moved('/b')],

@@ -12,10 +12,13 @@ describe('the process that compares the states of a rehearsal', () => {
   it('cannot follow a symlink out of the copies', async function () {
     if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
     const root = mkdtempSync(join(tmpdir(), 'upstart-inspector-'))
-    const [snapshot, work, outside] = [join(root, 'snapshot'), join(root, 'work'), join(root, 'outside')]
+    const snapshot = join(root, 'snapshot')
+    const work = join(root, 'work')
+    const outside = join(root, 'outside')
     const host = new ProcessHost({ directory: join(root, 'host'), sandbox: 'bwrap' })
     try {
-      const [before, after] = [join(snapshot, 'files/object'), join(work, 'state/files/object')]
+      const before = join(snapshot, 'files/object')
+      const after = join(work, 'state/files/object')
       for (const directory of [join(before, 'uploads'), after, outside]) {
         mkdirSync(directory, { recursive: true })
         writeFileSync(join(directory, 'a.json'), '1')

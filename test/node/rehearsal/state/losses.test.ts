@@ -129,7 +129,8 @@ describe('the comparison of stored data', () => {
   })
 
   it('accepts fewer files only if the upgrade has written something that could hold their contents', () => {
-    const [sql, kept] = ['CREATE TABLE t (a, b); INSERT INTO t VALUES (1, NULL);', { 'keys/a': 'a' }]
+    const sql = 'CREATE TABLE t (a, b); INSERT INTO t VALUES (1, NULL);'
+    const kept = { 'keys/a': 'a' }
     const before = state({ sql, files: { ...kept, 'keys/b': 'b', 'keys/c': 'c' } })
     const halts = (after: Parameters<typeof state>[0], isLegacy = false) =>
       brief(compareCounts(before, state({ sql, files: kept, ...after }), isLegacy).findings)
@@ -148,7 +149,8 @@ describe('the comparison of stored data', () => {
   })
 
   it('accepts fewer rows if the rollback restores them, and reports a real loss once', () => {
-    const [before, fewer] = [state({ sql: ROWS }), state({ sql: `${ROWS} DELETE FROM bills WHERE id = 1` })]
+    const before = state({ sql: ROWS })
+    const fewer = state({ sql: `${ROWS} DELETE FROM bills WHERE id = 1` })
     const counted = compareCounts(before, fewer).findings
     assert.deepEqual(combineLosses(counted, compare(before, before)), [])
     const gaps = [{ ...placeOf('row', 'bills'), cause: 'error' as const, reason: 'reading failed' }]
@@ -172,7 +174,8 @@ describe('the comparison of stored data', () => {
 
   it('lists a column that varies, but does not let one varying row hide the others', () => {
     const changed = (sql: string) => restored(state({ sql: ROWS }), state({ sql: ROWS + sql }))
-    const [own, all] = [changed('UPDATE bills SET amount = 1 WHERE id = 1'), changed('UPDATE bills SET amount = 0')]
+    const own = changed('UPDATE bills SET amount = 1 WHERE id = 1')
+    const all = changed('UPDATE bills SET amount = 0')
     assert.partialDeepStrictEqual(withoutOwnChanges(own[0]!, own).gaps, [{ element: 'amount', cause: 'varies' }])
     assert.deepEqual(withoutOwnChanges(all[0]!, own).findings, all)
     assert.equal(withoutOwnChanges(all[0]!, own, true).findings, undefined)

@@ -54,7 +54,8 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
 
     it('data that vanishes when the service stops is not mistaken for empty data', async () => {
       const { flags, data } = host.service
-      const [stop, start] = [flags.indexOf('--stop') + 1, flags.indexOf('--start') + 1]
+      const stop = flags.indexOf('--stop') + 1
+      const start = flags.indexOf('--start') + 1
       const unmount = `${flags[stop]}; sleep 0.2; mv ${data} ${data}.away; mkdir ${data}`
       const mount = `rmdir ${data}; mv ${data}.away ${data}; ${flags[start]}`
       await host.checkRefused(/was empty after the service stopped/, ...flags.with(stop, unmount).with(start, mount))

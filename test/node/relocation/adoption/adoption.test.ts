@@ -17,7 +17,8 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
     after(async () => await host.end())
 
     it('adoption and undo lose nothing while a client writes continuously', async () => {
-      const [target, link] = [join(host.service.data, 'notes'), join(host.service.data, 'latest')]
+      const target = join(host.service.data, 'notes')
+      const link = join(host.service.data, 'latest')
       symlinkSync(target, link)
       await host.checkRoundTrip(() =>
         assert.equal(readlinkSync(join(host.adopted, 'latest')), join(host.adopted, 'notes'))

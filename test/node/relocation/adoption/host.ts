@@ -221,7 +221,8 @@ export class Host {
     assert.equal(this.service.isRunning, false)
     await this.check()
     whenAdopted()
-    const [there, pauseMs] = [this.writer.longestWaitMs, Math.round(adopted['pauseMs'])]
+    const there = this.writer.longestWaitMs
+    const pauseMs = Math.round(adopted['pauseMs'])
     this.writer.longestWaitMs = 0
     await this.checkReturn()
     this.writer.pauseMs = WRITER_PAUSE_MS

@@ -122,7 +122,8 @@ describe('Z6: the journal of an adoption', () => {
     })
 
     it('only root can reach the data, as in some container volumes', async () => {
-      const [above, volume] = [join(data, 'volumes'), join(data, 'volumes', 'data')]
+      const above = join(data, 'volumes')
+      const volume = join(data, 'volumes', 'data')
       mkdirSync(directoryOf(volume, 'Notes'), { recursive: true })
       for (const path of [volume, join(volume, 'adoptions'), directoryOf(volume, 'Notes')]) chownSync(path, USER, USER)
       chmodSync(above, 0o700)

@@ -13,7 +13,8 @@ describe('the marker of an export', () => {
   afterEach(() => rmSync(directory, { recursive: true }))
 
   it('still lists the servers after an interrupted copy has been completed', async () => {
-    const [data, from] = [join(directory, 'peer'), join(directory, 'out')]
+    const data = join(directory, 'peer')
+    const from = join(directory, 'out')
     const store = openStore(data)
     const stored = { identity: 'p', fleet: 'f', peer: { format: 1, incarnation: 3 }, away: 3 }
     store.commit({ put: Object.entries(stored), delete: [] })

@@ -87,7 +87,8 @@ describe('the files of a server (SPEC X3)', () => {
   }
   const ROLLBACK = { isRollback: true }
 
-  const [UNTOUCHED, CONFLICT] = ['untouched', 'conflict']
+  const UNTOUCHED = 'untouched'
+  const CONFLICT = 'conflict'
   type Contents = string | null
   /** `upgrade` and `rollback` are the resulting contents. `saves` is true if the rollback keeps a copy of the server's file. */
   const RULES: [
@@ -116,10 +117,8 @@ describe('the files of a server (SPEC X3)', () => {
   for (const [old, next, server, upgrade, rollback, saves] of RULES) {
     const did = server === null ? 'deleted it' : server === UNTOUCHED ? 'did nothing' : `wrote ${server}`
     const title = `Y21 ${old ?? 'no file'} is followed by ${next ?? 'no file'}, and the service ${did}`
-    const [before, after] = [
-      { bin: '1', file: old },
-      { bin: '2', file: next }
-    ]
+    const before = { bin: '1', file: old }
+    const after = { bin: '2', file: next }
     /** @param install installs a version's files */
     async function check(install: (files: typeof before) => Promise<void>, expected: Contents, isSaved = false) {
       await install(before)
@@ -208,7 +207,8 @@ describe('the files of a server (SPEC X3)', () => {
 
   for (const copied of [['data'], ['data', RECORD]])
     it(`a deleted file stays deleted after a migration that copies ${copied.join(' and ')}`, async () => {
-      const [oldDirectory, newDirectory] = [join(root, 'old'), join(root, 'new')]
+      const oldDirectory = join(root, 'old')
+      const newDirectory = join(root, 'new')
       directory = filesOf(oldDirectory, 'object')
       mkdirSync(directory, { recursive: true })
       new ObjectState(oldDirectory).close()

@@ -24,7 +24,8 @@ describe('a group with a fault for each member', function () {
     const real = [timelineOf({ stops: 1000, serves: 1100 })]
     const verdict = (events: Record<string, number>) => compareTimelines(real, [timelineOf(events)])
     assert.equal(verdict({ stops: 1140, serves: 1200 }).agree, true)
-    const [late, turned] = [verdict({ stops: 1160, serves: 1200 }), verdict({ serves: 1000, stops: 1100 })]
+    const late = verdict({ stops: 1160, serves: 1200 })
+    const turned = verdict({ serves: 1000, stops: 1100 })
     assert.deepEqual([late.agree, turned.agree], [false, false])
     assert.match(describeTimelines(late), /\nstops .* 16 % \/ 16 % +OUTSIDE\n/)
     assert.match(describeTimelines(turned), /ANOTHER order \(serves, stops\): 0 real and 1 simulated/)

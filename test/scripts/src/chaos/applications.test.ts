@@ -18,7 +18,8 @@ const editionOf = (number: number, ...tables: string[]): Edition => ({
   databases: [],
   dropped: []
 })
-const [RESTORED, UNDONE] = [editionOf(1, 'books'), editionOf(2, 'books', 'loans')]
+const RESTORED = editionOf(1, 'books')
+const UNDONE = editionOf(2, 'books', 'loans')
 
 /** Edition 2 is undone at the time 30, and a host takes the rollback at 45. Edition 3 adds the table again. */
 function openLedger(...waivers: Waiver[]): RowLedger {

@@ -93,7 +93,8 @@ describe('laws 3 and 4 on real peers', () => {
   const ailment = 'p1 does not serve'
 
   async function judge(state: Partial<Look>, remediesNeeded = Number.POSITIVE_INFINITY): Promise<number | undefined> {
-    let [nowMs, followed] = [0, 0]
+    let nowMs = 0
+    let followed = 0
     const look = async (): Promise<Look> => {
       nowMs += 1000
       return followed >= remediesNeeded ? HEALTHY : { ...HEALTHY, ...state }

@@ -41,7 +41,8 @@ describe('the suites', () => {
 
   it('the longest files start first', () => {
     const files = batchesOf('long', {}).map((one) => one.files[0]!)
-    const [shortest, other] = [files.at(-1)!, files.at(-2)!]
+    const shortest = files.at(-1)!
+    const other = files.at(-2)!
     const ordered = batchesOf('long', { [shortest]: 9_000, [other]: 8_000 }).map((one) => one.files[0])
     assert.deepEqual(ordered, [shortest, other, ...files.slice(0, -2)])
   })

@@ -67,7 +67,8 @@ describe('validation: the simulated protocol', function () {
   })
 
   it('no bundle spreads faster than the Mundinger bound', () => {
-    const [bound, last] = [mundingerTime(50, 8), fetched(1, 50, 8).at(-1)!]
+    const bound = mundingerTime(50, 8)
+    const last = fetched(1, 50, 8).at(-1)!
     assert.ok(last >= bound && last <= 5 * bound, `${last} uploads, ${bound} at least`)
   })
 

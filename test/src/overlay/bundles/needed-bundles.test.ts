@@ -28,7 +28,8 @@ function createLog(restored = NEWEST - 1): UpgradeLog {
         ? { files: [hashOf(2)], rollback: [hashOf(2), hashOf(version === NEWEST ? restored : version - 1)] }
         : {}
     const upgrade = withSharedCode({ ...classes[0]!, object, ...(version > 1 && later) }, shared)
-    const [hash, parent] = [hashOf(version), hashOf(version - 1)]
+    const hash = hashOf(version)
+    const parent = hashOf(version - 1)
     const manifest = testManifest(hashOf(0), {
       version,
       parent,

@@ -46,7 +46,8 @@ class OldHand {
 
   /** Reports that the disk or the quota is too full for a piece of the bundle. */
   findsNoRoom(version: number): void {
-    const [bundle, full] = [this.bundle(version), true]
+    const bundle = this.bundle(version)
+    const full = true
     const event = { type: 'piece-stored', bundle, index: 0, from: 'peer-n', outcome: 'failed', full } as const
     for (const effect of this.peer.step(event)) this.#note(effect)
   }

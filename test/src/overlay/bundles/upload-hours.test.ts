@@ -96,7 +96,8 @@ describe('upload hours', () => {
     const { peer, at } = sender(1)
     at(7)
     hearOfUpgrade(peer)
-    const [day, night] = [wantsIn(peer, 15), wantsIn(peer, 1)]
+    const day = wantsIn(peer, 15)
+    const night = wantsIn(peer, 1)
     assert.ok(day > 3 && day < 20 && night > 25, `${day} requests by day, ${night} in the first hour`)
   })
 

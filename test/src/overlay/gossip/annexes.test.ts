@@ -146,7 +146,8 @@ describe('annexes between peers (SPEC O29)', () => {
     fleet.run(20 * MINUTE_MS)
     const after = exchanged()
     assert.ok(after <= 1.5 * before + names.length, `${before} before, ${after} after`)
-    let [records, annexes] = [0, 0]
+    let records = 0
+    let annexes = 0
     for (const name of names)
       for (const { record } of fleet.peer(name).view.all()) {
         // In a large fleet the records of strangers may be old.

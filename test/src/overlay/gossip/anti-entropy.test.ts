@@ -109,7 +109,8 @@ class End {
 describe('anti-entropy (SPEC O4)', () => {
   it('O4: a set of statements larger than a digest is transferred completely, in a bounded number of messages', () => {
     const known = new Map<string, Statement>()
-    const [old, late] = [new End(), new End()]
+    const old = new End()
+    const late = new End()
     for (let sequence = 1; sequence <= 10_000; sequence++) {
       const one = statement(sequence)
       known.set(one.hash, one)
@@ -133,7 +134,8 @@ describe('anti-entropy (SPEC O4)', () => {
   })
 
   it('O4: two peers with equal statements neither list nor send any statement', () => {
-    const [one, other] = [new End(), new End()]
+    const one = new End()
+    const other = new End()
     for (const end of [one, other])
       for (let sequence = 1; sequence <= 20; sequence++) end.statements.add(statement(sequence))
     other.addRecords(1)
@@ -153,7 +155,9 @@ describe('anti-entropy (SPEC O4)', () => {
   })
 
   it('O4: full views exchange records rarely, but a peer whose schedule waits for others is answered at once', () => {
-    const [holder, calm, waiting] = [End.full(), End.full(), End.full()]
+    const holder = End.full()
+    const calm = End.full()
+    const waiting = End.full()
     waiting.awaitsOthers = true
     const answers = (from: End): string[] => {
       from.core.sendSummary('peer-holder')
@@ -195,7 +199,8 @@ describe('anti-entropy (SPEC O4)', () => {
   })
 
   it("O4: a full exchange is not skipped if only the peer's own record has changed", () => {
-    const [holder, other] = [End.full(), End.full()]
+    const holder = End.full()
+    const other = End.full()
     holder.say(FAILED)
     const answers = (): string[] => {
       other.core.sendSummary('peer-holder')
@@ -212,7 +217,9 @@ describe('anti-entropy (SPEC O4)', () => {
   })
 
   it('O4: between full exchanges no records of unknown peers are sent, except to a peer that knows few', () => {
-    const [holder, waiting, newcomer] = [End.full(), End.full(), new End()]
+    const holder = End.full()
+    const waiting = End.full()
+    const newcomer = new End()
     waiting.awaitsOthers = true
     const digestFor = (from: End) => {
       from.core.sendSummary('peer-holder')
@@ -238,7 +245,8 @@ describe('anti-entropy (SPEC O4)', () => {
       const times = end.rounds(4 * 3_600_000).map(({ at }) => at)
       return Math.max(...times.slice(1).map((at, index) => at - times[index]!))
     }
-    const [calm, waiting] = [End.full(), End.full()]
+    const calm = End.full()
+    const waiting = End.full()
     waiting.awaitsOthers = true
     // The jitter is up to 25% in either direction.
     assert.ok(longest(waiting) <= (roundMaxLargeMs / 6) * 1.25)
@@ -287,14 +295,17 @@ describe('anti-entropy (SPEC O4)', () => {
       end.core.wakeAfterBroadcast(3_600_000)
       return end.core.tick(3_600_001) - 3_600_000
     }
-    const [small, large] = [firstAfterBroadcast(new End()), firstAfterBroadcast(End.full())]
+    const small = firstAfterBroadcast(new End())
+    const large = firstAfterBroadcast(End.full())
     // The jitter is up to 25% in either direction.
     assert.ok(small <= 1_250, `${small} ms`)
     assert.ok(large >= 12_000 && large <= 20_000, `${large} ms`)
   })
 
   it('O4: a peer requests the listed records that it lacks or has in older versions, and receives only those records', () => {
-    const [behind, current, sender] = [End.full(), End.full(), End.full({ failed: true })]
+    const behind = End.full()
+    const current = End.full()
+    const sender = End.full({ failed: true })
     const [newest] = sender.view.urgentStamps(['peer0003'])
     current.view.put(sender.view.signed('peer0003')!, 0)
     for (const end of [behind, current]) {

@@ -180,7 +180,8 @@ describe('census (SPEC O21 to O24)', () => {
     for (let peer = 0; peer < 100; peer++) fleet.say(`peer-${peer}`, ['run', 1], ['simulate', 2])
     for (let peer = 0; peer < 40; peer++) fleet.say(`peer-${peer}`, ['run', 2])
     fleet.rounds(10)
-    const [[one], [two, simulate]] = [fleet.counts('peer-70', 1)!, fleet.counts('peer-70', 2)!] as const
+    const [one] = fleet.counts('peer-70', 1)!
+    const [two, simulate] = fleet.counts('peer-70', 2)!
     assert.ok(
       Math.abs(one - 60) <= 8 && Math.abs(two - 40) <= 4 && Math.abs(simulate - 60) <= 8,
       `${one} ${two} ${simulate}`
@@ -408,7 +409,8 @@ describe('census (SPEC O21 to O24)', () => {
 
   it('a call at a version without a line counts for the oldest line, also when upgrades remove its line later', () => {
     const fleet = settled(10, 6)
-    const [called, asked] = [fleet.members.get('peer-0')!.census, fleet.members.get('peer-3')!.census]
+    const called = fleet.members.get('peer-0')!.census
+    const asked = fleet.members.get('peer-3')!.census
     const hour = Math.floor(fleet.now / 3_600_000) * 3_600_000
     called.onCall(OBJECT, 1)
     fleet.rounds(8)

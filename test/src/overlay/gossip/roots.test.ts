@@ -221,7 +221,8 @@ describe('roots between peers', () => {
 })
 
 describe('roots between peers of a private fleet', () => {
-  const [before, after] = [testSigner(7), testSigner(90)]
+  const before = testSigner(7)
+  const after = testSigner(90)
   const closed = testFleet(0, FAR, true)
   const both = { keys: [before.key, after.key], threshold: 1 }
   const rolesOf = (root: ParsedRoot) => ({ ...holdersByRole(root), admission: both })
@@ -251,7 +252,8 @@ describe('roots between peers of a private fleet', () => {
     const ahead = encodeRoots(closed.trust.withRoot(rootOf(closed.trust.root)))
     const tickets = [ticketOf(1, after), ticketOf(2, testSigner(91))]
     const door = start(1, [ahead], tickets)
-    const [id, ticket] = [idsOf(2)[1]!, tickets[1]!]
+    const id = idsOf(2)[1]!
+    const ticket = tickets[1]!
     const [peer] = door.peers as [Peer]
     peer.step({ type: 'connected', peer: id }, door.now)
     const effects = peer.step({ type: 'message', from: id, message: { kind: 'ticket', ticket } }, door.now)

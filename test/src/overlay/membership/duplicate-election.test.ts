@@ -150,7 +150,8 @@ describe('two processes with one identity (SPEC I)', () => {
   })
 
   it('I2: a response from a process that has since exited proves nothing after half a minute', () => {
-    const [one, other] = [world.start(MINUTE), world.start(0)]
+    const one = world.start(MINUTE)
+    const other = world.start(0)
     const first = one.attest([world.nonce()])
     const second = other.attest([first])
     world.now += FRESH_MS + 1
@@ -177,7 +178,8 @@ describe('two processes with one identity (SPEC I)', () => {
   })
 
   it('a process recovers when the other process exits, unless it has stopped', () => {
-    const [original, clone] = [world.start(5 * MINUTE), world.start(0)]
+    const original = world.start(5 * MINUTE)
+    const clone = world.start(0)
     world.inquire(original, clone)
     world.now += LEASE_MS
     assert.equal(original.knows, 1)
@@ -193,14 +195,16 @@ describe('two processes with one identity (SPEC I)', () => {
   })
 
   it('a process that was isolated for long yields to its replacement', () => {
-    const [isolated, replacement] = [world.start(9 * MINUTE), world.start(6 * MINUTE)]
+    const isolated = world.start(9 * MINUTE)
+    const replacement = world.start(6 * MINUTE)
     isolated.process.onNeighboursChanged(false, 3 * MINUTE)
     isolated.process.onNeighboursChanged(true, 9 * MINUTE)
     world.inquire(isolated, replacement)
     assert.deepEqual([isolated.role, replacement.role], ['stopped', 'staying'])
     // A short interruption, such as a change of networks, does not count.
     world = new World()
-    const [moving, clone] = [world.start(9 * MINUTE), world.start(6 * MINUTE)]
+    const moving = world.start(9 * MINUTE)
+    const clone = world.start(6 * MINUTE)
     moving.process.onNeighboursChanged(false, 8 * MINUTE)
     moving.process.onNeighboursChanged(true, 9 * MINUTE - 1)
     world.inquire(clone, moving)
@@ -208,11 +212,13 @@ describe('two processes with one identity (SPEC I)', () => {
   })
 
   it('a copy that yielded once does so again, unless it has replaced the original since', () => {
-    const [copy, original] = [world.start(8 * MINUTE, [], true), world.start(1)]
+    const copy = world.start(8 * MINUTE, [], true)
+    const original = world.start(1)
     world.inquire(copy, original)
     assert.deepEqual([copy.role, original.role], ['stopped', 'staying'])
     world.now += 10 * MINUTE
-    const [replacement, returned] = [world.start(11 * MINUTE, [], true), world.start(1)]
+    const replacement = world.start(11 * MINUTE, [], true)
+    const returned = world.start(1)
     world.inquire(replacement, returned)
     assert.deepEqual([replacement.role, returned.role], ['staying', 'stopped'])
   })
@@ -232,10 +238,12 @@ describe('two processes with one identity (SPEC I)', () => {
   })
 
   it('I3: a process does not revoke a signed role while another one may rely on it', () => {
-    const [one, ended] = [world.start(MINUTE), world.start(0)]
+    const one = world.start(MINUTE)
+    const ended = world.start(0)
     world.inquire(one, ended)
     world.now += LEASE_MS
-    const [other, another] = [world.start(MINUTE), world.start(0)]
+    const other = world.start(MINUTE)
+    const another = world.start(0)
     world.inquire(other, another)
     const asked = other.attest([world.nonce()])
     const stays = one.attest([asked])

@@ -60,7 +60,8 @@ describe('neighbours (SPEC O2)', () => {
       }
       return dials / gone.length
     }
-    const [some, many] = [dialsInSecondHour(true), dialsInSecondHour(false)]
+    const some = dialsInSecondHour(true)
+    const many = dialsInSecondHour(false)
     assert.ok(some >= 5 && some <= 20, `${some} dials of each`)
     assert.ok(many > 5 * some, `${many} dials of each`)
   })
@@ -216,7 +217,8 @@ describe('neighbours (SPEC O2)', () => {
 
   it('O2: the accepted peer learns which neighbour was evicted and asks that peer next, and only the dialling side asks', () => {
     const others = Array.from({ length: DEFAULT_LIMITS.degreeMax }, (_, index) => `other${index}`)
-    const [full, newcomer] = [neighbourhood('full0001', others), neighbourhood('newcomer')]
+    const full = neighbourhood('full0001', others)
+    const newcomer = neighbourhood('newcomer')
     for (const other of others) full.neighbours.onMessage(other, { kind: 'neighbour', what: 'ask', urgent: false }, 0)
     full.neighbours.onConnected('newcomer', 0)
     full.outbox.drain()

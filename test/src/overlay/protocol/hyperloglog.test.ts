@@ -84,7 +84,9 @@ describe('HyperLogLog sketches (SPEC O21)', () => {
 
   it('merging is idempotent and commutative, and returns the same object if nothing is new', () => {
     const generator = new Generator(1)
-    const [a, b, c] = [sketchOf(50, generator), sketchOf(70, generator), sketchOf(20, generator)] as const
+    const a = sketchOf(50, generator)
+    const b = sketchOf(70, generator)
+    const c = sketchOf(20, generator)
     const all = union(union(a, b), c)
     assert.equal(checksum(union(c, union(b, a))), checksum(all))
     assert.equal(union(all, b), all)

@@ -8,7 +8,8 @@ import type { Entry } from '../../../../src/upgrade/manifest.ts'
 import { finishTarget } from '../../../../src/upgrade/server.ts'
 import { LonePeer, OBJECT } from '../lone-peer.ts'
 
-export const [B, C] = ['peer-b', 'peer-c']
+export const B = 'peer-b'
+export const C = 'peer-c'
 const GROUP = 'cluster'
 
 type Recipe = Omit<ServerConstraint, 'kind'> & { afterAbort?: true }

@@ -27,7 +27,8 @@ const payments = (centsOf: (amount: number) => number) =>
   }
 const SameMethods = passing({ pay: 'mutator', paid: 'observer' })
 const rounded = { old: payments(cut), next: payments((amount) => Math.round(amount * 100)), future: SameMethods }
-const [Cut, Rounded] = [type(cut), type((amount) => Math.round(amount * 100))]
+const Cut = type(cut)
+const Rounded = type((amount) => Math.round(amount * 100))
 
 const name = alike('a')
 const text = oneOf('short', 'much too long')

@@ -183,7 +183,8 @@ class OldTags extends Kept {
   }
 }
 
-const [Right, Unpadded] = [ranksBy(padded), ranksBy((score) => String(205 - score))]
+const Right = ranksBy(padded)
+const Unpadded = ranksBy((score) => String(205 - score))
 export const lists: Readonly<Record<string, Design>> = {
   'an editor learns to redo': { spec: editor, old: OldEditor, next: Editor, past: PastEditor, wrong: null },
   'the editor undoes twelve steps only': {

@@ -61,7 +61,8 @@ const withoutTime = (times: readonly number[]) => {
     })
   })
 }
-const [oldTimeless, newTimeless] = [withoutTime([10]), withoutTime([600])]
+const oldTimeless = withoutTime([10])
+const newTimeless = withoutTime([600])
 const timeless = defineSpec({
   old: oldTimeless,
   new: newTimeless,

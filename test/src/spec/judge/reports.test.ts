@@ -124,7 +124,8 @@ describe('remedies', () => {
 })
 
 describe('error names in a specification without "errors"', () => {
-  const [named, renamed] = [throwing('NotFound: atlas'), throwing('Unknown: atlas')]
+  const named = throwing('NotFound: atlas')
+  const renamed = throwing('Unknown: atlas')
 
   it('are compared if version 1 throws the name that the model expects', async () => {
     const found = await afterUpgrade(specOf(named), named, renamed, [set])

@@ -44,7 +44,8 @@ describe('invalid models', () => {
       /the model of push modifies its arguments when it is called with \[\], a; return a new value/
     )
     refused(queue({ shadow: push }), /the shadow of push \(shadows\.\w+\) modifies/)
-    const [seen, add] = [new Set<string>(), (set: Set<string>, one: string) => set.add(one)]
+    const seen = new Set<string>()
+    const add = (set: Set<string>, one: string) => set.add(one)
     const sets = defineType({ initial: seen, methods: ({ mutator }) => ({ add: mutator([job], add) }) })
     const same = { old: sets, new: sets, invariant: () => true, mapping: (set: Set<string>) => set }
     refused(defineSpec({ ...same, shadows: { old: { add }, new: { add } } }), /the model of add modifies/)

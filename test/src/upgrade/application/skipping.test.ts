@@ -7,7 +7,8 @@ import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { Schema } from '../../../../src/upgrade/version-schema.ts'
 import { testManifest } from '../fleet.ts'
 
-const [FLEET, CLASS] = ['0'.repeat(64), 'IntSet']
+const FLEET = '0'.repeat(64)
+const CLASS = 'IntSet'
 const TRANSFORMS = {
   release: encodeModule(CLASS, { role: 'install' }).slice(2),
   correction: encodeModule(CLASS, { role: 'install' }).slice(2),
@@ -24,7 +25,8 @@ const heldAt = (version: number) => ({ version, entry: hashOf(version) })
 function schemaOf(kinds: readonly Kind[], restoresData = false): Schema {
   let schema = new Schema()
   for (const [at, kind] of [undefined, ...kinds].entries()) {
-    const [version, parent] = [at + 1, hashOf(at)]
+    const version = at + 1
+    const parent = hashOf(at)
     const replaces = kind !== undefined && kind !== 'release' && kind !== 'written'
     const transform = kind === undefined ? null : TRANSFORMS[kind]
     const passed =

@@ -160,7 +160,8 @@ class ReleaseDeployment {
 
   /** Returns the file to sign and inject. A file that lacks signatures has to outlast this command. */
   async #chooseFile({ path, manifest }: CheckedUpgrade): Promise<string> {
-    const [kept, { trust }] = [this.#keptFile, this.#fleet]
+    const kept = this.#keptFile
+    const { trust } = this.#fleet
     await using draft = await openUpgradeFile(path)
     const { present, threshold } = trust.signatures('targets', draft.envelope)
     if (present >= threshold) return path

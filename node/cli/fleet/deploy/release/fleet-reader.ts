@@ -19,7 +19,8 @@ export class FleetReader implements AsyncDisposable {
   read(name: string): Promise<FleetUpgrades & { trust: Trust }> {
     const { connect, options } = this.#steps
     return this.#steps.connected(options.peer, async (connection) => {
-      const [status, trust] = [await connection.status(), await connection.trust()]
+      const status = await connection.status()
+      const trust = await connection.trust()
       const disputed = await listDisputed(connection, status)
       const { branch, rivals } = splitFork(disputed, disputed.at(-1))
       const code = new FleetCode(connect, options, status)

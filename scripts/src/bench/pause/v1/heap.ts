@@ -60,7 +60,8 @@ export default class Heap {
   /** Returns the first `length` bytes of each file as a string. */
   heads(names: string[], length: number): string[] {
     return names.map((name) => {
-      const [file, head] = [openSync(join(this.context.directory, name), 'r'), Buffer.alloc(length)]
+      const file = openSync(join(this.context.directory, name), 'r')
+      const head = Buffer.alloc(length)
       readSync(file, head)
       closeSync(file)
       return head.toString()

@@ -198,7 +198,8 @@ describe('init --app in another Python project', () => {
   it('without a Procfile, it finds the application of Flask or FastAPI', () => {
     const commandOf = (files: Record<string, string>) => guess({ 'requirements.txt': 'flask', ...files }).command
     const gunicorn = 'python3 -m gunicorn --bind 127.0.0.1:$PORT'
-    const [flask, fastApi] = ['site = Flask(__name__)\n', 'app = FastAPI()\n']
+    const flask = 'site = Flask(__name__)\n'
+    const fastApi = 'app = FastAPI()\n'
     assert.equal(commandOf({ 'app.py': flask }), `${gunicorn} app:site`)
     assert.equal(commandOf({ 'app/__init__.py': `def create_app():\n    ${flask}` }), `${gunicorn} 'app:create_app()'`)
     assert.equal(

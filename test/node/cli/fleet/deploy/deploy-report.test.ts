@@ -68,11 +68,9 @@ describe('the output of deploy', () => {
         findings: [{ rank, summary: '', halts: true, examples: [], declaration: null }],
         failures: steps.map((step) => ({ step, reason: step, output: [] }))
       })
-    const [old, upgrade, rollback] = [
-      'the old version, start',
-      'the upgrade, migration',
-      'the rollback, start'
-    ] as const
+    const old = 'the old version, start'
+    const upgrade = 'the upgrade, migration'
+    const rollback = 'the rollback, start'
     assert.deepEqual(explain('failures', old, upgrade, rollback).error, { label: 'error', reason: upgrade })
     assert.deepEqual(explain('failures', old, rollback).error, { label: 'error of the rollback', reason: rollback })
     assert.deepEqual(explain('unknown', old).error, { label: 'error of the old version', reason: old })
@@ -90,7 +88,8 @@ describe('the output of deploy', () => {
 
 describe('the step after "fleet new"', () => {
   it('is to write a service file, or to deploy one that exists', () => {
-    const [directory, previous] = [mkdtempSync(join(tmpdir(), 'first-step-')), process.cwd()]
+    const directory = mkdtempSync(join(tmpdir(), 'first-step-'))
+    const previous = process.cwd()
     const step = (): string => formatCommand(chooseFirstStep('upstart-fleet.yaml'))
     process.chdir(directory)
     try {

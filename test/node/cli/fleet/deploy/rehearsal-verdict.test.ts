@@ -15,7 +15,8 @@ describe('the rehearsals in the verdict of deploy', () => {
   /** @param results one for each peer that runs version 2, or undefined if that peer did not rehearse */
   function statusWith(results: (object | undefined)[]) {
     const { status } = new FakeFleet()
-    const [[first], [peer]] = [status.log, status.peers]
+    const [first] = status.log
+    const [peer] = status.peers
     status.log = [first!, { ...first!, version: 2 }]
     status.peers = results.map((result, at) => ({
       ...peer!,

@@ -66,7 +66,8 @@ describe('a rotated root that requires two signatures', function () {
   })
 
   it('T14: admit, renew and revoke ask for the second admission key', async () => {
-    const [first, second] = ['--sign .upstart/operator', '--sign .upstart/anna']
+    const first = '--sign .upstart/operator'
+    const second = '--sign .upstart/anna'
     const rotate = async (threshold: number) => {
       const admission = `--admission ${threshold}:.upstart/operator.pub,.upstart/anna.pub`
       await upstart(`root rotate ${admission} --sign .upstart/root -o admission-${threshold}.json`)

@@ -293,7 +293,8 @@ describe('host patch', () => {
 
 describe('work on all hosts', () => {
   it('runs at once, and reports a failure only when the other hosts have finished', async () => {
-    const [failed, finished] = [Promise.withResolvers(), [] as unknown[]]
+    const failed = Promise.withResolvers()
+    const finished = [] as unknown[]
     const work = async (name: string) => {
       if (name === 'slow') return finished.push(await failed.promise)
       setImmediate(failed.resolve, 'slow')

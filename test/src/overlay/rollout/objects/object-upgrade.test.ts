@@ -104,7 +104,8 @@ describe('one object of a peer (SPEC L)', () => {
     const peer = new LonePeer()
     peer.installed()
     const never = { when: { kind: 'manual' as const }, constraints: [] }
-    const [left, deep] = [peer.inject(never), peer.inject(never)]
+    const left = peer.inject(never)
+    const deep = peer.inject(never)
     const right = peer.fork(left)
     const replaces = [left.hash, right.hash, deep.hash]
     const ways = [peer.world.entries[0]!, left, deep].map(({ hash }) => ({ entry: hash, transform: 'way.js' }))

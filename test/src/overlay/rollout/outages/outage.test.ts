@@ -86,7 +86,8 @@ describe('an outage: running is not down (SPEC X5, X23)', () => {
   })
 
   it('X5: maintenance and the restart of a ready member are no repairs', () => {
-    const [maintained, ready] = [unready(), new ClusterMember()]
+    const maintained = unready()
+    const ready = new ClusterMember()
     for (const member of [maintained, ready]) member.others(LAPSED)
     request(maintained)
     orderChecked(ready)
@@ -560,7 +561,8 @@ describe('an outage: what follows the work (SPEC X21)', () => {
   })
 
   it('X21: of two drained members that hold permits at once, the one with the lower id restarts first', () => {
-    const [member, lower] = [new ClusterMember(), 'peer-0']
+    const member = new ClusterMember()
+    const lower = 'peer-0'
     member.others({}, [lower])
     member.changeRoster([lower, 'peer-a', B, C])
     member.connect()
@@ -626,7 +628,8 @@ describe('an outage: what follows the work (SPEC X21)', () => {
     })
 
   it('X21: a unit without a group continues an upgrade of release 0.3.0, which has stored no outage', () => {
-    const [lone, schedule] = [new LonePeer(), scheduleOf({ kind: 'server' }, { kind: 'unit', name: UNIT })]
+    const lone = new LonePeer()
+    const schedule = scheduleOf({ kind: 'server' }, { kind: 'unit', name: UNIT })
     lone.past = false
     lone.inject(schedule)
     lone.answerAll('warm', 'transform', 'prove', 'serve', 'clean')

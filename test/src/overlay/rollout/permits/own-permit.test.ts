@@ -13,7 +13,8 @@ describe('a member that joins after others have gone (SPEC P6)', () => {
     network.world.isPrivate = true
     const add = (name: string): LonePeer =>
       network.add(name, undefined, { group: 'g', ticket: network.world.admit(name) })
-    const [former, staying] = [add('peer-a'), add('peer-b')]
+    const former = add('peer-a')
+    const staying = add('peer-b')
     const signRoster = (number: number, ...members: string[]): void => {
       staying.state({ what: 'roster', group: 'g', number, members })
       network.run(10_000)

@@ -8,7 +8,8 @@ import type { EntryRequest } from '../../signers.ts'
 
 const FREELY: Schedule = { when: { kind: 'immediately' }, constraints: [] }
 const MANUAL: Schedule = { when: { kind: 'manual' }, constraints: [] }
-const [A, B] = ['Av1', 'Bv1']
+const A = 'Av1'
+const B = 'Bv1'
 
 /** Completes all commands to the host successfully, except for the `prove` command of the object `fails`. */
 function work(peer: LonePeer, fails?: string): void {

@@ -114,7 +114,8 @@ describe("the host's clock, set while the peer runs (SPEC D21)", () => {
   }
 
   it('D21: the change is adopted only if the median of three neighbours agrees', () => {
-    const [hour, near] = [60 * MINUTE, 60 * MINUTE + 1000]
+    const hour = 60 * MINUTE
+    const near = 60 * MINUTE + 1000
     assert.equal(taken(hour, [near, near, 0]).movedMs, hour)
     assert.equal(taken(hour, [near, 0, 0]).movedMs, 0)
     assert.equal(taken(-hour, [-near, -near, -near]).movedMs, -hour)

@@ -5,7 +5,8 @@ import { OBJECT } from '../../lone-peer.ts'
 import { B, C, ClusterMember, LAPSED } from '../cluster-member.ts'
 import { crashRepeatedly } from '../turn-steps.ts'
 
-const [FIRST_MS, OTHERS_MS] = [60_000, 10_000]
+const FIRST_MS = 60_000
+const OTHERS_MS = 10_000
 
 /** Returns a member that has just become ready at version 2. */
 function upgraded(prepare: (member: ClusterMember) => void = () => undefined) {

@@ -17,7 +17,8 @@ function isHalted(random: Generator, before: number, after: number): boolean {
     for (let call = 0; call < 25; call++) window.count(random.chance(failureRate))
     return addWindow(history, window, WINDOW_MS)
   }
-  let [old, canary] = [emptyHistory('old'), emptyHistory('new')]
+  let old = emptyHistory('old')
+  let canary = emptyHistory('new')
   for (let window = 0; window < 120; window++) old = answer(old, before)
   const baseline = nextBaseline(old, undefined, { version: 1, isReplaced: false })!
   for (let window = 0; window < 12; window++) {

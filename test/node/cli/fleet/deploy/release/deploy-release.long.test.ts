@@ -47,7 +47,8 @@ describe('upstart deploy, from a service file', function () {
   this.timeout(600_000)
   let fleet: ContextFleet
   let app: Repository
-  let [port, first] = [0, '']
+  let port = 0
+  let first = ''
   const environment = { ...process.env }
 
   before(async () => {

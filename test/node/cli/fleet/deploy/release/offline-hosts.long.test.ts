@@ -9,7 +9,10 @@ const FOLLOWS = /version 2 runs on 2 of 3 peers; till-3 \S+ cannot be reached, a
 describe('a release while a host is switched off', function () {
   this.timeout(900_000)
   let fleet: TillFleet
-  let [first, second, closed, office] = [] as Till[] as [Till, Till, Till, Till]
+  let first: Till
+  let second: Till
+  let closed: Till
+  let office: Till
 
   before(async () => {
     fleet = new TillFleet()

@@ -12,7 +12,8 @@ const FAILS = { id: 'IntSet:fails:size', rank: 'failures', text: 'size fails' }
 /** Returns the status of a peer that has rehearsed version 2. */
 function statusWith(result: object, runs = 1, more = {}): Status {
   const { status } = new FakeFleet()
-  const [[first], [peer]] = [status.log, status.peers]
+  const [first] = status.log
+  const [peer] = status.peers
   const rehearsals = { IntSet: { version: 2, scope: 'all', findings: [], notes: [], skipped: [], ...result } }
   const objects = { IntSet: { ...peer!.objects['IntSet']!, version: runs } }
   const peers = [{ ...peer!, name: 'web-1', objects, rehearsals, ...more }] as Status['peers']

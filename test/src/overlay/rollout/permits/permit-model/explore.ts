@@ -50,7 +50,8 @@ class SeenStates {
 }
 
 function hashOf(group: Group): number {
-  let [a, b] = [0x9e3779b9, 0x85ebca6b]
+  let a = 0x9e3779b9
+  let b = 0x85ebca6b
   for (const value of group) {
     a = Math.imul(a ^ value, 0xcc9e2d51)
     a = (a << 15) | (a >>> 17)
@@ -107,7 +108,8 @@ export function walk(
     if (drawn === undefined) continue
     const [describe, after] = drawn
     names.push(describe())
-    const [before, now] = [model.holders(group), model.holders(after)]
+    const before = model.holders(group)
+    const now = model.holders(after)
     if (now.length > before.length) held += 1
     if (now.length > model.allowed(after)) return { held, violation: names }
     group = after

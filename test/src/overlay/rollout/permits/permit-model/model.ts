@@ -98,7 +98,13 @@ interface Member {
  */
 export type Group = readonly number[]
 const FIELDS = 4
-const [CHANGES, DEATHS, DEAD, EXCLUDED, STARTS, COPIED, COPY] = [0, 1, 2, 3, 4, 5, 6]
+const CHANGES = 0
+const DEATHS = 1
+const DEAD = 2
+const EXCLUDED = 3
+const STARTS = 4
+const COPIED = 5
+const COPY = 6
 
 /** The attempt number from which a forgetful member counts while its clock is ahead. */
 const AHEAD = 1
@@ -266,7 +272,8 @@ export class Model {
    * accepts no older one until it restarts.
    */
   #receivable(group: Group, i: number, j: number): number {
-    const [signed, before] = [group[FIELDS * j + 1]!, group[FIELDS * j + 2]!]
+    const signed = group[FIELDS * j + 1]!
+    const before = group[FIELDS * j + 2]!
     if (has(group[FIELDS * i + 3]!, j) || this.#recordSets.values[before]!.length === 0) return signed
     return this.#recordSet([...new Set([...this.#recordSets.values[signed]!, ...this.#recordSets.values[before]!])])
   }
@@ -372,7 +379,8 @@ export class Model {
     for (const [what, disk] of [['starts again', member] as const, ['starts on an older copy', copy] as const]) {
       if (disk === undefined) continue
       const after = [...this.#changed(group, STARTS, -1)]
-      const [signed, before] = [after[FIELDS * i + 1]!, after[FIELDS * i + 2]!]
+      const signed = after[FIELDS * i + 1]!
+      const before = after[FIELDS * i + 2]!
       const all = [...new Set([...this.#recordSets.values[signed]!, ...this.#recordSets.values[before]!])]
       after[FIELDS * i + 1] = this.#recordSet([])
       after[FIELDS * i + 2] = this.#recordSet(all)
