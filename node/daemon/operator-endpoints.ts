@@ -20,14 +20,14 @@ import { historyOf, signedIn } from '../operator/status/history.ts'
 import type { Status } from '../operator/status/status.ts'
 import { statusOf } from '../operator/status/status-report.ts'
 import { RELEASE } from '../startup/package.ts'
+import type { KeptCopyReader } from './applications/kept-copy-reader.ts'
+import type { StraySearch } from './applications/stray-search.ts'
 import type { LocalListeners } from './calls/local-listeners.ts'
 import { heldEntry } from './calls/service-directory.ts'
 import { DashboardPort } from './dashboard-port.ts'
 import { FleetHistory } from './history/fleet-history.ts'
 import type { TicketService } from './joining/ticket-service.ts'
 import type { Monitors } from './monitors.ts'
-import type { KeptCopyReader } from './objects/kept-copy-reader.ts'
-import type { StraySearch } from './objects/stray-search.ts'
 import type { ObjectsAndCalls } from './objects-and-calls.ts'
 import type { LostPeers } from './reports/lost-peers.ts'
 import { sourceOf } from './reports/settings-monitor.ts'
@@ -162,7 +162,7 @@ export class OperatorEndpoints {
         if (findChange() === undefined) await this.#below.changes.until(findChange, ms)
       },
       strayFiles: async (object, rules) => {
-        const { StraySearch } = await import('./objects/stray-search.ts')
+        const { StraySearch } = await import('./applications/stray-search.ts')
         this.#straySearch ??= new StraySearch(this.#below)
         return await this.#straySearch.find(object, rules)
       },
@@ -176,7 +176,7 @@ export class OperatorEndpoints {
         return rehearsals.details()
       },
       keptData: async (object, version) => {
-        const { KeptCopyReader } = await import('./objects/kept-copy-reader.ts')
+        const { KeptCopyReader } = await import('./applications/kept-copy-reader.ts')
         this.#keptData ??= new KeptCopyReader(this.#below)
         return await this.#keptData.describe(object, version)
       },

@@ -1,7 +1,7 @@
 /** Connects the standard streams, the terminal and the signals of this process to a task (SPEC Y40). */
 import { spawnSync } from 'node:child_process'
 import { fstatSync } from 'node:fs'
-import type { RunRequest } from '../../daemon/tasks/task-protocol.ts'
+import type { RunRequest } from '../../daemon/applications/tasks/task-protocol.ts'
 import { forwardStream, type OutputName, type WindowSize } from '../../host-protocol/command.ts'
 import type { IpcChannel } from '../../host-protocol/ipc.ts'
 

@@ -2,7 +2,12 @@
 import { constants } from 'node:os'
 import { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
-import { bytesSchema, listingSchema, type RunResult, runResultSchema } from '../../daemon/tasks/task-protocol.ts'
+import {
+  bytesSchema,
+  listingSchema,
+  type RunResult,
+  runResultSchema
+} from '../../daemon/applications/tasks/task-protocol.ts'
 import type { Invocation } from '../command.ts'
 import { type Answer, Exit, printMessage, type Terminal, writeFailure } from '../command-output.ts'
 import { OwnStreams } from './own-streams.ts'

@@ -3,7 +3,7 @@
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { formatCommand, system } from '../../../src/remedy.ts'
-import { describeHolder, type Listing, listingSchema } from '../../daemon/tasks/task-protocol.ts'
+import { describeHolder, type Listing, listingSchema } from '../../daemon/applications/tasks/task-protocol.ts'
 import type { Invocation } from '../command.ts'
 import { type Answer, Exit } from '../command-output.ts'
 import { relay } from './peer-link.ts'

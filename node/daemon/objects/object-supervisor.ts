@@ -29,22 +29,23 @@ import {
   type Stopped
 } from '../../host-protocol/host.ts'
 import type { HeldPortsInit } from '../../server/held-ports.ts'
+import { OverlappedDirectories } from '../applications/overlapped-directories.ts'
+import { Overlaps, type OverlapsInit } from '../applications/overlaps.ts'
+import { isStartHarmless, type RehearsedStart } from '../applications/rehearsed-start.ts'
+import { beginRestore } from '../applications/restore-attempt.ts'
+import type { StateUsers } from '../applications/tasks/state-users.ts'
+import { Workers } from '../applications/workers/workers.ts'
 import { ObjectService, type ObjectServiceInit, type Running, type Unavailability } from '../calls/object-service.ts'
 import { PassedRequests } from '../calls/passed-requests.ts'
 import { sampleCall } from '../rehearsal/call-sampling.ts'
 import { RequestSample } from '../rehearsal/request-sample.ts'
 import type { StateGuard } from '../rescue/state-guard.ts'
-import type { StateUsers } from '../tasks/state-users.ts'
 import { AttemptDirectories, type AttemptDirectoriesInit } from './attempt-directories.ts'
 import { CONCURRENT, type CommandOf, type Outcome, STARTING } from './command-kinds.ts'
 import { CrashEvidence } from './crash-cause.ts'
 import { watchHealth } from './health-watch.ts'
 import type { HostedServer } from './hosted-server.ts'
-import { OverlappedDirectories } from './overlapped-directories.ts'
-import { Overlaps, type OverlapsInit } from './overlaps.ts'
 import { ProcessPlans, type ProcessPlansInit } from './process-plans.ts'
-import { isStartHarmless, type RehearsedStart } from './rehearsed-start.ts'
-import { beginRestore } from './restore-attempt.ts'
 import {
   type Attempt,
   asError,
@@ -53,7 +54,6 @@ import {
   type UpgradeAttemptInit,
   type Versions
 } from './upgrade-attempt.ts'
-import { Workers } from './workers.ts'
 
 const FILES_DELETED = 'files of its state were deleted during the upgrade'
 

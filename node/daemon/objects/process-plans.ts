@@ -16,9 +16,9 @@ import {
   type TransformPlan,
   type TransformProcess
 } from '../../host-protocol/host.ts'
+import type { WorkerLaunch, WorkerReports, WorkersInit } from '../applications/workers/workers.ts'
 import type { AttemptDirectories, AttemptDirectoriesInit } from './attempt-directories.ts'
 import type { OldState, Versions } from './upgrade-attempt.ts'
-import type { WorkerLaunch, WorkerReports, WorkersInit } from './workers.ts'
 
 export interface ProcessPlansInit extends Pick<AttemptDirectoriesInit, 'spareCode'> {
   host: Host
@@ -90,7 +90,7 @@ export class ProcessPlans {
     if (upgrade === undefined || decodeVersion(upgrade).kind !== 'release') return undefined
     const plan = await this.#planTransform(object, attempt, version, from)
     if (plan.module === null || readDescription(plan.module)?.skipNoopMigrate !== true) return undefined
-    const { runMigrateTrial } = await import('./migrate-trial.ts')
+    const { runMigrateTrial } = await import('../applications/migrate-trial.ts')
     const log: Outward['log'] = (message, fields) => outward(object).log(message, { ...fields, trial: true })
     return await runMigrateTrial({
       ...{ host, plan, signal, log },

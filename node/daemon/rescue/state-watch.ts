@@ -7,8 +7,8 @@ import { type Sighting, scanOpenState, statusIn } from '../../host/deleted-files
 import { RECORD } from '../../library/program/installation-record.ts'
 import { familyOf, statusOf, unlessUnreadable } from '../../os/processes.ts'
 import { RESCUE_FILES } from '../../store/data-directory.ts'
+import type { Workers } from '../applications/workers/workers.ts'
 import type { Running } from '../calls/object-service.ts'
-import type { Workers } from '../objects/workers.ts'
 import type { StateLoss, StateLossInit } from './state-loss.ts'
 
 /** While no directory changes, the time between two scans doubles up to this limit. */

@@ -1,0 +1,44 @@
+/** Chooses the releases whose assets a host serves and keeps (SPEC Y42). */
+import type { ObjectState } from '../../../../src/overlay/protocol/lifecycle.ts'
+import type { UpgradeLog } from '../../../../src/upgrade/log.ts'
+import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
+
+/** A host that stays behind, for example because it is held, keeps the assets of only this many of the newest releases. */
+const MAX_NEWER = 3
+
+export interface ServedReleases {
+  /** This is undefined until the first installation. */
+  running: LineageVersion | undefined
+  /** The releases that other hosts may run already, with the newest first. */
+  next: LineageVersion[]
+  /** The releases that open tabs may come from, or that other hosts may still run. */
+  previous: LineageVersion[]
+}
+
+/** @param ranBefore the entry that this host ran before its current one, if that is known */
+export function chooseReleases(
+  log: UpgradeLog,
+  { object, current, phase }: Pick<ObjectState, 'object' | 'current' | 'phase'>,
+  ranBefore: string | undefined
+): ServedReleases {
+  const findVersion = (hash = ''): LineageVersion | undefined => {
+    const entry = log.get(hash)
+    return entry && log.schemaOf(hash).at(object, entry.version)
+  }
+  const running = findVersion(current?.entry)
+  const target = findVersion('entry' in phase ? phase.entry : undefined)
+  const versions = log.schema.versions(object)
+  const newer = versions.filter(({ version }) => version > (current?.version ?? 0)).slice(-MAX_NEWER)
+  const older = versions.filter(({ version }) => version < (current?.version ?? 0))
+  // The hosts that never installed a faulty release still run the one before it.
+  const lastGood = older.findLast(({ entry }) => !log.schema.replaced.has(entry.hash))
+  const seen = new Set([current?.entry])
+  const listUnseen = (some: (LineageVersion | undefined)[]): LineageVersion[] =>
+    some.flatMap((one) => {
+      if (one === undefined || seen.has(one.entry.hash)) return []
+      seen.add(one.entry.hash)
+      return [one]
+    })
+  const next = listUnseen([...newer.toReversed(), target])
+  return { running, next, previous: listUnseen([older.at(-1), findVersion(ranBefore), lastGood]) }
+}

@@ -1,0 +1,58 @@
+/** Tells `deploy` which files of a running application the next release would drop (SPEC C68). */
+import { extname, join } from 'node:path'
+import { errorMessage } from '../../../src/error-codes.ts'
+import { Refusal } from '../../../src/errors.ts'
+import { exactDuration } from '../../../src/schedule/duration.ts'
+import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { currentLink } from '../../host/chain-plan.ts'
+import { within } from '../../host-protocol/deadlines.ts'
+import type { StrayFiles, StrayRules } from '../../host-protocol/stray-files.ts'
+import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
+import type { Resources } from '../resources.ts'
+import type { RunningCore } from '../running-core.ts'
+
+const MODULE = join(import.meta.dirname, `../../application/lasting-strays${extname(import.meta.filename)}`)
+const LIMIT_MS = 40_000
+
+type Below = Pick<Resources, 'host'> & Pick<RunningCore, 'core' | 'loop'> & { objects: ObjectSupervisor }
+
+const refuse = (why: string): Refusal => new Refusal('Unreachable', `the search for stray files ${why}`)
+
+/** Runs at most one search for each object, because any client can ask for one. */
+export class StraySearch {
+  readonly #below: Below
+  readonly #running = new Set<string>()
+
+  constructor(below: Below) {
+    this.#below = below
+  }
+
+  /** @throws Refusal if the search has no result */
+  async find(object: string, rules: StrayRules): Promise<StrayFiles> {
+    if (this.#running.has(object)) throw refuse('is already running')
+    this.#running.add(object)
+    try {
+      return await this.#search(object, rules)
+    } catch (error) {
+      throw refuse(`has failed: ${errorMessage(error)}`)
+    } finally {
+      this.#running.delete(object)
+    }
+  }
+
+  async #search(object: string, rules: StrayRules): Promise<StrayFiles> {
+    const { host, core, loop, objects } = this.#below
+    const current = core.objects.get(object)?.state.current
+    if (current == null) return { files: [] }
+    const schema = core.log.schemaOf(current.entry)
+    if (!decodeVersion(schema.at(object, current.version)!.upgrade).isOfApplication) return { files: [] }
+    if (host.warmInspection === undefined) throw new Error('this host cannot inspect directories')
+    const { module } = await currentLink(schema, object, current.version, (sha256) => loop.bundles.codeOf(sha256))
+    const directory = objects.directoryOf(object, current.attempt)
+    const process = await host.warmInspection(MODULE, [], [directory])
+    const late = () => new Error(`it took more than ${exactDuration(LIMIT_MS)}`)
+    return (await within(process.run(directory, module!, rules), LIMIT_MS, late).finally(() =>
+      process.kill()
+    )) as StrayFiles
+  }
+}

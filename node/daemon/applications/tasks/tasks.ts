@@ -1,0 +1,212 @@
+/**
+ * Starts and tracks the tasks of this peer (SPEC Y40).
+ *
+ * A task and the last copy of its data exclude each other without a lock. A task starts only while the durable phase of its object
+ * is outside of a switch, and is reported to the core before any of its processes exists. Every switch begins with `warming`, and
+ * the core reads the reports again when that phase ends, so it knows of every task that began before.
+ */
+import { basename } from 'node:path'
+import { didYouMean } from '../../../../src/did-you-mean.ts'
+import { Refusal } from '../../../../src/errors.ts'
+import type { ObjectState } from '../../../../src/overlay/protocol/lifecycle.ts'
+import type { PhaseName } from '../../../../src/overlay/protocol/record.ts'
+import { isApplicationVersion } from '../../../../src/upgrade/module-names.ts'
+import { commandVersion } from '../../../host/chain-plan.ts'
+import type { AttachedCommand, Attachment } from '../../../host-protocol/command.ts'
+import type { Monitors } from '../../monitors.ts'
+import type { Resources } from '../../resources.ts'
+import type { RunningCore } from '../../running-core.ts'
+import { RunningTask } from './running-task.ts'
+import { TaskHistory } from './task-history.ts'
+import type { RunRequest } from './task-protocol.ts'
+
+/** Each task has a hosted process, so a cron job that never exits must not use up the host. */
+const MAX_TASKS = 32
+/** In these phases, the current directory is about to be left, and what is written to it may be lost. */
+const SWITCHING: ReadonlySet<PhaseName> = new Set(['warming', 'draining', 'transforming', 'proving'])
+
+export interface TasksInit
+  extends Pick<Resources, 'options' | 'host' | 'release' | 'snapshot'>,
+    Pick<RunningCore, 'core' | 'loop' | 'upcalls' | 'logs' | 'now'>,
+    Pick<Monitors, 'annex'> {
+  objects(): Record<'directoryOf' | 'filesOf', (object: string, attempt: number) => string>
+  /** Called when a task is about to start, and when it has ended. */
+  changed(object: string): void
+}
+
+/** The other end of a task. */
+export interface TaskCaller extends Pick<Attachment, 'output'> {
+  /** Aborted when the connection has closed. */
+  closed: AbortSignal
+  onWaiting(reason: string): void
+}
+
+export class Tasks {
+  /** The number of tasks whose processes have started. */
+  launches = 0
+  readonly #init: TasksInit
+  readonly #history: TaskHistory
+  readonly #running = new Set<RunningTask>()
+  /** The state of each object after the last stored batch. While the disk is full, the core is ahead of it. */
+  readonly #durable = new Map<string, ObjectState>()
+  /** The callers that wait for the next batch. */
+  readonly #waiting = new Set<() => void>()
+  #isClosed = false
+
+  constructor(init: TasksInit) {
+    this.#init = init
+    this.#history = new TaskHistory(init.snapshot, init.annex, init.now)
+    init.upcalls.on('settled', () => {
+      for (const [object, { state }] of init.core.objects) this.#durable.set(object, state)
+      this.#wakeAll()
+    })
+  }
+
+  of(object: string): RunningTask[] {
+    return [...this.#running].filter(({ facts }) => facts.object === object)
+  }
+
+  /** Returns `launches`, unless a task of the object is running. */
+  countIfIdle(object: string): number | undefined {
+    return this.of(object).length === 0 ? this.launches : undefined
+  }
+
+  /** Returns the objects that run an application, or are installing their first version of one. */
+  listApplications(): string[] {
+    const { core } = this.#init
+    return [...core.objects].flatMap(([object, { state, isElsewhere }]) => {
+      const version = state.current?.version ?? ('target' in state.phase ? state.phase.target : undefined)
+      const found = version === undefined ? undefined : core.schemaFor(object, version).at(object, version)
+      return found !== undefined && !isElsewhere && isApplicationVersion(found.upgrade) ? [object] : []
+    })
+  }
+
+  /** Returns the object that a request means. @throws Refusal */
+  resolve(service: string | undefined): string {
+    const { core } = this.#init
+    const all = this.listApplications()
+    const isNamed = (object: string): boolean =>
+      object === service || core.log.schema.versions(object).some(({ className }) => className === service)
+    const [only, another] = service === undefined ? all : all.filter(isNamed)
+    if (only !== undefined && another === undefined) return only
+    const fix = all.length === 0 ? 'choose a host that runs the service' : `name one of these: ${all.join(', ')}`
+    if (another !== undefined) throw new Refusal('Usage', 'this host runs several applications', { fix })
+    const named = service === undefined ? '' : ` named ${service}${didYouMean(service, all)}`
+    throw new Refusal('UnknownClass', `this host runs no application from a service file${named}`, { fix })
+  }
+
+  /** Waits until no switch is in progress, and starts the task in the version that serves then. @throws Refusal */
+  async start(request: RunRequest, caller: TaskCaller): Promise<RunningTask> {
+    const object = this.resolve(request.service)
+    for (let isFirst = true; ; isFirst = false) {
+      caller.closed.throwIfAborted()
+      this.#checkOpen(object)
+      const { phase, current = null } = this.#durable.get(object) ?? {}
+      if (phase === undefined || !SWITCHING.has(phase.name)) {
+        if (current !== null) return this.#begin(object, current, request, caller)
+        throw new Refusal('TaskRefused', `${object} is not installed on this host yet`, { fix: 'see "upstart status"' })
+      }
+      if (isFirst) caller.onWaiting(`${object} is switching to another version`)
+      await this.#nextBatch(caller.closed)
+    }
+  }
+
+  #checkOpen(object: string): void {
+    const { core, release } = this.#init
+    if (this.#isClosed) throw new Refusal('Unreachable', 'the peer is stopping, so the task was not started')
+    const hosted = core.objects.get(object)
+    if (hosted === undefined || core.removed.has(object))
+      throw new Refusal('UnknownClass', `${object} has been removed`)
+    const obstacle = hosted.host.adopted.obstacle(object) ?? release.replaced()
+    if (obstacle !== undefined) throw new Refusal('TaskRefused', `${object} cannot run a task now: ${obstacle}`)
+    if (this.#running.size >= MAX_TASKS)
+      throw new Refusal('TaskRefused', `this host already runs ${MAX_TASKS} tasks`, { fix: 'see "upstart tasks"' })
+  }
+
+  #nextBatch(closed: AbortSignal): Promise<void> {
+    return new Promise((resolve) => {
+      const wake = (): void => {
+        this.#waiting.delete(wake)
+        closed.removeEventListener('abort', wake)
+        resolve()
+      }
+      this.#waiting.add(wake)
+      closed.addEventListener('abort', wake)
+    })
+  }
+
+  #wakeAll(): void {
+    for (const wake of this.#waiting) wake()
+  }
+
+  #begin(object: string, current: Current, request: RunRequest, caller: TaskCaller): RunningTask {
+    const { now, changed, logs } = this.#init
+    const { version, attempt } = current
+    const since = now()
+    const number = this.#history.begin(object, version, since)
+    const start = () =>
+      this.#launch(object, current, number, request, caller).catch((cause: Error) => {
+        throw cause instanceof Refusal ? cause : new Refusal('TaskRefused', cause.message, { cause })
+      })
+    const task = new RunningTask({
+      number,
+      object,
+      version,
+      attempt,
+      since,
+      program: basename(request.words[0]!),
+      start
+    })
+    this.#running.add(task)
+    changed(object)
+    const onEnded = (exitCode: number | undefined): void => {
+      this.#running.delete(task)
+      this.#history.end(number, exitCode, now())
+      if (exitCode !== undefined) logs.objects.info({ object, version, task: number, exitCode }, 'a task has ended')
+      changed(object)
+    }
+    // The caller gets the reason why the task could not be started.
+    task.result.then(
+      ({ exitCode }) => onEnded(exitCode),
+      () => onEnded(undefined)
+    )
+    return task
+  }
+
+  async #launch(
+    object: string,
+    { version, attempt }: Current,
+    number: number,
+    { words, terminal, terminalType, isMerged }: RunRequest,
+    { output }: TaskCaller
+  ): Promise<AttachedCommand> {
+    const { core, loop, host, options, logs, objects } = this.#init
+    if (host.attachCommand === undefined) throw new Refusal('TaskRefused', 'this peer starts no processes')
+    const schema = core.schemaFor(object, version)
+    const plan = {
+      ...(await commandVersion(schema, object, version, (sha256) => loop.bundles.codeOf(sha256))),
+      ...{ role: 'task' as const, title: `${object}@${version} task ${number}`, peer: core.id, group: options.group },
+      attemptDirectory: objects().directoryOf(object, attempt),
+      words,
+      ...(terminalType !== undefined && { variables: { TERM: terminalType } })
+    }
+    const log = (message: string, fields: object): void => logs.objects.info({ object, fields }, message)
+    const command = await host.attachCommand(plan, log, { terminal, isMerged, output })
+    this.launches += 1
+    return command
+  }
+
+  /** Returns the PIDs of all processes of the object's tasks. */
+  async pids(object: string): Promise<number[]> {
+    return (await Promise.all(this.of(object).map((task) => task.pids()))).flat()
+  }
+
+  /** Ends all tasks, and refuses those that wait. */
+  async close(): Promise<void> {
+    this.#isClosed = true
+    this.#wakeAll()
+    await Promise.all([...this.#running].map((task) => task.end('its peer is stopping')))
+  }
+}
+
+type Current = NonNullable<ObjectState['current']>

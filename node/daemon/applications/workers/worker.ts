@@ -1,0 +1,200 @@
+/** Keeps one worker of an application running, and decides whether it keeps crashing (SPEC Y39). */
+import { setTimeout as delay } from 'node:timers/promises'
+import { errorMessage } from '../../../../src/error-codes.ts'
+import type { WorkerReport } from '../../../../src/overlay/protocol/annex-reports.ts'
+import { shortened } from '../../../../src/waiting-times.ts'
+import type { CommandExit, HostedCommand } from '../../../host-protocol/command.ts'
+import { isTransient } from '../../objects/upgrade-attempt.ts'
+
+/** The delay before a restart doubles between these limits. */
+const FIRST_DELAY_MS = 500
+const LONGEST_DELAY_MS = 30_000
+/** A worker may exit on purpose, for example after a number of jobs. An earlier exit is a crash even if its code is 0. */
+const SHORTEST_RUN_MS = 5_000
+/** Most faults of a new version show within this time, so `deploy` waits for it. */
+const STARTING_MS = 10_000
+/** After a run of this length, the earlier exits are forgotten. */
+const STEADY_MS = 60_000
+/** A worker keeps crashing after this many exits in a row. Kills by other programs and faults of the host say less about the code. */
+const MANY_CRASHES = 2
+const MANY_EXITS = 5
+
+/** @param exits the number of exits in a row */
+export const findRestartDelay = (exits: number): number => Math.min(LONGEST_DELAY_MS, FIRST_DELAY_MS * 2 ** (exits - 1))
+
+export interface WorkerInit {
+  name: string
+  /** The time between SIGTERM and SIGKILL, in milliseconds. */
+  stopMs: number
+  /** Why the worker kept crashing when its peer stopped, if it did. */
+  earlierFault: string | undefined
+  /** @param lastStart the Unix time in milliseconds at which the previous process was launched, if there was one */
+  launch(lastStart: number | undefined): Promise<HostedCommand>
+  changed(): void
+}
+
+interface Run {
+  readonly stopping: AbortController
+  /** Resolves when the run has no process and will start none. */
+  readonly stopped: Promise<{ isKilled: boolean }>
+}
+
+/** A worker has at most one process at a time. Its count of crashes survives a planned stop, so a `restart` cannot hide a fault. */
+export class Worker {
+  readonly name: string
+  /** The process that is running, if any. */
+  process: HostedCommand | undefined
+  /** The number of exits that no stop has caused, in all and in a row. */
+  restarts = 0
+  exits = 0
+  readonly #init: WorkerInit
+  #run: Run | undefined
+  #crashes = 0
+  #lastReason = ''
+  #lastStart: number | undefined
+  /** What has happened since the last planned start, which may have cured or caused a fault. */
+  #hasStayedUp = false
+  #hasExited = false
+  /** Whether a process is being launched or has not exited, and whether it has been told to stop. */
+  #isAlive = false
+  #isStopping = false
+
+  constructor(init: WorkerInit) {
+    this.name = init.name
+    this.#init = init
+    if (init.earlierFault === undefined) return
+    this.#lastReason = init.earlierFault
+    this.#crashes = MANY_CRASHES
+    this.exits = MANY_CRASHES
+  }
+
+  /** The reason for the last exit, if the worker keeps crashing. */
+  get fault(): string | undefined {
+    return this.#crashes >= MANY_CRASHES || this.exits >= MANY_EXITS ? this.#lastReason : undefined
+  }
+
+  get state(): WorkerReport['state'] {
+    if (this.#isStopping) return 'stopping'
+    if (this.#run === undefined) return this.#isAlive ? 'stopping' : 'stopped'
+    if (this.fault !== undefined && this.#hasExited) return 'crashing'
+    if (!this.#hasStayedUp) return 'starting'
+    return this.process === undefined ? 'restarting' : 'running'
+  }
+
+  /** Does nothing if the worker has been started. @param after resolves when all earlier processes have exited */
+  start(after: Promise<unknown>): void {
+    if (this.#run !== undefined) return
+    this.#hasStayedUp = false
+    this.#hasExited = false
+    const stopping = new AbortController()
+    this.#run = { stopping, stopped: after.then(() => this.#supervise(stopping.signal)) }
+  }
+
+  async stop(): Promise<{ isKilled: boolean }> {
+    const run = this.#run
+    this.#run = undefined
+    run?.stopping.abort()
+    return (await run?.stopped) ?? { isKilled: false }
+  }
+
+  async #supervise(signal: AbortSignal): Promise<{ isKilled: boolean }> {
+    while (!signal.aborted) {
+      this.#isAlive = true
+      const ending = await this.#runOnce(signal)
+      this.#isAlive = false
+      if ('isKilled' in ending) return ending
+      if (signal.aborted) break
+      await this.#pause(this.#countExit(ending), signal)
+    }
+    return { isKilled: false }
+  }
+
+  async #runOnce(signal: AbortSignal): Promise<Ending | { isKilled: boolean }> {
+    const lastStart = this.#lastStart
+    this.#lastStart = Date.now()
+    try {
+      this.process = await this.#init.launch(lastStart)
+    } catch (error) {
+      return { code: null, reason: errorMessage(error), isInterrupted: isTransient(error), ranMs: 0 }
+    }
+    const began = performance.now()
+    const timers = [
+      setTimeout(() => this.#onStayedUp(), shortened(STARTING_MS)),
+      setTimeout(() => this.#onSteady(), shortened(STEADY_MS))
+    ]
+    this.#init.changed()
+    const exit = await unlessAborted(this.process.ended, signal)
+    for (const timer of timers) clearTimeout(timer)
+    const ending = exit ? { ...exit, ranMs: performance.now() - began } : await this.#stopProcess(this.process)
+    this.process = undefined
+    return ending
+  }
+
+  async #stopProcess(process: HostedCommand): Promise<{ isKilled: boolean }> {
+    this.#isStopping = true
+    this.#init.changed()
+    const stopped = await process.stop(this.#init.stopMs)
+    this.#isStopping = false
+    return stopped
+  }
+
+  /** Called when the cause of the earlier exits has been repaired. A worker without a process has to stay up again. */
+  onRepaired(): void {
+    this.#crashes = 0
+    this.exits = 0
+    this.#hasStayedUp &&= this.process !== undefined
+    this.#init.changed()
+  }
+
+  #onStayedUp(): void {
+    this.#hasStayedUp = true
+    this.#init.changed()
+  }
+
+  #onSteady(): void {
+    this.#forgetExits()
+    this.#init.changed()
+  }
+
+  #forgetExits(): void {
+    this.#crashes = 0
+    this.exits = 0
+    this.#hasStayedUp = true
+  }
+
+  /** Returns the delay before the restart. */
+  #countExit({ code, reason, isInterrupted, ranMs }: Ending): number {
+    this.restarts += 1
+    if (code === 0 && ranMs >= shortened(SHORTEST_RUN_MS)) {
+      this.#forgetExits()
+      return 0
+    }
+    this.#lastReason = reason
+    this.#hasExited = true
+    this.exits += 1
+    if (!isInterrupted) this.#crashes += 1
+    return shortened(findRestartDelay(this.exits))
+  }
+
+  async #pause(ms: number, signal: AbortSignal): Promise<void> {
+    if (ms === 0) return
+    this.#init.changed()
+    // The promise rejects only if the worker is stopped, which the caller checks.
+    await Promise.allSettled([delay(ms, undefined, { signal })])
+  }
+}
+
+type Ending = Omit<CommandExit, 'signal'> & { ranMs: number }
+
+/** Resolves with undefined once the signal is aborted. It leaves no listener behind, because one signal outlives many processes. */
+async function unlessAborted<Value>(promise: Promise<Value>, signal: AbortSignal): Promise<Value | undefined> {
+  const aborted = Promise.withResolvers<undefined>()
+  const onAbort = (): void => aborted.resolve(undefined)
+  if (signal.aborted) onAbort()
+  signal.addEventListener('abort', onAbort)
+  try {
+    return await Promise.race([promise, aborted.promise])
+  } finally {
+    signal.removeEventListener('abort', onAbort)
+  }
+}
