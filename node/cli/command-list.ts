@@ -1,5 +1,6 @@
 /** Lists every command of `upstart`, in the order of `upstart help --all` and of docs/reference/commands.md. */
 
+import { runCommand, tasksCommand } from './applications/tasks/task-commands.ts'
 import { checkCommand, devCommand, initCommand, packCommand, undoCommand } from './authoring/authoring-commands.ts'
 import { rehearseCommand } from './authoring/rehearse.ts'
 import type { CommandDefinition } from './command.ts'
@@ -78,7 +79,7 @@ export const CHAPTERS: Readonly<Record<string, readonly CommandDefinition[]>> = 
     historyCommand,
     callCommand
   ],
-  'Run a task': [local.runCommand, local.tasksCommand],
+  'Run a task': [runCommand, tasksCommand],
   'Restart, patch and reboot': [
     restartCommand,
     fleet.hostPatchCommand,

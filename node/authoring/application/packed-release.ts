@@ -2,17 +2,14 @@
  * Reads what `deploy` needs from the bundles of earlier releases. It keeps no bundles between runs, so it downloads as little as
  * possible: the record of a release is at the start of its bundle, and most of its code is in the new release too.
  */
-import { pipe } from 'it-pipe'
 import { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
 import { hashSchema, versionSchema } from '../../../src/names.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
-import type { Envelope } from '../../../src/trust/signed-metadata.ts'
-import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { cutAndRemember } from '../../../src/upgrade/piece-table.ts'
 import { variableNameSchema } from '../../../src/upgrade/program-fields.ts'
-import { findText, toEntries } from '../../bundles/archive-stages.ts'
 import { RECORD_FILE } from '../../bundles/release-record.ts'
+import { type RemoteUpgrade, readBundledFile } from '../../bundles/remote-upgrade.ts'
 
 const commitSchema = z.string().regex(/^[0-9a-f]{40,64}$/)
 
@@ -55,22 +52,6 @@ const recordSchema = z.object({
 })
 
 export type ReleaseRecord = z.infer<typeof recordSchema>
-
-/** An upgrade of the fleet, whose pieces are verified when they are read. */
-export interface RemoteUpgrade {
-  envelope: Envelope<Manifest>
-  piece(index: number): Promise<Uint8Array>
-  /** Whether no reachable peer has the bundle. @default false */
-  isLost?(): Promise<boolean>
-}
-
-export async function* download({ envelope, piece }: RemoteUpgrade): AsyncGenerator<Uint8Array> {
-  for (const index of envelope.content.bundle.pieces.keys()) yield await piece(index)
-}
-
-/** Reads one file of a bundle, and downloads the bundle only up to that file. */
-export const readBundledFile = (upgrade: RemoteUpgrade, name: string): Promise<string | undefined> =>
-  pipe(download(upgrade), toEntries, findText(name))
 
 /** Returns the record of a release, or undefined if the version does not come from a service file. */
 export async function readRecord(upgrade: RemoteUpgrade): Promise<ReleaseRecord | undefined> {

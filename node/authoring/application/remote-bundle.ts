@@ -2,8 +2,8 @@
 import { cached, memoize } from '../../../src/caches.ts'
 import { pieceRange } from '../../../src/upgrade/piece-lookup.ts'
 import { toEntries } from '../../bundles/archive-stages.ts'
+import type { RemoteUpgrade } from '../../bundles/remote-upgrade.ts'
 import { decodeList, type FileList, listOf } from '../../library/program/archived-files.ts'
-import type { RemoteUpgrade } from './packed-release.ts'
 
 export interface Range {
   offset: number

@@ -101,9 +101,9 @@ export const undoCommand = defineCommand<UndoOptions>({
       .option('--yes', 'with --restore-data: give up the later writes without asking')
       .addOption(outOption('upgrade file to write (default: undo-N.upgrade)')),
   run: async (options, [given], { connect, terminal }) => {
-    const name = given ?? (await (await import('./service-files.ts')).findOwnService())
+    const name = given ?? (await (await import('../applications/service-files.ts')).findOwnService())
     if (options.restoreData === true)
-      return await (await import('./undo-restore.ts')).restoreData(connect, name, options, terminal)
+      return await (await import('../applications/undo/undo-restore.ts')).restoreData(connect, name, options, terminal)
     return await (await import('./undo.ts')).undo(connect, name, options, terminal)
   }
 })

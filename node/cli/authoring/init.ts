@@ -453,7 +453,7 @@ function refuseServiceFile(named: string | undefined, { running, again }: InitOp
 
 export async function init(run: InitRun<InitOptions>, named: string | undefined): Promise<Answer> {
   const { options, terminal } = run
-  if (options.app === true) return await (await import('./init-app.ts')).initApp(named, options, terminal)
+  if (options.app === true) return await (await import('../applications/init-app.ts')).initApp(named, options, terminal)
   checkOneTask(options)
   const service = named ?? '.'
   if (options.client !== undefined) return await initClient(run, options.client)

@@ -41,6 +41,14 @@ import { findOpenAbort, findRemovedName, isRemoved, listAbortsOf } from '../../o
 import { nameOf } from '../../operator/status/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
 import { unwritable } from '../../os/system-errors.ts'
+import { keptUpgradePath } from '../applications/kept-upgrades.ts'
+import {
+  describeStayingHosts,
+  objectToUnattended,
+  predictUndo,
+  type UndoOutlook
+} from '../applications/undo/undo-outlook.ts'
+import { checkOldCode, describeKeptSchema } from '../applications/undo/undo-schema.ts'
 import { type Answer, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, refuseLapsed, withConnection } from '../connection.ts'
 import { conflict, readSigners, type SigningOptions } from '../options.ts'
@@ -48,10 +56,7 @@ import { type FetchedUpgrade, streamBundle } from '../rollout/inject.ts'
 import { findUpgradeObstacles, withObstacles } from '../rollout/obstacles.ts'
 import { describeUncheckedReplacement } from '../rollout/server-summary.ts'
 import { FleetCode } from './fleet-code.ts'
-import { keptUpgradePath } from './kept-upgrades.ts'
 import { adviseSigning, withNextSteps } from './next-steps.ts'
-import { describeStayingHosts, objectToUnattended, predictUndo, type UndoOutlook } from './undo-outlook.ts'
-import { checkOldCode, describeKeptSchema } from './undo-schema.ts'
 
 export interface UndoOptions extends ConnectionOptions, SigningOptions {
   out?: string

@@ -6,6 +6,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
 import type { Architecture } from '../../fleet/host-archive.ts'
+import type { SecretsOptions } from '../applications/secrets/secrets.ts'
 import { defineCommand } from '../command.ts'
 import { CONTEXT_FILE } from '../fleet-selection.ts'
 import {
@@ -27,7 +28,6 @@ import type { RemoveOptions } from './host/host-remove.ts'
 import type { ReplaceOptions } from './host/host-replace.ts'
 import type { HostOptions } from './host/host-setup.ts'
 import type { RenewOptions } from './renew.ts'
-import type { SecretsOptions } from './secrets/secrets.ts'
 
 const LISTENERS = 'on a practice fleet, the `host`, `service` and `url` of each listener'
 
@@ -215,7 +215,7 @@ export const secretsCommand = defineCommand<SecretsOptions>({
       .option('--previous', "return to each host's previous file instead")
       .addOption(waitOption('30m', 'maximum time to wait for one host')),
   run: async (options, paths, invocation) =>
-    (await import('./secrets/secrets.ts')).sendSecrets(invocation, paths, options)
+    (await import('../applications/secrets/secrets.ts')).sendSecrets(invocation, paths, options)
 })
 
 const withHosts = (command: Command, usualWait?: string): Command =>

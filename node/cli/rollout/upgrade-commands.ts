@@ -223,7 +223,7 @@ export const migrateAgainCommand = defineStatement<StatementOptions & { node?: s
       .argument('<upgrade>', 'version or entry hash')
       .option('--node <peer>', 'the peer that runs it, by its name or the end of its id'),
   run: sendStatement(async ({ node }, [upgrade], status, making) =>
-    (await import('./migration-orders.ts')).orderRun(upgrade!, node, status, making)
+    (await import('../applications/migration-orders.ts')).orderRun(upgrade!, node, status, making)
   )
 })
 
@@ -234,7 +234,7 @@ export const stopMigrationCommand = defineStatement({
   examples: { 'stop-migration 2 --sign operator': 'send SIGTERM to the command, and kill it after "stopsWithin"' },
   options: (command) => command.argument('<upgrade>', 'version or entry hash'),
   run: sendStatement(async (_, [upgrade], status, making) =>
-    (await import('./migration-orders.ts')).orderStop(upgrade!, status, making)
+    (await import('../applications/migration-orders.ts')).orderStop(upgrade!, status, making)
   )
 })
 

@@ -2,9 +2,9 @@
 
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import type { CallRequest } from '../../../src/versions/author-api.ts'
-import { readBundledFile } from '../../authoring/application/packed-release.ts'
 import { typesFile } from '../../authoring/types/client-plan.ts'
 import { signaturesIn } from '../../authoring/types/method-types.ts'
+import { readBundledFile } from '../../bundles/remote-upgrade.ts'
 import type { Status } from '../../operator/status/status.ts'
 import type { Connection } from '../connection.ts'
 import type { DeclaredMethod } from './call-arguments.ts'

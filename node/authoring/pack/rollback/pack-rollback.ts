@@ -204,8 +204,7 @@ async function packRollback(
       }
     })
     const known = finishRollback(manifest, upgrade, parents, name)
-    const isOfApplication = built.classes.some(({ application }) => application !== undefined)
-    return await storeRollback(known, bundle!, built.modules, isOfApplication)
+    return await storeRollback(known, bundle!, built)
   })
 }
 

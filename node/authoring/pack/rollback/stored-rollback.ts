@@ -7,8 +7,9 @@ import type { Manifest } from '../../../../src/upgrade/manifest.ts'
 import { findDowngrade } from '../../../../src/upgrade/server.ts'
 import { ROLLBACK_BUNDLE, ROLLBACK_MANIFEST } from '../../../bundles/rollback.ts'
 import { RANGES } from '../../../bundles/rollback-code.ts'
+import { findArchiveRanges } from '../application/archive-ranges.ts'
+import type { BuiltUpgrade } from '../modules/built-upgrade.ts'
 import { type FileRange, listLargeFiles, SharedFiles } from '../shared-files.ts'
-import { findArchiveRanges } from './archive-ranges.ts'
 
 /** The file that holds the parts of the rollback that are not found in any other file. */
 const OWN_BYTES = 'undo/own.bin'
@@ -17,13 +18,13 @@ const LEAST_SAVED_BYTES = 1024 * 1024
 
 const encode = (value: unknown): Uint8Array => new TextEncoder().encode(JSON.stringify(value))
 
-/** Returns the files that store a rollback in the bundle of its upgrade. @param others the other files in that bundle */
+/** Returns the files that store a rollback in the bundle of its upgrade. */
 export async function storeRollback(
   manifest: Manifest,
   bundle: Uint8Array,
-  others: ReadonlyMap<string, Uint8Array>,
-  isOfApplication = false
+  { classes, modules: others }: Pick<BuiltUpgrade, 'classes' | 'modules'>
 ): Promise<Map<string, Uint8Array>> {
+  const isOfApplication = classes.some(({ application }) => application !== undefined)
   const files = new Map([[ROLLBACK_MANIFEST, encode(manifest)]])
   if (!isOfApplication && manifest.classes.every((one) => findDowngrade(one) === undefined))
     return files.set(ROLLBACK_BUNDLE, bundle)

@@ -29,6 +29,7 @@ import { findRemovedName, isRemoved, listRemoved } from '../../../operator/rollo
 import { isAwaited } from '../../../operator/status/code-holders.ts'
 import type { LoggedUpgrade, Status } from '../../../operator/status/status.ts'
 import { unreadable } from '../../../os/system-errors.ts'
+import { selectServiceFile } from '../../applications/service-files.ts'
 import { FleetCode } from '../../authoring/fleet-code.ts'
 import { fetchEntries, provideParents } from '../../authoring/fleet-parents.ts'
 import {
@@ -48,7 +49,6 @@ import {
   isVersionDirectory,
   listServices
 } from '../../authoring/service-directories.ts'
-import { selectServiceFile } from '../../authoring/service-files.ts'
 import type { Invocation } from '../../command.ts'
 import type { Answer } from '../../command-output.ts'
 import { conflict } from '../../options.ts'

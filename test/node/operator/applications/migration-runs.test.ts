@@ -1,7 +1,7 @@
 /** What the status and the commands make of the runs of `migrateOnce` (SPEC L40, L44, L45). */
 import assert from 'node:assert/strict'
-import { checkOldCode } from '../../../../node/cli/authoring/undo-schema.ts'
-import { orderRun, orderStop } from '../../../../node/cli/rollout/migration-orders.ts'
+import { orderRun, orderStop } from '../../../../node/cli/applications/migration-orders.ts'
+import { checkOldCode } from '../../../../node/cli/applications/undo/undo-schema.ts'
 import { listRunWaits } from '../../../../node/cli/watching/wait-progress.ts'
 import { nameRunHost } from '../../../../node/operator/applications/run-hosts.ts'
 import type { RunStatus } from '../../../../node/operator/applications/run-status.ts'

@@ -11,7 +11,7 @@ import { forEachConcurrently } from '../../../../fleet/ticket-survey.ts'
 import { isManagedSecrets } from '../../../../library/program/host-variables.ts'
 import type { PeerStatus } from '../../../../operator/status/status.ts'
 import { oneLine } from '../../../../os/text-layout.ts'
-import { listTargets, type Target } from '../../secrets/service-targets.ts'
+import { listTargets, type Target } from '../../../applications/secrets/service-targets.ts'
 import type { Steps } from '../../steps.ts'
 
 /** What one host lacks. */

@@ -1,7 +1,7 @@
 /** Reads the upgrades of a fleet for a release from a service file, without writing them to files. */
 import type { Trust } from '../../../../../src/trust/trust.ts'
-import type { RemoteUpgrade } from '../../../../authoring/application/packed-release.ts'
 import type { FleetUpgrades } from '../../../../authoring/application/release-history.ts'
+import type { RemoteUpgrade } from '../../../../bundles/remote-upgrade.ts'
 import { FleetCode } from '../../../authoring/fleet-code.ts'
 import { fetchEntries } from '../../../authoring/fleet-parents.ts'
 import { listDisputed, splitFork } from '../../../authoring/fleet-upgrades.ts'

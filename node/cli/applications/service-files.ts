@@ -11,8 +11,8 @@ import {
   type ServiceFile
 } from '../../authoring/application/service-file.ts'
 import { isInside } from '../../authoring/pack/programs/file-trees.ts'
+import { chooseService, findNewestVersion, isVersionDirectory, listServices } from '../authoring/service-directories.ts'
 import { findUpwards } from '../fleet-selection.ts'
-import { chooseService, findNewestVersion, isVersionDirectory, listServices } from './service-directories.ts'
 
 const isWithin = (directory: string, path: string): boolean =>
   resolve(directory) === resolve(path) || isInside(resolve(directory), resolve(path))

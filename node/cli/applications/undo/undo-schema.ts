@@ -1,9 +1,9 @@
 /** What `undo` says about a shared database, whose schema no rollback restores (SPEC L45). */
-import { Refusal } from '../../../src/errors.ts'
-import { option, step, upstart } from '../../../src/remedy.ts'
-import { findBrokenPredecessor } from '../../operator/applications/migration-runs.ts'
-import { replaceVersion } from '../../operator/remedies/version-remedies.ts'
-import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
+import { Refusal } from '../../../../src/errors.ts'
+import { option, step, upstart } from '../../../../src/remedy.ts'
+import { findBrokenPredecessor } from '../../../operator/applications/migration-runs.ts'
+import { replaceVersion } from '../../../operator/remedies/version-remedies.ts'
+import type { LoggedUpgrade, Status } from '../../../operator/status/status.ts'
 
 /** @throws Refusal OldCodeFails unless the rollback is forced */
 export function checkOldCode(status: Status, undone: LoggedUpgrade, isForced: boolean): void {

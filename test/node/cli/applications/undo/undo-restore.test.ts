@@ -1,11 +1,11 @@
 /** What `undo --restore-data` shows after an earlier run of it (SPEC L31). */
 import assert from 'node:assert/strict'
-import { type AskHost, describeSurvey } from '../../../../node/cli/authoring/restore-survey.ts'
-import type { RestoringRollback } from '../../../../node/cli/authoring/restoring-rollback.ts'
-import { expiresUniquelyAt, surveyCoverage } from '../../../../node/cli/authoring/undo-restore.ts'
-import { Refusal } from '../../../../src/errors.ts'
-import { unsigned } from '../../../../src/trust/signed-metadata.ts'
-import { FakeFleet } from '../fake-fleet.ts'
+import { type AskHost, describeSurvey } from '../../../../../node/cli/applications/undo/restore-survey.ts'
+import type { RestoringRollback } from '../../../../../node/cli/applications/undo/restoring-rollback.ts'
+import { expiresUniquelyAt, surveyCoverage } from '../../../../../node/cli/applications/undo/undo-restore.ts'
+import { Refusal } from '../../../../../src/errors.ts'
+import { unsigned } from '../../../../../src/trust/signed-metadata.ts'
+import { FakeFleet } from '../../fake-fleet.ts'
 
 const KEPT = { peer: 'up', copy: 'version-1-until-9', version: 1, since: '2030-01-01T00:00:00Z', changes: [] }
 

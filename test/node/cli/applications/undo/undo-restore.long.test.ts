@@ -1,9 +1,9 @@
 /** SPEC L31, Y31: an application that migrates when it starts returns to its old code with the data that its hosts have kept. */
 import assert from 'node:assert/strict'
 import { globSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { until } from '../../../harness/fleet.ts'
-import { type Host, ReleaseFleet, SERVICE } from '../../../harness/release-fleet.ts'
-import { inProcess } from '../in-process.ts'
+import { until } from '../../../../harness/fleet.ts'
+import { type Host, ReleaseFleet, SERVICE } from '../../../../harness/release-fleet.ts'
+import { inProcess } from '../../in-process.ts'
 
 const WAIT_MS = 120_000
 const SETTINGS = `name: ${SERVICE}

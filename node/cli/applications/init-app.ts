@@ -8,9 +8,9 @@ import { type GuessedService, guessService, SECRETS_SOURCE } from '../../authori
 import { findServiceFile, SERVICE_FILE } from '../../authoring/application/service-file.ts'
 import { writeWhole } from '../../files/whole-file.ts'
 import { unreadable, unwritable } from '../../os/system-errors.ts'
+import { checkClassName, type ServiceOptions } from '../authoring/init-service.ts'
 import { type Answer, noteLines, type Terminal } from '../command-output.ts'
 import { conflict } from '../options.ts'
-import { checkClassName, type ServiceOptions } from './init-service.ts'
 
 /** The options that describe numbered directories, or a service that is already running. */
 const FOREIGN = [

@@ -1,9 +1,9 @@
 /** Connects the standard streams, the terminal and the signals of this process to a task (SPEC Y40). */
 import { spawnSync } from 'node:child_process'
 import { fstatSync } from 'node:fs'
-import type { RunRequest } from '../../daemon/applications/tasks/task-protocol.ts'
-import { forwardStream, type OutputName, type WindowSize } from '../../host-protocol/command.ts'
-import type { IpcChannel } from '../../host-protocol/ipc.ts'
+import type { RunRequest } from '../../../daemon/applications/tasks/task-protocol.ts'
+import { forwardStream, type OutputName, type WindowSize } from '../../../host-protocol/command.ts'
+import type { IpcChannel } from '../../../host-protocol/ipc.ts'
 
 const FORWARDED: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2']
 

@@ -16,8 +16,8 @@ import { findEnd, listHosted } from '../../operator/rollout/version-obstacles.ts
 import { nameIn } from '../../operator/status/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
 import { findPeer } from '../named-peer.ts'
-import { type CommandEffect, settledAnswer } from './command-effect.ts'
-import { type AskStatus, type Content, findEntryHash, type Making, type Settled } from './statement.ts'
+import { type CommandEffect, settledAnswer } from '../rollout/command-effect.ts'
+import { type AskStatus, type Content, findEntryHash, type Making, type Settled } from '../rollout/statement.ts'
 
 /** A new release can replace a failed run, but only a directive can override an unknown one. */
 const RESERVED_DIRECTIVES = 32

@@ -1,12 +1,16 @@
 /** SPEC Y32 and Q40: what `undo` knows about each host before it sends the rollback of a release. */
 import assert from 'node:assert/strict'
-import { findVersionToUndo } from '../../../../node/cli/authoring/undo.ts'
-import { describeStayingHosts, objectToUnattended, predictUndo } from '../../../../node/cli/authoring/undo-outlook.ts'
-import type { LoggedUpgrade, Status } from '../../../../node/operator/status/status.ts'
-import type { MigrationHistory } from '../../../../src/upgrade/application/migration-history.ts'
-import type { ClassUpgrade } from '../../../../src/upgrade/manifest.ts'
-import { encodeModule } from '../../../../src/upgrade/module-names.ts'
-import { FakeFleet } from '../fake-fleet.ts'
+import {
+  describeStayingHosts,
+  objectToUnattended,
+  predictUndo
+} from '../../../../../node/cli/applications/undo/undo-outlook.ts'
+import { findVersionToUndo } from '../../../../../node/cli/authoring/undo.ts'
+import type { LoggedUpgrade, Status } from '../../../../../node/operator/status/status.ts'
+import type { MigrationHistory } from '../../../../../src/upgrade/application/migration-history.ts'
+import type { ClassUpgrade } from '../../../../../src/upgrade/manifest.ts'
+import { encodeModule } from '../../../../../src/upgrade/module-names.ts'
+import { FakeFleet } from '../../fake-fleet.ts'
 
 const NAME = 'IntSet'
 

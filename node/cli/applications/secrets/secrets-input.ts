@@ -14,7 +14,7 @@ import { findMembers } from '../../../operator/remedies/server-rollback.ts'
 import { findRemovedName } from '../../../operator/rollout/upgrade-end.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import { unreadable } from '../../../os/system-errors.ts'
-import { listOwn } from '../../authoring/service-files.ts'
+import { listOwn } from '../service-files.ts'
 import { objectOfService } from './service-targets.ts'
 
 /** Linux starts no program that has a longer variable. */

@@ -5,18 +5,18 @@ import { once } from 'node:events'
 import { globSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
-import { EXIT_CODES } from '../../../../node/cli/command-output.ts'
-import { FleetContext } from '../../../../node/fleet/context-file.ts'
-import type { Status } from '../../../../node/index.ts'
-import type { FleetEvent } from '../../../../node/operator/status/history.ts'
-import { familyOf, readProcessFile } from '../../../../node/os/processes.ts'
-import { until } from '../../../harness/fleet.ts'
-import { freePort } from '../../../harness/free-port.ts'
-import { removeDirectory } from '../../../harness/removal.ts'
-import { Repository } from '../../../harness/repository.ts'
-import { inProcess } from '../in-process.ts'
+import { EXIT_CODES } from '../../../../../node/cli/command-output.ts'
+import { FleetContext } from '../../../../../node/fleet/context-file.ts'
+import type { Status } from '../../../../../node/index.ts'
+import type { FleetEvent } from '../../../../../node/operator/status/history.ts'
+import { familyOf, readProcessFile } from '../../../../../node/os/processes.ts'
+import { until } from '../../../../harness/fleet.ts'
+import { freePort } from '../../../../harness/free-port.ts'
+import { removeDirectory } from '../../../../harness/removal.ts'
+import { Repository } from '../../../../harness/repository.ts'
+import { inProcess } from '../../in-process.ts'
 
-export const UPSTART = [process.execPath, join(import.meta.dirname, '../../../../node/bin/upstart.js')]
+export const UPSTART = [process.execPath, join(import.meta.dirname, '../../../../../node/bin/upstart.js')]
 export const BOUND_MS = 180_000
 
 const OPEN = `const db = new (require('node:sqlite').DatabaseSync)(process.argv[2] ?? 'data/desk.db', { timeout: 60000 })\n`

@@ -1,15 +1,15 @@
 /** Implements `upstart run` (SPEC Y40). The peer runs the command, and this process only lends it its streams. */
 import { constants } from 'node:os'
 import { z } from 'zod'
-import { Refusal } from '../../../src/errors.ts'
+import { Refusal } from '../../../../src/errors.ts'
 import {
   bytesSchema,
   listingSchema,
   type RunResult,
   runResultSchema
-} from '../../daemon/applications/tasks/task-protocol.ts'
-import type { Invocation } from '../command.ts'
-import { type Answer, Exit, printMessage, type Terminal, writeFailure } from '../command-output.ts'
+} from '../../../daemon/applications/tasks/task-protocol.ts'
+import type { Invocation } from '../../command.ts'
+import { type Answer, Exit, printMessage, type Terminal, writeFailure } from '../../command-output.ts'
 import { OwnStreams } from './own-streams.ts'
 import { PeerSession } from './peer-session.ts'
 import { findTarget, type HostOptions, refuseChoice, type Target } from './task-host.ts'

@@ -1,11 +1,11 @@
 /** Implements `upstart tasks`, which shows and ends what a release waits for on one host (SPEC Y40, Y41). */
 
 import { join } from 'node:path'
-import { Refusal } from '../../../src/errors.ts'
-import { formatCommand, system } from '../../../src/remedy.ts'
-import { describeHolder, type Listing, listingSchema } from '../../daemon/applications/tasks/task-protocol.ts'
-import type { Invocation } from '../command.ts'
-import { type Answer, Exit } from '../command-output.ts'
+import { Refusal } from '../../../../src/errors.ts'
+import { formatCommand, system } from '../../../../src/remedy.ts'
+import { describeHolder, type Listing, listingSchema } from '../../../daemon/applications/tasks/task-protocol.ts'
+import type { Invocation } from '../../command.ts'
+import { type Answer, Exit } from '../../command-output.ts'
 import { relay } from './peer-link.ts'
 import { PeerSession } from './peer-session.ts'
 import type { HostOptions } from './task-host.ts'

@@ -20,13 +20,13 @@ import type { PeerStatus, Status } from '../../../operator/status/status.ts'
 import { oneLine } from '../../../os/text-layout.ts'
 import type { Invocation } from '../../command.ts'
 import { type Answer, EXIT_CODES } from '../../command-output.ts'
+import { FleetReader } from '../../fleet/deploy/release/fleet-reader.ts'
+import { PracticeFleet } from '../../fleet/practice/practice-fleet.ts'
+import { Steps } from '../../fleet/steps.ts'
 import type { FleetOptions } from '../../fleet-selection.ts'
 import { conflict, readSigners } from '../../options.ts'
 import { restart } from '../../rollout/restart.ts'
 import type { PlannedOrder } from '../../rollout/restart-plan.ts'
-import { FleetReader } from '../deploy/release/fleet-reader.ts'
-import { PracticeFleet } from '../practice/practice-fleet.ts'
-import { Steps } from '../steps.ts'
 import {
   CHOOSE_ANOTHER,
   listDeployedNames,

@@ -2,15 +2,15 @@
  * Predicts what the rollback of an application does on each host, from the histories that the hosts publish (SPEC Y32). Each host
  * decides for itself. The prediction selects the warnings of `undo`, and keeps `--undo-on-failure` from dropping data.
  */
-import { Refusal } from '../../../src/errors.ts'
-import { formatSome } from '../../../src/format.ts'
-import { option, step, upstart } from '../../../src/remedy.ts'
-import { hasNoMigration, judgeRevert } from '../../../src/upgrade/application/migration-history.ts'
-import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
-import { stepToDeploy } from '../../operator/remedies/version-remedies.ts'
-import { isGone, isPlacedElsewhere, isSwitching, nameOf } from '../../operator/status/peer-status.ts'
-import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status/status.ts'
+import { Refusal } from '../../../../src/errors.ts'
+import { formatSome } from '../../../../src/format.ts'
+import { option, step, upstart } from '../../../../src/remedy.ts'
+import { hasNoMigration, judgeRevert } from '../../../../src/upgrade/application/migration-history.ts'
+import type { ClassUpgrade } from '../../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../../src/upgrade/module-names.ts'
+import { stepToDeploy } from '../../../operator/remedies/version-remedies.ts'
+import { isGone, isPlacedElsewhere, isSwitching, nameOf } from '../../../operator/status/peer-status.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from '../../../operator/status/status.ts'
 
 /**
  * - `safe`: the host starts the old code without `revert`, or still runs that code.

@@ -3,12 +3,12 @@ import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { resolve } from 'node:path'
 import type { Duplex } from 'node:stream'
-import { hasCode } from '../../../src/error-codes.ts'
-import { Refusal, toRefusal } from '../../../src/errors.ts'
-import { holdSocketPath } from '../../daemon/applications/tasks/task-protocol.ts'
-import { Ssh } from '../../fleet/ssh.ts'
-import { unreadable } from '../../os/system-errors.ts'
-import { asPeer } from '../../relocation/adoption/adoption-directory.ts'
+import { hasCode } from '../../../../src/error-codes.ts'
+import { Refusal, toRefusal } from '../../../../src/errors.ts'
+import { holdSocketPath } from '../../../daemon/applications/tasks/task-protocol.ts'
+import { Ssh } from '../../../fleet/ssh.ts'
+import { unreadable } from '../../../os/system-errors.ts'
+import { asPeer } from '../../../relocation/adoption/adoption-directory.ts'
 
 export interface PeerLink {
   stream: Duplex

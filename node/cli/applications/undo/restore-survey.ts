@@ -1,11 +1,11 @@
 /** Asks the hosts of a service what a return to their kept data would give up, and describes that (SPEC L31). */
-import { Refusal, toRefusal } from '../../../src/errors.ts'
-import { formatCount } from '../../../src/format.ts'
-import { formatTime } from '../../../src/schedule/duration.ts'
-import type { KeptData } from '../../operator/applications/kept-copies.ts'
-import { nameOf } from '../../operator/status/peer-status.ts'
-import type { PeerStatus, Status } from '../../operator/status/status.ts'
-import { type Connect, type Connection, connected, dialAddresses } from '../connection.ts'
+import { Refusal, toRefusal } from '../../../../src/errors.ts'
+import { formatCount } from '../../../../src/format.ts'
+import { formatTime } from '../../../../src/schedule/duration.ts'
+import type { KeptData } from '../../../operator/applications/kept-copies.ts'
+import { nameOf } from '../../../operator/status/peer-status.ts'
+import type { PeerStatus, Status } from '../../../operator/status/status.ts'
+import { type Connect, type Connection, connected, dialAddresses } from '../../connection.ts'
 
 export type CoveredHost = KeptData & { name: string }
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { findOwnService, selectServiceFile } from '../../../../node/cli/authoring/service-files.ts'
+import { findOwnService, selectServiceFile } from '../../../../node/cli/applications/service-files.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { Repository } from '../../../harness/repository.ts'
 
