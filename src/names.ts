@@ -1,4 +1,4 @@
-/** Validation schemas for class and method names, hashes, paths, versions, counters, labels, peers and groups. */
+/** Validation schemas for class and method names, hashes, paths, versions, counters, labels, peers, groups and kept states. */
 import { z } from 'zod'
 
 export const MAX_VERSION = 1_000_000
@@ -74,3 +74,6 @@ export function shortHash(hash: string): string {
   cache.set(hash, found)
   return found
 }
+
+/** The name of a state that a peer keeps after a migration. It contains the version that wrote the state, and a time. */
+export const KEPT_COPY = /^version-(\d+)-until-(\d+)$/

@@ -146,6 +146,27 @@ describe('layers', () => {
       )
     })
 
+  it('the supervisor imports nothing about applications', () => {
+    const found = globSync('node/daemon/objects/**/*.ts', { cwd: ROOT }).flatMap((file) =>
+      imports(file)
+        .filter((target) => /^(node\/daemon\/applications|node\/application|src\/upgrade\/application)\//.test(target))
+        .map((target) => `${file} → ${target}`)
+    )
+    assert.deepEqual(found, [])
+  })
+
+  it('the daemon constructs its part for applications in one place', () => {
+    const isInside = (file: string): boolean => file.startsWith('node/daemon/applications/')
+    const found = globSync('node/daemon/**/*.ts', { cwd: ROOT })
+      .filter((file) => !isInside(file))
+      .flatMap((file) =>
+        imports(file)
+          .filter(isInside)
+          .map((target) => `${file} → ${target}`)
+      )
+    assert.deepEqual(found, ['node/daemon/objects-and-calls.ts → node/daemon/applications/applications.ts'])
+  })
+
   it('the tests of the core do not load the simulator', () => {
     const loaded = withImported(globSync('test/src/**/*.ts', { cwd: ROOT }))
     assert.ok(loaded.includes('src/overlay/peer.ts'))

@@ -8,7 +8,7 @@
  *     resources.ts             store, key, bundles, host, network
  *     running-core.ts          the core and its event loop
  *     monitors.ts              dials, joining, settings, identity, health
- *     objects-and-calls.ts     object processes, incoming calls, the router
+ *     objects-and-calls.ts     object processes, applications, incoming calls, the router
  *     local-listeners.ts       --gateway and --proxy
  *     adoptions.ts             requests from `upstart adopt`
  *     operator-endpoints.ts    status, control protocol, dashboard
@@ -359,8 +359,8 @@ class Daemon implements StartedPeer {
     annex.close()
     adoptions.close()
     for (const stop of this.#stopTasks) stop()
-    // Clients are served while the workers finish their jobs.
-    await this.#parts.objects.closeWorkers()
+    // Clients are served while background processes finish their jobs.
+    await this.#parts.objects.prepareShutdown()
     await listeners.drain()
     await this.#endpoints?.close()
     // Close these together, so that the listeners can still send responses while objects finish their running calls.

@@ -15,13 +15,7 @@ import { SpareCode } from '../host/spare-code.ts'
 import type { Outward } from '../host-protocol/host.ts'
 import { throttled } from '../host-protocol/log-throttle.ts'
 import type { ClassCounters } from '../http/class-counters.ts'
-import { ReleaseAssets } from './applications/assets/release-assets.ts'
-import { isRevertNeedless } from './applications/migration-reports.ts'
-import { MigrationRunner } from './applications/migration-runner.ts'
-import { findOrderedCopy, isOrdered } from './applications/restore-orders.ts'
-import { StateUsers } from './applications/tasks/state-users.ts'
-import { TaskServer } from './applications/tasks/task-server.ts'
-import { reportWorkers } from './applications/workers/worker-reports.ts'
+import { Applications } from './applications/applications.ts'
 import { CallMetrics } from './calls/call-metrics.ts'
 import { CallerSideCalls } from './calls/caller-side-calls.ts'
 import { CallerAuthorization, IncomingCalls } from './calls/incoming-calls.ts'
@@ -43,7 +37,8 @@ import { readHttpStatus } from './calls/tunnelled-requests.ts'
 import type { Monitors } from './monitors.ts'
 import { KeptStates } from './objects/kept-states.ts'
 import { ObjectSupervisor, type ObjectSupervisorInit } from './objects/object-supervisor.ts'
-import { PreviousStates } from './objects/previous-states.ts'
+import { type PreviousState, PreviousStates } from './objects/previous-states.ts'
+import type { ObjectSite } from './objects/process-plans.ts'
 import { RehearsalService } from './rehearsal/rehearsal-service.ts'
 import { OldCalls } from './reports/old-calls.ts'
 import { findUnreversed } from './reports/server-report.ts'
@@ -59,7 +54,7 @@ type Below = Resources & RunningCore & Monitors
 export interface ObjectsAndCalls {
   readonly objects: ObjectSupervisor
   readonly stateGuard: StateGuard
-  readonly assets: Pick<ReleaseAssets, 'find'>
+  readonly applications: Applications
   /** For each object, the fraction of its state that has been migrated. */
   readonly progress: ReadonlyMap<string, number>
   readonly metrics: CallMetrics
@@ -90,23 +85,8 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   const progress = new Map<string, number>()
   const counters = new LazyClassCounters(logs.objects)
   const locality = createLocality(below, (object) => objects.hasDied(object))
-  const stateGuard = new StateGuard({ ...below, objects: () => objects })
-  const stateUsers = new StateUsers({ ...below, objects: () => objects })
-  const taskServer = new TaskServer(below, stateUsers)
-  const assets = new ReleaseAssets(below)
-  upcalls.on('settled', () => assets.onSettled())
-  below.loop.bundles.afterUnpacking = (bundle) => assets.onUnpacked(bundle)
-  const objects: ObjectSupervisor = createSupervisor(below, locality, {
-    findAsset: assets.find,
-    stateGuard,
-    stateUsers,
-    post: (event) => {
-      post(event)
-      if (event.type === 'died') annex.onDied(event)
-    },
-    progress: (object, fraction) => progress.set(object, fraction),
-    served,
-    stops: (object, attempt) => metrics.onStopped(object, attempt),
+  const site = createSite(below, {
+    isOrdered: (state) => applications.isOrdered(state),
     outward: (object) => ({
       // This is the only dependency cycle: objects make calls through the router, and the router calls objects.
       call: ({ to, ...call }) => router.route({ ...call, by: object }, to),
@@ -118,12 +98,24 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
       counted: (...counted) => counters.add(object, ...counted)
     })
   })
+  const applications: Applications = new Applications(below, site)
+  const writersOf = (object: string) => applications.writersOf(object)
+  const stateGuard = new StateGuard({ ...below, objects: () => objects, writersOf })
+  const objects: ObjectSupervisor = createSupervisor(below, site, locality, {
+    extension: applications.extension,
+    stateGuard,
+    post: (event) => {
+      post(event)
+      if (event.type === 'died') annex.onDied(event)
+    },
+    progress: (object, fraction) => progress.set(object, fraction),
+    served,
+    stops: (object, attempt) => metrics.onStopped(object, attempt)
+  })
   upcalls.on('run', (command) => objects.run(command))
-  const rehearsals = new RehearsalService({ ...below, objects })
+  const rehearsals = new RehearsalService({ ...below, objects, writersOf })
   upcalls.on('rehearsal', (effect) => rehearsals.perform(effect))
   annex.addFields(() => rehearsals.space.poll())
-  const migrations = new MigrationRunner(below)
-  upcalls.on('migrateOnce', (effect) => migrations.perform(effect))
 
   const authorization = new CallerAuthorization(core)
   const called = reportCalls(below)
@@ -141,7 +133,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   let stopped: Promise<unknown> | undefined
   return {
     ...{ objects, stateGuard, progress, metrics, served, counters },
-    assets,
+    applications,
     authorization,
     calls,
     incomingCalls,
@@ -152,10 +144,9 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     serveCalls: () => calls.serve(serve, (peer, ticket) => authorization.refusal(peer, ticket)),
     stopObjects: () => {
       operatorCalls.close()
-      const closeObjects = () => objects.close(STOP_MS).finally(() => taskServer.close())
-      const stop = () => Promise.all([rehearsals.close(), closeObjects(), callerSideCalls.close(), assets.close()])
-      // Closing the objects kills all commands.
-      stopped ??= migrations.close(STOP_MS)?.then(stop) ?? stop()
+      const stop = () =>
+        Promise.all([rehearsals.close(), applications.close(objects.close(STOP_MS)), callerSideCalls.close()])
+      stopped ??= applications.finishMigrations(STOP_MS)?.then(stop) ?? stop()
       return stopped
     }
   }
@@ -168,49 +159,53 @@ function createLocality(
   return new Locality({ core, group: options.group, bundles, changes, hasDied, log: logs.objects })
 }
 
-function createSupervisor(
-  { options, host, sandbox, release, network, core, loop, upcalls, logs, settings, annex }: Below,
-  locality: Locality,
-  handlers: Pick<
-    ObjectSupervisorInit,
-    'post' | 'progress' | 'served' | 'stops' | 'outward' | 'stateGuard' | 'stateUsers' | 'findAsset'
-  >
-): ObjectSupervisor {
+function createSite(
+  { options, host, release, core, loop, logs, settings, annex }: Below,
+  { outward, isOrdered }: Pick<ObjectSite, 'outward'> & { isOrdered(state: PreviousState): boolean }
+): ObjectSite {
   const kept = new KeptStates(join(options.data, 'kept'), (object, text) => {
     loop.alarm('StateKept', `${object}: ${text}`)
     annex.publishChanges()
   })
   settings.add(() => kept.problems())
-  settings.add(() => findUnreversed(core))
-  return new ObjectSupervisor({
-    ...handlers,
+  return {
     host,
+    outward,
     kept,
-    previous: createPreviousStates(options.data, logs.objects, { core, loop }),
+    previous: createPreviousStates(options.data, logs.objects, loop, isOrdered),
     spareCode: (object) => new SpareCode(join(options.data, 'host'), object),
-    orderedCopy: (object, version) => findOrderedCopy(core, object, version),
-    isConfined: sandbox.bwrap !== null,
-    ports: (object) => ({
-      addresses: options.portsAddresses,
-      ...(options.proxyWaitMs === null ? {} : { waitMs: options.proxyWaitMs }),
-      failed: warnRarely(logs.objects, object)
-    }),
-    isRevertNeedless: (object, from, to) => isRevertNeedless(core, object, from, to),
-    isRollingOut: (object) => isRollingOut(core, object),
     directory: join(options.data, 'objects'),
     peer: core.id,
     group: options.group,
     schema: (object, version) => core.schemaFor(object, version),
     futureSchema: (object, version) => core.log.schemaOf(core.objects.get(object)?.state.simulated?.[version] ?? ''),
     bundlePath: (sha256) => loop.bundles.codeOf(sha256),
-    replaced: () => release.replaced(),
+    replaced: () => release.replaced()
+  }
+}
+
+function createSupervisor(
+  { options, sandbox, network, core, loop, upcalls, logs, settings }: Below,
+  site: ObjectSite,
+  locality: Locality,
+  handlers: Pick<ObjectSupervisorInit, 'extension' | 'stateGuard' | 'post' | 'progress' | 'served' | 'stops'>
+): ObjectSupervisor {
+  settings.add(() => findUnreversed(core))
+  return new ObjectSupervisor({
+    ...site,
+    ...handlers,
+    isConfined: sandbox.bwrap !== null,
+    ports: (object) => ({
+      addresses: options.portsAddresses,
+      ...(options.proxyWaitMs === null ? {} : { waitMs: options.proxyWaitMs }),
+      failed: warnRarely(logs.objects, object)
+    }),
+    isRollingOut: (object) => isRollingOut(core, object),
     mustEnd: (reason) => upcalls.emit('replaced', reason),
     isServedElsewhere: (object, { isFromGateway }) =>
       (isFromGateway !== true || locality.scopeOf(object) !== 'this peer') &&
       isServedElsewhere(core, object, (peer) => network.reachable(peer)),
-    forced: reportForcedStops(logs.objects, loop),
-    labels: core.labels,
-    workerReports: reportWorkers(core, (event) => loop.post(event), logs.objects)
+    forced: reportForcedStops(logs.objects, loop)
   })
 }
 
@@ -228,12 +223,17 @@ function reportForcedStops(log: Logger, loop: Below['loop']): ObjectSupervisorIn
   }
 }
 
-function createPreviousStates(data: string, log: Logger, { core, loop }: Pick<Below, 'core' | 'loop'>): PreviousStates {
+function createPreviousStates(
+  data: string,
+  log: Logger,
+  loop: Below['loop'],
+  isOrdered: (state: PreviousState) => boolean
+): PreviousStates {
   return new PreviousStates({
     data,
     now: Date.now,
     log: (message, fields) => log.info(fields, message),
-    isOrdered: (state) => isOrdered(core, state),
+    isOrdered,
     publish: (states, givenUp) => {
       const previousStates = selectPublished(states)?.map(({ object, version, until }) => ({ object, version, until }))
       const givenUpStates = selectPublished(givenUp)?.map(({ object, version }) => ({ object, version }))

@@ -20,8 +20,6 @@ import { historyOf, signedIn } from '../operator/status/history.ts'
 import type { Status } from '../operator/status/status.ts'
 import { statusOf } from '../operator/status/status-report.ts'
 import { RELEASE } from '../startup/package.ts'
-import type { KeptCopyReader } from './applications/kept-copy-reader.ts'
-import type { StraySearch } from './applications/stray-search.ts'
 import type { LocalListeners } from './calls/local-listeners.ts'
 import { heldEntry } from './calls/service-directory.ts'
 import { DashboardPort } from './dashboard-port.ts'
@@ -49,8 +47,6 @@ export class OperatorEndpoints {
   /** Undefined in an open fleet, which does not load the code for tickets. */
   #tickets: TicketService | undefined
   #page: DashboardPort | undefined
-  #keptData: KeptCopyReader | undefined
-  #straySearch: StraySearch | undefined
   /** What each client's last status has shown. */
   readonly #seen = new WeakMap<object, string>()
 
@@ -147,7 +143,7 @@ export class OperatorEndpoints {
 
   /** @param ownHost the identity of the programs that can read this peer's key, which need no ticket */
   #controlHandlers(ownHost: string): ControlHandlers {
-    const { options, bundles, core, loop, authorization, rehearsals } = this.#below
+    const { options, bundles, core, loop, authorization, rehearsals, applications } = this.#below
     const { submissions } = this
     return {
       admit: ({ peer, ticket }) => {
@@ -161,11 +157,7 @@ export class OperatorEndpoints {
         const findChange = () => this.#markProgress() !== this.#seen.get(client) || undefined
         if (findChange() === undefined) await this.#below.changes.until(findChange, ms)
       },
-      strayFiles: async (object, rules) => {
-        const { StraySearch } = await import('./applications/stray-search.ts')
-        this.#straySearch ??= new StraySearch(this.#below)
-        return await this.#straySearch.find(object, rules)
-      },
+      strayFiles: (object, rules) => applications.findStrayFiles(object, rules),
       history: () => {
         this.#history.catchUp(this.status())
         return { ...historyOf(core), events: this.#history.events }
@@ -175,11 +167,7 @@ export class OperatorEndpoints {
         options.log.info({ client }, "an operator has read the examples of this peer's rehearsals")
         return rehearsals.details()
       },
-      keptData: async (object, version) => {
-        const { KeptCopyReader } = await import('./applications/kept-copy-reader.ts')
-        this.#keptData ??= new KeptCopyReader(this.#below)
-        return await this.#keptData.describe(object, version)
-      },
+      keptData: (object, version) => applications.describeKeptData(object, version),
       testNotification: (token) => {
         // Anyone can connect to a peer of an open fleet, and must not be able to fill the operators' chat.
         if (this.#below.trust.isPrivate || this.#isLocal(token ?? ''))

@@ -7,7 +7,7 @@ import { removeTree } from '../../files/removed-trees.ts'
 import { within } from '../../host-protocol/deadlines.ts'
 import { type KeptData, MAX_CHANGE_NAME, MAX_CHANGES } from '../../operator/applications/kept-copies.ts'
 import type { LaterWrites } from '../../rehearsal/applications/later-writes.ts'
-import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
+import type { AttemptDirectories } from '../objects/attempt-directories.ts'
 import { findStateBefore } from '../objects/previous-states.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
@@ -16,7 +16,8 @@ const MODULE = join(import.meta.dirname, `../../rehearsal/state/inspection${extn
 /** This is well below the time for which an operator's command waits for a response. */
 const LIMIT_MS = 40_000
 
-type Below = Pick<Resources, 'options' | 'host'> & Pick<RunningCore, 'core' | 'logs'> & { objects: ObjectSupervisor }
+type Below = Pick<Resources, 'options' | 'host'> &
+  Pick<RunningCore, 'core' | 'logs'> & { directories: Pick<AttemptDirectories, 'pathOf'> }
 
 /** Runs at most one comparison for each object. Requests that arrive meanwhile share its result. */
 export class KeptCopyReader {
@@ -58,9 +59,9 @@ export class KeptCopyReader {
   }
 
   async #compare(object: string, kept: string, attempt: number): Promise<LaterWrites[]> {
-    const { host, objects } = this.#below
+    const { host, directories } = this.#below
     if (host.warmInspection === undefined) throw new Error('this host cannot inspect states')
-    const current = objects.directoryOf(object, attempt)
+    const current = directories.pathOf(object, attempt)
     // After a crash, the peer deletes whatever it does not know in the object's directory.
     const work = join(current, '../comparison')
     makeDirectories(work, 0o700)

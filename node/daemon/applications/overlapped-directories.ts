@@ -30,7 +30,7 @@ interface Marker {
 }
 
 type OverlappedInit = Pick<ProcessPlansInit, 'host' | 'outward'> &
-  Pick<AttemptDirectoriesInit, 'kept'> & { stateUsers?: Pick<StateUsers, 'untilUnused'> }
+  Pick<AttemptDirectoriesInit, 'kept'> & { stateUsers: Pick<StateUsers, 'untilUnused'> }
 
 export class OverlappedDirectories {
   readonly #init: OverlappedInit
@@ -78,7 +78,7 @@ export class OverlappedDirectories {
     const { log } = this.#init.outward(object)
     const removed = Promise.resolve(unused)
       // A restart does not wait for tasks, and they need their code.
-      .then(() => this.#init.stateUsers?.untilUnused(object, attempt))
+      .then(() => this.#init.stateUsers.untilUnused(object, attempt))
       .then(() => this.#remove(object, attempt))
       .catch((error) => {
         if (!this.#isClosed)

@@ -2,20 +2,22 @@
  * Replaces the process of an application without a stop (SPEC Y38). The new process starts in a directory of its own while the old
  * one serves, which is allowed only if the peer holds no data for the service. The core decides when the switch happens.
  */
+
 import { formatSome } from '../../../src/format.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { readDescription } from '../../bundles/description-file.ts'
 import { currentLink } from '../../host/chain-plan.ts'
 import type { Running } from '../calls/object-service.ts'
+import type { Declined, OverlappingAttempt, Versions } from '../objects/extension.ts'
 import type { ProcessPlansInit } from '../objects/process-plans.ts'
-import { type Attempt, asError, UpgradeAttempt, type Versions } from '../objects/upgrade-attempt.ts'
+import { asError } from '../objects/upgrade-attempt.ts'
 import type { OverlappedDirectories } from './overlapped-directories.ts'
 
 const EXITED = 'the running version has exited'
 
 export interface OverlapsInit extends Pick<ProcessPlansInit, 'schema' | 'bundlePath' | 'outward'> {
-  /** Returns the name of the kept state on which an object has to take a version. @default it uses its current state */
-  orderedCopy?(object: string, version: number): string | undefined
+  /** Returns the name of the kept state on which an object has to take a version, or undefined if it uses its current state. */
+  orderedCopy(object: string, version: number): string | undefined
 }
 
 /** An attempt for which the service file asks for an overlap. */
@@ -28,16 +30,12 @@ interface Declared {
   obstacle?: { isLate: boolean }
 }
 
-/** The failure of an overlap that is not the version's fault. The core then restarts the object, or repeats its upgrade. */
-interface Declined {
-  ok: false
-  declined: true
-  interrupted: true
-  reason: string
-}
-
 const decline = (reason: string): Declined => ({ ok: false, declined: true, interrupted: true, reason })
 
+/**
+ * Remembers the latest attempt of each object for which the service file asks for an overlap. Such an attempt is proved next to the
+ * old process only while that process has no data. Otherwise it is declined, and the object stops first.
+ */
 export class Overlaps {
   readonly #init: OverlapsInit
   readonly #directories: OverlappedDirectories
@@ -66,7 +64,7 @@ export class Overlaps {
     const upgrade = known.at(object, version)?.upgrade
     const kind = upgrade && decodeVersion(upgrade).kind
     if (kind === 'rollback')
-      return process.application?.overlap !== undefined && orderedCopy?.(object, version) === undefined
+      return process.application?.overlap !== undefined && orderedCopy(object, version) === undefined
     if (kind !== 'release') return false
     const { module } = await currentLink(known, object, version, bundlePath)
     return readDescription(module!)?.overlap !== undefined
@@ -96,11 +94,10 @@ export class Overlaps {
    */
   async prove(
     object: string,
-    attempt: Attempt,
+    attempt: OverlappingAttempt,
     { past, current, future }: Versions,
     serving: () => Running | undefined
   ): Promise<Declined | undefined> {
-    if (!(attempt instanceof UpgradeAttempt)) throw new Error('a server cannot start next to its running version')
     const old = serving()
     if (old === undefined) return decline(EXITED)
     if (old.version === current) {

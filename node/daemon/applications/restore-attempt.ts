@@ -1,76 +1,60 @@
-/**
- * An attempt that builds the new state from a kept state instead of the current one (SPEC L31). It copies the kept state, so a
- * failure or a crash leaves both states as they were.
- */
+/** Builds the new state of an attempt from a kept state instead of the current one (SPEC L31). */
 
 import { existsSync } from 'node:fs'
-import { KEPT_COPY } from '../../../src/upgrade/application/restore.ts'
-import type { Schema } from '../../../src/upgrade/version-schema.ts'
-import type { Host, TransformPlan } from '../../host-protocol/host.ts'
-import type { PreviousStates } from '../objects/previous-states.ts'
-import { type OldState, UpgradeAttempt, type UpgradeAttemptInit } from '../objects/upgrade-attempt.ts'
+import { KEPT_COPY } from '../../../src/names.ts'
+import type { TransformPlan } from '../../host-protocol/host.ts'
+import type { AttemptDirectories } from '../objects/attempt-directories.ts'
+import type { OldState, Upgrade } from '../objects/extension.ts'
+import type { ObjectSite } from '../objects/process-plans.ts'
 
-interface RestoreAttemptInit extends UpgradeAttemptInit {
-  /** The directory of the kept state, which `warmTransform` reads. */
-  keptPath: string
-  /** Makes sure that the current state outlives the commit. */
-  giveUp(from: OldState): Promise<void>
+interface RestoreInit extends Pick<ObjectSite, 'peer' | 'group' | 'schema' | 'previous' | 'spareCode'> {
+  directories: Pick<AttemptDirectories, 'pathOf'>
 }
 
-export interface RestoringPeer {
-  host: Host
-  peer: string
-  group: string | null
-  schema(object: string, version: number): Schema
-  previous?: PreviousStates
-}
+/**
+ * The kept state is copied as it is, so a failure or a crash leaves both states as they were. If an earlier version than the restored
+ * one wrote it, the start installs the code and migrates.
+ */
+export class Restore {
+  readonly #init: RestoreInit
+  readonly #plan: TransformPlan
 
-/** The state is copied as it is. If an earlier version than the restored one wrote it, the start installs the code and migrates. */
-export function beginRestore(
-  { host, peer, group, schema, previous }: RestoringPeer,
-  { object, version, copy }: { object: string; version: number; copy: string },
-  init: UpgradeAttemptInit
-): UpgradeAttempt {
-  const keptPath = previous!.pathOf(object, copy)
-  const from = Number(KEPT_COPY.exec(copy)![1])
-  const plan: TransformPlan = {
-    ...{ object, peer, group, from, to: version, module: null, isRestore: true },
-    ...{ oldDirectory: keptPath, newDirectory: init.directoryOf(init.number) },
-    ...{ carried: [...schema(object, version).past(object, from)], skipped: [], futures: [] }
-  }
-  return new RestoreAttempt({
-    ...init,
-    keptPath,
-    warmTransform: () => host.warmTransform(plan, init.log),
-    giveUp: (current) => previous!.markGivenUp(init.directoryOf(current.attempt), current.version)
-  })
-}
-
-class RestoreAttempt extends UpgradeAttempt {
-  readonly #init: RestoreAttemptInit
-
-  constructor(init: RestoreAttemptInit) {
-    const warmTransform: UpgradeAttemptInit['warmTransform'] = async (from) => {
-      checkKept(init.keptPath)
-      return await init.warmTransform(from)
-    }
-    super({ ...init, warmTransform, followsObject: false })
+  /** @param copy the name of the kept state */
+  constructor(init: RestoreInit, { object, attempt, version }: Upgrade, copy: string) {
+    const { peer, group, schema, previous, directories } = init
+    const from = Number(KEPT_COPY.exec(copy)![1])
     this.#init = init
+    this.#plan = {
+      ...{ object, peer, group, from, to: version, module: null, isRestore: true },
+      ...{ oldDirectory: previous!.pathOf(object, copy), newDirectory: directories.pathOf(object, attempt) },
+      ...{ carried: [...schema(object, version).past(object, from)], skipped: [], futures: [] }
+    }
   }
 
-  override async transform(from: OldState): Promise<void> {
-    await this.#init.giveUp(from)
-    await super.transform(from)
+  planTransform(): TransformPlan {
+    this.#checkKept()
+    return this.#plan
+  }
+
+  /** Makes sure that the current state outlives the commit. It must precede the last copy. */
+  async giveUp(current: OldState): Promise<void> {
+    const { previous, directories } = this.#init
+    await previous!.markGivenUp(directories.pathOf(this.#plan.object, current.attempt), current.version)
+  }
+
+  /** Called after the last copy. */
+  async complete(current: OldState): Promise<void> {
+    const { object, newDirectory } = this.#plan
     // A state loses its name before it is deleted, so one that still has it was complete throughout the copy.
-    checkKept(this.#init.keptPath)
+    this.#checkKept()
     // The kept state of a large application is parked.
-    const { spareCode, directoryOf } = this.#init
-    if (spareCode?.measure(directoryOf(from.attempt)) !== undefined)
-      await spareCode.lendToParked(directoryOf(this.number))
+    const spare = this.#init.spareCode?.(object)
+    if (spare?.measure(this.#init.directories.pathOf(object, current.attempt)) !== undefined)
+      await spare.lendToParked(newDirectory)
   }
-}
 
-function checkKept(path: string): void {
-  if (!existsSync(path))
-    throw new Error('the kept data that it was to restore has been deleted, so it keeps its current data')
+  #checkKept(): void {
+    if (!existsSync(this.#plan.oldDirectory))
+      throw new Error('the kept data that it was to restore has been deleted, so it keeps its current data')
+  }
 }

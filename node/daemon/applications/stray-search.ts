@@ -7,14 +7,15 @@ import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { currentLink } from '../../host/chain-plan.ts'
 import { within } from '../../host-protocol/deadlines.ts'
 import type { StrayFiles, StrayRules } from '../../host-protocol/stray-files.ts'
-import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
+import type { AttemptDirectories } from '../objects/attempt-directories.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
 
 const MODULE = join(import.meta.dirname, `../../application/lasting-strays${extname(import.meta.filename)}`)
 const LIMIT_MS = 40_000
 
-type Below = Pick<Resources, 'host'> & Pick<RunningCore, 'core' | 'loop'> & { objects: ObjectSupervisor }
+type Below = Pick<Resources, 'host'> &
+  Pick<RunningCore, 'core' | 'loop'> & { directories: Pick<AttemptDirectories, 'pathOf'> }
 
 const refuse = (why: string): Refusal => new Refusal('Unreachable', `the search for stray files ${why}`)
 
@@ -41,14 +42,14 @@ export class StraySearch {
   }
 
   async #search(object: string, rules: StrayRules): Promise<StrayFiles> {
-    const { host, core, loop, objects } = this.#below
+    const { host, core, loop, directories } = this.#below
     const current = core.objects.get(object)?.state.current
     if (current == null) return { files: [] }
     const schema = core.log.schemaOf(current.entry)
     if (!decodeVersion(schema.at(object, current.version)!.upgrade).isOfApplication) return { files: [] }
     if (host.warmInspection === undefined) throw new Error('this host cannot inspect directories')
     const { module } = await currentLink(schema, object, current.version, (sha256) => loop.bundles.codeOf(sha256))
-    const directory = objects.directoryOf(object, current.attempt)
+    const directory = directories.pathOf(object, current.attempt)
     const process = await host.warmInspection(MODULE, [], [directory])
     const late = () => new Error(`it took more than ${exactDuration(LIMIT_MS)}`)
     return (await within(process.run(directory, module!, rules), LIMIT_MS, late).finally(() =>

@@ -34,7 +34,8 @@ const SIMULATE_MS = 30_000
 export interface HttpRoutesInit
   extends Pick<RunningCore, 'core' | 'changes' | 'post'>,
     Pick<Monitors, 'conflict'>,
-    Pick<ObjectsAndCalls, 'objects' | 'incomingCalls' | 'router' | 'served' | 'assets'> {
+    Pick<ObjectsAndCalls, 'objects' | 'incomingCalls' | 'router' | 'served'> {
+  applications: Pick<ObjectsAndCalls['applications'], 'findAsset' | 'isOverlapping'>
   /** For each object whose adoption is being undone, the service that is taking the data back. */
   returning: ReadonlyMap<string, ReturningService>
 }
@@ -171,7 +172,7 @@ export class HttpRoutes {
 
   /** With `overlap`, requests wait neither for the switch nor for the removal of a failed attempt (SPEC Y38). */
   #servesThroughout({ state: { object, phase }, isServing }: HostedObject): boolean {
-    return isServing && 'attempt' in phase && this.#init.objects.isOverlapping(object, phase.attempt)
+    return isServing && 'attempt' in phase && this.#init.applications.isOverlapping(object, phase.attempt)
   }
 
   /**
@@ -242,7 +243,7 @@ class ConnectedObject implements Service {
     const sample = init.objects.sampleOf(object)
     this.tap = (head) => tapRequest(sample, called, head)
     this.findFallback = ({ method, target }) => {
-      const answer = init.assets.find(object, method, target)
+      const answer = init.applications.findAsset(object, method, target)
       return answer && serveInProcess(answer)
     }
     const served = init.served.counterOf(object, running, version)

@@ -9,11 +9,8 @@ import type { Value } from '../../../src/versions/author-api.ts'
 import { ABANDONED_MS, hangError, isCancellation } from '../../calls/call-counter.ts'
 import type { CallSignal } from '../../encoding/call.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
-import type { HostCall, ObjectProcess, Outward, Stopped } from '../../host-protocol/host.ts'
+import type { HostCall, ObjectProcess, Stopped } from '../../host-protocol/host.ts'
 import { type SlotHolder, SlotPool } from '../../network/slot-pool.ts'
-import type { FindAsset } from '../applications/assets/release-assets.ts'
-import { TunnelledAssets } from '../applications/assets/tunnelled-assets.ts'
-import { withClientAddress } from '../applications/tunnelled-clients.ts'
 import type { PassedRequests } from './passed-requests.ts'
 import { Retirement } from './retirement.ts'
 import type { ServedCalls } from './served-calls.ts'
@@ -162,11 +159,16 @@ export interface ObjectServiceInit {
   isServedElsewhere?(object: string, call: HostCall): boolean
   /** Counts the calls. @default calls are not counted */
   served?: Pick<ServedCalls, 'counterOf'>
-  /** @default an application's 404 is always passed on */
-  findAsset?: FindAsset
-  /** @default nothing is logged */
-  outward?(object: string): Pick<Outward, 'log'>
 }
+
+/** The last step of a call's way to a process. It may change the call, or respond in the place of the process. */
+export interface Delivery {
+  send(call: HostCall, process: ObjectProcess): Promise<Encoded>
+  /** Returns false for a call that `send` can complete even if the process has stopped. */
+  needsProcess(call: HostCall): boolean
+}
+
+const UNCHANGED: Delivery = { send: (call, process) => process.call(call), needsProcess: () => true }
 
 /** The downtime and the aborted calls that upgrades have caused for an object. */
 export interface Unavailability {
@@ -190,7 +192,7 @@ export class ObjectService {
   #last: Running | undefined
   readonly #retirements = new Map<Running, Retirement>()
   readonly #tunnelled = new TunnelledRequests()
-  readonly #assets: TunnelledAssets
+  readonly #delivery: Delivery
   readonly #unavailableMs: number[] = []
   readonly #unavailableAt: number[] = []
   #cutCalls = 0
@@ -198,12 +200,11 @@ export class ObjectService {
   #late = 0
   #caughtUp: (() => void) | undefined
 
-  constructor(object: string, init: ObjectServiceInit) {
+  constructor(object: string, init: ObjectServiceInit, delivery: Delivery = UNCHANGED) {
     this.#object = object
     this.#init = init
     this.#gate = new CallQueue(object)
-    const log: Outward['log'] = (message, fields) => init.outward?.(object).log(message, fields)
-    this.#assets = new TunnelledAssets(object, init.findAsset ?? (() => undefined), log)
+    this.#delivery = delivery
   }
 
   /** The process that is currently accepting calls, if any. */
@@ -352,7 +353,7 @@ export class ObjectService {
   }
 
   #send({ process }: Running, call: HostCall): Promise<Encoded> {
-    return this.#assets.call(call, (passed) => process.call(withClientAddress(passed, process)))
+    return this.#delivery.send(call, process)
   }
 
   async #callLate(call: HostCall, by: string | undefined, from: string | undefined): Promise<Encoded> {
@@ -415,7 +416,7 @@ export class ObjectService {
     const ended = last && this.#watch(last, call, performance.now())
     try {
       const stopping = this.#state.name === 'stopping' ? this.#state.running : undefined
-      const running = this.#assets.isReading(call) ? last : (replaced ?? stopping)
+      const running = this.#delivery.needsProcess(call) ? (replaced ?? stopping) : last
       if (running === undefined)
         throw new CallError(
           'OutcomeUnknown',

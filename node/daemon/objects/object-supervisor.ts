@@ -1,6 +1,7 @@
 /**
  * Executes the core's commands for objects by starting and stopping hosted processes. Each object has an
  * `ObjectService`, which dispatches its calls. During an upgrade it also has an attempt, which works in a separate directory.
+ * Whatever only some kinds of objects need is left to an extension (`extension.ts`).
  */
 
 import { existsSync } from 'node:fs'
@@ -29,31 +30,19 @@ import {
   type Stopped
 } from '../../host-protocol/host.ts'
 import type { HeldPortsInit } from '../../server/held-ports.ts'
-import { OverlappedDirectories } from '../applications/overlapped-directories.ts'
-import { Overlaps, type OverlapsInit } from '../applications/overlaps.ts'
-import { isStartHarmless, type RehearsedStart } from '../applications/rehearsed-start.ts'
-import { beginRestore } from '../applications/restore-attempt.ts'
-import type { StateUsers } from '../applications/tasks/state-users.ts'
-import { Workers } from '../applications/workers/workers.ts'
 import { ObjectService, type ObjectServiceInit, type Running, type Unavailability } from '../calls/object-service.ts'
 import { PassedRequests } from '../calls/passed-requests.ts'
 import { sampleCall } from '../rehearsal/call-sampling.ts'
 import { RequestSample } from '../rehearsal/request-sample.ts'
 import type { StateGuard } from '../rescue/state-guard.ts'
-import { AttemptDirectories, type AttemptDirectoriesInit } from './attempt-directories.ts'
+import { AttemptDirectories } from './attempt-directories.ts'
 import { CONCURRENT, type CommandOf, type Outcome, STARTING } from './command-kinds.ts'
 import { CrashEvidence } from './crash-cause.ts'
+import type { ObjectExtension, OldState, RehearsedStart, StopCause, Upgrade, Versions } from './extension.ts'
 import { watchHealth } from './health-watch.ts'
 import type { HostedServer } from './hosted-server.ts'
-import { ProcessPlans, type ProcessPlansInit } from './process-plans.ts'
-import {
-  type Attempt,
-  asError,
-  isTransient,
-  UpgradeAttempt,
-  type UpgradeAttemptInit,
-  type Versions
-} from './upgrade-attempt.ts'
+import { type ObjectSite, ProcessPlans } from './process-plans.ts'
+import { type Attempt, asError, isTransient, UpgradeAttempt } from './upgrade-attempt.ts'
 
 const FILES_DELETED = 'files of its state were deleted during the upgrade'
 
@@ -66,11 +55,9 @@ const RESTART_DUE_MS = 30_000
 /** How long a connection to the `ports` of a server waits by default, in milliseconds. */
 const PORT_WAIT_MS = 300_000
 
-export interface ObjectSupervisorInit
-  extends Omit<ObjectServiceInit, 'outward'>,
-    ProcessPlansInit,
-    Omit<AttemptDirectoriesInit, 'host' | 'outward'>,
-    OverlapsInit {
+export interface ObjectSupervisorInit extends ObjectServiceInit, ObjectSite {
+  /** @default an object consists of its process and its state */
+  extension?: ObjectExtension
   /** The interval between health checks of a serving object, in milliseconds. @default 10000 */
   healthMs?: number
   /** The free space that must remain when a transform function starts, in bytes. @default 64 MiB */
@@ -79,8 +66,6 @@ export interface ObjectSupervisorInit
   post(event: Extract<Event, { type: 'done' | 'died' | 'copy-lost' | 'readiness' }>): void
   /** Finds deleted files before a stop, and puts them back after it. @default they are lost */
   stateGuard?: Pick<StateGuard, 'look' | 'lookAtAll' | 'settle' | 'onEnded'>
-  /** Knows the tasks and the other processes that use an application's data. @default nothing waits for them */
-  stateUsers?: StateUsers
   /** Whether code gets network access only if its upgrade declares that it needs the network. @default true */
   isConfined?: boolean
   /**
@@ -95,14 +80,13 @@ export interface ObjectSupervisorInit
   stops?(object: string, attempt: number): void
   /** Called when an object has to start, but cannot do so until the daemon is restarted. */
   mustEnd?(reason: string): void
-  /** Called when a stop has killed an application, or has aborted calls. Their callers receive OutcomeUnknown. */
+  /** Called when a stop has killed a process, or has aborted calls. Their callers receive OutcomeUnknown. */
   forced?(object: string, stop: Omit<ForcedStop, 'at'>): void
 }
 
 interface Hosted {
   readonly name: string
   readonly service: ObjectService
-  readonly workers: Workers
   /** The recent requests that a rehearsal replays. */
   readonly sample: RequestSample
   /** The upgrade attempt in progress. It is cleared when the attempt starts serving or is abandoned. */
@@ -122,7 +106,6 @@ interface Hosted {
    * the crash, so the version no longer hosts any.
    */
   aloneAt?: number
-  lastRehearsal?: RehearsedStart
   /** Ends the health checks of the process that was activated last. */
   endWatch?(): void
 }
@@ -137,16 +120,14 @@ export class ObjectSupervisor {
   readonly #objects = new Map<string, Hosted>()
   readonly #directories: AttemptDirectories
   readonly #plans: ProcessPlans
-  readonly #overlapped: OverlappedDirectories
-  readonly #overlaps: Overlaps
+  readonly #extension: ObjectExtension | undefined
   #closing = false
 
   constructor(init: ObjectSupervisorInit) {
     this.#init = init
     this.#directories = new AttemptDirectories(init)
     this.#plans = new ProcessPlans(init, this.#directories)
-    this.#overlapped = new OverlappedDirectories(init, this.#directories)
-    this.#overlaps = new Overlaps(init, this.#overlapped)
+    this.#extension = init.extension
   }
 
   run(command: HostCommand): void {
@@ -155,7 +136,7 @@ export class ObjectSupervisor {
       hosted.abandoned.add(command.attempt)
       // Interrupt now, because the queued command would wait for the transform function, which may never finish.
       if (hosted.next?.number === command.attempt) hosted.next.interrupt()
-      hosted.workers.endWait(command.attempt)
+      this.#extension?.onInterrupted(hosted.name, command.attempt)
     }
     if (command.command === 'end') hosted.service.refuseCalls(removedError(hosted.name))
     hosted.commands += 1
@@ -263,9 +244,13 @@ export class ObjectSupervisor {
     return this.#hosted(object).sample
   }
 
-  /** The note is not durable. After a restart, the state from before the release is merely kept without need. */
-  noteRehearsal(object: string, rehearsal: RehearsedStart): void {
-    this.#hosted(object).lastRehearsal = rehearsal
+  onRehearsed(object: string, rehearsal: RehearsedStart): void {
+    this.#extension?.onRehearsed(object, rehearsal)
+  }
+
+  /** Called when the host has been repaired, so that the object's earlier faults no longer count. */
+  onRepaired(object: string): void {
+    this.#extension?.onRepaired(object)
   }
 
   /** Counts a request that was refused before it reached the object. */
@@ -280,11 +265,6 @@ export class ObjectSupervisor {
   /** Returns the process that is accepting calls, or undefined while the object is stopped. */
   serving(object: string): Running | undefined {
     return this.#hosted(object).service.running
-  }
-
-  /** Whether the service file asks that no request waits for an attempt, whether that attempt succeeds or fails. */
-  isOverlapping(object: string, attempt: number): boolean {
-    return this.#overlaps.isDeclared(object, attempt)
   }
 
   /**
@@ -310,27 +290,15 @@ export class ObjectSupervisor {
     return this.#hosted(object).service.unavailability
   }
 
-  writersOf(object: string): Pick<Workers, 'pids' | 'launches' | 'stop'> {
-    const { workers } = this.#hosted(object)
-    return this.#init.stateUsers?.withTasks(object, workers) ?? workers
-  }
-
-  forgetWorkerCrashes(object: string): void {
-    this.#objects.get(object)?.workers.onRepaired()
-  }
-
-  /** How long the workers of this peer, and then its servers and applications, may take to stop, in milliseconds. */
+  /** How long `prepareShutdown`, and then the objects, may take to stop, in milliseconds. */
   get stopMs(): number {
-    const all = [...this.#objects.values()]
-    return (
-      Math.max(0, ...all.map(({ workers }) => workers.stopMs)) +
-      Math.max(0, ...all.map(({ service }) => service.stopMs))
-    )
+    const objectsMs = Math.max(0, ...[...this.#objects.values()].map(({ service }) => service.stopMs))
+    return (this.#extension?.stopMs ?? 0) + objectsMs
   }
 
-  /** Stops all workers for good. The objects keep serving. */
-  async closeWorkers(): Promise<void> {
-    await Promise.all([...this.#objects.values()].map(({ workers }) => workers.close()))
+  /** Permanently stops whatever has to stop before the objects. The objects keep serving. */
+  async prepareShutdown(): Promise<void> {
+    await Promise.all([...this.#objects.keys()].map((object) => this.#extension?.beforeStop(object, 'shutdown')))
   }
 
   /**
@@ -359,17 +327,18 @@ export class ObjectSupervisor {
     const objects = [...this.#objects.values()]
     // A server that its own unit runs outlives the peer, so the peer lets go of the unit before it stops its objects.
     for (const { server } of objects) server?.unit?.close()
-    const ended = [this.#overlapped.close(), ...objects.map(({ next }) => next?.end())]
-    const { stateGuard, stateUsers } = this.#init
-    const tasksEnded = stateUsers?.close()
+    const ended = objects.map(({ next }) => next?.end())
+    const { stateGuard } = this.#init
+    const extensionStopped = this.#extension?.onShutdown()
     if (stateGuard !== undefined) await stateGuard.lookAtAll(false)
-    await this.closeWorkers()
+    await this.prepareShutdown()
     await Promise.all(objects.map(({ service }) => service.close(boundMs)))
-    await Promise.all([tasksEnded, ...objects.map(({ server }) => server?.ports.close())])
+    await Promise.all([extensionStopped, ...objects.map(({ server }) => server?.ports.close())])
     // Closing the host kills the processes of running commands, so that nothing writes to the data directory afterwards.
     await this.#init.host.close()
     await Promise.all(objects.map(({ name }) => stateGuard?.onEnded(name)))
-    await Promise.allSettled([this.#init.previous?.close(), ...ended, ...objects.map(({ queue }) => queue)])
+    const queues = objects.map(({ queue }) => queue)
+    await Promise.allSettled([this.#init.previous?.close(), this.#extension?.afterShutdown(), ...ended, ...queues])
   }
 
   async #perform(hosted: Hosted, command: HostCommand): Promise<Outcome> {
@@ -411,14 +380,30 @@ export class ObjectSupervisor {
   }
 
   async #start(hosted: Hosted, { attempt, version, past, future, restarts }: CommandOf<'start'>): Promise<Outcome> {
-    if (restarts === true) void hosted.workers.stop()
+    if (restarts === true) await this.#extension?.beforeStop(hosted.name, 'restart')
     await hosted.service.running?.process.kill()
     await this.#init.stateGuard?.settle(hosted.name)
     this.#directories.checkState(hosted.name, attempt)
     const process = await this.#warmProcess(hosted, attempt, { past, current: version, future }, 'committed')
-    const started = await startOrKill(process)
+    const started = await this.#startOrKill(hosted.name, process)
     this.#activate(hosted, { attempt, version, process, requests: new PassedRequests() })
-    return { ...started, ...describeRestart(process) }
+    return { ...started, ...this.#describeRestart(process) }
+  }
+
+  async #startOrKill(object: string, process: ObjectProcess): Promise<Started> {
+    try {
+      const started = await process.start()
+      await this.#extension?.afterStart?.(object, process)
+      return started
+    } catch (error) {
+      await process.kill()
+      throw error
+    }
+  }
+
+  /** Tells the core whether a restart of the process may overlap. */
+  #describeRestart(process: ObjectProcess): Outcome {
+    return this.#extension?.mayOverlapRestart(process) === true ? { overlaps: true } : {}
   }
 
   /** Returns the attempt that a command refers to, creating it on first use. */
@@ -439,33 +424,27 @@ export class ObjectSupervisor {
     const { reserveBytes = HOST_DEFAULTS.reserveBytes, outward, progress, post } = this.#init
     if (hosted.losses.version !== version) hosted.losses = { version, count: 0 }
     progress?.(object, 0)
-    const init: UpgradeAttemptInit = {
+    const isRestart = hosted.service.running?.version === version
+    const planTransform = (from: OldState) => this.#plans.planTransform({ object, attempt, version }, from)
+    const extension = this.#extension?.beginAttempt({ object, attempt, version, isRestart, planTransform })
+    return new UpgradeAttempt({
       number: attempt,
+      extension,
       losses: hosted.losses,
       reserveBytes,
       spareCode: this.#init.spareCode?.(object),
       directoryOf: (one) => this.directoryOf(object, one),
       warmProcess: (versions, ahead) => this.#warmProcess(hosted, attempt, versions, ahead ? 'ahead' : 'proving'),
-      warmTransform: (from) => this.#plans.warmTransform(object, attempt, version, from),
-      tryMigrate: (from, signal) => this.#plans.tryMigrate(object, { attempt, version }, from, signal),
-      countTasks: () => this.#init.stateUsers?.tasks.countIfIdle(object),
+      warmTransform: async (from) =>
+        await this.#plans.warmTransform(await (extension?.planTransform?.(from) ?? planTransform(from))),
       log: (message, fields) => outward(object).log(message, fields),
       progress: (fraction) => progress?.(object, fraction),
       copyLost: () => post({ type: 'copy-lost', object, attempt }),
       beforeMigration: (from) =>
         this.#init.previous?.mark(this.directoryOf(object, from.attempt), from.version, version),
-      // No rehearsal has observed what a worker does to the data when it starts.
-      isStartHarmless: (from) =>
-        hosted.next?.process !== undefined &&
-        hosted.next.process.application?.workers === undefined &&
-        isStartHarmless(hosted.lastRehearsal, from, this.#init.schema(object, version).at(object, version)),
-      afterHarmlessMigration: (from) => this.#init.previous?.unmark(this.directoryOf(object, from.attempt)),
       beforeStart: () =>
         this.#isExposed(object, version) ? this.#init.kept?.mark(this.directoryOf(object, attempt), version) : undefined
-    }
-    // A restart of a version that has restored kept data must not restore that data again.
-    const copy = hosted.service.running?.version === version ? undefined : this.#init.orderedCopy?.(object, version)
-    return copy === undefined ? new UpgradeAttempt(init) : beginRestore(this.#init, { object, version, copy }, init)
+    })
   }
 
   /** Returns true if clients could connect to a version directly during its health check (SPEC L22). Servers do not run at that stage. */
@@ -475,9 +454,13 @@ export class ObjectSupervisor {
     return (!isConfined || needs?.network === true) && !this.#isServer(object, version)
   }
 
+  #onServing({ name, service }: Hosted): void {
+    if (service.running !== undefined) this.#extension?.onServing(name, service.running)
+  }
+
   async #copy(hosted: Hosted, command: CommandOf<'copy'>): Promise<Outcome> {
     const attempt = this.#attempt(hosted, command)
-    hosted.workers.start(hosted.service.running)
+    this.#onServing(hosted)
     await attempt.copy(hosted.service.running, command.future)
     return (await attempt.assess?.(hosted.service.running)) ?? {}
   }
@@ -486,17 +469,18 @@ export class ObjectSupervisor {
     const { version, past, future } = command
     const versions = { past, current: version, future: future.filter((one) => one > version) }
     const attempt = this.#attempt(hosted, command)
-    await this.#overlaps.consider(hosted.name, attempt.number, version, hosted.service.running)
+    const upgrade: Upgrade = { object: hosted.name, attempt: attempt.number, version }
+    const extension = this.#extension
+    await extension?.beforeWarm(upgrade, hosted.service.running)
     const catchUp = () => attempt.warm(hosted.service.running, versions, future)
     let leftMs = await catchUp()
-    const overlaps = await this.#overlaps.allowsUpgrade(hosted.name, attempt.number, hosted.service.running)
-    // If the data is in use, the core goes back to waiting when this command is done, and the workers keep running.
-    const isInUse = await this.#init.stateUsers?.isInUse(hosted.name)
-    const mustStop = !overlaps && !isInUse && !hosted.abandoned.has(attempt.number)
-    if (mustStop && hosted.workers.isActive) {
-      await hosted.workers.stopFor(attempt.number, hosted.service.running?.process.ended)
+    const overlaps = await extension?.mayOverlap(upgrade, hosted.service.running)
+    // If the state is in use, the core goes back to waiting when this command is done.
+    const isInUse = await extension?.isStateInUse(hosted.name)
+    const willStop = !overlaps && !isInUse && !hosted.abandoned.has(attempt.number)
+    if (willStop && (await extension?.windDown(upgrade, hosted.service.running))) {
       leftMs = await catchUp()
-      await this.#init.stateUsers?.isInUse(hosted.name)
+      await extension?.isStateInUse(hosted.name)
     }
     const assessment = (await attempt.assess?.(hosted.service.running)) ?? {}
     // Check for replaced files again. Warming may have taken minutes, and the steps during the downtime skip this check.
@@ -514,18 +498,19 @@ export class ObjectSupervisor {
     const { name, service } = hosted
     const attempt = this.#attempt(hosted, command)
     const versions = { ...command, current: command.version }
-    const declined = await this.#overlaps.prove(name, attempt, versions, () => service.running)
+    if (!(attempt instanceof UpgradeAttempt)) throw new Error('a server cannot start next to its running version')
+    if (this.#extension === undefined) throw new Error('no object of this peer can start next to its running version')
+    const declined = await this.#extension.overlap(name, attempt, versions, () => service.running)
     if (declined === undefined && service.running !== undefined) this.#init.stops?.(name, service.running.attempt)
     return declined ?? {}
   }
 
   async #drain(hosted: Hosted, { boundMs, restarts }: CommandOf<'drain'>): Promise<Outcome> {
-    const { name, service, workers, next, server } = hosted
+    const { name, service, next, server } = hosted
     const { stateGuard } = this.#init
     if (stateGuard !== undefined) await stateGuard.look(name)
-    // A restart copies nothing, so its requests need not wait for the jobs.
-    if (restarts === true) void workers.stop()
-    else if (workers.isActive) await workers.stop()
+    const cause = findStopCause(next, restarts)
+    await this.#extension?.beforeStop(name, cause)
     const attempt = service.running?.attempt
     if (restarts === true && server?.unit !== undefined)
       server.unit.restartDueUntil = performance.now() + RESTART_DUE_MS
@@ -534,12 +519,9 @@ export class ObjectSupervisor {
     const { killed } = await stopped
     // The copy for an upgrade lacks the files that have only now come back.
     if ((await stateGuard?.settle(name)) && next !== undefined) throw new NotStarted(FILES_DELETED)
-    // If the stop is neither for an upgrade nor for a restart, the object is stopping permanently, and the service that takes
-    // its data back needs the ports.
-    if (next === undefined && restarts !== true) {
-      await server?.ports.close()
-      await this.#init.stateUsers?.endTasks(name, 'the data of its service is being given back')
-    }
+    // The service that takes its data back needs the ports.
+    if (cause === 'return') await server?.ports.close()
+    await this.#extension?.afterDrain(name, cause)
     return killed === undefined ? {} : { killed }
   }
 
@@ -548,7 +530,7 @@ export class ObjectSupervisor {
     const version = service.running?.version
     const stopped = await service.stop(drainMs, ended)
     if (version !== undefined)
-      this.#reportForced(object, version, drainMs, stopped, this.#overlaps.takeObstacle(object))
+      this.#reportForced(object, version, drainMs, stopped, this.#extension?.explainStop(object))
     return stopped
   }
 
@@ -557,38 +539,40 @@ export class ObjectSupervisor {
     version: number,
     drainMs: number,
     { cut, killedAfterMs }: Stopped,
-    cameFirst = false
+    explanation: Partial<ForcedStop> = {}
   ): void {
     const forced = {
       ...(cut > 0 && { cut }),
       ...(killedAfterMs !== undefined && { killedAfterMs }),
-      ...(cameFirst && { cameFirst })
+      ...explanation
     }
     if (Object.keys(forced).length > 0) this.#init.forced?.(object, { version, drainMs, ...forced })
   }
 
-  /** Stops a process that has been replaced, and then removes its directory. No command waits for that. */
-  #retire({ name, service, workers }: Hosted, old: Running, drainMs: number): void {
+  /** Stops a process that has been replaced, and leaves its directory to the extension. No command waits for that. */
+  #retire({ name, service }: Hosted, old: Running, drainMs: number): void {
     const stopped = service.retire(old, drainMs)
     const reported = stopped.then((how) => this.#reportForced(name, old.version, drainMs, how))
-    this.#overlapped.remove(name, old.attempt, Promise.all([reported, workers.untilStopped()]))
+    this.#extension?.onReplaced(name, old, reported)
   }
 
   async #transform(hosted: Hosted, command: CommandOf<'transform'>): Promise<void> {
     const { attempt, from, adopted } = command
-    await hosted.workers.stop()
+    await this.#extension?.stopWriters(hosted.name)
     if (await this.#init.stateGuard?.settle(hosted.name)) throw new NotStarted(FILES_DELETED)
     // If the running process has died, no `drain` has waited for the processes that it had replaced.
     if (hosted.service.isRetiring) await hosted.service.endRetirements(0)
-    await this.#init.stateUsers?.checkStopped(hosted.name)
+    await this.#extension?.beforeLastCopy(hosted.name)
     if (from !== null) return await this.#attempt(hosted, command).transform(from)
     makeDirectories(this.directoryOf(hosted.name, attempt))
     if (adopted !== undefined) await this.#directories.adopt(hosted.name, attempt)
   }
 
   async #prove(hosted: Hosted, command: CommandOf<'prove'>): Promise<Outcome> {
-    const killed = await this.#attempt(hosted, command).prove({ ...command, current: command.version })
-    await this.#init.stateUsers?.checkUnchanged(hosted.name)
+    const { object, version } = command
+    const attempt = this.#attempt(hosted, command)
+    const killed = await attempt.prove({ ...command, current: version })
+    await this.#extension?.beforeCommit({ object, attempt: attempt.number, version }, attempt.process)
     return typeof killed === 'string' ? { killed } : {}
   }
 
@@ -611,7 +595,7 @@ export class ObjectSupervisor {
     })
     if (drainMs !== undefined && old !== undefined) this.#retire(hosted, old, drainMs)
     await hosted.service.catchUp()
-    return describeRestart(next.process)
+    return this.#describeRestart(next.process)
   }
 
   async #abandon(hosted: Hosted, { attempt, adopted }: CommandOf<'abandon'>): Promise<void> {
@@ -620,9 +604,9 @@ export class ObjectSupervisor {
     if (next?.number === attempt) {
       hosted.next = undefined
       await next.end()
-      this.#overlaps.onAbandoned(hosted.name, attempt)
+      this.#extension?.onAbandoned(hosted.name, attempt)
     }
-    hosted.workers.start(hosted.service.running)
+    this.#onServing(hosted)
     if (hosted.service.running?.attempt === attempt)
       throw new Error(`attempt ${attempt} cannot be abandoned, because it is serving`)
     await this.#init.kept?.keepIfChanged(hosted.name, this.directoryOf(hosted.name, attempt), attempt, adopted)
@@ -649,16 +633,17 @@ export class ObjectSupervisor {
     await current.process.renumber(await chainLinks(known, () => known, hosted.name, versions, bundlePath), isTrial)
     if (isTrial) return
     current.version = version
-    hosted.workers.start(hosted.service.running)
+    this.#onServing(hosted)
     outward(hosted.name).log('the service keeps running, because the rollback restores the code that it runs', {
       version
     })
   }
 
   async #clean(hosted: Hosted, keep: number): Promise<void> {
-    this.#overlapped.resume(hosted.name, keep)
-    const isUsed = (attempt: number): boolean =>
-      attempt === hosted.next?.number || (attempt < keep && this.#overlapped.holds(hosted.name, attempt))
+    this.#extension?.beforeCleaning(hosted.name, keep)
+    const isHeld = (attempt: number): boolean =>
+      attempt < keep && this.#extension?.holdsDirectory(hosted.name, attempt) === true
+    const isUsed = (attempt: number): boolean => attempt === hosted.next?.number || isHeld(attempt)
     // A queued command, such as the restart after a crash, must not wait for a slow removal.
     const isUrgent = (): boolean => this.#closing || hosted.commands > 1
     await this.#directories.clean(hosted.name, { keep, isUsed, isUrgent })
@@ -670,7 +655,7 @@ export class ObjectSupervisor {
     // As at a shutdown, the peer lets go of a unit first, so that stopping the object does not stop the unit.
     server?.unit?.close()
     await stateGuard?.look(name, false)
-    await Promise.all([hosted.workers.close(), this.#init.stateUsers?.endTasks(name, 'its service has been removed')])
+    await this.#extension?.beforeStop(name, 'removal')
     try {
       await this.#stop(name, service, boundMs)
     } finally {
@@ -679,7 +664,7 @@ export class ObjectSupervisor {
     await stateGuard?.onEnded(name)
     // `upstart discard` may have deleted the directory, and an earlier release may have run since.
     if (existsSync(join(this.#init.directory, name))) await this.#clean(hosted, keep)
-    await this.#overlapped.settle(name)
+    await this.#extension?.afterRemoval(name)
     await this.#init.spareCode?.(name).discard()
   }
 
@@ -688,7 +673,7 @@ export class ObjectSupervisor {
     if (running.process.stopMs === undefined) void hosted.server?.ports.close()
     hosted.service.serve(running)
     hosted.endWatch?.()
-    hosted.workers.start(running)
+    this.#extension?.onServing(hosted.name, running)
     const evidence = new CrashEvidence()
     const endWatch = watchHealth(running.process, evidence, {
       intervalMs: this.#init.healthMs,
@@ -728,7 +713,8 @@ export class ObjectSupervisor {
     if (this.#isServer(object, versions.current))
       return await server!.warm(versions.current, this.directoryOf(object, attempt), stage === 'committed')
     const isExposed = stage !== 'committed' && this.#isExposed(object, versions.current)
-    return await this.#plans.warmObject(object, attempt, versions, { ahead: stage === 'ahead', isExposed })
+    const plan = await this.#plans.planObject(object, attempt, versions, { ahead: stage === 'ahead', isExposed })
+    return await this.#plans.warmObject((await this.#extension?.completePlan?.(plan)) ?? plan)
   }
 
   /** Returns the directory that holds the state of an attempt. */
@@ -741,8 +727,7 @@ export class ObjectSupervisor {
     if (hosted === undefined) {
       hosted = {
         name,
-        service: new ObjectService(name, this.#init),
-        workers: new Workers(this.#plans.prepareWorkers(name)),
+        service: new ObjectService(name, this.#init, this.#extension?.createDelivery(name)),
         sample: new RequestSample(),
         next: undefined,
         abandoned: new Set(),
@@ -763,20 +748,12 @@ function isPrepared({ next }: Hosted, command: HostCommand): boolean {
   return command.command === 'transform' ? next.hasTransform : next.process !== undefined
 }
 
-/** Tells the core whether a restart of the process may overlap. */
-const describeRestart = ({ application }: ObjectProcess): Outcome =>
-  application?.overlap === undefined ? {} : { overlaps: true }
+function findStopCause(next: Attempt | undefined, restarts: boolean | undefined): StopCause {
+  if (restarts === true) return 'restart'
+  return next === undefined ? 'return' : 'upgrade'
+}
 
 function running({ service }: Hosted): Running {
   if (service.running === undefined) throw new Error('the object is not running')
   return service.running
-}
-
-async function startOrKill(process: ObjectProcess): Promise<Started> {
-  try {
-    return await process.start()
-  } catch (error) {
-    await process.kill()
-    throw error
-  }
 }

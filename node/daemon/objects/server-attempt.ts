@@ -17,7 +17,8 @@ import { type HookOutcome, runWithLimit, type ServerRunner } from '../../server/
 import { checkNextStart, checkRestart, variablesOf } from '../../server/start-checks.ts'
 import { type ComparedVersion, compareVersions } from '../../server/version-change.ts'
 import type { Running } from '../calls/object-service.ts'
-import type { Assessment, Attempt, OldState, UpgradeAttempt, Versions } from './upgrade-attempt.ts'
+import type { OldState, Versions } from './extension.ts'
+import type { Assessment, Attempt, UpgradeAttempt } from './upgrade-attempt.ts'
 
 export interface ServerAttemptInit {
   number: number

@@ -2,12 +2,12 @@
  * One attempt to upgrade an object, up to the commit (SPEC H15). It takes the steps of `AttemptDriver`, and copies the
  * state ahead of them while the old version is still serving.
  */
+
 import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { RefusalName } from '../../../src/errors.ts'
 import type { Done } from '../../../src/overlay/protocol/events.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
-import type { MigrateTrial } from '../../../src/versions/in-place-transform.ts'
 import { AttemptDriver, importAll } from '../../attempt/attempt-driver.ts'
 import { emptyDirectory } from '../../files/removed-trees.ts'
 import { checkRoom, checkSpace } from '../../files/state-files.ts'
@@ -18,6 +18,7 @@ import { isAtLimit, lacksSpace, namingFullDisk } from '../../os/system-errors.ts
 import { STATE_FILE } from '../../sqlite/object-state.ts'
 import type { Running } from '../calls/object-service.ts'
 import type { EarlyCopy, FollowedObject } from './early-copy.ts'
+import type { AttemptExtension, OldState, Versions } from './extension.ts'
 
 /**
  * The copy strategies, indexed by the number of copies that were already lost for this version. The last strategy makes no
@@ -50,47 +51,24 @@ type NewState =
   /** The object has stopped, and its final changes have been applied to the copied store. */
   | { name: 'caught up' }
 
-/** The state that an upgrade starts from. `future` lists the versions of the object's future simulation objects. */
-export interface OldState {
-  attempt: number
-  version: number
-  future: readonly number[]
-}
-
-/** The versions that a process hosts. */
-export interface Versions {
-  past: readonly number[]
-  current: number
-  future: number[]
-}
-
 export interface UpgradeAttemptInit {
   number: number
   /** The number of lost copies, across all of the object's attempts at this version. */
   losses: { count: number }
   /** The disk space that a copy must leave free, in bytes. */
   reserveBytes: number
-  /** Whether the new state is built from the state of the running object, whose changes a copy can follow. @default true */
-  followsObject?: boolean
+  extension?: AttemptExtension | undefined
   spareCode?: SpareCode | undefined
   directoryOf(attempt: number): string
   /** @param ahead whether the old version is still serving */
   warmProcess(versions: Versions, ahead: boolean): Promise<ObjectProcess>
   warmTransform(from: OldState): Promise<TransformProcess>
-  /** Tries an application's `migrate` on a copy. It returns undefined if the version does not ask for that. */
-  tryMigrate?(from: OldState, signal: AbortSignal): Promise<MigrateTrial | undefined>
-  /** Returns a number that grows with each task, or undefined while a task of the object is running. */
-  countTasks?(): number | undefined
   log(message: string, fields: Record<string, Value>): void
   progress(fraction: number): void
   /** Called when a copy that was waiting for its upgrade has stopped tracking the object. */
   copyLost(): void
   /** Called when a hand-written migration is about to read the old state. The commit waits for the returned promise. */
   beforeMigration?(from: OldState): Promise<unknown> | undefined
-  /** Whether a rehearsal has observed that the start of an application's new version leaves this state's data unchanged. */
-  isStartHarmless?(from: OldState): boolean
-  /** Called if that migration is known to have lost nothing, so that the old state need not be kept. */
-  afterHarmlessMigration?(from: OldState): void
   /** Called when the new state is complete and the object is about to start on it. The commit waits for the returned promise. */
   beforeStart?(): Promise<unknown> | undefined
 }
@@ -123,8 +101,6 @@ export class UpgradeAttempt {
   readonly #driver = new AttemptDriver()
   /** The most recent `copy` or `overlap`. It is tracked here because the object's command queue does not wait for it. */
   #copying: Promise<unknown> = Promise.resolve()
-  /** The trial of `migrate`. It holds only until the next task, because a task could reverse a migration. */
-  #trial: { result: MigrateTrial | undefined; tasks: number } | undefined
   readonly #interrupted = new AbortController()
 
   constructor(init: UpgradeAttemptInit) {
@@ -143,11 +119,10 @@ export class UpgradeAttempt {
 
   /** Copies the state, and keeps the copy up to date until `warm` is called. Kills any process that an earlier `warm` started. */
   async copy(old: Running | undefined, future: readonly number[]): Promise<void> {
-    // An attempt may have gone back to waiting because another process is using the data.
-    this.#trial = undefined
+    this.#init.extension?.onWaiting?.()
     this.#copying = (async () => {
       await this.#driver.discardProcess()
-      if (!this.hasTransform) await this.#tryMigrate(old, future)
+      if (!this.hasTransform) await this.#init.extension?.beforeCopy?.(old, future, this.#interrupted.signal)
       if (old !== undefined) await this.#copyState(old, future)
       // Reset the progress, because the object now waits for its upgrade and `status` shows the reason instead.
       this.#init.progress(0)
@@ -168,31 +143,14 @@ export class UpgradeAttempt {
   }
 
   /**
-   * Finds out whether `migrate` can stay out of the downtime, unless that is known. It comes before the first copy, which borrows the
-   * spare directory of code until the commit.
-   */
-  async #tryMigrate(old: Running | undefined, future: readonly number[]): Promise<void> {
-    const tasks = this.#init.countTasks?.()
-    if (old !== undefined && tasks === this.#trial?.tasks) return
-    this.#trial = undefined
-    if (old === undefined || tasks === undefined) return
-    const { attempt, version, process } = old
-    // The object cannot restart until this command returns.
-    const died = new AbortController()
-    void process.ended.then(() => died.abort())
-    const signal = AbortSignal.any([died.signal, this.#interrupted.signal])
-    this.#trial = { result: await this.#init.tryMigrate?.({ attempt, version, future }, signal), tasks }
-  }
-
-  /**
-   * Preloads the code of the new version and of the transform function, and brings the copy up to date. No task may start between this
-   * call and `transform`.
+   * Preloads the code of the new version and of the transform function, and brings the copy up to date. No other writer of the
+   * state may start between this call and `transform`.
    * @param future the versions of the old object's future simulation objects
    * @returns the estimated time needed to apply the changes that the copy still lacks, in milliseconds
    */
   async warm(old: Running | undefined, versions: Versions, future: readonly number[]): Promise<number> {
     await this.#copying
-    await this.#tryMigrate(old, future)
+    await this.#init.extension?.beforeCopy?.(old, future, this.#interrupted.signal)
     await importAll([
       this.#driver.warmProcess(() => this.#init.warmProcess(versions, old !== undefined)),
       old === undefined ? undefined : this.#prepareTransform(old, future)
@@ -238,7 +196,7 @@ export class UpgradeAttempt {
 
   get #strategy(): CopyStrategy {
     const strategy = COPY_STRATEGIES[this.#init.losses.count] ?? 'none'
-    return strategy === 'following' && this.#init.followsObject === false ? 'once' : strategy
+    return strategy === 'following' && this.#init.extension?.followsObject === false ? 'once' : strategy
   }
 
   async #copyOnce(transform: TransformProcess, old: Running): Promise<number> {
@@ -302,6 +260,8 @@ export class UpgradeAttempt {
   }
 
   async transform(from: OldState): Promise<void> {
+    const { extension } = this.#init
+    const trial = await extension?.beforeTransform?.(from)
     // If the copy is still tracking changes, the object died instead of stopping cleanly.
     this.#endCopy()
     // The transform function has not written anything yet, so it is not to blame if the disk is full.
@@ -309,11 +269,9 @@ export class UpgradeAttempt {
     const { isHandWritten = false } = await this.#driver.warmTransform(warm)
     const [, outcome] = await Promise.all([
       isHandWritten ? this.#init.beforeMigration?.(from) : undefined,
-      this.#driver.migrate(warm, this.#init.progress, this.#state.name === 'caught up', this.#trial?.result)
+      this.#driver.migrate(warm, this.#init.progress, this.#state.name === 'caught up', trial)
     ])
-    if (outcome === undefined || outcome.isDataChanged || outcome.replaced.length > 0) return
-    if (outcome.isStateless === true || this.#init.isStartHarmless?.(from) === true)
-      this.#init.afterHarmlessMigration?.(from)
+    await extension?.afterTransform?.(from, outcome, this.process)
   }
 
   async prove(versions: Versions): Promise<void> {

@@ -1,4 +1,5 @@
 /** Connects a rehearsal to the running peer: its upgrade log, the serving object, and the limits of its host. */
+
 import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { UpgradeLog } from '../../../src/upgrade/log.ts'
@@ -7,6 +8,7 @@ import { compiledIn } from '../../host/process-host.ts'
 import { parkIn, SpareCode, sealsIn } from '../../host/spare-code.ts'
 import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
 import { takeSnapshot } from '../objects/snapshot.ts'
+import type { Writers } from '../rescue/state-watch.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
 import { findEarlierStarts } from './earlier-starts.ts'
@@ -22,7 +24,10 @@ const SHORT_PAUSE_MS = 1_000
 const LONGEST_PAUSE_MS = 8_000
 
 export type RehearsingPeer = Pick<Resources, 'options' | 'host' | 'sandbox' | 'release'> &
-  Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post'> & { objects: ObjectSupervisor }
+  Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post'> & {
+    objects: ObjectSupervisor
+    writersOf(object: string): Pick<Writers, 'pids'>
+  }
 
 export interface RehearsalOrder
   extends Pick<PeerRehearsalInit, 'object' | 'scope' | 'settings' | 'limitMs' | 'signal'> {
@@ -32,7 +37,7 @@ export interface RehearsalOrder
 }
 
 export async function rehearseHosted(
-  { options, host, sandbox, core, loop, logs, objects }: RehearsingPeer,
+  { options, host, sandbox, core, loop, logs, objects, writersOf }: RehearsingPeer,
   { entry: hash, directory, ...order }: RehearsalOrder
 ): Promise<Rehearsed> {
   const { object } = order
@@ -93,13 +98,13 @@ export async function rehearseHosted(
       takeSnapshot({
         ...{ host, data, object, from, to, signal, onInstant, omitsCode },
         process: running.process,
-        findWriters: () => objects.writersOf(object).pids(),
+        findWriters: () => writersOf(object).pids(),
         atMostMs: SHORT_PAUSE_MS,
         longestMs: LONGEST_PAUSE_MS,
         log: (message, fields) => logs.objects.info({ object, fields }, message)
       })
   })
-  objects.noteRehearsal(object, { entry: hash, attempt: running.attempt, isDataUnchanged: rehearsed.isDataUnchanged })
+  objects.onRehearsed(object, { entry: hash, attempt: running.attempt, isDataUnchanged: rehearsed.isDataUnchanged })
   return rehearsed
 }
 

@@ -14,7 +14,6 @@ import { findMissingListeners } from '../../operator/problems/missing-listeners.
 import { accessPathOf } from '../../operator/status/access-paths.ts'
 import { findRebootNeed } from '../../os/reboot-need.ts'
 import { describeRestore, noteRestore, readRestore } from '../../store/data-directory.ts'
-import { watchMigrations } from '../applications/migration-reports.ts'
 import type { Monitors } from '../monitors.ts'
 import type { ObjectsAndCalls } from '../objects-and-calls.ts'
 import type { Resources } from '../resources.ts'
@@ -68,7 +67,6 @@ export function connectReports(below: Below): LostPeers {
   publishTurns(below)
   publishVoting(below)
   publishPatches(below)
-  publishMigrations(below)
 
   const lostPeers = new LostPeers({ core, stored: (snapshot.get(LOST_PEERS) ?? []) as LostPeer[], now })
   upcalls.on('settled', () => lostPeers.onSettled())
@@ -78,11 +76,6 @@ export function connectReports(below: Below): LostPeers {
     return fields
   })
   return lostPeers
-}
-
-function publishMigrations({ core, objects, annex, options: { log } }: Below): void {
-  const filesOf = (object: string, attempt: number): string => objects.filesOf(object, attempt)
-  annex.addFields(watchMigrations({ core, filesOf, warn: (fields, message) => log.warn(fields, message) }))
 }
 
 /** Reports on the data directory: its backups, a recent restore, and the space that bundles use. */

@@ -361,7 +361,7 @@ export function publishPatches({ snapshot, core, now, post, objects, annex, prob
     onRepaired: (repaired) => {
       annex.forgetRestarts(repaired)
       for (const object of repaired) {
-        objects.forgetWorkerCrashes(object)
+        objects.onRepaired(object)
         post({ type: 'repaired', object })
       }
     },

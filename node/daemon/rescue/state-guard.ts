@@ -13,7 +13,7 @@ import type { Running } from '../calls/object-service.ts'
 import type { Monitors } from '../monitors.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
-import { StateWatch, type WatchedWorkers } from './state-watch.ts'
+import { StateWatch, type Writers } from './state-watch.ts'
 
 /** A store key. */
 const DISPLACED = 'displaced-files'
@@ -24,14 +24,13 @@ const SYNC_MS = 30_000
 
 interface Supervisor {
   serving(object: string): Running | undefined
-  writersOf(object: string): WatchedWorkers
   unitOf(object: string): unknown
   directoryOf(object: string, attempt: number): string
 }
 
 export type StateGuardInit = Pick<Resources, 'options' | 'snapshot'> &
   Pick<RunningCore, 'core' | 'post'> &
-  Pick<Monitors, 'annex'> & { objects(): Supervisor }
+  Pick<Monitors, 'annex'> & { objects(): Supervisor; writersOf(object: string): Writers }
 
 export class StateGuard {
   readonly #init: StateGuardInit
@@ -88,7 +87,7 @@ export class StateGuard {
       ...{ object, data: options.data, log: options.log, sandbox: options.sandbox },
       directoryOf: (attempt) => objects().directoryOf(object, attempt),
       serving: () => (objects().unitOf(object) === undefined ? objects().serving(object) : undefined),
-      workers: objects().writersOf(object),
+      writers: this.#init.writersOf(object),
       isUp: () => objects().serving(object) !== undefined && core.objects.get(object)?.isUp === true,
       changed: () => this.#report(object),
       displaced: (paths) => {

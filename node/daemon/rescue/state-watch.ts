@@ -7,7 +7,6 @@ import { type Sighting, scanOpenState, statusIn } from '../../host/deleted-files
 import { RECORD } from '../../library/program/installation-record.ts'
 import { familyOf, statusOf, unlessUnreadable } from '../../os/processes.ts'
 import { RESCUE_FILES } from '../../store/data-directory.ts'
-import type { Workers } from '../applications/workers/workers.ts'
 import type { Running } from '../calls/object-service.ts'
 import type { StateLoss, StateLossInit } from './state-loss.ts'
 
@@ -24,11 +23,18 @@ const TICK_MS = 10
 const STARTING_MS = 10_000
 const MAX_RECORD_BYTES = 8 * 2 ** 20
 
-export type WatchedWorkers = Pick<Workers, 'pids' | 'launches' | 'stop'>
+/** The processes that use the same files as an object's process, but are not among its descendants. */
+export interface Writers {
+  /** The number of processes that have been launched. */
+  readonly launches: number
+  pids(): Promise<number[]>
+  /** Resolves when they have exited. */
+  stop(): Promise<void>
+}
 
 interface StateWatchInit extends StateLossInit {
-  /** They use the same files as the object's process, but are not among its descendants. @default there are none */
-  workers?: WatchedWorkers
+  /** @default there are none */
+  writers?: Writers
 }
 
 interface Watched {
@@ -41,7 +47,7 @@ interface Watched {
   roots: number[]
   startedAt: number
   scans: number
-  /** How many workers had been launched when the roots were last searched. */
+  /** How many writers had been launched when the roots were last searched. */
   launches?: number | undefined
   /** The open files that were seen under their names. A program deletes an anonymous file before anyone can see it. */
   known: Set<string>
@@ -98,7 +104,7 @@ export class StateWatch {
     return (
       now >= watched.dueAt ||
       this.loss?.isWary === true ||
-      watched.launches !== this.#init.workers?.launches ||
+      watched.launches !== this.#init.writers?.launches ||
       watched.stamp !== stampOf(watched.directory, watched.parents)
     )
   }
@@ -122,8 +128,8 @@ export class StateWatch {
       if (serving() !== undefined) return false
       if (existsSync(join(data, RESCUE_FILES.losses, object))) await this.#load()
       if (this.loss?.holdsFiles === true) await this.#watched?.running.process.ended
-      // A worker outlives a crash of the web process, and would go on writing to the deleted files.
-      if (this.loss?.holdsFiles === true || this.loss?.record !== undefined) await this.#init.workers?.stop()
+      // A writer outlives a crash of the object's process, and would go on writing to the deleted files.
+      if (this.loss?.holdsFiles === true || this.loss?.record !== undefined) await this.#init.writers?.stop()
       return (await this.loss?.settle()) ?? false
     })
   }
@@ -149,9 +155,9 @@ export class StateWatch {
         ...{ parents: [], stamp: '', notBefore: 0, dueAt: 0 }
       }
     const watched = this.#watched
-    const { workers } = this.#init
-    if (watched.scans % SCANS_PER_SEARCH === 0 || watched.launches !== workers?.launches)
-      await findRoots(watched, workers)
+    const { writers } = this.#init
+    if (watched.scans % SCANS_PER_SEARCH === 0 || watched.launches !== writers?.launches)
+      await findRoots(watched, writers)
     const { known, startedAt } = watched
     const begun = performance.now()
     // The stamp precedes the scan, so that a deletion during the scan causes another one.
@@ -173,9 +179,9 @@ export class StateWatch {
   }
 }
 
-async function findRoots(watched: Watched, workers: WatchedWorkers | undefined): Promise<void> {
-  watched.launches = workers?.launches
-  const pids = (await Promise.all([watched.running.process.pids?.() ?? [], workers?.pids() ?? []])).flat()
+async function findRoots(watched: Watched, writers: Writers | undefined): Promise<void> {
+  watched.launches = writers?.launches
+  const pids = (await Promise.all([watched.running.process.pids?.() ?? [], writers?.pids() ?? []])).flat()
   watched.roots = pids.filter((pid) => !pids.includes(statusOf(pid)?.parent ?? pid))
   const ticks = watched.roots.map((pid) => Number(statusOf(pid)?.started ?? 0))
   if (ticks.length > 0) watched.startedAt ||= Date.now() - 1000 * uptime() + TICK_MS * Math.min(...ticks)

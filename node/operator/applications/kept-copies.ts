@@ -1,9 +1,8 @@
 /** What a peer tells an operator who considers a return to its kept data (SPEC L31). It has names and counts, but no users' data. */
 
 import { z } from 'zod'
-import { peerIdSchema, versionSchema } from '../../../src/names.ts'
+import { KEPT_COPY, peerIdSchema, versionSchema } from '../../../src/names.ts'
 import { formatCommand, option, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
-import { KEPT_COPY } from '../../../src/upgrade/application/restore.ts'
 import { isGone, nameOf } from '../status/peer-status.ts'
 import type { Status } from '../status/status.ts'
 

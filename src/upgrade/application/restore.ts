@@ -3,14 +3,11 @@
  * `restore`, so a peer waits whether it gets the rollback before its directive, or runs a release that knows neither.
  */
 import { z } from 'zod'
-import { hashSchema, nameSchema, peerIdSchema } from '../../names.ts'
+import { hashSchema, KEPT_COPY, nameSchema, peerIdSchema } from '../../names.ts'
 import type { ClassUpgrade, Manifest } from '../manifest.ts'
 
 /** A directive with this many copies leaves room for four signatures. */
 export const MAX_RESTORED_COPIES = 16
-
-/** The name of a state that a peer keeps after a migration. It contains the version that wrote the state, and a time. */
-export const KEPT_COPY = /^version-(\d+)-until-(\d+)$/
 
 export const restoreOrderSchema = z.strictObject({
   /** The hash of the rollback. */

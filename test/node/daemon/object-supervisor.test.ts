@@ -2,9 +2,13 @@ import assert from 'node:assert/strict'
 import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { ApplicationExtension } from '../../../node/daemon/applications/application-extension.ts'
+import { AttemptDirectories } from '../../../node/daemon/objects/attempt-directories.ts'
+import type { ObjectExtension } from '../../../node/daemon/objects/extension.ts'
 import { ObjectSupervisor } from '../../../node/daemon/objects/object-supervisor.ts'
+import type { ObjectSite } from '../../../node/daemon/objects/process-plans.ts'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
-import { type Host, NotStarted, type ObjectProcess } from '../../../node/host-protocol/host.ts'
+import { type Host, NotStarted, type ObjectPlan, type ObjectProcess } from '../../../node/host-protocol/host.ts'
 import { repeat } from '../../../node/os/repeating.ts'
 import { STATE_FILE } from '../../../node/sqlite/object-state.ts'
 import { SigningWorld } from '../../../sim/machine/simulated-signatures.ts'
@@ -66,6 +70,45 @@ class Process implements ObjectProcess {
   }
 }
 
+/** Returns the extension of a peer that has no tasks, no assets and no kept data. */
+function createExtension(site: ObjectSite): ObjectExtension {
+  const resolve = async (): Promise<void> => undefined
+  const extension = new ApplicationExtension({
+    ...site,
+    directories: new AttemptDirectories(site),
+    labels: {},
+    workerReports: () => undefined,
+    stateUsers: {
+      isInUse: async () => false,
+      checkStopped: resolve,
+      checkUnchanged: resolve,
+      untilUnused: resolve,
+      endTasks: resolve,
+      close: resolve
+    },
+    findAsset: () => undefined,
+    countTasks: () => 0,
+    orderedCopy: () => undefined,
+    isRevertNeedless: () => false
+  })
+  return Object.assign(extension, { completePlan: async (plan: ObjectPlan) => plan, afterStart: resolve })
+}
+
+/** Records the calls of an extension's methods, and those of its attempts. */
+function recordMoments<Extension extends object>(extension: Extension, moments: string[]): Extension {
+  return new Proxy(extension, {
+    get: (_, name) => {
+      const member: unknown = Reflect.get(extension, name)
+      if (typeof member !== 'function') return member
+      return (...args: unknown[]) => {
+        moments.push(name === 'beforeStop' ? `${name}(${args[1]})` : String(name))
+        const result = member.apply(extension, args)
+        return name === 'beginAttempt' ? recordMoments(result, moments) : result
+      }
+    }
+  })
+}
+
 /** Two versions of one class, and a host that starts fake processes. */
 class Stage {
   readonly processes: Process[] = []
@@ -90,6 +133,8 @@ class Stage {
   /** Set if another release has replaced the files of this program. */
   replaced: string | undefined
   readonly ends: string[] = []
+  /** The methods of the extension that the supervisor has called. */
+  readonly moments: string[] = []
   /** The starts and stops of workers, or undefined if the object has none. */
   workers: string[] | undefined
 
@@ -149,18 +194,22 @@ class Stage {
       endSurvivors: async () => 0,
       close: async () => undefined
     }
-    this.hosting = new ObjectSupervisor({
+    const site: ObjectSite = {
       host,
       directory,
-      ...limits,
       peer: 'peer-a',
       group: null,
       schema: () => log.schema,
       futureSchema: () => log.schema,
       bundlePath: async () => '/bundle',
       outward: () => ({ call: async () => NULL, members: () => [], log: () => undefined }),
+      replaced: () => this.replaced
+    }
+    this.hosting = new ObjectSupervisor({
+      ...site,
+      ...limits,
+      extension: recordMoments(createExtension(site), this.moments),
       isServedElsewhere: () => this.others,
-      replaced: () => this.replaced,
       mustEnd: (reason) => this.ends.push(reason),
       post: (event) => this.told.push(event)
     })
@@ -220,6 +269,24 @@ describe('the object supervisor', () => {
     assert.equal(stage.copies, 0)
     await stage.run({ ...warm, attempt: 3 })
     assert.equal(stage.copies, 1)
+  })
+
+  it('the extension is called at fixed moments, in the order that its interface documents', async () => {
+    const run = async (command: HostCommand): Promise<string> => {
+      await stage.run(command)
+      return stage.moments.splice(0).join(' ')
+    }
+    assert.equal(await run(start), 'createDelivery completePlan afterStart onServing mayOverlapRestart')
+    assert.equal(await run(copy), 'beginAttempt onServing onWaiting beforeCopy planTransform')
+    assert.equal(await run(warm), 'beforeWarm beforeCopy completePlan mayOverlap isStateInUse windDown')
+    assert.equal(await run(drain), 'beforeStop(upgrade) explainStop afterDrain')
+    assert.equal(await run(transform), 'stopWriters beforeLastCopy beforeTransform afterTransform')
+    assert.equal(await run(prove), 'beforeCommit')
+    assert.equal(await run(serve), 'onServing mayOverlapRestart')
+    await run({ ...copy, attempt: 3 })
+    assert.equal(await run({ command: 'abandon', object: OBJECT, attempt: 3 }), 'onInterrupted onAbandoned onServing')
+    await stage.hosting.close(100)
+    assert.equal(stage.moments.join(' '), 'onShutdown beforeStop(shutdown) afterShutdown')
   })
 
   it('Y39: workers stop while their object serves, and run only for a committed version that is not being left', async () => {

@@ -17,7 +17,7 @@ import { describeProgram } from '../../../operator/problems/task-kinds.ts'
 import { statusOf } from '../../../os/processes.ts'
 import { repeatWithoutOverlap } from '../../../os/repeating.ts'
 import type { Monitors } from '../../monitors.ts'
-import type { WatchedWorkers } from '../../rescue/state-watch.ts'
+import type { Writers } from '../../rescue/state-watch.ts'
 import type { RunningCore } from '../../running-core.ts'
 import { readMigrationRecord } from '../migration-reports.ts'
 import { HolderWatch } from './holder-watch.ts'
@@ -118,7 +118,7 @@ export class StateUsers {
   #readData(object: string): { directory: string; data: readonly string[] } | undefined {
     const current = this.#init.core.objects.get(object)?.state.current
     if (current == null) return undefined
-    const directory = this.#init.objects().filesOf(object, current.attempt)
+    const directory = this.#init.directories.filesOf(object, current.attempt)
     const { data } = readMigrationRecord(directory) ?? {}
     return data && { directory, data }
   }
@@ -219,7 +219,7 @@ export class StateUsers {
   }
 
   /** Adds the tasks to the workers, for those who pause or watch every process that writes next to the web process. */
-  withTasks(object: string, workers: WatchedWorkers): WatchedWorkers {
+  withTasks(object: string, workers: Writers): Writers {
     const { tasks } = this
     return {
       get launches() {

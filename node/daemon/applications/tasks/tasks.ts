@@ -5,6 +5,7 @@
  * is outside of a switch, and is reported to the core before any of its processes exists. Every switch begins with `warming`, and
  * the core reads the reports again when that phase ends, so it knows of every task that began before.
  */
+
 import { basename } from 'node:path'
 import { didYouMean } from '../../../../src/did-you-mean.ts'
 import { Refusal } from '../../../../src/errors.ts'
@@ -14,6 +15,7 @@ import { isApplicationVersion } from '../../../../src/upgrade/module-names.ts'
 import { commandVersion } from '../../../host/chain-plan.ts'
 import type { AttachedCommand, Attachment } from '../../../host-protocol/command.ts'
 import type { Monitors } from '../../monitors.ts'
+import type { AttemptDirectories } from '../../objects/attempt-directories.ts'
 import type { Resources } from '../../resources.ts'
 import type { RunningCore } from '../../running-core.ts'
 import { RunningTask } from './running-task.ts'
@@ -29,7 +31,7 @@ export interface TasksInit
   extends Pick<Resources, 'options' | 'host' | 'release' | 'snapshot'>,
     Pick<RunningCore, 'core' | 'loop' | 'upcalls' | 'logs' | 'now'>,
     Pick<Monitors, 'annex'> {
-  objects(): Record<'directoryOf' | 'filesOf', (object: string, attempt: number) => string>
+  directories: Pick<AttemptDirectories, 'pathOf' | 'filesOf'>
   /** Called when a task is about to start, and when it has ended. */
   changed(object: string): void
 }
@@ -180,13 +182,13 @@ export class Tasks {
     { words, terminal, terminalType, isMerged }: RunRequest,
     { output }: TaskCaller
   ): Promise<AttachedCommand> {
-    const { core, loop, host, options, logs, objects } = this.#init
+    const { core, loop, host, options, logs, directories } = this.#init
     if (host.attachCommand === undefined) throw new Refusal('TaskRefused', 'this peer starts no processes')
     const schema = core.schemaFor(object, version)
     const plan = {
       ...(await commandVersion(schema, object, version, (sha256) => loop.bundles.codeOf(sha256))),
       ...{ role: 'task' as const, title: `${object}@${version} task ${number}`, peer: core.id, group: options.group },
-      attemptDirectory: objects().directoryOf(object, attempt),
+      attemptDirectory: directories.pathOf(object, attempt),
       words,
       ...(terminalType !== undefined && { variables: { TERM: terminalType } })
     }

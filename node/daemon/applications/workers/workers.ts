@@ -1,4 +1,4 @@
-/** Runs the workers of one application on this peer (SPEC Y39). The supervisor decides when, and `worker.ts` keeps each one running. */
+/** Runs the workers of one application on this peer (SPEC Y39). `ApplicationExtension` decides when, and `worker.ts` keeps each one running. */
 import type { WorkerKill, WorkerReport } from '../../../../src/overlay/protocol/annex-reports.ts'
 import type { CrashingWorkers } from '../../../../src/overlay/protocol/lifecycle.ts'
 import { runsWorker } from '../../../../src/upgrade/application/application.ts'

@@ -1,8 +1,10 @@
 /** SPEC Y31: `migrate` is never tried where it could have an effect outside of its copy, and a trial holds only until the next task. */
+
 import assert from 'node:assert/strict'
 import { mkdtempSync, readdirSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { AttemptTrial } from '../../../../node/daemon/applications/attempt-trial.ts'
 import { runMigrateTrial } from '../../../../node/daemon/applications/migrate-trial.ts'
 import type { Running } from '../../../../node/daemon/calls/object-service.ts'
 import { UpgradeAttempt } from '../../../../node/daemon/objects/upgrade-attempt.ts'
@@ -67,16 +69,18 @@ describe('Y31: the place of the trial in an attempt', () => {
       ...{ number: 2, losses: { count: 0 }, reserveBytes: 0, log: assert.fail, copyLost: assert.fail },
       directoryOf: () => directory,
       progress: () => undefined,
-      countTasks: () => tasks,
       warmProcess: async () => ({}) as ObjectProcess,
       warmTransform: async () => {
         steps.push('copy')
         return transform as TransformProcess
       },
-      tryMigrate: async () => {
-        steps.push('trial')
-        return { columns: `${tasks}` }
-      }
+      extension: new AttemptTrial({
+        countTasks: () => tasks,
+        tryMigrate: async () => {
+          steps.push('trial')
+          return { columns: `${tasks}` }
+        }
+      })
     })
   })
   afterEach(() => removeDirectory(directory))

@@ -1,0 +1,118 @@
+/** Assembles everything that the daemon does only for applications. The rest of the daemon imports no other file of this folder. */
+import type { StrayFiles, StrayRules } from '../../host-protocol/stray-files.ts'
+import type { KeptData } from '../../operator/applications/kept-copies.ts'
+import type { Monitors } from '../monitors.ts'
+import { AttemptDirectories } from '../objects/attempt-directories.ts'
+import type { ObjectExtension } from '../objects/extension.ts'
+import type { PreviousState } from '../objects/previous-states.ts'
+import type { ObjectSite } from '../objects/process-plans.ts'
+import type { Writers } from '../rescue/state-watch.ts'
+import type { Resources } from '../resources.ts'
+import type { RunningCore } from '../running-core.ts'
+import { ApplicationExtension } from './application-extension.ts'
+import { type FindAsset, ReleaseAssets } from './assets/release-assets.ts'
+import type { KeptCopyReader } from './kept-copy-reader.ts'
+import { isRevertNeedless, watchMigrations } from './migration-reports.ts'
+import { MigrationRunner } from './migration-runner.ts'
+import { findOrderedCopy, isOrdered } from './restore-orders.ts'
+import type { StraySearch } from './stray-search.ts'
+import { StateUsers } from './tasks/state-users.ts'
+import { TaskServer } from './tasks/task-server.ts'
+import { reportWorkers } from './workers/worker-reports.ts'
+
+type Below = Resources & RunningCore & Monitors
+
+/**
+ * Connects the parts to the core's upcalls, and offers them to the rest of the daemon. The supervisor gets `extension`. The other
+ * members serve those who do not follow the life of an object: listeners, operators, and the watch for deleted files. No part
+ * refers to the supervisor.
+ */
+export class Applications {
+  readonly findAsset: FindAsset
+  readonly #below: Below & { directories: AttemptDirectories }
+  readonly #stateUsers: StateUsers
+  readonly #taskServer: TaskServer
+  readonly #assets: ReleaseAssets
+  readonly #migrations: MigrationRunner
+  readonly #extension: ApplicationExtension
+  /** These two are loaded on demand, because only an operator's command needs them. */
+  #straySearch: StraySearch | undefined
+  #keptCopies: KeptCopyReader | undefined
+
+  constructor(below: Below, site: ObjectSite) {
+    const { options, core, loop, upcalls, logs, annex } = below
+    const directories = new AttemptDirectories(site)
+    this.#below = { ...below, directories }
+    this.#stateUsers = new StateUsers(this.#below)
+    this.#taskServer = new TaskServer(below, this.#stateUsers)
+
+    this.#assets = new ReleaseAssets(below)
+    this.findAsset = this.#assets.find
+    upcalls.on('settled', () => this.#assets.onSettled())
+    loop.bundles.afterUnpacking = (bundle) => this.#assets.onUnpacked(bundle)
+
+    this.#migrations = new MigrationRunner(below)
+    upcalls.on('migrateOnce', (effect) => this.#migrations.perform(effect))
+    annex.addFields(
+      watchMigrations({
+        core,
+        filesOf: (object, attempt) => directories.filesOf(object, attempt),
+        warn: (fields, message) => options.log.warn(fields, message)
+      })
+    )
+
+    this.#extension = new ApplicationExtension({
+      ...site,
+      directories,
+      labels: core.labels,
+      workerReports: reportWorkers(core, (event) => loop.post(event), logs.objects),
+      stateUsers: this.#stateUsers,
+      findAsset: this.findAsset,
+      countTasks: (object) => this.#stateUsers.tasks.countIfIdle(object),
+      orderedCopy: (object, version) => findOrderedCopy(core, object, version),
+      isRevertNeedless: (object, from, to) => isRevertNeedless(core, object, from, to)
+    })
+  }
+
+  get extension(): ObjectExtension {
+    return this.#extension
+  }
+
+  /** Whether the service file asks that no request waits for an attempt, whether that attempt succeeds or fails. */
+  isOverlapping(object: string, attempt: number): boolean {
+    return this.#extension.isOverlapping(object, attempt)
+  }
+
+  /** Returns the workers and the tasks of an object. */
+  writersOf(object: string): Writers {
+    return this.#stateUsers.withTasks(object, this.#extension.workersOf(object))
+  }
+
+  /** Whether an operator has ordered a return to a kept state, and the object has yet to make it. */
+  isOrdered(state: PreviousState): boolean {
+    return isOrdered(this.#below.core, state)
+  }
+
+  /** @throws Refusal if the search has no result */
+  async findStrayFiles(object: string, rules: StrayRules): Promise<StrayFiles> {
+    const { StraySearch } = await import('./stray-search.ts')
+    this.#straySearch ??= new StraySearch(this.#below)
+    return await this.#straySearch.find(object, rules)
+  }
+
+  async describeKeptData(object: string, version: number): Promise<KeptData | null> {
+    const { KeptCopyReader } = await import('./kept-copy-reader.ts')
+    this.#keptCopies ??= new KeptCopyReader(this.#below)
+    return await this.#keptCopies.describe(object, version)
+  }
+
+  /** Must resolve before the objects are closed, because that kills all commands. Returns undefined if no `migrateOnce` runs. */
+  finishMigrations(boundMs: number): Promise<unknown> | undefined {
+    return this.#migrations.close(boundMs)
+  }
+
+  /** @param objectsClosed ends the tasks, whose callers stay connected until then to get their results */
+  async close(objectsClosed: Promise<void>): Promise<void> {
+    await Promise.all([objectsClosed.finally(() => this.#taskServer.close()), this.#assets.close()])
+  }
+}
