@@ -26,6 +26,7 @@ import { withObstacles } from '../../rollout/obstacles.ts'
 import { awaitSecondCopy, type Injection, listFallbacks } from '../../rollout/second-copy.ts'
 import type { WaitResult } from '../../watching/wait.ts'
 import type { Steps } from '../steps.ts'
+import { BackgroundWork } from './background-work.ts'
 import { isBlamed } from './deploy-halt.ts'
 import type { DeployReport } from './deploy-report.ts'
 import { offerToAccept } from './finding-questions.ts'
@@ -70,8 +71,21 @@ export async function attachEntry({ bytes }: Envelope<Manifest>, draft: string, 
   await writeUpgradeFile(path, bytes, file.bundle(), file.bundleLength)
 }
 
-export const describeResending = (version: number, isDryRun: boolean): string =>
-  `no reachable peer has the code of version ${version}, so it ${isDryRun ? 'would be' : 'is'} sent again`
+/** Returns the flags that the command needs again to produce the same upgrade, and to treat it in the same way. */
+function listRepeatedFlags(options: DeployOptions): string[] {
+  const { past, future, force, migrateOn } = options
+  return [
+    ...(past === undefined ? [] : ['--past', past]),
+    ...(future === undefined ? [] : ['--future', future]),
+    ...(force === true ? ['--force'] : []),
+    ...(migrateOn === undefined ? [] : ['--migrate-on', migrateOn]),
+    ...(options.strict ? [] : ['--no-strict']),
+    ...(options.effort === undefined ? [] : ['--effort', options.effort]),
+    ...(options.undo ? [] : ['--no-undo']),
+    ...(options.undoOnFailure === true ? ['--undo-on-failure'] : []),
+    ...(options.acceptAbsent === true ? ['--accept-absent'] : [])
+  ]
+}
 
 export interface DeliveryInit {
   version: number
@@ -91,6 +105,10 @@ export interface DeliveryInit {
   report: DeployReport
 }
 
+/**
+ * Takes one upgrade file to the fleet. It injects the file only if the file has enough signatures, and it rolls the version back only
+ * if that was asked for and the version is at fault.
+ */
 export class Delivery {
   readonly #steps: Steps<DeployOptions>
   readonly #init: DeliveryInit
@@ -153,18 +171,7 @@ export class Delivery {
     const { present, threshold } = await count()
     if (present >= threshold) return undefined
     const { version, source } = this.#init
-    const { past, future, force, migrateOn } = this.#steps.options
-    const flags = [
-      ...(past === undefined ? [] : ['--past', past]),
-      ...(future === undefined ? [] : ['--future', future]),
-      ...(force === true ? ['--force'] : []),
-      ...(migrateOn === undefined ? [] : ['--migrate-on', migrateOn]),
-      ...(this.#steps.options.strict ? [] : ['--no-strict']),
-      ...(this.#steps.options.effort === undefined ? [] : ['--effort', this.#steps.options.effort]),
-      ...(this.#steps.options.undo ? [] : ['--no-undo']),
-      ...(this.#steps.options.undoOnFailure === true ? ['--undo-on-failure'] : []),
-      ...(this.#steps.options.acceptAbsent === true ? ['--accept-absent'] : [])
-    ]
+    const flags = listRepeatedFlags(this.#steps.options)
     const reason = `${this.#file} has ${present} of ${threshold} signatures, so it was not injected`
     const json = { outcome: 'needs signatures', version, path: this.#file, reason }
     return withNextSteps(
@@ -178,15 +185,18 @@ export class Delivery {
     const { report } = this.#init
     if (injection === undefined) return await report.waitAndWatch(manifest, this.#steps.options)
     this.#steps.addFallbacks(listFallbacks(injection.status))
-    const { options, terminal } = this.#steps
     const ended = new AbortController()
-    const [waited] = await Promise.all([
-      report.waitAndWatch(manifest, options).finally(() => ended.abort()),
-      awaitSecondCopy(injection, terminal, { forMs: options.for, signal: ended.signal }).then(({ lines }) =>
-        report.interject(lines)
-      )
-    ])
+    await using background = new BackgroundWork(this.#steps)
+    const copy = background.add('the wait for a second copy', this.#awaitCopy(injection, ended.signal))
+    const waited = await report.waitAndWatch(manifest, this.#steps.options).finally(() => ended.abort())
+    await copy.join()
     return waited
+  }
+
+  async #awaitCopy(injection: Injection, signal: AbortSignal): Promise<void> {
+    const { options, terminal } = this.#steps
+    const { lines } = await awaitSecondCopy(injection, terminal, { forMs: options.for, signal })
+    this.#init.report.interject(lines)
   }
 
   /** @param injection is given if this command has sent the version */

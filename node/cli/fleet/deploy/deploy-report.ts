@@ -126,6 +126,15 @@ export class DeployReport {
     this.#closing.next.push(...next)
   }
 
+  resending(version: number): void {
+    this.#steps.say(describeResending(version, this.#steps.options.dryRun === true))
+  }
+
+  /** Says that the version in the fleet was built from these sources. */
+  alreadyInjected(source: string): void {
+    this.#steps.say(`the fleet already has version ${this.#definition.version}, with the code of ${source}`)
+  }
+
   packed(packed: CheckedUpgrade): void {
     const { manifest, warnings, rollback } = packed
     const { version, classes } = manifest
@@ -325,6 +334,9 @@ export class DeployReport {
     this.#remarks.push(...warnings.map((one) => `warning: ${one}`))
   }
 }
+
+export const describeResending = (version: number, isDryRun: boolean): string =>
+  `no reachable peer has the code of version ${version}, so it ${isDryRun ? 'would be' : 'is'} sent again`
 
 const describeAccepted = (version: number): string =>
   `the fleet has accepted version ${version}, and its roll-out is not stopped\nnext: ${formatCommand(upstart`wait ${version}`)}`

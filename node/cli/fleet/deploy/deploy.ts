@@ -54,14 +54,7 @@ import type { Answer } from '../../command-output.ts'
 import { conflict } from '../../options.ts'
 import { injectUpgrade } from '../../rollout/inject.ts'
 import { Steps } from '../steps.ts'
-import {
-  attachEntry,
-  Delivery,
-  type DeployOptions,
-  describeResending,
-  holdsUpgrade,
-  isSameUpgrade
-} from './deploy-delivery.ts'
+import { attachEntry, Delivery, type DeployOptions, holdsUpgrade, isSameUpgrade } from './deploy-delivery.ts'
 import { DeployReport } from './deploy-report.ts'
 import { needsWithdrawal, Withdrawal } from './deploy-withdrawal.ts'
 
@@ -244,33 +237,37 @@ class Deployment {
   }
 
   async #deploy(): Promise<Answer> {
-    const { version, directory, service } = this.#sources
+    const { version, directory } = this.#sources
     const { head, log } = this.#status
     this.#checkRemoved()
     for (const lost of this.#fleet.lost) if (lost.version < version) await this.#sendAgain(lost)
     const withdrawal = await this.#draftWithdrawal()
     this.#checkOrder()
     const injected = log.find((one) => one.version === version)
-    if (injected !== undefined) {
-      const isLost = this.#fleet.lost.includes(injected)
-      const manifest = await this.#compareWithFleet(
-        injected,
-        isLost ? await this.#locate(injected.hash, this.#file) : undefined
-      )
-      if (isLost) this.#steps.say(describeResending(version, this.#scratch !== undefined))
-      if (this.#scratch !== undefined)
-        return this.#delivery.answerDryRun({ lines: isLost ? [] : [`"deploy" would only wait for version ${version}`] })
-      const start = formatCommand(upstart`init ${service} --running`)
-      const note = `the fleet already has version ${head.version}; start the next version: ${start}`
-      if (head.version > version) this.#report.closeWith({ notes: [note], next: [] })
-      return isLost ? await this.#delivery.inject(manifest) : await this.#delivery.awaitOutcome(manifest)
-    }
+    if (injected !== undefined) return await this.#resume(injected)
     refusePlaceholders(this.#sources)
     const withdrawn = `no peer has installed version ${head.version}, so version ${version - 1} withdraws it first`
     this.#report.begin(directory, withdrawal === undefined ? [] : [withdrawn])
     if (this.#scratch !== undefined) return await this.#plan(this.#scratch)
     const manifest = await this.#pack()
     return (await withdrawal?.send()) ?? (await this.#delivery.send(manifest))
+  }
+
+  /** Waits for a version that the fleet already has. If its code is lost, that code is sent again first. */
+  async #resume(injected: LoggedUpgrade): Promise<Answer> {
+    const { version, service } = this.#sources
+    const { head } = this.#status
+    const isLost = this.#fleet.lost.includes(injected)
+    const out = isLost ? await this.#locate(injected.hash, this.#file) : undefined
+    const manifest = await this.#compareWithFleet(injected, out)
+    if (isLost) this.#report.resending(version)
+    else this.#report.alreadyInjected(this.#sources.directory)
+    if (this.#scratch !== undefined)
+      return this.#delivery.answerDryRun({ lines: isLost ? [] : [`"deploy" would only wait for version ${version}`] })
+    const start = formatCommand(upstart`init ${service} --running`)
+    const note = `the fleet already has version ${head.version}; start the next version: ${start}`
+    if (head.version > version) this.#report.closeWith({ notes: [note], next: [] })
+    return isLost ? await this.#delivery.inject(manifest) : await this.#delivery.awaitOutcome(manifest)
   }
 
   /** Sends the code of an earlier version again, from its upgrade file or its sources. A note says if neither is at hand. */
@@ -284,7 +281,7 @@ class Deployment {
       const fact = `no reachable peer has the code of version ${lost.version}`
       return this.#report.note(`${fact}, and it cannot be built here: ${failure.problem}`)
     }
-    this.#steps.say(describeResending(lost.version, this.#scratch !== undefined))
+    this.#report.resending(lost.version)
     if (this.#scratch === undefined) await injectUpgrade(connect, path, options, terminal)
   }
 
@@ -455,9 +452,7 @@ class Deployment {
       for (const rehearse of [true, false]) {
         const { manifest } = await packAndCheck(directory, { ...options, rehearse }, this.#steps.terminal)
         if (!isSameUpgrade(manifest, envelope.content)) continue
-        if (out === undefined)
-          this.#steps.say(`the fleet already has version ${version}, with the code of ${directory}`)
-        else await attachEntry(envelope, draft, out)
+        if (out !== undefined) await attachEntry(envelope, draft, out)
         return envelope.content
       }
     } finally {
@@ -526,6 +521,28 @@ async function listLost({ connect, options }: Steps<DeployOptions>, status: Stat
   return lost
 }
 
+function readFleet(steps: Steps<DeployOptions>): Promise<Fleet> {
+  return steps.connected(steps.options.peer, async (connection) => {
+    const status = await connection.status()
+    const disputed = await listDisputed(connection, status)
+    const trust = await connection.trust()
+    return { status, disputed, trust, lost: await listLost(steps, status) }
+  })
+}
+
+function refuseReleaseFlags(options: DeployOptions): void {
+  if (options.migrateOn !== undefined) throw conflict('--migrate-on needs a service file')
+  const misplaced = (['past', 'future', 'force'] as const).find((name) => options[name] !== undefined)
+  if (misplaced !== undefined)
+    throw conflict(`--${misplaced} is only for a service file, and not for numbered directories`)
+}
+
+function refuseForbiddenUndo({ definition: { classes }, version }: Sources, { undoOnFailure }: DeployOptions): void {
+  const lacksRollback = forbidsRollback(classes) && classes.some(({ from }) => from !== null)
+  if (undoOnFailure === true && lacksRollback)
+    throw conflict(`--undo-on-failure needs a rollback, but version ${version} has undo: 'never'`)
+}
+
 export async function deploy(
   invocation: Invocation,
   path: string | undefined,
@@ -537,19 +554,9 @@ export async function deploy(
   steps.logsSteps = true
   const service = await selectServiceFile(path, options.class, invocation.context?.file)
   if (service !== undefined) return await (await import('./release/deploy-release.ts')).deployRelease(steps, service)
-  if (options.migrateOn !== undefined) throw conflict('--migrate-on needs a service file')
-  const misplaced = (['past', 'future', 'force'] as const).find((name) => options[name] !== undefined)
-  if (misplaced !== undefined)
-    throw conflict(`--${misplaced} is only for a service file, and not for numbered directories`)
+  refuseReleaseFlags(options)
   const sources = await selectSources(path, options.class, invocation.context?.file)
-  const { classes } = sources.definition
-  if (options.undoOnFailure === true && forbidsRollback(classes) && classes.some(({ from }) => from !== null))
-    throw conflict(`--undo-on-failure needs a rollback, but version ${sources.version} has undo: 'never'`)
-  const fleet = await steps.connected(options.peer, async (connection) => {
-    const status = await connection.status()
-    const disputed = await listDisputed(connection, status)
-    const trust = await connection.trust()
-    return { status, disputed, trust, lost: await listLost(steps, status) }
-  })
+  refuseForbiddenUndo(sources, options)
+  const fleet = await readFleet(steps)
   return await withScratchDirectory('deploy', (work) => new Deployment(steps, sources, fleet, work).run())
 }

@@ -13,6 +13,8 @@ import type { PeerStatus } from '../../../../operator/status/status.ts'
 import { oneLine } from '../../../../os/text-layout.ts'
 import { listTargets, type Target } from '../../../applications/secrets/service-targets.ts'
 import type { Steps } from '../../steps.ts'
+import type { DeployOptions } from '../deploy-delivery.ts'
+import type { ReleaseOutput } from './release-output.ts'
 
 /** What one host lacks. */
 interface Lack {
@@ -81,18 +83,19 @@ const describeHosts = (texts: readonly { name: string; text: string }[]): string
   )
 
 /**
- * A host that cannot be asked holds nobody back. Its peer makes the same checks before it stops anything.
- * @returns a warning about such hosts, if there are any
+ * A host that cannot be asked only causes a warning. Its peer makes the same checks before it stops anything.
  * @throws Refusal HostNotPrepared, with the commands for what is missing
  */
 export async function checkHostNeeds(
-  steps: Steps,
+  steps: Steps<DeployOptions>,
   service: ServiceFile,
-  fleet: FleetUpgrades
-): Promise<string | undefined> {
+  fleet: FleetUpgrades,
+  output: Pick<ReleaseOutput, 'begin' | 'warn'>
+): Promise<void> {
   const { name, needs = {}, secrets } = service.settings
-  if (secrets === undefined && Object.keys(needs).length === 0) return undefined
-  steps.begin('checking the secrets and permissions of the hosts')
+  const hasNeeds = secrets !== undefined || Object.keys(needs).length > 0
+  if (!hasNeeds || steps.options.hostCheck === false) return
+  output.begin('checking the secrets and permissions of the hosts')
   const history = new ReleaseHistory(fleet, name)
   const targets = listTargets(steps.context, fleet.status, service)
   const results = new Map<Target, Lack | Refusal>()
@@ -107,10 +110,8 @@ export async function checkHostNeeds(
     if (result instanceof Refusal) unasked.push({ name: target.name, text: oneLine(result.problem) })
     else if (result.fault !== undefined || result.refused.length > 0) lacks.push(result)
   }
-  const warning =
-    unasked.length === 0 ? undefined : `secrets and permissions were not checked on ${describeHosts(unasked)}`
-  if (warning !== undefined) steps.say(`warning: ${warning}`)
-  if (lacks.length === 0) return warning
+  if (unasked.length > 0) output.warn(`secrets and permissions were not checked on ${describeHosts(unasked)}`)
+  if (lacks.length === 0) return
   const texts = lacks.map((one) => ({ name: one.host.name, text: describeLack(one, secrets?.file).join(', and ') }))
   const fixes = [...adviseOnSecrets(service, lacks), ...adviseOnPermissions(service, lacks, steps.context!)]
   throw new Refusal(

@@ -18,6 +18,8 @@ import type { PeerStatus } from '../../../../operator/status/status.ts'
 import { connected, dialAddresses } from '../../../connection.ts'
 import { readRoot } from '../../../options.ts'
 import type { Steps } from '../../steps.ts'
+import type { DeployOptions } from '../deploy-delivery.ts'
+import type { ReleaseOutput } from './release-output.ts'
 
 export type HostStrays = StrayFiles & { host: string }
 type Stray = StrayFiles['files'][number]
@@ -27,13 +29,15 @@ const MAX_HOSTS = 8
 /** A firewall may hide a host from this machine. The peer itself limits the time of the search. */
 const CONTACT_MS = 5_000
 
-/** Returns the responses of the hosts that have stray files. */
+/** Returns the responses of the hosts that have stray files. No host has any before the first release. */
 export async function askForStrays(
-  steps: Steps,
+  { connect, options }: Steps<DeployOptions>,
   { settings }: ServiceFile,
-  { fleet: { status }, object }: ReleaseHistory
+  { fleet: { status }, object, newest }: ReleaseHistory,
+  output: Pick<ReleaseOutput, 'begin' | 'detail'>
 ): Promise<HostStrays[]> {
-  const { connect, options } = steps
+  if (options.hostCheck === false || newest === undefined) return []
+  output.begin('asking the hosts for stray files')
   const root = await readRoot(options.root)
   const rules = { data: settings.data, scratch: listScratch(settings) }
   const hosts = status.peers.filter((one) => !one.missed && !isGone(one) && (one.objects[object]?.version ?? 0) > 0)
@@ -49,7 +53,7 @@ export async function askForStrays(
         return await connection.strayFiles?.(object, rules)
       }
     ).catch(toRefusal)
-    if (strays instanceof Refusal) steps.detail(`${nameOf(host)} was not searched for stray files: ${strays.problem}`)
+    if (strays instanceof Refusal) output.detail(`${nameOf(host)} was not searched for stray files: ${strays.problem}`)
     else if (strays?.problem !== undefined) return [{ ...strays, host: nameOf(host) }]
     return []
   }

@@ -65,13 +65,13 @@ describe('the early check for stray files', () => {
     }))
     const steps = {
       connect,
-      detail: () => undefined,
       options: { root: app.write({ root: testFleet().rootBytes }).path('root') }
     } as never
     const found = await askForStrays(
       steps,
       { settings } as never,
-      { fleet: { status: { peers } }, object: 'Desk' } as never
+      { fleet: { status: { peers } }, object: 'Desk', newest: {} } as never,
+      { begin: () => undefined, detail: () => undefined }
     )
     assert.deepEqual(
       found.map(({ host }) => host.split(' ')[0]),
