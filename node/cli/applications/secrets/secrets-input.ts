@@ -15,7 +15,7 @@ import { findRemovedName } from '../../../operator/rollout/upgrade-end.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import { unreadable } from '../../../os/system-errors.ts'
 import { listOwn } from '../service-files.ts'
-import { objectOfService } from './service-targets.ts'
+import { objectOfService } from '../service-targets.ts'
 
 /** Linux starts no program that has a longer variable. */
 const MAX_BYTES = 128 * 1024

@@ -27,6 +27,7 @@ import type { FleetOptions } from '../../fleet-selection.ts'
 import { conflict, readSigners } from '../../options.ts'
 import { restart } from '../../rollout/restart.ts'
 import type { PlannedOrder } from '../../rollout/restart-plan.ts'
+import { listTargets, type Target, toTarget } from '../service-targets.ts'
 import {
   CHOOSE_ANOTHER,
   listDeployedNames,
@@ -36,7 +37,6 @@ import {
   refuseSharedFile,
   selectService
 } from './secrets-input.ts'
-import { listTargets, type Target, toTarget } from './service-targets.ts'
 
 export interface SecretsOptions extends FleetOptions {
   service?: string

@@ -8,7 +8,7 @@ import { buildApplicationRuntime } from '../../../../authoring/pack/modules/buil
 import { prepareInspection } from '../../../../authoring/pack/modules/module-exports.ts'
 import { openScratchDirectory } from '../../../../files/temporary-directories.ts'
 import { findRemovedName } from '../../../../operator/rollout/upgrade-end.ts'
-import { findDefaultPeer } from '../../../applications/secrets/service-targets.ts'
+import { findDefaultPeer } from '../../../applications/service-targets.ts'
 import type { Answer } from '../../../command-output.ts'
 import { findPeer } from '../../../named-peer.ts'
 import { conflict } from '../../../options.ts'

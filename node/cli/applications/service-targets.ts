@@ -1,12 +1,12 @@
 /** Lists the hosts of a service file, with the way to their files, for `secrets` and for the check in `deploy` (SPEC C68). */
-import { Refusal } from '../../../../src/errors.ts'
-import { chooseHosts } from '../../../authoring/application/release-hosts.ts'
-import type { ServiceFile } from '../../../authoring/application/service-file.ts'
-import { type FleetContext, type FleetHost, peerOfHost } from '../../../fleet/context-file.ts'
-import { openSecretsHost, type SecretsHost } from '../../../fleet/secrets-host.ts'
-import { findMembers } from '../../../operator/remedies/server-rollback.ts'
-import { nameOf } from '../../../operator/status/peer-status.ts'
-import type { PeerStatus, Status } from '../../../operator/status/status.ts'
+import { Refusal } from '../../../src/errors.ts'
+import { chooseHosts } from '../../authoring/application/release-hosts.ts'
+import type { ServiceFile } from '../../authoring/application/service-file.ts'
+import { type FleetContext, type FleetHost, peerOfHost } from '../../fleet/context-file.ts'
+import { openSecretsHost, type SecretsHost } from '../../fleet/secrets-host.ts'
+import { findMembers } from '../../operator/remedies/server-rollback.ts'
+import { nameOf } from '../../operator/status/peer-status.ts'
+import type { PeerStatus, Status } from '../../operator/status/status.ts'
 
 export interface Target {
   name: string
