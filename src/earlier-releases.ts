@@ -15,7 +15,8 @@ export const EARLIER_RELEASES = [
   { name: '0.2.0-b996f7db', overlay: '1.2.0' },
   { name: '0.3.0-300431a7', overlay: '1.2.0' },
   { name: '0.4.0-538c682e', overlay: '1.2.0' },
-  { name: '0.5.0-ed1b6303', overlay: '1.2.0' }
+  { name: '0.5.0-ed1b6303', overlay: '1.2.0' },
+  { name: '0.6.0-5b01b704', overlay: '1.2.0' }
 ] as const
 
 /** These phrases are part of the protocol. Peers of earlier releases look for them, so they must not be reworded. */

@@ -21,7 +21,9 @@ import { storeLoss } from './loss.ts'
 import { storePatch } from './patch.ts'
 import { FAR, type Place, peerId, removeCaches, startPeer, until, upstart } from './programs.ts'
 import { storeShop } from './shop.ts'
+import { storeStudio } from './studio.ts'
 import { storeUnit } from './unit.ts'
+import { storeVerdicts } from './verdicts.ts'
 
 const OPERATOR = ['--sign', 'operator', ...FAR]
 
@@ -233,4 +235,6 @@ export async function store(place: Place, sources: string): Promise<void> {
   await storeUnit(place, join(sources, 'programs/unit'))
   await storeDesk(place, join(sources, 'programs'))
   await storePatch(place)
+  await storeStudio(place, join(sources, 'programs/studio'))
+  await storeVerdicts(place)
 }
