@@ -17,13 +17,15 @@ const MAX_LISTED = 100
  * Any client may ask, so this never names what the running version lists as data or scratch. The upgrade checks those files itself.
  * @param module that of the running version
  * @param next the rules of the release that is to be built
+ * @param described the rules of the running version, unless only the compiled copy in its module has them
  */
 export default async function findLastingStrays(
   attemptDirectory: string,
   module: string,
-  next: StrayRules
+  next: StrayRules,
+  described?: StrayRules
 ): Promise<StrayFiles> {
-  const running = codeOf((await import(pathToFileURL(module).href)).default)?.application
+  const running = described ?? codeOf((await import(pathToFileURL(module).href)).default)?.application
   if (running === undefined) return { files: [] }
   const directory = filesOf(attemptDirectory, 'object')
   const paths = { data: [...running.data, ...next.data], scratch: [...running.scratch, ...next.scratch] }

@@ -1,5 +1,8 @@
 /** The peer's side of an application, in the hosted process of its object or of its migration (SPEC Y34). */
-import type { ApplicationDescription } from '../../src/upgrade/application/application-description.ts'
+import type {
+  ApplicationDescription,
+  ApplicationProgram
+} from '../../src/upgrade/application/application-description.ts'
 import type { Seals } from '../host-protocol/code-seals.ts'
 import type { Supervision } from '../library/program/object.ts'
 import { applicationOf, rollbackTo } from './application.ts'
@@ -7,9 +10,15 @@ import { type ApplicationRuntime, PEER_RUNTIME } from './runtime-offer.ts'
 
 /**
  * Makes the modules that are imported from now on use this code instead of their compiled copy.
+ * @param described the application as its description has it, which takes precedence over the copy in the module
  * @param onKilled is called if the application, or a process that it left behind, has not exited in time
  */
-export function offerRuntime({ startMs, stopMs }: ApplicationDescription, onKilled: () => void, seals?: Seals): void {
+export function offerRuntime(
+  { startMs, stopMs }: ApplicationDescription,
+  described: ApplicationProgram | undefined,
+  onKilled: () => void,
+  seals?: Seals
+): void {
   const supervision: Supervision = {
     startMs,
     stopMs,
@@ -17,7 +26,8 @@ export function offerRuntime({ startMs, stopMs }: ApplicationDescription, onKill
     slowStartFix: 'if it needs longer, raise "startsWithin" in upstart-service.yaml'
   }
   const runtime: ApplicationRuntime = {
-    applicationOf: (program, bundle, packed) => applicationOf(program, bundle, packed, supervision, seals),
+    applicationOf: (compiled, bundle, packed) =>
+      applicationOf(described ?? compiled, bundle, packed, supervision, seals),
     rollbackTo
   }
   Object.assign(globalThis, { [PEER_RUNTIME]: runtime })

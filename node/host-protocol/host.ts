@@ -7,7 +7,10 @@ import type { Socket } from 'node:net'
 import type { Crash } from '../../src/errors.ts'
 import type { FailureStatus } from '../../src/http-method.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
-import type { ApplicationDescription } from '../../src/upgrade/application/application-description.ts'
+import type {
+  ApplicationDescription,
+  ApplicationProgram
+} from '../../src/upgrade/application/application-description.ts'
 import type { Interface } from '../../src/upgrade/manifest.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import type { Value } from '../../src/versions/author-api.ts'
@@ -51,6 +54,8 @@ export interface LinkPlan {
 export interface ApplicationSetting {
   /** The description of the module, if it belongs to an application. A bundle of release 0.5.0 has none. */
   application?: ApplicationDescription | undefined
+  /** The application as its description has it. For a bundle of release 0.6.0, only the compiled copy has that. */
+  program?: ApplicationProgram | undefined
   /** Whether the sandbox has the mounts of `stable-paths.ts`. */
   hasStablePaths?: boolean
   /** The directory of the host's seals (`code-seals.ts`). */
@@ -330,7 +335,7 @@ export interface FollowingCopy {
 /** A process that runs a module of upstart-peer itself on files that hosted code has written. */
 export interface InspectingProcess {
   /** Calls the module's default export. */
-  run(...args: (string | boolean | object)[]): Promise<unknown>
+  run(...args: (string | boolean | object | undefined)[]): Promise<unknown>
   kill(): Promise<void>
 }
 

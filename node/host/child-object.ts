@@ -127,6 +127,7 @@ export class ChildObject implements ObjectProcess {
   }
 
   async holdsData(): Promise<boolean> {
+    if (this.application === undefined) return true
     return z.boolean().parse(await this.#ask(this.#settings.healthTimeoutMs, 'holds-data'))
   }
 

@@ -9,7 +9,11 @@ import { isSystemError } from '../../src/error-codes.ts'
 import { nameSchema, versionSchema } from '../../src/names.ts'
 import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
-import { checkFeatures, withDefaults } from '../../src/upgrade/application/application-description.ts'
+import {
+  checkFeatures,
+  findDescribedProgram,
+  withDefaults
+} from '../../src/upgrade/application/application-description.ts'
 import { grantedNeeds, type Needs } from '../../src/upgrade/permissions.ts'
 import { MAX_HELP_LENGTH, MAX_SERIES } from '../../src/versions/class-metrics.ts'
 import { readDescription } from '../bundles/description-file.ts'
@@ -140,7 +144,10 @@ interface Places {
 const KEPT_PER_SECOND = 1000
 const KEPT_AT_ONCE = 20_000
 
-/** The times that release 0.5.0 compiled into the bundles of applications. */
+/**
+ * The times that release 0.5.0 compiled into the bundles of applications. Those bundles have no description, so the only sign of an
+ * application is that its class has an installation step.
+ */
 const COMPILED_APPLICATION = { startMs: 50_000, stopMs: 4_000 }
 
 const NOTHING: Reach = { writable: [], readable: [], network: false }
@@ -204,16 +211,9 @@ export class ProcessHost implements ServerHost {
     void hosted.ended.then(() => gone.abort())
     this.#note(plan.object, `${titleOf(current)} starts`)
     void hosted.ended.then((reason) => this.#note(plan.object, `${titleOf(current)} has ended: ${reason}`))
-    const isApplication = (await this.#ready(hosted, 'warm', { ...plan, ...setting })) === true
-    return new ChildObject(
-      hosted,
-      plan,
-      outward,
-      this.#settings,
-      (module) => this.probe(module),
-      isApplication ? (setting.application ?? COMPILED_APPLICATION) : undefined,
-      checks
-    )
+    const hasInstallation = (await this.#ready(hosted, 'warm', { ...plan, ...setting })) === true
+    const application = setting.application ?? (hasInstallation ? COMPILED_APPLICATION : undefined)
+    return new ChildObject(hosted, plan, outward, this.#settings, (module) => this.probe(module), application, checks)
   }
 
   /** @throws Error if the module belongs to an application that needs a later release */
@@ -227,7 +227,8 @@ export class ProcessHost implements ServerHost {
     const isTaken = [directory, PACKAGE_DIRECTORY, process.execPath, ...allowed].some((path) =>
       isWithin(path, STABLE_ATTEMPT)
     )
-    return { application, hasStablePaths: isConfined && !isTaken, sealDirectory: this.#sealDirectory }
+    const program = written && findDescribedProgram(written)
+    return { application, program, hasStablePaths: isConfined && !isTaken, sealDirectory: this.#sealDirectory }
   }
 
   get #sealDirectory(): string {

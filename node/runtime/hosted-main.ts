@@ -80,9 +80,9 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
       await offerRuntime(plan)
       object = await reported('import failed', ObjectRuntime.warm(plan, outward))
       // The clients of an application send requests over connections, and make no calls.
-      if (plan.ahead) await ahead(() => runObjectOnce(!runtime().isApplication))
+      if (plan.ahead) await ahead(() => runObjectOnce(plan.application === undefined))
       flushCompileCache()
-      return object.isApplication
+      return object.hasInstallation
     },
     install: () => reported('the installation failed', runtime().install()).catch(rethrowHostFailure),
     start: async () => {
@@ -221,7 +221,7 @@ logChangedValues(outward.log)
 process.on('exit', () => conversation.finish())
 
 /** Lets the modules of an application run the peer's code, which other objects need not load. */
-async function offerRuntime({ application, sealDirectory: directory }: ApplicationSetting): Promise<void> {
+async function offerRuntime({ application, program, sealDirectory: directory }: ApplicationSetting): Promise<void> {
   if (application === undefined) return
   const runtime = await import('../application/peer-runtime.ts')
   const onKilled = (): void => {
@@ -229,7 +229,7 @@ async function offerRuntime({ application, sealDirectory: directory }: Applicati
     outward.log('the application did not exit within "stopsWithin" after SIGTERM, and was killed', {})
   }
   const report = (seal: unknown): void => conversation.notify('sealed', seal)
-  runtime.offerRuntime(application, onKilled, directory === undefined ? undefined : { directory, report })
+  runtime.offerRuntime(application, program, onKilled, directory === undefined ? undefined : { directory, report })
 }
 
 /** Logs an error from hosted code with its stack trace. The module that formats errors is loaded when the first error occurs. */

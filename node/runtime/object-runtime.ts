@@ -20,7 +20,13 @@ import {
   START_EARLY
 } from '../../src/http-method.ts'
 import type { ScheduleContext, ScheduleFacts } from '../../src/schedule/custom-api.ts'
-import type { GroupMember, HostedObject, SimulationContext, Value } from '../../src/versions/author-api.ts'
+import type {
+  GroupMember,
+  HostedObject,
+  ObjectContext,
+  SimulationContext,
+  Value
+} from '../../src/versions/author-api.ts'
 import { type CallerSideLink, CallerSideLinks, type DelegateCall } from '../../src/versions/caller-side-links.ts'
 import { Chain } from '../../src/versions/chain.ts'
 import type { CallTicket, ChainCall, OutwardCall } from '../../src/versions/chain-interface.ts'
@@ -72,11 +78,12 @@ type Construct = (context: SimulationContext) => HostedObject
 /** Wraps the constructor of a link. Upgrade checks use this hook. */
 export type Wrap = (construct: Construct, link: LinkPlan) => Construct
 
-interface Application {
-  /** The application's directory, as the application sees it. */
+/** The step with which a class puts its own files into its directory. A class declares it with `FIRST_INSTALLATION`. */
+interface Installation {
+  /** The directory, as the object sees it. */
   directory: string
   /** Makes that directory ready for a start. */
-  install(): Promise<void>
+  run(): Promise<void>
 }
 
 const unwrapped: Wrap = (construct) => construct
@@ -95,7 +102,7 @@ export class ObjectRuntime {
   #chain: Chain | null = null
   #state: ObjectState | null = null
   #object: HostedObject | undefined
-  #application: Application | undefined
+  #installation: Installation | undefined
   /** The HTTP endpoint for each version that a simulation object serves. */
   readonly #services = new Map<number, Promise<RequestService>>()
 
@@ -112,48 +119,28 @@ export class ObjectRuntime {
    */
   static async warm(plan: ObjectPlan, outward: RuntimeOutward, wrap = unwrapped): Promise<ObjectRuntime> {
     const code = new Map<LinkPlan, Code | null>()
-    let application: Application | undefined
+    let installation: Installation | undefined
     for (const link of plan.links) {
       const ClassOfLink = link.module === null ? null : await importDefault(link.module)
       code.set(link, ClassOfLink && (await prepareCode(ClassOfLink, link, outward)))
-      const { peer, group, attemptDirectory } = plan
-      if (link.role !== 'current') continue
-      const isApplication = ClassOfLink?.[FIRST_INSTALLATION] !== undefined
-      const seen = isApplication ? enterStablePaths(plan, attemptDirectory) : attemptDirectory
-      const directory = filesOf(seen, spaceOf(link.role, link.version))
-      const log = outward.log.bind(outward)
-      const context = {
-        peer,
-        group,
-        version: link.version,
-        directory,
-        log: (message: string, fields = {}) => log(message, fields)
-      }
-      await ClassOfLink?.[START_EARLY]?.(context)
-      if (!isApplication) continue
-      const { removeStaleFiles } = await import('../application/stale-files.ts')
-      const install = async (): Promise<void> => {
-        await ClassOfLink[FIRST_INSTALLATION](context)
-        await removeStaleFiles(directory, context.log)
-      }
-      application = { directory, install }
+      if (link.role === 'current') installation = await prepareStart(ClassOfLink, link, plan, outward)
     }
     const runtime = new ObjectRuntime(plan, outward, code, wrap)
-    runtime.#application = application
+    runtime.#installation = installation
     return runtime
   }
 
-  /** Whether the object is an application, for which `install` has to be called before `start`. */
-  get isApplication(): boolean {
-    return this.#application !== undefined
+  /** Whether `install` has to be called before `start`. */
+  get hasInstallation(): boolean {
+    return this.#installation !== undefined
   }
 
   async install(): Promise<void> {
-    await this.#application?.install()
+    await this.#installation?.run()
   }
 
+  /** Only the host of an application asks this, because the directory of any other object counts as its data. */
   async holdsData(): Promise<boolean> {
-    if (this.#application === undefined) return true
     const { holdsData } = await import('../application/statefulness.ts')
     return holdsData(this.#plan.attemptDirectory, this.state)
   }
@@ -394,7 +381,7 @@ export class ObjectRuntime {
   }
 
   #linkInit(link: LinkPlan, code: Code | null): LinkInit {
-    const own = link.role === 'current' ? this.#application?.directory : undefined
+    const own = link.role === 'current' ? this.#installation?.directory : undefined
     const directory = own ?? filesOf(this.#plan.attemptDirectory, spaceOf(link.role, link.version))
     makeDirectories(directory)
     if (link.interface.methods[HTTP_METHOD]?.concurrent === true) this.#rawVersions.add(link.version)
@@ -502,6 +489,38 @@ async function prepareCode(Class: ClassOfLink, link: LinkPlan, outward: RuntimeO
   counting ??= await import('./class-counts.ts')
   const metrics = counting.countingMetrics(Class.metrics, link, outward)
   return { construct: (context) => new Class(Object.assign(context, { metrics })), sameAs }
+}
+
+type StartContext = Pick<ObjectContext, 'peer' | 'group' | 'version' | 'directory' | 'log'>
+
+/** The static methods with which a class acts before its object is constructed. */
+interface StartSteps {
+  [START_EARLY]?(context: StartContext): Promise<void> | void
+  [FIRST_INSTALLATION]?(context: StartContext): Promise<void>
+}
+
+/** Runs the early start of the current version's class, and returns its installation step if it declares one. */
+async function prepareStart(
+  Class: StartSteps | null,
+  link: LinkPlan,
+  plan: ObjectPlan,
+  outward: RuntimeOutward
+): Promise<Installation | undefined> {
+  const { peer, group, attemptDirectory } = plan
+  const install = Class?.[FIRST_INSTALLATION]?.bind(Class)
+  // Installed code may store the absolute paths of its files, so those paths must outlive the attempt.
+  const seen = install === undefined ? attemptDirectory : enterStablePaths(plan, attemptDirectory)
+  const directory = filesOf(seen, spaceOf(link.role, link.version))
+  const log: StartContext['log'] = (message, fields = {}) => outward.log(message, fields)
+  const context = { peer, group, version: link.version, directory, log }
+  await Class?.[START_EARLY]?.(context)
+  if (install === undefined) return undefined
+  const { removeStaleFiles } = await import('../application/stale-files.ts')
+  const run = async (): Promise<void> => {
+    await install(context)
+    await removeStaleFiles(directory, log)
+  }
+  return { directory, run }
 }
 
 async function importClass(module: string): Promise<Construct> {

@@ -7,6 +7,7 @@ import { hash } from 'node:crypto'
 import { extname, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
+import { type ApplicationFields, pickKeys, SETTABLE_KEYS } from '../../../src/upgrade/application/application.ts'
 import {
   defineUpgrade,
   type LaterUpgrade,
@@ -72,6 +73,8 @@ export interface Release {
 
 /** The lines of a script would otherwise carry on after a failure. */
 const toWords = (line: string): string[] => toCommandWords(line.includes('\n') ? `set -e\n${line}` : line)
+const toOptionalWords = (line: string | undefined): string[] | undefined =>
+  line === undefined ? undefined : toWords(line)
 
 /** Peers create a missing directory, but must not create one where the service expects to create a file. */
 function markDirectory(directory: string, path: string): string {
@@ -79,14 +82,30 @@ function markDirectory(directory: string, path: string): string {
   return isDirectory ? `${path}/` : path
 }
 
-function describeProgram(
+/** Copies the keys of an application from its service file. Only those with another form in that file are named here. */
+function toApplication(
   { settings, directory }: ServiceFile,
   files: readonly FoundFile[],
   strict: boolean
-): ObjectCommand {
-  const { command, health, healthPath, port, secrets, writesWithin, failureStatuses, assets } = settings
-  const { data, caches, variables, migrate, migrateOnce, revert, startsWithin, stopsWithin } = settings
+): ApplicationFields {
+  const { data, migrate, revert, migrateOnce, assets } = settings
   const workers = listWorkers(settings).map(({ name, ...one }) => [name, { ...one, command: toWords(one.command) }])
+  const converted = {
+    ...settings,
+    data: data.map((path) => markDirectory(directory, path)),
+    scratch: listScratch(settings),
+    migrate: toOptionalWords(migrate),
+    revert: toOptionalWords(revert),
+    migrateOnce: toOptionalWords(migrateOnce),
+    workers: settings.workers && Object.fromEntries(workers),
+    strict
+  }
+  const application = pickKeys(converted, SETTABLE_KEYS)
+  return assets === undefined ? application : { ...application, assetSymlinks: listReplacedSymlinks(assets, files) }
+}
+
+function describeProgram(service: ServiceFile, files: readonly FoundFile[], strict: boolean): ObjectCommand {
+  const { command, health, healthPath, port, secrets, writesWithin, failureStatuses } = service.settings
   return {
     command: toWords(command),
     directory: './.',
@@ -97,22 +116,7 @@ function describeProgram(
     ...(secrets !== undefined && { environment: secrets }),
     ...(writesWithin !== undefined && { writesWithin }),
     ...(failureStatuses !== undefined && { failureStatuses }),
-    application: {
-      data: data.map((path) => markDirectory(directory, path)),
-      scratch: listScratch(settings),
-      variables,
-      strict,
-      ...(settings.overlap === true && { overlap: true }),
-      ...(assets !== undefined && { assets, assetSymlinks: listReplacedSymlinks(assets, files) }),
-      ...(startsWithin !== undefined && { startsWithin }),
-      ...(stopsWithin !== undefined && { stopsWithin }),
-      ...(settings.workers !== undefined && { workers: Object.fromEntries(workers) }),
-      ...(migrate !== undefined && { migrate: toWords(migrate) }),
-      ...(settings.skipNoopMigrate === true && { skipNoopMigrate: true }),
-      ...(caches !== undefined && { caches }),
-      ...(migrateOnce !== undefined && { migrateOnce: toWords(migrateOnce) }),
-      ...(revert !== undefined && { revert: toWords(revert) })
-    }
+    application: toApplication(service, files, strict)
   }
 }
 

@@ -14,11 +14,12 @@ import { nameSchema } from '../../../src/names.ts'
 import { DURATION_FORM, parseDuration } from '../../../src/schedule/duration.ts'
 import { MAX_PORT } from '../../../src/schedule/schedule.ts'
 import {
-  applicationSchema,
   assetDirectorySchema,
   assetsSchemaOf,
   byWorkerSchema,
-  hostLabelSchema
+  hostLabelSchema,
+  SETTABLE_KEYS,
+  shapeOf
 } from '../../../src/upgrade/application/application.ts'
 import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application/application-paths.ts'
 import { filePathSchema, needsSchema } from '../../../src/upgrade/permissions.ts'
@@ -150,7 +151,7 @@ const duration = z
   .string()
   .refine((text) => (parseDuration(text) ?? 0) > 0, `this is not a duration; write ${DURATION_FORM}`)
 const program = objectProgramSchema.shape
-const application = applicationSchema.shape
+const application = shapeOf(SETTABLE_KEYS)
 const COPY_INSIDE = 'let "build" copy it into that directory'
 const DATA_OUTSIDE = 'let the service keep its data below its working directory, and write a relative path'
 
@@ -159,7 +160,8 @@ export function listScratch({ scratch, caches = [] }: { scratch: string[]; cache
   return [...scratch, ...caches]
 }
 
-export const serviceSchema = mapping({
+/** The hash of a release's contents depends on this order. In another order, an unchanged service would be deployed again. */
+const orderedKeys = {
   name: z
     .string({ error: orMissing('write the name of the service, such as "name: Shop"') })
     .pipe(nameSchema)
@@ -200,9 +202,7 @@ export const serviceSchema = mapping({
   migrate: line('python3 manage.py migrate')
     .optional()
     .describe('A shell line that converts the files in `data` before a release starts.'),
-  skipNoopMigrate: application.skipNoopMigrate.describe(
-    'Whether `migrate` is left out if it does nothing on a copy. The command must record in `data` what it has applied.'
-  ),
+  skipNoopMigrate: application.skipNoopMigrate,
   revert: line('./bin/revert').optional().describe('A shell line that reverses `migrate` before a rollback.'),
   migrateOnce: line('python3 manage.py migrate')
     .optional()
@@ -212,9 +212,7 @@ export const serviceSchema = mapping({
     .describe(
       'Prefixes of request paths, each with a shipped directory. If the service responds with 404, the peer sends the file of the running, next or previous release.'
     ),
-  variables: application.variables.describe(
-    'Environment variables for all commands on the hosts. Every peer can read them.'
-  ),
+  variables: application.variables,
   secrets: mapping({ file: filePathSchema, names: list(variableNameSchema) })
     .optional()
     .describe('An environment `file` on each host, and the `names` that it must set.'),
@@ -232,15 +230,9 @@ export const serviceSchema = mapping({
     .optional()
     .describe('A shell line that exits with 0 if the service is healthy. It replaces `healthPath`.'),
   port: z.int().min(1).max(MAX_PORT).optional().describe('The fixed port of a service that ignores $PORT.'),
-  overlap: application.overlap.describe(
-    'Whether a release starts while the old version serves, so that no request waits. It excludes `data` and `port`.'
-  ),
-  startsWithin: application.startsWithin.describe(
-    'How long the service may take to become healthy. The default is 1m.'
-  ),
-  stopsWithin: application.stopsWithin.describe(
-    'How long the service may take to exit after SIGTERM. The default is 30s.'
-  ),
+  overlap: application.overlap,
+  startsWithin: application.startsWithin,
+  stopsWithin: application.stopsWithin,
   writesWithin: program.writesWithin.describe(
     'How long the service needs after a response to write its data, up to 3s.'
   ),
@@ -249,9 +241,16 @@ export const serviceSchema = mapping({
   rehearse: z
     .union([rehearsing, mapping({ peers: rehearsing.optional(), limit: duration.optional() })])
     .optional()
-    .describe('Which peers rehearse a release: canaries (the default), all or none. `limit` is 5m by default.'),
-  strict: application.strict.describe('Whether every changed response halts the roll-out.')
-})
+    .describe('Which peers rehearse a release: canaries (the default), all or none. `limit` is 5m by default.')
+}
+
+const isUnordered = <Key extends string>(key: Key): key is Exclude<Key, keyof typeof orderedKeys> =>
+  !(key in orderedKeys)
+
+/** Every other key of an application is written as `application.ts` declares it. */
+const otherKeys = shapeOf(SETTABLE_KEYS.filter(isUnordered))
+
+export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, {
     path: ['revert'],
     error: 'there is no "migrate" to reverse; add that key, or remove this one'

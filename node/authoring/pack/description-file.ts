@@ -1,4 +1,5 @@
 /** Adds the description of each application to a bundle (SPEC Y34). */
+
 import { Refusal } from '../../../src/errors.ts'
 import {
   DESCRIPTION_FILE,
@@ -10,6 +11,7 @@ import {
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import type { BuiltUpgrade } from './modules/built-upgrade.ts'
+import { findApplication } from './programs/programs.ts'
 import { type ClassInForce, readFormerText } from './rollback/former-code.ts'
 
 /**
@@ -25,10 +27,11 @@ export async function addDescriptions(
   if (built.modules.has(DESCRIPTION_FILE))
     throw new Refusal('Malformed', `the name ${DESCRIPTION_FILE} is reserved in a bundle`, { fix: 'rename that file' })
   const modules: Record<string, WrittenDescription> = {}
-  for (const [at, { application }] of built.classes.entries()) {
+  for (const [at, defined] of built.classes.entries()) {
     const upgrade = upgrades[at]!
     const { to, object, transform } = upgrade
-    const written = application ? describeApplication(application).written : await findFormer(restored.get(to), files)
+    const program = findApplication(built.programs[defined.object])
+    const written = program ? describeApplication(program) : await findFormer(restored.get(to), files)
     if (written !== undefined) modules[object] = written
     // The peer also runs the rollback to a version that has no description.
     if (transform !== null && decodeVersion(upgrade).isOfApplication) modules[transform] = written ?? { requires: [] }

@@ -3,7 +3,9 @@ import { extname, join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
+import { findDescribedProgram } from '../../../src/upgrade/application/application-description.ts'
 import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { readDescription } from '../../bundles/description-file.ts'
 import { currentLink } from '../../host/chain-plan.ts'
 import { within } from '../../host-protocol/deadlines.ts'
 import type { StrayFiles, StrayRules } from '../../host-protocol/stray-files.ts'
@@ -50,10 +52,18 @@ export class StraySearch {
     if (host.warmInspection === undefined) throw new Error('this host cannot inspect directories')
     const { module } = await currentLink(schema, object, current.version, (sha256) => loop.bundles.codeOf(sha256))
     const directory = directories.pathOf(object, current.attempt)
+    const running = readRules(module!)
     const process = await host.warmInspection(MODULE, [], [directory])
     const late = () => new Error(`it took more than ${exactDuration(LIMIT_MS)}`)
-    return (await within(process.run(directory, module!, rules), LIMIT_MS, late).finally(() =>
+    return (await within(process.run(directory, module!, rules, running), LIMIT_MS, late).finally(() =>
       process.kill()
     )) as StrayFiles
   }
+}
+
+/** Returns undefined if only the compiled copy has the rules of a version, as in the bundles of releases 0.5.0 and 0.6.0. */
+function readRules(module: string): StrayRules | undefined {
+  const written = readDescription(module)
+  const application = written && findDescribedProgram(written)?.application
+  return application && { data: application.data, scratch: application.scratch }
 }

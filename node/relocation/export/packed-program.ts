@@ -8,7 +8,7 @@ import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { type ParseResult, parse } from '@babel/parser'
 import { Refusal } from '../../../src/errors.ts'
-import { withDescribedFields } from '../../../src/upgrade/application/application-description.ts'
+import { resolveProgram } from '../../../src/upgrade/application/application-description.ts'
 import { decodeModule } from '../../../src/upgrade/module-names.ts'
 import { type ObjectProgram, objectProgramSchema } from '../../../src/upgrade/program.ts'
 import type { ServerProgram } from '../../../src/upgrade/server-recipe.ts'
@@ -47,8 +47,9 @@ export function programIn(module: string): PackedProgram | undefined {
   const { files = [], ...others } = program as Partial<ObjectProgram>
   const parsed = { ...objectProgramSchema.parse(others), files }
   const written = readDescription(module)
-  if (parsed.application && written) parsed.application = withDescribedFields(parsed.application, written)
-  return { program: parsed, packed, bundle }
+  const { application } = parsed
+  if (application === undefined || written === undefined) return { program: parsed, packed, bundle }
+  return { program: resolveProgram(written, { ...parsed, application }), packed, bundle }
 }
 
 /** Returns the server that a built module describes. @throws Refusal if it has no recipe */

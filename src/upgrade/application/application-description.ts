@@ -2,28 +2,49 @@
  * The description of an application's version, which is a JSON document in its bundle (SPEC Y34). Manifests cannot gain new fields,
  * so every new fact about an application goes here. Readers ignore the fields that they do not know. A fact that must not be ignored
  * comes with a feature in `requires`, and a peer that lacks the feature refuses the version before it stops anything.
+ *
+ * A description has the keys of `application.ts` under their own names, so a new key needs no change in this file.
  */
 import { z } from 'zod'
 import { Refusal } from '../../errors.ts'
 import { exactDuration, parseDuration } from '../../schedule/duration.ts'
 import { tryParseJson } from '../../text-decoding.ts'
+import type { ObjectProgram } from '../program.ts'
 import { commandSchema } from '../program-fields.ts'
-import { type Application, byWorkerSchema, workerFields } from './application.ts'
+import {
+  type Application,
+  byWorkerSchema,
+  COMPILED_KEYS,
+  FEATURE_KEYS,
+  type FeatureKey,
+  featureOf,
+  isSet,
+  pickKeys,
+  SETTABLE_KEYS,
+  shapeOf,
+  workerFields
+} from './application.ts'
 
 export const DESCRIPTION_FILE = 'upstart-application.json'
 
-/** The features that a description can require, each with the first release of upstart-peer that has it, and the keys that need it. */
-export const FEATURES = {
-  overlap: { since: '0.6.0', keys: ['overlap'] },
-  assets: { since: '0.6.0', keys: ['assets'] },
-  'time-limits': { since: '0.6.0', keys: ['startsWithin', 'stopsWithin'] },
-  workers: { since: '0.6.0', keys: ['workers'] },
-  'migrate-once': { since: '0.6.0', keys: ['migrateOnce'] },
-  caches: { since: '0.6.0', keys: ['caches'] },
-  'skip-noop-migrate': { since: '0.6.0', keys: ['skipNoopMigrate'] }
-} as const satisfies Record<string, { since: string; keys: readonly (keyof Application)[] }>
+export type Feature = ReturnType<typeof featureOf>['name']
+type Features = Record<Feature, { since: string; keys: FeatureKey[] }>
 
-export type Feature = keyof typeof FEATURES
+/** The features that a description can require, each with the first release of upstart-peer that has it, and the keys that need it. */
+export const FEATURES: Readonly<Features> = collectFeatures()
+
+function collectFeatures(): Features {
+  const byFeature = Map.groupBy(FEATURE_KEYS, (key) => featureOf(key).name)
+  return Object.fromEntries(
+    [...byFeature].map(([name, keys]) => [name, { since: featureOf(keys[0]!).since, keys }])
+  ) as Features
+}
+
+/** @param fields the keys of an application or of its service file, which differ in the form of some values */
+export function listFeatures(fields: { readonly [Key in FeatureKey]?: unknown }): Feature[] {
+  const used = FEATURE_KEYS.filter((key) => isSet(key, fields[key]))
+  return [...new Set(used.map((key) => featureOf(key).name))]
+}
 
 const DEFAULT_START_MS = 60_000
 export const DEFAULT_STOP_MS = 30_000
@@ -42,78 +63,106 @@ const assetsSchema = z.object({
 
 export type AssetsDescription = z.infer<typeof assetsSchema>
 
+/** Release 0.6.0 gave these keys another form in the description. `convertKeys` and `readKeys` translate them. */
+const CONVERTED_KEYS = ['overlap', 'assets', 'startsWithin', 'stopsWithin'] as const
+
+const isPlain = <Key extends string>(key: Key): key is Exclude<Key, (typeof CONVERTED_KEYS)[number]> =>
+  !CONVERTED_KEYS.some((converted) => converted === key)
+
+const PLAIN_KEYS = SETTABLE_KEYS.filter(isPlain)
+
+/** The fields that every description can have, whichever release has written it. */
 const descriptionSchema = z.object({
   requires: z.array(z.string().max(64)).max(64),
+  ...shapeOf(FEATURE_KEYS.filter(isPlain)),
+  /** A worker may have fields of a later release, which an author must not write. */
+  workers: byWorkerSchema(z.object(workerFields)).optional(),
   /** It is present if the version starts next to the old one. `scratch` tells the peer which files the old one may leave behind. */
   overlap: z.object({ scratch: z.array(z.string()) }).optional(),
   assets: assetsSchema.optional(),
   /** How long the application may take to become healthy, in milliseconds. */
   startMs: limitSchema.default(DEFAULT_START_MS),
   /** The time between SIGTERM and SIGKILL, in milliseconds. */
-  stopMs: limitSchema.default(DEFAULT_STOP_MS),
-  workers: byWorkerSchema(z.object(workerFields)).optional(),
-  migrateOnce: commandSchema.optional(),
-  caches: z.array(z.string()).optional(),
-  skipNoopMigrate: z.boolean().optional()
+  stopMs: limitSchema.default(DEFAULT_STOP_MS)
 })
+
+/** A description with `program` is complete. Release 0.6.0 left all of these fields to the compiled copy. */
+const completionSchema = z.object({ program: z.looseObject({ command: commandSchema }), ...shapeOf(COMPILED_KEYS) })
+
+const writtenSchema = descriptionSchema
+  .loose()
+  .refine((written) => written['program'] === undefined || completionSchema.safeParse(written).success)
 
 /** The descriptions by the path of the generated module that they belong to. A version's object and its migration both have one. */
-const documentSchema = z.object({ modules: z.record(z.string(), descriptionSchema.loose()) })
+const documentSchema = z.object({ modules: z.record(z.string(), writtenSchema) })
 
+export type ApplicationProgram = ObjectProgram & { application: Application }
 export type ApplicationDescription = z.infer<typeof descriptionSchema>
 /** What a bundle stores. It leaves the defaults to the peer, where an update can change them. */
-export type WrittenDescription = z.input<typeof descriptionSchema>
+export type WrittenDescription = z.input<typeof descriptionSchema> &
+  Partial<Pick<Application, (typeof COMPILED_KEYS)[number]>> & {
+    /** The fields that any program has, such as `command`, `health` and the names of the secrets. */
+    program?: Omit<ObjectProgram, 'application'>
+  }
 
-type DescribedKey = (typeof FEATURES)[Feature]['keys'][number]
-/** The keys of an application or of its service file, which differ in the form of some values. */
-export type DescribedFields = { readonly [Key in DescribedKey]?: unknown }
-
-export function listFeatures(fields: DescribedFields): Feature[] {
-  const isUsed = (feature: Feature): boolean => FEATURES[feature].keys.some((key) => (fields[key] ?? false) !== false)
-  return (Object.keys(FEATURES) as Feature[]).filter(isUsed)
+export function describeApplication({ application, ...program }: ApplicationProgram): WrittenDescription {
+  return {
+    requires: listFeatures(application),
+    program,
+    ...pickKeys(application, PLAIN_KEYS),
+    ...convertKeys(application)
+  }
 }
 
-/** Separates the description from the fields that are compiled into the bundle, which peers of release 0.5.0 read strictly. */
-export function describeApplication(application: Application): { compiled: Application; written: WrittenDescription } {
-  const { startsWithin, stopsWithin, overlap, workers, migrateOnce, assets, assetSymlinks, ...others } = application
-  const { caches, skipNoopMigrate, ...compiled } = others
-  const written = {
-    requires: listFeatures(application),
-    ...(overlap === true && { overlap: { scratch: compiled.scratch } }),
+/** Returns the copy that is compiled into the bundle, for peers of releases 0.5.0 and 0.6.0. */
+export const compiledCopyOf = (program: ApplicationProgram): ApplicationProgram => ({
+  ...program,
+  application: pickKeys(program.application, COMPILED_KEYS)
+})
+
+/** Reverses `describeApplication`. Returns undefined if release 0.6.0 has written the description, which is then incomplete. */
+export function findDescribedProgram(written: WrittenDescription): ApplicationProgram | undefined {
+  if (written.program === undefined) return undefined
+  const defaults = pickKeys(completionSchema.parse(written), COMPILED_KEYS)
+  return { ...written.program, application: { ...defaults, ...readKeys(written) } }
+}
+
+/** Returns the whole program of a version. The compiled copy counts only if the description is incomplete. */
+export function resolveProgram(written: WrittenDescription, compiled: ApplicationProgram): ApplicationProgram {
+  return (
+    findDescribedProgram(written) ?? { ...compiled, application: { ...compiled.application, ...readKeys(written) } }
+  )
+}
+
+function convertKeys(application: Application): Partial<WrittenDescription> {
+  const { overlap, scratch, assets, assetSymlinks, startsWithin, stopsWithin } = application
+  return {
+    ...(overlap === true && { overlap: { scratch } }),
     ...(assets !== undefined && { assets: { directories: assets, symlinks: assetSymlinks } }),
     ...(startsWithin !== undefined && { startMs: parseDuration(startsWithin)! }),
-    ...(stopsWithin !== undefined && { stopMs: parseDuration(stopsWithin)! }),
-    ...(workers !== undefined && { workers }),
-    ...(migrateOnce !== undefined && { migrateOnce }),
-    ...(caches !== undefined && { caches }),
-    ...(skipNoopMigrate === true && { skipNoopMigrate })
+    ...(stopsWithin !== undefined && { stopMs: parseDuration(stopsWithin)! })
   }
-  return { compiled, written }
 }
 
-/** Reverses `describeApplication`. */
-export const withDescribedFields = (
-  compiled: Application,
-  { overlap, startMs, stopMs, workers, migrateOnce, assets, caches, skipNoopMigrate }: WrittenDescription
-): Application => ({
-  ...compiled,
-  ...(overlap !== undefined && { overlap: true }),
-  ...(assets !== undefined && { assets: assets.directories }),
-  ...(assets?.symlinks !== undefined && { assetSymlinks: assets.symlinks }),
-  ...(startMs !== undefined && { startsWithin: exactDuration(startMs) }),
-  ...(stopMs !== undefined && { stopsWithin: exactDuration(stopMs) }),
-  ...(workers !== undefined && { workers }),
-  ...(migrateOnce !== undefined && { migrateOnce }),
-  ...(caches !== undefined && { caches }),
-  ...(skipNoopMigrate === true && { skipNoopMigrate })
-})
+function readKeys(written: WrittenDescription): Partial<Application> {
+  const { overlap, assets, startMs, stopMs } = written
+  return {
+    ...pickKeys(written, PLAIN_KEYS),
+    ...(overlap !== undefined && { overlap: true }),
+    ...(assets !== undefined && { assets: assets.directories }),
+    ...(assets?.symlinks !== undefined && { assetSymlinks: assets.symlinks }),
+    ...(startMs !== undefined && { startsWithin: exactDuration(startMs) }),
+    ...(stopMs !== undefined && { stopsWithin: exactDuration(stopMs) })
+  }
+}
 
 export const encodeDescriptions = (modules: Record<string, WrittenDescription>): Uint8Array =>
   new TextEncoder().encode(JSON.stringify({ modules }))
 
-function parseDocument(text: string): z.input<typeof documentSchema>['modules'] {
+function parseDocument(text: string): Record<string, WrittenDescription> {
   const document = tryParseJson(text)
-  if (documentSchema.safeParse(document).success) return (document as z.input<typeof documentSchema>).modules
+  if (documentSchema.safeParse(document).success)
+    return (document as { modules: Record<string, WrittenDescription> }).modules
   throw new Refusal('Malformed', `${DESCRIPTION_FILE} in the bundle cannot be read`, {
     fix: 'deploy the version again with this release of upstart'
   })

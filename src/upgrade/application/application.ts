@@ -1,6 +1,6 @@
 /**
- * Describes a program whose code is replaced by each version, while its data stays (SPEC Y30). A service file is turned into such a
- * description. `pack` compiles the description into the modules of the bundle, so the manifest has no field for it.
+ * The keys of an application, which is a program whose code is replaced by each version while its data stays (SPEC Y30). Each key is
+ * declared once, in `APPLICATION_KEYS`. The service file, `upgrade.ts` and the description in the bundle take it from there.
  */
 
 import { z } from 'zod'
@@ -9,55 +9,6 @@ import { parseDuration } from '../../schedule/duration.ts'
 import { commandSchema, MAX_VARIABLES, variableNameSchema } from '../program-fields.ts'
 
 const MAX_PATHS = 64
-
-export interface ApplicationFields {
-  /**
-   * The files and directories that every version keeps, relative to the program's `directory`. A SQLite database includes its
-   * companion files. An entry that ends with "/" is a directory, and is created if it is missing. For any other entry, only the
-   * parent directory is created.
-   */
-  data: string[]
-  /** Patterns, as in .gitignore, for the files that a version may drop. They are added to `DEFAULT_SCRATCH`. */
-  scratch?: string[]
-  /** Patterns for the scratch files that a version takes over, because they check their own inputs. It needs peers of release 0.6.0. */
-  caches?: string[]
-  /** Environment variables for all commands of the program. The host's secrets take precedence. */
-  variables?: Record<string, string>
-  /** Converts the data in place, in the new code, before each version first starts. Only a rehearsal limits its time. */
-  migrate?: string[]
-  /**
-   * Whether `migrate` is left out if it does nothing on a copy of the data. That is sound only if the command records in the data
-   * what it has applied. It needs peers of release 0.6.0.
-   */
-  skipNoopMigrate?: boolean
-  /**
-   * Reverses `migrate` before a rollback, on the peers where `migrate` has changed the data. It runs in the newer code, and
-   * `UPSTART_PREVIOUS_CODE` names a directory that contains the older code.
-   */
-  revert?: string[]
-  /** Migrates a database that all hosts share, on the host that the schedule names. Only `deploy` of a service file sets it (SPEC L40). */
-  migrateOnce?: string[]
-  /** Whether every difference that a rehearsal finds halts the roll-out. @default false */
-  strict?: boolean
-  /** How long the program may take to become healthy, like '5m'. It needs peers of release 0.6.0. @default '1m' */
-  startsWithin?: string
-  /** How long the program may take to exit after SIGTERM, before it is killed. It needs peers of release 0.6.0. @default '30s' */
-  stopsWithin?: string
-  /** Whether a version starts while the old one serves, so that no request waits. It needs peers of release 0.6.0, and no `data`. */
-  overlap?: boolean
-  /**
-   * Background processes by name. They run only while the version is committed, on every peer of the program or on those with the
-   * `label`, like 'clock=here'. They need peers of release 0.6.0.
-   */
-  workers?: Record<string, { command: string[]; label?: string | undefined }>
-  /**
-   * Maps prefixes of request paths to shipped directories, like `{ '/static/': 'staticfiles' }`. If the program responds with 404
-   * below a prefix, the peer sends the file of the running, the next or the previous version. It needs peers of release 0.6.0.
-   */
-  assets?: Record<string, string>
-  /** The paths in those directories that were symlinks when the version was packed. The peer sends nothing at or below them. */
-  assetSymlinks?: string[]
-}
 
 const dataPathSchema = z
   .string()
@@ -126,33 +77,152 @@ export const runsWorker = (
   { label }: { label?: string | undefined }
 ): boolean => label === undefined || Object.entries(labels).some((one) => one.join('=') === label)
 
-export const applicationSchema = z
-  .strictObject({
-    data: z.array(dataPathSchema).max(MAX_PATHS),
-    scratch: z.array(scratchPatternSchema).max(MAX_PATHS).default([]),
-    caches: z.array(scratchPatternSchema).max(MAX_PATHS).optional(),
-    variables: z
-      .record(
-        variableNameSchema,
-        z
-          .string()
-          .max(4000)
-          .regex(/^[^\0]*$/)
-      )
+const variableValueSchema = z
+  .string()
+  .max(4000)
+  .regex(/^[^\0]*$/)
+
+interface KeyDeclaration {
+  /** Validates the value. Its `describe` is the help that editors show for a service file, unless that file has a form of its own. */
+  schema: z.ZodType
+  /**
+   * What a peer must have to run a version that sets the key, and the first release of upstart-peer that has it. Only the keys of
+   * release 0.5.0 have no feature. A key with a feature is optional and has no default, and `false` does not set it.
+   */
+  feature?: { name: string; since: string }
+  /** Whether `deploy` computes the value for another key, so that a service file cannot set it. */
+  isComputed?: true
+}
+
+const ASSETS = { name: 'assets', since: '0.6.0' } as const
+const TIME_LIMITS = { name: 'time-limits', since: '0.6.0' } as const
+
+/** Bundles list the keys and their features in this order, so a new key goes at the end. */
+const APPLICATION_KEYS = {
+  /**
+   * The files and directories that every version keeps, relative to the program's `directory`. A SQLite database includes its
+   * companion files. An entry that ends with "/" is a directory, and is created if it is missing. For any other entry, only the
+   * parent directory is created.
+   */
+  data: { schema: z.array(dataPathSchema).max(MAX_PATHS) },
+  /** Patterns, as in .gitignore, for the files that a version may drop. They are added to `DEFAULT_SCRATCH`. */
+  scratch: { schema: z.array(scratchPatternSchema).max(MAX_PATHS).default([]) },
+  /** Environment variables for all commands of the program. The host's secrets take precedence. */
+  variables: {
+    schema: z
+      .record(variableNameSchema, variableValueSchema)
       .refine((variables) => Object.keys(variables).length <= MAX_VARIABLES, `at most ${MAX_VARIABLES} variables`)
-      .default({}),
-    migrate: commandSchema.optional(),
-    skipNoopMigrate: z.boolean().optional(),
-    revert: commandSchema.optional(),
-    migrateOnce: commandSchema.optional(),
-    strict: z.boolean().default(false),
-    overlap: z.boolean().optional(),
-    assets: assetsSchemaOf(assetDirectorySchema).optional(),
-    assetSymlinks: z.array(z.string()).max(MAX_ASSET_SYMLINKS).optional(),
-    startsWithin: timeLimitSchema('1d').optional(),
-    stopsWithin: timeLimitSchema('1h').optional(),
-    workers: byWorkerSchema(z.strictObject(workerFields)).optional()
-  })
+      .default({})
+      .describe('Environment variables for all commands on the hosts. Every peer can read them.')
+  },
+  /** Converts the data in place, in the new code, before each version first starts. Only a rehearsal limits its time. */
+  migrate: { schema: commandSchema.optional() },
+  /**
+   * Reverses `migrate` before a rollback, on the peers where `migrate` has changed the data. It runs in the newer code, and
+   * `UPSTART_PREVIOUS_CODE` names a directory that contains the older code.
+   */
+  revert: { schema: commandSchema.optional() },
+  /** Whether every difference that a rehearsal finds halts the roll-out. The default is false. */
+  strict: { schema: z.boolean().default(false).describe('Whether every changed response halts the roll-out.') },
+  /** Whether a version starts while the old one serves, so that no request waits. It needs peers of release 0.6.0, and no `data`. */
+  overlap: {
+    schema: z
+      .boolean()
+      .optional()
+      .describe(
+        'Whether a release starts while the old version serves, so that no request waits. It excludes `data` and `port`.'
+      ),
+    feature: { name: 'overlap', since: '0.6.0' }
+  },
+  /**
+   * Maps prefixes of request paths to shipped directories, like `{ '/static/': 'staticfiles' }`. If the program responds with 404
+   * below a prefix, the peer sends the file of the running, the next or the previous version. It needs peers of release 0.6.0.
+   */
+  assets: { schema: assetsSchemaOf(assetDirectorySchema).optional(), feature: ASSETS },
+  /** The paths in those directories that were symlinks when the version was packed. The peer sends nothing at or below them. */
+  assetSymlinks: { schema: z.array(z.string()).max(MAX_ASSET_SYMLINKS).optional(), feature: ASSETS, isComputed: true },
+  /** How long the program may take to become healthy, like '5m'. It needs peers of release 0.6.0. The default is '1m'. */
+  startsWithin: {
+    schema: timeLimitSchema('1d')
+      .optional()
+      .describe('How long the service may take to become healthy. The default is 1m.'),
+    feature: TIME_LIMITS
+  },
+  /** How long the program may take to exit after SIGTERM. It needs peers of release 0.6.0. The default is '30s'. */
+  stopsWithin: {
+    schema: timeLimitSchema('1h')
+      .optional()
+      .describe('How long the service may take to exit after SIGTERM. The default is 30s.'),
+    feature: TIME_LIMITS
+  },
+  /**
+   * Background processes by name. They run only while the version is committed, on every peer of the program or on those with the
+   * `label`, like 'clock=here'. They need peers of release 0.6.0.
+   */
+  workers: {
+    schema: byWorkerSchema(z.strictObject(workerFields)).optional(),
+    feature: { name: 'workers', since: '0.6.0' }
+  },
+  /** Migrates a database that all hosts share, on the host that the schedule names. Only `deploy` of a service file sets it (SPEC L40). */
+  migrateOnce: { schema: commandSchema.optional(), feature: { name: 'migrate-once', since: '0.6.0' } },
+  /** Patterns for the scratch files that a version takes over, because they check their own inputs. It needs peers of release 0.6.0. */
+  caches: {
+    schema: z.array(scratchPatternSchema).max(MAX_PATHS).optional(),
+    feature: { name: 'caches', since: '0.6.0' }
+  },
+  /**
+   * Whether `migrate` is left out if it does nothing on a copy of the data. That is sound only if the command records in the data
+   * what it has applied. It needs peers of release 0.6.0.
+   */
+  skipNoopMigrate: {
+    schema: z
+      .boolean()
+      .optional()
+      .describe(
+        'Whether `migrate` is left out if it does nothing on a copy. The command must record in `data` what it has applied.'
+      ),
+    feature: { name: 'skip-noop-migrate', since: '0.6.0' }
+  }
+} as const satisfies Record<string, KeyDeclaration>
+
+type Declarations = typeof APPLICATION_KEYS
+type Key = keyof Declarations
+type KeyWith<Part> = { [One in Key]: Declarations[One] extends Part ? One : never }[Key]
+type SettableKey = Exclude<Key, KeyWith<{ isComputed: true }>>
+export type FeatureKey = Extract<SettableKey, KeyWith<{ feature: object }>>
+type CompiledKey = Exclude<SettableKey, FeatureKey>
+type Shape = { -readonly [One in keyof Declarations]: Declarations[One]['schema'] }
+
+const declarations: Record<Key, KeyDeclaration> = APPLICATION_KEYS
+const hasFeature = (key: Key): boolean => declarations[key].feature !== undefined
+
+const ALL_KEYS = Object.keys(APPLICATION_KEYS) as Key[]
+/** The keys that a service file can set. */
+export const SETTABLE_KEYS = ALL_KEYS.filter((key): key is SettableKey => declarations[key].isComputed !== true)
+export const FEATURE_KEYS = SETTABLE_KEYS.filter((key): key is FeatureKey => hasFeature(key))
+/** The keys that are also compiled into the modules of a bundle. Release 0.5.0 reads those strictly, and knows no others. */
+export const COMPILED_KEYS = SETTABLE_KEYS.filter((key): key is CompiledKey => !hasFeature(key))
+
+export const featureOf = (key: FeatureKey): Declarations[FeatureKey]['feature'] => APPLICATION_KEYS[key].feature
+
+/** Returns the schemas of some keys, by key. */
+export const shapeOf = <Chosen extends Key>(keys: readonly Chosen[]): Pick<Shape, Chosen> =>
+  Object.fromEntries(keys.map((key) => [key, declarations[key].schema])) as Pick<Shape, Chosen>
+
+/** Whether a value sets its key. A switch that is off must not make a version require its feature. */
+export const isSet = (key: Key, value: unknown): boolean => (value === false ? !hasFeature(key) : value !== undefined)
+
+/** Copies those of the given keys that are set, in the order of `keys`. */
+export function pickKeys<Fields extends { [One in Chosen]?: unknown }, Chosen extends Key>(
+  fields: Fields,
+  keys: readonly Chosen[]
+): Pick<Fields, Chosen> {
+  const set = keys.filter((key) => isSet(key, fields[key]))
+  return Object.fromEntries(set.map((key) => [key, fields[key]])) as Pick<Fields, Chosen>
+}
+
+export const applicationSchema = z
+  .strictObject(shapeOf(ALL_KEYS) as Shape)
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, '"revert" needs "migrate"')
   .refine(
     ({ migrate, skipNoopMigrate }) => migrate !== undefined || skipNoopMigrate !== true,
@@ -164,3 +234,5 @@ export const applicationSchema = z
   )
 
 export type Application = z.infer<typeof applicationSchema>
+/** An application as its author writes it, where only `data` is required. */
+export type ApplicationFields = Pick<Application, 'data'> & Partial<Application>

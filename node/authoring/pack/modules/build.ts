@@ -191,6 +191,8 @@ export async function buildModules(
 export interface Built {
   /** The contents of each file, by its path in the bundle. */
   modules: Map<string, Uint8Array>
+  /** The programs as their wrapper modules have them, by the name of that module. */
+  programs: PackedPrograms['programs']
   /** The paths of the program archives. No module imports them, and they may be large. */
   archives: ReadonlySet<string>
   /** The size of each file and where its bytes come from, largest file first. */
@@ -255,6 +257,7 @@ export async function buildFiles(
   }
   return {
     modules: contents,
+    programs: shipped.programs,
     archives: new Set(shipped.packages.keys()),
     files: files.sort(largestFirst),
     keys,

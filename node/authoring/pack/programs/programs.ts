@@ -9,8 +9,11 @@ import { basename, join, relative } from 'node:path'
 import { hasCode } from '../../../../src/error-codes.ts'
 import { Refusal, UsageRefusal } from '../../../../src/errors.ts'
 import { pathSchema } from '../../../../src/names.ts'
-import type { Application } from '../../../../src/upgrade/application/application.ts'
-import { describeApplication } from '../../../../src/upgrade/application/application-description.ts'
+import {
+  type ApplicationProgram,
+  compiledCopyOf,
+  listFeatures
+} from '../../../../src/upgrade/application/application-description.ts'
 import { archiveOf, decodeModule } from '../../../../src/upgrade/module-names.ts'
 import { filesOf, type Program } from '../../../../src/upgrade/program.ts'
 import { MAX_FILES } from '../../../bundles/archive.ts'
@@ -289,28 +292,29 @@ function programCall(role: 'object' | 'transform', program: object, packed: Pack
   return { imports, made: `${role}Of(${values.join(', ')})` }
 }
 
-function applicationCall(program: { application: Application }, packed: PackedFiles): WrapperCall {
-  const { compiled, written } = describeApplication(program.application)
+/** Returns what both the wrapper module and the description say about a program, or undefined if it is not an application. */
+export function findApplication(shipped: PackedProgram | undefined): ApplicationProgram | undefined {
+  if (shipped?.role !== 'object' || shipped.application === undefined) return undefined
+  const { role: _, packed: __, ...program } = shipped
+  return { ...program, application: shipped.application }
+}
+
+function applicationCall(program: ApplicationProgram, packed: PackedFiles): WrapperCall {
   // An application's packages are installed like any other files, because `migrate` and `revert` need them too.
   const files = JSON.stringify({ ...packed, trees: [] })
-  const values = [
-    JSON.stringify({ ...program, application: compiled }),
-    BUNDLE,
-    files,
-    JSON.stringify(written.requires)
-  ]
+  const requires = JSON.stringify(listFeatures(program.application))
+  const values = [JSON.stringify(compiledCopyOf(program)), BUNDLE, files, requires]
   const imports = ["import { applicationOf } from 'upstart-peer/application'\n"]
   return { imports, made: `applicationOf(${values.join(', ')})` }
 }
 
 /** Returns the source of a program's wrapper module. @param module the name of the wrapper module */
-export function generateWrapper({ role, packed, ...program }: PackedProgram, module: string): string {
+export function generateWrapper(shipped: PackedProgram, module: string): string {
+  const { role, packed, ...program } = shipped
   if (role === 'server') return serverText({ ...program, packed })
   if (role === 'unit') return unitText({ recipe: program, packed })
-  const { imports, made } =
-    'application' in program && program.application !== undefined
-      ? applicationCall({ ...program, application: program.application }, packed!)
-      : programCall(role, program, packed)
+  const application = findApplication(shipped)
+  const { imports, made } = application ? applicationCall(application, packed!) : programCall(role, program, packed)
   const release = decodeModule(module).repeats
   if (release === undefined) return `${imports.join('')}export default ${made}\n`
   imports.push("import { sharedService } from 'upstart-peer/http/shared'\n")

@@ -117,7 +117,7 @@ export class Site {
   }
 
   #createTransform(code: () => never, { program }: Version, to: number, newDirectory: string): Transform {
-    const application = withDefaults(describeApplication(program.application).written)
+    const application = withDefaults(describeApplication(program))
     const facts = { release: this.#held, isRevertNeedless: this.isRevertNeedless, application }
     const versions = { from: to - 1, to, skipped: [], carried: [], futures: [], ...facts }
     const plan = { ...versions, object: 'App', peer: 'peer', group: null, module: '', oldDirectory: this.#attempt }
