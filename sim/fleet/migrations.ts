@@ -5,7 +5,7 @@
  */
 import type { Effect } from '../../src/overlay/protocol/events.ts'
 import type { RunOutcome } from '../../src/overlay/protocol/run-facts.ts'
-import { isUnbegun, type Run, type RunLedger } from '../../src/overlay/rollout/runs/run-ledger.ts'
+import { isUnbegun, type Run, type RunLedger } from '../../src/overlay/rollout/applications/run-ledger.ts'
 import type { Generator } from '../../src/prng.ts'
 import type { RunHost } from '../../src/schedule/schedule.ts'
 import { DIRECTIVE_KINDS, type DirectiveBody } from '../../src/statements/statement.ts'

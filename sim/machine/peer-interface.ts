@@ -9,7 +9,7 @@ import type { AnnexFields } from '../../src/overlay/protocol/annex.ts'
 import type { Authority, Effect, Event, Topic } from '../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { ObjectRecord, PeerRecord } from '../../src/overlay/protocol/record.ts'
-import type { RunLedger } from '../../src/overlay/rollout/runs/run-ledger.ts'
+import type { RunLedger } from '../../src/overlay/rollout/applications/run-ledger.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 
 export interface SimulatedPeer {

@@ -4,8 +4,8 @@ import { countsOf } from './gossip/census-line.ts'
 import type { RecordContent } from './gossip/self-record.ts'
 import type { ObjectRecord } from './protocol/record.ts'
 import { paceStageOf } from './protocol/version-status.ts'
+import type { HostedObject } from './rollout/objects/hosted-object.ts'
 import { withWaits } from './rollout/objects/object-record.ts'
-import type { HostedObject } from './rollout/objects/object-upgrade.ts'
 
 /** Immediately pushes a change to the group members if they act on it. Other changes are sent in the next round, which may start early. */
 export function announce(peer: Components, now: number): void {

@@ -13,7 +13,7 @@ import { PeerContext } from './protocol/peer-context.ts'
 import type { PeerInit } from './protocol/peer-defaults.ts'
 import { endedObjects } from './protocol/snapshot.ts'
 import { HostedObjects } from './rollout/hosted-objects.ts'
-import type { HostedObject } from './rollout/objects/object-upgrade.ts'
+import type { HostedObject } from './rollout/objects/hosted-object.ts'
 import { ObjectHost } from './rollout/rollout-components.ts'
 
 export class Components {

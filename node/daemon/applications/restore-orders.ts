@@ -1,7 +1,7 @@
 /** Tells the daemon which kept states the operator has ordered this peer to restore (SPEC L31). */
 import { basename } from 'node:path'
 import type { Peer } from '../../../src/overlay/peer.ts'
-import { chooseData, type DataChoice, UNCOVERED } from '../../../src/overlay/rollout/objects/restores.ts'
+import { chooseData, type DataChoice, UNCOVERED } from '../../../src/overlay/rollout/applications/restores.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
 import type { PreviousState } from '../objects/previous-states.ts'
 

@@ -3,7 +3,7 @@
 import type { Peer } from '../../../src/overlay/peer.ts'
 import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import type { RunState } from '../../../src/overlay/protocol/run-facts.ts'
-import type { Run } from '../../../src/overlay/rollout/runs/run-ledger.ts'
+import type { Run } from '../../../src/overlay/rollout/applications/run-ledger.ts'
 import type { Entry } from '../../../src/upgrade/manifest.ts'
 import { listOpen } from '../rollout/upgrade-end.ts'
 import { isGone } from '../status/peer-status.ts'

@@ -3,7 +3,7 @@ import type { Logger } from 'pino'
 import type { Peer } from '../../../../src/overlay/peer.ts'
 import type { WorkerKill, WorkerReport } from '../../../../src/overlay/protocol/annex-reports.ts'
 import type { Event } from '../../../../src/overlay/protocol/events.ts'
-import { findCrashingWorkers } from '../../../../src/overlay/rollout/objects/worker-crashes.ts'
+import { findCrashingWorkers } from '../../../../src/overlay/rollout/applications/worker-crashes.ts'
 import type { WorkerReports } from './workers.ts'
 
 /** Reports are posted at once, so that they spread no later than the version that they belong to. */

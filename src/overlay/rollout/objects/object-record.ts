@@ -6,8 +6,8 @@ import { type ObjectState, targetOf } from '../../protocol/lifecycle.ts'
 import { MAX_AWAITED, type ObjectRecord } from '../../protocol/record.ts'
 import { CRASHES_FOR_KILL } from '../../protocol/recorded-kill.ts'
 import type { AwaitedMembers } from '../../protocol/turn.ts'
+import { awaitsEarlierWorkers, findCrashingWorkers } from '../applications/worker-crashes.ts'
 import type { ObjectTraffic } from '../traffic/own-traffic.ts'
-import { awaitsEarlierWorkers, findCrashingWorkers } from './worker-crashes.ts'
 
 /** Most records share these arrays, so they must never be modified. */
 const NO_FAILURES: ObjectRecord['failed'] = []

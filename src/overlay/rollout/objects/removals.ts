@@ -10,7 +10,7 @@ import { changedFields } from '../../protocol/annex.ts'
 import type { Done } from '../../protocol/events.ts'
 import { ENDED } from '../../protocol/snapshot.ts'
 import type { ObjectHost } from '../rollout-components.ts'
-import type { HostedObject } from './object-upgrade.ts'
+import type { HostedObject } from './hosted-object.ts'
 
 const RETRY_MS = 30_000
 /** How long the peer goes on managing a unit that does not get back into service. */

@@ -19,7 +19,7 @@ import { type AbortScope, doesAbortReach } from '../../../upgrade/replacement.ts
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { isAllRemoved } from '../../bundles/needed-bundles.ts'
 import type { Failure, ObjectState } from '../../protocol/lifecycle.ts'
-import type { RunLedger } from '../runs/run-ledger.ts'
+import type { RunLedger } from '../applications/run-ledger.ts'
 import { findOtherPlace } from '../scheduling/placement.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
 

@@ -17,7 +17,7 @@ import {
   type RestartResult,
   type Turn
 } from '../../protocol/turn.ts'
-import type { HostedObject } from '../objects/object-upgrade.ts'
+import type { HostedObject } from '../objects/hosted-object.ts'
 import type { ObjectHost } from '../rollout-components.ts'
 import { describeDone } from '../servers/done-members.ts'
 import { type Claim, conditionOf, hookOf, needsRepair, type Work } from './outage-work.ts'

@@ -35,7 +35,7 @@ import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { ObjectRecord } from '../../protocol/record.ts'
 import { entriesUnder, TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
 import type { Baseline, TrafficReport } from '../../protocol/traffic-report.ts'
-import type { RunLedger } from '../runs/run-ledger.ts'
+import type { RunLedger } from '../applications/run-ledger.ts'
 import { addResponses, describeJump } from './client-errors.ts'
 import {
   addOldCodeWindow,

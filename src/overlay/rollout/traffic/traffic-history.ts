@@ -19,8 +19,8 @@ import {
 } from '../../../schedule/traffic-comparison.ts'
 import { addSamples, type CallSample, countTail, figuresOf, NO_CALLS, scaleSample } from '../../protocol/call-sample.ts'
 import type { Baseline } from '../../protocol/traffic-report.ts'
+import { type OldCodeWatch, watchOldCode } from '../applications/old-code.ts'
 import { type ClientErrors, usualClientErrors } from './client-errors.ts'
-import { type OldCodeWatch, watchOldCode } from './old-code.ts'
 
 const MINUTE_MS = 60_000
 /** New calls are kept separate until there are this many, so that earlier calls do not dilute a change. */

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { ASSETS_PATIENCE_MS } from '../../../../../src/overlay/rollout/scheduling/asset-wait.ts'
+import { ASSETS_PATIENCE_MS } from '../../../../../src/overlay/rollout/applications/asset-wait.ts'
 import { type HOSTS, ServiceHosts } from '../service-hosts.ts'
 
 describe('S56: the wait for the assets of other hosts', () => {

@@ -7,9 +7,9 @@ import { decodeVersion } from '../../../upgrade/module-names.ts'
 import { listNeeds } from '../../../upgrade/permissions.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { commit, enter } from '../../protocol/lifecycle.ts'
+import { pastOf } from '../objects/current-object.ts'
+import type { FutureSosOwner } from '../objects/future-sos.ts'
 import { type ObjectTraffic, storedBaseline } from '../traffic/own-traffic.ts'
-import { pastOf } from './current-object.ts'
-import type { FutureSosOwner } from './future-sos.ts'
 
 interface Owner extends FutureSosOwner {
   readonly server: object | undefined

@@ -6,7 +6,7 @@ import { decodeVersion } from '../../../upgrade/module-names.ts'
 import type { AnnexFields } from '../../protocol/annex.ts'
 import type { EventOf } from '../../protocol/events.ts'
 import type { ObjectState } from '../../protocol/lifecycle.ts'
-import type { FutureSosOwner } from './future-sos.ts'
+import type { FutureSosOwner } from '../objects/future-sos.ts'
 
 /** The crashes of an earlier version must not halt its correction, so they end with the commit. */
 export function findCrashingWorkers({ crashingWorkers, current }: ObjectState): ObjectState['crashingWorkers'] {

@@ -4,7 +4,7 @@
  * until it has completed (L20).
  */
 import { MOST_INTERRUPTIONS, type ObjectState } from '../../protocol/lifecycle.ts'
-import type { FutureSosOwner } from './future-sos.ts'
+import type { FutureSosOwner } from '../objects/future-sos.ts'
 
 interface Versions {
   attempt: number
