@@ -34,7 +34,7 @@ export function announce(peer: Components, now: number): void {
 /** Independent hosts take turns with their neighbours (SPEC S55). */
 function hasNewPaceStage({ context, gossip, objects }: Components, present: RecordContent): boolean {
   return objects.all.some(({ decision, state: { object } }) => {
-    if (decision.pace === undefined) return false
+    if (!decision.isPaced) return false
     return paceStageOf(present.objects[object]) !== paceStageOf(gossip.view.get(context.self)?.objects[object])
   })
 }

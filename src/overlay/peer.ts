@@ -40,7 +40,7 @@ import { entriesUnder, hostedStates, keptBytes, keptObjects } from './protocol/s
 import type { LocalTurnState, OrderMark } from './protocol/turn.ts'
 import { type ComponentName, Reconciler } from './reconcile.ts'
 import type { RunLedger } from './rollout/applications/run-ledger.ts'
-import { recordWorkerCrashes } from './rollout/applications/worker-crashes.ts'
+import { withWorkerCrashes } from './rollout/applications/worker-crashes.ts'
 import { type Resolved, resolveClass } from './rollout/hosted-objects.ts'
 import type { Adoption } from './rollout/objects/adoptions.ts'
 import type { HostedObject } from './rollout/objects/hosted-object.ts'
@@ -406,10 +406,12 @@ export class Peer {
         return object?.onDied(event, this.now)
       case 'repaired':
         return object?.onRepaired(this.now)
-      case 'workers':
-        return object && recordWorkerCrashes(object, event)
+      case 'workers': {
+        const changed = object && withWorkerCrashes(object.state, event, this.#host)
+        return changed && object.persistState(changed)
+      }
       case 'copy-lost':
-        return object?.onCopyLost(event)
+        return object?.upgrade?.onCopyLost(event.attempt)
       case 'data-use':
         return object?.decision.onDataUse(event.reason)
       case 'quarantined':

@@ -24,25 +24,25 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
     "this.#context.outbox.persist('peer', { format: SNAPSHOT_FORMAT, incarnation: this.#incarnation, notedAfter })",
     ''
   ],
-  ['the TF starts while the object serves', 'this.#drain()\n      return', 'this.#transform()\n      return'],
+  ['the TF starts while the object serves', 'if (wasServing) this.#drain()', 'if (wasServing) this.#beginTransform()'],
   [
     'a batch writes only what its last step persists',
     'persists.length > 1 ? merged(persists) : persists[0]',
     'persists.at(-1)'
   ],
-  ['an attempt is used twice', '?? this.state.attempts + 1', '?? this.state.attempts'],
-  ['a step that failed is taken for done', 'if (event.ok) go()', 'if (event.ok !== undefined) go()'],
+  ['an attempt is used twice', 'this.attempt = object.state.attempts + 1', 'this.attempt = object.state.attempts'],
+  ['a step that failed is taken for done', 'if (event.ok) awaited.', 'if (event.ok !== undefined) awaited.'],
   [
     'an upgrade goes on after its abort',
-    'if (reason !== undefined) this.#rollBack(reason)',
-    'if (reason === null) this.#rollBack(reason)'
+    'if (abort !== undefined) this.rollBack(abort)',
+    'if (abort === null) this.rollBack(abort)'
   ],
   [
     'the TF does not get the state of the future SOs',
     'version: current.version, future: futures }',
     'version: current.version, future: [] }'
   ],
-  ['future SOs do not go on above the new object', 'filter((one) => one > version)', 'filter(() => false)'],
+  ['future SOs do not go on above the new object', 'filter((one) => one > id.version)', 'filter(() => false)'],
   [
     'a record claims a version that is not served',
     'this.futureSos.highest(version)',
@@ -106,8 +106,8 @@ const SERVER_DEFECTS: typeof DEFECTS = [
   ],
   [
     'a failed attempt of a server deletes the data that is in place',
-    'attempt, ...this.#adopted })',
-    'attempt: this.#inPlace.inPlace ?? attempt, ...this.#adopted })'
+    'attempt, ...host.adopted.flagOf(state) })',
+    'attempt: this.#owner.server?.inPlace?.inPlace ?? attempt })'
   ],
   ['a server finishes before all members have agreed', 'this.#hasAgreed(one, isReplaced) ?', 'one.isConnected ?'],
   ['a server is downgraded after all members ran it', 'return runs < undone ||', 'return runs <= undone ||'],

@@ -154,6 +154,12 @@ export function enter(state: ObjectState, phase: Phase): ObjectState {
 
 export const targetOf = (phase: Phase): number => ('target' in phase ? phase.target : 0)
 
+/** Returns the attempt in progress. A phase without one throws, because asking for it can only be a bug. */
+export function attemptOf({ object, phase }: ObjectState): { target: number; entry: string; attempt: number } {
+  if (!('attempt' in phase)) throw new Error(`${object} has no attempt in the phase ${phase.name}`)
+  return { target: phase.target, entry: phase.entry, attempt: phase.attempt }
+}
+
 /**
  * Commits the upgrade, which takes a single durable write (L2).
  * @param inPlace the attempt whose directory already holds the state (X3, L27, Y38). By default, `transforming` has built that state.

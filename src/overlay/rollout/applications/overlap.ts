@@ -1,27 +1,65 @@
+/** The way to switch an application without a pause: the new version starts while the old one serves (SPEC Y38). */
+import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import type { Done } from '../../protocol/events.ts'
+import { MOST_INTERRUPTIONS } from '../../protocol/lifecycle.ts'
+import type { CurrentObject } from '../objects/current-object.ts'
+import type { FutureSos, FutureSosOwner } from '../objects/future-sos.ts'
+import type { Attempt, Switch } from '../switching/switch.ts'
+
+interface OverlappingObject extends Pick<FutureSosOwner, 'updateState'> {
+  readonly current: Pick<CurrentObject, 'handOver'>
+  readonly futureSos: Pick<FutureSos, 'loaded'>
+}
+
 /**
- * Starts the next version of an application while the old one serves (SPEC Y38). This happens in the phase `warming`, which a peer
- * resumes without counting the crash. Two versions may exhaust the memory of the host, though, so this step counts as interrupted
- * until it has completed (L20).
+ * Proves the new version next to the old one, asks again whether it may take over, and commits.
+ *
+ * All of this happens in the phase `warming`, which a peer resumes without counting the crash. Two versions may exhaust the memory
+ * of the host, though, so the proof counts as interrupted until it has completed (L20).
  */
-import { MOST_INTERRUPTIONS, type ObjectState } from '../../protocol/lifecycle.ts'
-import type { FutureSosOwner } from '../objects/future-sos.ts'
+export class OverlapSwitch implements Switch {
+  warmingSince: number | undefined
+  readonly #attempt: Attempt
+  readonly #object: OverlappingObject
+  readonly #past: readonly number[]
 
-interface Versions {
-  attempt: number
-  version: number
-  past: readonly number[]
-  future: number[]
+  /** @param past the past versions that the new process has loaded */
+  constructor(attempt: Attempt, object: OverlappingObject, past: readonly number[]) {
+    this.#attempt = attempt
+    this.#object = object
+    this.#past = past
+  }
+
+  begin(_target: LineageVersion, now: number): void {
+    const attempt = this.#attempt
+    attempt.consumeCopy()
+    const { state, id } = attempt
+    if (state.interruptions >= MOST_INTERRUPTIONS)
+      return attempt.fail(
+        `this node's daemon was stopped ${MOST_INTERRUPTIONS} times while the version started next to the old one`
+      )
+    this.#object.updateState({ ...state, interruptions: state.interruptions + 1 }, true)
+    this.warmingSince = now
+    const onDone = (event: Done, at: number): void => this.#onProved(event, at)
+    attempt.run(
+      { command: 'overlap', ...id, past: this.#past, future: this.#object.futureSos.loaded() },
+      onDone,
+      onDone
+    )
+  }
+
+  #onProved(event: Done, now: number): void {
+    const attempt = this.#attempt
+    // The next transition makes this durable.
+    this.#object.updateState({ ...attempt.state, interruptions: attempt.state.interruptions - 1 }, false)
+    if (!event.ok) return attempt.onFailure(event, now)
+    const target = attempt.confirmTarget(now)
+    const claim = target && attempt.claim(target, now)
+    if (claim === undefined || !attempt.isAdmitted(claim, now)) return attempt.waitAgain()
+    attempt.beginOutage({ start: () => this.#takeOver() }, claim, now)
+  }
+
+  #takeOver(): void {
+    this.#attempt.commit(this.#attempt.id.attempt, this.#object.current.handOver())
+  }
 }
-
-/** Returns why the version fails instead, or undefined if the step has begun. */
-export function beginOverlap(owner: FutureSosOwner, versions: Versions): string | undefined {
-  const { state } = owner
-  if (state.interruptions >= MOST_INTERRUPTIONS)
-    return `this node's daemon was stopped ${MOST_INTERRUPTIONS} times while the version started next to the old one`
-  owner.persistState({ ...state, interruptions: state.interruptions + 1 })
-  owner.run({ command: 'overlap', object: state.object, ...versions })
-  return undefined
-}
-
-/** The next transition makes the result durable. */
-export const afterOverlap = (state: ObjectState): ObjectState => ({ ...state, interruptions: state.interruptions - 1 })

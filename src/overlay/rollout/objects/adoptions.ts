@@ -86,8 +86,14 @@ export class AdoptedClasses {
     return `waits for the data of the service that runs on this host: upstart adopt ${object}${failure}`
   }
 
-  /** Records that an installation failed before its commit. The service keeps its data. */
-  onFailed(object: string, failure: string): void {
+  /** Returns the field that tells the host that an attempt of this object holds the data of a service. */
+  flagOf({ object, current }: ObjectState): { adopted?: true } {
+    return current === null && this.#adoptions.has(object) ? { adopted: true } : {}
+  }
+
+  /** Records that an attempt has ended before its commit. If it was the first installation, the service keeps its data. */
+  onFailed({ object, current }: ObjectState, failure: string): void {
+    if (current !== null) return
     if (!['prepared', 'given'].includes(this.#adoptions.get(object)?.step ?? '')) return
     this.#set(object, { step: 'awaited', failure: failure.slice(0, 200) })
   }

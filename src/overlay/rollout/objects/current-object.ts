@@ -3,8 +3,10 @@
  * replaces it without a stop, and removes retired past simulation objects (SOs) from it.
  */
 import type { StatementSet } from '../../../statements/statement-set.ts'
-import type { Schema } from '../../../upgrade/version-schema.ts'
-import type { Done, EventOf } from '../../protocol/events.ts'
+import { decodeVersion } from '../../../upgrade/module-names.ts'
+import { listNeeds } from '../../../upgrade/permissions.ts'
+import type { LineageVersion, Schema } from '../../../upgrade/version-schema.ts'
+import type { Done, EventOf, HostCommand } from '../../protocol/events.ts'
 import type { ServerReadiness } from '../servers/server-readiness.ts'
 import type { FutureSos, FutureSosOwner } from './future-sos.ts'
 import { RestartBackoff } from './restart-backoff.ts'
@@ -35,6 +37,10 @@ interface Owner extends FutureSosOwner {
   readonly server: { readonly readiness: ServerReadiness | undefined } | undefined
 }
 
+/**
+ * The process of an object's committed version. Its state says whether that process serves, and which command is changing it. Only one
+ * command changes it at a time, and a process that has failed is always started again unless the owner has stopped it.
+ */
 export class CurrentObject {
   readonly #owner: Owner
   readonly #futures: FutureSos
@@ -46,6 +52,8 @@ export class CurrentObject {
   #overlaps = false
   /** The attempt whose process has most recently been replaced while it served. */
   #replaced: number | undefined
+  /** The entry of a rollback that needs a restart, because its trial in the running process has failed. */
+  #restartsFor: string | undefined
 
   constructor(owner: Owner, futures: FutureSos) {
     this.#owner = owner
@@ -61,12 +69,9 @@ export class CurrentObject {
   get isRetiring(): boolean {
     return this.#state.name === 'retiring'
   }
-  get isReplacing(): boolean {
-    return this.#state.name === 'replacing'
-  }
   /** Whether a command relies on the present simulation objects of the serving process. */
   get isChanging(): boolean {
-    return this.isRetiring || this.isReplacing
+    return this.isRetiring || this.#state.name === 'replacing'
   }
   get canOverlap(): boolean {
     return this.#overlaps && this.#state.name === 'serving'
@@ -85,6 +90,42 @@ export class CurrentObject {
   get #isReady(): boolean {
     const readiness = this.#owner.server?.readiness
     return readiness === undefined || readiness.last?.ready === true
+  }
+
+  /**
+   * Returns the work on this object that has to end before it may stop, or undefined if there is none.
+   * @param target the version that the object would stop for, or 0 for a restart
+   */
+  findStopObstacle(target: number): string | undefined {
+    const { state, host } = this.#owner
+    const { name } = this.#state
+    if (name === 'starting' || name === 'replacing') return 'the current object is starting'
+    if (state.current === null && host.directives?.isBehind === true)
+      return 'it first fetches the directives that other peers hold'
+    if (this.#futures.obstacle !== undefined) return this.#futures.obstacle
+    if (name === 'retiring') return 'adapters for retired versions are being removed'
+    const stale = this.#futures.stale(target)
+    if (stale === 0) return undefined
+    return `the adapter for version ${stale} missed calls; "upstart retry --discard-future" restarts the adapter without its state`
+  }
+
+  /** Whether the version is a rollback to the code that the process is running, so that a new number is all that it needs (L27). */
+  canRenumber({ upgrade, entry }: LineageVersion): boolean {
+    const { state, host, server } = this.#owner
+    const { object, current, futures } = state
+    if (current === null || entry.manifest.replaces === undefined) return false
+    if (decodeVersion(upgrade).repeats !== current.version || this.#restartsFor === entry.hash) return false
+    if (this.service !== 'serving' || server !== undefined) return false
+    const { schema } = host.log
+    const running = schema.at(object, current.version)
+    // A version that reintroduces a replaced one names it in the same way, but has code of its own.
+    if (running?.entry.hash !== current.entry || schema.replaced.has(current.entry)) return false
+    // What a future adapter has stored needs a migration, and the sandbox of a running process cannot change.
+    return futures.length === 0 && listNeeds(running.upgrade.needs).join() === listNeeds(upgrade.needs).join()
+  }
+
+  refuseRenumbering(entry: string): void {
+    this.#restartsFor = entry
   }
 
   /** Restarts the object if that is due. Returns the time at which it will count as stable. */
@@ -112,6 +153,12 @@ export class CurrentObject {
   stop(): void {
     this.#abandonReplacement()
     this.#state = this.#owner.state.current === null ? NONE : STOPPED
+  }
+
+  /** Returns the command that lets the running calls finish, and then ends the process. */
+  drainCommand(more?: { restarts: true }): HostCommand {
+    const { state, host } = this.#owner
+    return { command: 'drain', object: state.object, boundMs: host.context.limits.drainMs, ...more }
   }
 
   /** Starts a second process in a new attempt. Two processes cannot share a directory, because each has its store open. */

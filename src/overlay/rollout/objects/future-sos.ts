@@ -40,6 +40,8 @@ export class FutureSos {
   reason: string | undefined
   /** The highest version that has been requested by a call or a schedule, and is not served yet. */
   #wanted = 0
+  /** The highest version whose simulation object has caused an attempt of an upgrade to be abandoned. */
+  #yieldedTo = 0
   /** The version whose simulation object is starting, or 0 if there is none. */
   #simulating = 0
   /** The earliest time of the next attempt to start a simulation object. */
@@ -56,11 +58,6 @@ export class FutureSos {
   constructor(owner: FutureSosOwner) {
     this.#owner = owner
     this.#schedule = new FutureSoSchedule(owner)
-  }
-
-  /** The highest version that was requested and is not served yet, or 0 if there is none. */
-  get wanted(): number {
-    return this.#wanted
   }
 
   /** The reason why the object must not stop now, or undefined if it may. */
@@ -107,6 +104,23 @@ export class FutureSos {
 
   want(version: number): void {
     this.#wanted = Math.max(this.#wanted, version)
+  }
+
+  /**
+   * Returns the version whose simulation object a call needs, and which could start if no upgrade were in progress (L8). An upgrade
+   * gives way to each version only once, since the simulation object may fail to start.
+   */
+  findHeldUp(): number | undefined {
+    const { state, host } = this.#owner
+    if (this.#wanted === 0 || state.current === null) return undefined
+    const next = host.log.schema.next(state.object, this.highest(state.current.version))
+    if (next === undefined || next.upgrade.future === null) return undefined
+    if (next.version > this.#wanted || next.version <= this.#yieldedTo) return undefined
+    return host.pieces.isReady(next.entry.manifest.bundle.sha256) ? next.version : undefined
+  }
+
+  onYielded(version: number): void {
+    this.#yieldedTo = version
   }
 
   /** Takes the next step that is possible now. Returns the time of the next run. */

@@ -121,6 +121,14 @@ export function failureOf(knowledge: Knowledge, state: ObjectState, entry: strin
   return failure === undefined || failure.retries < statements.retries(entry, self) ? undefined : failure
 }
 
+/** Returns the number of `retry` statements for the version that an object is upgrading to. */
+export function countRetries(
+  { statements, self }: Pick<Knowledge, 'statements' | 'self'>,
+  { phase }: ObjectState
+): number {
+  return 'entry' in phase ? statements.retries(phase.entry, self) : 0
+}
+
 export function chooseTarget(state: ObjectState, knowledge: ScheduleContext, now: number): Choice {
   if (knowledge.removed.has(state.object)) return { target: undefined, reason: 'it is being removed' }
   if (state.current !== null) return nextTarget(state, state.current, knowledge, now)

@@ -105,6 +105,9 @@ export interface Work {
   cancel(cause: 'withdrawn' | 'leader' | 'failed' | 'overdue', reason: string, object?: string): void
 }
 
+/** Work that needs no hook to agree, and therefore starts as soon as its outage begins. */
+export type ImmediateWork = Pick<Work, 'request' | 'start'>
+
 /** Returns the command that runs a hook of an object's current version. */
 export function hookOf(command: HookCommand['command'], { state }: Pick<OutageObject, 'state'>): HookCommand {
   const { version, attempt } = state.current!

@@ -42,7 +42,16 @@ import {
   type StoredOutage,
   type Trial
 } from './outage-record.ts'
-import { type Claim, conditionOf, hookOf, LASTING_MS, type OutageObject, repairOf, type Work } from './outage-work.ts'
+import {
+  type Claim,
+  conditionOf,
+  hookOf,
+  type ImmediateWork,
+  LASTING_MS,
+  type OutageObject,
+  repairOf,
+  type Work
+} from './outage-work.ts'
 
 /** The delays before a hook runs again after it has responded with "not yet", and after it has failed. */
 export const NOT_YET_MS = 1_000
@@ -227,10 +236,11 @@ export class Outage {
   }
 
   /** Begins work that has been admitted. If an outage is in progress, the work inherits its permit and its objects. */
-  begin(work: Work, claim: Claim, now: number): void {
+  begin(work: Work | ImmediateWork, claim: Claim, now: number): void {
     assert(this.findObstacle(claim, now) === undefined, 'work begins only when nothing is in its way')
     this.#running = undefined
-    if (work.hooks.length === 0 || this.#skipsHooks(claim, now)) return this.#start(work, claim, now)
+    const hasHooks = 'hooks' in work && work.hooks.length > 0
+    if (!hasHooks || this.#skipsHooks(claim, now)) return this.#start(work, claim, now)
     // Work that tries again after neither its hook nor the reversal has succeeded still needs the operator.
     const refused = this.#refused?.id === claim.id && this.#memory?.stall !== undefined ? this.#refused : undefined
     this.#enter({ ...this.#entitle(claim, now), stage: 'handing over' })
@@ -440,7 +450,7 @@ export class Outage {
 
   // ---- working
 
-  #start(work: Pick<Work, 'request' | 'start'>, claim: Claim, now: number): void {
+  #start(work: ImmediateWork, claim: Claim, now: number): void {
     const earlier = this.#entitle(claim, now)
     const { request } = work
     if (earlier.order !== undefined && request?.order !== undefined)

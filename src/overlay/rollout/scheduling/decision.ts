@@ -7,21 +7,14 @@
 import type { ErrorParts } from '../../../errors.ts'
 import { evaluate } from '../../../schedule/conditions.ts'
 import { evaluateConstraints } from '../../../schedule/constraints.ts'
-import { restartSpreadingTimers } from '../../../schedule/spreading-timers.ts'
 import { earlier, type Reason, type Verdict, type Wait } from '../../../schedule/verdict.ts'
-import { hasIndependentHosts, isPaced } from '../../../upgrade/application/independent-hosts.ts'
-import { findRunHost } from '../../../upgrade/application/migrate-once.ts'
-import { findRestore } from '../../../upgrade/application/restore.ts'
 import { isApplicationVersion } from '../../../upgrade/module-names.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { describeDuplicates } from '../../membership/duplicate-election.ts'
 import type { Done } from '../../protocol/events.ts'
 import { type AwaitedMembers, NO_AWAITED_MEMBERS } from '../../protocol/turn.ts'
-import { AssetWait, bringsAssets } from '../applications/asset-wait.ts'
-import { awaitRun } from '../applications/migration-runs.ts'
-import { Pace } from '../applications/pace.ts'
-import { chooseData, UNCOVERED } from '../applications/restores.ts'
+import { ApplicationWaits } from '../applications/application-waits.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
 import { findPause } from '../objects/target.ts'
 import { type Claim, needsRepair, type OutageObject } from '../outages/outage-work.ts'
@@ -31,8 +24,6 @@ import { SoakTimer } from './soak-timer.ts'
 
 /** How long to wait after a failure that is not the version's fault. */
 const TRY_AGAIN_MS = 30_000
-/** The key in the progress that shows that the timers have been restarted after the run of `migrateOnce`. */
-const MIGRATED = 'migrated'
 
 /** The parts of a hosted object that a decision needs. */
 export interface DecisionOwner extends OutageObject, Pick<FutureSosOwner, 'host' | 'updateState'> {
@@ -54,12 +45,10 @@ export class Decision {
   awaitsOutage = false
   /** Whom the permit would have waited for at the last verdict. Only the member of a group that publishes its waits has this. */
   awaitedMembers: AwaitedMembers | undefined
-  /** This is undefined until the object has to take turns with independent hosts. */
-  pace: Pace | undefined
   /** Why the object must not leave its current directory now (Y40, Y41). */
   #dataUse: Reason | undefined
-  /** This is undefined until only the assets of the target are in the way. */
-  #assetWait: AssetWait | undefined
+  /** This is created for each target, because a simulated fleet has a million idle objects. */
+  #applicationWaits: ApplicationWaits | undefined
 
   constructor(owner: DecisionOwner) {
     this.#owner = owner
@@ -68,8 +57,20 @@ export class Decision {
   /** Starts the schedule's timers for a new target version. */
   begin(now: number): void {
     this.#timer.begin(now)
-    this.pace = undefined
-    this.#assetWait = undefined
+    this.#applicationWaits = undefined
+  }
+
+  /** Called while the object has no target. A pace is kept, because the neighbours must also learn that the upgrade is over. */
+  end(): void {
+    if (!this.isPaced) this.#applicationWaits = undefined
+  }
+
+  get isPaced(): boolean {
+    return this.#applicationWaits?.isPaced === true
+  }
+  get #application(): ApplicationWaits {
+    this.#applicationWaits ??= new ApplicationWaits(this.#owner)
+    return this.#applicationWaits
   }
 
   /** Delays the next attempt after a failure that was not the version's fault. */
@@ -138,21 +139,10 @@ export class Decision {
    */
   consider(target: LineageVersion, now: number, attempt?: number, keepsProcess = false): Verdict & { wish?: Claim } {
     const verdict = this.#considerOwnTurn(target, now, attempt, keepsProcess)
-    const { host, state, isUp } = this.#owner
+    const { host } = this.#owner
     if (host.context.group !== null && host.context.annex.publishesWaits === true)
       this.awaitedMembers = keepsProcess ? NO_AWAITED_MEMBERS : this.#findAwaitedMembers(target, now, attempt)
-    if (!hasIndependentHosts(target.upgrade)) return verdict
-    if (!verdict.go) {
-      this.pace?.withdraw()
-      const checkInMs = host.checkOnHosts(verdict.reason.peers ?? [], target.entry, state.object, now)
-      return { ...verdict, inMs: earlier(verdict.inMs, checkInMs) }
-    }
-    const interruptsService = state.current !== null && isUp && !keepsProcess
-    if (!interruptsService || !isPaced(target.upgrade)) return verdict
-    this.pace ??= new Pace(host.context, state.object)
-    const awaited = this.pace.awaited(target, host.listHostingNeighbours(state.object), now)
-    if (awaited === undefined) return verdict
-    return { go: false, progress: verdict.progress, reason: awaited.reason, inMs: earlier(awaited.inMs, verdict.forMs) }
+    return this.#application.pace(verdict, target, keepsProcess, now)
   }
 
   #considerOwnTurn(
@@ -161,7 +151,7 @@ export class Decision {
     attempt: number | undefined,
     keepsProcess: boolean
   ): Verdict & { wish?: Claim } {
-    this.#restartTimersAfterRun(target)
+    this.#application.reviewTimers(target)
     const verdict = this.judge(target, now)
     this.isWaitTimed = !verdict.go && verdict.inMs !== undefined
     if (!verdict.go) return { ...verdict, inMs: this.#timer.nextEvaluation(verdict, now) }
@@ -169,7 +159,7 @@ export class Decision {
     const awaited = keepsProcess
       ? undefined
       : (host.rehearsals?.awaited(state, target, host.facts(target.entry, state.object), now) ??
-        this.#awaitAssets(target, now))
+        this.#application.awaitAssets(target, now))
     if (awaited !== undefined) {
       const inMs = earlier(awaited.inMs, verdict.forMs)
       return { go: false, progress: verdict.progress, reason: awaited.reason, inMs }
@@ -178,7 +168,7 @@ export class Decision {
     if (this.#dataUse !== undefined)
       return { go: false, progress: verdict.progress, reason: this.#dataUse, inMs: verdict.forMs }
     // The run cannot be taken back, so it comes after every other wait of this host.
-    const run = awaitRun(host.runs, target)
+    const run = this.#application.awaitRun(target)
     if (run !== undefined) return { go: false, progress: verdict.progress, reason: run, inMs: verdict.forMs }
     if (keepsProcess) return verdict
     const claim = this.claim(target, now)
@@ -198,27 +188,6 @@ export class Decision {
     // A version that replaces another is the cure for members that keep crashing, and each crash is their chance to take it.
     const isOrdinary = target.entry.manifest.replaces === undefined
     return host.outage.findAwaitedMembers(claim, now, isOrdinary ? state.object : undefined)
-  }
-
-  #restartTimersAfterRun(target: LineageVersion): void {
-    const { state, host } = this.#owner
-    if (findRunHost(target.upgrade) === undefined || MIGRATED in state.progress) return
-    if (awaitRun(host.runs, target) !== undefined) return
-    const progress = { ...restartSpreadingTimers(target.upgrade.schedule.when, state.progress), [MIGRATED]: 1 }
-    this.#owner.updateState({ ...state, progress }, true)
-  }
-
-  #awaitAssets(target: LineageVersion, now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
-    const { host, state, isUp } = this.#owner
-    const { object } = state
-    // A release for a host that does not serve may be its repair.
-    if (!isUp || !bringsAssets(host.context, object, target) || host.statements.hastened(target.entry.hash))
-      return undefined
-    this.#assetWait ??= new AssetWait(object, target.version, now)
-    const awaited = this.#assetWait.awaited(host.listOtherHosts(object, target.version), host.context, now)
-    if (awaited === undefined) return undefined
-    const checkInMs = host.checkOnHosts(awaited.reason.peers!, target.entry, object, now)
-    return { ...awaited, inMs: earlier(awaited.inMs, checkInMs) }
   }
 
   /** Whether the steps that precede the request for a permit are due. A repair does not wait for a copy or for other members. */
@@ -242,15 +211,6 @@ export class Decision {
     if (state.current === null) return state.failures.length > 0 && takesTurns
     if (takesTurns && isReplaced && (!isUp || isUnstable)) return true
     return host.outage.affects(this.#owner) && (host.outage.stall !== undefined || busy)
-  }
-
-  #awaitsRestoreOrder(target: LineageVersion): boolean {
-    if (findRestore(target.upgrade) === undefined) return false
-    const { self, log, statements, directives } = this.#owner.host
-    return (
-      chooseData(this.#owner.state, target, { self, log, statements, directives: directives?.all ?? [] }).data ===
-      'none'
-    )
   }
 
   /**
@@ -313,7 +273,8 @@ export class Decision {
     if (obstacle !== undefined) return wait({ kind: 'turn', sentence: obstacle })
     const ofServer = server?.obstacle(target, isRepair)
     if (ofServer !== undefined) return wait(ofServer)
-    if (this.#awaitsRestoreOrder(target)) return wait(UNCOVERED)
+    const uncovered = this.#application.awaitRestoreOrder(target)
+    if (uncovered !== undefined) return wait(uncovered)
     if (!isHeld.go) return isHeld
     const callee = state.current === null ? undefined : host.awaitedCallee(target, state.object)
     if (callee !== undefined) return wait(callee)

@@ -1,6 +1,6 @@
 /**
  * The rules that an object follows when it is a server, or is about to become a server (SPEC X). `HostedObject` creates this
- * component only for these objects, and consults it at each step of an upgrade.
+ * component only for these objects, and `switching/server.ts` consults it at each step of an upgrade.
  */
 
 import { peersInReason } from '../../../format.ts'
@@ -199,6 +199,12 @@ export class ServerMember {
     if (hasExited && trial?.hasCrashed === false) host.outage.setTrial(state.object, { ...trial, hasCrashed: true })
     this.#hasExitedSinceReplaced = hasExited && this.#owner.isReplaced
     this.readiness?.onStopped(fault)
+  }
+
+  /** The process counts as ended from now on, because the upgrade is about to stop it. */
+  onStoppedForUpgrade(): void {
+    this.onStopped()
+    this.#owner.host.outage.onProcessEnded(this.#owner)
   }
 
   /** Forgets a kill that has been retried, and advances `finish` and the readiness. Returns the time of the next run. */

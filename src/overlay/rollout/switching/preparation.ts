@@ -1,34 +1,105 @@
-/** The steps that an upgrade takes within the durable phases of `lifecycle.ts` (SPEC L). */
+/** The work for an object's next version that is done while the current version serves, and that can be thrown away (SPEC L). */
 import type { Reason } from '../../../schedule/verdict.ts'
-
-/** A copy of an object's state for its next version, which is made while the object serves. */
-export interface StateCopy {
-  readonly attempt: number
-  /** The hash of the entry that the copy is for. */
-  readonly entry: string
-  /** The simulation objects in the object's process when the copy was started. Each of them owns a part of the state. */
-  readonly hosted: string
-}
-
-/** How far an upgrade has got within its current phase. Unlike the phase, this is kept only in memory. */
-export type Preparation =
-  | { readonly name: 'none' }
-  /** In `waiting`. `due` means that the host must be told to resume the copy, and `copied` that the copy has caught up. */
-  | { readonly name: 'due' | 'copying' | 'copied'; readonly copy: StateCopy }
-  /** In `warming`. An object that has no state yet has no copy. */
-  | { readonly name: 'warming'; readonly copy: StateCopy | undefined; readonly since: number }
-  /** In `warming`. The hooks of a server must agree before the old version stops (SPEC X7). */
-  | { readonly name: 'handing over'; readonly copy: StateCopy | undefined }
-  /** In `warming`. The process has started, and is waiting for the data of an adopted service (SPEC Z3). */
-  | { readonly name: 'awaiting data' }
-  /** In `transforming`. The peer restarted during the upgrade, so the transform function has to run again. */
-  | { readonly name: 'resuming' }
-
-export const UNPREPARED: Preparation = { name: 'none' }
+import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import type { HostCommand } from '../../protocol/events.ts'
+import type { CurrentObject } from '../objects/current-object.ts'
+import type { FutureSos, FutureSosOwner } from '../objects/future-sos.ts'
+import type { ServerMember } from '../servers/server-member.ts'
 
 /** The copy may take minutes, so it is made before the permit is requested. Otherwise the rest of the group would have to wait. */
-export const COPYING: Reason = { kind: 'turn', sentence: 'its state is being copied before it requests a permit' }
-export const CHECKING: Reason = {
+const COPYING: Reason = { kind: 'turn', sentence: 'its state is being copied before it requests a permit' }
+const CHECKING: Reason = {
   kind: 'check',
   sentence: 'the new version is being unpacked and checked while the old version runs'
+}
+
+/** The parts of a hosted object that a preparation needs. */
+interface PreparedObject extends Pick<FutureSosOwner, 'state' | 'isServing' | 'persistState' | 'run'> {
+  readonly current: Pick<CurrentObject, 'hosted'>
+  readonly futureSos: Pick<FutureSos, 'loaded'>
+  readonly server: Pick<ServerMember, 'inPlace'> | undefined
+}
+
+/**
+ * Copies the state for one version, and then warms that version: new processes load its code, and the copy catches up. The copy is
+ * made in the phase `waiting`, and only if the upgrade has to wait for other members. Otherwise warming makes the whole copy.
+ *
+ * A preparation has one attempt number for its whole life. It outlives a return from `warming` to `waiting`, so that the copy is not
+ * made again. It ends when a switch uses the copy, or when the attempt is abandoned. Nothing in it is durable.
+ */
+export class Preparation {
+  readonly attempt: number
+  /** When the `warm` command began, for as long as it runs. */
+  warmingSince: number | undefined
+  readonly #object: PreparedObject
+  readonly #target: LineageVersion
+  /** The simulation objects in the process at the beginning, each of which owns a part of the state. A new object has no state. */
+  readonly #hosted: string | undefined
+  /** `due` means that the host must be told to start or resume the copy, and `copied` that the copy has caught up. */
+  #step: 'due' | 'copying' | 'copied' | 'warming' = 'due'
+
+  constructor(object: PreparedObject, target: LineageVersion) {
+    this.attempt = object.state.attempts + 1
+    this.#object = object
+    this.#target = target
+    this.#hosted = object.state.current === null ? undefined : object.current.hosted
+  }
+
+  /** Whether there is a copy that is worth keeping while the object waits. */
+  get hasCopy(): boolean {
+    return this.#hosted !== undefined
+  }
+  get isCopying(): boolean {
+    return this.#step === 'copying'
+  }
+  /** Why the permit must not be requested yet, or undefined if the copy has caught up. */
+  get obstacle(): Reason | undefined {
+    if (this.#step === 'copied') return undefined
+    return this.#inPlace === undefined ? COPYING : CHECKING
+  }
+  get #inPlace(): { inPlace: number } | undefined {
+    return this.#object.server?.inPlace
+  }
+
+  /** Whether the copy is for this version, and still follows the state of the serving process. */
+  isOfUse(target: LineageVersion): boolean {
+    if (target.entry.hash !== this.#target.entry.hash) return false
+    return this.#object.isServing && this.#hosted === this.#object.current.hosted
+  }
+
+  /** Starts or resumes the copy if that is due. */
+  copy(): void {
+    if (this.#step !== 'due') return
+    const { attempt } = this
+    const { state } = this.#object
+    // Persist the attempt number, so that it is never reused, even after a restart.
+    if (state.attempts < attempt) this.#object.persistState({ ...state, attempts: attempt })
+    this.#step = 'copying'
+    const { version } = this.#target
+    const future = this.#object.futureSos.loaded()
+    this.#object.run({ command: 'copy', object: state.object, attempt, version, future, ...this.#inPlace })
+  }
+
+  onCopied(): void {
+    this.#step = 'copied'
+  }
+
+  /** Begins to warm, and returns the command that does it. @param past the past versions that the new process hosts */
+  warm(past: readonly number[], now: number): HostCommand {
+    this.#step = 'warming'
+    this.warmingSince = now
+    const { object } = this.#object.state
+    const { version } = this.#target
+    const future = this.#object.futureSos.loaded()
+    return { command: 'warm', object, attempt: this.attempt, version, past, future, ...this.#inPlace }
+  }
+
+  onWarm(): void {
+    this.warmingSince = undefined
+  }
+
+  /** Keeps the copy until the conditions hold again. A server without a migration has no copy to resume, so it counts as copied. */
+  suspend(): void {
+    this.#step = this.#inPlace === undefined ? 'due' : 'copied'
+  }
 }

@@ -1,52 +1,44 @@
-/**
- * Lets an object take a rollback without a restart, if it has never left the code that the rollback restores (SPEC L27). Nothing
- * is taken out of service, so this needs no permit.
- */
-
-import { decodeVersion } from '../../../upgrade/module-names.ts'
-import { listNeeds } from '../../../upgrade/permissions.ts'
+/** The way to take a rollback without a restart, for an object that has never left the code that the rollback restores (SPEC L27). */
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
-import { commit, enter } from '../../protocol/lifecycle.ts'
-import { pastOf } from '../objects/current-object.ts'
-import type { FutureSosOwner } from '../objects/future-sos.ts'
-import { type ObjectTraffic, storedBaseline } from '../traffic/own-traffic.ts'
+import type { Done, HostCommand } from '../../protocol/events.ts'
+import type { CurrentObject } from '../objects/current-object.ts'
+import type { Attempt, Switch } from './switch.ts'
 
-interface Owner extends FutureSosOwner {
-  readonly server: object | undefined
-  readonly traffic: ObjectTraffic | undefined
-  /** The entry of a rollback that needs a restart, because its trial in the running process has failed. */
-  readonly restartsFor: string | undefined
+interface RenumberedObject {
+  readonly current: Pick<CurrentObject, 'canRenumber' | 'refuseRenumbering'>
+  pastOf(version: number): readonly number[]
+  commit(directory: number, hostedPast: readonly number[]): void
+  run(command: HostCommand): void
 }
 
-export function keepsProcess(owner: Owner, { upgrade, entry }: LineageVersion): boolean {
-  const { object, current, futures } = owner.state
-  if (current === null || entry.manifest.replaces === undefined || decodeVersion(upgrade).repeats !== current.version)
-    return false
-  if (!owner.isServing || owner.server !== undefined || owner.restartsFor === entry.hash) return false
-  const { schema } = owner.host.log
-  const running = schema.at(object, current.version)
-  // A version that reintroduces a replaced one names it in the same way, but has code of its own.
-  if (running?.entry.hash !== current.entry || schema.replaced.has(current.entry)) return false
-  // What a future adapter has stored needs a migration, and the sandbox of a running process cannot change.
-  return futures.length === 0 && listNeeds(running.upgrade.needs).join() === listNeeds(upgrade.needs).join()
-}
+/**
+ * Tries the version in the running process, commits, and then gives the process its new number. Nothing is taken out of service, so
+ * this needs neither a preparation nor a permit.
+ */
+export class RenumberingSwitch implements Switch {
+  readonly #attempt: Attempt
+  readonly #object: RenumberedObject
 
-function renumber(owner: Owner, version: number, isTrial: boolean): void {
-  const { object, attempts: attempt } = owner.state
-  owner.run({ command: 'renumber', object, attempt, version, past: pastOf(owner, version), isTrial })
-}
+  constructor(attempt: Attempt, object: RenumberedObject) {
+    this.#attempt = attempt
+    this.#object = object
+  }
 
-/** Returns the time of the next run. */
-export function beginTrial(owner: Owner, { version, entry }: LineageVersion): number {
-  const attempt = owner.state.attempts + 1
-  owner.persistState(enter(owner.state, { name: 'warming', target: version, entry: entry.hash, attempt }))
-  renumber(owner, version, true)
-  return Number.POSITIVE_INFINITY
-}
+  begin({ version, entry }: LineageVersion): void {
+    const onDone = (event: Done, now: number): void => this.#onTried(entry.hash, event, now)
+    const past = this.#object.pastOf(version)
+    this.#attempt.run({ command: 'renumber', ...this.#attempt.id, past, isTrial: true }, onDone, onDone)
+  }
 
-export function commitInPlace(owner: Owner, { version }: LineageVersion): void {
-  const { state, traffic } = owner
-  owner.persistState({ ...commit(state, state.current!.attempt), ...storedBaseline(traffic?.nextBaseline()) })
-  traffic?.onVersion()
-  renumber(owner, version, false)
+  #onTried(entry: string, { ok }: Done, now: number): void {
+    const { current } = this.#object
+    // After a failed trial, the ordinary upgrade finds out whether the version is at fault.
+    if (!ok) current.refuseRenumbering(entry)
+    const target = this.#attempt.confirmTarget(now)
+    if (target === undefined || !current.canRenumber(target)) return this.#attempt.waitAgain()
+    const { id, state } = this.#attempt
+    const past = this.#object.pastOf(target.version)
+    this.#object.commit(state.current!.attempt, past)
+    this.#object.run({ command: 'renumber', ...id, past, isTrial: false })
+  }
 }

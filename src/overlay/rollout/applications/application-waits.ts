@@ -1,0 +1,93 @@
+/** The waits that only the versions of an application have (SPEC L31, L41, S54 to S56). `Decision` asks for each at its place. */
+import { restartSpreadingTimers } from '../../../schedule/spreading-timers.ts'
+import { earlier, type Reason, type Verdict, type Wait } from '../../../schedule/verdict.ts'
+import { hasIndependentHosts, isPaced } from '../../../upgrade/application/independent-hosts.ts'
+import { findRunHost } from '../../../upgrade/application/migrate-once.ts'
+import { findRestore } from '../../../upgrade/application/restore.ts'
+import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import type { FutureSosOwner } from '../objects/future-sos.ts'
+import type { OutageObject } from '../outages/outage-work.ts'
+import { AssetWait, bringsAssets } from './asset-wait.ts'
+import { awaitRun } from './migration-runs.ts'
+import { Pace } from './pace.ts'
+import { chooseData, UNCOVERED } from './restores.ts'
+
+/** The key in the progress that shows that the timers have been restarted after the run of `migrateOnce`. */
+const MIGRATED = 'migrated'
+
+type WaitingObject = Pick<FutureSosOwner, 'state' | 'host' | 'updateState'> & Pick<OutageObject, 'isUp'>
+
+/**
+ * What one object waits for before it takes one version, in the order in which the waits apply. Each method returns undefined, or
+ * leaves the verdict as it is, if the version does not have the feature. Nothing here holds a permit.
+ */
+export class ApplicationWaits {
+  readonly #object: WaitingObject
+  /** This is undefined until only the assets of the target are in the way. */
+  #assetWait: AssetWait | undefined
+  /** This is undefined until the object has to take turns with independent hosts. */
+  #pace: Pace | undefined
+
+  constructor(object: WaitingObject) {
+    this.#object = object
+  }
+
+  /** Whether the neighbours act on this object's progress. */
+  get isPaced(): boolean {
+    return this.#pace !== undefined
+  }
+
+  /** Called before the schedule is evaluated. The hosts could not spread out while they all waited for the run of `migrateOnce`. */
+  reviewTimers(target: LineageVersion): void {
+    const { state, host } = this.#object
+    if (findRunHost(target.upgrade) === undefined || MIGRATED in state.progress) return
+    if (awaitRun(host.runs, target) !== undefined) return
+    const progress = { ...restartSpreadingTimers(target.upgrade.schedule.when, state.progress), [MIGRATED]: 1 }
+    this.#object.updateState({ ...state, progress }, true)
+  }
+
+  awaitRestoreOrder(target: LineageVersion): Reason | undefined {
+    if (findRestore(target.upgrade) === undefined) return undefined
+    const { self, log, statements, directives } = this.#object.host
+    const choice = chooseData(this.#object.state, target, { self, log, statements, directives: directives?.all ?? [] })
+    return choice.data === 'none' ? UNCOVERED : undefined
+  }
+
+  awaitAssets(target: LineageVersion, now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
+    const { host, state, isUp } = this.#object
+    const { object } = state
+    // A release for a host that does not serve may be its repair.
+    if (!isUp || !bringsAssets(host.context, object, target)) return undefined
+    if (host.statements.hastened(target.entry.hash)) return undefined
+    this.#assetWait ??= new AssetWait(object, target.version, now)
+    const awaited = this.#assetWait.awaited(host.listOtherHosts(object, target.version), host.context, now)
+    if (awaited === undefined) return undefined
+    const checkInMs = host.checkOnHosts(awaited.reason.peers!, target.entry, object, now)
+    return { ...awaited, inMs: earlier(awaited.inMs, checkInMs) }
+  }
+
+  awaitRun(target: LineageVersion): Reason | undefined {
+    return awaitRun(this.#object.host.runs, target)
+  }
+
+  /**
+   * Applies the rules for independent hosts to the final verdict. A host that waits checks whether the awaited hosts are still
+   * online. A host that may go takes turns with its neighbours.
+   * @param keepsProcess whether the version is a rollback that stops nothing here (L27)
+   */
+  pace(verdict: Verdict, target: LineageVersion, keepsProcess: boolean, now: number): Verdict {
+    if (!hasIndependentHosts(target.upgrade)) return verdict
+    const { host, state, isUp } = this.#object
+    if (!verdict.go) {
+      this.#pace?.withdraw()
+      const checkInMs = host.checkOnHosts(verdict.reason.peers ?? [], target.entry, state.object, now)
+      return { ...verdict, inMs: earlier(verdict.inMs, checkInMs) }
+    }
+    const interruptsService = state.current !== null && isUp && !keepsProcess
+    if (!interruptsService || !isPaced(target.upgrade)) return verdict
+    this.#pace ??= new Pace(host.context, state.object)
+    const awaited = this.#pace.awaited(target, host.listHostingNeighbours(state.object), now)
+    if (awaited === undefined) return verdict
+    return { go: false, progress: verdict.progress, reason: awaited.reason, inMs: earlier(awaited.inMs, verdict.forMs) }
+  }
+}
