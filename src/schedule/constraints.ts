@@ -58,7 +58,7 @@ function evaluateConstraint(
     case 'unit':
     case 'downgrade':
       return { go: true, progress }
-    // This depends on the directives that the peer holds (`rollout/objects/restores.ts`).
+    // This depends on the directives that the peer holds (`rollout/applications/restores.ts`).
     case 'restore':
       return { go: true, progress }
     // This comes after everything else, because the run begins when a host waits for nothing but it (`rollout/runs`).
