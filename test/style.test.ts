@@ -123,6 +123,10 @@ describe('style', () => {
     assert.deepEqual([...matches(others, withExtension, 'text'), ...matches(others, distinctive, 'text')], [])
   })
 
+  it('a peer evaluates the decoded schedule of a version, and never the signed one', () => {
+    assert.deepEqual(matches(under('src/overlay', 'node/daemon', 'node/host'), /\bupgrade\??\.schedule\b/), [])
+  })
+
   it('a declaration does not destructure a list that it has just written', () => {
     const offenders = sources
       .filter(({ file }) => !file.startsWith('test/fixtures/'))

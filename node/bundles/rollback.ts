@@ -8,7 +8,7 @@ import { attempt, Refusal } from '../../src/errors.ts'
 import { tryParseJson } from '../../src/text-decoding.ts'
 import { withoutRestore } from '../../src/upgrade/application/restore.ts'
 import { type Manifest, manifestSchema } from '../../src/upgrade/manifest.ts'
-import { findServer } from '../../src/upgrade/server.ts'
+import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import { withMissingGuards } from './earlier-releases.ts'
 
 export const ROLLBACK_MANIFEST = 'undo/manifest.json'
@@ -55,7 +55,7 @@ export function corrects(upgrade: Manifest, replaced: Manifest): boolean {
   return (
     classes.length === before.size &&
     upgrade.replaces?.includes(replaced.parent) !== true &&
-    classes.every((one) => findServer(one)?.undo !== 'never') &&
+    classes.every((one) => decodeVersion(one).server?.undo !== 'never') &&
     classes.every(({ from, to, transform, interface: own }) => {
       const old = before.get(to)
       return (

@@ -3,11 +3,9 @@
  * served by the object itself, and other versions by simulation objects (SOs).
  */
 import { join } from 'node:path'
-import { findSharedCode } from '../../src/upgrade/application/shared-code.ts'
 import { findWay, locateHeld } from '../../src/upgrade/application/skipping.ts'
 import type { ClassUpgrade } from '../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../src/upgrade/module-names.ts'
-import { findServer } from '../../src/upgrade/server.ts'
+import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
 import type { CommandPlan } from '../host-protocol/command.ts'
 import type { LinkPlan, TransformPlan } from '../host-protocol/host.ts'
@@ -18,7 +16,7 @@ export type BundlePath = (sha256: string) => Promise<string>
 /** Returns the directory of a version's bundle, once the bundles that hold the rest of its files are verified too. */
 export async function codePath(schema: Schema, object: string, version: number, path: BundlePath): Promise<string> {
   const { upgrade, entry } = known(schema, object, version)
-  const { files } = findSharedCode(upgrade)
+  const { files } = decodeVersion(upgrade).sharedCode
   for (const { entry: earlier } of files.length === 0 ? [] : schema.versions(object))
     if (files.includes(earlier.hash)) await path(earlier.manifest.bundle.sha256)
   return await path(entry.manifest.bundle.sha256)
@@ -106,7 +104,7 @@ export async function transformPlan(
   const carried = [...schemas.old.past(object, version).filter(isCarried), ...future.filter((one) => one > to)]
   const skipped = schemas.new.between(object, version, to)
   const isForServer = [target, known(schemas.old, object, version)].some(
-    ({ upgrade }) => findServer(upgrade) !== undefined
+    ({ upgrade }) => decodeVersion(upgrade).server !== undefined
   )
   // A migration may start the server on data that could still be discarded, so clients and other members must not reach it
   // (SPEC X2).
@@ -131,7 +129,7 @@ export function copyPlan(
 /** A `subtype` link stores nothing itself, but a hand-written migration may have left data in its place. */
 function mayHaveState(next: ClassUpgrade): boolean {
   const isMigrated = next.transform !== null || next.ways !== undefined
-  return next.past !== 'subtype' || (isMigrated && !decodeVersion(next).isOfApplication)
+  return next.past !== 'subtype' || (isMigrated && !decodeVersion(next).installsCode)
 }
 
 function known(schema: Schema, object: string, version: number) {

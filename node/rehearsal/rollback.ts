@@ -2,8 +2,8 @@
 import { symlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { canonicalHash } from '../../src/canonical-json.ts'
-import { findSharedCode } from '../../src/upgrade/application/shared-code.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import type { Schema } from '../../src/upgrade/version-schema.ts'
 import { unpackBundle } from '../bundles/archive.ts'
 import { readRollback } from '../bundles/rollback-code.ts'
@@ -36,7 +36,7 @@ export async function unpackRollback(
   const longer = schema.after({ version, parent, manifest, hash: canonicalHash(manifest), bytes: new Uint8Array() })
   await unpackBundle(code, into, bundle)
   // The rollback looks for the bundles that it refers to in the directories above its modules.
-  const referred = manifest.classes.flatMap((one) => findSharedCode(one).files)
+  const referred = manifest.classes.flatMap((one) => decodeVersion(one).sharedCode.files)
   const earlier = [...schema.lineages.values()].flat().filter(({ entry }) => referred.includes(entry.hash))
   for (const sha256 of new Set(earlier.map(({ entry }) => entry.manifest.bundle.sha256)))
     await symlink(await pathOf(sha256), join(into, sha256))

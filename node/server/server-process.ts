@@ -6,7 +6,7 @@
  */
 
 import { CallError } from '../../src/errors.ts'
-import type { ServerConstraint } from '../../src/schedule/schedule.ts'
+import type { ServerConstraint } from '../../src/schedule/markers.ts'
 import type { HookName } from '../../src/upgrade/server-recipe.ts'
 import { shortened } from '../../src/waiting-times.ts'
 import { NotStarted, type ObjectProcess, type Started, type Stopped } from '../host-protocol/host.ts'

@@ -8,9 +8,9 @@ import { z } from 'zod'
 import { pathSchema } from '../../src/names.ts'
 import type { ClassUpgrade, Manifest } from '../../src/upgrade/manifest.ts'
 import { listNeeds } from '../../src/upgrade/permissions.ts'
-import { findDowngrade } from '../../src/upgrade/server.ts'
 import { HOOKS, type ServerProgram } from '../../src/upgrade/server-recipe.ts'
 import type { UnitProgram } from '../../src/upgrade/unit-recipe.ts'
+import { decodeMarkers } from '../../src/upgrade/version-facts.ts'
 import { readRootMark } from '../host-protocol/root-mark.ts'
 import { findHookScripts, listHookPrograms, nameInCode, readShipped } from './shipped-files.ts'
 
@@ -89,7 +89,8 @@ export async function compareVersions(
 ): Promise<VersionChange> {
   const { recipe, upgrade, replaces } = next
   const isUnit = 'unit' in recipe
-  const triable = findDowngrade(upgrade) === undefined ? TRIED_HOOKS.filter((name) => recipe[name] !== undefined) : []
+  const isRollback = decodeMarkers(upgrade.schedule).downgradeTo !== undefined
+  const triable = isRollback ? [] : TRIED_HOOKS.filter((name) => recipe[name] !== undefined)
   const isReplacing = replaces !== undefined
   if (old === undefined)
     return {

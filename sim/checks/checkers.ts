@@ -13,7 +13,7 @@ import type { PermitState } from '../../src/overlay/rollout/permits/permits.ts'
 import type { Statement } from '../../src/statements/statement.ts'
 import { listSharedEntries } from '../../src/upgrade/application/shared-code.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import { groupCount } from '../inventory.ts'
 import {
   hasStatement,

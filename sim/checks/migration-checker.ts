@@ -4,11 +4,11 @@
  */
 
 import { BEGUN, type ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
-import type { RunHost } from '../../src/schedule/schedule.ts'
+import type { RunHost } from '../../src/schedule/markers.ts'
 import type { RunOrder } from '../../src/statements/statement.ts'
-import { findRunHost, runIdOf } from '../../src/upgrade/application/migrate-once.ts'
+import { runIdOf } from '../../src/upgrade/application/migrate-once.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import { hasStored, type ObservedMachine } from '../machine/observer.ts'
 import type { SigningWorld } from '../machine/simulated-signatures.ts'
 import { objectOfClass } from '../names.ts'
@@ -18,7 +18,7 @@ interface Reporter {
   violation(rule: Rule, machine: ObservedMachine, text: string): void
 }
 
-const hostOf = ({ manifest }: Entry): RunHost | undefined => findRunHost(manifest.classes[0]!)
+const hostOf = ({ manifest }: Entry): RunHost | undefined => decodeVersion(manifest.classes[0]!).runHost
 
 export class MigrationChecker {
   readonly #world: SigningWorld
@@ -107,7 +107,7 @@ export class MigrationChecker {
   #findRelease(object: string, entry: Entry | undefined): Entry | undefined {
     const upgrade = entry?.manifest.classes.find(({ to }) => objectOfClass(to) === object)
     if (upgrade === undefined) return undefined
-    if (findRunHost(upgrade) !== undefined) return entry
+    if (decodeVersion(upgrade).runHost !== undefined) return entry
     const { repeats } = decodeVersion(upgrade)
     return repeats === undefined ? undefined : this.#findRelease(object, this.#world.entries[repeats - 1])
   }

@@ -2,7 +2,7 @@
  * The interface through which the operator, fault injection, hostile peers and the warm start access the simulator. `Simulator`
  * implements it.
  */
-import type { RunHost } from '../../src/schedule/schedule.ts'
+import type { RunHost } from '../../src/schedule/markers.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import type { Checkers } from '../checks/checkers.ts'
 import type { Measures } from '../checks/measures.ts'

@@ -7,7 +7,8 @@
 import type { Effect, Event, EventOf, HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import { isOnHost, OUTAGE, type StoredOutage } from '../../src/overlay/rollout/outages/outage-record.ts'
-import { findDowngrade, finishTarget } from '../../src/upgrade/server.ts'
+import { finishTarget } from '../../src/upgrade/server.ts'
+import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import type { ServerChecks } from '../checks/checkers.ts'
 import type { Machine } from '../machine/machine.ts'
@@ -164,7 +165,7 @@ export class ServerChecker implements ServerChecks {
   }
 
   #downgradeOf(entry: string): number | undefined {
-    return findDowngrade(this.#fleet.world.entryOf(entry)!.manifest.classes[0]!)
+    return decodeVersion(this.#fleet.world.entryOf(entry)!.manifest.classes[0]!).downgradeTo
   }
 
   #forbidDowngrade(machine: ObservedMachine, object: string, older: number): string | undefined {

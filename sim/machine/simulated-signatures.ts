@@ -12,16 +12,18 @@ import type { Authority, Effect, Event, Trusted } from '../../src/overlay/protoc
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { PeerRecord, SignedRecord } from '../../src/overlay/protocol/record.ts'
 import { contextOf, type ScheduleContext } from '../../src/schedule/custom-api.ts'
-import type { Constraint, RunHost, Schedule } from '../../src/schedule/schedule.ts'
+import type { RunHost } from '../../src/schedule/markers.ts'
+import type { Constraint, Schedule } from '../../src/schedule/schedule.ts'
 import type { Directive, DirectiveBody, Statement, StatementBody } from '../../src/statements/statement.ts'
 import { StatementIndex } from '../../src/statements/statement-index.ts'
 import type { Ticket } from '../../src/trust/ticket.ts'
-import { findSharedCode, withSharedCode } from '../../src/upgrade/application/shared-code.ts'
+import { withSharedCode } from '../../src/upgrade/application/shared-code.ts'
 import { SharedLogs } from '../../src/upgrade/log.ts'
 import { type ClassUpgrade, type Entry, MIN_PIECE_BYTES } from '../../src/upgrade/manifest.ts'
 import { encodeModule } from '../../src/upgrade/module-names.ts'
 import type { Acceptance, AcceptanceBody } from '../../src/upgrade/peer-rehearsal.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
+import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import { hash53, hash64, hashFraction, objectName, objectOfClass } from '../names.ts'
 import { matches } from '../network/topology.ts'
 import type { Effort, ScheduleCode, ServerVersion, UpgradeAction } from '../scenario.ts'
@@ -71,7 +73,7 @@ function transformOf({ server, isRelease, repeats }: EntryRequest, className: st
 
 function withCodeOf(parent: Entry | undefined, upgrade: ClassUpgrade, { sharesCode }: EntryRequest): ClassUpgrade {
   if (sharesCode === undefined || parent === undefined) return upgrade
-  const inherited = findSharedCode(parent.manifest.classes[0]!).files
+  const inherited = decodeVersion(parent.manifest.classes[0]!).sharedCode.files
   const files = sharesCode === 'same' && inherited.length > 0 ? inherited : [parent.hash]
   return withSharedCode(upgrade, { files, rollback: [...inherited, parent.hash] })
 }

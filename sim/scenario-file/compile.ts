@@ -7,7 +7,7 @@ import { formatDuration } from '../../src/schedule/duration.ts'
 import { type Constraint, conditionsOf, type Schedule } from '../../src/schedule/schedule.ts'
 import { withWaveGuard } from '../../src/schedule/wave-guards.ts'
 import { pieceLengthFor } from '../../src/upgrade/piece-table.ts'
-import { findServer } from '../../src/upgrade/server.ts'
+import { decodeMarkers } from '../../src/upgrade/version-facts.ts'
 import { bare, takesArguments, type WrittenSchedule } from '../../src/upgrade/written-schedule.ts'
 import {
   calmHost,
@@ -226,7 +226,7 @@ function upgradeAction(
       [...path, 'file'],
       'this file installs version 1, which the fleet already runs; use the upgrade file for a later version'
     )
-  if (real?.classes.some((each) => findServer(each) !== undefined) === true)
+  if (real?.classes.some((each) => decodeMarkers(each.schedule).server !== undefined) === true)
     throw new FieldError(
       [...path, 'file'],
       'a packed server cannot be simulated; describe it in a scenario with "servers", as the "cluster" scenario does'

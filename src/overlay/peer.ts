@@ -16,6 +16,7 @@ import type { StatementSet } from '../statements/statement-set.ts'
 import type { UpgradeLog } from '../upgrade/log.ts'
 import type { Entry } from '../upgrade/manifest.ts'
 import type { Acceptance } from '../upgrade/peer-rehearsal.ts'
+import { decodeVersion } from '../upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../upgrade/version-schema.ts'
 import type { PieceTransfer } from './bundles/transfer.ts'
 import { Components } from './components.ts'
@@ -229,7 +230,7 @@ export class Peer {
   /** Returns why a guard has halted the rollout of a version, or undefined if no guard has. */
   haltOf({ entry, upgrade }: LineageVersion, object: string): (Halt & { waiting: number }) | undefined {
     this.#gossip.ownRecord.seal()
-    return this.#host.guards.halt(entry, object, upgrade.schedule)
+    return this.#host.guards.halt(entry, object, decodeVersion(upgrade))
   }
   /** The addresses of other live processes with this peer's identity, or undefined if none is known. */
   get duplicates(): readonly string[] | undefined {

@@ -8,7 +8,7 @@ import { evaluate, type Facts } from './conditions.ts'
 import { formatTime } from './duration.ts'
 import { describeUnknown } from './forward-compatibility.ts'
 import { type Evidence, findHalt } from './guard.ts'
-import type { Condition, Constraint } from './schedule.ts'
+import type { Condition, RealConstraint } from './schedule.ts'
 import { type Evaluation, earlier, type Progress, proceed, type Verdict, wait, waitFor, withFacts } from './verdict.ts'
 
 export interface ConstraintFacts extends Facts {
@@ -20,7 +20,7 @@ export interface ConstraintFacts extends Facts {
 
 /** Evaluates everything except permits. @param serves whether the object is serving calls. If it is not, `rolling` does not apply. */
 export function evaluateConstraints(
-  constraints: readonly Constraint[],
+  constraints: readonly RealConstraint[],
   progress: Progress,
   passedMs: number,
   facts: ConstraintFacts,
@@ -39,7 +39,7 @@ export function evaluateConstraints(
 }
 
 function evaluateConstraint(
-  constraint: Constraint,
+  constraint: RealConstraint,
   evaluation: Evaluation,
   facts: ConstraintFacts,
   serves: boolean
@@ -52,21 +52,6 @@ function evaluateConstraint(
       return evaluateNotWhile(constraint.condition, evaluation, facts)
     case 'guard':
       return evaluateGuard(constraint, progress, facts)
-    // These depend on the state of the server, so the overlay enforces them (`rollout/servers/server-member.ts`).
-    case 'server':
-    case 'recipe':
-    case 'unit':
-    case 'downgrade':
-      return { go: true, progress }
-    // This depends on the directives that the peer holds (`rollout/applications/restores.ts`).
-    case 'restore':
-      return { go: true, progress }
-    // This comes after everything else, because the run begins when a host waits for nothing but it (`rollout/runs`).
-    case 'migrateOnce':
-      return { go: true, progress }
-    // A peer evaluates the schedule only when it has those bundles (`bundles/needed-bundles.ts`).
-    case 'sharesCode':
-      return { go: true, progress }
     case 'unknown':
       return wait('unknown', progress, describeUnknown([constraint])!)
   }
@@ -74,7 +59,7 @@ function evaluateConstraint(
 
 /** Members that could obtain their own permits and stop at the same time as this one do not count as alive. */
 function evaluateMinimumAlive(
-  { unavailable, minimumAlive }: Extract<Constraint, { kind: 'rolling' }>,
+  { unavailable, minimumAlive }: Extract<RealConstraint, { kind: 'rolling' }>,
   progress: Progress,
   facts: ConstraintFacts
 ): Verdict {
@@ -102,7 +87,7 @@ function evaluateNotWhile(condition: Condition, { path, progress, passedMs }: Ev
 }
 
 function evaluateGuard(
-  guard: Extract<Constraint, { kind: 'guard' }>,
+  guard: Extract<RealConstraint, { kind: 'guard' }>,
   progress: Progress,
   facts: ConstraintFacts
 ): Verdict {

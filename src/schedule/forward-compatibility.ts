@@ -62,6 +62,8 @@ function isPlain(value: unknown, depth: number): boolean {
 export function describeUnknown(parts: readonly (Condition | Constraint | undefined)[]): string | undefined {
   const found = parts.find((one): one is Unknown => one?.kind === 'unknown')
   if (found === undefined) return undefined
+  if (found.features !== undefined)
+    return `this release of upstart-peer does not support ${found.features.join(', ')}, which the version needs; install a newer release`
   const form = found.because === '' ? '' : `, or not in this form (${found.because})`
   return `this release of upstart-peer does not know the schedule "${found.strategy}"${form}; install a newer release`
 }

@@ -2,17 +2,18 @@
 import { formatCount, formatPercent, peersInReason } from '../format.ts'
 import { firstWave } from './canaries-and-waves.ts'
 import { formatDuration } from './duration.ts'
+import { describeMarker, isMarker } from './markers.ts'
 import { PEER_LABEL } from './peer-label.ts'
 import { type Candidate, MAX_JUDGED } from './peer-sample.ts'
 import {
   branchOf,
   type Condition,
-  type Constraint,
   dependsOnPeers,
   type Filter,
   filtersOf,
   hasDeadline,
   MILLION,
+  type RealConstraint,
   type Schedule
 } from './schedule.ts'
 
@@ -47,9 +48,8 @@ export function stepsOf({ when, constraints }: Schedule, classes: readonly strin
   const steps = stepsIn(when, classes)
   const isFirst = steps.every(({ cohort }) => cohort === null)
   const text = isFirst ? 'all peers' : 'all other peers'
-  // Where a release stores its files is no step of its roll-out.
-  const shown = constraints.filter(({ kind }) => kind !== 'sharesCode')
-  return [...steps, { kind: 'rest', text, constraints: shown.map(constraintText), cohort: null, soakMs: 0 }]
+  const shown = constraints.flatMap((one) => (isMarker(one) ? (describeMarker(one) ?? []) : constraintText(one)))
+  return [...steps, { kind: 'rest', text, constraints: shown, cohort: null, soakMs: 0 }]
 }
 
 export const formatStep = ({ text, constraints = [] }: Pick<ScheduleStep, 'text' | 'constraints'>): string =>
@@ -184,7 +184,7 @@ function conditionText(condition: Condition, classes: readonly string[]): string
   }
 }
 
-function constraintText(constraint: Constraint): string {
+function constraintText(constraint: RealConstraint): string {
   switch (constraint.kind) {
     case 'rolling': {
       const { unavailable, minimumAlive } = constraint
@@ -195,20 +195,6 @@ function constraintText(constraint: Constraint): string {
       return 'the guard halts the roll-out if the version fails'
     case 'notWhile':
       return `not while: ${conditionText(constraint.condition, [])}`
-    case 'server':
-      return `each member must become ready again${constraint.leader === true ? ', and the leader goes last' : ''}`
-    case 'recipe':
-      return `peers of release 0.2.0 wait, because the recipe uses ${constraint.uses.join(', ')}`
-    case 'unit':
-      return `the host must let its peer manage ${constraint.name}; peers of release 0.2.0 wait`
-    case 'downgrade':
-      return 'only where the server allows the downgrade'
-    case 'restore':
-      return 'only on the hosts that "upstart undo --restore-data" has covered'
-    case 'migrateOnce':
-      return 'only after "migrateOnce" has succeeded'
-    case 'sharesCode':
-      return 'only with the code of the earlier versions that it refers to'
     case 'unknown':
       return `a constraint from a later release: ${constraint.strategy}`
   }

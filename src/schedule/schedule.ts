@@ -3,8 +3,8 @@
  * the simulator evaluate the same data with `conditions.ts` and `constraints.ts`.
  */
 import { z } from 'zod'
-import { hashSchema, nameSchema, pathSchema, peerIdSchema, versionSchema } from '../names.ts'
-import { type UnitConstraint, unitConstraintSchema } from './unit-constraint.ts'
+import { nameSchema, pathSchema, versionSchema } from '../names.ts'
+import { type Marker, markerSchemas } from './markers.ts'
 import { windowError } from './window.ts'
 
 /** The depth and the width of conditions are limited, so that a schedule is cheap to parse and to evaluate. */
@@ -18,9 +18,6 @@ export const MILLION = 1_000_000
 /** The maximum delay, which is one year. */
 export const MAX_DELAY_MS = 366 * 24 * 3600 * 1000
 export const MAX_MINIMUM_CALLS = 1_000_000_000
-export const MAX_PORT = 65_535
-/** The maximum number of ports that a peer listens on for one server. */
-export const MAX_PORTS = 16
 
 export type Condition =
   | { kind: 'immediately' }
@@ -57,50 +54,28 @@ export type Condition =
 export type ConditionOf<Kind extends Condition['kind']> = Extract<Condition, { kind: Kind }>
 
 /** A condition or a constraint from a later release. `strategy` is its kind. If that kind is known, `because` names the unknown part. */
-export type Unknown = { kind: 'unknown'; strategy: string; because: string }
+export type Unknown = {
+  kind: 'unknown'
+  strategy: string
+  because: string
+  /** If the kind is the marker `requires`, the features that this release lacks. */
+  features?: string[]
+}
 
 /** Which peers are counted when readiness is checked: the peer's neighbours, the members of its group, or all peers that it knows. */
 export type ReadinessScope = 'neighbours' | 'group' | 'sample'
 
-export type Constraint =
+/** A constraint that a peer evaluates (`constraints.ts`). */
+export type RealConstraint =
   /** `minimumAlive` is the number of other members that must be known to be serving. */
   | { kind: 'rolling'; by: 'group'; unavailable: number; minimumAlive?: number }
   | { kind: 'notWhile'; condition: Condition }
   /** The limits at which the rollout halts. At least one must be given. */
   | { kind: 'guard'; failedPerMillion?: number; unhealthyPerMillion?: number; worse?: Worse; slower?: Slower }
-  | ServerConstraint
-  /**
-   * Lists the fields of a server's recipe that release 0.2.0 would silently ignore (SPEC X1). That release does not know this
-   * kind, so it waits. It is separate from `server`, so that such a peer still recognizes the class as a server.
-   */
-  | { kind: 'recipe'; uses: RecipeField[] }
-  | UnitConstraint
-  /**
-   * Marks the rollback of a server, which restores the code of version `to`. Each member checks that its current version allows
-   * the downgrade (SPEC X8).
-   */
-  | { kind: 'downgrade'; to: number }
-  /** Marks a rollback that returns to the kept data of version `to`. A peer with newer data waits for a directive (SPEC L31). */
-  | { kind: 'restore'; to: number }
-  | RunHost
-  | SharedCode
   | Unknown
 
-export const RECIPE_FIELDS = ['timeouts', 'variables', 'afterAbort'] as const
-export type RecipeField = (typeof RECIPE_FIELDS)[number]
-
-/** Marks a class as a server (SPEC X1). `pack` adds it. Earlier releases do not know the kind, so they wait instead of running the class. */
-export interface ServerConstraint {
-  kind: 'server'
-  /** Each pair is a port on the peer, and the server's port to which it is forwarded. */
-  ports?: [outer: number, inner: number][]
-  /** These three fields say which hooks the recipe defines. */
-  leader?: true
-  beforeStop?: true
-  finish?: true
-  /** How the author has restricted the rollback from this version. */
-  undo?: 'never' | 'while-mixed'
-}
+/** An element of the signed list of constraints, in which `pack` also stores the markers of a version. */
+export type Constraint = RealConstraint | Marker
 
 /** The failure rate counts as worse than before the upgrade if it exceeds both of these limits. */
 export interface Worse {
@@ -123,6 +98,12 @@ export interface Slower {
 export interface Schedule {
   when: Condition
   constraints: Constraint[]
+}
+
+/** A schedule without its markers. Peers evaluate nothing else. */
+export interface RealSchedule {
+  when: Condition
+  constraints: RealConstraint[]
 }
 
 const shareSchema = z.int().min(1).max(MILLION)
@@ -283,35 +264,6 @@ const conditionAt = (depth: number): z.ZodType<Condition> => {
 export const conditionSchema: z.ZodType<Condition> = conditionAt(MAX_CONDITION_DEPTH)
 
 const perMillion = z.int().min(0).max(1_000_000)
-const portSchema = z.int().min(1).max(MAX_PORT)
-
-/** A random string that a peer draws at each start. A process on a restored or emptied disk therefore never has an earlier one. */
-export const startIdSchema = z.string().regex(/^[\w-]{1,16}$/)
-
-/** The constraint with which a release names the peer that runs its `migrateOnce` (SPEC L40). */
-const runHostSchema = z.strictObject({
-  kind: z.literal('migrateOnce'),
-  peer: peerIdSchema,
-  /** The process of that peer that the signer has seen. Only it and its successors can know that the run has not begun yet. */
-  startId: startIdSchema,
-  /** Whether the operator has ordered the run without a hand-over from the hosts of the earlier runs. */
-  takesOver: z.literal(true).optional()
-})
-
-export type RunHost = z.infer<typeof runHostSchema>
-
-const sharedEntriesSchema = z.array(hashSchema).max(16).readonly()
-
-/** The constraint with which a release names the earlier entries whose bundles it needs (SPEC U36). */
-const sharedCodeSchema = z.strictObject({
-  kind: z.literal('sharesCode'),
-  /** Their bundles hold some of its files. */
-  files: sharedEntriesSchema,
-  /** Their bundles hold the files that its rollback restores. */
-  rollback: sharedEntriesSchema
-})
-
-export type SharedCode = z.infer<typeof sharedCodeSchema>
 
 export const constraintSchema: z.ZodType<Constraint> = z.discriminatedUnion(
   'kind',
@@ -344,26 +296,7 @@ export const constraintSchema: z.ZodType<Constraint> = z.discriminatedUnion(
           .optional()
       })
       .refine((guard) => Object.keys(guard).length > 1, 'a guard needs at least one limit'),
-    z.strictObject({
-      kind: z.literal('server'),
-      ports: z
-        .array(z.tuple([portSchema, portSchema]))
-        .max(MAX_PORTS)
-        .optional(),
-      leader: z.literal(true).optional(),
-      beforeStop: z.literal(true).optional(),
-      finish: z.literal(true).optional(),
-      undo: z.enum(['never', 'while-mixed']).optional()
-    }),
-    z.strictObject({
-      kind: z.literal('recipe'),
-      uses: z.array(z.enum(RECIPE_FIELDS)).min(1).max(RECIPE_FIELDS.length)
-    }),
-    unitConstraintSchema,
-    z.strictObject({ kind: z.literal('downgrade'), to: versionSchema }),
-    z.strictObject({ kind: z.literal('restore'), to: versionSchema }),
-    runHostSchema,
-    sharedCodeSchema
+    ...markerSchemas
   ],
   unknownKind('constraint')
 )

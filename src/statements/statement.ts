@@ -10,7 +10,7 @@ import { z } from 'zod'
 import type { AnnexDocument } from '../canonical-json.ts'
 import { Refusal } from '../errors.ts'
 import { groupSchema, hashSchema, labelsSchema, MAX_GROUP_MEMBERS, nameSchema, peerIdSchema } from '../names.ts'
-import { startIdSchema } from '../schedule/schedule.ts'
+import { startIdSchema } from '../schedule/markers.ts'
 import { type RestoreOrder, restoreOrderSchema } from '../upgrade/application/restore.ts'
 
 export const MAX_STATEMENT_BYTES = 16 * 1024

@@ -11,19 +11,20 @@ import type { FailureStatus } from '../http-method.ts'
 import { nameSchema, versionSchema } from '../names.ts'
 import { defaultSchedule, immediately } from '../schedule/dsl.ts'
 import { DURATION_FORM, parseDuration } from '../schedule/duration.ts'
+import { isMarker, type Marker } from '../schedule/markers.ts'
 import { type Condition, MAX_CONSTRAINTS, type Schedule, scheduleSchema, whenSchema } from '../schedule/schedule.ts'
 import { type Access, accessSchema } from './access-control.ts'
 import type { Application, ApplicationFields } from './application/application.ts'
-import { findRunHost } from './application/migrate-once.ts'
+import { listRequiredFeatures, markFeatures } from './application/required-features.ts'
 import { MAX_CLASSES, MAX_METHODS, MAX_REPLACED, type MethodDeclaration } from './manifest.ts'
 import { encodeModule, type GeneratedModule } from './module-names.ts'
 import { type Needs, needsSchema } from './permissions.ts'
 import type { Value } from './plain-value.ts'
 import { needsWith, type ObjectProgram, objectProgramSchema, type Program, type TransformProgram } from './program.ts'
 import { transformProgramSchema } from './program-fields.ts'
-import { isOfRecipe } from './server.ts'
 import { describeServer, type ServerProgram, type ServerRecipe, serverProgramSchema } from './server-recipe.ts'
 import { type UnitProgram, type UnitRecipe, unitProgramSchema } from './unit-recipe.ts'
+import { decodeMarkers } from './version-facts.ts'
 
 /**
  * The path of a module relative to `upgrade.ts`, such as './color-set.ts'. The module may be TypeScript and may import
@@ -412,11 +413,9 @@ function checkKind(name: string, input: ClassInput): void {
   const { object, server, undo, transform, schedule } = input
   if ((object === undefined) === (server === undefined))
     refuse('it needs exactly one of "object" and "server"', 'write "server" if clients connect to the program directly')
-  const marker = schedule?.constraints.find(
-    (one) => isOfRecipe(one) || ['downgrade', 'restore', 'sharesCode'].includes(one.kind)
-  )
+  const marker = schedule?.constraints.find((one) => isMarker(one) && one.kind !== 'migrateOnce')
   if (marker !== undefined) refuse(`only "pack" writes the constraint "${marker.kind}"`, 'remove it from the schedule')
-  const namesHost = schedule !== undefined && findRunHost({ schedule }) !== undefined
+  const namesHost = schedule !== undefined && decodeMarkers(schedule).runHost !== undefined
   if (namesHost !== (applicationOf(input)?.migrateOnce !== undefined))
     refuse('only "deploy" of a service file can name the host that runs "migrateOnce"', 'write a service file')
   const migrations = [transform, undo, ...Object.values(input.ways ?? {})]
@@ -438,9 +437,6 @@ function checkKind(name: string, input: ClassInput): void {
       'the previous version cannot open migrated data',
       `specify the reverse migration as "undo", or write 'never'`
     )
-  const room = MAX_CONSTRAINTS - describeServer(server, undefined).length
-  if (schedule !== undefined && schedule.constraints.length > room)
-    refuse(`a server can have at most ${room} constraints`, 'remove one')
 }
 
 /** @throws Refusal Malformed if the class expects the peer to have the server's data, or to confine the server */
@@ -456,13 +452,25 @@ function checkUnitClass(name: string, { transform, undo, ways = {}, needs }: Cla
     refuseClass(name, 'the unit and the account of the hooks decide what this server can access', 'remove "needs"')
 }
 
-function scheduleFor({ schedule, server, undo }: ClassInput, isNew: boolean, repairs: boolean): Schedule {
+function listMarkers(input: ClassInput): Marker[] {
+  const { server, undo } = input
+  if (server !== undefined) return describeServer(server, isUndoRule(undo) ? undo : undefined)
+  const application = applicationOf(input)
+  return application === undefined ? [] : markFeatures(listRequiredFeatures(application))
+}
+
+/** @throws Refusal Malformed if the schedule leaves no room for the markers */
+function scheduleFor(name: string, input: ClassInput, isNew: boolean, repairs: boolean): Schedule {
+  const { schedule, server } = input
   // Servers get no canaries, because a canary is chosen by hash and could be the leader. The first member to upgrade acts as a
   // canary anyway, since it has to become ready before the next member starts.
   const usual = defaultSchedule(repairs || server !== undefined)
   const { when, constraints } = schedule ?? (isNew ? { when: immediately(), constraints: [] } : usual)
-  if (server === undefined) return { when, constraints }
-  return { when, constraints: [...constraints, ...describeServer(server, isUndoRule(undo) ? undo : undefined)] }
+  const markers = listMarkers(input)
+  const room = MAX_CONSTRAINTS - markers.length
+  const subject = server === undefined ? 'this version' : 'a server'
+  if (constraints.length > room) refuseClass(name, `${subject} can have at most ${room} constraints`, 'remove one')
+  return { when, constraints: [...constraints, ...markers] }
 }
 
 /** Replaces each program with the path of the module that `pack` will generate for it, and adds the program to `programs`. */
@@ -529,7 +537,7 @@ function classDefinition(
     ...(application === undefined || isNew ? {} : applicationMigrations(name, input)),
     future: input.future ?? null,
     past: input.past ?? null,
-    schedule: scheduleFor(input, isNew, replaces.length > 0),
+    schedule: scheduleFor(name, input, isNew, replaces.length > 0),
     simulate: input.simulate ?? null,
     needs: needsWith(needs, [
       input.object,

@@ -3,8 +3,6 @@
  * and commands what a version is. No other module knows them. The names have been released, so they never change. A new fact goes
  * into the bundle, and not into another name.
  */
-import { memoize } from '../caches.ts'
-import { HTTP_METHOD } from '../http-method.ts'
 import type { ClassUpgrade } from './manifest.ts'
 
 /** The suffix of each role. The module of the class `Notes` with the suffix `object` is `./Notes.object.js`. */
@@ -113,9 +111,9 @@ export function decodeMigration(className: string, transform: string | null): Mi
 }
 
 /** `own` is any adapter without a special role, whether the author wrote it or `pack` derived it. */
-type PastKind = 'none' | 'subtype' | 'forwarding' | 'passing' | 'superseding' | 'superseding-passing' | 'own'
+export type PastKind = 'none' | 'subtype' | 'forwarding' | 'passing' | 'superseding' | 'superseding-passing' | 'own'
 
-function decodePast({ to, past }: ClassUpgrade): PastKind {
+export function decodePast({ to, past }: ClassUpgrade): PastKind {
   if (!past) return 'none'
   if (past === 'subtype') return past
   const { role } = decodeModule(past.module)
@@ -125,73 +123,9 @@ function decodePast({ to, past }: ClassUpgrade): PastKind {
   return isGenerated(to, past.module, 'supersedingPassing') ? 'superseding-passing' : 'own'
 }
 
-function decodeFuture({ to, future }: ClassUpgrade): VersionDescription['future'] {
+export type FutureKind = 'none' | 'superseding' | 'own'
+
+export function decodeFuture({ to, future }: ClassUpgrade): FutureKind {
   if (!future) return 'none'
   return isGenerated(to, future.module, 'supersedingFuture') ? 'superseding' : 'own'
-}
-
-/** What the manifest says about one version of a class. */
-export interface VersionDescription {
-  /**
-   * `release` and `rollback` are versions of an application. The first version of an application has no migration, so it is
-   * `unmigrated` like any other version without one.
-   */
-  readonly kind: 'release' | 'rollback' | 'hand-written' | 'unmigrated'
-  /** Whether the version is a release or a rollback of an application. */
-  readonly isOfApplication: boolean
-  /** Whether the version is a rollback that runs `revert` on the peers where `migrate` has changed the data. */
-  readonly runsRevert: boolean
-  /** Whether the object is an external program. */
-  readonly isProgram: boolean
-  /** The earlier version with the same code. For example, a rollback restores version 1, and version 4 reintroduces version 2. */
-  readonly repeats: number | undefined
-  readonly past: PastKind
-  readonly future: 'none' | 'superseding' | 'own'
-  /** Whether the version translates the requests of older clients. */
-  readonly isTranslating: boolean
-}
-
-const KINDS: Record<MigrationKind, VersionDescription['kind']> = {
-  none: 'unmigrated',
-  install: 'release',
-  restore: 'rollback',
-  revert: 'rollback',
-  'hand-written': 'hand-written'
-}
-
-const NOT_TRANSLATING: ReadonlySet<PastKind> = new Set(['none', 'subtype', 'superseding-passing'])
-
-/** Describes a version. The result is cached, because a peer asks whenever it chooses its next version. */
-export const decodeVersion = memoize((upgrade: ClassUpgrade): VersionDescription => {
-  const migration = decodeMigration(upgrade.to, upgrade.transform)
-  const kind = KINDS[migration]
-  const { role, repeats } = decodeModule(upgrade.object)
-  const past = decodePast(upgrade)
-  return {
-    kind,
-    isOfApplication: kind === 'release' || kind === 'rollback',
-    runsRevert: migration === 'revert',
-    isProgram: role === 'program',
-    repeats,
-    past,
-    future: decodeFuture(upgrade),
-    isTranslating: !NOT_TRANSLATING.has(past)
-  }
-})
-
-/**
- * Whether a version belongs to an application, which shares nothing with other hosts or other services. Nothing in the manifest
- * tells the first version of an application from that of another plain HTTP program, and a service file can continue either.
- */
-export function isApplicationVersion(upgrade: ClassUpgrade): boolean {
-  const { isOfApplication, isProgram } = decodeVersion(upgrade)
-  if (upgrade.from !== null || !isProgram) return isOfApplication
-  const methods = Object.keys(upgrade.interface.methods)
-  return methods.length === 1 && methods[0] === HTTP_METHOD
-}
-
-/** Returns what the entry with these classes is to an application, or undefined if it belongs to none. */
-export function findApplicationRole([only, ...others]: readonly ClassUpgrade[]): 'release' | 'rollback' | undefined {
-  if (only === undefined || others.length > 0 || !isApplicationVersion(only)) return undefined
-  return decodeVersion(only).kind === 'rollback' ? 'rollback' : 'release'
 }

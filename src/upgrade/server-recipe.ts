@@ -1,7 +1,7 @@
-/** The recipe in which an author describes how to run a server (SPEC X1), and the schedule constraints that `pack` derives from it. */
+/** The recipe in which an author describes how to run a server (SPEC X1), and the markers that `pack` derives from it. */
 import { z } from 'zod'
 import { DURATION_FORM, parseDuration } from '../schedule/duration.ts'
-import { type Constraint, MAX_PORT, MAX_PORTS, RECIPE_FIELDS, type ServerConstraint } from '../schedule/schedule.ts'
+import { MAX_PORT, MAX_PORTS, type Marker, RECIPE_FIELDS, type ServerConstraint } from '../schedule/markers.ts'
 import {
   commandSchema,
   filesSchema,
@@ -243,7 +243,7 @@ export type ServerProgram = Omit<ParsedRecipe, 'minReady'> & Partial<Pick<Parsed
 export function describeServer(
   recipe: SharedRecipe & { unit?: string; packages?: Record<string, string> | undefined },
   undo: ServerConstraint['undo']
-): Constraint[] {
+): Marker[] {
   const ports = Object.entries(recipe.ports).map(([outer, inner]): [number, number] => [Number(outer), inner])
   const server: ServerConstraint = {
     kind: 'server',
@@ -254,7 +254,7 @@ export function describeServer(
     ...(undo === undefined ? {} : { undo })
   }
   const uses = RECIPE_FIELDS.filter((field) => Object.keys(recipe[field] ?? {}).length > 0)
-  const constraints: Constraint[] = uses.length === 0 ? [server] : [server, { kind: 'recipe', uses }]
+  const constraints: Marker[] = uses.length === 0 ? [server] : [server, { kind: 'recipe', uses }]
   const { unit: name, packages } = recipe
   if (name !== undefined) constraints.push({ kind: 'unit', name, ...(packages === undefined ? {} : { packages }) })
   return constraints

@@ -1,6 +1,6 @@
 /** The recipe of a server that stays under its own systemd unit (SPEC X30). */
 import { z } from 'zod'
-import { MAX_PACKAGES, packagesSchema, unitNameSchema } from '../schedule/unit-constraint.ts'
+import { MAX_PACKAGES, packagesSchema, unitNameSchema } from '../schedule/markers.ts'
 import { commandSchema } from './program-fields.ts'
 import { checkRecipe, type ServerRecipe, sharedRecipeSchema } from './server-recipe.ts'
 

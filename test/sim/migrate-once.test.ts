@@ -9,7 +9,8 @@ import type { Peer } from '../../src/overlay/peer.ts'
 import { RunLedger } from '../../src/overlay/rollout/applications/run-ledger.ts'
 import { Succession } from '../../src/overlay/rollout/applications/succession.ts'
 import { independentSchedule } from '../../src/upgrade/application/independent-hosts.ts'
-import { findRunHost, runIdOf } from '../../src/upgrade/application/migrate-once.ts'
+import { runIdOf } from '../../src/upgrade/application/migrate-once.ts'
+import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../src/upgrade/version-schema.ts'
 
 const MINUTE_MS = 60_000
@@ -448,7 +449,7 @@ describe('migrateOnce on simulated hosts', function () {
       mock.method(
         RunLedger.prototype,
         'findNeeded',
-        ({ upgrade, entry }: LineageVersion) => findRunHost(upgrade) && entry
+        ({ upgrade, entry }: LineageVersion) => decodeVersion(upgrade).runHost && entry
       )
       assert.deepEqual(findBrokenRules(undoUnmigrated()), ['M82'])
     })

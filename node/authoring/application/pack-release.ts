@@ -2,8 +2,8 @@
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MAX_CONSTRAINTS } from '../../../src/schedule/schedule.ts'
-import { findSharedCode } from '../../../src/upgrade/application/shared-code.ts'
 import { archiveOf, isProgramArchive } from '../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { RECORD_FILE } from '../../bundles/release-record.ts'
 import { ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
@@ -54,7 +54,7 @@ async function findShared({ contents, history }: Release): Promise<SharedFiles> 
 /** Whether the rollback leaves the files of the restored version in that version's bundle. */
 async function mayRefer(release: Release, restored: ServiceVersion): Promise<boolean> {
   const { history, hosts } = release
-  if (findSharedCode(restored.upgrade).files.length > 0) {
+  if (decodeVersion(restored.upgrade).sharedCode.files.length > 0) {
     refuseSharedRollback(restored.version, hosts)
     return true
   }

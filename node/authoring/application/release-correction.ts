@@ -7,7 +7,7 @@ import { formatSome } from '../../../src/format.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import { MAX_REPLACED, MAX_WAYS, type Manifest } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { isFaulty, leaveVersion, needsReplacement, replaceVersion } from '../../operator/remedies/version-remedies.ts'
 import { findOpenAbort } from '../../operator/rollout/upgrade-end.ts'
 import { hostsService, isGone, nameOf } from '../../operator/status/peer-status.ts'
@@ -27,7 +27,7 @@ export interface Correction {
 }
 
 /** Only the application's own tool converts the data of any earlier version, so no other migration may be skipped. */
-const isHandWritten = ({ upgrade }: ServiceVersion): boolean => decodeVersion(upgrade).kind === 'hand-written'
+const isHandWritten = ({ upgrade }: ServiceVersion): boolean => decodeVersion(upgrade).migration === 'hand-written'
 
 /** Returns the oldest version that holds up the service. A fault in a version that the fleet has moved beyond holds up nothing. */
 function findStopped(history: ReleaseHistory): ServiceVersion | undefined {

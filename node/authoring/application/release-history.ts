@@ -6,8 +6,8 @@ import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, option, type Remedy, step, system, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
-import { archiveOf, decodeVersion, isProgramArchive } from '../../../src/upgrade/module-names.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { archiveOf, isProgramArchive } from '../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { toEntries } from '../../bundles/archive-stages.ts'
 import { download, type RemoteUpgrade } from '../../bundles/remote-upgrade.ts'
 import type { FileList } from '../../library/program/archived-files.ts'
@@ -99,7 +99,7 @@ export class ReleaseHistory {
       fleet.status.log.flatMap(({ classes }) => classes).findLast((one) => one.name === name)?.object ?? name
     const { upgrade } = this.newest ?? {}
     if (upgrade === undefined || (decodeVersion(upgrade).isProgram && isPlainService(upgrade.interface))) return
-    const kind = findServer(upgrade) === undefined ? 'has methods' : 'is a server'
+    const kind = decodeVersion(upgrade).server === undefined ? 'has methods' : 'is a server'
     throw new UsageRefusal(
       'NameTaken',
       `the fleet's service ${name} ${kind}, and a service file describes only HTTP services`,

@@ -12,7 +12,7 @@ import { attempt, partsOfIssue, Refusal } from '../../../src/errors.ts'
 import { deepest, describeIssue, show } from '../../../src/field-issues.ts'
 import { nameSchema } from '../../../src/names.ts'
 import { DURATION_FORM, parseDuration } from '../../../src/schedule/duration.ts'
-import { MAX_PORT } from '../../../src/schedule/schedule.ts'
+import { MAX_PORT } from '../../../src/schedule/markers.ts'
 import {
   assetDirectorySchema,
   assetsSchemaOf,

@@ -6,8 +6,7 @@ import { join } from 'node:path'
 import type { Signature } from '../../../src/spec/invisibility/value-types.ts'
 import type { CallExamples } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
-import { findServer, findUnit } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
 import type { Hashed } from '../../bundles/rollback.ts'
 import { readRollback } from '../../bundles/rollback-code.ts'
@@ -145,7 +144,7 @@ function listServedVersions(
     if (upgrade === undefined) continue
     const old = source.content.version
     if (isOlder && old <= retired) return { links, gaps: [] }
-    if (isOlder && (decodeVersion(upgrade).isProgram || findServer(upgrade) !== undefined))
+    if (isOlder && decodeVersion(upgrade).kind !== 'class')
       return { links, gaps: [`version ${old}, because it is a program`] }
     if (isOlder && source.lacksCode === true)
       return { links, gaps: [`versions up to ${old}, because the code of version ${old} is not at hand`] }
@@ -156,9 +155,9 @@ function listServedVersions(
 function findObstacle(links: readonly Link[]): string | undefined {
   const upgrades = links.slice(-2).map(({ upgrade }) => upgrade)
   if (upgrades.length < 2) return "the previous version's upgrade file was not given as --parent"
-  if (upgrades.some((one) => findUnit(one) !== undefined))
+  if (upgrades.some((one) => decodeVersion(one).unit !== undefined))
     return 'it is a server under its own systemd unit, and requests to it bypass the peer'
-  if (upgrades.some((one) => findServer(one) !== undefined))
+  if (upgrades.some((one) => decodeVersion(one).server !== undefined))
     return 'it is a server, and requests to a server bypass the peer ("upstart rehearse" tests its migration and its check hook)'
   if (upgrades.some((one) => decodeVersion(one).isProgram))
     return 'the check does not run programs ("upstart rehearse" runs them on real data)'

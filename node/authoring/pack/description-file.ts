@@ -9,7 +9,7 @@ import {
   type WrittenDescription
 } from '../../../src/upgrade/application/application-description.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { BuiltUpgrade } from './modules/built-upgrade.ts'
 import { findApplication } from './programs/programs.ts'
 import { type ClassInForce, readFormerText } from './rollback/former-code.ts'
@@ -34,7 +34,7 @@ export async function addDescriptions(
     const written = program ? describeApplication(program) : await findFormer(restored.get(to), files)
     if (written !== undefined) modules[object] = written
     // The peer also runs the rollback to a version that has no description.
-    if (transform !== null && decodeVersion(upgrade).isOfApplication) modules[transform] = written ?? { requires: [] }
+    if (transform !== null && decodeVersion(upgrade).installsCode) modules[transform] = written ?? { requires: [] }
   }
   if (Object.keys(modules).length > 0) built.modules.set(DESCRIPTION_FILE, encodeDescriptions(modules))
 }

@@ -11,7 +11,7 @@ import { mapModules } from '../../../src/schedule/custom-condition.ts'
 import { withWaveGuard } from '../../../src/schedule/wave-guards.ts'
 import type { Signer } from '../../../src/trust/keys.ts'
 import { type Envelope, parseEntry, signEntry } from '../../../src/trust/signed-metadata.ts'
-import { findSharedCode, withSharedCode } from '../../../src/upgrade/application/shared-code.ts'
+import { withSharedCode } from '../../../src/upgrade/application/shared-code.ts'
 import {
   type CallExamples,
   type ClassDefinition,
@@ -21,6 +21,7 @@ import {
 import type { BundleTable, ClassUpgrade, Interface, Manifest, Simulation } from '../../../src/upgrade/manifest.ts'
 import { pieceTable, streamPieceTable } from '../../../src/upgrade/piece-table.ts'
 import { checkSchedules } from '../../../src/upgrade/schedule-checks.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { asCalled, hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import { createArchive, type FileOnDisk, streamArchive } from '../../bundles/archive.ts'
 import { ROLLBACK_MANIFEST, THIS_UPGRADE } from '../../bundles/rollback.ts'
@@ -423,7 +424,7 @@ function withRollbackCode(upgrades: readonly ClassUpgrade[], beside: ReadonlyMap
   const { classes = [] }: Partial<Manifest> = stored === undefined ? {} : JSON.parse(new TextDecoder().decode(stored))
   return upgrades.map((one) => {
     const rollback = classes.find(({ from }) => from === one.to)
-    return rollback === undefined ? one : withSharedCode(one, { rollback: findSharedCode(rollback).files })
+    return rollback === undefined ? one : withSharedCode(one, { rollback: decodeVersion(rollback).sharedCode.files })
   })
 }
 

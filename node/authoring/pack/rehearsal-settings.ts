@@ -2,8 +2,7 @@
 import { Refusal } from '../../../src/errors.ts'
 import { mayMigrate } from '../../../src/upgrade/application/application-paths.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import {
   CURRENT_RULES,
   encodeRehearsalSettings,
@@ -24,7 +23,7 @@ export function addRehearsalSettings(
   const settings: Record<string, RehearsalSettings> = {}
   for (const [at, one] of built.classes.entries()) {
     const { from, to, object, changes = [], loses = [], rehearse, application } = one
-    if (from === null || findServer(upgrades[at]!) !== undefined) continue
+    if (from === null || decodeVersion(upgrades[at]!).server !== undefined) continue
     const { form, replicated } = built.declared.get(object)!.statics
     const isNewForm = built.former.has(from)
     // A form routes a method through the new class in order to change its behaviour.

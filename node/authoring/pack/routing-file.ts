@@ -1,7 +1,7 @@
 /** Records in a bundle which of its classes any member of a group can serve (SPEC N29). */
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { ROUTING_FILE, type RoutingFile, readSharing } from '../../calls/sharing.ts'
 import type { BuiltUpgrade } from './modules/built-upgrade.ts'
 import { type ClassInForce, readFormerText } from './rollback/former-code.ts'
@@ -21,7 +21,7 @@ export async function addRoutingFile(
     throw new Refusal('Malformed', `the name ${ROUTING_FILE} is reserved in a bundle`, { fix: 'rename that file' })
   const classes: RoutingFile['classes'] = {}
   for (const [at, { to, object }] of built.classes.entries()) {
-    if (findServer(upgrades[at]!) !== undefined) continue
+    if (decodeVersion(upgrades[at]!).server !== undefined) continue
     const former = restored.get(to)
     const before = former && readSharing(former.upgrade, await readFormerText(former.entry, files, ROUTING_FILE))
     if (before === 'undeclared') continue

@@ -13,9 +13,8 @@ import { Refusal } from '../../../src/errors.ts'
 import type { Observers } from '../../../src/spec/judge/judge.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
 import { missingPermissions, type Needs } from '../../../src/upgrade/permissions.ts'
-import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { planVersion, type VersionPlan } from '../../attempt/version-plan.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
@@ -229,7 +228,7 @@ class ObjectRehearsal {
     const { leave } = this.#task.init
     const { upgrade, className } = this.#schema.at(object, result.to)!
     const next = await this.#planStep(this.#schema, result, futures)
-    const isServer = findServer(upgrade) !== undefined
+    const isServer = decodeVersion(upgrade).server !== undefined
     if (!isServer && from > 0 && leave === undefined) return await this.#compare(next, copy)
     const state = await (isServer ? this.#runServer(next, copy) : this.#runObject(next, copy))
     if (leave !== undefined) return await leave(className, state)
@@ -281,7 +280,7 @@ class ObjectRehearsal {
   }
 
   async #runServer({ schema, plan: { links, needs, migration }, result }: Step, copy: string): Promise<string> {
-    const isRollback = findDowngrade(schema.at(result.object, result.to)!.upgrade) !== undefined
+    const isRollback = decodeVersion(schema.at(result.object, result.to)!.upgrade).downgradeTo !== undefined
     const host = this.#host
     const fresh = await this.#stage.newDirectory()
     const log = this.#stage.log

@@ -5,10 +5,9 @@
 
 import { mkdir } from 'node:fs/promises'
 import { Refusal } from '../../../src/errors.ts'
-import { findRunHost } from '../../../src/upgrade/application/migrate-once.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import type { Needs } from '../../../src/upgrade/permissions.ts'
-import { findServer, findUnit } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { Trial } from '../../attempt/trial.ts'
 import { sizeOf } from '../../files/state-files.ts'
 import { HOST_DEFAULTS } from '../../host/options.ts'
@@ -55,21 +54,21 @@ const IDENTITY = { peer: 'rehearsal', group: null }
  */
 export async function checkIsolation({ classes }: Manifest, sandbox: 'none' | 'bwrap' | 'auto'): Promise<void> {
   // This machine may have the secrets and the network with which the code would reach the real database.
-  const sharing = classes.find(findRunHost)
+  const sharing = classes.find((one) => decodeVersion(one).runHost !== undefined)
   if (sharing !== undefined)
     throw new Refusal('Usage', `${sharing.to} has "migrateOnce", and no rehearsal may reach its database`, {
       fix: 'deploy the version; the peers rehearse its "data" without the network'
     })
-  const managed = classes.find((one) => findUnit(one) !== undefined)
+  const managed = classes.find((one) => decodeVersion(one).unit !== undefined)
   if (managed !== undefined)
     throw new Refusal(
       'Usage',
-      `${managed.to} stays under ${findUnit(managed)!.name}, so it has no migration to rehearse`,
+      `${managed.to} stays under ${decodeVersion(managed).unit!.name}, so it has no migration to rehearse`,
       {
         fix: 'deploy the version; each host simulates the installation and runs "check" before its server stops'
       }
     )
-  const server = classes.find((one) => findServer(one) !== undefined)
+  const server = classes.find((one) => decodeVersion(one).server !== undefined)
   if (server === undefined || sandbox !== 'auto' || (await resolveSandbox(sandbox)).bwrap !== null) return
   throw new Refusal(
     'Usage',

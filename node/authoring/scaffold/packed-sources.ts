@@ -2,15 +2,16 @@
  * Recovers a program or a server from its upgrade file, and compares it with sources on this machine. The next version has to start
  * from the code that the fleet runs, and those sources may be missing, or be a version that the fleet has refused.
  */
+
 import { hash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { cp, readFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { findSharedCode } from '../../../src/upgrade/application/shared-code.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import type { Program } from '../../../src/upgrade/program.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import type { VersionKind } from '../../../src/upgrade/version-facts.ts'
+import { decodeVersion, settleKind } from '../../../src/upgrade/version-facts.ts'
 import { RECORD_FILE } from '../../bundles/release-record.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
@@ -25,7 +26,8 @@ import { listArchive } from '../pack/shared-files.ts'
 export interface PackedSources {
   /** The definition as an author would write it. */
   program: Program
-  isFromServiceFile: boolean
+  /** The kind of the version, as its bundle shows it. */
+  kind: VersionKind
   /** Writes the program's files. @param root the directory that becomes its `directory`, or else that of its upgrade.ts */
   writeTo(root: string): Promise<void>
   /** Lists the files that a definition on this machine would pack differently. */
@@ -40,7 +42,7 @@ interface Unpacked {
 }
 
 function describe(module: string, upgrade: ClassUpgrade): Unpacked | undefined {
-  if (findServer(upgrade) === undefined) {
+  if (decodeVersion(upgrade).server === undefined) {
     const found = programIn(module)
     return found && { ...found, program: { ...found.program, role: 'object' } }
   }
@@ -121,7 +123,7 @@ export async function readPackedSources(
     async (one) =>
       one && {
         program: { ...one.program, files: await listFiles(one) },
-        isFromServiceFile: existsSync(join(one.bundle, RECORD_FILE))
+        kind: settleKind(decodeVersion(upgrade).kind, existsSync(join(one.bundle, RECORD_FILE)))
       }
   )
   if (found === undefined) return undefined
@@ -130,7 +132,7 @@ export async function readPackedSources(
     writeTo: (root) =>
       withUnpacked(
         (one) => write(one!, root),
-        earlier.filter(({ hash }) => findSharedCode(upgrade).files.includes(hash))
+        earlier.filter(({ hash }) => decodeVersion(upgrade).sharedCode.files.includes(hash))
       ),
     compare: (sources, local) => withUnpacked((one) => compare(one!, `./${upgrade.object}`, sources, local))
   }

@@ -7,7 +7,7 @@
  */
 import { shortHash } from '../../../src/names.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../../../src/upgrade/version-schema.ts'
 import { buildLog, type Parent } from '../pack/parent-files.ts'
 import { findRestored } from '../pack/rollback/restored-class.ts'
@@ -73,7 +73,7 @@ class Lineage {
     const restoredBy = (one: LineageVersion) => findRestored(this.#locate(one), this.#known.chain)
     // A server has no adapters that could have stored something, so a member that runs the restored code keeps its data.
     const isSame = (one: LineageVersion) =>
-      findServer(one.upgrade) !== undefined && restoredBy(one)?.entry.hash === hash
+      decodeVersion(one.upgrade).server !== undefined && restoredBy(one)?.entry.hash === hash
     const at = this.#versions.findLastIndex((one) => wayTo(one) !== undefined || isSame(one))
     if (at < 0) return undefined
     const before = this.#versions[at - 1]!
@@ -101,7 +101,7 @@ class Lineage {
         return skips.length === 0 ? hop : { ...hop, skips }
       })
     const rest = this.pathFromBranch(branch.slice(0, -1))
-    const server = findServer(upgrade)
+    const { server } = decodeVersion(upgrade)
     if (rest === undefined || server?.undo !== undefined || server?.finish === true) return undefined
     if (upgrade.transform === null) return rest
     const hop = { from: version, to: version + 1, entry, upgrade, module: upgrade.transform }

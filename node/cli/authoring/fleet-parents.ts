@@ -6,10 +6,8 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
-import { findSharedCode } from '../../../src/upgrade/application/shared-code.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
-import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../../../src/upgrade/version-schema.ts'
 import { buildLog } from '../../authoring/pack/parent-files.ts'
 import { ENTRY_SUFFIX, readEntry } from '../../bundles/upgrade-file.ts'
@@ -39,15 +37,15 @@ export async function fetchEntries(
 function listRead(schema: Schema, versions: readonly LineageVersion[], firstRevised: number): LineageVersion[] {
   const standing = versions.findLast((one) => one.version < firstRevised && !schema.replaced.has(one.entry.hash))
   // The check runs every version of a class that is still served, but never a program or a server.
-  const isClass = ({ upgrade }: LineageVersion): boolean =>
-    !decodeVersion(upgrade).isProgram && findServer(upgrade) === undefined
+  const isClass = ({ upgrade }: LineageVersion): boolean => decodeVersion(upgrade).kind === 'class'
   const read = new Set(versions.filter((one) => one.version >= (standing?.version ?? 0) || isClass(one)))
   for (const { upgrade } of read) {
-    const origin = findDowngrade(upgrade) ?? decodeVersion(upgrade).repeats
+    const { downgradeTo, repeats } = decodeVersion(upgrade)
+    const origin = downgradeTo ?? repeats
     const restored = versions.find(({ version }) => version === origin)
     if (restored !== undefined) read.add(restored)
   }
-  const shared = [...read].flatMap(({ upgrade }) => findSharedCode(upgrade).files)
+  const shared = [...read].flatMap(({ upgrade }) => decodeVersion(upgrade).sharedCode.files)
   return versions.filter((one) => read.has(one) || shared.includes(one.entry.hash))
 }
 
@@ -83,9 +81,7 @@ export function listNeededParents(
     const { className, upgrade, version } = versions.at(-1)!
     if (removed.includes(object) && version < firstRevisedInUse) return []
     const isOther = changed?.includes(className) === false && version < firstRevised
-    return isOther && (decodeVersion(upgrade).isProgram || findServer(upgrade) !== undefined)
-      ? []
-      : listRead(schema, versions, firstRevised)
+    return isOther && decodeVersion(upgrade).kind !== 'class' ? [] : listRead(schema, versions, firstRevised)
   })
   return new Set(needed.map(({ entry }) => entry.hash))
 }

@@ -7,8 +7,7 @@ import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
-import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { type Parent, readParents, unpackUpgrade } from '../../authoring/pack/parent-files.ts'
 import { type ClassInForce, classesInForce } from '../../authoring/pack/rollback/former-code.ts'
 import {
@@ -48,7 +47,7 @@ async function writeClients(files: readonly Parent[], wanted: string[] | undefin
   const notes: string[] = []
   const plans: ClientPlan[] = []
   const names = selectClasses(wanted, [...classes.keys()])
-  const servers = names.filter((name) => findServer(classes.get(name)!.upgrade) !== undefined)
+  const servers = names.filter((name) => decodeVersion(classes.get(name)!.upgrade).server !== undefined)
   if (servers.length === names.length || (wanted !== undefined && servers.length > 0))
     throw new Refusal(
       'Usage',
@@ -145,8 +144,8 @@ async function planClient(
 ): Promise<{ plan: ClientPlan; lack: string }> {
   const { version, replaces } = entry.content
   // A rollback reuses the code of an earlier version, so the types are in the bundle of that version.
-  const packed =
-    (replaces === undefined ? undefined : (findDowngrade(upgrade) ?? decodeVersion(upgrade).repeats)) ?? version
+  const { downgradeTo, repeats } = decodeVersion(upgrade)
+  const packed = replaces === undefined ? version : (downgradeTo ?? repeats ?? version)
   const file = files.find(({ hash, content }) =>
     packed === version ? hash === entry.hash : content.version === packed
   )

@@ -6,12 +6,8 @@ import { formatOption } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { changesOnlyCode } from '../../authoring/pack/rollback/former-code.ts'
-import {
-  findNewestOf,
-  isOfApplication,
-  needsReplacement,
-  replaceVersion
-} from '../../operator/remedies/version-remedies.ts'
+import { readKind } from '../../operator/applications/logged-kind.ts'
+import { findNewestOf, needsReplacement, replaceVersion } from '../../operator/remedies/version-remedies.ts'
 import { findOpenAbort, findUncorrectedAbort, listRemoved } from '../../operator/rollout/upgrade-end.ts'
 import { waitOf } from '../../operator/status/peer-status.ts'
 import { listHalting } from '../../operator/status/rehearsal-status.ts'
@@ -87,7 +83,7 @@ const listClasses = ({ log }: Status, names: readonly string[] | undefined): Log
 /** Returns the names of the classes that are released from numbered directories, and not from a service file. */
 export function listNumbered(status: Status | undefined): string[] {
   if (status === undefined) return []
-  const isNumbered = (object: string): boolean => !isOfApplication(status, findNewestOf(status, object)!)
+  const isNumbered = (object: string): boolean => readKind(status.log, findNewestOf(status, object)!) === undefined
   return listClasses(status, undefined).flatMap(({ name, object }) => (isNumbered(object) ? name : []))
 }
 

@@ -2,8 +2,8 @@
 
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatCommand, upstart } from '../../../src/remedy.ts'
-import { findUnit } from '../../../src/upgrade/server.ts'
 import { PLACEHOLDER_HOOK } from '../../../src/upgrade/server-recipe.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { readParents } from '../../authoring/pack/parent-files.ts'
 import { readPackedSources } from '../../authoring/scaffold/packed-sources.ts'
 import { type DraftHooks, writeFirstUnit } from '../../authoring/scaffold/server-scaffold.ts'
@@ -57,7 +57,7 @@ export async function listLacks(run: InitRun, status: Status | undefined, unit: 
     const removed = status.log.flatMap(({ classes }) => classes.filter((one) => one.removed).map(({ name }) => name))
     const found: string[] = []
     for (const [name, { entry, upgrade }] of classesAfter(await readParents(paths))) {
-      if (findUnit(upgrade)?.name !== unit || removed.includes(name)) continue
+      if (decodeVersion(upgrade).unit?.name !== unit || removed.includes(name)) continue
       const recipe = (await readPackedSources(entry.path, upgrade))?.program
       const lacking = recipe?.role === 'unit' ? findLackingHooks(recipe) : undefined
       if (lacking !== undefined) found.push(describeLack(name, lacking))

@@ -6,8 +6,7 @@ import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
 import { type RemedyCommand, upstart } from '../../../src/remedy.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { type Parent, readParents } from '../../authoring/pack/parent-files.ts'
 import { canHaveForms, formedClasses, repackedVersion } from '../../authoring/scaffold/form-scaffold.ts'
 import {
@@ -344,7 +343,8 @@ export async function planNextVersion(groundwork: Groundwork, options: NextOptio
   for (const name of [...wanted, ...added]) {
     const one = classes.get(name)!
     const own = paths.get(name) ?? []
-    if (findServer(one.upgrade) !== undefined) next.servers.push(await describeServer(previous, one, own, status))
+    if (decodeVersion(one.upgrade).server !== undefined)
+      next.servers.push(await describeServer(previous, one, own, status))
     else if (decodeVersion(one.upgrade).isProgram) next.programs.push(await previous.describeProgram(one, own))
     else next.running.push(await previous.describeClass(one, own))
   }

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import type { ClassUpgrade, Simulation } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { Parent } from '../../authoring/pack/parent-files.ts'
 import { type Former, formerSources } from '../../authoring/scaffold/rollback-scaffold.ts'
 import {

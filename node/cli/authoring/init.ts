@@ -8,7 +8,7 @@ import { chmod, mkdir, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, relative } from 'node:path'
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, formatCommand, option, step, upstart } from '../../../src/remedy.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { findServiceFile } from '../../authoring/application/service-file.ts'
 import { readParents } from '../../authoring/pack/parent-files.ts'
 import { firstReplicated } from '../../authoring/scaffold/replicated-scaffold.ts'
@@ -138,7 +138,9 @@ async function writeUndo(groundwork: Groundwork, options: InitOptions): Promise<
       'a rollback can be generated only if all earlier versions are available; pass their upgrade files with --parent, starting with version 1, or use --running'
     )
   const before = classesAfter(chain.slice(0, -1))
-  const server = classes.find((one) => findServer(one) ?? findServer(before.get(one.from ?? '')?.upgrade))
+  const server = classes.find(
+    (one) => decodeVersion(one).server ?? decodeVersion(before.get(one.from ?? '')?.upgrade)?.server
+  )
   if (server !== undefined)
     throw new Refusal(
       'Usage',

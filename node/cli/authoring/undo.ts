@@ -12,8 +12,7 @@ import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../
 import { formatTime } from '../../../src/schedule/duration.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
-import { findDowngrade, findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { readRecord } from '../../authoring/application/packed-release.ts'
 import { isRollback, writeRollback } from '../../authoring/pack/rollback/rollback-file.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
@@ -306,7 +305,7 @@ export async function undo(
  */
 function describeReturningCallers({ version, classes }: Manifest): string[] {
   return classes
-    .filter((one) => findDowngrade(one) !== undefined && findServer(one) === undefined)
+    .filter((one) => decodeVersion(one).downgradeTo !== undefined && decodeVersion(one).server === undefined)
     .map(
       ({ to }) =>
         `${to} serves calls only at version ${version}; its callers and --proxy listeners must use ${to}@${version}`

@@ -6,7 +6,7 @@
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { findApplicationRole } from '../../../src/upgrade/module-names.ts'
+import { findApplicationRole } from '../../../src/upgrade/version-facts.ts'
 import { independenceOf } from '../../operator/applications/offline-hosts.ts'
 import { predictLostMajority } from '../../operator/health/lost-majority.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'

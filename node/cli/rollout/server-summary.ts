@@ -4,7 +4,7 @@ import { formatSome } from '../../../src/format.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import type { UpgradeDefinition } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
-import { findDowngrade, findServer, findUnit } from '../../../src/upgrade/server.ts'
+import { decodeMarkers, decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { findMembers } from '../../operator/remedies/server-rollback.ts'
 import { nameOf, namesIn } from '../../operator/status/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status/status.ts'
@@ -17,11 +17,9 @@ const UNDO_RULES = {
 /** Returns one line for each server in an upgrade. */
 export function describeServers({ classes }: Manifest): string[] {
   return classes.flatMap((one) => {
-    const server = findServer(one)
+    const { server, unit, downgradeTo: older } = decodeVersion(one)
     if (server === undefined) return []
     const { ports = [], undo, finish } = server
-    const older = findDowngrade(one)
-    const unit = findUnit(one)
     const packages = Object.entries(unit?.packages ?? {}).map(([name, version]) => `${name} ${version}`)
     const facts = [
       unit === undefined
@@ -46,7 +44,7 @@ export function listPeersWithoutRollback(
   upgrade: Pick<ClassUpgrade, 'from' | 'schedule'>,
   { log, fleetProblems = [] }: Known
 ): string[] {
-  if (Object.keys(findUnit(upgrade)?.packages ?? {}).length === 0) return []
+  if (Object.keys(decodeMarkers(upgrade.schedule).unit?.packages ?? {}).length === 0) return []
   const object = log.flatMap(({ classes }) => classes).findLast(({ name }) => name === upgrade.from)?.object
   return fleetProblems
     .filter(

@@ -1,6 +1,6 @@
 /** Reads the signature of a method from the fleet, for `upstart call`. Only the start of the class's bundle is downloaded. */
 
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { CallRequest } from '../../../src/versions/author-api.ts'
 import { typesFile } from '../../authoring/types/client-plan.ts'
 import { signaturesIn } from '../../authoring/types/method-types.ts'

@@ -15,7 +15,7 @@ import type { AdoptionOrder } from '../../../src/overlay/protocol/events.ts'
 import { hasLeft } from '../../../src/overlay/protocol/record.ts'
 import { type Adoption, adoptedVersion, hasData, notHosted } from '../../../src/overlay/rollout/objects/adoptions.ts'
 import { advise, ITS_HOST, upstart, withFix } from '../../../src/remedy.ts'
-import { findServer, findUnit } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import type { Configuration } from '../../config/settings.ts'
 import { makeDirectories } from '../../files/directories.ts'
@@ -302,7 +302,7 @@ export class AdoptionRequests {
     if (this.#trials.get(name)?.state === 'running') return
     const first = adoptedVersion(core.log, name)
     if (first === undefined) throw new Refusal('Usage', `no upgrade of this fleet has a service ${name}`)
-    const unit = findUnit(first.upgrade)
+    const { unit } = decodeVersion(first.upgrade)
     if (unit !== undefined) throw new Refusal('Usage', `${name} stays under ${unit.name}, so there is nothing to adopt`)
     const { TrialStart } = await import('./trial-start.ts')
     const warm = (directory: string) => objects.warmTrial(name, first.version, directory, network)
@@ -379,7 +379,7 @@ export class AdoptionRequests {
 
   #serverView(name: string): ServerView | undefined {
     const { core, options } = this.#init
-    const server = findServer(adoptedVersion(core.log, name)?.upgrade)
+    const server = decodeVersion(adoptedVersion(core.log, name)?.upgrade)?.server
     if (server === undefined) return undefined
     const { serving = false, crashes = 0, reason = '' } = core.objects.get(name)?.record() ?? {}
     return {

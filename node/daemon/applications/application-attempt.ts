@@ -1,5 +1,5 @@
 /** What an application adds to the building of a new state: the spare code, the trial of `migrate`, and the restore of kept data. */
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
 import type { MigrateTrial } from '../../../src/versions/in-place-transform.ts'
 import { readDescription } from '../../bundles/description-file.ts'
@@ -59,7 +59,7 @@ export class ApplicationAttempt implements AttemptExtension {
   async planTransform(from: OldState): Promise<TransformPlan> {
     if (this.#restore !== undefined) return this.#restore.planTransform()
     const plan = await this.#planMigration(from)
-    const installs = plan.module !== null && decodeVersion(this.#target!.upgrade).isOfApplication
+    const installs = plan.module !== null && decodeVersion(this.#target!.upgrade).installsCode
     if (installs) await this.#init.spareCode?.(plan.object).lend(plan.newDirectory)
     return plan
   }

@@ -10,7 +10,7 @@ import {
   migrationReportSchema
 } from '../../../src/overlay/protocol/annex-reports.ts'
 import { hasNoMigration } from '../../../src/upgrade/application/migration-history.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { MIGRATION_RECORD, type MigrationRecord } from '../../application/application-record.ts'
 import { openReadable } from '../../files/held-directory.ts'
 

@@ -4,7 +4,7 @@
  */
 
 import { formatSome } from '../../../src/format.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { readDescription } from '../../bundles/description-file.ts'
 import { currentLink } from '../../host/chain-plan.ts'
 import type { Running } from '../calls/object-service.ts'

@@ -4,7 +4,7 @@ import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import { findDescribedProgram } from '../../../src/upgrade/application/application-description.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { readDescription } from '../../bundles/description-file.ts'
 import { currentLink } from '../../host/chain-plan.ts'
 import { within } from '../../host-protocol/deadlines.ts'
@@ -48,7 +48,8 @@ export class StraySearch {
     const current = core.objects.get(object)?.state.current
     if (current == null) return { files: [] }
     const schema = core.log.schemaOf(current.entry)
-    if (!decodeVersion(schema.at(object, current.version)!.upgrade).isOfApplication) return { files: [] }
+    // Any program may run an application's code: a first version, or the rollback of a hand-written version. Its module tells.
+    if (!decodeVersion(schema.at(object, current.version)!.upgrade).isProgram) return { files: [] }
     if (host.warmInspection === undefined) throw new Error('this host cannot inspect directories')
     const { module } = await currentLink(schema, object, current.version, (sha256) => loop.bundles.codeOf(sha256))
     const directory = directories.pathOf(object, current.attempt)

@@ -10,7 +10,7 @@ import { HTTP_METHOD } from '../../../src/http-method.ts'
 import { BEGUN } from '../../../src/overlay/protocol/lifecycle.ts'
 import type { Resolved } from '../../../src/overlay/rollout/hosted-objects.ts'
 import type { HostedObject } from '../../../src/overlay/rollout/objects/hosted-object.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { decodeVersion, isApplication } from '../../../src/upgrade/version-facts.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import type { CallCounter } from '../../calls/call-counter.ts'
 import { RequestWatch } from '../../calls/request-watch.ts'
@@ -142,7 +142,7 @@ export class HttpRoutes {
     if (hosts.length === 0) return unavailable(`no known peer hosts ${className}`)
     const { object } = resolved
     const versions = hosts.map(({ peer }) => core.view.get(peer)?.objects[object]?.version ?? 0)
-    const isApplication = versions.every((one) => isOfApplication(core.log.schema, object, one))
+    const isApplication = versions.every((one) => getsForwardedFor(core.log.schema, object, one))
     return { by: 'calls', peer: null, isApplication }
   }
 
@@ -166,7 +166,7 @@ export class HttpRoutes {
     // After a fork, the same version number may mean one upgrade to the object and a different upgrade to its clients.
     const isReplaced = version === current.version && resolved.entry.hash !== current.entry
     if (isReplaced) return { by: 'calls', peer: core.id }
-    const isApplication = isOfApplication(core.log.schemaOf(current.entry), object, current.version)
+    const isApplication = getsForwardedFor(core.log.schemaOf(current.entry), object, current.version)
     return { by: 'direct', object, isTranslated: this.#isTranslated(resolved, current), isApplication }
   }
 
@@ -288,10 +288,10 @@ function serveInProcess(answer: Answer): Upstream {
   return { connect }
 }
 
-/** Whether the upgrade log shows that a version comes from a service file. It cannot show that for a first version. */
-function isOfApplication(schema: Schema, object: string, version: number): boolean {
-  const upgrade = schema.at(object, version)?.upgrade
-  return upgrade !== undefined && decodeVersion(upgrade).isOfApplication
+/** The requests to a hand-written program pass through unchanged, and the manifest of a first version does not rule one out. */
+function getsForwardedFor(schema: Schema, object: string, version: number): boolean {
+  const facts = decodeVersion(schema.at(object, version)?.upgrade)
+  return facts !== undefined && facts.kind !== 'first' && isApplication(facts.kind)
 }
 
 const RETRY_MS = 1_000

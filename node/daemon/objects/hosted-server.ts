@@ -3,8 +3,8 @@
  * attempts and hooks, and the ports that the peer holds for it across versions. Peers without servers do not load this module.
  */
 import type { DoneMember, Event, HookCommand } from '../../../src/overlay/protocol/events.ts'
-import { findDowngrade, findServer, findUnit } from '../../../src/upgrade/server.ts'
 import type { HookName } from '../../../src/upgrade/server-recipe.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { type BundlePath, currentLink } from '../../host/chain-plan.ts'
 import type { ServerHost } from '../../host/server-host.ts'
@@ -158,7 +158,7 @@ export class HostedServer {
   }
 
   #constraint(version: number) {
-    return findServer(this.#init.schema(version).at(this.#init.object, version)?.upgrade)!
+    return decodeVersion(this.#init.schema(version).at(this.#init.object, version)!.upgrade).server!
   }
 
   async #describe(version: number, attemptDirectory: string): Promise<ServerVersion> {
@@ -171,11 +171,11 @@ export class HostedServer {
       version,
       module: module!,
       attemptDirectory,
-      isRollback: findDowngrade(upgrade) !== undefined
+      isRollback: decodeVersion(upgrade).downgradeTo !== undefined
     }
     const isReplacing = entry.manifest.replaces !== undefined
     const described = { ...plan, isReplacing, host, object, className, needs: upgrade.needs, log }
-    const signed = findUnit(upgrade)
+    const signed = decodeVersion(upgrade).unit
     if (signed === undefined) return described
     const { name } = signed
     if (this.unit?.name !== name) {

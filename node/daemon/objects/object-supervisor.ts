@@ -13,7 +13,7 @@ import { type Event, type HookCommand, type HostCommand, isHook } from '../../..
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { listNeeds, type Needs } from '../../../src/upgrade/permissions.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { removedError } from '../../calls/router.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
 import { makeDirectories } from '../../files/directories.ts'
@@ -152,7 +152,7 @@ export class ObjectSupervisor {
   }
 
   #isServer(object: string, version: number): boolean {
-    return findServer(this.#upgradeTo(object, version)) !== undefined
+    return decodeVersion(this.#upgradeTo(object, version))?.server !== undefined
   }
 
   #upgradeTo(object: string, version: number): ClassUpgrade | undefined {

@@ -5,8 +5,9 @@
  * An attempt with a migration builds its new state like any other attempt. An attempt without a migration reuses the existing
  * directory.
  */
-import { findDowngrade } from '../../../src/upgrade/server.ts'
+
 import type { HookName } from '../../../src/upgrade/server-recipe.ts'
+import { decodeMarkers } from '../../../src/upgrade/version-facts.ts'
 import type { NotStarted, ObjectProcess } from '../../host-protocol/host.ts'
 import type { Log } from '../../host-protocol/log-throttle.ts'
 import type { HookFacts } from '../../runtime/server/hook.ts'
@@ -129,7 +130,7 @@ export class ServerAttempt implements Attempt {
     const { process: running } = old
     if (!(running instanceof ServerProcess)) return {}
     // Such a rollback has no trial and always restarts, so it is spared the time and the space for unpacking its hooks.
-    if (this.#migration && findDowngrade(this.#init.signed(this.#init.version).upgrade) !== undefined) return {}
+    if (this.#migration && this.#isRollback()) return {}
     await Promise.race([running.launching, running.ended])
     if (!running.isLaunched) return {}
     if (performance.now() > (this.#expiresAt ?? Number.POSITIVE_INFINITY))
@@ -253,5 +254,10 @@ export class ServerAttempt implements Attempt {
 
   #checkWanted(): void {
     if (this.#isAbandoned) throw new Error('the attempt was abandoned')
+  }
+
+  #isRollback(): boolean {
+    const { schedule } = this.#init.signed(this.#init.version).upgrade
+    return decodeMarkers(schedule).downgradeTo !== undefined
   }
 }

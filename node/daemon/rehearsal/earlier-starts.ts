@@ -3,7 +3,7 @@
  * does. One that no longer does may have damaged its data, and may not start again once an upgrade has stopped it.
  */
 import type { Peer } from '../../../src/overlay/peer.ts'
-import { decodeVersion } from '../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 
 /** A version is named by the first version that had its code. */
 export interface EarlierStarts {

@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { Effect, EventOf } from '../../../src/overlay/protocol/events.ts'
 import type { RehearsalScope, RehearsalWish } from '../../../src/upgrade/peer-rehearsal.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { type RehearsalSettings, readRehearsalSettings } from '../../rehearsal/settings.ts'
 import type { RehearsingPeer } from './hosted-rehearsal.ts'
 import { SpaceWatch } from './needed-space.ts'
@@ -52,7 +52,7 @@ export class RehearsalService {
         }
       ]): [string, string][] => {
         const upgrade = current && core.log.schema.at(object, current.version)?.upgrade
-        return upgrade && findServer(upgrade) === undefined
+        return upgrade && decodeVersion(upgrade).server === undefined
           ? [[object, objects.directoryOf(object, current.attempt)]]
           : []
       }

@@ -1,7 +1,7 @@
 /** Reports how clients reach this peer: its listeners, the ports of its servers, and a shortage of file descriptors. */
 import { isIPv6 } from 'node:net'
 import { MAX_PORTS, type ReportedPort } from '../../../src/overlay/protocol/annex-reports.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { CLIENT_DESCRIPTORS, type Shortage } from '../../os/descriptor-budget.ts'
 import type { LocalListeners } from '../calls/local-listeners.ts'
 import type { ServedCalls } from '../calls/served-calls.ts'
@@ -58,7 +58,7 @@ function listPorts(
 ): ReportedPort[] {
   const ports = [...core.objects].flatMap(([object, { state }]) => {
     const upgrade = state.current && core.log.schemaOf(state.current.entry).at(object, state.current.version)?.upgrade
-    return (findServer(upgrade ?? undefined)?.ports ?? []).flatMap(([port]) =>
+    return (decodeVersion(upgrade ?? undefined)?.server?.ports ?? []).flatMap(([port]) =>
       options.portsAddresses.map((host) => ({ object, address: `${isIPv6(host) ? `[${host}]` : host}:${port}` }))
     )
   })

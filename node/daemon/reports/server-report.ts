@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import type { Logger } from 'pino'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import { withFix } from '../../../src/remedy.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import { SERVERS_FILE as FILE, type ServerReport } from '../../operator/local/local-reports.ts'
 import { ReportFile } from '../../operator/local/report-file.ts'
@@ -34,7 +34,7 @@ function buildReport({ objects, log }: Peer): ServerReport {
     // During a turn, the record may show a ready server as not serving.
     const { isUp: serving } = object
     const { version, target, phase, reason, why } = object.record()
-    const portsAt = (at: number) => findServer(log.schema.at(name, at)?.upgrade)?.ports ?? []
+    const portsAt = (at: number) => decodeVersion(log.schema.at(name, at)?.upgrade)?.server?.ports ?? []
     const ports = [...new Set([version, target].flatMap((at) => (at === 0 ? [] : portsAt(at).flat())))]
     servers[name] = {
       version,

@@ -2,7 +2,7 @@
 import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
-import type { RunHost } from '../../../src/schedule/schedule.ts'
+import type { RunHost } from '../../../src/schedule/markers.ts'
 import { hostOf, peerArgument } from '../remedies/peer-remedies.ts'
 import { isGone, nameOf, namesIn } from '../status/peer-status.ts'
 import type { PeerStatus, Status } from '../status/status.ts'

@@ -2,7 +2,7 @@
 
 import { z } from 'zod'
 import { ITS_HOST, option, step, system, upstart } from '../../../src/remedy.ts'
-import { unitNameSchema } from '../../../src/schedule/unit-constraint.ts'
+import { unitNameSchema } from '../../../src/schedule/markers.ts'
 import { onItsHost } from '../remedies/peer-remedies.ts'
 import { reportedKind } from './kind-definition.ts'
 

@@ -1,8 +1,9 @@
 /** The ways on if no reachable peer has the code of a version (SPEC B12). None of them touches the data of a host. */
 
 import { option, type Remedy, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
+import { readKind } from '../applications/logged-kind.ts'
 import type { LoggedUpgrade } from '../status/status.ts'
-import { findNewestOf, isOfApplication, stepToDeploy } from './version-remedies.ts'
+import { findNewestOf, stepToDeploy } from './version-remedies.ts'
 
 type Known = Parameters<typeof stepToDeploy>[0]
 
@@ -34,7 +35,7 @@ export function adviseOnLostCode(status: Known, version: number): Remedy {
   const inject = option('repair', null, step('send its upgrade file again', upstart`inject v${version}.upgrade`))
   const upgrade = status.log.find((one) => one.version === version)
   if (upgrade === undefined) return [inject, START_HOLDER]
-  if (isOfApplication(status, upgrade)) return [...adviseOnRelease(status, upgrade), START_HOLDER]
+  if (readKind(status.log, upgrade) !== undefined) return [...adviseOnRelease(status, upgrade), START_HOLDER]
   const earlier = { log: status.log.filter((one) => one.version < version) }
   // Only its bundle tells whether a first version comes from a service file.
   if (upgrade.classes.every(({ object }) => findNewestOf(earlier, object) === undefined))
@@ -54,7 +55,7 @@ export function adviseOnLostCode(status: Known, version: number): Remedy {
 
 /** The rollback of a version is a part of its bundle. */
 export function adviseOnLostRollback(status: Known, upgrade: LoggedUpgrade): Remedy {
-  if (!isOfApplication(status, upgrade)) return adviseOnLostCode(status, upgrade.version)
+  if (readKind(status.log, upgrade) === undefined) return adviseOnLostCode(status, upgrade.version)
   const text = 'check out the last good commit and deploy it, which supersedes the version and reverses no migration'
   return [option('roll-back', null, stepToDeploy(status, upgrade, text)), START_HOLDER]
 }

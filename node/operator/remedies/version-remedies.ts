@@ -5,6 +5,7 @@
 
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
+import { readKind } from '../applications/logged-kind.ts'
 import { findBrokenPredecessor, isRunHalted } from '../applications/migration-runs.ts'
 import { findOpenAbort, findUncorrectedAbort, listAbortsOf } from '../rollout/upgrade-end.ts'
 import { findFailure, isGone, isSwitching } from '../status/peer-status.ts'
@@ -41,7 +42,7 @@ const LONG_MIGRATION_MS = 10_000
 
 /** Lists the peers that have not served an application for a long time, because they are migrating to this version or first starting it. */
 export function listLongMigrations(status: Known, upgrade: LoggedUpgrade): { peer: string; object: string }[] {
-  if (!isOfApplication(status, upgrade)) return []
+  if (readKind(status.log, upgrade) === undefined) return []
   const { object } = upgrade.classes[0]!
   const isLong = ({ version, phase, target, since }: ObjectRecord): boolean => {
     // A first installation runs `migrate` as a part of the start, which may well be slow if the version works elsewhere.
@@ -184,14 +185,6 @@ export const stepsToRepeat = (version: number, deploy = DEPLOY): RemedyStep[] =>
   deploy
 ]
 
-/** Whether a version is a release from a service file, or the rollback of one. */
-export function isOfApplication({ log }: Pick<Known, 'log'>, upgrade: LoggedUpgrade): boolean {
-  const { fromServiceFile, application, replaces, classes } = upgrade
-  if (classes.length !== 1) return false
-  if (fromServiceFile === true || application === 'rollback') return true
-  return log.some((one) => one.fromServiceFile === true && replaces.includes(one.hash))
-}
-
 /**
  * Whether `deploy` gets past a version by itself (SPEC U34). It does if the service comes from a service file, unless it would
  * have to replace a version of another service too.
@@ -201,8 +194,8 @@ export function isCorrectedByDeploy(status: Pick<Known, 'log'>, upgrade: LoggedU
   const next = { classes: [{ object }], application: upgrade.application && ('release' as const) }
   const aborted = findOpenAbort(status, next)?.version ?? Number.POSITIVE_INFINITY
   return (
-    isOfApplication(status, upgrade) &&
-    isOfApplication(status, findNewestOf(status, object)!) &&
+    readKind(status.log, upgrade) !== undefined &&
+    readKind(status.log, findNewestOf(status, object)!) !== undefined &&
     status.log.every(({ version, classes }) => version < aborted || classes.every((one) => one.object === object))
   )
 }

@@ -1,7 +1,7 @@
 /** Determines how clients reach each object, so that `upstart doctor` can report a service that no client can reach. */
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { pinnedOf } from '../../config/http-address.ts'
 import type { AccessPath } from './status.ts'
 
@@ -10,7 +10,7 @@ export function accessPathOf(peer: Peer, object: string, version: number, listen
   const { schema } = peer.log
   const isOfObject = (className: string): boolean => schema.lineageOf(className) === object
   const upgrade = schema.at(object, version)?.upgrade
-  if (findServer(upgrade) !== undefined) return 'server'
+  if (decodeVersion(upgrade)?.server !== undefined) return 'server'
   if (listeners.some((text) => isOfObject(pinnedOf(text)!.class))) return 'listener'
   if (upgrade?.interface.methods[HTTP_METHOD] === undefined) return 'calls'
   const isCalledByClass = [...schema.lineages].some(

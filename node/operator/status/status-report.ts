@@ -11,8 +11,8 @@ import { abortOf, listNextStops } from '../../../src/overlay/rollout/objects/tar
 import { parseRoot } from '../../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../../src/trust/rotation.ts'
 import type { Entry, Manifest } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion, findApplicationRole } from '../../../src/upgrade/module-names.ts'
-import { findDowngrade, findServer, findUnit, finishTarget } from '../../../src/upgrade/server.ts'
+import { finishTarget } from '../../../src/upgrade/server.ts'
+import { decodeVersion, findApplicationRole, settleKind } from '../../../src/upgrade/version-facts.ts'
 import { readRollbackFacts } from '../../bundles/release-record.ts'
 import { canRollBack } from '../../bundles/rollback.ts'
 import type { Sandbox } from '../../host/sandbox.ts'
@@ -173,7 +173,7 @@ function plainStatus(init: StatusInit): Status {
     root: rootStatus(peer),
     log: log.chain.map((entry) => ({
       ...loggedUpgrade(peer, entry, usage),
-      ...(isFromServiceFile(entry, init) && { fromServiceFile: true as const }),
+      ...describeKind(entry.manifest, init.recordIn?.(entry.manifest)),
       ...readRollbackFacts(init.recordIn?.(entry.manifest)),
       ...(entry.hash === log.head.hash ? rollbackOf(entry, init) : {})
     })),
@@ -238,9 +238,22 @@ function rootStatus(peer: Peer): RootStatus {
 /** Caches parsed roots, because the status is requested often and roots never change. */
 const parsed = memoize((root: TrustedRoot) => parseRoot(root.bytes))
 
-function isFromServiceFile({ manifest }: Entry, { recordIn }: StatusInit): boolean {
-  const record = recordIn?.(manifest)
-  return record === undefined ? manifest.classes.every((one) => decodeVersion(one).kind === 'release') : record !== null
+type KindFields = Pick<LoggedUpgrade, 'application' | 'restores' | 'fromServiceFile'>
+
+/**
+ * Writes the kind of a version into the released fields of the status.
+ * @param record the release record of the bundle. It is null if the bundle has none, and undefined if this peer lacks the bundle.
+ */
+function describeKind({ classes }: Manifest, record: string | null | undefined): KindFields {
+  const application = findApplicationRole(classes)
+  if (application === undefined) return {}
+  const { kind, repeats } = decodeVersion(classes[0]!)
+  const settled = record === undefined ? kind : settleKind(kind, record !== null)
+  return {
+    application,
+    ...(kind === 'rollback' && { restores: repeats }),
+    ...(settled === 'release' && { fromServiceFile: true })
+  }
 }
 
 function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
@@ -249,15 +262,12 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
   const objectOf = (name: string): string => log.schema.find(name, version)?.object ?? name
   const objects = manifest.classes.map(({ to }) => objectOf(to))
   const isPending = usage.listBehind(objects, version - 1).length > 0
-  const application = findApplicationRole(manifest.classes)
   return {
     version,
     hash,
     description: manifest.description,
     replaces: manifest.replaces ?? [],
     aborted: log.schema.replaced.has(hash) || (statements.abort(hash) !== undefined && !isAllRemoved(peer, entry)),
-    ...(application && { application }),
-    ...(application === 'rollback' && { restores: decodeVersion(manifest.classes[0]!).repeats }),
     retired: statements.retired(hash) !== undefined,
     ordered: listCommandsInEffect(statements, entry),
     servers: listServers(peer, entry),
@@ -289,13 +299,12 @@ const isAvailable = (peer: Peer, entry: Entry): boolean =>
 
 function listServers({ log }: Peer, { version, manifest }: Entry): NonNullable<LoggedUpgrade['servers']> {
   return manifest.classes.flatMap((one) => {
-    const server = findServer(one)
+    const { server, unit, downgradeTo = null } = decodeVersion(one)
     if (server === undefined) return []
     const { ports = [], finish = false, undo = null, beforeStop } = server
     const object = log.schema.find(one.to, version)?.object ?? one.to
-    const unit = findUnit(one)?.name
-    const optional = { ...(unit && { unit }), ...(beforeStop && { beforeStop }) }
-    return [{ object, ports, finish, undo, downgradeTo: findDowngrade(one) ?? null, ...optional }]
+    const optional = { ...(unit && { unit: unit.name }), ...(beforeStop && { beforeStop }) }
+    return [{ object, ports, finish, undo, downgradeTo, ...optional }]
   })
 }
 
@@ -317,7 +326,7 @@ function listCommandsInEffect(
     hasten: statements.hastened(hash),
     forget: statements.forgotten(hash),
     retire: retired?.what === 'retire' && !retired.callers,
-    finish: manifest.classes.some((one) => findServer(one)?.finish) && statements.approved(finishTarget(hash))
+    finish: manifest.classes.some((one) => decodeVersion(one).server?.finish) && statements.approved(finishTarget(hash))
   }
   return (Object.keys(orders) as (keyof typeof orders)[]).filter((what) => orders[what])
 }

@@ -7,7 +7,8 @@ import { existsSync, mkdirSync, realpathSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
-import { findServer, findUnit } from '../../../src/upgrade/server.ts'
+import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { bytePath } from '../../files/byte-paths.ts'
 import { CopiedFiles } from '../../files/copied-files.ts'
 import { type Mirrored, Pass } from '../../files/copy-pass.ts'
@@ -291,8 +292,10 @@ const upgradeFingerprint = ({ objects }: StoredPeer): string =>
   JSON.stringify(objects.map(({ object, current, phase }) => [object, current, phase]))
 
 /** Whether a class is a server whose process and data belong to the peer. */
-const isRunByPeer = (upgrade: Parameters<typeof findServer>[0]): boolean =>
-  findServer(upgrade) !== undefined && findUnit(upgrade) === undefined
+function isRunByPeer(upgrade: ClassUpgrade | undefined): boolean {
+  const facts = decodeVersion(upgrade)
+  return facts?.server !== undefined && facts.unit === undefined
+}
 
 function describeObjects(store: StoredPeer, draft: string): About['objects'] {
   const versions: About['objects'] = {}
@@ -303,7 +306,7 @@ function describeObjects(store: StoredPeer, draft: string): About['objects'] {
         fix: 'restore an earlier backup'
       })
     const upgrade = store.findClass(one)?.upgrade
-    const unit = findUnit(upgrade)?.name
+    const unit = decodeVersion(upgrade)?.unit?.name
     versions[one.object] = {
       version,
       attempt,

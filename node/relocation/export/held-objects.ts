@@ -6,7 +6,7 @@
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
-import { findServer, findUnit } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { type InstalledObject, readStoredPeer, type StoredPeer } from '../../store/stored-peer.ts'
 import { checkNothingDeleted } from '../backup/whole-state.ts'
 
@@ -47,7 +47,7 @@ export async function readHeld(data: string): Promise<HeldData> {
   const stored = await readStoredPeer(data)
   const { peer, fleet, group, isAway, incarnation, isLeaving } = stored
   // A server that its own unit runs has no data here, so there is nothing to export or to return.
-  const held = stored.installed.filter((one) => findUnit(stored.findClass(one)?.upgrade) === undefined)
+  const held = stored.installed.filter((one) => decodeVersion(stored.findClass(one)?.upgrade)?.unit === undefined)
   const objects = held.map((one) => locate(data, stored, one))
   const { proxy: proxies = [], labels = {} } = stored.hints ?? {}
   return { peer, fleet, group, isAway, incarnation, isLeaving, objects, proxies, labels }
@@ -67,7 +67,7 @@ function locate(data: string, stored: StoredPeer, installed: InstalledObject): H
     directory: join(data, 'objects', object, String(current.attempt)),
     bundle: join(data, 'bundles', entry.manifest.bundle.sha256),
     module: upgrade.object,
-    isServer: findServer(upgrade) !== undefined,
+    isServer: decodeVersion(upgrade).server !== undefined,
     isReplicated: Object.hasOwn(upgrade.interface.methods, 'replicaVote'),
     neededFiles: upgrade.needs?.files ?? []
   }

@@ -12,9 +12,8 @@ import { listSharedEntries } from '../../upgrade/application/shared-code.ts'
 import { listStops } from '../../upgrade/application/skipping.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import { type ClassUpgrade, type Entry, MAX_REPLACED } from '../../upgrade/manifest.ts'
-import { decodeVersion } from '../../upgrade/module-names.ts'
 import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../upgrade/permissions.ts'
-import { findServer } from '../../upgrade/server.ts'
+import { decodeVersion } from '../../upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../../upgrade/version-schema.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { ObjectView, PeerContext } from '../protocol/peer-context.ts'
@@ -222,7 +221,7 @@ export function missingBundle(
 export function refusedPermission(target: LineageVersion, allowed: readonly string[] | undefined): string | undefined {
   const { needs } = target.upgrade
   if (needs === undefined || allowed === undefined) return undefined
-  if (findServer(target.upgrade) !== undefined && allowed.includes(OUTSIDE_NETWORK))
+  if (decodeVersion(target.upgrade).server !== undefined && allowed.includes(OUTSIDE_NETWORK))
     return `version ${target.version} is a server and needs the network of the host${PHRASES.notAllowed}; replace "${OUTSIDE_NETWORK}" with "${NETWORK}" in the peer's --allow`
   const refused = missingPermissions(needs, allowed)
   if (refused.length === 0) return undefined

@@ -17,6 +17,7 @@ import {
   type Schedule
 } from '../../schedule/schedule.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
+import { decodeVersion } from '../../upgrade/version-facts.ts'
 import type { Schema } from '../../upgrade/version-schema.ts'
 import type { PeerRecord } from '../protocol/record.ts'
 import { callsGotWorse, statusIn } from '../protocol/version-status.ts'
@@ -74,7 +75,8 @@ const watchedBy = memoize((schema: Schema): Watched => {
   const newest = (fits: (schedule: Schedule) => boolean): Judged[] => {
     const listed: Judged[] = []
     for (const [object, versions] of schema.lineages)
-      for (const { entry, upgrade } of versions) if (fits(upgrade.schedule)) listed.push({ object, entry })
+      for (const { entry, upgrade } of versions)
+        if (fits(decodeVersion(upgrade).schedule)) listed.push({ object, entry })
     return listed.sort((a, b) => b.entry.version - a.entry.version).slice(0, MAX_WATCHED)
   }
   const guarded = newest(({ constraints }) => constraints.some(({ kind }) => kind === 'guard'))

@@ -8,7 +8,7 @@
 
 import { z } from 'zod'
 import { countSchema as count, nameSchema, peerIdSchema, peerNameSchema, versionSchema } from '../../names.ts'
-import { startIdSchema } from '../../schedule/schedule.ts'
+import { startIdSchema } from '../../schedule/markers.ts'
 import { directiveKindSchema, MAX_DIRECTIVE_BYTES, MAX_DIRECTIVES } from '../../statements/statement.ts'
 import { MAX_ACCEPTANCE_BYTES, MAX_ACCEPTANCES } from '../../upgrade/peer-rehearsal.ts'
 import { patchReportSchema, reportFields } from './annex-reports.ts'

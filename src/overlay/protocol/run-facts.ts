@@ -1,7 +1,7 @@
 /** What a peer publishes in its annex about the runs of `migrateOnce` (SPEC L41). Every peer repeats the facts that it has learned. */
 import { z } from 'zod'
 import { countSchema, peerIdSchema, versionSchema } from '../../names.ts'
-import { startIdSchema } from '../../schedule/schedule.ts'
+import { startIdSchema } from '../../schedule/markers.ts'
 import { runIdSchema } from '../../statements/statement.ts'
 import { byObjectSchema } from './record.ts'
 

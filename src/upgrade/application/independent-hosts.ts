@@ -6,7 +6,7 @@ import { defaultSchedule } from '../../schedule/dsl.ts'
 import type { Schedule } from '../../schedule/schedule.ts'
 import { namesPeers } from '../../schedule/selected-peers.ts'
 import type { ClassUpgrade } from '../manifest.ts'
-import { decodeVersion } from '../module-names.ts'
+import { decodeVersion, isApplication } from '../version-facts.ts'
 
 /** The default schedule of a release from a service file. Its hosts form no quorum, so they need no permit. */
 export function independentSchedule(): Schedule {
@@ -16,12 +16,14 @@ export function independentSchedule(): Schedule {
 
 /** A service for a single host has no other host that could go on, and `rolling` asks the hosts to wait for each other. */
 export function hasIndependentHosts(upgrade: ClassUpgrade): boolean {
-  if (!decodeVersion(upgrade).isOfApplication) return false
-  const { when, constraints } = upgrade.schedule
+  const { kind, schedule } = decodeVersion(upgrade)
+  // A first version may be that of a hand-written program, whose hosts can depend on each other.
+  if (!isApplication(kind) || kind === 'first') return false
+  const { when, constraints } = schedule
   if (constraints.some(({ kind }) => kind === 'rolling')) return false
   return !namesPeers(when)
 }
 
 /** Whether the hosts go a few at a time (S55). That gives a guard the time to stop the others, so a schedule without one goes at once. */
 export const isPaced = (upgrade: ClassUpgrade): boolean =>
-  hasIndependentHosts(upgrade) && upgrade.schedule.constraints.some(({ kind }) => kind === 'guard')
+  hasIndependentHosts(upgrade) && decodeVersion(upgrade).schedule.constraints.some(({ kind }) => kind === 'guard')

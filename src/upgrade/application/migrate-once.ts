@@ -1,16 +1,10 @@
 /**
  * The signed documents that order a run of `migrateOnce`, which migrates a database that all hosts share (SPEC L40). A release orders
- * its run with a constraint, so a peer knows of the run without the bundle, and a peer of release 0.5.0 never starts that release.
+ * its run with a marker, so a peer knows of the run without the bundle, and a peer of release 0.5.0 never starts that release.
  * An operator orders a further run, or the end of one, with a directive.
  */
-import type { RunHost } from '../../schedule/schedule.ts'
-import type { ClassUpgrade } from '../manifest.ts'
 
 const RUN_ID_LENGTH = 16
 
 /** A run is identified by the entry or the directive that has ordered it. */
 export const runIdOf = ({ hash }: { readonly hash: string }): string => hash.slice(0, RUN_ID_LENGTH)
-
-/** Returns the host that a release names for its run, or undefined if the version needs no run. */
-export const findRunHost = ({ schedule }: Pick<ClassUpgrade, 'schedule'>): RunHost | undefined =>
-  schedule.constraints.find((one) => one.kind === 'migrateOnce')

@@ -1,10 +1,10 @@
 /**
- * Describes a rollback that returns to kept data (SPEC L31). It is the ordinary rollback of a release with the constraint
+ * Describes a rollback that returns to kept data (SPEC L31). It is the ordinary rollback of a release with the marker
  * `restore`, so a peer waits whether it gets the rollback before its directive, or runs a release that knows neither.
  */
 import { z } from 'zod'
 import { hashSchema, KEPT_COPY, nameSchema, peerIdSchema } from '../../names.ts'
-import type { ClassUpgrade, Manifest } from '../manifest.ts'
+import type { Manifest } from '../manifest.ts'
 
 /** A directive with this many copies leaves room for four signatures. */
 export const MAX_RESTORED_COPIES = 16
@@ -18,10 +18,6 @@ export const restoreOrderSchema = z.strictObject({
 })
 
 export type RestoreOrder = z.infer<typeof restoreOrderSchema>
-
-/** Returns the version whose code and data a rollback restores, or undefined for any other version. */
-export const findRestore = ({ schedule }: Pick<ClassUpgrade, 'schedule'>): number | undefined =>
-  schedule.constraints.find((one) => one.kind === 'restore')?.to
 
 /** Turns the rollback of a release into one that returns to the data of version `to`. */
 export const withRestore = (rollback: Manifest, to: number): Manifest => ({

@@ -7,9 +7,9 @@
 
 import { memoize } from '../../caches.ts'
 import type { Entry } from '../manifest.ts'
-import { decodeMigration, decodeVersion } from '../module-names.ts'
+import { decodeMigration } from '../module-names.ts'
+import { decodeVersion } from '../version-facts.ts'
 import type { LineageVersion, Schema, Step } from '../version-schema.ts'
-import { findRestore } from './restore.ts'
 import { listSharedEntries } from './shared-code.ts'
 
 export interface HeldVersion {
@@ -25,7 +25,7 @@ interface Hop {
 /** Whether the step to a version only replaces the code, or runs a migration that any later release runs too. */
 function isSkippable(schema: Schema, lineage: string, target: LineageVersion, from: string): boolean {
   const { upgrade } = target
-  if (!decodeVersion(upgrade).isOfApplication) return false
+  if (!decodeVersion(upgrade).installsCode) return false
   const way = schema.wayTo(lineage, target, from)
   return way !== undefined && decodeMigration(upgrade.to, way.transform) !== 'revert'
 }
@@ -117,16 +117,16 @@ export const listSuperseded = memoize((schema: Schema): ReadonlySet<Entry> => {
   for (const versions of schema.lineages.values()) {
     let laterReleases = 0
     for (const { upgrade, entry } of versions.toReversed()) {
-      const { kind, isOfApplication, runsRevert } = decodeVersion(upgrade)
-      const changesData = runsRevert || findRestore(upgrade) !== undefined
-      const isSkipped = isOfApplication && !changesData && laterReleases >= CURRENT_RELEASES
+      const { kind, installsCode, runsRevert, restoreTo } = decodeVersion(upgrade)
+      const changesData = runsRevert || restoreTo !== undefined
+      const isSkipped = installsCode && !changesData && laterReleases >= CURRENT_RELEASES
       const isNewest = entry === versions.at(-1)!.entry
       if (isSkipped) superseded.add(entry)
       else for (const hash of [entry.hash, ...listSharedEntries(upgrade, isNewest)]) inUse.add(hash)
       if (schema.replaced.has(entry.hash)) continue
       const isAppendedRevert = changesData && entry.manifest.replaces === undefined
       if (kind === 'release') laterReleases += 1
-      else if (!isOfApplication || isAppendedRevert) laterReleases = 0
+      else if (!installsCode || isAppendedRevert) laterReleases = 0
     }
   }
   return new Set([...superseded].filter((entry) => !inUse.has(entry.hash)))

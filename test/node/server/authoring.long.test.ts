@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { readDefinition } from '../../../node/authoring/pack/modules/author-modules.ts'
 import { readStop } from '../../../node/authoring/scaffold/stop-settings.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { LiveFleet } from '../../harness/fleet.ts'
 import { ToyOperator } from './toy-operator.ts'
 
@@ -73,7 +73,7 @@ describe('the commands of authors, for servers (SPEC X; real peers)', function (
     assert.match(await toy.refused(`init --undo ${toy.parents(3)}`), /Usage: .*\bToy\b.*server/)
     await toy.upstart('init --running')
     assert.match(readFileSync(at('v6/service/server.sh'), 'utf8'), /start 1 /)
-    assert.deepEqual(findServer((await definitionOf(6)).classes[0]), { kind: 'server', leader: true })
+    assert.deepEqual(decodeVersion((await definitionOf(6)).classes[0]).server, { kind: 'server', leader: true })
     // Without a change, the generated sources would never be started.
     writeFileSync(at('v6/service/newer'), '')
     await toy.upstart(toy.packLine(6))

@@ -12,9 +12,9 @@ import { parseManaged, planGrant } from '../../../node/fleet/managed-units.ts'
 import type { UnitFacts } from '../../../node/fleet/remote-host.ts'
 import { defineUpgrade, type ReplacingServer } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
-import { findServer, findUnit } from '../../../src/upgrade/server.ts'
 import { PLACEHOLDER_HOOK } from '../../../src/upgrade/server-recipe.ts'
 import { unitProgramSchema } from '../../../src/upgrade/unit-recipe.ts'
+import { decodeMarkers } from '../../../src/upgrade/version-facts.ts'
 
 const UNIT = 'redis-server.service'
 const packages = { 'redis-server': '5:7.0.15-1~deb12u10' }
@@ -27,8 +27,8 @@ describe('the recipe of a unit', () => {
 
   it('X30: marks the class as a server with a unit, and needs no permission from the peer', () => {
     const defined = define({ packages, environment: { file: '/etc/default/redis' } })
-    assert.deepEqual(findUnit(defined), { kind: 'unit', name: UNIT, packages })
-    assert.ok(findServer(defined))
+    assert.deepEqual(decodeMarkers(defined.schedule).unit, { kind: 'unit', name: UNIT, packages })
+    assert.ok(decodeMarkers(defined.schedule).server)
     assert.equal(defined.needs, null)
   })
 

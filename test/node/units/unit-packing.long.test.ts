@@ -8,7 +8,7 @@ import { writeRollback } from '../../../node/authoring/pack/rollback/rollback-fi
 import { openUpgradeFile } from '../../../node/bundles/upgrade-file.ts'
 import type { ServerVersion } from '../../../node/server/server-channel.ts'
 import { readUnitVersion } from '../../../node/units/unit-version.ts'
-import { findUnit } from '../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { inProcess } from '../cli/in-process.ts'
 
@@ -50,8 +50,12 @@ describe('packing a server under its own unit', function () {
     await using file = await openUpgradeFile(join(directory, 'v2.upgrade'))
     const init = { upgrade: file.envelope, bundle: file.bundle(), expiresMs: 0, signers: async () => [] }
     const rollback = await writeRollback({ ...init, out: join(directory, 'back') })
-    assert.deepEqual(findUnit(file.envelope.content.classes[0])?.packages, { db: '2', libdb: '2' })
-    assert.deepEqual(findUnit(rollback!.classes[0]), { kind: 'unit', name: 'db.service', packages: { db: '1' } })
+    assert.deepEqual(decodeVersion(file.envelope.content.classes[0]!).unit?.packages, { db: '2', libdb: '2' })
+    assert.deepEqual(decodeVersion(rollback!.classes[0]!).unit, {
+      kind: 'unit',
+      name: 'db.service',
+      packages: { db: '1' }
+    })
   })
 
   it('X30: a peer finds the previous files in the bundle of a rollback', async () => {

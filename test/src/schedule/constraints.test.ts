@@ -4,10 +4,12 @@ import { after, guard, manual, not, notWhile, rolling, window } from '../../../s
 import type { Evidence } from '../../../src/schedule/guard.ts'
 import { type Constraint, constraintSchema } from '../../../src/schedule/schedule.ts'
 import type { Verdict } from '../../../src/schedule/verdict.ts'
+import { decodeMarkers } from '../../../src/upgrade/version-facts.ts'
 import { CONSTRAINT_FACTS } from './facts.ts'
 
+const real = (constraints: Constraint[]) => decodeMarkers({ when: manual(), constraints }).schedule.constraints
 const judge = (constraints: Constraint[], facts: Partial<ConstraintFacts> = {}, serves = true): Verdict =>
-  evaluateConstraints(constraints, {}, 0, { ...CONSTRAINT_FACTS, ...facts }, serves)
+  evaluateConstraints(real(constraints), {}, 0, { ...CONSTRAINT_FACTS, ...facts }, serves)
 const sentence = (verdict: Verdict): string => (verdict.go ? 'goes' : verdict.reason.sentence)
 
 const known = (counts: Partial<Evidence>): Partial<ConstraintFacts> => {
@@ -52,7 +54,7 @@ describe('constraints (SPEC S5, S20 to S22)', () => {
   })
 
   it('S21: the timers in `notWhile` keep running, separately from those of the main condition', () => {
-    const constraints = [notWhile(not(after({ delay: '10s' })))]
+    const constraints = real([notWhile(not(after({ delay: '10s' })))])
     const first = evaluateConstraints(constraints, { '': 5 }, 0, CONSTRAINT_FACTS, true)
     assert.ok(!first.go)
     const second = evaluateConstraints(constraints, first.progress, 10_000, CONSTRAINT_FACTS, true)

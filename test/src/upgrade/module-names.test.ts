@@ -1,9 +1,7 @@
 import assert from 'node:assert/strict'
-import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import {
   archiveOf,
   decodeModule,
-  decodeVersion,
   encodeModule,
   type GeneratedModule,
   isProgramArchive
@@ -28,18 +26,6 @@ const RELEASED: [GeneratedModule, string][] = [
   [{ role: 'supersedingFuture' }, './Shop.superseding-future.js']
 ]
 
-const adapter = (module: string) => ({ module, interface: { methods: {}, calls: {} }, intercepts: [] })
-
-const decode = (fields: Partial<ClassUpgrade>) =>
-  decodeVersion({
-    to: 'Shop',
-    object: 'Shop.object.js',
-    transform: null,
-    past: null,
-    future: null,
-    ...fields
-  } as ClassUpgrade)
-
 describe('the names of generated modules', () => {
   it('are the released ones, and decode to what was encoded', () => {
     for (const [module, name] of RELEASED) {
@@ -58,37 +44,5 @@ describe('the names of generated modules', () => {
     const archived = RELEASED.filter(([, name]) => isProgramArchive(archiveOf(name))).map(([{ role }]) => role)
     assert.deepEqual(archived, ['program', 'program', 'server', 'command', 'reverseCommand', 'wayCommand'])
     assert.equal(isProgramArchive('Shop.object.js'), false)
-  })
-
-  it('say what kind of version an entry is', () => {
-    const kinds = [
-      [null, 'unmigrated', false],
-      ['Shop.upstart-install.js', 'release', false],
-      ['Shop.upstart-restore.js', 'rollback', false],
-      ['Shop.upstart-revert.js', 'rollback', true],
-      ['Shop.transform.js', 'hand-written', false],
-      ['Other.upstart-install.js', 'hand-written', false],
-      ['lib/Shop.upstart-revert.js', 'hand-written', false]
-    ] as const
-    for (const [transform, kind, runsRevert] of kinds)
-      assert.partialDeepStrictEqual(decode({ transform }), { kind, runsRevert })
-    assert.partialDeepStrictEqual(decode({ object: 'Shop.as-3.object.js' }), { isProgram: true, repeats: 3 })
-    assert.partialDeepStrictEqual(decode({ object: 'Shop.as-3.class.js' }), { isProgram: false, repeats: 3 })
-  })
-
-  it('say what the adapters of a version do', () => {
-    const pasts = [
-      [null, 'none', false],
-      ['subtype', 'subtype', false],
-      [adapter('past.js'), 'own', true],
-      [adapter('Shop.forwarding-past.js'), 'forwarding', true],
-      [adapter('Shop.passing-past.js'), 'passing', true],
-      [adapter('Shop.superseding-past.js'), 'superseding', true],
-      [adapter('Shop.superseding-passing.js'), 'superseding-passing', false]
-    ] as const
-    for (const [past, kind, isTranslating] of pasts)
-      assert.partialDeepStrictEqual(decode({ past }), { past: kind, isTranslating })
-    assert.equal(decode({ future: adapter('Shop.superseding-future.js') }).future, 'superseding')
-    assert.equal(decode({ future: adapter('future.js') }).future, 'own')
   })
 })

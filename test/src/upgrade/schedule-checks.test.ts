@@ -36,6 +36,7 @@ function signedLater(schedule: unknown): Uint8Array {
 
 const TIDE = { kind: 'tide', low: { metres: 2 }, of: [{ kind: 'immediately' }] }
 const freely = (when: unknown) => ({ when, constraints: [] })
+const requiring = (...features: string[]) => ({ when: immediately(), constraints: [{ kind: 'requires', features }] })
 
 describe('schedules from a later release (SPEC S45)', () => {
   const later: [string, unknown][] = [
@@ -45,6 +46,7 @@ describe('schedules from a later release (SPEC S45)', () => {
       'a constraint',
       { when: { kind: 'immediately' }, constraints: [{ kind: 'rolling', by: 'group', unavailable: 1 }, TIDE] }
     ],
+    ['a feature', requiring('workers', 'tides')],
     ['a known condition that says more', freely({ kind: 'immediately', gently: true })],
     [
       'a time zone that only its host knows',
@@ -98,6 +100,16 @@ describe('schedules from a later release (SPEC S45)', () => {
       assert.deepEqual(peer.commands, [])
       assert.equal(peer.record?.objects[OBJECT]?.why?.kind, 'unknown')
     }
+  })
+
+  it('S57: a peer installs a version only if it has every required feature, and names those that it lacks', () => {
+    assert.equal(heard(requiring('workers')).commands[0]?.command, 'warm')
+    const held = heard(requiring('workers', 'tides'))
+    held.state({ what: 'hasten', target: held.world.entries[1]!.hash })
+    held.passes(3_600_000)
+    assert.deepEqual(held.commands, [])
+    assert.equal(held.record?.objects[OBJECT]?.why?.kind, 'unknown')
+    assert.match(reason(held), /does not support tides, which the version needs; install a newer release/)
   })
 
   it('`hasten` overrides an unknown condition, but never an unknown constraint', () => {

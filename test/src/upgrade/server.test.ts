@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { defineUpgrade } from '../../../src/upgrade/define.ts'
-import { findServer } from '../../../src/upgrade/server.ts'
+import { decodeMarkers } from '../../../src/upgrade/version-facts.ts'
 
 const server = { command: ['./db'], ready: './db ping' }
 const define = (fields: any) => defineUpgrade({ version: 2, description: '', classes: { Db: fields } })
@@ -9,7 +9,12 @@ describe('the definition of a server (SPEC X1)', () => {
   it('becomes a constraint, needs the network and its environment file, and has no canaries by default', () => {
     const recipe = { ...server, leader: 'true', ports: { 5432: 15432 }, environment: { file: '/etc/db.env' } }
     const upgrade = define({ server: recipe, undo: 'while-mixed' }).classes[0]!
-    assert.deepEqual(findServer(upgrade), { kind: 'server', ports: [[5432, 15432]], leader: true, undo: 'while-mixed' })
+    assert.deepEqual(decodeMarkers(upgrade.schedule).server, {
+      kind: 'server',
+      ports: [[5432, 15432]],
+      leader: true,
+      undo: 'while-mixed'
+    })
     assert.deepEqual(upgrade.needs, { network: true, files: ['/etc/db.env'] })
     assert.equal(upgrade.schedule.when.kind, 'lock')
     assert.deepEqual(

@@ -5,7 +5,7 @@
 import { Refusal } from '../../../../src/errors.ts'
 import type { ClassDefinition } from '../../../../src/upgrade/define.ts'
 import type { Interface } from '../../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { hasFormMethods, withoutFormMethods } from '../../../../src/versions/form-methods.ts'
 import { hasBundle } from '../../../bundles/upgrade-file.ts'
 import { inspectBuilt } from '../modules/author-modules.ts'

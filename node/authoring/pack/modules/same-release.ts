@@ -4,7 +4,7 @@
  */
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
 import type { ClassUpgrade, Interface } from '../../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 
 export const isService = ({ methods }: Interface): boolean => Object.hasOwn(methods, HTTP_METHOD)
 

@@ -5,9 +5,9 @@ import { Refusal } from '../../../../src/errors.ts'
 import type { ClassDefinition } from '../../../../src/upgrade/define.ts'
 import type { ClassUpgrade } from '../../../../src/upgrade/manifest.ts'
 import { decodeModule } from '../../../../src/upgrade/module-names.ts'
-import { findServer, findUnit } from '../../../../src/upgrade/server.ts'
 import { HOOKS, type ServerProgram } from '../../../../src/upgrade/server-recipe.ts'
 import type { UnitProgram } from '../../../../src/upgrade/unit-recipe.ts'
+import { decodeMarkers, decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { findNeededPrograms } from '../../../os/shell-line.ts'
 import { commandWords } from '../../../runtime/server/hook.ts'
 import { newPermissions } from '../checks/new-permissions.ts'
@@ -36,8 +36,8 @@ export function checkServerUpgrade(
   upgrade: ClassUpgrade,
   former: ClassUpgrade | null
 ): string[] | undefined {
-  const server = findServer(upgrade)
-  const before = findServer(former ?? undefined)
+  const { server } = decodeVersion(upgrade)
+  const before = decodeVersion(former ?? undefined)?.server
   if (server === undefined && before === undefined) return undefined
   const { from, to, future, past, transform } = upgrade
   if (future !== null || past !== null)
@@ -68,8 +68,8 @@ export function checkServerUpgrade(
  * @returns a note if the rollback would leave packages at their new versions
  */
 function checkUnitUpgrade(upgrade: ClassUpgrade, former: ClassUpgrade): string[] {
-  const unit = findUnit(upgrade)
-  const before = findUnit(former)
+  const { unit } = decodeVersion(upgrade)
+  const before = decodeVersion(former).unit
   if (unit?.name !== before?.name)
     throw new Refusal(
       'Malformed',
@@ -77,7 +77,7 @@ function checkUnitUpgrade(upgrade: ClassUpgrade, former: ClassUpgrade): string[]
       { fix: 'keep "unit" as it was, or add the server as a new class with another name' }
     )
   const added = Object.keys(unit?.packages ?? {}).filter((name) => before?.packages?.[name] === undefined)
-  if (added.length === 0 || findServer(upgrade)?.undo === 'never') return []
+  if (added.length === 0 || decodeVersion(upgrade).server?.undo === 'never') return []
   return [
     `${upgrade.to}: the previous version does not name ${added.join(', ')}, so a rollback does not restore the versions that are installed now`
   ]
@@ -138,14 +138,14 @@ function findProblem(
  * for a server.
  */
 export function refuseServersInDev(classes: readonly ClassDefinition[]): void {
-  const server = classes.find((one) => findServer(one) !== undefined)
+  const server = classes.find((one) => decodeMarkers(one.schedule).server !== undefined)
   if (server === undefined) return
   throw new Refusal(
     'Usage',
     `${server.to} is a server, and "upstart dev" runs only classes that are called through a peer`,
     {
       fix:
-        findUnit(server) === undefined
+        decodeMarkers(server.schedule).unit === undefined
           ? 'start the server by hand in a copy of its directory, and test its migration and its check hook with "upstart rehearse"'
           : 'try the version in a test fleet whose hosts have the unit'
     }

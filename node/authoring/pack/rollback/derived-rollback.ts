@@ -8,15 +8,10 @@ import { defaultSchedule, guard } from '../../../../src/schedule/dsl.ts'
 import type { Schedule } from '../../../../src/schedule/schedule.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Interface } from '../../../../src/upgrade/manifest.ts'
-import {
-  decodeModule,
-  decodeVersion,
-  encodeModule,
-  isRestoredArchive,
-  toArchive
-} from '../../../../src/upgrade/module-names.ts'
+import { decodeModule, encodeModule, isRestoredArchive, toArchive } from '../../../../src/upgrade/module-names.ts'
 import type { Needs } from '../../../../src/upgrade/permissions.ts'
-import { findServer, isOfRecipe } from '../../../../src/upgrade/server.ts'
+import { isOfRecipe } from '../../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { hasFormMethods, listOwnMethods, withoutFormMethods } from '../../../../src/versions/form-methods.ts'
 import { withScratchDirectory } from '../../../files/temporary-directories.ts'
 import { type BuiltTransform, type BuiltUpgrade, buildTexts } from '../modules/built-upgrade.ts'
@@ -130,8 +125,8 @@ function reuseWays(
 /** Defines the rollback of a class that is a server in either version. It reuses the previous version's module unchanged. */
 function rollBackServer({ upgrade, replaced, former, undo }: ChangedClass, parts: Parts): ClassDefinition {
   const old = replaced.upgrade
-  const server = findServer(old)
-  const role = server !== undefined ? 'server' : decodeVersion(old).isProgram ? 'program' : 'class'
+  const { server, isProgram } = decodeVersion(old)
+  const role = server !== undefined ? 'server' : isProgram ? 'program' : 'class'
   const object = encodeModule(old.to, { role })
   parts.texts[object] = again(former)
   const { when, constraints } = defaultSchedule(true)

@@ -16,7 +16,7 @@ import { dirname, join } from 'node:path'
 import { Refusal } from '../../../../src/errors.ts'
 import type { Envelope } from '../../../../src/trust/signed-metadata.ts'
 import { MAX_BUNDLE_BYTES, type Manifest } from '../../../../src/upgrade/manifest.ts'
-import { findServer } from '../../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { withScratchDirectory } from '../../../files/temporary-directories.ts'
 import { findUpgrade, readDefinition } from '../modules/author-modules.ts'
 import type { BuiltUpgrade } from '../modules/built-upgrade.ts'
@@ -75,8 +75,10 @@ export async function packWithRollback(options: PackOptions): Promise<Packed> {
       if (files.length > 0) {
         const { tryRollback } = await import('./rollback-trial.ts')
         // Servers are never test-started, because a second copy could join the real cluster.
-        const before = new Map([...classesInForce(parents)].filter(([, one]) => findServer(one.upgrade) === undefined))
-        const classes = packed.manifest.classes.filter((one) => findServer(one) === undefined)
+        const before = new Map(
+          [...classesInForce(parents)].filter(([, one]) => decodeVersion(one.upgrade).server === undefined)
+        )
+        const classes = packed.manifest.classes.filter((one) => decodeVersion(one).server === undefined)
         await tryRollback({ path: packed.path, manifest: { ...packed.manifest, classes }, before, files })
       }
       return packed

@@ -1,7 +1,6 @@
 /** Recognizes the classes of a rollback, and finds the versions whose code they restore (SPEC U12). */
 
-import { decodeVersion } from '../../../../src/upgrade/module-names.ts'
-import { findDowngrade } from '../../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { ClassInForce } from './former-code.ts'
 
 /** Returns the version of a class that a rollback restores, or undefined if the class is not part of a rollback. */
@@ -9,8 +8,9 @@ export function findRestored<Entry extends ClassInForce['entry']>(
   { upgrade, entry: { content } }: ClassInForce,
   chain: readonly Entry[]
 ): (ClassInForce & { entry: Entry }) | undefined {
-  if (decodeVersion(upgrade).kind === 'release') return undefined
-  const version = findDowngrade(upgrade) ?? decodeVersion(upgrade).repeats
+  const { kind, downgradeTo, repeats } = decodeVersion(upgrade)
+  if (kind === 'release') return undefined
+  const version = downgradeTo ?? repeats
   const earlier = chain.filter((one) => one.content.version < content.version)
   const entry = earlier.find((one) => one.content.version === version)
   const restored = entry?.content.classes.find(({ to }) => to === upgrade.to)

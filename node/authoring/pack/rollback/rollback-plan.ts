@@ -4,13 +4,15 @@
  */
 
 import { Refusal } from '../../../../src/errors.ts'
+import type { Marker } from '../../../../src/schedule/markers.ts'
 import { rollbackSchedule } from '../../../../src/schedule/rollback-schedule.ts'
 import type { Schedule } from '../../../../src/schedule/schedule.ts'
 import type { Envelope } from '../../../../src/trust/signed-metadata.ts'
-import { findSharedCode, withSharedCode } from '../../../../src/upgrade/application/shared-code.ts'
+import { markFeatures } from '../../../../src/upgrade/application/required-features.ts'
+import { withSharedCode } from '../../../../src/upgrade/application/shared-code.ts'
 import type { ClassUpgrade, Interface, Manifest } from '../../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../../src/upgrade/module-names.ts'
-import { findServer, isOfRecipe } from '../../../../src/upgrade/server.ts'
+import type { VersionFacts } from '../../../../src/upgrade/version-facts.ts'
+import { decodeMarkers, decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { THIS_UPGRADE } from '../../../bundles/rollback.ts'
 import type { BuiltUpgrade } from '../modules/built-upgrade.ts'
 import { isService } from '../modules/same-release.ts'
@@ -52,7 +54,8 @@ export function planRollback(
   const classes = undone.classes.flatMap((upgrade) => {
     const replaced = upgrade.from === null ? undefined : before.get(upgrade.from)
     if (replaced === undefined) return []
-    return [{ upgrade, replaced, isServer: (findServer(upgrade) ?? findServer(replaced.upgrade)) !== undefined }]
+    const isServer = [upgrade, replaced.upgrade].some((one) => decodeVersion(one).server !== undefined)
+    return [{ upgrade, replaced, isServer }]
   })
   return { version: undone.version + 1, description: describeRollback(undone.version), classes }
 }
@@ -91,7 +94,7 @@ export const describeRollback = (undone: number): string => `back to the code be
  * rollback undoes a whole version.
  */
 export const forbidsRollback = (classes: readonly { schedule: Schedule }[]): boolean =>
-  classes.some((one) => findServer(one)?.undo === 'never')
+  classes.some(({ schedule }) => decodeMarkers(schedule).server?.undo === 'never')
 
 /** Returns whether a class is an HTTP service that has no other methods. */
 export const isPlainService = (one: Interface): boolean => isService(one) && Object.keys(one.methods).length === 1
@@ -103,7 +106,7 @@ export function findMissingPart({ upgrade, isServer }: ClassRollback, built: Bui
   const lacksMigration = transform !== null && !built.undo.has(to) && !isApplication
   if (isServer) {
     if (!lacksMigration) return undefined
-    const never = findServer(upgrade) === undefined ? '' : `, or write undo: 'never'`
+    const never = decodeVersion(upgrade).server === undefined ? '' : `, or write undo: 'never'`
     return `this version migrates the data of ${to}; add the reverse migration, such as undo: { command: ['./migrate-back.sh'] }${never}`
   }
   if (built.former.has(from!)) return undefined
@@ -132,43 +135,52 @@ export function finishRollback(
     })
   const classes = rollback.classes.map((one) => {
     const came = content.classes.find(({ to }) => to === one.from)
-    const own = { ...one.schedule, constraints: one.schedule.constraints.filter((each) => !isOfRecipe(each)) }
-    const { when, constraints } = rollbackSchedule(own, came?.schedule)
-    const marked = { ...one, schedule: { when, constraints: [...constraints, ...markRollback(one, content, parents)] } }
-    return withSharedCode(marked, { files: listRestoredCode(one, parents) })
+    const own = decodeVersion(one)
+    const restored = findRestoredCode(one, parents)
+    const { when, constraints } = rollbackSchedule(own.schedule, came?.schedule)
+    // A new host installs the restored code directly, so the rollback needs whatever that code needs.
+    const features = markFeatures([...own.requiredFeatures, ...(restored?.facts.requiredFeatures ?? [])])
+    const markers = [...markRollback(one, content, parents), ...features]
+    const marked = { ...one, schedule: { when, constraints: [...constraints, ...markers] } }
+    return withSharedCode(marked, { files: restored === undefined ? [] : listRestoredCode(restored) })
   })
   const replaces = rollback.replaces.map((one) => (one === hash ? THIS_UPGRADE : one))
   return { ...rollback, parent: THIS_UPGRADE, replaces, classes }
 }
 
-/** Returns the entries whose bundles hold files of the version that one class of a rollback restores. */
-function listRestoredCode(rollback: ClassUpgrade, parents: readonly LoadedEntry[]): string[] {
-  const version = decodeVersion(rollback).repeats ?? classesInForce(parents).get(rollback.to)?.entry.content.version
-  const restored = parents.find(({ content }) => content.version === version)
-  const upgrade = restored?.content.classes.find(({ to }) => to === rollback.to)
-  if (restored === undefined || upgrade === undefined) return []
-  return [...findSharedCode(upgrade).files, ...(restored.isReferredTo === true ? [restored.hash] : [])]
+interface RestoredVersion {
+  entry: LoadedEntry
+  facts: VersionFacts
 }
 
+function findRestoredCode(rollback: ClassUpgrade, parents: readonly LoadedEntry[]): RestoredVersion | undefined {
+  const version = decodeVersion(rollback).repeats ?? classesInForce(parents).get(rollback.to)?.entry.content.version
+  const entry = parents.find(({ content }) => content.version === version)
+  const facts = decodeVersion(entry?.content.classes.find(({ to }) => to === rollback.to))
+  return entry === undefined || facts === undefined ? undefined : { entry, facts }
+}
+
+/** Returns the entries whose bundles hold files of the version that one class of a rollback restores. */
+const listRestoredCode = ({ entry, facts }: RestoredVersion): string[] => [
+  ...facts.sharedCode.files,
+  ...(entry.isReferredTo === true ? [entry.hash] : [])
+]
+
 /**
- * Returns the `server`, `recipe`, `unit` and `downgrade` constraints for one class of a rollback. The `finish` hook is dropped, because it has
+ * Returns the `server`, `recipe`, `unit` and `downgrade` markers for one class of a rollback. The `finish` hook is dropped, because it has
  * already run for the restored version, and the next version must not wait for it again.
  * @param undone the upgrade that is rolled back
  * @param parents the entries before that upgrade
  */
-function markRollback(
-  rollback: ClassUpgrade,
-  undone: Manifest,
-  parents: readonly Envelope<Manifest>[]
-): Schedule['constraints'] {
-  const server = findServer(rollback)
+function markRollback(rollback: ClassUpgrade, undone: Manifest, parents: readonly Envelope<Manifest>[]): Marker[] {
+  const { server } = decodeVersion(rollback)
   const came = undone.classes.find(({ to }) => to === rollback.from)
-  const marks: Schedule['constraints'][number][] = []
+  const marks: Marker[] = []
   if (server !== undefined) {
     const { finish: _, ...kept } = server
-    marks.push(kept, ...rollback.schedule.constraints.filter(({ kind }) => kind === 'recipe' || kind === 'unit'))
+    marks.push(kept, ...rollback.schedule.constraints.filter((one) => one.kind === 'recipe' || one.kind === 'unit'))
   }
-  if (came === undefined || (server === undefined && findServer(came) === undefined)) return marks
+  if (came === undefined || (server === undefined && decodeVersion(came).server === undefined)) return marks
   const replaced = new Set([undone, ...parents.map(({ content }) => content)].flatMap(({ replaces = [] }) => replaces))
   const standing = classesInForce(parents.filter(({ hash }) => !replaced.has(hash)))
   const former = standing.get(rollback.to) ?? standing.get(came.from ?? '')

@@ -4,7 +4,7 @@
  * other files in the bundle. That is safe because releases that do not understand this format cannot run either kind anyway.
  */
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
-import { findDowngrade } from '../../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { ROLLBACK_BUNDLE, ROLLBACK_MANIFEST } from '../../../bundles/rollback.ts'
 import { RANGES } from '../../../bundles/rollback-code.ts'
 import { findArchiveRanges } from '../application/archive-ranges.ts'
@@ -22,13 +22,13 @@ const encode = (value: unknown): Uint8Array => new TextEncoder().encode(JSON.str
 export async function storeRollback(
   manifest: Manifest,
   bundle: Uint8Array,
-  { classes, modules: others }: Pick<BuiltUpgrade, 'classes' | 'modules'>
+  { modules: others }: Pick<BuiltUpgrade, 'modules'>
 ): Promise<Map<string, Uint8Array>> {
-  const isOfApplication = classes.some(({ application }) => application !== undefined)
+  const installsCode = manifest.classes.some((one) => decodeVersion(one).installsCode)
   const files = new Map([[ROLLBACK_MANIFEST, encode(manifest)]])
-  if (!isOfApplication && manifest.classes.every((one) => findDowngrade(one) === undefined))
+  if (!installsCode && manifest.classes.every((one) => decodeVersion(one).downgradeTo === undefined))
     return files.set(ROLLBACK_BUNDLE, bundle)
-  const { ranges, own } = await (isOfApplication
+  const { ranges, own } = await (installsCode
     ? findArchiveRanges(bundle, others, OWN_BYTES)
     : findRanges(bundle, others))
   if (bundle.length - own.length < LEAST_SAVED_BYTES) return files.set(ROLLBACK_BUNDLE, bundle)

@@ -1,9 +1,9 @@
 /** Finds or builds the version with which `undo --restore-data` returns to the old code (SPEC L31). */
 import { Refusal } from '../../../../src/errors.ts'
 import { advise, upstart } from '../../../../src/remedy.ts'
-import { findRestore, withRestore } from '../../../../src/upgrade/application/restore.ts'
+import { withRestore } from '../../../../src/upgrade/application/restore.ts'
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { readPackedRollback } from '../../../authoring/pack/rollback/rollback-file.ts'
 import { adviseOnLostRollback } from '../../../operator/remedies/lost-code.ts'
 import { findMembers } from '../../../operator/remedies/server-rollback.ts'
@@ -65,7 +65,7 @@ export async function findRestoringRollback(
     const hosts = listBetween(status, object, restored, manifest.version)
     return { object, manifest, restored, hosts, source }
   }
-  const restored = findRestore(content.classes[0]!)
+  const restored = decodeVersion(content.classes[0]!).restoreTo
   if (restored !== undefined) return build(content, restored, { hash: logged.hash })
   if (content.classes.length > 1 || (kind !== 'release' && kind !== 'rollback')) throw refuseOtherKind(status, logged)
   if (kind === 'rollback') {

@@ -10,8 +10,8 @@ import { formatStep, stepsOf } from '../../../../src/schedule/schedule-steps.ts'
 import type { Envelope } from '../../../../src/trust/signed-metadata.ts'
 import { findWay, listStops } from '../../../../src/upgrade/application/skipping.ts'
 import type { ClassUpgrade, Manifest } from '../../../../src/upgrade/manifest.ts'
-import { decodeMigration, decodeVersion } from '../../../../src/upgrade/module-names.ts'
-import { findServer, findUnit } from '../../../../src/upgrade/server.ts'
+import { decodeMigration } from '../../../../src/upgrade/module-names.ts'
+import { decodeMarkers, decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { type LineageVersion, Schema } from '../../../../src/upgrade/version-schema.ts'
 import { toLogEntry } from '../../../authoring/pack/parent-files.ts'
 import { isGone, isPlacedElsewhere, nameOf, namer } from '../../../operator/status/peer-status.ts'
@@ -94,7 +94,7 @@ class ServicePlanner {
   async plan(): Promise<ServicePlan> {
     const { hasRollback, unpack } = this.#input
     const { upgrade, entry, object } = this.#target
-    const server = findServer(upgrade)
+    const { server } = decodeVersion(upgrade)
     const members = await this.#planMembers()
     const stops = members.some(({ restarts }) => restarts !== false)
     const constraints = upgrade.schedule.constraints.filter(({ kind }) => kind !== 'recipe' && kind !== 'unit')
@@ -130,7 +130,8 @@ class ServicePlanner {
     const peers = this.#input.status.peers.filter((peer) => !isGone(peer) && !isElsewhere(peer))
     const missed = peers.filter((peer) => peer.missed).map(nameOf)
     if (missed.length > 0) this.#unknown.add(`the present state of ${formatSome(missed)}, which cannot be reached`)
-    const isEarlier = (peer: PeerStatus): boolean => findServer(upgrade) !== undefined && peer.repairsInTurn !== true
+    const isEarlier = (peer: PeerStatus): boolean =>
+      decodeVersion(upgrade).server !== undefined && peer.repairsInTurn !== true
     const plans: MemberPlan[] = []
     for (const alike of Map.groupBy(peers, (one) => `${one.objects[object]?.entry ?? ''} ${isEarlier(one)}`).values()) {
       const old = this.#findPredecessor(alike[0]!)
@@ -159,7 +160,7 @@ class ServicePlanner {
 
   async #judge(old: Version | undefined, isEarlier: boolean): Promise<Verdict> {
     const target = this.#target
-    const isServer = findServer(target.upgrade) !== undefined
+    const isServer = decodeVersion(target.upgrade).server !== undefined
     if (old === undefined) {
       const { triedHooks, isTrialAdvisory } =
         isServer && !isEarlier ? await compareVersions(undefined, (await this.#read(target))!, false) : UNTRIED
@@ -176,7 +177,7 @@ class ServicePlanner {
       return { changes, restarts: true, reasons: [], ...UNTRIED }
     }
     const changes = listSignedChanges(old.upgrade, target.upgrade, migrates)
-    if (!isServer || findServer(old.upgrade) === undefined)
+    if (!isServer || decodeVersion(old.upgrade).server === undefined)
       return { changes: ['the code is replaced', ...changes], restarts: true, reasons: [], ...UNTRIED }
     const verdict = await this.#judgeServer(old, migrates, isEarlier)
     return { ...verdict, changes: [...changes, ...verdict.changes] }
@@ -203,8 +204,8 @@ class ServicePlanner {
       return { changes, restarts: isKnown || reasons.length > 0 || null, reasons: [...reasons, reason], ...UNTRIED }
     }
     if (reasons.length > 0) return { changes, restarts: true, reasons, ...trial }
-    const unit = findUnit(next.upgrade)
-    const installed = findUnit(old.upgrade)?.packages ?? {}
+    const { unit } = decodeMarkers(next.upgrade.schedule)
+    const installed = decodeMarkers(old.upgrade.schedule).unit?.packages ?? {}
     const others = Object.entries(unit?.packages ?? {}).filter(([name, version]) => installed[name] !== version)
     if (others.length > 0) {
       this.#unknown.add('whether a host already runs these packages, in which case it does not restart')
@@ -229,7 +230,7 @@ class ServicePlanner {
 
 /** Lists the differences that the manifests show. */
 function listSignedChanges(old: ClassUpgrade, next: ClassUpgrade, migrates: boolean): string[] {
-  const [before = {}, after = {}] = [old, next].map((one) => findUnit(one)?.packages)
+  const [before = {}, after = {}] = [old, next].map((one) => decodeVersion(one).unit?.packages)
   const onlyIn = (one: ClassUpgrade, other: ClassUpgrade): string[] =>
     decodeVersion(one).isProgram
       ? []

@@ -2,9 +2,8 @@
 
 import { formatCount, formatSome } from '../../../../src/format.ts'
 import { formatCommand, upstart } from '../../../../src/remedy.ts'
-import { findRunHost } from '../../../../src/upgrade/application/migrate-once.ts'
 import type { UpgradeDefinition } from '../../../../src/upgrade/define.ts'
-import { decodeVersion } from '../../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { findBrokenPredecessor } from '../../../operator/applications/migration-runs.ts'
 import { peerArgument } from '../../../operator/remedies/peer-remedies.ts'
 import { listRehearsals, type PeerRehearsal } from '../../../operator/status/rehearsal-status.ts'
@@ -51,7 +50,7 @@ export function formatEvidence(all: readonly Evidence[], room: number): string[]
 /** Summarizes the checks on this machine. They do not run programs and servers, which is not worth a remark. */
 export function summarizeChecks({ manifest, chains, types, hints, oldClients }: CheckedUpgrade): Evidence {
   const evidence: Required<Evidence> = { checked: [], unchecked: [], urgent: [], notes: [] }
-  const [runHost] = manifest.classes.flatMap((one) => findRunHost(one) ?? [])
+  const [runHost] = manifest.classes.flatMap((one) => decodeVersion(one).runHost ?? [])
   if (runHost !== undefined) evidence.unchecked.push('the database, which is not copied or rehearsed')
   if (runHost?.takesOver === true)
     evidence.unchecked.push('whether the unreachable host of the previous "migrateOnce" runs that of another deploy')

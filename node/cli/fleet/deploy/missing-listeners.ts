@@ -3,8 +3,7 @@
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
 import { formatCommand, upstart } from '../../../../src/remedy.ts'
 import type { ClassUpgrade, Manifest } from '../../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../../src/upgrade/module-names.ts'
-import { findServer } from '../../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { FleetContext } from '../../../fleet/context-file.ts'
 import { isGone } from '../../../operator/status/peer-status.ts'
 import type { Status } from '../../../operator/status/status.ts'
@@ -111,7 +110,7 @@ export function adviseOnListeners(
     const object = lineageOf(name)
     const isHttp = Object.hasOwn(upgrade.interface.methods, HTTP_METHOD)
     const isReached =
-      findServer(upgrade) !== undefined ||
+      decodeVersion(upgrade).server !== undefined ||
       listeners.some((one) => lineageOf(one.class) === object) ||
       newest.some((one) => one.object !== object && Object.keys(one.calls).map(lineageOf).includes(object))
     if (isReached || (!isHttp && hosts !== 'ssh')) continue

@@ -6,7 +6,7 @@ import { mayMigrate } from '../../../../src/upgrade/application/application-path
 import type { UpgradeDefinition } from '../../../../src/upgrade/define.ts'
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
 import type { RankedFinding } from '../../../../src/upgrade/peer-rehearsal.ts'
-import { findServer } from '../../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { peerArgument } from '../../../operator/remedies/peer-remedies.ts'
 import { isGone, nameOf } from '../../../operator/status/peer-status.ts'
 import {
@@ -24,7 +24,7 @@ const isSwitchedOff = ({ classes }: UpgradeDefinition, className: string): boole
 /** Returns a warning for each class whose roll-out a finding on one peer would not halt on the others. */
 export function warnOfMissingGuards(definition: UpgradeDefinition, { classes }: Pick<Manifest, 'classes'>): string[] {
   return classes
-    .filter((one) => one.from !== null && findServer(one) === undefined && !isSwitchedOff(definition, one.to))
+    .filter((one) => one.from !== null && decodeVersion(one).server === undefined && !isSwitchedOff(definition, one.to))
     .filter(({ schedule }) => !schedule.constraints.some((one) => one.kind === 'guard' && one.failedPerMillion === 0))
     .map(
       ({ to }) =>

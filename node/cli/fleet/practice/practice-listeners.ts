@@ -2,7 +2,7 @@
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
 import type { ClassUpgrade, Manifest } from '../../../../src/upgrade/manifest.ts'
-import { findServer } from '../../../../src/upgrade/server.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { pinnedOf } from '../../../config/http-address.ts'
 import { type FleetContext, peerOfHost } from '../../../fleet/context-file.ts'
 import { RequestedSettings } from '../../../fleet/host-settings.ts'
@@ -50,7 +50,7 @@ async function reach(fleet: PracticeFleet, context: FleetContext, status: Status
 }
 
 const isHttpService = (upgrade: ClassUpgrade): boolean =>
-  findServer(upgrade) === undefined && Object.hasOwn(upgrade.interface.methods, HTTP_METHOD)
+  decodeVersion(upgrade).server === undefined && Object.hasOwn(upgrade.interface.methods, HTTP_METHOD)
 
 /**
  * The version has been deployed, so a listener that does not work is only a note.

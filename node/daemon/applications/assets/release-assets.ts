@@ -14,8 +14,7 @@ import {
   DESCRIPTION_FILE,
   findWrittenDescription
 } from '../../../../src/upgrade/application/application-description.ts'
-import { findSharedCode } from '../../../../src/upgrade/application/shared-code.ts'
-import { decodeVersion } from '../../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
 import { readRequestedPath } from '../../../application/assets/asset-paths.ts'
 import { completedRollback, ROLLBACK_MANIFEST } from '../../../bundles/rollback.ts'
@@ -225,7 +224,7 @@ export class ReleaseAssets {
   /** Whether the other bundles that hold files of a version are here and intact. The arrival of a bundle causes another update. */
   async #hasShared(upgrade: LineageVersion['upgrade']): Promise<boolean> {
     const { core, bundles, loop } = this.#init
-    for (const hash of findSharedCode(upgrade).files) {
+    for (const hash of decodeVersion(upgrade).sharedCode.files) {
       const sha256 = core.log.get(hash)?.manifest.bundle.sha256
       if (sha256 === undefined || bundles.textIn(sha256, DESCRIPTION_FILE) === undefined) return false
       await loop.bundles.codeOf(sha256)

@@ -11,7 +11,7 @@ import { didYouMean } from '../../../../src/did-you-mean.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import type { ObjectState } from '../../../../src/overlay/protocol/lifecycle.ts'
 import type { PhaseName } from '../../../../src/overlay/protocol/record.ts'
-import { isApplicationVersion } from '../../../../src/upgrade/module-names.ts'
+import { decodeVersion, isApplication } from '../../../../src/upgrade/version-facts.ts'
 import { commandVersion } from '../../../host/chain-plan.ts'
 import type { AttachedCommand, Attachment } from '../../../host-protocol/command.ts'
 import type { Monitors } from '../../monitors.ts'
@@ -79,7 +79,7 @@ export class Tasks {
     return [...core.objects].flatMap(([object, { state, isElsewhere }]) => {
       const version = state.current?.version ?? ('target' in state.phase ? state.phase.target : undefined)
       const found = version === undefined ? undefined : core.schemaFor(object, version).at(object, version)
-      return found !== undefined && !isElsewhere && isApplicationVersion(found.upgrade) ? [object] : []
+      return found !== undefined && !isElsewhere && isApplication(decodeVersion(found.upgrade).kind) ? [object] : []
     })
   }
 

@@ -1,7 +1,7 @@
 /** The random operator of the applications. After each command, it tells the ledgers what that command was told to give up. */
 import { resolve } from 'node:path'
 import type { LoggedUpgrade, Status } from '../../../../node/operator/status/status.ts'
-import { decodeVersion } from '../../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { slowdown } from '../patience.ts'
 import type { Edition } from './author.ts'
 import { type Application, type ApplicationEpisode, MAX_HOSTS, type Step } from './episode.ts'

@@ -2,8 +2,7 @@
 import { restartSpreadingTimers } from '../../../schedule/spreading-timers.ts'
 import { earlier, type Reason, type Verdict, type Wait } from '../../../schedule/verdict.ts'
 import { hasIndependentHosts, isPaced } from '../../../upgrade/application/independent-hosts.ts'
-import { findRunHost } from '../../../upgrade/application/migrate-once.ts'
-import { findRestore } from '../../../upgrade/application/restore.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
 import type { OutageObject } from '../outages/outage-work.ts'
@@ -40,14 +39,17 @@ export class ApplicationWaits {
   /** Called before the schedule is evaluated. The hosts could not spread out while they all waited for the run of `migrateOnce`. */
   reviewTimers(target: LineageVersion): void {
     const { state, host } = this.#object
-    if (findRunHost(target.upgrade) === undefined || MIGRATED in state.progress) return
+    if (decodeVersion(target.upgrade).runHost === undefined || MIGRATED in state.progress) return
     if (awaitRun(host.runs, target) !== undefined) return
-    const progress = { ...restartSpreadingTimers(target.upgrade.schedule.when, state.progress), [MIGRATED]: 1 }
+    const progress = {
+      ...restartSpreadingTimers(decodeVersion(target.upgrade).schedule.when, state.progress),
+      [MIGRATED]: 1
+    }
     this.#object.updateState({ ...state, progress }, true)
   }
 
   awaitRestoreOrder(target: LineageVersion): Reason | undefined {
-    if (findRestore(target.upgrade) === undefined) return undefined
+    if (decodeVersion(target.upgrade).restoreTo === undefined) return undefined
     const { self, log, statements, directives } = this.#object.host
     const choice = chooseData(this.#object.state, target, { self, log, statements, directives: directives?.all ?? [] })
     return choice.data === 'none' ? UNCOVERED : undefined

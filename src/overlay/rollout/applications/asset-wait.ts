@@ -4,7 +4,7 @@
  */
 import { formatCount } from '../../../format.ts'
 import type { Wait } from '../../../schedule/verdict.ts'
-import { decodeVersion } from '../../../upgrade/module-names.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { AnnexFields } from '../../protocol/annex.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'

@@ -15,7 +15,7 @@
 import { getOrInsert } from '../../../caches.ts'
 import { peersInReason, shortenAtWord } from '../../../format.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
-import { findRunHost } from '../../../upgrade/application/migrate-once.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { listShared, refusedPermission } from '../../bundles/needed-bundles.ts'
@@ -57,7 +57,7 @@ const UNSUPPORTED: Reason = { kind: 'unknown', sentence: 'this peer cannot learn
 
 /** Returns why a peer must not start a version yet, or undefined if the version needs no run or its run has succeeded. */
 export function awaitRun(runs: MigrationRuns | undefined, target: LineageVersion): Reason | undefined {
-  if (runs === undefined) return findRunHost(target.upgrade) === undefined ? undefined : UNSUPPORTED
+  if (runs === undefined) return decodeVersion(target.upgrade).runHost === undefined ? undefined : UNSUPPORTED
   const { ledger } = runs
   const needed = ledger.findNeeded(target)
   if (needed === undefined || ledger.hasSucceeded(needed)) return undefined

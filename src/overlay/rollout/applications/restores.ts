@@ -3,9 +3,8 @@
 import type { Reason } from '../../../schedule/verdict.ts'
 import { type Directive, restoreOrderOf } from '../../../statements/statement.ts'
 import type { StatementSet } from '../../../statements/statement-set.ts'
-import { findRestore } from '../../../upgrade/application/restore.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
-import { decodeVersion } from '../../../upgrade/module-names.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { ObjectState } from '../../protocol/lifecycle.ts'
 
@@ -26,7 +25,7 @@ export const UNCOVERED: Reason = {
 }
 
 export function chooseData({ object, current }: ObjectState, target: LineageVersion, facts: RestoreFacts): DataChoice {
-  const restored = findRestore(target.upgrade)
+  const restored = decodeVersion(target.upgrade).restoreTo
   // An object that has never run an undone version has nothing to give up.
   if (restored === undefined || current === null || current.version <= restored) return { data: 'current' }
   const copy = facts.directives

@@ -10,10 +10,10 @@
  */
 
 import { type Directive, runOrderOf, stoppedRunOf } from '../../../statements/statement.ts'
-import { findRunHost, runIdOf } from '../../../upgrade/application/migrate-once.ts'
+import { runIdOf } from '../../../upgrade/application/migrate-once.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
-import { decodeVersion } from '../../../upgrade/module-names.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { jsonBytes } from '../../protocol/annex.ts'
 import { MAX_RUN_FACTS, RUN_STATES, type RunFact, type RunFacts, type RunState } from '../../protocol/run-facts.ts'
@@ -88,9 +88,9 @@ export class RunLedger {
 
   /** `deploy` releases one service at a time, so an entry has at most one run. */
   #findSigned(entry: Entry): Run | undefined {
-    const upgrade = entry.manifest.classes.find(findRunHost)
+    const upgrade = entry.manifest.classes.find((one) => decodeVersion(one).runHost !== undefined)
     if (upgrade === undefined) return undefined
-    const { peer, startId, takesOver = false } = findRunHost(upgrade)!
+    const { peer, startId, takesOver = false } = decodeVersion(upgrade).runHost!
     const object = this.#log.schemaOf(entry.hash).find(upgrade.to, entry.version)?.object ?? upgrade.to
     return { id: runIdOf(entry), object, entry, peer, startId, sequence: 0, takesOver }
   }
@@ -107,7 +107,7 @@ export class RunLedger {
   /** Returns the release whose run has to succeed before a version starts. For a rollback, that is the release with its code. */
   findNeeded({ upgrade, entry }: Pick<LineageVersion, 'upgrade' | 'entry'>): Entry | undefined {
     if (this.isEmpty) return undefined
-    if (findRunHost(upgrade) !== undefined) return entry
+    if (decodeVersion(upgrade).runHost !== undefined) return entry
     const { repeats = entry.version } = decodeVersion(upgrade)
     if (repeats >= entry.version) return undefined
     const schema = this.#log.schemaOf(entry.hash)

@@ -4,7 +4,7 @@
  */
 
 import type { UpgradeLog } from '../../../upgrade/log.ts'
-import { decodeVersion } from '../../../upgrade/module-names.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { AnnexFields } from '../../protocol/annex.ts'
 import type { EventOf } from '../../protocol/events.ts'
 import type { ObjectState } from '../../protocol/lifecycle.ts'

@@ -5,7 +5,7 @@
 import { PHRASES } from '../../../earlier-releases.ts'
 import { Refusal } from '../../../errors.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
-import { findDowngrade } from '../../../upgrade/server.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { EventOf } from '../../protocol/events.ts'
 import type { ObjectState } from '../../protocol/lifecycle.ts'
@@ -176,7 +176,7 @@ export class AdoptedClasses {
     let running = schema.at(object, current!.version)
     if (running?.entry.hash !== current!.entry) return false
     while (running !== undefined && running !== first) {
-      const to = findDowngrade(running.upgrade)
+      const to: number | undefined = decodeVersion(running.upgrade).downgradeTo
       running = to === undefined || to >= running.version ? undefined : schema.at(object, to)
     }
     return running !== undefined

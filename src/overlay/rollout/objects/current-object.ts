@@ -3,8 +3,8 @@
  * replaces it without a stop, and removes retired past simulation objects (SOs) from it.
  */
 import type { StatementSet } from '../../../statements/statement-set.ts'
-import { decodeVersion } from '../../../upgrade/module-names.ts'
 import { listNeeds } from '../../../upgrade/permissions.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../../../upgrade/version-schema.ts'
 import type { Done, EventOf, HostCommand } from '../../protocol/events.ts'
 import type { ServerReadiness } from '../servers/server-readiness.ts'

@@ -1,7 +1,7 @@
 /** One object on this peer: its durable state, and the parts that act on it (SPEC L). */
 
 import type { Reason } from '../../../schedule/verdict.ts'
-import { findDowngrade, findServer } from '../../../upgrade/server.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { propertiesOf, type WaitProperties } from '../../../wait-kinds.ts'
 import { shortened } from '../../../waiting-times.ts'
@@ -259,13 +259,16 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
     const { current, object, rolledBack, handedOver } = this.state
     const found = current === null ? undefined : this.host.log.schemaOf(current.entry).at(object, current.version)
     const leftByServer = this.host.outage.record?.trials[object] ?? rolledBack ?? handedOver ?? storedKill(this.state)
-    if ((findServer(found?.upgrade) ?? leftByServer) !== undefined) this.server ??= new ServerMember(this)
+    if ((decodeVersion(found?.upgrade)?.server ?? leftByServer) !== undefined) this.server ??= new ServerMember(this)
     this.server?.onVersion(found)
   }
 
   /** The rules for servers apply to the upgrade that installs a server, even if that upgrade is resumed after a restart. */
   #onTarget(target: LineageVersion | undefined): void {
-    if (target !== undefined && (findServer(target.upgrade) ?? findDowngrade(target.upgrade)) !== undefined)
+    if (
+      target !== undefined &&
+      (decodeVersion(target.upgrade).server ?? decodeVersion(target.upgrade).downgradeTo) !== undefined
+    )
       this.server ??= new ServerMember(this)
   }
 

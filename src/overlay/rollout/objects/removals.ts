@@ -4,7 +4,7 @@
  *
  * The stored state and the data stay as they are. After a crash, an object whose end was not recorded is simply ended again.
  */
-import { findUnit } from '../../../upgrade/server.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { changedFields } from '../../protocol/annex.ts'
 import type { Done } from '../../protocol/events.ts'
@@ -98,7 +98,7 @@ export class Removals {
   #isUnit({ state: { object, current, phase } }: HostedObject): boolean {
     const entry = current?.entry ?? ('entry' in phase ? phase.entry : undefined)
     if (entry === undefined) return false
-    return findUnit(this.#host.log.schemaOf(entry).versions(object).at(-1)?.upgrade) !== undefined
+    return decodeVersion(this.#host.log.schemaOf(entry).versions(object).at(-1)?.upgrade)?.unit !== undefined
   }
 
   /** Returns the time at which the peer stops managing a unit, or Infinity while work on it is making progress. */

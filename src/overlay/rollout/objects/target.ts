@@ -8,14 +8,12 @@ import { evaluate } from '../../../schedule/conditions.ts'
 import { type ConstraintFacts, evaluateConstraints } from '../../../schedule/constraints.ts'
 import type { PauseSubject, Statement } from '../../../statements/statement.ts'
 import type { StatementSet } from '../../../statements/statement-set.ts'
-import { findRunHost } from '../../../upgrade/application/migrate-once.ts'
-import { findRestore } from '../../../upgrade/application/restore.ts'
 import { type HeldVersion, listStops } from '../../../upgrade/application/skipping.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
-import { decodeVersion, findApplicationRole, isApplicationVersion } from '../../../upgrade/module-names.ts'
 import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from '../../../upgrade/peer-rehearsal.ts'
 import { type AbortScope, doesAbortReach } from '../../../upgrade/replacement.ts'
+import { decodeVersion, findApplicationRole, isApplication } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { isAllRemoved } from '../../bundles/needed-bundles.ts'
 import type { Failure, ObjectState } from '../../protocol/lifecycle.ts'
@@ -171,8 +169,8 @@ function firstTarget(state: ObjectState, knowledge: ScheduleContext, now: number
 }
 
 function isForOtherHosts({ upgrade, entry }: LineageVersion, object: string, context: ScheduleContext): boolean {
-  if (!isApplicationVersion(upgrade)) return false
-  return findOtherPlace(upgrade.schedule, () => context.facts(entry, object)) !== undefined
+  if (!isApplication(decodeVersion(upgrade).kind)) return false
+  return findOtherPlace(decodeVersion(upgrade).schedule, () => context.facts(entry, object)) !== undefined
 }
 
 /** Returns the pause that prevents this object from upgrading on this peer, if there is one. */
@@ -197,11 +195,12 @@ export function findPause(
 function waitFor(one: LineageVersion, object: string, context: ScheduleContext, now: number): number {
   const ledger = context.runs?.ledger
   const needed = ledger?.findNeeded(one)
-  const awaitsRun = needed === undefined ? findRunHost(one.upgrade) !== undefined : !ledger!.hasSucceeded(needed)
+  const awaitsRun =
+    needed === undefined ? decodeVersion(one.upgrade).runHost !== undefined : !ledger!.hasSucceeded(needed)
   if (awaitsRun) return Number.POSITIVE_INFINITY
   const pause = findPause(one, context, now)
   if (pause !== undefined) return pause.expires - context.fleetTime(now)
-  const { when, constraints } = one.upgrade.schedule
+  const { when, constraints } = decodeVersion(one.upgrade).schedule
   const facts = context.facts(one.entry, object)
   const condition = context.statements.hastened(one.entry.hash) ? undefined : evaluate(when, {}, 0, facts)
   const verdict = condition?.go === false ? condition : evaluateConstraints(constraints, {}, 0, facts, false)
@@ -231,7 +230,7 @@ export function listNextStops(
       .some(({ body }) => body.what === 'pause' && body.target !== null)
   // A later release builds on the restored data, so only an operator lets a peer pass with its newer data (L31).
   const awaitsRestore = ({ entry, upgrade }: LineageVersion): boolean =>
-    held.version > (findRestore(upgrade) ?? held.version) && !statements.approved(entry.hash)
+    held.version > (decodeVersion(upgrade).restoreTo ?? held.version) && !statements.approved(entry.hash)
   const mustStop = (one: LineageVersion): boolean => (isPaused(one) || awaitsRestore(one)) && isOpen(one)
   return listStops(log.schema, object, held, last?.version ?? 0, mustStop, hasFailed, (one) => !isOpen(one))
 }
@@ -253,7 +252,7 @@ function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleCo
     return entry !== undefined && abortOf(knowledge, entry) !== undefined
   }
   // A future simulation object hands its state to the migration of its own version, unless that migration will never run (R5).
-  const maySkip = decodeVersion(target.upgrade).isOfApplication && state.futures.every(isAborted)
+  const maySkip = decodeVersion(target.upgrade).installsCode && state.futures.every(isAborted)
   const hasFailed = ({ entry }: LineageVersion): boolean => failureOf(knowledge, state, entry.hash) !== undefined
   const time = knowledge.fleetTime(now)
   const stops = maySkip ? listNextStops(knowledge, state.object, held, { peer, labels }, time, hasFailed) : []

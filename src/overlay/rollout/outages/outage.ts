@@ -16,7 +16,7 @@
 
 import { formatDuration } from '../../../schedule/duration.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
-import { hasAfterAbort } from '../../../upgrade/server.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import { shortened } from '../../../waiting-times.ts'
 import type { Done, HookCommand } from '../../protocol/events.ts'
 import { BEGUN } from '../../protocol/lifecycle.ts'
@@ -562,7 +562,7 @@ export class Outage {
   /** Whether the version whose `beforeStop` hook has run has an `afterAbort` hook. */
   canReverse({ state }: OutageObject, mark = state.handedOver): boolean {
     const version = mark && this.#host.context.log.schemaOf(mark.entry).at(state.object, mark.version)
-    return hasAfterAbort(version?.upgrade)
+    return decodeVersion(version?.upgrade)?.recipeFields.includes('afterAbort') === true
   }
 
   #markDrained(object: OutageObject, mark: OutageObject['state']['handedOver']): void {

@@ -5,7 +5,7 @@
  */
 
 import { decodeRestartOrder, isOrderFor } from '../../../statements/restart-order.ts'
-import { findUnit } from '../../../upgrade/server.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import { shortened } from '../../../waiting-times.ts'
 import type { Done, DoneMember, EventOf, HookCommand } from '../../protocol/events.ts'
 import {
@@ -257,7 +257,9 @@ export class TurnRequests {
     const isRepair = request.object !== undefined && objects.every((object) => needsRepair(object, now))
     // A unit may be serving although the peer has not taken it over yet.
     const awaitsUnit = ({ state: { object, current }, isElsewhere }: HostedObject): boolean =>
-      current === null && !isElsewhere && findUnit(this.#host.log.schema.versions(object).at(-1)?.upgrade) !== undefined
+      current === null &&
+      !isElsewhere &&
+      decodeVersion(this.#host.log.schema.versions(object).at(-1)?.upgrade)?.unit !== undefined
     const hasUnseenUnit =
       (request.hasManagedUnit === true && !objects.some(({ server }) => server?.isUnit)) ||
       [...this.#objects.values()].some(awaitsUnit)

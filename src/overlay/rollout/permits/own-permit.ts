@@ -6,8 +6,7 @@
 import { PHRASES } from '../../../earlier-releases.ts'
 import { peersInReason } from '../../../format.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
-import { isApplicationVersion } from '../../../upgrade/module-names.ts'
-import { findUnit } from '../../../upgrade/server.ts'
+import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
 import { isPlacedElsewhere, propertiesOf } from '../../../wait-kinds.ts'
 import type { View } from '../../gossip/view.ts'
 import { describeDuplicates } from '../../membership/duplicate-election.ts'
@@ -339,10 +338,10 @@ function isExpectedToServe(context: PeerContext, name: string, record: ObjectRec
   if (record.version > 0) return true
   if (isPlacedElsewhere(record)) return false
   const newest = context.log.schema.versions(name).at(-1)
-  if (newest !== undefined && isApplicationVersion(newest.upgrade)) return false
+  if (newest !== undefined && isApplication(decodeVersion(newest.upgrade).kind)) return false
   if (BEGUN.has(record.phase) || isInstalled(context.objects.get(name))) return true
   // The stop of this peer takes nothing from a service that it does not run, unless that service is still outside of the peers' care.
-  const isOutside = findUnit(newest?.upgrade) !== undefined || record.why?.kind === 'adoption'
+  const isOutside = decodeVersion(newest?.upgrade)?.unit !== undefined || record.why?.kind === 'adoption'
   return isOutside && record.phase !== 'idle'
 }
 

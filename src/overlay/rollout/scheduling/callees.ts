@@ -6,6 +6,7 @@ import type { Facts } from '../../../schedule/conditions.ts'
 import { combinedCondition, conditionsOf } from '../../../schedule/schedule.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
 import type { ClassUpgrade, Entry } from '../../../upgrade/manifest.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../../../upgrade/version-schema.ts'
 import type { Census } from '../../gossip/census.ts'
 import type { View } from '../../gossip/view.ts'
@@ -51,7 +52,7 @@ export class Callees {
   /** Whether the callee's schedule gives its new version only to other peers. */
   #isForOthers({ version }: ObjectRecord, { version: wanted, upgrade, entry, object }: Callee): boolean {
     if (version >= wanted) return false
-    return findOtherPlace(upgrade.schedule, () => this.#factsOf(entry, object)) !== undefined
+    return findOtherPlace(decodeVersion(upgrade).schedule, () => this.#factsOf(entry, object)) !== undefined
   }
 
   #waitForOthers(callee: Callee): Reason | undefined {
@@ -121,7 +122,7 @@ function awaits(schema: Schema, from: Callee, to: Callee): boolean {
     if (seen.has(one.upgrade)) continue
     seen.add(one.upgrade)
     open.push(...calledBy(schema, one))
-    for (const condition of conditionsOf(combinedCondition(one.upgrade.schedule)))
+    for (const condition of conditionsOf(combinedCondition(decodeVersion(one.upgrade).schedule)))
       if (condition.kind === 'afterClass')
         open.push(...[schema.lineageAt(condition.class, condition.version) ?? []].flat())
   }

@@ -8,7 +8,7 @@ import type { ErrorParts } from '../../../errors.ts'
 import { evaluate } from '../../../schedule/conditions.ts'
 import { evaluateConstraints } from '../../../schedule/constraints.ts'
 import { earlier, type Reason, type Verdict, type Wait } from '../../../schedule/verdict.ts'
-import { isApplicationVersion } from '../../../upgrade/module-names.ts'
+import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { describeDuplicates } from '../../membership/duplicate-election.ts'
@@ -104,7 +104,9 @@ export class Decision {
     const owner = this.#owner
     const { state, host, server } = owner
     if (state.current === null) return undefined
-    const most = target.upgrade.schedule.constraints.flatMap((one) => (one.kind === 'rolling' ? [one.unavailable] : []))
+    const most = decodeVersion(target.upgrade).schedule.constraints.flatMap((one) =>
+      one.kind === 'rolling' ? [one.unavailable] : []
+    )
     const isAffected = host.outage.affects(owner)
     return {
       id: `${state.object} ${target.entry.hash}`,
@@ -207,7 +209,7 @@ export class Decision {
   /** Whether the members that the schedule lets go first cannot get the permit until this member has installed a version (X5). */
   #isInTheWay({ upgrade }: LineageVersion): boolean {
     const { host, state, busy, isReplaced, isUp, isUnstable } = this.#owner
-    const takesTurns = upgrade.schedule.constraints.some(({ kind }) => kind === 'rolling')
+    const takesTurns = decodeVersion(upgrade).schedule.constraints.some(({ kind }) => kind === 'rolling')
     if (state.current === null) return state.failures.length > 0 && takesTurns
     if (takesTurns && isReplaced && (!isUp || isUnstable)) return true
     return host.outage.affects(this.#owner) && (host.outage.stall !== undefined || busy)
@@ -221,8 +223,8 @@ export class Decision {
     const { host, state } = this.#owner
     if (state.current !== null) return undefined
     // A further instance of an application would start without data (U32).
-    if (host.statements.hastened(entry.hash) && !isApplicationVersion(upgrade)) return undefined
-    return findOtherPlace(upgrade.schedule, () => host.facts(entry, state.object))
+    if (host.statements.hastened(entry.hash) && !isApplication(decodeVersion(upgrade).kind)) return undefined
+    return findOtherPlace(decodeVersion(upgrade).schedule, () => host.facts(entry, state.object))
   }
 
   /** Checks everything except the outage and its permit. */
@@ -234,7 +236,7 @@ export class Decision {
     const facts = host.facts(target.entry, state.object)
     if (isRepair || this.#isInTheWay(target))
       facts.isBlocking = (peer) => host.otherMembers(state.object).some((one) => one.peer === peer)
-    const { when, constraints } = target.upgrade.schedule
+    const { when, constraints } = decodeVersion(target.upgrade).schedule
     const isHastened = host.statements.hastened(target.entry.hash)
     let verdict!: Verdict
     const judged = (passedMs: number): Verdict => {

@@ -14,10 +14,10 @@ import {
   type PeerTraffic,
   type Repaired
 } from '../../../schedule/guard.ts'
-import type { Schedule } from '../../../schedule/schedule.ts'
 import { MOST_WEIGHT } from '../../../schedule/traffic-comparison.ts'
 import { SmallMap } from '../../../small-map.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
+import type { VersionFacts } from '../../../upgrade/version-facts.ts'
 import type { Census } from '../../gossip/census.ts'
 import type { View } from '../../gossip/view.ts'
 import { BEGUN } from '../../protocol/lifecycle.ts'
@@ -67,13 +67,13 @@ export class Guards {
    * Returns the halt that would apply to the known peers, and the number of peers that it holds back. Returns undefined if no
    * peer is held back.
    */
-  halt(entry: Entry, object: string, { constraints }: Schedule): (Halt & { waiting: number }) | undefined {
-    const guards = constraints.filter((one) => one.kind === 'guard')
+  halt(entry: Entry, object: string, { schedule, server }: VersionFacts): (Halt & { waiting: number }) | undefined {
+    const guards = schedule.constraints.filter((one) => one.kind === 'guard')
     if (guards.length === 0) return undefined
     const evidence = this.#withCensus(this.#count(entry, object, undefined), entry, object)
     const halt = guards.map((guard) => findHalt(guard, evidence)).find((one) => one !== undefined)
     if (halt === undefined) return undefined
-    const isServer = constraints.some(({ kind }) => kind === 'server')
+    const isServer = server !== undefined
     const held = this.#view.all().filter(({ record }) => {
       const own = record.objects[object]
       if (own === undefined || own.version >= entry.version || isWrittenOff(record, this.#context.statements))

@@ -20,7 +20,7 @@ import {
   type RehearsalScope,
   type RehearsalWish
 } from '../../../upgrade/peer-rehearsal.ts'
-import { findServer } from '../../../upgrade/server.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { View } from '../../gossip/view.ts'
 import type { Membership } from '../../membership/membership.ts'
@@ -96,13 +96,14 @@ export class Rehearsals {
   awaited(state: ObjectState, target: LineageVersion, facts: Facts, now: number): Waiting | undefined {
     const { statements, self } = this.#context
     const { hash } = target.entry
-    if (state.current === null || findServer(target.upgrade) !== undefined || this.#isWaived(hash)) return undefined
+    if (state.current === null || decodeVersion(target.upgrade).server !== undefined || this.#isWaived(hash))
+      return undefined
     const plan = this.#planFor(state.object, hash)
     if (plan.wish === null) return undefined
     if (plan.wish === undefined) return this.#ask(state.object, plan, { step: 'read' }, READING)
     if (plan.pending !== undefined) return { reason: REHEARSING, inMs: undefined }
     const isDone = state.rehearsal?.entry === hash && state.rehearsal.retries === statements.retries(hash, self)
-    const isLeading = plan.wish.peers === 'all' || goesFirst(target.upgrade.schedule.when, facts)
+    const isLeading = plan.wish.peers === 'all' || goesFirst(decodeVersion(target.upgrade).schedule.when, facts)
     const isUntried = facts.others().countBetween(-1, 1).run === 0
     const held = isUntried && (isDone || !isLeading) ? this.#hold(state.object, target, plan, now) : undefined
     if (held !== undefined || isDone) return held

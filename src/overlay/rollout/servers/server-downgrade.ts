@@ -8,7 +8,8 @@
  * rolled back. A witness never starts that version, so the witness proves that the cluster is still mixed and that `finish` has
  * not run on any member.
  */
-import { findDowngrade, findServer, finishTarget } from '../../../upgrade/server.ts'
+import { finishTarget } from '../../../upgrade/server.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { ObjectState } from '../../protocol/lifecycle.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
@@ -21,9 +22,9 @@ type Owner = Pick<FutureSosOwner, 'state' | 'host'>
 
 /** Returns the entry hashes of the versions that restrict downgrades once `committed` has run on the data. */
 export function listRestricted({ state, host }: Owner, committed: LineageVersion): ObjectState['restricted'] {
-  const older = findDowngrade(committed.upgrade) ?? committed.version
+  const older = decodeVersion(committed.upgrade).downgradeTo ?? committed.version
   const kept = (state.restricted ?? []).filter((hash) => (host.log.get(hash)?.version ?? 0) <= older)
-  const server = findServer(committed.upgrade)
+  const { server } = decodeVersion(committed.upgrade)
   const isRestricted = server?.undo !== undefined || server?.finish === true
   return (isRestricted ? [...kept, committed.entry.hash] : kept).slice(-MAX_RESTRICTED)
 }
@@ -33,13 +34,13 @@ export function listRestricted({ state, host }: Owner, committed: LineageVersion
  * `target` is not a rollback.
  */
 export function forbidDowngrade(owner: Owner, target: LineageVersion): string | undefined {
-  const older = findDowngrade(target.upgrade)
+  const older = decodeVersion(target.upgrade).downgradeTo
   if (older === undefined) return undefined
   const { state, host } = owner
   for (const hash of state.restricted?.toReversed() ?? []) {
     const version = host.log.get(hash)?.version ?? 0
     if (version <= older) continue
-    const server = findServer(host.log.schemaOf(hash).at(state.object, version)?.upgrade)
+    const server = decodeVersion(host.log.schemaOf(hash).at(state.object, version)?.upgrade)?.server
     if (server?.undo === 'never') return `the author of version ${version} has ruled out a downgrade`
     if (state.finished === hash) return `version ${version} is finished`
     const isGivenUp = server?.finish === true && host.statements.approved(finishTarget(hash))

@@ -5,9 +5,9 @@
 
 import { peersInReason } from '../../../format.ts'
 import { exactDuration, formatDuration, formatTime } from '../../../schedule/duration.ts'
-import type { ServerConstraint } from '../../../schedule/schedule.ts'
+import type { ServerConstraint } from '../../../schedule/markers.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
-import { findDowngrade, findServer, findUnit } from '../../../upgrade/server.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { propertiesOf, type WaitProperties } from '../../../wait-kinds.ts'
 import { BEGUN, type ObjectState } from '../../protocol/lifecycle.ts'
@@ -61,10 +61,10 @@ export class ServerMember {
     const { host, state } = this.#owner
     if (state.rolledBack !== undefined) host.publish('rolledBack', state.object, state.rolledBack)
     if (state.stayedReady !== undefined) host.publish('stayedReady', state.object, state.stayedReady)
-    this.isUnit = findUnit(current?.upgrade) !== undefined
+    this.isUnit = decodeVersion(current?.upgrade)?.unit !== undefined
     this.order = undefined
     this.#hasExitedSinceReplaced = false
-    this.recipe = findServer(current?.upgrade)
+    this.recipe = decodeVersion(current?.upgrade)?.server
     this.readiness = this.recipe && new ServerReadiness(this.isUnit, this.readiness, this.#owner.isUp)
     this.finish = this.recipe?.finish === true ? new ServerFinish(this.#owner, current!) : undefined
   }
@@ -73,7 +73,8 @@ export class ServerMember {
   withCommit({ handedOver: _, ...state }: ObjectState): ObjectState {
     const { version, entry } = state.current!
     const committed = this.#owner.host.log.schemaOf(entry).at(state.object, version)!
-    const isRolledBack = this.#owner.state.current !== null && findDowngrade(committed.upgrade) !== undefined
+    const isRolledBack =
+      this.#owner.state.current !== null && decodeVersion(committed.upgrade).downgradeTo !== undefined
     return {
       ...state,
       restricted: listRestricted(this.#owner, committed),
@@ -151,7 +152,7 @@ export class ServerMember {
     if (current === null || !('entry' in phase)) return undefined
     const schema = this.#owner.host.log.schemaOf(phase.entry)
     const target = schema.at(object, phase.target)
-    if (target === undefined || findServer(target.upgrade) === undefined) return undefined
+    if (target === undefined || decodeVersion(target.upgrade).server === undefined) return undefined
     return schema.wayTo(object, target, current.entry)?.transform === null ? { inPlace: current.attempt } : undefined
   }
 
@@ -272,7 +273,7 @@ export class ServerMember {
       const sentence = `waits for ${peersInReason(...peers)} to reach version ${state.current.version}, so that the cluster never mixes three versions`
       return { kind: 'turn', sentence, peers }
     }
-    if (findServer(target.upgrade)?.leader !== true || !host.lacksGroup) return undefined
+    if (decodeVersion(target.upgrade).server?.leader !== true || !host.lacksGroup) return undefined
     const sentence = 'its server has a leader, but this peer has no group; start every member with the same --group'
     return { kind: 'permit', sentence }
   }
@@ -295,7 +296,7 @@ export class ServerMember {
 
   /** Returns undefined if no hook applies. A server that is not running has nothing to hand over. */
   orderFor(target: LineageVersion): ServerOrder | undefined {
-    if (findServer(target.upgrade) === undefined || !this.#owner.isServing) return undefined
+    if (decodeVersion(target.upgrade).server === undefined || !this.#owner.isServing) return undefined
     if (this.order?.target.entry.hash !== target.entry.hash) this.order = new ServerOrder(this.#owner, target)
     return this.order
   }

@@ -8,7 +8,7 @@
 
 import { peersInReason } from '../../../format.ts'
 import { earlier, type Wait, wait, waitFor } from '../../../schedule/verdict.ts'
-import { findServer } from '../../../upgrade/server.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { propertiesOf } from '../../../wait-kinds.ts'
 import { shortened } from '../../../waiting-times.ts'
@@ -96,7 +96,7 @@ export class ServerOrder {
     const hooks: HookCommand[] = []
     // This member may have become the leader while it was waiting for its permit.
     if (this.#findEarlierMembers(now).length > 0) hooks.push({ command: 'leader', object, attempt, version })
-    if (findServer(upgrade)!.beforeStop !== true) return hooks
+    if (decodeVersion(upgrade).server!.beforeStop !== true) return hooks
     const members = this.#owner.host.otherMembers(object)
     const done = describeDone(members.filter(({ record }) => (record?.objects[object]?.version ?? 0) >= version))
     return [...hooks, { command: 'hand-over', object, attempt, version, done }]
@@ -119,7 +119,7 @@ export class ServerOrder {
     const { host } = this.#owner
     const { object } = this.#owner.state
     // A member must not wait for the members that it blocks.
-    if (findServer(this.target.upgrade)!.leader !== true || this.#blocksOthers) return []
+    if (decodeVersion(this.target.upgrade).server!.leader !== true || this.#blocksOthers) return []
     const isPatient = now < (this.#deferringSince ?? now) + shortened(PATIENCE_MS)
     return host.otherMembers(object).flatMap((member) => (this.#goesEarlier(member, isPatient) ? [member.peer] : []))
   }

@@ -25,6 +25,7 @@ import {
   MOST_WEIGHT,
   mostlyFails
 } from '../../../schedule/traffic-comparison.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import { shortened } from '../../../waiting-times.ts'
 import type { JudgedPeers } from '../../gossip/judged-peers.ts'
 import { changedFields } from '../../protocol/annex.ts'
@@ -170,7 +171,7 @@ export class ObjectTraffic {
   get #demands(): Demands {
     const { current, object } = this.#owner.state
     const found = current === null ? undefined : this.#context.log.schemaOf(current.entry).at(object, current.version)
-    const { when = { kind: 'never' }, constraints = [] } = found?.upgrade.schedule ?? {}
+    const { when = { kind: 'never' }, constraints = [] } = decodeVersion(found?.upgrade)?.schedule ?? {}
     const guards = constraints.filter((one) => one.kind === 'guard')
     const minimums = [...conditionsOf(when)].map((one) => ('minimumCalls' in one ? (one.minimumCalls ?? 0) : 0))
     const soaks = [...conditionsOf(when)].map((one) =>

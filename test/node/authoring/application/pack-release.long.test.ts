@@ -20,7 +20,8 @@ import { openUpgradeFile, type UpgradeFile } from '../../../../node/bundles/upgr
 import { FleetCode } from '../../../../node/cli/authoring/fleet-code.ts'
 import { unpackRollback } from '../../../../node/rehearsal/rollback.ts'
 import { filesOf } from '../../../../node/sqlite/object-state.ts'
-import { findSharedCode } from '../../../../src/upgrade/application/shared-code.ts'
+import { FEATURES } from '../../../../src/upgrade/application/application-description.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { Repository } from '../../../harness/repository.ts'
 import { FAR, testFleet } from '../../../src/upgrade/fleet.ts'
@@ -74,7 +75,7 @@ describe('the bundles of a large application', function () {
     status.log.push({ ...logged, version, hash, replaces, classes: named, available: true })
     const numbers = (hashes: readonly string[]) =>
       status.log.filter((one) => hashes.includes(one.hash)).map((one) => one.version)
-    const shared = findSharedCode(classes[0]!)
+    const shared = decodeVersion(classes[0]!).sharedCode
     return {
       isSmall: bundle.length < PACKAGE.length / 4,
       files: numbers(shared.files),
@@ -191,5 +192,28 @@ describe('the bundles of a large application', function () {
     peer.release = '0.5.0'
     app.commit('Say k', { 'server.js': 'k' })
     assert.match((await plan()).release.notes.join('\n'), /contains all of its files, .* until upstart-peer 0\.6\.0/)
+  })
+
+  it('S57: a release and the rollback to it name a feature only if release 0.6.0 lacks it', async () => {
+    const required = (): readonly string[] => decodeVersion(files.at(-1)!.envelope.content.classes[0]!).requiredFeatures
+    peer.release = '0.7.0'
+    app.write({ [FILE]: `${SETTINGS}assets: { /static/: public }\n` })
+    await deploy('x')
+    assert.deepEqual(required(), [])
+    // No feature is that new yet, so the test lets one pose as such.
+    const feature = FEATURES.assets as { since: string }
+    const { since } = feature
+    feature.since = '0.7.0'
+    try {
+      await deploy('y')
+      assert.deepEqual(required(), ['assets'])
+      app.write({ [FILE]: SETTINGS })
+      await deploy('z')
+      assert.deepEqual(required(), [])
+      await undo()
+      assert.deepEqual(required(), ['assets'])
+    } finally {
+      feature.since = since
+    }
   })
 })

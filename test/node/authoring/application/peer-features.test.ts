@@ -15,7 +15,7 @@ const peer = (name: string, release: string, more = {}) =>
 const hosts = (...peers: PeerStatus[]) => ({ peers, labels: undefined })
 
 function historyOf(peers: PeerStatus[], files: string[] = []) {
-  const upgrade = withSharedCode({ schedule: { when: { kind: 'immediately' }, constraints: [] } }, { files })
+  const upgrade = withSharedCode({ schedule: { when: { kind: 'immediately' }, constraints: [] } } as never, { files })
   return { fleet: { status: { peers } }, newest: { upgrade } } as never
 }
 

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { Refusal } from '../../../../../src/errors.ts'
-import { decodeVersion } from '../../../../../src/upgrade/module-names.ts'
+import { decodeVersion } from '../../../../../src/upgrade/version-facts.ts'
 import { Checkout } from '../../../../authoring/application/git.ts'
 import { hasNeededAdapter } from '../../../../authoring/application/lost-releases.ts'
 import { packRelease } from '../../../../authoring/application/pack-release.ts'

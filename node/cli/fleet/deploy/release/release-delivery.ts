@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path'
 import { Refusal } from '../../../../../src/errors.ts'
 import { advise, option, step, upstart } from '../../../../../src/remedy.ts'
 import type { Trust } from '../../../../../src/trust/trust.ts'
-import { findRunHost } from '../../../../../src/upgrade/application/migrate-once.ts'
+import { decodeMarkers } from '../../../../../src/upgrade/version-facts.ts'
 import { packRelease } from '../../../../authoring/application/pack-release.ts'
 import type { FleetUpgrades } from '../../../../authoring/application/release-history.ts'
 import type { Release } from '../../../../authoring/application/release-plan.ts'
@@ -139,7 +139,7 @@ export class ReleaseDelivery {
       throw new Refusal('StaleParent', problem, { fix })
     }
     // A later process of that host could not tell whether it has already run `migrateOnce`.
-    const named = findRunHost(this.#release.definition.classes[0]!)
+    const named = decodeMarkers(this.#release.definition.classes[0]!.schedule).runHost
     if (named === undefined || peers.some(({ startId, missed }) => startId === named.startId && !missed)) return
     const problem = `${nameIn(status, named.peer)} was to run "migrateOnce", but has gone down during the build, so nothing was sent`
     throw new Refusal('NoMigratingHost', problem, { fix })

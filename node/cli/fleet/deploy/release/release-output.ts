@@ -3,8 +3,8 @@
  * the terminal themselves.
  */
 
-import { findRunHost } from '../../../../../src/upgrade/application/migrate-once.ts'
 import type { Manifest } from '../../../../../src/upgrade/manifest.ts'
+import { decodeVersion } from '../../../../../src/upgrade/version-facts.ts'
 import type { BuildOutput } from '../../../../authoring/application/build-command.ts'
 import type { FleetUpgrades } from '../../../../authoring/application/release-history.ts'
 import type { Release } from '../../../../authoring/application/release-plan.ts'
@@ -95,7 +95,7 @@ export class ReleaseReport extends DeployReport {
   }
 
   lacksSignatures({ classes }: Manifest): void {
-    if (!classes.some(findRunHost)) return
+    if (!classes.some((one) => decodeVersion(one).runHost !== undefined)) return
     this.#steps.say('note: if the host of "migrateOnce" restarts before the release is sent, it has to be signed again')
   }
 

@@ -6,7 +6,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { readEntry } from '../../../../../../node/bundles/upgrade-file.ts'
-import { findSharedCode } from '../../../../../../src/upgrade/application/shared-code.ts'
+import { decodeVersion } from '../../../../../../src/upgrade/version-facts.ts'
 import { until } from '../../../../../harness/fleet.ts'
 import { freePort } from '../../../../../harness/free-port.ts'
 import { removeDirectory } from '../../../../../harness/removal.ts'
@@ -92,7 +92,7 @@ describe('upstart deploy, of a large application', function () {
     const { log } = [...fleet.peers.values()][0]!.status()
     const numbers = (hashes: readonly string[]) =>
       log.filter((one) => hashes.includes(one.hash)).map((one) => one.version)
-    const { files, rollback } = findSharedCode(classes[0]!)
+    const { files, rollback } = decodeVersion(classes[0]!).sharedCode
     return { isSmall: bundle.length < PACKAGE.length / 4, files: numbers(files), rollback: numbers(rollback) }
   }
 

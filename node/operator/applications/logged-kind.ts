@@ -1,0 +1,15 @@
+/** Reads the kind of a version from the released fields of a status. The dashboard uses it too, so it imports no schemas. */
+import type { LoggedUpgrade } from '../status/status.ts'
+
+/**
+ * Returns what a version is known to be to an application. A first version counts only if the peer has seen from its bundle that it
+ * came from a service file, because the advice for a hand-written program is different.
+ */
+export function readKind(log: readonly LoggedUpgrade[], upgrade: LoggedUpgrade): 'release' | 'rollback' | undefined {
+  const { fromServiceFile, application, replaces, classes } = upgrade
+  if (classes.length !== 1) return undefined
+  if (fromServiceFile === true) return 'release'
+  // Release 0.5.0 omits `application`, so its rollbacks are known only by what they replace.
+  const undoesRelease = (): boolean => log.some((one) => one.fromServiceFile === true && replaces.includes(one.hash))
+  return application === 'rollback' || undoesRelease() ? 'rollback' : undefined
+}
