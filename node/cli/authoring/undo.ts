@@ -17,6 +17,7 @@ import { readRecord } from '../../authoring/application/packed-release.ts'
 import { isRollback, writeRollback } from '../../authoring/pack/rollback/rollback-file.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { removeFile } from '../../files/removed-trees.ts'
+import { isRelease } from '../../operator/applications/logged-kind.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { adviseOnLostRollback } from '../../operator/remedies/lost-code.ts'
 import {
@@ -339,8 +340,7 @@ function refuseRepetition(status: Status, rollback: LoggedUpgrade, faulty: numbe
             : stepsToRepeat(faulty, stepToDeploy(status, rollback)))
         )
       ]
-  const isOfRelease = status.log[faulty - 1]?.fromServiceFile === true
-  if (isOfRelease) fix.push(...offerRestore(status, rollback, 'if the old code needs the old data'))
+  if (isRelease(status.log, faulty)) fix.push(...offerRestore(status, rollback, 'if the old code needs the old data'))
   return new UsageRefusal('NoRollback', `version ${version} is itself a rollback, so it has no rollback of its own`, {
     fix
   })

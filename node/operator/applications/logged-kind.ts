@@ -13,3 +13,11 @@ export function readKind(log: readonly LoggedUpgrade[], upgrade: LoggedUpgrade):
   const undoesRelease = (): boolean => log.some((one) => one.fromServiceFile === true && replaces.includes(one.hash))
   return application === 'rollback' || undoesRelease() ? 'rollback' : undefined
 }
+
+/** Whether a version is known to be a release from a service file. */
+export const isRelease = (log: readonly LoggedUpgrade[], version: number): boolean =>
+  log.some((one) => one.version === version && readKind(log, one) === 'release')
+
+/** Whether a version belongs to an application, or is a first version that may. */
+export const mayBeApplication = (log: readonly LoggedUpgrade[], version: number): boolean =>
+  isRelease(log, version) || log.some((one) => one.version === version && one.application !== undefined)

@@ -7,6 +7,7 @@ import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } f
 import { commandToLift, endOfPause } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { passWithCurrentData } from '../applications/kept-copies.ts'
+import { isRelease } from '../applications/logged-kind.ts'
 import { readFetchedVersion } from '../earlier-releases.ts'
 import { hostOf, onItsHost, placeOn, removePeer, seeOutput, signRoster } from '../remedies/peer-remedies.ts'
 import { findMembers, isFinishing, needsFinish } from '../remedies/server-rollback.ts'
@@ -105,7 +106,7 @@ function remedyForHold(kind: string, group: string | undefined, { rosters, peers
 
 /** A new host lacks the permission for an application's secrets file until the file has been sent. */
 const adviseOnSecrets = ({ log }: Known, version: number): Remedy =>
-  log.some((one) => one.version === version && one.fromServiceFile === true)
+  isRelease(log, version)
     ? [option('repair', 'if it is the secrets file', step('send the secrets', upstart`secrets FILE`))]
     : []
 

@@ -4,6 +4,7 @@ import { z } from 'zod'
 import { shortPeer } from '../../../src/format.ts'
 import { nameSchema, peerIdSchema, versionSchema } from '../../../src/names.ts'
 import { advise, ITS_HOST, option, step, system, upstart } from '../../../src/remedy.ts'
+import { isRelease } from '../applications/logged-kind.ts'
 import { adviseOnLostCode } from '../remedies/lost-code.ts'
 import { hostOf, onItsHost, seeOutput } from '../remedies/peer-remedies.ts'
 import { forceRestart } from '../remedies/repairs.ts'
@@ -77,9 +78,9 @@ export const OPERATION_KINDS = {
     facts: z.object({ class: nameSchema, running: versionSchema }),
     text: ({ subject }) => `${subject.object} is an HTTP service without a listener, so no client can reach it there`,
     remedy: ({ facts: { class: name, running } }, status) => {
-      const isRelease = status.log.some(({ version, fromServiceFile }) => version === running && fromServiceFile)
-      const pinned = isRelease ? name : `${name}@${running}`
-      const caveat = isRelease ? ` (write ${name}@${running} after a breaking change)` : ''
+      const followsReleases = isRelease(status.log, running)
+      const pinned = followsReleases ? name : `${name}@${running}`
+      const caveat = followsReleases ? ` (write ${name}@${running} after a breaking change)` : ''
       const ports = status.peers.flatMap(({ listeners = [] }) =>
         listeners.map(({ address }) => address.split(':').at(-1))
       )

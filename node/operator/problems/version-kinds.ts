@@ -6,6 +6,7 @@
 import { formatCount } from '../../../src/format.ts'
 import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { mayBeApplication } from '../applications/logged-kind.ts'
 import { isOldCodeCrashing } from '../applications/migration-runs.ts'
 import { readTimeoutSetting } from '../earlier-releases.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../health/fleet-health.ts'
@@ -93,8 +94,7 @@ function withPatch(remedy: Remedy, fault: Fault, status: Known): Remedy {
 function withRestore(remedy: Remedy, fault: Fault, status: Known): Remedy {
   const host = findFailingHost(status, fault)
   const { object, version } = versionIn(fault)
-  const isApplication = status.log.some((one) => one.version === version && (one.application ?? one.fromServiceFile))
-  if (host?.turn?.hasFailed !== true || !isApplication) return remedy
+  if (host?.turn?.hasFailed !== true || !mayBeApplication(status.log, version)) return remedy
   const restore = { ...returnToBackup(object), when: 'if its data is damaged, and you have a backup' }
   return [...remedy, ...placeOn([restore], hostOf(status, host.peer))]
 }
