@@ -9,7 +9,7 @@ import type { AttemptDirectories } from '../objects/attempt-directories.ts'
 import type { AttemptExtension, BegunAttempt, OldState, RehearsedStart } from '../objects/extension.ts'
 import type { ObjectSite } from '../objects/process-plans.ts'
 import { AttemptTrial } from './attempt-trial.ts'
-import { Restore } from './restore-attempt.ts'
+import { Restore } from './restore.ts'
 
 export interface ApplicationAttemptInit extends ObjectSite {
   directories: Pick<AttemptDirectories, 'pathOf' | 'reclaimCode'>
@@ -22,8 +22,8 @@ export interface ApplicationAttemptInit extends ObjectSite {
 }
 
 /**
- * Belongs to one attempt, which is a restore from its beginning or never. It lets the peer delete the old state after the commit only
- * if neither the migration nor the start can have lost any data (SPEC Y31).
+ * Belongs to one attempt of any object. Whether the attempt restores kept data is settled when it begins. The peer may delete the old
+ * state after the commit only if this class has found that neither the migration nor the start can have lost any data (SPEC Y31).
  */
 export class ApplicationAttempt implements AttemptExtension {
   readonly #init: ApplicationAttemptInit

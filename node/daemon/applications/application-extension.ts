@@ -2,16 +2,16 @@
 import { getOrInsert } from '../../../src/caches.ts'
 import type { ForcedStop } from '../../../src/overlay/protocol/annex-reports.ts'
 import type { ObjectProcess } from '../../host-protocol/host.ts'
-import type { Delivery, Running } from '../calls/object-service.ts'
+import type { CallDelivery, Running } from '../calls/object-service.ts'
 import type {
   AttemptExtension,
+  AttemptId,
   BegunAttempt,
   Declined,
   ObjectExtension,
   OverlappingAttempt,
   RehearsedStart,
   StopCause,
-  Upgrade,
   Versions
 } from '../objects/extension.ts'
 import { ApplicationAttempt, type ApplicationAttemptInit } from './application-attempt.ts'
@@ -68,7 +68,7 @@ export class ApplicationExtension implements ObjectExtension {
     return this.#overlaps.isDeclared(object, attempt)
   }
 
-  createDelivery(object: string): Delivery {
+  createDelivery(object: string): CallDelivery {
     const { findAsset, outward } = this.#init
     const assets = new TunnelledAssets(object, findAsset, (message, fields) => outward(object).log(message, fields))
     return {
@@ -93,11 +93,11 @@ export class ApplicationExtension implements ObjectExtension {
     return new ApplicationAttempt(this.#init, attempt, () => this.#lastRehearsals.get(attempt.object))
   }
 
-  beforeWarm({ object, attempt, version }: Upgrade, old: Running | undefined): Promise<void> {
+  beforeWarm({ object, attempt, version }: AttemptId, old: Running | undefined): Promise<void> {
     return this.#overlaps.consider(object, attempt, version, old)
   }
 
-  mayOverlap({ object, attempt }: Upgrade, old: Running | undefined): Promise<boolean> {
+  mayOverlap({ object, attempt }: AttemptId, old: Running | undefined): Promise<boolean> {
     return this.#overlaps.allowsUpgrade(object, attempt, old)
   }
 
@@ -105,7 +105,7 @@ export class ApplicationExtension implements ObjectExtension {
     return this.#init.stateUsers.isInUse(object)
   }
 
-  async windDown({ object, attempt }: Upgrade, old: Running | undefined): Promise<boolean> {
+  async windDown({ object, attempt }: AttemptId, old: Running | undefined): Promise<boolean> {
     const workers = this.workersOf(object)
     if (!workers.isActive) return false
     await workers.stopFor(attempt, old?.process.ended)
@@ -116,11 +116,11 @@ export class ApplicationExtension implements ObjectExtension {
     return this.workersOf(object).stop()
   }
 
-  beforeLastCopy(object: string): Promise<void> {
+  checkOldState(object: string): Promise<void> {
     return this.#init.stateUsers.checkStopped(object)
   }
 
-  beforeCommit({ object }: Upgrade): Promise<void> {
+  beforeCommit({ object }: AttemptId): Promise<void> {
     return this.#init.stateUsers.checkUnchanged(object)
   }
 

@@ -24,7 +24,7 @@ type Below = Resources & RunningCore & Monitors
 
 /**
  * Connects the parts to the core's upcalls, and offers them to the rest of the daemon. The supervisor gets `extension`. The other
- * members serve those who do not follow the life of an object: listeners, operators, and the watch for deleted files. No part
+ * members are for the listeners, the operators' requests and the watch for deleted files. No part
  * refers to the supervisor.
  */
 export class Applications {
@@ -88,7 +88,7 @@ export class Applications {
     return this.#stateUsers.withTasks(object, this.#extension.workersOf(object))
   }
 
-  /** Whether an operator has ordered a return to a kept state, and the object has yet to make it. */
+  /** Whether an operator has ordered the restore of a kept state, and the object has yet to carry it out. */
   isOrdered(state: PreviousState): boolean {
     return isOrdered(this.#below.core, state)
   }

@@ -48,7 +48,8 @@ export class StraySearch {
     const current = core.objects.get(object)?.state.current
     if (current == null) return { files: [] }
     const schema = core.log.schemaOf(current.entry)
-    // Any program may run an application's code: a first version, or the rollback of a hand-written version. Its module tells.
+    // A first version may be an application, and the rollback of a hand-written version may restore one. The search itself returns
+    // nothing for any other program.
     if (!decodeVersion(schema.at(object, current.version)!.upgrade).isProgram) return { files: [] }
     if (host.warmInspection === undefined) throw new Error('this host cannot inspect directories')
     const { module } = await currentLink(schema, object, current.version, (sha256) => loop.bundles.codeOf(sha256))

@@ -162,13 +162,13 @@ export interface ObjectServiceInit {
 }
 
 /** The last step of a call's way to a process. It may change the call, or respond in the place of the process. */
-export interface Delivery {
+export interface CallDelivery {
   send(call: HostCall, process: ObjectProcess): Promise<Encoded>
   /** Returns false for a call that `send` can complete even if the process has stopped. */
   needsProcess(call: HostCall): boolean
 }
 
-const UNCHANGED: Delivery = { send: (call, process) => process.call(call), needsProcess: () => true }
+const UNCHANGED: CallDelivery = { send: (call, process) => process.call(call), needsProcess: () => true }
 
 /** The downtime and the aborted calls that upgrades have caused for an object. */
 export interface Unavailability {
@@ -192,7 +192,7 @@ export class ObjectService {
   #last: Running | undefined
   readonly #retirements = new Map<Running, Retirement>()
   readonly #tunnelled = new TunnelledRequests()
-  readonly #delivery: Delivery
+  readonly #delivery: CallDelivery
   readonly #unavailableMs: number[] = []
   readonly #unavailableAt: number[] = []
   #cutCalls = 0
@@ -200,7 +200,7 @@ export class ObjectService {
   #late = 0
   #caughtUp: (() => void) | undefined
 
-  constructor(object: string, init: ObjectServiceInit, delivery: Delivery = UNCHANGED) {
+  constructor(object: string, init: ObjectServiceInit, delivery: CallDelivery = UNCHANGED) {
     this.#object = object
     this.#init = init
     this.#gate = new CallQueue(object)

@@ -1,13 +1,14 @@
 /**
  * The moments of an object's life at which the supervisor calls its extension. An extension adds what only some kinds of objects
- * need, such as further processes that write the state. It is called for every object, and does nothing for kinds that it does not
- * know. The moments follow the core's commands:
+ * need, such as further processes that write the state. It is called for every object, and has to tell for itself which
+ * ones concern it. The moments follow the core's commands:
  *
  *     start       (beforeStop, for a restart) → completePlan → afterStart → onServing
- *     copy        beginAttempt → onServing → onWaiting → beforeCopy
+ *     renumber    onServing
+ *     copy        onServing → onWaiting → beforeCopy
  *     warm        beforeWarm → beforeCopy → completePlan, planTransform → mayOverlap → isStateInUse → windDown
  *     drain       beforeStop → explainStop → afterDrain
- *     transform   stopWriters → beforeLastCopy → beforeTransform → afterTransform
+ *     transform   stopWriters → checkOldState → beforeTransform → afterTransform
  *     prove       beforeCommit
  *     overlap     overlap, which takes the place of drain, transform and prove
  *     serve       onServing → (onReplaced, after an overlap)
@@ -16,13 +17,14 @@
  *     end         beforeStop → explainStop → the moments of clean → afterRemoval
  *     shutdown    beforeStop → onShutdown → beforeStop → afterShutdown
  *
- * A moment that throws fails its command. `NotStarted` says that the version is not at fault, so the core tries again. After a crash of
+ * The first command of an attempt also calls `beginAttempt`. `createDelivery` and `onInterrupted` must not throw. Any other moment
+ * that throws fails its command. `NotStarted` says that the version is not at fault, so the core tries again. After a crash of
  * the peer, the core may resume with any command, so an extension must not count on having seen the earlier moments.
  */
 import type { ForcedStop } from '../../../src/overlay/protocol/annex-reports.ts'
 import type { MigrateTrial } from '../../../src/versions/in-place-transform.ts'
 import type { ObjectPlan, ObjectProcess, TransformPlan, TransformProcess } from '../../host-protocol/host.ts'
-import type { Delivery, Running } from '../calls/object-service.ts'
+import type { CallDelivery, Running } from '../calls/object-service.ts'
 
 /** The state that an upgrade starts from. `future` lists the versions of the object's future simulation objects. */
 export interface OldState {
@@ -39,20 +41,20 @@ export interface Versions {
 }
 
 /** One attempt to bring an object to a version. */
-export interface Upgrade {
+export interface AttemptId {
   readonly object: string
   readonly attempt: number
   readonly version: number
 }
 
-export interface BegunAttempt extends Upgrade {
+export interface BegunAttempt extends AttemptId {
   /** Whether the object already runs this version. */
   readonly isRestart: boolean
   /** Returns the plan that the transform process gets without an extension. */
   planTransform(from: OldState): Promise<TransformPlan>
 }
 
-/** `return` means that an adopted service takes its data back. The last three causes are permanent. */
+/** `return` means that an adopted service takes its data back. After the last three causes, no start is planned. */
 export type StopCause = 'upgrade' | 'restart' | 'return' | 'removal' | 'shutdown'
 
 /** What an overlap may do with its attempt. */
@@ -81,7 +83,7 @@ export interface ObjectExtension extends ServingMoments, UpgradeMoments, StopMom
 
 interface ServingMoments {
   /** Called once for each object, before its first call. */
-  createDelivery(object: string): Delivery
+  createDelivery(object: string): CallDelivery
   /** Called before a process of the object is launched, for an upgrade as well as for a restart. Servers have no such plan. */
   completePlan?(plan: ObjectPlan): Promise<ObjectPlan>
   /** A committed version has started, and gets no call before this resolves. A failure kills the process. */
@@ -99,23 +101,26 @@ interface ServingMoments {
 interface UpgradeMoments {
   /** Called once for each attempt that builds a new state, before its directory exists. */
   beginAttempt(attempt: BegunAttempt): AttemptExtension
-  /** The upgrade is due, and none of its code has been loaded for it, so it cannot have failed yet. */
-  beforeWarm(upgrade: Upgrade, old: Running | undefined): Promise<void>
+  /** The upgrade is due, and the new version is about to be loaded. This is called again if the upgrade has gone back to waiting. */
+  beforeWarm(upgrade: AttemptId, old: Running | undefined): Promise<void>
   /** The attempt is warm. Resolves with true if the old process may serve until the commit. */
-  mayOverlap(upgrade: Upgrade, old: Running | undefined): Promise<boolean>
+  mayOverlap(upgrade: AttemptId, old: Running | undefined): Promise<boolean>
   /** Resolves with true if the upgrade has to go back to waiting. The extension must have told the core by then. */
   isStateInUse(object: string): Promise<boolean>
   /**
    * The old process is about to stop, but still serves, so slow work here costs no downtime. It must end early on `onInterrupted` and
    * if the process exits. If it resolves with true, the state may have changed: the copy catches up, and `isStateInUse` is asked again.
    */
-  windDown(upgrade: Upgrade, old: Running | undefined): Promise<boolean>
+  windDown(upgrade: AttemptId, old: Running | undefined): Promise<boolean>
   /** The old process has stopped, or has died without a drain. Resolves when the extension's own processes have exited too. */
   stopWriters(object: string): Promise<void>
   /** No process of the object is left, and deleted files are back. Throws if the old state could still change. */
-  beforeLastCopy(object: string): Promise<void>
-  /** The new version is healthy, and has had no call. This is the last moment at which the upgrade can be refused. */
-  beforeCommit(upgrade: Upgrade, process: ObjectProcess | undefined): Promise<void>
+  checkOldState(object: string): Promise<void>
+  /**
+   * The new version is healthy, has had no call, and can still be refused. Three ways commit without this moment: an overlap, a server
+   * that keeps its process, and a rollback to the running code.
+   */
+  beforeCommit(upgrade: AttemptId, process: ObjectProcess | undefined): Promise<void>
   /**
    * Proves the new version while the old one serves. The core commits unless this declines or throws.
    * @param serving returns the process that serves, which changes if the old version crashes
@@ -135,7 +140,7 @@ interface UpgradeMoments {
 }
 
 interface StopMoments {
-  /** The object serves until this resolves. A shutdown calls it twice, first while the peer's listeners are still open. */
+  /** An object that is serving goes on until this resolves. A shutdown calls it twice, first while the peer's listeners are still open. */
   beforeStop(object: string, cause: StopCause): Promise<void>
   /** The time that `beforeStop` may take for any object, in milliseconds. */
   readonly stopMs: number

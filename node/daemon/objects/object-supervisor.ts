@@ -38,7 +38,7 @@ import type { StateGuard } from '../rescue/state-guard.ts'
 import { AttemptDirectories } from './attempt-directories.ts'
 import { CONCURRENT, type CommandOf, type Outcome, STARTING } from './command-kinds.ts'
 import { CrashEvidence } from './crash-cause.ts'
-import type { ObjectExtension, OldState, RehearsedStart, StopCause, Upgrade, Versions } from './extension.ts'
+import type { AttemptId, ObjectExtension, OldState, RehearsedStart, StopCause, Versions } from './extension.ts'
 import { watchHealth } from './health-watch.ts'
 import type { HostedServer } from './hosted-server.ts'
 import { type ObjectSite, ProcessPlans } from './process-plans.ts'
@@ -469,7 +469,7 @@ export class ObjectSupervisor {
     const { version, past, future } = command
     const versions = { past, current: version, future: future.filter((one) => one > version) }
     const attempt = this.#attempt(hosted, command)
-    const upgrade: Upgrade = { object: hosted.name, attempt: attempt.number, version }
+    const upgrade: AttemptId = { object: hosted.name, attempt: attempt.number, version }
     const extension = this.#extension
     await extension?.beforeWarm(upgrade, hosted.service.running)
     const catchUp = () => attempt.warm(hosted.service.running, versions, future)
@@ -562,7 +562,7 @@ export class ObjectSupervisor {
     if (await this.#init.stateGuard?.settle(hosted.name)) throw new NotStarted(FILES_DELETED)
     // If the running process has died, no `drain` has waited for the processes that it had replaced.
     if (hosted.service.isRetiring) await hosted.service.endRetirements(0)
-    await this.#extension?.beforeLastCopy(hosted.name)
+    await this.#extension?.checkOldState(hosted.name)
     if (from !== null) return await this.#attempt(hosted, command).transform(from)
     makeDirectories(this.directoryOf(hosted.name, attempt))
     if (adopted !== undefined) await this.#directories.adopt(hosted.name, attempt)

@@ -12,7 +12,7 @@ import type {
   TransformProcess
 } from '../../host-protocol/host.ts'
 import type { AttemptDirectories, AttemptDirectoriesInit } from './attempt-directories.ts'
-import type { OldState, Upgrade, Versions } from './extension.ts'
+import type { AttemptId, OldState, Versions } from './extension.ts'
 
 export interface ProcessPlansInit {
   host: Host
@@ -66,7 +66,7 @@ export class ProcessPlans {
     return await host.warm(plan, outward(plan.object))
   }
 
-  async planTransform({ object, attempt, version }: Upgrade, from: OldState): Promise<TransformPlan> {
+  async planTransform({ object, attempt, version }: AttemptId, from: OldState): Promise<TransformPlan> {
     const { peer, group, schema, bundlePath } = this.#init
     const schemas = { old: schema(object, from.version), new: schema(object, version) }
     const steps =

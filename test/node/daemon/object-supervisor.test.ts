@@ -280,7 +280,7 @@ describe('the object supervisor', () => {
     assert.equal(await run(copy), 'beginAttempt onServing onWaiting beforeCopy planTransform')
     assert.equal(await run(warm), 'beforeWarm beforeCopy completePlan mayOverlap isStateInUse windDown')
     assert.equal(await run(drain), 'beforeStop(upgrade) explainStop afterDrain')
-    assert.equal(await run(transform), 'stopWriters beforeLastCopy beforeTransform afterTransform')
+    assert.equal(await run(transform), 'stopWriters checkOldState beforeTransform afterTransform')
     assert.equal(await run(prove), 'beforeCommit')
     assert.equal(await run(serve), 'onServing mayOverlapRestart')
     await run({ ...copy, attempt: 3 })

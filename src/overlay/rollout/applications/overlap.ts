@@ -4,7 +4,7 @@ import type { Done } from '../../protocol/events.ts'
 import { MOST_INTERRUPTIONS } from '../../protocol/lifecycle.ts'
 import type { CurrentObject } from '../objects/current-object.ts'
 import type { FutureSos, FutureSosOwner } from '../objects/future-sos.ts'
-import type { Attempt, Switch } from '../switching/switch.ts'
+import type { Switch, SwitchControls } from '../switching/switch.ts'
 
 interface OverlappingObject extends Pick<FutureSosOwner, 'updateState'> {
   readonly current: Pick<CurrentObject, 'handOver'>
@@ -19,12 +19,12 @@ interface OverlappingObject extends Pick<FutureSosOwner, 'updateState'> {
  */
 export class OverlapSwitch implements Switch {
   warmingSince: number | undefined
-  readonly #attempt: Attempt
+  readonly #attempt: SwitchControls
   readonly #object: OverlappingObject
   readonly #past: readonly number[]
 
   /** @param past the past versions that the new process has loaded */
-  constructor(attempt: Attempt, object: OverlappingObject, past: readonly number[]) {
+  constructor(attempt: SwitchControls, object: OverlappingObject, past: readonly number[]) {
     this.#attempt = attempt
     this.#object = object
     this.#past = past

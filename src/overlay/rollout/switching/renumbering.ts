@@ -2,7 +2,7 @@
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { Done, HostCommand } from '../../protocol/events.ts'
 import type { CurrentObject } from '../objects/current-object.ts'
-import type { Attempt, Switch } from './switch.ts'
+import type { Switch, SwitchControls } from './switch.ts'
 
 interface RenumberedObject {
   readonly current: Pick<CurrentObject, 'canRenumber' | 'refuseRenumbering'>
@@ -16,10 +16,10 @@ interface RenumberedObject {
  * this needs neither a preparation nor a permit.
  */
 export class RenumberingSwitch implements Switch {
-  readonly #attempt: Attempt
+  readonly #attempt: SwitchControls
   readonly #object: RenumberedObject
 
-  constructor(attempt: Attempt, object: RenumberedObject) {
+  constructor(attempt: SwitchControls, object: RenumberedObject) {
     this.#attempt = attempt
     this.#object = object
   }

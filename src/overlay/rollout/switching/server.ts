@@ -4,7 +4,7 @@ import type { Claim, Work } from '../outages/outage-work.ts'
 import type { ObjectHost } from '../rollout-components.ts'
 import type { ServerMember } from '../servers/server-member.ts'
 import { StopFirstSwitch, type StoppingObject } from './stop-first.ts'
-import type { Attempt } from './switch.ts'
+import type { SwitchControls } from './switch.ts'
 
 type Server = Pick<ServerMember, 'assessment' | 'inPlace' | 'isUnit' | 'orderFor' | 'onStoppedForUpgrade'>
 type Host = Pick<ObjectHost, 'outage' | 'forced' | 'turnLimit'>
@@ -18,7 +18,7 @@ export class ServerSwitch extends StopFirstSwitch {
   readonly #host: Host
 
   constructor(
-    attempt: Attempt,
+    attempt: SwitchControls,
     object: StoppingObject & { host: Host },
     server: Server,
     longPause: string | undefined

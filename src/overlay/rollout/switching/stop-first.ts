@@ -6,7 +6,7 @@ import type { FutureSos } from '../objects/future-sos.ts'
 import type { Claim } from '../outages/outage-work.ts'
 import { UNCONFIRMED } from '../permits/own-permit.ts'
 import type { ObjectHost } from '../rollout-components.ts'
-import type { Attempt, Switch } from './switch.ts'
+import type { Switch, SwitchControls } from './switch.ts'
 
 const NEVER = Number.POSITIVE_INFINITY
 
@@ -26,12 +26,12 @@ export interface StoppingObject {
  */
 export class StopFirstSwitch implements Switch {
   awaits: Switch['awaits']
-  protected readonly attempt: Attempt
+  protected readonly attempt: SwitchControls
   readonly #object: StoppingObject
   readonly #longPause: string | undefined
 
   /** @param longPause why the host expects a long pause, if it does */
-  constructor(attempt: Attempt, object: StoppingObject, longPause: string | undefined) {
+  constructor(attempt: SwitchControls, object: StoppingObject, longPause: string | undefined) {
     this.attempt = attempt
     this.#object = object
     this.#longPause = longPause

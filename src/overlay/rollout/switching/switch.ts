@@ -7,7 +7,7 @@ import type { Done, HostCommand } from '../../protocol/events.ts'
 import type { ObjectState, Phase } from '../../protocol/lifecycle.ts'
 import type { Claim, ImmediateWork, Work } from '../outages/outage-work.ts'
 
-/** A switch exists from its first step until the commit, or until its attempt is given up. Nothing in it is durable. */
+/** A switch acts from its first step until the commit, or until its attempt is given up. Nothing in it is durable. */
 export interface Switch {
   /** What the switch is waiting for, unless that is a command of its own. */
   readonly awaits?: 'hooks' | 'data' | 'confirmation' | undefined
@@ -24,7 +24,7 @@ export type Continuation = (event: Done, now: number) => void
 export type Takeover = Pick<Extract<HostCommand, { command: 'serve' }>, 'keepsProcess' | 'drainMs'>
 
 /** What a switch may do with the attempt that it carries out. */
-export interface Attempt {
+export interface SwitchControls {
   readonly state: ObjectState
   /** The fields with which a command names the attempt. */
   readonly id: { object: string; attempt: number; version: number }

@@ -25,7 +25,7 @@ import { Preparation } from './preparation.ts'
 import { RenumberingSwitch } from './renumbering.ts'
 import { ServerSwitch } from './server.ts'
 import { StopFirstSwitch } from './stop-first.ts'
-import type { Attempt, Continuation, Switch, Takeover } from './switch.ts'
+import type { Continuation, Switch, SwitchControls, Takeover } from './switch.ts'
 
 const NEVER = Number.POSITIVE_INFINITY
 /** How long a call that needs a future simulation object waits for `warming` to end. After that, the attempt is abandoned to serve the call. */
@@ -57,7 +57,7 @@ interface AwaitedCommand {
  * An object has an upgrade only while it has a target. Every change of phase is persisted in the same step, before the command that
  * follows from it runs. An attempt that is given up loses its switch and its awaited command, so late completions have no effect.
  */
-export class Upgrade implements Attempt {
+export class Upgrade implements SwitchControls {
   /** The claim for which the upgrade needs the permit. */
   wish: Claim | undefined
   readonly #owner: UpgradeOwner
@@ -258,12 +258,12 @@ export class Upgrade implements Attempt {
     else this.onFailure(event, now)
   }
 
-  // ---- the steps that all switches share (see `Attempt`)
+  // ---- the steps that all switches share (see `SwitchControls`)
 
   get state(): ObjectState {
     return this.#owner.state
   }
-  get id(): Attempt['id'] {
+  get id(): SwitchControls['id'] {
     const { attempt, target } = attemptOf(this.state)
     return { object: this.state.object, attempt, version: target }
   }

@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs'
 import { KEPT_COPY } from '../../../src/names.ts'
 import type { TransformPlan } from '../../host-protocol/host.ts'
 import type { AttemptDirectories } from '../objects/attempt-directories.ts'
-import type { OldState, Upgrade } from '../objects/extension.ts'
+import type { AttemptId, OldState } from '../objects/extension.ts'
 import type { ObjectSite } from '../objects/process-plans.ts'
 
 interface RestoreInit extends Pick<ObjectSite, 'peer' | 'group' | 'schema' | 'previous' | 'spareCode'> {
@@ -20,7 +20,7 @@ export class Restore {
   readonly #plan: TransformPlan
 
   /** @param copy the name of the kept state */
-  constructor(init: RestoreInit, { object, attempt, version }: Upgrade, copy: string) {
+  constructor(init: RestoreInit, { object, attempt, version }: AttemptId, copy: string) {
     const { peer, group, schema, previous, directories } = init
     const from = Number(KEPT_COPY.exec(copy)![1])
     this.#init = init
