@@ -39,7 +39,7 @@ const PROGRAMS: Record<PrebuiltName, Program> = {
 }
 /** These files only define commands, and import each implementation when its command runs. Only `deploy` runs prebuilt. */
 const DEFINITIONS =
-  /\/node\/cli\/\w+\/((authoring|fleet|local|turn|upgrade)-commands|adopt|rehearse|doctor|membership)\.ts$/
+  /\/node\/cli\/[\w/]+\/((authoring|fleet|local|task|turn|upgrade)-commands|adopt|rehearse|doctor|membership)\.ts$/
 /** The namespace of this library has the same members as its default export. */
 const LIKE_DEFAULT = 'fast-check'
 

@@ -68,39 +68,23 @@ export function makeTemporaryDirectory(prefix: string): TemporaryDirectory {
   return { path, remove }
 }
 
-function openTemporaryDirectory(prefix: string): AsyncDisposable & { path: string } {
-  const { path } = makeTemporaryDirectory(prefix)
-  const remove = async (): Promise<void> => {
-    await removeTree(path)
-    release(directories, path)
-  }
-  return { path, [Symbol.asyncDispose]: remove }
-}
-
 /** Runs `use` with a temporary directory, and deletes the directory afterwards. */
 export async function withTemporaryDirectory<Result>(
   prefix: string,
   use: (directory: string) => Promise<Result>
 ): Promise<Result> {
-  const directory = openTemporaryDirectory(prefix)
+  const { path } = makeTemporaryDirectory(prefix)
   try {
-    return await use(directory.path)
+    return await use(path)
   } finally {
-    // `await using` would wrap a failure to remove the directory in a SuppressedError if `use` has failed too.
-    await directory[Symbol.asyncDispose]()
+    await removeTree(path)
+    release(directories, path)
   }
 }
 
-const scratchPrefix = (purpose: string): string => join(tmpdir(), `upstart-${purpose}-`)
-
 /** Like `withTemporaryDirectory`, in the system's temporary directory. @param purpose a word for the name of the directory */
 export function withScratchDirectory<Result>(purpose: string, use: (directory: string) => Promise<Result>) {
-  return withTemporaryDirectory(scratchPrefix(purpose), use)
-}
-
-/** Like `withScratchDirectory`, but the directory lasts until the result is disposed of. */
-export function openScratchDirectory(purpose: string): AsyncDisposable & { path: string } {
-  return openTemporaryDirectory(scratchPrefix(purpose))
+  return withTemporaryDirectory(join(tmpdir(), `upstart-${purpose}-`), use)
 }
 
 /** Removes an incomplete file or directory if this process exits before `write` has finished. */

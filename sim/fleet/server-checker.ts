@@ -7,7 +7,7 @@
 import type { Effect, Event, EventOf, HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import { isOnHost, OUTAGE, type StoredOutage } from '../../src/overlay/rollout/outages/outage-record.ts'
-import { finishTarget } from '../../src/upgrade/server.ts'
+import { finishTarget } from '../../src/statements/statement.ts'
 import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import type { ServerChecks } from '../checks/checkers.ts'

@@ -1,7 +1,7 @@
 /**
  * The markers, which state facts about a version in the list of its constraints (SPEC S57). Manifests cannot gain fields, and that
  * list is the one place where a peer tolerates what it does not know: it stores the entry, and waits instead of installing it.
- * Markers are never evaluated. `src/upgrade/version-facts.ts` decodes them, and all other code asks for those facts.
+ * Markers are never evaluated. `src/upgrade/version-facts.ts` decodes them. Other code touches them only to sign or to display them.
  *
  * The list of kinds is closed. A new fact goes into the bundle, and `requires` names the feature that a peer needs for it.
  */
@@ -139,6 +139,10 @@ export const markerSchemas = [
 const MARKER_KINDS: ReadonlySet<string> = new Set(markerSchemas.map(({ shape }) => shape.kind.value))
 
 export const isMarker = (constraint: { kind: string }): constraint is Marker => MARKER_KINDS.has(constraint.kind)
+
+/** Whether `pack` derives a marker from a server's recipe. These markers go wherever the recipe goes, such as into a rollback. */
+export const isOfRecipe = ({ kind }: { kind: string }): boolean =>
+  kind === 'server' || kind === 'recipe' || kind === 'unit'
 
 /** Says what a marker means for the roll-out, or returns undefined if it has no bearing on it. */
 export function describeMarker(marker: Marker): string | undefined {

@@ -7,7 +7,7 @@
  */
 
 import { z } from 'zod'
-import type { AnnexDocument } from '../canonical-json.ts'
+import { type AnnexDocument, sha256 } from '../canonical-json.ts'
 import { Refusal } from '../errors.ts'
 import { groupSchema, hashSchema, labelsSchema, MAX_GROUP_MEMBERS, nameSchema, peerIdSchema } from '../names.ts'
 import { startIdSchema } from '../schedule/markers.ts'
@@ -214,3 +214,12 @@ export const refuseRemovedName = (name: string): Refusal =>
   })
 
 export type Directive = AnnexDocument<DirectiveBody>
+
+/**
+ * Returns the target of the statement that `upstart finish` signs. That statement is an `approve`, which every release stores
+ * and relays. The target differs from the entry's own hash, so that the statement does not also satisfy a `manual()` condition
+ * of the upgrade.
+ */
+export function finishTarget(entryHash: string): string {
+  return sha256(`finish ${entryHash}`)
+}

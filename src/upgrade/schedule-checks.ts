@@ -9,7 +9,6 @@ import { Refusal } from '../errors.ts'
 import { describeUnknown } from '../schedule/forward-compatibility.ts'
 import { type Condition, childrenOf, combinedCondition, conditionsOf } from '../schedule/schedule.ts'
 import type { ClassUpgrade, Manifest } from './manifest.ts'
-import { decodeMarkers } from './version-facts.ts'
 
 /** The names and versions that one class has had across all upgrades. */
 interface Lineage {
@@ -44,7 +43,7 @@ export function checkSchedules(manifest: Manifest, earlier: Iterable<Manifest>):
 /** Rejects schedules that use conditions or constraints from a later release, since this release cannot check them. */
 export function checkKnownKinds({ version, classes }: Manifest): void {
   for (const { to, schedule, simulate } of classes) {
-    const unknown = describeUnknown([schedule.when, ...decodeMarkers(schedule).schedule.constraints, simulate])
+    const unknown = describeUnknown([schedule.when, ...schedule.constraints, simulate])
     if (unknown !== undefined) throw new Refusal('UnknownStrategy', `version ${version}, class ${to}: ${unknown}`)
   }
 }

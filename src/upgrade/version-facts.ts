@@ -1,7 +1,7 @@
 /**
  * Decodes what a signed manifest says about one version of a class (SPEC S57). Manifests cannot gain fields, so these facts are
- * encoded in the names of generated modules, and in markers among the constraints. All other code asks `decodeVersion`, and
- * interprets neither. The facts need no bundle, so every peer that has the entry decodes the same ones.
+ * encoded in the names of generated modules, and in markers among the constraints. Code that decides something about a
+ * version asks `decodeVersion`. The facts need no bundle, so every peer that has the entry decodes the same ones.
  */
 import { memoize } from '../caches.ts'
 import { HTTP_METHOD } from '../http-method.ts'
@@ -83,6 +83,8 @@ export interface VersionFacts extends MarkedFacts {
   readonly runsRevert: boolean
   /** Whether the object is an external program that clients reach through the peer. That includes applications. */
   readonly isProgram: boolean
+  /** Whether the object is a class. That includes the rollback from an application to one. */
+  readonly isClass: boolean
   /** The earlier version with the same code. For example, a rollback restores version 1, and version 4 reintroduces version 2. */
   readonly repeats: number | undefined
   readonly past: PastKind
@@ -151,6 +153,7 @@ const decode = memoize((upgrade: ClassUpgrade): VersionFacts => {
     installsCode: migration !== 'none' && migration !== 'hand-written',
     runsRevert: migration === 'revert',
     isProgram,
+    isClass: !isProgram && marked.server === undefined,
     repeats,
     past,
     future: decodeFuture(upgrade),

@@ -326,7 +326,7 @@ function decodeCbor(bytes: Uint8Array): unknown {
   const item = (): unknown => {
     const [initial = 0] = take(1)
     const major = initial >> 5
-const short = initial & 31
+    const short = initial & 31
     const head = take(short < 24 ? 0 : 1 << (short - 24))
     if (initial === 0xfb) return new DataView(head.buffer, head.byteOffset).getFloat64(0)
     if (initial >= 0xf4 && initial <= 0xf7) return [false, true, null, undefined][initial - 0xf4]

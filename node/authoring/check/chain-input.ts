@@ -144,8 +144,7 @@ function listServedVersions(
     if (upgrade === undefined) continue
     const old = source.content.version
     if (isOlder && old <= retired) return { links, gaps: [] }
-    if (isOlder && decodeVersion(upgrade).kind !== 'class')
-      return { links, gaps: [`version ${old}, because it is a program`] }
+    if (isOlder && !decodeVersion(upgrade).isClass) return { links, gaps: [`version ${old}, because it is a program`] }
     if (isOlder && source.lacksCode === true)
       return { links, gaps: [`versions up to ${old}, because the code of version ${old} is not at hand`] }
     links.unshift({ source, upgrade })

@@ -299,7 +299,8 @@ function decodeCbor(bytes: Uint8Array): unknown {
   const integerOf = (digits: Uint8Array): bigint => digits.reduce((sum, byte) => sum * BigInt(256) + BigInt(byte), BigInt(0))
   const item = (): unknown => {
     const [initial = 0] = take(1)
-    const [major, short] = [initial >> 5, initial & 31]
+    const major = initial >> 5
+    const short = initial & 31
     const head = take(short < 24 ? 0 : 1 << (short - 24))
     if (initial === 0xfb) return new DataView(head.buffer, head.byteOffset).getFloat64(0)
     if (initial >= 0xf4 && initial <= 0xf7) return [false, true, null, undefined][initial - 0xf4]

@@ -37,7 +37,7 @@ export async function fetchEntries(
 function listRead(schema: Schema, versions: readonly LineageVersion[], firstRevised: number): LineageVersion[] {
   const standing = versions.findLast((one) => one.version < firstRevised && !schema.replaced.has(one.entry.hash))
   // The check runs every version of a class that is still served, but never a program or a server.
-  const isClass = ({ upgrade }: LineageVersion): boolean => decodeVersion(upgrade).kind === 'class'
+  const isClass = ({ upgrade }: LineageVersion): boolean => decodeVersion(upgrade).isClass
   const read = new Set(versions.filter((one) => one.version >= (standing?.version ?? 0) || isClass(one)))
   for (const { upgrade } of read) {
     const { downgradeTo, repeats } = decodeVersion(upgrade)
@@ -81,7 +81,7 @@ export function listNeededParents(
     const { className, upgrade, version } = versions.at(-1)!
     if (removed.includes(object) && version < firstRevisedInUse) return []
     const isOther = changed?.includes(className) === false && version < firstRevised
-    return isOther && decodeVersion(upgrade).kind !== 'class' ? [] : listRead(schema, versions, firstRevised)
+    return isOther && !decodeVersion(upgrade).isClass ? [] : listRead(schema, versions, firstRevised)
   })
   return new Set(needed.map(({ entry }) => entry.hash))
 }

@@ -31,7 +31,6 @@ import {
   type SigningOptions,
   withSigning
 } from '../options.ts'
-import { describeServers } from '../rollout/server-summary.ts'
 import { signatureCounts, signaturesText } from './root.ts'
 
 interface Signed {
@@ -91,6 +90,7 @@ export async function signUpgradeFile(path: string, signers: readonly Signer[], 
   const entry = signers.reduce(addSignature, file.envelope.bytes)
   const signed = countSignatures(trust, 'entry', entry)
   await writeUpgradeFile(path, entry, file.bundle(), file.bundleLength)
+  const { describeServers } = await import('../rollout/server-summary.ts')
   const notes = describeServers(file.envelope.content)
   return notes.length === 0 ? signed : { ...signed, notes }
 }

@@ -6,7 +6,7 @@
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { formatCount, formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
-import { finishTarget } from '../../../src/upgrade/server.ts'
+import { finishTarget } from '../../../src/statements/statement.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { findMembers } from '../../operator/remedies/server-rollback.ts'
 import { describeProblem, findOutage } from '../../operator/rollout/peer-obstacles.ts'

@@ -33,7 +33,6 @@ import {
 import { isDocument, outOption, readBounded, readRoot, waitOption, withFleet } from '../options.ts'
 import { type Content, checkTakes, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
 import type { Injection } from './second-copy.ts'
-import { describeServers } from './server-summary.ts'
 import { findEntryHash } from './statement.ts'
 
 /** Validates an upgrade locally, so that the command never sends a file which every peer would reject. */
@@ -118,6 +117,8 @@ export async function injectUpgrade(
     const before = await connection.status().catch(toRefusal)
     const answer = await upload(connection, file, terminal)
     const status = await connection.status().catch(toRefusal)
+    // This module loads the decoder of versions, which the commands that only read a status do not need.
+    const { describeServers } = await import('./server-summary.ts')
     const notes = [...describeServers(file.envelope.content), ...describeFinality(file, status)]
     const sent = withNotes({ json: { kind: 'entry', version, hash, answer }, text: `${answer}; entry ${hash}` }, notes)
     const obstacles = await findUpgradeObstacles(connection, file.envelope, status)

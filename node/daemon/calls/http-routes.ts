@@ -142,7 +142,7 @@ export class HttpRoutes {
     if (hosts.length === 0) return unavailable(`no known peer hosts ${className}`)
     const { object } = resolved
     const versions = hosts.map(({ peer }) => core.view.get(peer)?.objects[object]?.version ?? 0)
-    const isApplication = versions.every((one) => getsForwardedFor(core.log.schema, object, one))
+    const isApplication = versions.every((one) => isKnownApplication(core.log.schema, object, one))
     return { by: 'calls', peer: null, isApplication }
   }
 
@@ -166,7 +166,7 @@ export class HttpRoutes {
     // After a fork, the same version number may mean one upgrade to the object and a different upgrade to its clients.
     const isReplaced = version === current.version && resolved.entry.hash !== current.entry
     if (isReplaced) return { by: 'calls', peer: core.id }
-    const isApplication = getsForwardedFor(core.log.schemaOf(current.entry), object, current.version)
+    const isApplication = isKnownApplication(core.log.schemaOf(current.entry), object, current.version)
     return { by: 'direct', object, isTranslated: this.#isTranslated(resolved, current), isApplication }
   }
 
@@ -289,7 +289,7 @@ function serveInProcess(answer: Answer): Upstream {
 }
 
 /** The requests to a hand-written program pass through unchanged, and the manifest of a first version does not rule one out. */
-function getsForwardedFor(schema: Schema, object: string, version: number): boolean {
+function isKnownApplication(schema: Schema, object: string, version: number): boolean {
   const facts = decodeVersion(schema.at(object, version)?.upgrade)
   return facts !== undefined && facts.kind !== 'first' && isApplication(facts.kind)
 }

@@ -2,8 +2,8 @@
 import type { UpgradeNote } from '../../../src/overlay/gossip/peer-history.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { DirectiveBody, Statement, StatementBody } from '../../../src/statements/statement.ts'
+import { finishTarget } from '../../../src/statements/statement.ts'
 import { signedKindOf } from '../../../src/trust/trust.ts'
-import { finishTarget } from '../../../src/upgrade/server.ts'
 import type { SignedItem } from '../../network/operator-protocol.ts'
 
 /**

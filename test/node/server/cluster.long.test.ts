@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { readOutcome } from '../../../node/cli/watching/wait.ts'
-import { finishTarget } from '../../../src/upgrade/server.ts'
+import { finishTarget } from '../../../src/statements/statement.ts'
 import { LiveFleet } from '../../harness/fleet.ts'
 import { ToyCluster } from './toy-cluster.ts'
 

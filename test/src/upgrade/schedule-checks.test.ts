@@ -46,7 +46,6 @@ describe('schedules from a later release (SPEC S45)', () => {
       'a constraint',
       { when: { kind: 'immediately' }, constraints: [{ kind: 'rolling', by: 'group', unavailable: 1 }, TIDE] }
     ],
-    ['a feature', requiring('workers', 'tides')],
     ['a known condition that says more', freely({ kind: 'immediately', gently: true })],
     [
       'a time zone that only its host knows',

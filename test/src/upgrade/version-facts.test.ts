@@ -86,6 +86,12 @@ describe('the facts of a version', () => {
       assert.partialDeepStrictEqual(decode({ transform }), { migration, installsCode, runsRevert })
   })
 
+  it('call the rollback from an application to a class a class', () => {
+    const facts = decode({ object: 'Shop.as-1.class.js', transform: 'Shop.upstart-restore.js' })
+    assert.partialDeepStrictEqual(facts, { kind: 'rollback', isClass: true })
+    assert.equal(decode({ transform: 'Shop.upstart-restore.js' }).isClass, false)
+  })
+
   it('name the earlier version with the same code', () => {
     assert.partialDeepStrictEqual(decode({ object: 'Shop.as-3.object.js' }), { isProgram: true, repeats: 3 })
     assert.partialDeepStrictEqual(decode({ object: 'Shop.as-3.class.js' }), { isProgram: false, repeats: 3 })

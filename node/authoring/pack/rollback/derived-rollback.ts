@@ -5,12 +5,12 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { defaultSchedule, guard } from '../../../../src/schedule/dsl.ts'
+import { isOfRecipe } from '../../../../src/schedule/markers.ts'
 import type { Schedule } from '../../../../src/schedule/schedule.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../../src/upgrade/define.ts'
 import type { ClassUpgrade, Interface } from '../../../../src/upgrade/manifest.ts'
 import { decodeModule, encodeModule, isRestoredArchive, toArchive } from '../../../../src/upgrade/module-names.ts'
 import type { Needs } from '../../../../src/upgrade/permissions.ts'
-import { isOfRecipe } from '../../../../src/upgrade/server.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { hasFormMethods, listOwnMethods, withoutFormMethods } from '../../../../src/versions/form-methods.ts'
 import { withScratchDirectory } from '../../../files/temporary-directories.ts'

@@ -22,13 +22,13 @@ const encode = (value: unknown): Uint8Array => new TextEncoder().encode(JSON.str
 export async function storeRollback(
   manifest: Manifest,
   bundle: Uint8Array,
-  { modules: others }: Pick<BuiltUpgrade, 'modules'>
+  { classes, modules: others }: Pick<BuiltUpgrade, 'classes' | 'modules'>
 ): Promise<Map<string, Uint8Array>> {
-  const installsCode = manifest.classes.some((one) => decodeVersion(one).installsCode)
+  const undoesRelease = classes.some(({ application }) => application !== undefined)
   const files = new Map([[ROLLBACK_MANIFEST, encode(manifest)]])
-  if (!installsCode && manifest.classes.every((one) => decodeVersion(one).downgradeTo === undefined))
+  if (!undoesRelease && manifest.classes.every((one) => decodeVersion(one).downgradeTo === undefined))
     return files.set(ROLLBACK_BUNDLE, bundle)
-  const { ranges, own } = await (installsCode
+  const { ranges, own } = await (undoesRelease
     ? findArchiveRanges(bundle, others, OWN_BYTES)
     : findRanges(bundle, others))
   if (bundle.length - own.length < LEAST_SAVED_BYTES) return files.set(ROLLBACK_BUNDLE, bundle)

@@ -8,7 +8,7 @@
  * rolled back. A witness never starts that version, so the witness proves that the cluster is still mixed and that `finish` has
  * not run on any member.
  */
-import { finishTarget } from '../../../upgrade/server.ts'
+import { finishTarget } from '../../../statements/statement.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { ObjectState } from '../../protocol/lifecycle.ts'

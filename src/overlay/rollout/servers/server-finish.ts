@@ -7,7 +7,7 @@
  */
 import { peersInReason } from '../../../format.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
-import { finishTarget } from '../../../upgrade/server.ts'
+import { finishTarget } from '../../../statements/statement.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { isPlacedElsewhere } from '../../../wait-kinds.ts'
 import { shortened } from '../../../waiting-times.ts'

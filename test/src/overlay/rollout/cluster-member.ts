@@ -5,8 +5,8 @@ import type { HostCommandName, MinReady } from '../../../../src/overlay/protocol
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import type { ServerConstraint } from '../../../../src/schedule/markers.ts'
 import type { Constraint, Schedule } from '../../../../src/schedule/schedule.ts'
+import { finishTarget } from '../../../../src/statements/statement.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
-import { finishTarget } from '../../../../src/upgrade/server.ts'
 import { LonePeer, OBJECT } from '../lone-peer.ts'
 
 export const B = 'peer-b'

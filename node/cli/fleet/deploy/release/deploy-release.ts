@@ -6,7 +6,7 @@ import { planRelease, type Release, type ReleaseOptions } from '../../../../auth
 import type { ServiceFile } from '../../../../authoring/application/service-file.ts'
 import { buildApplicationRuntime } from '../../../../authoring/pack/modules/build.ts'
 import { prepareInspection } from '../../../../authoring/pack/modules/module-exports.ts'
-import { openScratchDirectory } from '../../../../files/temporary-directories.ts'
+import { withScratchDirectory } from '../../../../files/temporary-directories.ts'
 import { findRemovedName } from '../../../../operator/rollout/upgrade-end.ts'
 import { findDefaultPeer } from '../../../applications/service-targets.ts'
 import type { Answer } from '../../../command-output.ts'
@@ -42,18 +42,19 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
     output.building(service.settings.build)
   }
 
-  await using scratch = openScratchDirectory('release')
-  const plan = (upgrades: FleetUpgrades): Promise<Release> => planRelease(service, upgrades, options, output)
-  const rebuilt = await rebuildLost({ service, fleet, plan }, scratch.path)
-  const release = rebuilt?.release ?? (await plan(fleet))
-  const delivery = new ReleaseDelivery(steps, fleet, release, output.reportOn(release, fleet))
-  if (rebuilt !== undefined) return output.finish(await delivery.sendAgain(rebuilt))
-  if (release.isUnchanged) return output.finish(await delivery.awaitUnchanged())
+  return await withScratchDirectory('release', async (scratch) => {
+    const plan = (upgrades: FleetUpgrades): Promise<Release> => planRelease(service, upgrades, options, output)
+    const rebuilt = await rebuildLost({ service, fleet, plan }, scratch)
+    const release = rebuilt?.release ?? (await plan(fleet))
+    const delivery = new ReleaseDelivery(steps, fleet, release, output.reportOn(release, fleet))
+    if (rebuilt !== undefined) return output.finish(await delivery.sendAgain(rebuilt))
+    if (release.isUnchanged) return output.finish(await delivery.awaitUnchanged())
 
-  const packed = await delivery.pack(scratch.path)
-  refuseStrays(await strays.join(), release)
-  if (steps.options.dryRun === true) return output.finish(await delivery.forecast(packed, scratch.path))
-  return output.finish(await delivery.send(packed))
+    const packed = await delivery.pack(scratch)
+    refuseStrays(await strays.join(), release)
+    if (steps.options.dryRun === true) return output.finish(await delivery.forecast(packed, scratch))
+    return output.finish(await delivery.send(packed))
+  })
 }
 
 /** Other processes do this work while the command waits for the fleet. The packing finds their results, or repeats their failure. */

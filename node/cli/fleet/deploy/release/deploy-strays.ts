@@ -1,6 +1,7 @@
 /**
  * Asks the hosts for stray files before `deploy` builds and sends a release that would halt on them (SPEC C68). It refuses only what
  * is certain. A host that cannot be asked holds nobody back, because its peer makes the same check before it stops anything.
+ * That check comes after the run of `migrateOnce`, though.
  */
 import { join } from 'node:path'
 import { Refusal, toRefusal } from '../../../../../src/errors.ts'

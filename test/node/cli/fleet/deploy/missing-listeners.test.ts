@@ -55,7 +55,10 @@ describe('a service without a listener', () => {
   it('gets a command for the new clients of a breaking change on a practice fleet', () => {
     const { status } = new FakeFleet()
     listening('IntSet')(status)
-    const manifest = { version: 2, classes: [{ to: 'IntSet', past: 'past.mjs' }] } as never
+    const manifest = {
+      version: 2,
+      classes: [{ to: 'IntSet', past: 'past.mjs', schedule: { constraints: [] } }]
+    } as never
     assert.deepEqual(adviseOnNewClients(manifest, status, 'practice').next, [
       'upstart host add --set proxy+=IntSet@2=127.0.0.1:8081'
     ])
