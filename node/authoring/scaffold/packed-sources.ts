@@ -10,8 +10,7 @@ import { join, relative } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import type { Program } from '../../../src/upgrade/program.ts'
-import type { VersionKind } from '../../../src/upgrade/version-facts.ts'
-import { decodeVersion, settleKind } from '../../../src/upgrade/version-facts.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { RECORD_FILE } from '../../bundles/release-record.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
@@ -26,8 +25,8 @@ import { listArchive } from '../pack/shared-files.ts'
 export interface PackedSources {
   /** The definition as an author would write it. */
   program: Program
-  /** The kind of the version, as its bundle shows it. */
-  kind: VersionKind
+  /** Whether `deploy` has packed this code. For a rollback, that is the code that it restores. */
+  hasReleaseRecord: boolean
   /** Writes the program's files. @param root the directory that becomes its `directory`, or else that of its upgrade.ts */
   writeTo(root: string): Promise<void>
   /** Lists the files that a definition on this machine would pack differently. */
@@ -123,7 +122,7 @@ export async function readPackedSources(
     async (one) =>
       one && {
         program: { ...one.program, files: await listFiles(one) },
-        kind: settleKind(decodeVersion(upgrade).kind, existsSync(join(one.bundle, RECORD_FILE)))
+        hasReleaseRecord: existsSync(join(one.bundle, RECORD_FILE))
       }
   )
   if (found === undefined) return undefined

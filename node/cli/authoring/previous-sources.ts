@@ -212,14 +212,14 @@ export class PreviousSources {
       upgrade,
       running.versions.map((one) => one.entry)
     )
-    const local = packed?.kind === 'release' ? undefined : await this.#readProgram(running, upgrade.object)
+    const local = packed?.hasReleaseRecord === true ? undefined : await this.#readProgram(running, upgrade.object)
     if (packed === undefined) return local && this.#copyProgram(running, local)
     if (
       local !== undefined &&
       (await this.#isUnchanged(running, local.sources, packed.compare(local.sources, local.program)))
     )
       return this.#copyProgram(running, local)
-    const own = packed.kind === 'release' ? { ...packed.program, directory: `./${FILES}` } : packed.program
+    const own = packed.hasReleaseRecord ? { ...packed.program, directory: `./${FILES}` } : packed.program
     const below = this.#chooseSubdirectory(running, listPaths(own))
     const program = below === '' ? own : moveProgram(own, below)
     const root = ('directory' in program && program.directory) || below
