@@ -202,6 +202,11 @@ export class StatementSet {
     )
   }
 
+  /** Returns when the next pause of a single version expires, or Infinity if none is in force. */
+  findNextExpiryOfVersionPause(now: number): number {
+    return this.#pausesInForce(now).findLast(({ body }) => body.target !== null)?.expires ?? Number.POSITIVE_INFINITY
+  }
+
   /** Returns the pauses that have neither expired nor been lifted, with the latest expiry first. */
   #pausesInForce(now: number): readonly StatementOf<'pause'>[] {
     const pauses = this.#known.about('pause', '')

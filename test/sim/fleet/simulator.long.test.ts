@@ -1,15 +1,22 @@
 /** Runs the random fleets that once revealed a defect, and fleets that take too long for `simulator.test.ts`. */
 import assert from 'node:assert/strict'
+import { join } from 'node:path'
 import { run } from '../../../sim/fleet/simulator.ts'
 import { drawScenario } from '../../../sim/random/scenario.ts'
 import { drawServerScenario } from '../../../sim/random/servers.ts'
 import { immediateSchedule, scenario } from '../../../sim/scenario.ts'
+import { readReplay } from '../../../sim/swarm/replay-file.ts'
 
 describe('sim/fleet/simulator, in long runs', () => {
   it('M76: seeds that once revealed missed notifications pass', function () {
     this.timeout(300_000)
     for (const seed of [20_261_656, 20_261_665, 20_261_688, 20_261_723, 20_261_859, 20_261_879, 799_630_008])
       assert.deepEqual(run(drawScenario(seed).scenario, { rechecks: 3 }).violations, [], `seed ${seed}`)
+  })
+
+  it('M76: a peer chooses its release again when the pause of a release expires during a longer pause', async () => {
+    const { scenario: reduced } = await readReplay(join(import.meta.dirname, 'expiring-pause.json'))
+    assert.deepEqual(run(reduced, { rechecks: 3 }).violations, [])
   })
 
   it('M18, M76, M79: seeds with servers that once revealed a defect pass', () => {

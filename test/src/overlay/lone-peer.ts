@@ -113,10 +113,10 @@ export class LonePeer {
   }
 
   /** Injects an operator's statement at this peer. */
-  state(said: { what: StatementBody['what'] } & Record<string, unknown>): Effect[] {
+  state(said: { what: StatementBody['what'] } & Record<string, unknown>, lastsMs = 1e9): Effect[] {
     this.#sequence += 1
     const common = { format: 1, fleet: this.world.fleet, sequence: this.#sequence, note: '' }
-    const { bytes } = this.world.makeStatement({ ...common, ...said } as StatementBody, this.now + 1e9)
+    const { bytes } = this.world.makeStatement({ ...common, ...said } as StatementBody, this.now + lastsMs)
     return this.step({ type: 'inject', request: 9, topic: 'statement', bytes })
   }
 

@@ -265,27 +265,25 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
 
   /** The rules for servers apply to the upgrade that installs a server, even if that upgrade is resumed after a restart. */
   #onTarget(target: LineageVersion | undefined): void {
-    if (
-      target !== undefined &&
-      (decodeVersion(target.upgrade).server ?? decodeVersion(target.upgrade).downgradeTo) !== undefined
-    )
-      this.server ??= new ServerMember(this)
+    const facts = decodeVersion(target?.upgrade)
+    if ((facts?.server ?? facts?.downgradeTo) !== undefined) this.server ??= new ServerMember(this)
   }
 
   #considerUpgrade(now: number): number {
     this.decision.awaitsOutage = false
     const choice = chooseTarget(this.state, this.host, now)
+    const chooseAgainAt = now + (choice.inMs ?? NEVER)
     if (choice.target !== undefined) {
       this.#onTarget(choice.target)
       this.upgrade ??= new Upgrade(this)
-      return Math.min(this.upgrade.approach(choice.target, now), now + (choice.inMs ?? NEVER))
+      return Math.min(this.upgrade.approach(choice.target, now), chooseAgainAt)
     }
     this.upgrade?.abandonCopy()
     this.upgrade = undefined
     this.decision.end()
     if (this.state.phase.name !== 'idle') this.#becomeIdle()
     if (this.service === 'serving' || this.service === 'none') this.reason = choice.reason
-    return NEVER
+    return chooseAgainAt
   }
 
   /**

@@ -22,7 +22,9 @@ import { findOtherPlace } from '../scheduling/placement.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
 
 /** `inMs` is the delay after which another version may become the right choice, even if nothing else changes. */
-export type Choice = { target: LineageVersion; inMs?: number } | { target: undefined; reason: string | undefined }
+export type Choice = ({ target: LineageVersion } | { target: undefined; reason: string | undefined }) & {
+  inMs?: number
+}
 
 /**
  * The minimum delay before the choice is made again. Time conditions restart at 0 for each choice, so without a minimum a short
@@ -258,7 +260,9 @@ function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleCo
   const stops = maySkip ? listNextStops(knowledge, state.object, held, { peer, labels }, time, hasFailed) : []
   const next = stops[0] ?? target
   const obstacle = obstacleTo(next, state, knowledge)
-  return obstacle === undefined ? { target: next } : { target: undefined, reason: obstacle }
+  // A release with a pause of its own is not skipped, so the choice may change when such a pause expires.
+  const inMs = maySkip ? knowledge.statements.findNextExpiryOfVersionPause(time) - time : Number.POSITIVE_INFINITY
+  return obstacle === undefined ? { target: next, inMs } : { target: undefined, reason: obstacle, inMs }
 }
 
 function obstacleTo(one: LineageVersion, state: ObjectState, knowledge: Knowledge): string | undefined {

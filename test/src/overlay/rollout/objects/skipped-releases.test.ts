@@ -5,6 +5,8 @@ import { LonePeer, OBJECT } from '../../lone-peer.ts'
 
 const HELD = { when: manual(), constraints: [] }
 const HOUR_MS = 3_600_000
+/** No pause expires while a new peer waits for the time of a neighbour (S27). */
+const CLOCK_WAIT_MS = 60_000
 
 /** A peer that runs version 1 of a service file. */
 class ReleasePeer extends LonePeer {
@@ -29,6 +31,11 @@ class ReleasePeer extends LonePeer {
       this.inject()
       this.settle()
     }
+  }
+
+  /** Returns how long the peer would leave its objects alone if no event came. */
+  untilObjectsRun(): number {
+    return this.peer.plannedRuns['objects']! - this.now
   }
 
   get stored(): number[] {
@@ -77,6 +84,33 @@ describe('a peer and the releases of a service file (SPEC L26, B1, B2, B10)', ()
       peer.inject()
       assert.deepEqual(peer.settle(), [])
     })
+
+  it('L26, M76: a peer skips a release once its pause has expired, although another pause still holds', () => {
+    const peer = new ReleasePeer()
+    peer.passes(CLOCK_WAIT_MS)
+    peer.state({ what: 'pause', target: null }, 3 * HOUR_MS)
+    peer.state({ what: 'pause', target: peer.inject().hash }, HOUR_MS)
+    peer.inject()
+    const target = (): number | undefined => peer.peer.objects.get(OBJECT)?.record().target
+    peer.passes(1000)
+    assert.equal(target(), 2)
+    assert.equal(peer.untilObjectsRun(), HOUR_MS - 1000)
+    peer.passes(HOUR_MS)
+    assert.equal(target(), 3)
+  })
+
+  it('L26, M76: a peer skips a release that has failed on it once the pause of that release has expired', () => {
+    const peer = new ReleasePeer()
+    peer.failing.add(2)
+    peer.release(1)
+    peer.passes(CLOCK_WAIT_MS)
+    peer.state({ what: 'pause', target: peer.world.entries[1]!.hash }, HOUR_MS)
+    peer.inject()
+    assert.deepEqual(peer.settle(), [])
+    assert.equal(peer.untilObjectsRun(), HOUR_MS)
+    peer.passes(HOUR_MS)
+    assert.deepEqual(peer.settle(), [3])
+  })
 
   it('B1, B2: only the first version and the newest two releases stay, and clients of all versions are served', () => {
     const peer = new ReleasePeer()
