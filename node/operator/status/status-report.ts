@@ -335,10 +335,13 @@ function listPauses(peer: Peer): PauseStatus[] {
   const { log, statements } = peer
   const time = peer.timeAt(peer.now)
   // Ignore pauses of replaced, aborted or removed upgrades, because no peer starts those upgrades anyway.
-  const open = log.chain.filter(
-    (entry) => !log.schema.replaced.has(entry.hash) && abortOf(peer, entry) === undefined && !isAllRemoved(peer, entry)
-  )
-  const pauses = [...open, ...log.fork, null].flatMap((entry) => statements.pauses(entry?.hash ?? null, time))
+  const isOpen = (entry: Entry): boolean =>
+    !log.schema.replaced.has(entry.hash) && abortOf(peer, entry) === undefined && !isAllRemoved(peer, entry)
+  // `abortOf` walks the whole upgrade log, so it is asked only about the few upgrades that have a pause of their own.
+  const isPaused = ({ hash }: Entry): boolean =>
+    statements.pauses(hash, time).some(({ body }) => body.what === 'pause' && body.target === hash)
+  const paused = log.chain.filter((entry) => isPaused(entry) && isOpen(entry))
+  const pauses = [null, ...paused, ...log.fork].flatMap((entry) => statements.pauses(entry?.hash ?? null, time))
   const waits = presentRecords(peer).flatMap(({ objects }) => Object.values(objects).map((one) => one.why?.statement))
   return [...new Set(pauses)].map(({ hash, keys, body, expires }) => ({
     hash,
