@@ -247,7 +247,7 @@ export const explainCommand = defineCommand<ConnectionOptions>({
     (await import('./explain.ts')).explain(connect, options, name, columnsOf(terminal))
 })
 
-export const waitCommand = defineCommand<WaitOptions & { peers?: number }>({
+export const waitCommand = defineCommand<WaitOptions & { peers?: number; acceptAbsent?: boolean }>({
   name: 'wait',
   summary: 'wait for the outcome of an upgrade',
   description:
@@ -258,7 +258,9 @@ export const waitCommand = defineCommand<WaitOptions & { peers?: number }>({
     'wait --peers 3 --for 1m': 'wait until three peers are connected'
   },
   answer: {
-    outcome: '`done`, `rolled back`, `aborted`, `waits for you` or `time is over`',
+    outcome:
+      '`done`, `rolled back`, `aborted`, `waits for you` or `time is over`; with `--accept-absent` also `continues`',
+    'following?': 'with `--accept-absent`: the offline hosts that have yet to follow (`peer`, `name`)',
     version: '',
     hash: '',
     done: 'number of peers that run it',
@@ -278,13 +280,18 @@ export const waitCommand = defineCommand<WaitOptions & { peers?: number }>({
       .addOption(waitOption())
       .addOption(intervalOption())
       .addOption(settleOption())
+      .option('--accept-absent', 'for an application: exit with 0 although offline hosts have yet to follow')
       .option(
         '--peers <n>',
         'wait until this many peers are connected, instead of waiting for an upgrade',
         wholeNumber
       ),
-  run: async ({ peers, ...options }, [upgrade], { connect, terminal }) => {
-    if (peers === undefined) return await (await import('./wait.ts')).wait(connect, upgrade, options, terminal)
+  run: async ({ peers, acceptAbsent, ...options }, [upgrade], { connect, terminal }) => {
+    if (peers === undefined) {
+      const { wait, waitForReachable } = await import('./wait.ts')
+      return await (acceptAbsent === true ? waitForReachable : wait)(connect, upgrade, options, terminal)
+    }
+    if (acceptAbsent === true) throw new Refusal('Usage', 'specify either --accept-absent or --peers, not both')
     if (upgrade !== undefined) throw new Refusal('Usage', 'specify either an upgrade or --peers, not both')
     return await (await import('./wait-peers.ts')).waitForPeers(connect, peers, options, terminal)
   }

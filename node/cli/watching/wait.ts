@@ -83,6 +83,16 @@ const RECOVERY_MS = 120_000
 /** Lets a command demand more of a roll-out than the forecast does. @param isLast whether the time has run out */
 export type Review = (forecast: Forecast, status: Status, isLast: boolean) => Forecast
 
+/** Offline hosts may follow days later, so a command can count a roll-out as done once the reachable hosts are. */
+export const withoutOffline = (forecast: Forecast): Forecast =>
+  forecast.following === undefined ? forecast : { ...forecast, outcome: 'done' }
+
+/** Returns the fields of the JSON output that say which offline hosts have yet to follow, or undefined if there are none. */
+export function describeFollowers({ following }: Forecast, { peers }: Pick<Status, 'peers'>) {
+  const named = following?.map((peer) => ({ peer, name: peers.find((one) => one.peer === peer)?.name ?? null }))
+  return named && { outcome: 'continues', following: named }
+}
+
 /** Adds to the forecast of one upgrade what else `wait` reports. */
 export function readOutcome(told: Status, name: string, review?: Review, isLast = false): UpgradeReading {
   const status = withProblems(told)
@@ -255,6 +265,22 @@ export async function wait(
       : formatForTerminal({ ...result.forecast, text: prefix + result.forecast.text }, notes, columns),
     code: EXIT_CODES[outcome]
   }
+}
+
+/** Implements `wait --accept-absent`. */
+export async function waitForReachable(
+  connect: Connect,
+  upgrade: string | undefined,
+  options: WaitOptions,
+  terminal: Terminal
+): Promise<Answer> {
+  let followers: ReturnType<typeof describeFollowers>
+  const review: Review = (forecast, status) => {
+    followers = describeFollowers(forecast, status)
+    return withoutOffline(forecast)
+  }
+  const answer = await wait(connect, upgrade, options, terminal, undefined, review)
+  return answer.json.outcome === 'done' ? { ...answer, json: { ...answer.json, ...followers } } : answer
 }
 
 async function nameOfUpgrade(upgrade: string | undefined, status: Status): Promise<string> {

@@ -33,7 +33,14 @@ import {
   describeServers,
   describeUncheckedReplacement
 } from '../../rollout/server-summary.ts'
-import { type Review, type WaitOptions, type WaitResult, wait } from '../../watching/wait.ts'
+import {
+  describeFollowers,
+  type Review,
+  type WaitOptions,
+  type WaitResult,
+  wait,
+  withoutOffline
+} from '../../watching/wait.ts'
 import { listDataWaits, listRunWaits } from '../../watching/wait-progress.ts'
 import type { OpenListener } from '../practice/practice-fleet.ts'
 import type { Steps } from '../steps.ts'
@@ -208,14 +215,13 @@ export class DeployReport {
     terminal.progress?.('')
     process.once('SIGINT', interrupt)
     this.#progress = progress
-    // The offline hosts may follow days later, so the command is finished once the reachable hosts are.
-    const withoutOffline: Review = (forecast, status, isLast) => {
+    const reviewReachable: Review = (forecast, status, isLast) => {
       if (isBrief && !hasScreen) this.#tellWaits(status, version, forecast)
-      const revised = forecast.following === undefined ? forecast : { ...forecast, outcome: 'done' as const }
+      const revised = withoutOffline(forecast)
       return review?.(revised, status, isLast) ?? revised
     }
     try {
-      return await wait(...waiting, isBrief ? (frame) => progress?.show(frame) : undefined, withoutOffline)
+      return await wait(...waiting, isBrief ? (frame) => progress?.show(frame) : undefined, reviewReachable)
     } finally {
       process.off('SIGINT', interrupt)
       progress?.erase()
@@ -323,11 +329,11 @@ export class DeployReport {
   }
 
   /** A roll-out that offline hosts have yet to follow is not done. */
-  #withFollowers(answer: Answer, { forecast: { following } }: WaitResult, { peers }: Status): Answer {
-    if (following === undefined) return answer
-    const named = following.map((peer) => ({ peer, name: peers.find((one) => one.peer === peer)?.name ?? null }))
+  #withFollowers(answer: Answer, { forecast }: WaitResult, status: Status): Answer {
+    const followers = describeFollowers(forecast, status)
+    if (followers === undefined) return answer
     const code = EXIT_CODES[this.#steps.options.acceptAbsent === true ? 'done' : 'time is over']
-    return { ...answer, json: { ...answer.json, outcome: 'continues', following: named }, code }
+    return { ...answer, json: { ...answer.json, ...followers }, code }
   }
 
   #warn(warnings: readonly string[]): void {

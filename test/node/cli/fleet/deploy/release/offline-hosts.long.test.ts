@@ -50,6 +50,15 @@ describe('a release while a host is switched off', function () {
     assert.deepEqual([waited.code, JSON.parse(waited.out).outcome], [6, 'time is over'])
   })
 
+  it('S53: wait exits with 0 under --accept-absent, and names that host', async () => {
+    const { code, out, error } = await fleet.upstart('wait', '2', '--accept-absent', '--json')
+    assert.equal(code, 0, error + out)
+    const { outcome, following } = JSON.parse(out)
+    assert.deepEqual([outcome, following], ['continues', [{ peer: closed.daemon.peer, name: closed.name }]])
+    assert.match((await fleet.upstart('wait', '2', '--accept-absent')).out, FOLLOWS)
+    assert.equal((await fleet.upstart('wait', '3', '--accept-absent', '--for', '1s')).code, 6)
+  })
+
   it('S53: deploy exits with 0 under --accept-absent', async () => {
     fleet.commit(3, SETTINGS)
     const { code, out, error } = await fleet.sign('deploy', '--accept-absent', '--json')
