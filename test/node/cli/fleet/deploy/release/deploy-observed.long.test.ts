@@ -66,6 +66,10 @@ describe('upstart deploy, and what only the real service shows', function () {
 
   it('C61: the only host is watched, and --undo-on-failure covers that period', async () => {
     await using _ = new Traffic(async () => await (await fetch(`http://127.0.0.1:${port}/page`)).text(), 100)
+    // Only calls that the fleet has heard of are watched, and a fast release could otherwise be over before the first report.
+    await site.until('the calls are reported', ({ peers }) =>
+      peers.some(({ traffic }) => (traffic?.['Desk']?.perSecond ?? 0) > 1)
+    )
     app.commit('Change the page', server('third'))
     assert.match(await upstart('deploy desk'), /checked: \d+ real calls on b/)
     app.commit('Break the page', server('broken', 500))
