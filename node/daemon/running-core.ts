@@ -72,6 +72,7 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
       publishesWaits: true,
       takesAcceptances: true,
       dropsOldCode: true,
+      dropsDirectives: true,
       obeys: Object.keys(DIRECTIVE_KINDS),
       startId: randomBytes(6).toString('base64url')
     },

@@ -133,7 +133,13 @@ const event = (name: string, value: unknown): string => `event: ${name}\ndata: $
 
 /** Returns a key that changes whenever the history changes. */
 function historyKeyOf({ log, statements, acceptances, directives, roots, history }: Peer): string {
-  const commands = [statements.digest, acceptances.length, acceptances.at(-1)?.hash, directives.length]
+  const commands = [
+    statements.digest,
+    acceptances.length,
+    acceptances.at(-1)?.hash,
+    directives.length,
+    directives.at(-1)?.hash
+  ]
   return [log.head.hash, log.fork.length, ...commands, roots.trust.root.hash, history.upgrades.at(-1)?.endedAt].join(
     ' '
   )

@@ -117,6 +117,10 @@ export class Peer {
   get directives(): readonly Directive[] {
     return this.#host.directives?.all ?? []
   }
+  /** The stored directives that have not been dropped (T20). */
+  get directivesInForce(): readonly Directive[] {
+    return this.#host.directives?.inForce ?? []
+  }
   /** What this peer knows about the runs of `migrateOnce`, or undefined if its driver cannot run that command. */
   get runs(): RunLedger | undefined {
     return this.#host.runs?.ledger

@@ -48,7 +48,11 @@ const BY_NAME = {
   },
   directives: {
     wokenBy: ['signed', 'root'],
-    wokenIf: { view: takesDirectives, contacts: takesDirectives },
+    wokenIf: {
+      view: takesDirectives,
+      contacts: takesDirectives,
+      objectStates: ({ host }) => host.directives?.awaitsProgress === true
+    },
     tick: ({ host }, now) => host.directives?.tick(now)
   },
   leavers: {

@@ -72,9 +72,11 @@ function injectDocument({ host }: Components, kind: 'acceptance' | 'directive', 
   if (documents === undefined)
     return new Refusal('Usage', `this peer takes no ${kind}s`, { fix: 'send the request to another peer' })
   const { revision } = documents
-  const result = documents.receive(new TextDecoder().decode(bytes))
+  const result = documents.receive(new TextDecoder().decode(bytes), 'operator')
   if (result instanceof Refusal) return result
-  return `${kind} ${result.hash.slice(0, 12)} ${becomes(documents.revision > revision)}`
+  const name = `${kind} ${result.hash.slice(0, 12)}`
+  if (host.directives?.isSettled(result.hash) === true) return `${name} is settled, and has no further effect`
+  return `${name} ${becomes(documents.revision > revision)}`
 }
 
 /** A repeated submission changes nothing, and the response says so. */

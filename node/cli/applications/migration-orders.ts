@@ -1,8 +1,8 @@
-/** Builds the directives of `migrate-again` and `stop-migration` (SPEC L44). A fleet keeps each of them forever, so they are checked first. */
+/** Builds the directives of `migrate-again` and `stop-migration` (SPEC L44). */
 
 import { Refusal } from '../../../src/errors.ts'
-import { advise, option, step, upstart } from '../../../src/remedy.ts'
-import { MAX_DIRECTIVES, MAX_OVERRIDDEN_RUNS } from '../../../src/statements/statement.ts'
+import { advise, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { MAX_OVERRIDDEN_RUNS } from '../../../src/statements/statement.ts'
 import {
   findReachableHost,
   isUnknown,
@@ -19,9 +19,6 @@ import { findPeer } from '../named-peer.ts'
 import { type CommandEffect, settledAnswer } from '../rollout/command-effect.ts'
 import { type AskStatus, type Content, findEntryHash, type Making, type Settled } from '../rollout/statement.ts'
 
-/** A new release can replace a failed run, but only a directive can override an unknown one. */
-const RESERVED_DIRECTIVES = 32
-
 const settle = (what: 'migrate-again' | 'stop-migration', effect: CommandEffect): Settled => ({
   settled: settledAnswer({ what, role: 'operator' } as Content, effect)!
 })
@@ -37,10 +34,29 @@ function checkKnowsRuns(status: Status): void {
   })
 }
 
+/**
+ * A success is final, because hosts have started the release on the strength of it. A task has the secrets and the sandbox of a run,
+ * but the code that its host has installed. `deploy` refuses a commit whose files are unchanged.
+ */
+function adviseRestoredDatabase(status: Status, { object, version }: RunStatus): Remedy {
+  const when = 'if you have restored the database since'
+  const hosts = listHosted(status, object).filter((one) => findReachableHost(status, one) !== undefined)
+  const isInstalled = hosts.length > 0 && hosts.every(({ objects }) => (objects[object]?.version ?? 0) >= version)
+  if (isInstalled)
+    return [
+      option('repair', when, step('run the command of "migrateOnce" as a task', upstart`run ${object} -- COMMAND`))
+    ]
+  return [option('replace', when, step('commit a change to any file of the service, and release it', upstart`deploy`))]
+}
+
 /** Returns why a further run would have no effect, or undefined if it is needed. */
 function findNeedless(status: Status, upgrade: LoggedUpgrade, run: RunStatus): CommandEffect | undefined {
   const { version, hash } = upgrade
-  if (run.state === 'succeeded') return { already: `"migrateOnce" of version ${version} has already succeeded` }
+  if (run.state === 'succeeded')
+    return {
+      already: `"migrateOnce" of version ${version} has already succeeded`,
+      remedy: adviseRestoredDatabase(status, run)
+    }
   const end = findEnd(status, hash)
   if (end !== undefined) return { none: end.text, remedy: end.remedy }
   const awaited = listAwaitedRuns(status).filter((one) => one.run.object === run.object)
@@ -80,12 +96,6 @@ export async function orderRun(
   const isOnItsWay = run.state === 'pending' && unknown.length === 0 && run.awaitsHandOver === undefined
   if (isOnItsWay && host.peer === run.peer)
     return settle('migrate-again', { already: `"migrateOnce" of version ${version} is already waiting to begin` })
-  const used = status.directives?.filter(({ isLapsed }) => !isLapsed).length ?? 0
-  if (unknown.length === 0 && used >= MAX_DIRECTIVES - RESERVED_DIRECTIVES)
-    return settle('migrate-again', {
-      none: `the fleet has used ${used} of its ${MAX_DIRECTIVES} directives, and keeps the others for runs whose outcome is unknown`,
-      remedy: advise('replace', 'deploy a new commit, which has a run of its own', upstart`deploy`)
-    })
   const overridden = unknown.slice(0, MAX_OVERRIDDEN_RUNS)
   for (const one of overridden)
     making.note(

@@ -32,6 +32,7 @@ import {
 } from '../connection.ts'
 import { isDocument, outOption, readBounded, readRoot, waitOption, withFleet } from '../options.ts'
 import { type Content, checkTakes, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
+import { checkEarlierRoom } from './directive-room.ts'
 import type { Injection } from './second-copy.ts'
 import { findEntryHash } from './statement.ts'
 
@@ -188,6 +189,8 @@ async function injectDocument(connect: Connect, path: string, options: InjectOpt
     const send = async () => {
       const known = await connection.signed().catch(toRefusal)
       const wasKnown = !(known instanceof Refusal) && known.some((one) => one.hash === hash)
+      const needsRoom = 'role' in body && !wasKnown
+      if (needsRoom && !(status instanceof Refusal)) checkEarlierRoom(status, body)
       const answer = await connection[INJECTORS[kind]](bytes)
       return { kind, what: body.what, hash, answer, ...(wasKnown && { already: true }) }
     }

@@ -39,6 +39,7 @@ import {
 } from '../connection.ts'
 import { expiry, outOption, readRoot, readSigners, type SigningOptions, withFleet, withSigning } from '../options.ts'
 import { type Content, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
+import { checkEarlierRoom } from './directive-room.ts'
 
 export interface StatementOptions extends ConnectionOptions, SigningOptions {
   out?: string
@@ -295,6 +296,7 @@ export async function makeStatement(
       throw new Refusal('Usage', 'the fleet is open, so there is no ticket to revoke', {
         fix: advise('remove-peer', 'take the peer out instead', upstart`leave ${said.peer}`)
       })
+    if ('role' in body) checkEarlierRoom(await ask(), body)
     await checkSignatures(trust, signed)
     const answer = await connection![INJECTORS[signed.kind]](bytes)
     const what = describeBody(body, said, await ask())

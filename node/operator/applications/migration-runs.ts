@@ -31,7 +31,7 @@ function describeRun(asked: Peer, run: Run): RunStatus {
   const ledger = asked.runs!
   const { id, object, peer, entry } = run
   const fact = ledger.factOf(run)
-  const isOpen = ledger.open.includes(run)
+  const isOpen = ledger.isOpen(run)
   const known = fact === undefined ? 'pending' : STATES[fact.state]
   const isOverridden = !isOpen && (known === 'pending' || known === 'running')
   const state = !isOverridden ? known : known === 'pending' ? 'skipped' : 'unknown'

@@ -3,7 +3,7 @@
  * the dashboard all follow from the status, so none of them needs to know about a peer that has yet to end such a service.
  */
 import type { Peer } from '../../../src/overlay/peer.ts'
-import { abbreviateHash, NO_FIELDS } from '../../../src/overlay/protocol/annex.ts'
+import { abbreviateHash, listReceived, NO_FIELDS } from '../../../src/overlay/protocol/annex.ts'
 import type { PeerRecord } from '../../../src/overlay/protocol/record.ts'
 import { type Directive, removedBy, restoreOrderOf } from '../../../src/statements/statement.ts'
 import type { DirectiveStatus, PeerStatus, Status } from './status.ts'
@@ -35,7 +35,7 @@ export function withoutRemoved(status: Status, { removed, log }: Peer): Status {
 }
 
 export function listDirectives(peer: Peer): Pick<Status, 'directives'> {
-  const { directives } = peer
+  const directives = peer.directivesInForce
   if (directives.length === 0) return {}
   const records = peer.records().filter((record) => !peer.isGone(record))
   return { directives: directives.map((one) => describeDirective(peer, one, records)) }
@@ -55,7 +55,7 @@ function describeDirective(peer: Peer, directive: Directive, present: readonly P
   const pending = records.filter((record) => {
     const { directives, removing = [] } = peer.annexOf(record.peer)
     const isRunning = object !== undefined && (object in record.objects || removing.includes(object))
-    const lacksIt = !isLapsed && directives?.held.includes(abbreviateHash(directive)) !== true
+    const lacksIt = !isLapsed && !listReceived(directives).includes(abbreviateHash(directive))
     return !cannotObey.includes(record) && (isRunning || lacksIt)
   })
   return {

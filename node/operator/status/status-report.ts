@@ -226,7 +226,10 @@ function rootStatus(peer: Peer): RootStatus {
   // Before the first rotation of the root, no entry or statement can have become invalid, and no key can have been replaced.
   if (version === 1) return { ...status, lapsed: [], replaced: [] }
   const chain = trust.roots.map(parsed)
-  const lapsed = new Set([...roots.lapsed(), ...peer.directives.flatMap((one) => (one.isLapsed ? one.hash : []))])
+  const lapsed = new Set([
+    ...roots.lapsed(),
+    ...peer.directivesInForce.flatMap((one) => (one.isLapsed ? one.hash : []))
+  ])
   const forgotten = signedIn(peer).filter((item) => lapsed.has(item.hash) && !isLeftOut(chain, item))
   const replaced = trust.isPrivate ? replacedHolders(chain) : []
   return {
@@ -414,6 +417,7 @@ function peerStatus(
     ...(takesTurns === undefined ? {} : { takesTurns }),
     ...(repairsInTurn && { repairsInTurn }),
     ...(takesAcceptances && { takesAcceptances }),
+    ...(annex.dropsDirectives === true && { dropsDirectives: true }),
     ...(annex.obeys && { obeys: annex.obeys }),
     ...(annex.startId && { startId: annex.startId }),
     ...(annex.oldCodeFailures && { oldCodeFailures: annex.oldCodeFailures }),

@@ -158,6 +158,8 @@ export interface PeerStatus {
   takesAcceptances?: boolean
   /** The kinds of directive that the peer obeys. Omitted if that peer or the reporting peer runs release 0.4.0 or older. */
   obeys?: readonly string[]
+  /** Whether the peer drops the directives that are no longer needed. Omitted if that peer or the reporting peer runs release 0.6.0 or older. */
+  dropsDirectives?: boolean
   /** A random string that changes whenever the peer starts. Releases up to 0.5.0 omit this field. */
   startId?: string
   /** For each object whose requests fail on the schema of a later release, the calls that showed it. */
@@ -675,7 +677,7 @@ export interface Status {
   log: LoggedUpgrade[]
   fork: { version: number; hash: string }[]
   pauses: PauseStatus[]
-  /** The directives, oldest first. Only they and `log` mention a removed service. The field is omitted if there are none. */
+  /** The directives that have not been dropped, oldest first. Only they and `log` mention a removed service. The field is omitted if there are none. */
   directives?: DirectiveStatus[]
   /** The runs of `migrateOnce`. The field is omitted if no release has one. */
   migrationRuns?: MigrationsStatus

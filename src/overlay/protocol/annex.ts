@@ -97,6 +97,8 @@ const peerFields = {
   dropsOldCode: lenient(z.boolean()),
   /** The kinds of directive that the peer obeys. Releases up to 0.4.0 do not read directives, and lack this field. */
   obeys: lenient(z.array(directiveKindSchema)),
+  /** Whether the peer drops the directives that are no longer needed. Releases up to 0.6.0 do not, and lack this field. */
+  dropsDirectives: lenient(z.boolean()),
   /** Identifies this start of the peer, for the orders of `migrateOnce`. Releases up to 0.5.0 cannot run it, and lack this field. */
   startId: lenient(startIdSchema),
   /** The patches of its host, on which the timers of other hosts depend. Releases up to 0.4.0 lack this field. */
@@ -113,17 +115,36 @@ const trafficFields = {
 export const HELD_HASH_LENGTH = 8
 export const MAX_OFFERED = 2
 
+const hashesSchema = (maxCount: number) => z.array(z.string().length(HELD_HASH_LENGTH)).max(maxCount)
+
 /** The abbreviated hashes of the documents that the peer passes on, and some of the documents that other peers lack. */
 const listingSchema = (maxCount: number, maxBytes: number) =>
   z.object({
-    held: z.array(z.string().length(HELD_HASH_LENGTH)).max(maxCount),
+    held: hashesSchema(maxCount),
+    /** Continues `held`, whose limit earlier releases enforce. */
+    further: hashesSchema(maxCount).optional(),
+    /** The documents that another peer lists, and that this peer has but does not pass on (SPEC T20). */
+    dropped: hashesSchema(maxCount).optional(),
     offered: z.array(z.string().max(maxBytes)).max(MAX_OFFERED)
   })
+
+export type DocumentListing = Readonly<z.infer<ReturnType<typeof listingSchema>>>
+
+export const listPassedOn = (listing: DocumentListing | undefined): string[] => [
+  ...(listing?.held ?? []),
+  ...(listing?.further ?? [])
+]
+
+/** Lists the documents that the author of a listing need not be offered. */
+export const listReceived = (listing: DocumentListing | undefined): string[] => [
+  ...listPassedOn(listing),
+  ...(listing?.dropped ?? [])
+]
 
 const documentFields = {
   /** The acceptances for unfinished versions (SPEC L24). */
   acceptances: lenient(listingSchema(MAX_ACCEPTANCES, MAX_ACCEPTANCE_BYTES)),
-  /** All directives that have not lapsed (SPEC T18). */
+  /** The directives that have neither lapsed nor been dropped (SPEC T18). */
   directives: lenient(listingSchema(MAX_DIRECTIVES, MAX_DIRECTIVE_BYTES))
 }
 
@@ -196,8 +217,8 @@ function fitDocuments(fields: AnnexFields): AnnexFields {
   const { acceptances, directives } = fields
   if ((acceptances ?? directives) === undefined || measureRoom(fields, REPORTS) >= 0) return fields
   if (acceptances !== undefined) return fitDocuments({ ...fields, acceptances: undefined })
-  const { held, offered } = directives!
-  return fitDocuments({ ...fields, directives: offered.length === 0 ? undefined : { held, offered: [] } })
+  const { offered, ...lists } = directives!
+  return fitDocuments({ ...fields, directives: offered.length === 0 ? undefined : { ...lists, offered: [] } })
 }
 
 /** Omits the reports that do not fit, starting with the least important. If any is omitted, `reportsAll` becomes false. */

@@ -6,6 +6,7 @@ import { runIdSchema } from '../../statements/statement.ts'
 import { byObjectSchema } from './record.ts'
 
 export const MAX_RUN_FACTS = 40
+export const MAX_PUBLISHED_OVERRIDES = 32
 export const MAX_RUN_REASON = 300
 export const MAX_HAND_OVERS = 4
 export const MAX_SUCCESSORS = 4
@@ -45,6 +46,8 @@ export const runFactsSchema = z.object({
   facts: z.array(runFactSchema).max(MAX_RUN_FACTS),
   /** For each object, the newest version whose code has begun to fail after the run of a later release had begun. */
   broken: byObjectSchema(versionSchema),
+  /** The runs that an operator has declared to be over. Releases up to 0.6.0 learn that only from the directive. */
+  overridden: z.array(runIdSchema).max(MAX_PUBLISHED_OVERRIDES).optional(),
   /** The runs whose commands this peer is running now. An operator may have overridden them, which does not end them. */
   live: z
     .array(runFactSchema.pick({ run: true, at: true }))
@@ -70,6 +73,7 @@ export type RunFact = Readonly<z.infer<typeof runFactSchema>>
 export interface RunFacts {
   readonly facts: RunFact[]
   readonly broken: Record<string, number>
+  readonly overridden?: string[] | undefined
   readonly live?: Pick<RunFact, 'run' | 'at'>[] | undefined
   readonly handOvers?: { run: string; from: string }[] | undefined
 }

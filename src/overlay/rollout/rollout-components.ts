@@ -105,7 +105,8 @@ export class ObjectHost {
     this.outage = new Outage(this, snapshot.get(OUTAGE))
     this.adopted = new AdoptedClasses(context.outbox, context.log, context.init.adopt, snapshot)
     this.acceptances = context.annex.takesAcceptances === true ? new Acceptances(context, gossip) : undefined
-    this.directives = context.annex.obeys === undefined ? undefined : new Directives(context, gossip)
+    this.directives =
+      context.annex.obeys === undefined ? undefined : new Directives(context, gossip, () => this.runs?.ledger)
     this.rehearsals =
       context.init.rehearses === true ? new Rehearsals(context, view, this.acceptances, membership) : undefined
     this.runs = context.annex.startId === undefined ? undefined : new MigrationRuns(this, view, membership, snapshot)

@@ -8,7 +8,6 @@ import { dirname } from 'node:path'
 import { attempt, Refusal, toRefusal } from '../../../../src/errors.ts'
 import { formatSome } from '../../../../src/format.ts'
 import { advise, option, type Remedy, step, upstart } from '../../../../src/remedy.ts'
-import { MAX_DIRECTIVES } from '../../../../src/statements/statement.ts'
 import type { Signer } from '../../../../src/trust/keys.ts'
 import { signDirective, signEntry } from '../../../../src/trust/signed-metadata.ts'
 import type { Trust } from '../../../../src/trust/trust.ts'
@@ -28,6 +27,7 @@ import { type Answer, printMessage, type Terminal, withNotes } from '../../comma
 import { type Connect, type Connection, checkDocument, connected } from '../../connection.ts'
 import { conflict, readRoot, readSigners } from '../../options.ts'
 import { checkTakes } from '../../rollout/command-effect.ts'
+import { checkRoom } from '../../rollout/directive-room.ts'
 import { findUpgradeObstacles, withObstacles } from '../../rollout/obstacles.ts'
 import { sequenceAt } from '../../rollout/statement.ts'
 import { keptUpgradePath } from '../kept-upgrades.ts'
@@ -76,7 +76,8 @@ export async function restoreData(
     await using code = new FleetCode(connect, options, status)
     const rollback = await findRestoringRollback(connection, code, status, name, options, terminal)
     const survey = await surveyCoverage(ask, status, rollback)
-    checkRoom(status, survey)
+    // The refusal comes before the confirmation, and before only some hosts have been covered.
+    checkRoom(status, { what: 'restore', role: 'targets' }, Math.ceil(survey.covered.length / MAX_RESTORED_COPIES))
     for (const line of describeSurvey(survey)) printMessage(terminal, line)
     if (options.yes !== true) await confirm(terminal, name, options)
     const signed = await sign(await connection.trust(), rollback, survey, options)
@@ -133,17 +134,6 @@ function adviseWithoutData(status: Status, { hosts, object, manifest, source }: 
   const restoreBackup = option('repair', 'otherwise', step('restore a backup'))
   if (isSent) return [passWithCurrentData(newest), restoreBackup]
   return [replaceVersion(status, newest, 'to keep the current data'), restoreBackup]
-}
-
-/** A fleet keeps every directive. The refusal comes before the confirmation, and before only some hosts have been covered. */
-function checkRoom({ directives = [] }: Status, { covered }: HostSurvey): void {
-  const held = directives.filter(({ isLapsed }) => !isLapsed)
-  const restores = held.filter(({ what }) => what === 'restore')
-  const room = Math.min(MAX_DIRECTIVES - held.length, MAX_DIRECTIVES / 2 - restores.length)
-  if (Math.ceil(covered.length / MAX_RESTORED_COPIES) <= room) return
-  throw new Refusal('Oversize', `the fleet has no room for further directives, of which it holds ${held.length}`, {
-    fix: 'copy the kept data by hand, or restore a backup'
-  })
 }
 
 /** A script cannot be asked, so it has to pass the flag. @throws Refusal NotConfirmed */

@@ -95,6 +95,8 @@ export class MigrationRuns {
   #merged = new WeakSet<RunFacts>()
   #storedRevision = 0
   #publishedRevision = -1
+  /** The directives of other peers for which the published facts were selected. */
+  #listed: ReadonlySet<string> = new Set()
 
   constructor(host: RunsHost, view: View, membership: Membership, snapshot: ReadonlyMap<string, unknown>) {
     this.#host = host
@@ -131,6 +133,7 @@ export class MigrationRuns {
       if (runs === undefined || this.#merged.has(runs)) continue
       this.#merged.add(runs)
       for (const fact of runs.facts) ledger.learn(fact)
+      for (const id of runs.overridden ?? []) ledger.learnOverridden(id)
       for (const [object, version] of Object.entries(runs.broken)) ledger.learnBroken(object, version)
     }
     // A peer has started a release only after a success, so it is evidence of that success even if it has lost the fact.
@@ -150,7 +153,7 @@ export class MigrationRuns {
     const awaited = JSON.stringify(this.#handOvers)
     this.#handOvers = []
     let next = NEVER
-    for (const run of this.#listOwn()) if (ledger.open.includes(run)) next = Math.min(next, this.#advanceOwn(run, now))
+    for (const run of this.#listOwn()) if (ledger.isOpen(run)) next = Math.min(next, this.#advanceOwn(run, now))
     if (JSON.stringify(this.#handOvers) !== awaited) this.#publishedRevision = -1
     next = Math.min(next, this.#succession.advance(now))
     this.#commit()
@@ -316,16 +319,22 @@ export class MigrationRuns {
   }
 
   #commit(): void {
-    const { context, outbox } = this.#host
+    const { context, outbox, directives } = this.#host
     const ledger = this.#ledger
     if (ledger.revision !== this.#storedRevision) outbox.persist(RUN_FACTS, ledger.stored)
     this.#storedRevision = ledger.revision
-    if (ledger.revision === this.#publishedRevision) return
+    const listed = directives?.listedByOthers ?? this.#listed
+    if (ledger.revision === this.#publishedRevision && listed === this.#listed) return
+    this.#listed = listed
     this.#publishedRevision = ledger.revision
     const live = [...this.#live.values()].map(({ run, at }) => ({ run: run.id, at }))
     const handOvers = this.#handOvers.slice(-MAX_HAND_OVERS)
-    const facts = { ...ledger.published, ...(live.length > 0 && { live }), ...(handOvers.length > 0 && { handOvers }) }
-    const runs = facts.facts.length + handOvers.length > 0 ? facts : undefined
+    const facts = {
+      ...ledger.selectPublished(listed),
+      ...(live.length > 0 && { live }),
+      ...(handOvers.length > 0 && { handOvers })
+    }
+    const runs = facts.facts.length + handOvers.length > 0 || facts.overridden !== undefined ? facts : undefined
     if (JSON.stringify(runs) !== JSON.stringify(context.annex.runs))
       context.annex = changedFields(context.annex, { runs })
   }

@@ -7,16 +7,27 @@
  * - A success covers all runs of the entries before it.
  * - A beginning covers the runs that those entries have ordered themselves, because its peer has waited for them.
  * - A renunciation covers those of them that name the same peer, because a peer renounces its runs in order.
+ *
+ * A run that a success covers is *settled*. That is final, so no query looks at such a run again, and its directive may be deleted.
+ * Until then, the ledger stores and publishes that a run is overridden, because the directive that says so may be dropped (T20).
  */
 
+import { getOrInsert } from '../../../caches.ts'
 import { type Directive, runOrderOf, stoppedRunOf } from '../../../statements/statement.ts'
 import { runIdOf } from '../../../upgrade/application/migrate-once.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
-import { jsonBytes } from '../../protocol/annex.ts'
-import { MAX_RUN_FACTS, RUN_STATES, type RunFact, type RunFacts, type RunState } from '../../protocol/run-facts.ts'
+import { abbreviateHash, jsonBytes } from '../../protocol/annex.ts'
+import {
+  MAX_PUBLISHED_OVERRIDES,
+  MAX_RUN_FACTS,
+  RUN_STATES,
+  type RunFact,
+  type RunFacts,
+  type RunState
+} from '../../protocol/run-facts.ts'
 
 export interface Run {
   readonly id: string
@@ -41,23 +52,40 @@ export const isUnbegun = (state: RunState | undefined): boolean => state === und
 export const compareRuns = (a: Run, b: Run): number =>
   a.entry.version - b.entry.version || a.sequence - b.sequence || Number(a.id > b.id) - Number(a.id < b.id)
 
+/** Whether a fact with this state can end or cover a run. */
+const isDecisive = (state: RunState | undefined): boolean => BEGUN.has(state) || state === 'renounced'
+
+/** A new run usually comes last, so the search starts at the end. */
+function insertInOrder(runs: Run[], run: Run): void {
+  runs.splice(runs.findLastIndex((other) => compareRuns(other, run) < 0) + 1, 0, run)
+}
+
 export class RunLedger {
   /** Rises with every change of the facts. */
   revision = 0
   readonly #log: UpgradeLog
-  /** All known runs, in their order. */
-  #runs = new Map<string, Run>()
-  #byEntry = new Map<string, Run[]>()
-  #overridden = new Set<string>()
+  /** The number of entries that have been searched for runs. The upgrade log only grows. */
+  #entriesRead = 0
+  readonly #runs = new Map<string, Run>()
+  /** The runs of directives. */
+  readonly #ordered = new Set<Run>()
+  /** These lists are in the order of the runs. */
+  readonly #byEntry = new Map<string, Run[]>()
+  readonly #byObject = new Map<string, Run[]>()
+  #unsettled: Run[] = []
+  readonly #overridden: Set<string>
   #stopped = new Set<string>()
   /** A stored fact is kept even if its run is not known, because a damaged entry or directive is fetched again. */
   readonly #facts: Map<string, RunFact>
   readonly #broken: Map<string, number>
   #open: Run[] | undefined
+  /** Caches the runs that have a decisive fact, by object and in their order. */
+  #decided: Map<string, Run[]> | undefined
 
   constructor(log: UpgradeLog, stored: RunFacts | undefined) {
     this.#log = log
     this.#facts = new Map(stored?.facts.map((fact) => [fact.run, fact]))
+    this.#overridden = new Set(stored?.overridden)
     this.#broken = new Map(Object.entries(stored?.broken ?? {}))
   }
 
@@ -67,23 +95,62 @@ export class RunLedger {
 
   /** Finds the runs. It must be called after the upgrade log or the directives have changed. */
   readOrders(directives: readonly Directive[]): void {
-    const signed = [...this.#log.entries()].flatMap((entry) => this.#findSigned(entry) ?? [])
-    const ordered: Run[] = []
-    this.#overridden = new Set()
-    for (const directive of directives) {
-      const order = runOrderOf(directive.body)
-      const first = order && signed.find(({ entry }) => entry.hash === order.target)
-      if (order === undefined || first === undefined) continue
-      const { peer, startId, overrides } = order
-      const { sequence } = directive.body
-      ordered.push({ ...first, id: runIdOf(directive), peer, startId, sequence, takesOver: true })
-      for (const id of overrides) this.#overridden.add(id)
+    for (const entry of [...this.#log.entries()].slice(this.#entriesRead)) {
+      const run = this.#findSigned(entry)
+      if (run !== undefined) this.#add(run)
     }
-    const all = [...signed, ...ordered].sort(compareRuns)
-    this.#runs = new Map(all.map((run) => [run.id, run]))
-    this.#byEntry = Map.groupBy(all, ({ entry }) => entry.hash)
+    this.#entriesRead = this.#log.size
+    const held = new Set(directives.map(runIdOf))
+    for (const run of this.#ordered) if (!held.has(run.id)) this.#remove(run)
+    const overridden = directives.flatMap((directive) => this.#readOrder(directive))
     this.#stopped = new Set(directives.flatMap(({ body }) => stoppedRunOf(body) ?? []))
+    this.#dropSettled()
+    for (const id of overridden) this.learnOverridden(id)
+  }
+
+  /** Adds the run that a directive orders, and returns the runs that it overrides. */
+  #readOrder(directive: Directive): readonly string[] {
+    const order = runOrderOf(directive.body)
+    const first = order && this.runsOf(order.target)[0]
+    if (order === undefined || first === undefined) return []
+    const id = runIdOf(directive)
+    const { peer, startId, overrides } = order
+    const { sequence } = directive.body
+    if (!this.#runs.has(id)) this.#add({ ...first, id, peer, startId, sequence, takesOver: true })
+    return overrides
+  }
+
+  #add(run: Run): void {
+    this.#runs.set(run.id, run)
+    if (run.sequence > 0) this.#ordered.add(run)
+    const ofEntry = getOrInsert(this.#byEntry, run.entry.hash, (): Run[] => [])
+    const ofObject = getOrInsert(this.#byObject, run.object, (): Run[] => [])
+    for (const runs of [ofEntry, ofObject, this.#unsettled]) insertInOrder(runs, run)
+  }
+
+  #remove(run: Run): void {
+    this.#runs.delete(run.id)
+    this.#ordered.delete(run)
+    for (const runs of [this.#byEntry.get(run.entry.hash)!, this.#byObject.get(run.object)!, this.#unsettled])
+      if (runs.includes(run)) runs.splice(runs.indexOf(run), 1)
+  }
+
+  /** It must be called after the runs or their decisive facts have changed. */
+  #dropSettled(): void {
     this.#open = undefined
+    this.#decided = undefined
+    const { settled = [], unsettled = [] } = Object.groupBy(this.#unsettled, (run) =>
+      this.isSettled(run) ? 'settled' : 'unsettled'
+    )
+    this.#unsettled = unsettled
+    for (const run of settled) if (!this.#mayBeCustodian(run)) this.#overridden.delete(run.id)
+  }
+
+  /** A run on an abandoned branch can have a higher version than the success that has settled it. */
+  #mayBeCustodian({ object, entry }: Run): boolean {
+    return !this.#listDecided(object).some(
+      (later) => this.stateOf(later) === 'succeeded' && later.entry.version > entry.version
+    )
   }
 
   /** `deploy` releases one service at a time, so an entry has at most one run. */
@@ -129,14 +196,37 @@ export class RunLedger {
 
   /** The runs that may be in progress, or may still begin, in their order. */
   get open(): readonly Run[] {
-    this.#open ??= [...this.#runs.values()].filter((run) => !this.#isOver(run))
+    this.#open ??= this.#unsettled.filter((run) => this.isOpen(run))
     return this.#open
   }
 
-  #isOver(run: Run): boolean {
+  isOpen(run: Run): boolean {
     const state = this.stateOf(run)
-    if (OVER.has(state) || this.#overridden.has(run.id) || this.#isCovered(run, state)) return true
-    return state !== 'running' && this.hasSucceeded(run.entry)
+    if (OVER.has(state) || this.#overridden.has(run.id) || this.#isCovered(run, state)) return false
+    return state === 'running' || !this.hasSucceeded(run.entry)
+  }
+
+  /** Whether the run of a later release has succeeded. */
+  isSettled(run: Run): boolean {
+    return this.#isCovered(run, 'succeeded')
+  }
+
+  /** Whether a peer that lacks the directive of this run could come to another decision than this peer. */
+  needsOrder(run: Run): boolean {
+    if (this.isOpen(run)) return true
+    const siblings = this.runsOf(run.entry.hash)
+    const isLast = siblings.at(-1) === run
+    // The last order for a release makes the peers of its other runs renounce them.
+    if (isLast && siblings.some((other) => this.isOpen(other))) return true
+    const follows = (other: Run): boolean => compareRuns(other, run) > 0 && this.leadsTo(run.entry, other.entry)
+    const decided = this.#listDecided(run.object)
+    if (decided.findLast((other) => BEGUN.has(this.stateOf(other)) && follows(other)) !== undefined) return false
+    // It also names the host that owes the next hand-over.
+    if (isLast && !this.#overridden.has(run.id)) return true
+    // The fact of this run may be all that is left of the runs that it covers.
+    const state = this.stateOf(run)
+    if (state !== 'renounced') return BEGUN.has(state)
+    return !decided.some((other) => other.peer === run.peer && follows(other))
   }
 
   /** Whether a release may start, because its own run or that of a later release has succeeded. */
@@ -148,25 +238,24 @@ export class RunLedger {
   findSuccess(entry: Entry): Run | undefined {
     const [own] = this.runsOf(entry.hash)
     if (own === undefined) return undefined
-    const isProof = ([run, state]: [Run, RunState]): boolean =>
-      state === 'succeeded' && run.object === own.object && this.leadsTo(entry, run.entry)
-    const proofs = this.#listKnown().filter(isProof)
-    return proofs
-      .map(([run]) => run)
-      .sort(compareRuns)
-      .at(-1)
+    return this.#listDecided(own.object).findLast(
+      (run) => this.stateOf(run) === 'succeeded' && this.leadsTo(entry, run.entry)
+    )
   }
 
   /** Returns the newest version of an object whose run has begun, or 0 if there is none. */
   findNewestBegun(object: string): number {
-    const begun = this.#listKnown().filter(([run, state]) => run.object === object && BEGUN.has(state))
-    return Math.max(0, ...begun.map(([run]) => run.entry.version))
+    return this.#findLastBegun(object)?.entry.version ?? 0
   }
 
   /** Whether the newest run that has begun has failed. Its cause, such as a database that is down, may also make the old code fail. */
   hasNewestFailed(object: string): boolean {
-    const begun = this.#listKnown().filter(([run, state]) => run.object === object && BEGUN.has(state))
-    return begun.sort(([a], [b]) => compareRuns(a, b)).at(-1)?.[1] === 'failed'
+    const run = this.#findLastBegun(object)
+    return run !== undefined && this.stateOf(run) === 'failed'
+  }
+
+  #findLastBegun(object: string): Run | undefined {
+    return this.#listDecided(object).findLast((run) => BEGUN.has(this.stateOf(run)))
   }
 
   /** Returns the runs that have to be over before this one may begin. */
@@ -183,10 +272,14 @@ export class RunLedger {
    */
   listCustodians(object: string, release?: Entry): string[] {
     const isEarlier = ({ entry }: Run): boolean => release === undefined || !this.leadsTo(release, entry)
-    const earlier = [...this.#runs.values()].filter((run) => run.object === object && isEarlier(run))
-    const settled = earlier.filter((run) => run.takesOver || BEGUN.has(this.stateOf(run)))
+    const hasCustody = (run: Run): boolean => run.takesOver || BEGUN.has(this.stateOf(run))
+    const runs = this.#byObject.get(object) ?? []
+    // No version before the last hand-over on the chain can matter.
+    const from = runs.findLast((run) => hasCustody(run) && this.isOnChain(run) && isEarlier(run))?.entry.version ?? 0
+    const earlier = runs.slice(runs.findLastIndex(({ entry }) => entry.version < from) + 1).filter(isEarlier)
+    const handedOver = earlier.filter(hasCustody)
     const last = earlier.findLast(
-      (run) => this.isOnChain(run) && settled.some(({ entry }) => this.leadsTo(run.entry, entry))
+      (run) => this.isOnChain(run) && handedOver.some(({ entry }) => this.leadsTo(run.entry, entry))
     )
     const isSince = (run: Run): boolean =>
       last === undefined || (run.entry === last.entry ? run === last : run.entry.version >= last.entry.version)
@@ -196,7 +289,7 @@ export class RunLedger {
 
   /** The objects that have runs. */
   get objects(): string[] {
-    return [...new Set([...this.#runs.values()].map(({ object }) => object))]
+    return [...this.#byObject.keys()]
   }
 
   isOnChain({ entry }: Run): boolean {
@@ -216,11 +309,24 @@ export class RunLedger {
     const isStale = known !== undefined && RUN_STATES.indexOf(known) >= RUN_STATES.indexOf(fact.state)
     if (isStale || this.#isCovered(run, fact.state)) return
     this.#facts.set(run.id, fact)
-    for (const [other, state] of this.#listKnown()) if (this.#isCovered(other, state)) this.#facts.delete(other.id)
-    this.#open = undefined
     this.revision += 1
+    if (!isDecisive(fact.state)) return
+    this.#decided = undefined
+    const covered = this.#listKnown().filter((other) => this.#isCovered(other, this.stateOf(other)))
+    for (const { id } of covered) this.#facts.delete(id)
+    this.#dropSettled()
     // A peer that joins later may never get the directive, for example after a rotation of the keys.
     if (fact.state === 'succeeded' && run.sequence > 0) this.learn({ ...fact, run: runIdOf(run.entry) })
+  }
+
+  /** Records that an operator has declared a run to be over, unless the run is unknown or no longer matters. */
+  learnOverridden(id: string): void {
+    const run = this.#runs.get(id)
+    if (run === undefined || this.#overridden.has(id)) return
+    if (this.isSettled(run) && !this.#mayBeCustodian(run)) return
+    this.#overridden.add(id)
+    this.#open = undefined
+    this.revision += 1
   }
 
   /** For each object, the newest version whose code is known to fail on the migrated database. */
@@ -236,39 +342,62 @@ export class RunLedger {
   }
 
   get stored(): RunFacts {
-    return { facts: [...this.#facts.values()], broken: this.broken }
+    const overridden = [...this.#overridden]
+    return { facts: [...this.#facts.values()], broken: this.broken, ...(overridden.length > 0 && { overridden }) }
   }
 
-  /** Selects what fits into an annex: first the successes, which every late host needs, and then the newest facts. */
-  get published(): RunFacts {
-    const rank = ([, state]: [Run, RunState]): number => Number(state === 'succeeded')
-    const chosen = this.#listKnown()
-      .sort((a, b) => rank(b) - rank(a) || compareRuns(b[0], a[0]))
-      .slice(0, MAX_RUN_FACTS)
+  /**
+   * Selects what fits into an annex. The successes come first, because every late host needs them. The runs of dropped directives come
+   * last, unless a peer still lists the directive and so has yet to learn what became of it.
+   * @param listed the abbreviated hashes of the directives that other peers list
+   */
+  selectPublished(listed: ReadonlySet<string>): RunFacts {
+    const rank = (run: Run): number => {
+      const state = this.stateOf(run)
+      if (this.#isCovered(run, state)) return 0
+      if (run.sequence === 0) return state === 'succeeded' ? 3 : 2
+      return this.needsOrder(run) ? 2 : Number(listed.has(abbreviateHash({ hash: run.id })))
+    }
+    const select = (runs: readonly Run[], count: number): Run[] =>
+      runs
+        .map((run) => ({ run, rank: rank(run) }))
+        .sort((a, b) => b.rank - a.rank || compareRuns(b.run, a.run))
+        .slice(0, count)
+        .map(({ run }) => run)
+    const declared = [...this.#overridden].flatMap((id) => this.#runs.get(id) ?? [])
+    const overridden = select(declared, MAX_PUBLISHED_OVERRIDES).map(({ id }) => id)
     let reasonBytes = 0
-    const facts = chosen.map(([run]): RunFact => {
+    const facts = select(this.#listKnown(), MAX_RUN_FACTS).map((run): RunFact => {
       const { reason, ...fact } = this.factOf(run)!
       reasonBytes += reason === undefined ? 0 : jsonBytes(reason)
       return reason === undefined || reasonBytes > REASON_BYTES ? fact : { ...fact, reason }
     })
-    return { facts, broken: this.broken }
+    return { facts, broken: this.broken, ...(overridden.length > 0 && { overridden }) }
   }
 
-  #listKnown(): [Run, RunState][] {
-    return [...this.#facts.values()].flatMap(({ run: id, state }): [Run, RunState][] => {
-      const run = this.#runs.get(id)
-      return run === undefined ? [] : [[run, state]]
-    })
+  /** Lists the runs that have a fact. */
+  #listKnown(): Run[] {
+    return [...this.#facts.keys()].flatMap((id) => this.#runs.get(id) ?? [])
+  }
+
+  #listDecided(object: string): readonly Run[] {
+    if (this.#decided === undefined) {
+      const decided = this.#listKnown().filter((run) => isDecisive(this.stateOf(run)))
+      this.#decided = Map.groupBy(decided.sort(compareRuns), (run) => run.object)
+    }
+    return this.#decided.get(object) ?? []
   }
 
   /** Only a later success makes a success redundant. */
   #isCovered(run: Run, state: RunState | undefined): boolean {
-    return this.#listKnown().some(
-      ([later, its]) => (state !== 'succeeded' || its === 'succeeded') && this.#covers(later, its, run)
-    )
+    return this.#listDecided(run.object).some((later) => {
+      if (later.entry === run.entry) return false
+      const its = this.stateOf(later)
+      return (state !== 'succeeded' || its === 'succeeded') && this.#covers(later, its, run)
+    })
   }
 
-  #covers(later: Run, state: RunState, run: Run): boolean {
+  #covers(later: Run, state: RunState | undefined, run: Run): boolean {
     if (later.object !== run.object || later.entry === run.entry) return false
     const isAwaited = BEGUN.has(state) || (state === 'renounced' && later.peer === run.peer)
     if (state !== 'succeeded' && !(isAwaited && run.sequence === 0)) return false

@@ -7,7 +7,16 @@
 import type { AnnexDocument } from '../../../canonical-json.ts'
 import { attempt, Refusal } from '../../../errors.ts'
 import type { Gossip } from '../../gossip/gossip-components.ts'
-import { type Annex, abbreviateHash, changedFields, jsonBytes, MAX_OFFERED } from '../../protocol/annex.ts'
+import {
+  type Annex,
+  abbreviateHash,
+  changedFields,
+  type DocumentListing,
+  jsonBytes,
+  listPassedOn,
+  listReceived,
+  MAX_OFFERED
+} from '../../protocol/annex.ts'
 import type { Trusted } from '../../protocol/events.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { hasLeft, isWrittenOff, type PeerRecord } from '../../protocol/record.ts'
@@ -19,8 +28,10 @@ const OFFER_BYTES = 1_800
 const MIN_OFFER_MS = 5_000
 const MAX_OFFER_MS = 600_000
 
+export type DocumentSource = 'operator' | 'annex'
+
 export abstract class AnnexDocuments<Document extends AnnexDocument<{ readonly sequence: number }>> {
-  /** Rises whenever a document is stored. */
+  /** Rises whenever a document is stored or evicted. */
   revision = 0
   protected readonly context: PeerContext
   protected readonly byHash = new Map<string, Document>()
@@ -46,7 +57,7 @@ export abstract class AnnexDocuments<Document extends AnnexDocument<{ readonly s
   /** Lists the documents that other peers should have. */
   protected abstract listNeeded(): Document[]
   /** Makes room for a new document, or returns why there is none. */
-  protected abstract makeRoom(document: Document): Refusal | undefined
+  protected abstract makeRoom(document: Document, source: DocumentSource): Refusal | undefined
 
   protected keep(document: Document): void {
     this.byHash.set(document.hash, document)
@@ -55,6 +66,7 @@ export abstract class AnnexDocuments<Document extends AnnexDocument<{ readonly s
   protected evict({ hash }: Document): void {
     this.context.outbox.forget(`${this.#kind}/${hash}`)
     this.byHash.delete(hash)
+    this.revision += 1
   }
 
   /** The stored documents, oldest first. */
@@ -71,7 +83,7 @@ export abstract class AnnexDocuments<Document extends AnnexDocument<{ readonly s
   }
 
   /** Verifies and stores a document from an operator or from an annex. */
-  receive(text: string): Document | Refusal {
+  receive(text: string, source: DocumentSource): Document | Refusal {
     const opened = this.#open(text)
     if (opened instanceof Refusal) return opened
     if (opened.isLapsed)
@@ -80,7 +92,7 @@ export abstract class AnnexDocuments<Document extends AnnexDocument<{ readonly s
       })
     const known = this.byHash.get(opened.hash)
     if (known?.isLapsed === false) return known
-    const refusal = known === undefined ? this.makeRoom(opened) : undefined
+    const refusal = known === undefined ? this.makeRoom(opened, source) : undefined
     if (refusal !== undefined) return refusal
     this.keep(opened)
     this.revision += 1
@@ -96,18 +108,27 @@ export abstract class AnnexDocuments<Document extends AnnexDocument<{ readonly s
     const field = `${this.#kind}s` as const
     this.#takeOffers()
     if (this.byHash.size === 0) return undefined
+    this.review?.()
     const needed = this.listNeeded()
     const held = needed.map(abbreviateHash)
-    const lists = this.listHeldByOthers()
+    const lists = this.listOthers().map((annex) => listReceived(annex[field]))
     const gaps = held.map((hash) => lists.filter((list) => !list.includes(hash)).length)
     const wanted = needed.filter((_, at) => gaps[at]! > 0).map(({ text }) => text)
     const total = gaps.reduce((sum, count) => sum + count, 0)
     const offered = this.#chooseOffer(wanted, total, now)
     const before = context.annex
-    const listing = needed.length === 0 ? undefined : { held, offered }
-    if (listing !== before[field]) context.annex = changedFields(before, { [field]: listing })
+    const listing = this.describe(held, offered)
+    if (JSON.stringify(listing) !== JSON.stringify(before[field]))
+      context.annex = changedFields(before, { [field]: listing })
     if (context.annex !== before) context.report('conditions')
     return offered.length < wanted.length ? this.#offer.endsAt : undefined
+  }
+
+  /** Called after the offers have been taken, and before the annex is updated. */
+  protected review?(): void
+
+  protected describe(held: string[], offered: string[]): DocumentListing | undefined {
+    return held.length === 0 ? undefined : { held, offered }
   }
 
   /** Lists the peers that read these documents, including this peer. A peer that was written off counts while it is connected. */
@@ -121,10 +142,10 @@ export abstract class AnnexDocuments<Document extends AnnexDocument<{ readonly s
     })
   }
 
-  /** Returns the abbreviated hashes that each of the other peers lists. */
-  protected listHeldByOthers(): (readonly string[])[] {
+  /** Returns the annexes of the other peers that read these documents. */
+  protected listOthers(): Annex[] {
     const others = this.listPeers().filter(({ peer }) => peer !== this.context.self)
-    return others.map(({ peer }) => this.#annexOf(peer)![`${this.#kind}s`]?.held ?? [])
+    return others.map(({ peer }) => this.#annexOf(peer)!)
   }
 
   #takeOffers(): void {
@@ -142,10 +163,10 @@ export abstract class AnnexDocuments<Document extends AnnexDocument<{ readonly s
       const annex = this.#annexOf(record.peer)
       if (annex?.[field] === undefined || this.#read.has(annex)) continue
       this.#read.add(annex)
-      this.onListing?.(annex[field].held)
+      this.onListing?.(listPassedOn(annex[field]))
       // Nobody is blamed for a refused offer: its author may know other roots, and those who forward an annex do not check it.
       for (const text of annex[field].offered)
-        if (![...this.byHash.values()].some((one) => one.text === text)) this.receive(text)
+        if (![...this.byHash.values()].some((one) => one.text === text)) this.receive(text, 'annex')
     }
   }
 

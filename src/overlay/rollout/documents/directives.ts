@@ -1,33 +1,63 @@
 /**
- * The directives that a peer holds, whether or not it knows their kinds (SPEC T18). They apply forever, so none is evicted, and
- * each is passed on to every peer that lacks it.
+ * The directives that a peer holds, whether or not it knows their kinds (SPEC T18, T20). The active ones are passed on to every peer
+ * that lacks them. A dropped one is deleted only when it can have no further effect, so it does no harm if it is offered again.
  */
-import { Refusal } from '../../../errors.ts'
-import { type Directive, MAX_DIRECTIVES, removedBy } from '../../../statements/statement.ts'
+import type { Refusal } from '../../../errors.ts'
+import { refuseIfEarlierAreFull, refuseIfFull } from '../../../statements/directive-room.ts'
+import { type Directive, MAX_DIRECTIVES, removedBy, runOrderOf } from '../../../statements/statement.ts'
+import { runIdOf } from '../../../upgrade/application/migrate-once.ts'
 import type { Gossip } from '../../gossip/gossip-components.ts'
-import { type Annex, abbreviateHash } from '../../protocol/annex.ts'
+import type { View } from '../../gossip/view.ts'
+import { type Annex, abbreviateHash, type DocumentListing, listPassedOn } from '../../protocol/annex.ts'
 import type { Trusted } from '../../protocol/events.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
-import { AnnexDocuments } from './annex-documents.ts'
+import type { RunLedger } from '../applications/run-ledger.ts'
+import { AnnexDocuments, type DocumentSource } from './annex-documents.ts'
+import { type DirectiveNeed, judgeDirectives } from './directive-needs.ts'
 
 /** How long a first installation waits for the next of the directives that other peers list. Their lists are not verified. */
 const PATIENCE_MS = 30_000
 
+/** The number of settled or unmatched directives that stay on the disk, for the history and in case their subject arrives. */
+export const MAX_SPARE_DIRECTIVES = 64
+
+const listEarlier = (annexes: readonly Annex[]): Annex[] =>
+  annexes.filter(({ dropsDirectives }) => dropsDirectives !== true)
+const collectListed = (annexes: readonly Annex[]): Set<string> =>
+  new Set(annexes.flatMap(({ directives }) => listPassedOn(directives)))
+
 export class Directives extends AnnexDocuments<Directive> {
   /** Whether other peers list directives that this peer expects to get soon. One of them may remove a service. */
   isBehind = false
+  /** The abbreviated hashes that other peers list. Each change creates a new set. */
+  listedByOthers: ReadonlySet<string> = new Set()
+  /** The directives that are active, or that a peer of an earlier release needs, oldest first. Some may have lapsed. */
+  inForce: readonly Directive[] = []
+  readonly #view: View
+  readonly #findLedger: () => RunLedger | undefined
   /** Whether some annex has listed a directive that this peer may still lack. */
   #mayLack = false
   #waiting: { readonly revision: number; readonly until: number } | undefined
 
-  constructor(context: PeerContext, gossip: Gossip) {
+  constructor(context: PeerContext, gossip: Gossip, findLedger: () => RunLedger | undefined) {
     super('directive', context, gossip)
+    this.#view = gossip.view
+    this.#findLedger = findLedger
+  }
+
+  /** Whether the progress of a run or of an object may let this peer drop a directive. */
+  get awaitsProgress(): boolean {
+    return this.inForce.some(({ body }) => removedBy(body) === undefined)
+  }
+
+  isSettled(hash: string): boolean {
+    return [...this.#judge(this.listOthers())].some(([one, need]) => one.hash === hash && need === 'settled')
   }
 
   override tick(now: number): number | undefined {
     const offerAt = super.tick(now)
     const { revision } = this
-    this.#mayLack &&= this.#lacksAny(this.listHeldByOthers())
+    this.#mayLack &&= this.#lacksAny(this.#listExpected())
     if (!this.#mayLack) this.#waiting = undefined
     else if (this.#waiting?.revision !== revision) this.#waiting = { revision, until: now + PATIENCE_MS }
     const until = this.#waiting?.until ?? now
@@ -37,12 +67,19 @@ export class Directives extends AnnexDocuments<Directive> {
   }
 
   protected override onListing(held: readonly string[]): void {
-    this.#mayLack ||= this.#lacksAny([held])
+    this.#mayLack ||= this.#lacksAny(held)
   }
 
-  #lacksAny(lists: readonly (readonly string[])[]): boolean {
-    const own = new Set(this.all.map(abbreviateHash))
-    return lists.some((held) => held.some((hash) => !own.has(hash)))
+  #lacksAny(listed: readonly string[]): boolean {
+    const own = new Set([...this.byHash.values()].map(abbreviateHash))
+    return listed.some((hash) => !own.has(hash))
+  }
+
+  /** The last annex of an offline peer may list directives that the others have dropped since, and that nobody will offer. */
+  #listExpected(): string[] {
+    const others = this.listOthers()
+    const dropped = new Set(others.flatMap(({ directives }) => directives?.dropped ?? []))
+    return [...collectListed(others)].filter((hash) => !dropped.has(hash))
   }
 
   protected override keep(directive: Directive): void {
@@ -60,25 +97,79 @@ export class Directives extends AnnexDocuments<Directive> {
     return obeys !== undefined
   }
 
-  /** A later root may vouch for lapsed directives, and so bring their number above the limit. */
-  protected listNeeded(): Directive[] {
-    return this.all.filter(({ isLapsed }) => !isLapsed).slice(0, MAX_DIRECTIVES)
+  protected override review(): void {
+    const others = this.listOthers()
+    const listed = collectListed(others)
+    const before = this.listedByOthers
+    if (listed.size !== before.size || [...listed].some((hash) => !before.has(hash))) {
+      this.listedByOthers = listed
+      this.context.report('conditions')
+    }
+    const needs = this.#judge(others)
+    const forEarlier = this.#collectEarlierNeeds(listEarlier(others))
+    const { all } = this
+    this.inForce = all.filter((one) => needs.get(one) === 'active' || forEarlier.has(abbreviateHash(one)))
+    const spare = all.filter((one) => needs.get(one) !== 'dormant' && !this.inForce.includes(one))
+    // A directive that another peer lists would only be fetched again.
+    for (const one of spare.slice(0, -MAX_SPARE_DIRECTIVES)) if (!listed.has(abbreviateHash(one))) this.evict(one)
+  }
+
+  #judge(others: readonly Annex[]): Map<Directive, DirectiveNeed> {
+    const { context, all } = this
+    if (context.annex.dropsDirectives !== true) return new Map(all.map((one) => [one, 'active']))
+    const live = new Set([context.annex, ...others].flatMap(({ runs }) => runs?.live?.map(({ run }) => run) ?? []))
+    return judgeDirectives(all, { context, view: this.#view, ledger: this.#findLedger(), live })
+  }
+
+  /** An earlier release offers its directives until this peer lists them, and learns only from a directive that a run is overridden. */
+  #collectEarlierNeeds(earlier: readonly Annex[]): Set<string> {
+    const needed = collectListed(earlier)
+    if (earlier.length === 0) return needed
+    const ledger = this.#findLedger()
+    const mayBlock = (id: string): boolean => {
+      const run = ledger?.get(id)
+      if (run === undefined || ledger!.isSettled(run)) return false
+      return run.sequence === 0 || needed.has(abbreviateHash({ hash: id }))
+    }
+    for (const one of this.all)
+      if (runOrderOf(one.body)?.overrides.some(mayBlock) === true) needed.add(abbreviateHash(one))
+    return needed
   }
 
   /**
-   * Lapsed directives do not count, because a peer that has joined since lacks them. The keys of the other roles may be kept online,
-   * so together they get only half of the places.
+   * A later root may vouch for lapsed directives, and dropped ones may become active again, which can bring their number above the
+   * limit. The removals come first, because a first installation waits for them.
    */
-  protected makeRoom({ body }: Directive): Refusal | undefined {
-    const counted = this.listNeeded()
-    const ofOthers = counted.filter((one) => one.body.role !== 'operator')
-    const isShareUsed = body.role !== 'operator' && ofOthers.length >= MAX_DIRECTIVES / 2
-    if (counted.length < MAX_DIRECTIVES && !isShareUsed) return undefined
-    const held = isShareUsed
-      ? `${ofOthers.length} directives of roles other than "operator"`
-      : `${counted.length} directives`
-    return new Refusal('Oversize', `the fleet already has ${held}, which is the limit, and none is ever dropped`, {
-      fix: 'move the services that you still need to a new fleet'
-    })
+  protected listNeeded(): Directive[] {
+    const valid = this.inForce.filter(({ isLapsed }) => !isLapsed)
+    const removals = valid.filter(({ body }) => removedBy(body) !== undefined)
+    const others = valid.filter(({ body }) => removedBy(body) === undefined)
+    return [...removals, ...others].slice(0, 2 * MAX_DIRECTIVES)
+  }
+
+  protected override describe(passedOn: string[], offered: string[]): DocumentListing | undefined {
+    const stored = this.all.filter(({ isLapsed }) => !isLapsed).map(abbreviateHash)
+    const dropped = stored.filter((hash) => this.listedByOthers.has(hash) && !passedOn.includes(hash))
+    if (passedOn.length + dropped.length === 0) return undefined
+    const further = passedOn.slice(MAX_DIRECTIVES)
+    return {
+      held: passedOn.slice(0, MAX_DIRECTIVES),
+      offered,
+      ...(further.length > 0 && { further }),
+      ...(dropped.length > 0 && { dropped: dropped.slice(-MAX_DIRECTIVES) })
+    }
+  }
+
+  /** Lapsed directives do not count, because a peer that has joined since lacks them. What another peer has accepted spreads regardless of earlier releases. */
+  protected makeRoom({ body }: Directive, source: DocumentSource): Refusal | undefined {
+    const others = this.listOthers()
+    const earlier = source === 'operator' ? listEarlier(others).map(({ name, peer }) => name ?? peer) : []
+    const passedOn = this.listNeeded().map((one) => one.body)
+    const overridden = runOrderOf(body)?.overrides ?? []
+    const staying = [...this.#judge(others)]
+      .filter(([one, need]) => need === 'active' && !one.isLapsed)
+      .filter(([one]) => !overridden.includes(runIdOf(one)))
+      .map(([one]) => one.body)
+    return refuseIfEarlierAreFull(earlier, passedOn, body) ?? refuseIfFull(staying, body)
   }
 }

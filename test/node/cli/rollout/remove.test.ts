@@ -183,9 +183,9 @@ describe('upstart remove', function () {
     assert.deepEqual([code, shown], [2, ['']])
   })
 
-  it('refuses at the limit of directives', async () => {
+  it('asks for an update at the limit of a peer that drops no directives', async () => {
     for (let sequence = 1; sequence <= MAX_DIRECTIVES; sequence++) core.inject('directive', signLater(sequence))
-    assert.match(await upstart('remove IntSet', 1), /Oversize.*64 directives/)
+    assert.match(await upstart('remove IntSet', 1), /Oversize.*64 directives.*upstart host update/s)
     assert.deepEqual([core.peer.directives.length, core.peer.objects.size], [MAX_DIRECTIVES, 1])
   })
 

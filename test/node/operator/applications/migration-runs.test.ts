@@ -10,7 +10,6 @@ import { isFaulty, leaveVersion } from '../../../../node/operator/remedies/versi
 import { forecast } from '../../../../node/operator/rollout/forecast.ts'
 import type { Status } from '../../../../node/operator/status/status.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
-import { MAX_DIRECTIVES } from '../../../../src/statements/statement.ts'
 import { FakeFleet, MEMBERS } from '../../cli/fake-fleet.ts'
 
 const [ASKED, NAMED] = MEMBERS as [string, string]
@@ -161,13 +160,11 @@ describe('migrate-again', () => {
     assert.partialDeepStrictEqual(await orderStop('2', async () => status, MAKING), { run: idOf(9) })
   })
 
-  it('L44: keeps half of the directives of a fleet for unknown runs', async () => {
-    const withUsed = (state: RunStatus['state'], length: number) =>
-      ({ ...statusWith({ state }), directives: Array.from({ length }, () => ({ isLapsed: false })) }) as Status
-    const half = MAX_DIRECTIVES / 2
-    assert.ok('what' in (await order(withUsed('failed', half - 1), 2)))
-    assert.match(JSON.stringify(await order(withUsed('failed', half), 2)), /keeps the others for runs whose outcome/)
-    assert.ok('what' in (await order(withUsed('unknown', half), 2)))
+  it('L44: after a success, names a task for a restored database, or a release if hosts lack the code', async () => {
+    const status = statusWith({ state: 'succeeded' })
+    assert.match(JSON.stringify(await order(status, 2)), /restored the database.*upstart deploy/)
+    for (const { objects } of status.peers) objects['IntSet']!.version = 2
+    assert.match(JSON.stringify(await order(status, 2)), /restored the database.*upstart run IntSet -- COMMAND/)
   })
 
   it('L44: repeats the run of the release that a rollback restores', async () => {

@@ -1,0 +1,40 @@
+/** Decides whether a fleet has room for further directives (SPEC T18). Peers and commands apply the same limits. */
+import { Refusal } from '../errors.ts'
+import { formatSome } from '../format.ts'
+import { option, step, upstart } from '../remedy.ts'
+import { type DirectiveBody, MAX_DIRECTIVES } from './statement.ts'
+
+type Counted = Pick<DirectiveBody, 'what' | 'role'>
+
+/** The keys of the roles other than `operator` may be kept online, so together they get only half of the places. */
+function describeShortage(held: readonly Counted[], added: Counted, count: number): string | undefined {
+  if (held.length + count > MAX_DIRECTIVES) return `${held.length} directives`
+  const ofOthers = held.filter(({ role }) => role !== 'operator').length
+  if (added.role === 'operator' || ofOthers + count <= MAX_DIRECTIVES / 2) return undefined
+  return `${ofOthers} directives of roles other than "operator"`
+}
+
+/** Removals stay for good, so they have a room of their own. @param active the directives that have neither lapsed nor been dropped */
+export function refuseIfFull(active: readonly Counted[], added: Counted, count = 1): Refusal | undefined {
+  const sharing = active.filter(({ what }) => (what === 'remove') === (added.what === 'remove'))
+  const shortage = describeShortage(sharing, added, count)
+  if (shortage === undefined) return undefined
+  return new Refusal('Oversize', `the fleet has no room for this command, because ${shortage} are still in force`, {
+    fix: 'start or remove the offline hosts, and deploy a release of each service that the directives concern'
+  })
+}
+
+/** Releases 0.5.0 and 0.6.0 drop nothing, and would ignore a directive beyond their limit. @param names the peers that run them */
+export function refuseIfEarlierAreFull(
+  names: readonly string[],
+  held: readonly Counted[],
+  added: Counted,
+  count = 1
+): Refusal | undefined {
+  const shortage = names.length === 0 ? undefined : describeShortage(held, added, count)
+  if (shortage === undefined) return undefined
+  const problem = `the earlier release of upstart-peer on ${formatSome(names)} has no room for this command, because it never drops any of its ${shortage}`
+  return new Refusal('Oversize', problem, {
+    fix: [option('repair', null, step('update upstart-peer there', upstart`host update`))]
+  })
+}
