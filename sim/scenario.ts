@@ -79,8 +79,10 @@ export interface ServerVersion {
 /** How the `migrateOnce` of a release behaves. */
 export interface MigrationPlan {
   durationMs: number
-  /** What the first run does, unless it is interrupted. Any further run succeeds. */
+  /** What the first run does, unless it is interrupted. */
   ending: 'succeeds' | 'fails' | 'hangs'
+  /** How the first runs end that the operator orders. Any further run succeeds. @default none */
+  retries?: readonly ('failed' | 'interrupted')[]
   /** The peer that the operator chooses, if it is reachable. @default the host of the previous run */
   node?: number
   /** The peer that the signer of a competing release chooses. Each of the two releases is then sent to its own host. */

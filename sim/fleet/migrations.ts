@@ -19,12 +19,13 @@ import type { MigrationPlan } from '../scenario.ts'
 import type { Fleet } from './fleet.ts'
 
 /** What a peer needs to take part. The machine gives `startId` its value. */
-export const MIGRATING_PEER = { annex: { startId: '0', obeys: Object.keys(DIRECTIVE_KINDS) } }
+export const MIGRATING_PEER = { annex: { startId: '0', dropsDirectives: true, obeys: Object.keys(DIRECTIVE_KINDS) } }
 
 /** The operator looks at the status this often, and stops a run that has lasted for `PATIENCE_MS`. */
 const LOOK_MS = 20_000
 const PATIENCE_MS = 120_000
 const STOP_MS = 500
+const OUTCOMES = { succeeds: 'succeeded', fails: 'failed', hangs: undefined } as const
 
 interface Command {
   readonly machine: Machine
@@ -34,15 +35,24 @@ interface Command {
 
 export class Migrations {
   /** How often each thing has happened, so that a test can tell what a scenario has exercised. */
-  readonly counts = { begun: 0, succeeded: 0, failed: 0, stopped: 0, ordered: 0, overridden: 0 }
+  readonly counts = {
+    begun: 0,
+    succeeded: 0,
+    failed: 0,
+    stopped: 0,
+    ordered: 0,
+    overridden: 0,
+    interrupted: 0,
+    offeredAgain: 0
+  }
   /** Whether the operator looks after the runs. A test turns this off to see what the peers do by themselves. */
   isAttended = true
   readonly #fleet: Fleet
   readonly #checker: MigrationChecker
   readonly #random: Generator
-  readonly #releases = new Map<string, { entry: Entry; plan: MigrationPlan }>()
+  readonly #releases = new Map<string, { entry: Entry; plan: MigrationPlan; retries: RunOutcome[] }>()
   readonly #commands = new Map<string, Command>()
-  /** The directives that the operator has signed, by their hashes. A signed directive is sent again until a peer has it. */
+  /** The directives that the operator has signed, by their hashes. A signed directive is sent again until a peer has it, or has dropped it. */
   readonly #directives = new Map<string, { bytes: Uint8Array; root: number }>()
   readonly #stopped = new Map<string, string>()
   #previous: Machine | undefined
@@ -82,26 +92,25 @@ export class Migrations {
   }
 
   onRelease(entry: Entry, plan: MigrationPlan): void {
-    this.#releases.set(entry.hash, { entry, plan })
+    this.#releases.set(entry.hash, { entry, plan, retries: [...(plan.retries ?? [])] })
   }
 
   perform(machine: Machine, { step, run, entry: hash }: Extract<Effect, { type: 'migrate-once' }>): void {
     if (step === 'stop') return this.#after(STOP_MS, () => this.#exit(run, 'stopped'))
-    const { entry, plan } = this.#releases.get(hash)!
+    const { entry, plan, retries } = this.#releases.get(hash)!
     this.#checker.onBegin(machine, run, entry)
     this.counts.begun += 1
     this.#commands.set(run, { machine, process: machine.process, beganMs: this.#fleet.kernel.now })
-    const ending = run === runIdOf(entry) ? plan.ending : 'succeeds'
-    if (ending === 'hangs') return
-    this.#after(plan.durationMs, () => this.#exit(run, ending === 'fails' ? 'failed' : 'succeeded'))
+    const outcome = run === runIdOf(entry) ? OUTCOMES[plan.ending] : (retries.shift() ?? 'succeeded')
+    if (outcome !== undefined) this.#after(plan.durationMs, () => this.#exit(run, outcome))
   }
 
   /** A command dies with the process of its peer. */
-  #exit(run: string, outcome: Exclude<RunOutcome, 'interrupted'>): void {
+  #exit(run: string, outcome: RunOutcome): void {
     const command = this.#commands.get(run)
     this.#commands.delete(run)
     if (command === undefined || !command.machine.up || command.machine.process !== command.process) return
-    this.#checker.onExit(run, outcome === 'succeeded')
+    if (outcome !== 'interrupted') this.#checker.onExit(run, outcome === 'succeeded')
     this.counts[outcome] += 1
     command.machine.step({ type: 'migrated', run, outcome, reason: '' })
   }
@@ -114,6 +123,7 @@ export class Migrations {
     this.#after(LOOK_MS, () => this.#look())
     const up = this.#fleet.machines.filter((one) => one.up)
     if (up.length === 0 || !this.isAttended) return
+    this.#offerAgain(up)
     const machine = this.#random.pick(up)
     const ledger = machine.peer!.runs
     if (ledger === undefined || !this.#resend(machine)) return
@@ -131,11 +141,27 @@ export class Migrations {
 
   /** Returns whether the peer has all directives that are still valid, so that its status reflects them. */
   #resend(machine: Machine): boolean {
-    const lacking = [...this.#directives].filter(
-      ([hash, { root }]) => root === this.#fleet.world.roots.length && !machine.durable.has(`directive/${hash}`)
-    )
+    const lacking = [...this.#directives]
+      .filter(
+        ([hash, { root }]) => root === this.#fleet.world.roots.length && !machine.durable.has(`directive/${hash}`)
+      )
+      .filter(([hash]) => !this.#isDropped(hash))
     for (const [, { bytes }] of lacking) machine.step({ type: 'inject', request: -1, topic: 'directive', bytes })
     return lacking.length === 0
+  }
+
+  #isDropped(hash: string): boolean {
+    const holders = this.#fleet.machines.filter(({ up, durable }) => up && durable.has(`directive/${hash}`))
+    return holders.some(({ peer }) => peer!.directivesInForce?.every((one) => one.hash !== hash))
+  }
+
+  /** Sends a dropped directive to any peer, as somebody might who finds its file (T20). */
+  #offerAgain(up: readonly Machine[]): void {
+    const dropped = [...this.#directives].filter(([hash]) => this.#isDropped(hash))
+    if (dropped.length === 0 || !this.#random.chance(0.3)) return
+    const [, { bytes }] = this.#random.pick(dropped)
+    this.#random.pick(up).step({ type: 'inject', request: -1, topic: 'directive', bytes })
+    this.counts.offeredAgain += 1
   }
 
   #stopIfHanging(machine: Machine, { id }: Run): void {

@@ -20,6 +20,7 @@ export interface SimulatedPeer {
   judge?(topic: Topic, bytes: Uint8Array): 'accept' | 'ignore' | 'reject'
   readonly view: { readonly size: number; all?(): Iterable<{ readonly record: PeerRecord }>; fill?: View['fill'] }
   readonly runs?: RunLedger | undefined
+  readonly directivesInForce?: readonly { readonly hash: string }[]
   annexOf?(peer: string): AnnexFields
   readonly leaving?: string | undefined
   readonly log?: { readonly head: { readonly version: number } }

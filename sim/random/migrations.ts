@@ -11,6 +11,8 @@ export function withMigrations(scenario: Scenario): Scenario {
   const hasReleases = actions.some((one) => one.what === 'upgrade' && one.isRelease === true)
   if (seed < FIRST_SEED_WITH_MIGRATIONS || !random.chance(hasReleases ? 0.6 : 0.1)) return scenario
   const untilMs = faults.find(({ what }) => what === 'stop')!.atMs
+  // A generator of its own keeps the rest of each scenario as it is.
+  const retrying = new Generator(seed, 172)
   const aimed: Fault[] = []
   let node = random.below(peers)
   const toMigrating = (action: Action): Action => {
@@ -25,7 +27,8 @@ export function withMigrations(scenario: Scenario): Scenario {
       'hangs'
     ])
     aimed.push(...drawMishap(random, node, peers, action.atMs).filter(({ atMs }) => atMs < untilMs))
-    const plan: MigrationPlan = { durationMs: random.pick([50, 3000, 30_000]), ending, node }
+    const retries = Array.from({ length: retrying.below(4) }, () => retrying.pick(['failed', 'interrupted'] as const))
+    const plan: MigrationPlan = { durationMs: random.pick([50, 3000, 30_000]), ending, retries, node }
     if (action.rival !== true) return { ...action, migrateOnce: plan }
     // The two releases can both begin only if their hosts do not hear of each other.
     const cutMs = action.atMs - 1

@@ -237,6 +237,12 @@ describe('migrateOnce on simulated hosts', function () {
       assert.deepEqual([shop.attend().begun, shop.versions], [3, [2, 2, 2]])
     })
 
+  it('T20: the dropped orders that the operator sends again begin no run', () => {
+    const shop = new Shop(release(RELEASED, { ending: 'fails', retries: ['interrupted', 'failed', 'interrupted'] }))
+    assert.deepEqual([shop.attend().attend().begun, shop.versions], [6, [2, 2, 2]])
+    assert.ok(shop.simulator.migrations!.counts.offeredAgain > 0)
+  })
+
   it('L43: a crash during the run leaves it unknown, which also holds the next release back', () => {
     const shop = new Shop(release(RELEASED), release(RELEASED + MINUTE_MS, { node: 1 })).at(RELEASED + 5000)
     shop.hosts[0].crash()
