@@ -331,6 +331,8 @@ export interface Scenario {
   strict: boolean
   /** Whether the fleet is private. If so, every peer needs a ticket and starts with one. @default false */
   private?: boolean
+  /** Whether the peers store the hosts that they have known, as daemons do. It costs much memory in a large fleet. @default false */
+  remembersHosts?: boolean
   /** The fraction of durable steps at which a machine loses power, until faults stop. @default none */
   powerCuts?: number
   /** The number of a peer's most recent events that are shown with a violation. */

@@ -4,7 +4,7 @@ import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { Refusal } from '../../src/errors.ts'
-import { isReplaceable, keptBytes } from '../../src/overlay/protocol/snapshot.ts'
+import { HOST_KEYS, isReplaceable, keptBytes } from '../../src/overlay/protocol/snapshot.ts'
 import { openTrust, type Trust } from '../../src/trust/trust.ts'
 import { DESCRIPTION_FILE } from '../../src/upgrade/application/application-description.ts'
 import { type Bundles, openBundles } from '../bundles/bundles.ts'
@@ -166,6 +166,14 @@ async function openPeerStore(options: PeerOptions, opened: CloseStack): Promise<
     const { describeUnignored } = await import('../keys/work-tree.ts')
     const unignored = await describeUnignored(join(data, 'peer.key'), data)
     if (unignored !== undefined) log.warn(unignored)
+  }
+  const damagedHosts = [...store.damaged].filter((name) => name.startsWith(HOST_KEYS))
+  if (damagedHosts.length > 0) {
+    log.warn(
+      { damaged: damagedHosts },
+      'stored records of other hosts are damaged; those hosts are listed again when they are online'
+    )
+    store.commit({ put: [], delete: damagedHosts })
   }
   if (store.damaged.size > 0) {
     const bootstrap = contactsOf(options.bootstrap)

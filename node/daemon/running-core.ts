@@ -79,6 +79,7 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
     addresses: network.addresses(),
     ...entitlement,
     adopt,
+    remembersHosts: true,
     // A rehearsal starts processes of its own, which a host that was passed in may not expect.
     rehearses: options.host === undefined,
     ...(sandbox.bwrap === null ? {} : { allowed: options.allow }),

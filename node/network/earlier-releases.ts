@@ -9,7 +9,7 @@ import { Inquiry } from '../../src/overlay/membership/duplicate-proof.ts'
 import type { Attestation, AttestationForm } from '../../src/overlay/protocol/attestation.ts'
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 
-const OWN_VERSION = '1.2.0'
+const OWN_VERSION = '1.3.0'
 export type OverlayVersion = typeof OWN_VERSION | (typeof EARLIER_RELEASES)[number]['overlay']
 /** The versions of the overlay protocol that this release speaks, newest first. */
 export const OVERLAY_VERSIONS: readonly OverlayVersion[] = [
@@ -28,6 +28,8 @@ const converted = new WeakMap<Message, Message>()
  */
 export function inVersion(message: Message, version: OverlayVersion): Message | undefined {
   if (version === OWN_VERSION) return message
+  if (message.kind === 'halt') return undefined
+  if (version === '1.2.0') return message
   if (message.kind === 'seek' || message.kind === 'queued' || message.kind === 'withdraw') return undefined
   if (!('annexes' in message)) return message
   const { annexes, ...others } = message

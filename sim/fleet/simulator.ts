@@ -438,6 +438,7 @@ export class Simulator implements Fleet {
         seed: this.#random.bits(),
         limits,
         ...(this.migrations && MIGRATING_PEER),
+        ...(scenario.remembersHosts === true && { remembersHosts: true }),
         ...(scenario.private === true ? { ticket: this.world.admit(peer) } : {})
       }
       this.machines.push(new Machine(context, init, index, group))

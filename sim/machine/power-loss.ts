@@ -28,6 +28,7 @@ const KINDS = [
   'root',
   'entry',
   'statement',
+  'halt',
   'left',
   'peer',
   'locks',

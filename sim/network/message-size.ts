@@ -27,6 +27,8 @@ export function messageBytes(message: Message, bundles: Pick<BundleSizes, 'piece
     }
     case 'delta':
       return FRAME_BYTES + lengthOf(message.entries) + lengthOf(message.statements) + lengthOf(message.records)
+    case 'halt':
+      return FRAME_BYTES + message.record.byteLength + (message.annex?.byteLength ?? 0)
     case 'census': {
       const sketches = [...message.lines, ...message.before].map((one) =>
         Object.values(one).reduce<number>((sum, part) => sum + (part instanceof Uint8Array ? part.byteLength : 0), 0)

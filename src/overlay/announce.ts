@@ -4,6 +4,7 @@ import { countsOf } from './gossip/census-line.ts'
 import type { RecordContent } from './gossip/self-record.ts'
 import type { ObjectRecord } from './protocol/record.ts'
 import { paceStageOf } from './protocol/version-status.ts'
+import { withLastFailures } from './rollout/applications/release-faults.ts'
 import type { HostedObject } from './rollout/objects/hosted-object.ts'
 import { withWaits } from './rollout/objects/object-record.ts'
 
@@ -46,6 +47,7 @@ function buildContent(peer: Components): RecordContent {
   const { context, host } = peer
   // Only a daemon publishes its waits, because an annex for each of a million simulated peers would cost too much memory.
   if (context.annex.publishesWaits === true) context.annex = withWaits(context.annex, peer.objects.all)
+  context.annex = withLastFailures(context)
   const { log, addresses, annex, hosted } = context
   const objects: Record<string, ObjectRecord> = {}
   for (const object of hosted) objects[object.state.object] = object.record()

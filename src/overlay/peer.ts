@@ -33,11 +33,11 @@ import type { Admission } from './protocol/admission.ts'
 import { type AnnexFields, changedFields, type DriverFields, NO_FIELDS } from './protocol/annex.ts'
 import type { Authority, Effect, Event, EventOf, Topic } from './protocol/events.ts'
 import type { ObjectState } from './protocol/lifecycle.ts'
-import type { Message } from './protocol/messages.ts'
+import type { Message, MessageOf } from './protocol/messages.ts'
 import type { PeerContext } from './protocol/peer-context.ts'
 import type { PeerInit, PeerLimits } from './protocol/peer-defaults.ts'
 import { hasLeft, isWrittenOff, type ObjectRecord, type PeerRecord } from './protocol/record.ts'
-import { entriesUnder, hostedStates, keptBytes, keptObjects } from './protocol/snapshot.ts'
+import { entriesUnder, HALT_KEYS, hostedStates, keptBytes, keptObjects } from './protocol/snapshot.ts'
 import type { LocalTurnState, OrderMark } from './protocol/turn.ts'
 import { type ComponentName, Reconciler } from './reconcile.ts'
 import type { RunLedger } from './rollout/applications/run-ledger.ts'
@@ -220,6 +220,25 @@ export class Peer {
     this.#gossip.ownRecord.seal()
     return this.view.all().map(({ record }) => record)
   }
+  /** Like `records`, but with the hosts that this peer only remembers (O31). The result is for operators, and is no sign of life. */
+  knownRecords(): PeerRecord[] {
+    const { halts } = this.#host
+    const records = [...this.records(), ...(this.#gossip.hosts?.listRemembered() ?? [])]
+    if (halts === undefined) return records
+    return records.map((one) => (this.neighbours.isConnected(one.peer) ? one : halts.withoutClearedFailures(one)))
+  }
+  /** Whether this peer knows a host only from earlier, so that its view has no record of it. */
+  isRemembered(peer: string): boolean {
+    return this.view.get(peer) === undefined && this.#gossip.hosts?.get(peer) !== undefined
+  }
+  /** Like `annexOf`, but also for a remembered host. */
+  lastAnnexOf(peer: string): AnnexFields {
+    return this.isRemembered(peer) ? (this.#gossip.hosts!.get(peer)!.annex?.annex ?? NO_FIELDS) : this.annexOf(peer)
+  }
+  /** Returns the time of a known peer's last sign of life, in Unix milliseconds. */
+  lastSeenAt(peer: string): number {
+    return this.#gossip.hosts?.lastSeenAt(peer) ?? this.view.lastSeenTime(peer)
+  }
   /** A clause that describes what is wrong with this peer's clock, or undefined if no problem is known. */
   get clockProblem(): string | undefined {
     return this.#gossip.clock.problem(this.now, 2)
@@ -233,8 +252,7 @@ export class Peer {
   }
   /** Returns why a guard has halted the rollout of a version, or undefined if no guard has. */
   haltOf({ entry, upgrade }: LineageVersion, object: string): (Halt & { waiting: number }) | undefined {
-    this.#gossip.ownRecord.seal()
-    return this.#host.guards.halt(entry, object, decodeVersion(upgrade))
+    return this.#host.guards.halt(entry, object, decodeVersion(upgrade), this.knownRecords())
   }
   /** The addresses of other live processes with this peer's identity, or undefined if none is known. */
   get duplicates(): readonly string[] | undefined {
@@ -578,7 +596,9 @@ export class Peer {
       case 'census':
         return this.#gossip.antiEntropy.scheduleWithin(this.census.onMessage(from, message, this.now), this.now)
       case 'digest':
-        return this.#gossip.antiEntropy.onDigest(from, message, this.now)
+        return this.#onDigest(from, message)
+      case 'halt':
+        return this.#onHalt(from, message)
       case 'request':
         return this.#gossip.antiEntropy.onRequest(from, message, this.now)
       case 'delta':
@@ -628,6 +648,25 @@ export class Peer {
       for (const signed of this.view.forGroup()) this.#gossip.antiEntropy.push([peer], signed)
     this.#gossip.antiEntropy.greet(peer)
     this.pieces.announceTo(peer)
+  }
+
+  #onDigest(from: string, digest: MessageOf<'digest'>): void {
+    const { halts } = this.#host
+    if (halts !== undefined && digest.tips.every(({ version }) => version < this.log.head.version)) halts.warn(from)
+    this.#gossip.antiEntropy.onDigest(from, digest, this.now)
+  }
+
+  #onHalt(from: string, message: MessageOf<'halt'>): void {
+    const learned = this.#gossip.ingest.receiveSighting(message)
+    if (this.#isAcceptable(from, learned) && learned.sighting !== undefined)
+      this.#host.openHalts().onOffered(from, learned.sighting, message.ageMs)
+  }
+
+  /** Called when the view has stored a record or an annex. */
+  #onHeard(peer: string): void {
+    if (peer === this.id) return
+    this.#gossip.hosts?.onHeard(peer)
+    this.#host.readFaultsOf(peer)
   }
 
   #onDelta(from: string, delta: Extract<Message, { kind: 'delta' }>): void {
@@ -681,10 +720,12 @@ export class Peer {
   /** Returns false if the annex is forged. */
   #onAnnexBytes(from: string, bytes: Uint8Array): boolean {
     const learned = this.#gossip.ingest.receiveAnnex(bytes)
-    const { awaitedFrom: peer } = learned
-    if (peer !== undefined && (this.#context.fleet.awaitsEveryChange || this.view.judged.isAwaited(peer)))
+    const { peer, isAwaited } = learned
+    if (peer === undefined) return this.#isAcceptable(from, learned)
+    this.#onHeard(peer)
+    if (isAwaited && (this.#context.fleet.awaitsEveryChange || this.view.judged.isAwaited(peer)))
       this.#gossip.antiEntropy.wake(this.now, [peer])
-    return this.#isAcceptable(from, learned)
+    return true
   }
 
   /** Handles a current record that a peer has sent about itself. Such a record counts as a report of that peer's grants (P12). */
@@ -697,6 +738,7 @@ export class Peer {
   }
 
   #onRecord(record: PeerRecord): void {
+    this.#onHeard(record.peer)
     if (hasLeft(record)) this.membership.onLeft(record.peer)
     if (isAlarming(this.log.schema, record)) this.#gossip.antiEntropy.wake(this.now, [record.peer])
     else if (record.group !== null && record.group === this.#context.init.group) this.#gossip.antiEntropy.wake(this.now)
@@ -758,6 +800,9 @@ export class Peer {
       this.#components.objects.add(state)
       this.#states.delete(state.object)
     }
+    // A record may arrive before the release that it reports on.
+    this.#host.halts?.onLogChange()
+    for (const { record } of this.view.all()) this.#host.readFaultsOf(record.peer)
     this.#components.retention.register()
     this.#gossip.antiEntropy.wakeAfterBroadcast(this.now)
   }
@@ -769,6 +814,7 @@ export class Peer {
     this.#gossip.ingest.restore(keptBytes(snapshot, 'entry/'), entriesUnder(snapshot, 'statement/'))
     this.#host.acceptances?.restore(snapshot)
     this.#host.directives?.restore(snapshot)
+    if (entriesUnder(snapshot, HALT_KEYS).length > 0) this.#host.openHalts().restore(snapshot)
     // Discard the resulting writes, because the restored data is already durable.
     this.#context.outbox.drain()
   }

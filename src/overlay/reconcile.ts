@@ -27,6 +27,7 @@ const readsOthers = ({ context, host }: Components): boolean =>
   context.group !== null || host.observesPeers || host.runs?.ledger.isEmpty === false
 const takesAcceptances = ({ host }: Components): boolean => host.acceptances !== undefined
 const takesDirectives = ({ host }: Components): boolean => host.directives !== undefined
+const hasHaltReports = ({ host }: Components): boolean => host.halts !== undefined
 
 /**
  * The components, and the changes that wake each of them. `protocol/changes.ts` describes the changes. A component mostly
@@ -54,6 +55,16 @@ const BY_NAME = {
       objectStates: ({ host }) => host.directives?.awaitsProgress === true
     },
     tick: ({ host }, now) => host.directives?.tick(now)
+  },
+  halts: {
+    wokenBy: ['signed', 'root'],
+    wokenIf: { view: hasHaltReports, contacts: hasHaltReports, objectStates: hasHaltReports },
+    tick: ({ host }) => void host.halts?.tick()
+  },
+  knownHosts: {
+    wokenBy: [],
+    wokenIf: { view: ({ gossip }) => gossip.hosts !== undefined },
+    tick: ({ gossip }, now) => gossip.hosts?.tick(now)
   },
   leavers: {
     wokenBy: ['signed'],

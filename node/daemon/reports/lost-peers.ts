@@ -26,7 +26,7 @@ import { shortened } from '../../../src/waiting-times.ts'
 const REFUTATION_MS = 20_000
 
 export interface LostPeersInit {
-  core: Pick<Peer, 'id' | 'neighbours' | 'view' | 'annexOf' | 'isGone' | 'log'>
+  core: Pick<Peer, 'id' | 'neighbours' | 'view' | 'annexOf' | 'isGone' | 'isRemembered' | 'log'>
   /** The claims that this peer made before its restart. */
   stored: readonly LostPeer[]
   /** Returns the current time in milliseconds. */
@@ -90,7 +90,7 @@ export class LostPeers {
   /** Returns true if this peer's dials to the other peer fail, or if a claim that the other peer is lost was not refuted in time. */
   isUnreachable(peer: string): boolean {
     const { core, now } = this.#init
-    if (core.neighbours.isUnreachable(peer)) return true
+    if (core.isRemembered(peer) || core.neighbours.isUnreachable(peer)) return true
     const since = Math.min(this.#claimedSince.get(peer) ?? Infinity, this.#behindSince.get(peer) ?? Infinity)
     return now() - since >= shortened(REFUTATION_MS) && !core.neighbours.isConnected(peer)
   }

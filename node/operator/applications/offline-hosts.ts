@@ -21,7 +21,7 @@ export function listOfflineHosts(status: Status, { version, classes }: LoggedUpg
   const { following = [], upgraded = [] } = Object.groupBy(missed, ({ objects }) =>
     (objects[object]?.version ?? 0) < version ? 'following' : 'upgraded'
   )
-  // Records are not stored, so after a night in which all peers were off, only a roster names the hosts that are still off.
+  // Only a roster names a host that has been off ever since the queried peer joined.
   const unseen = status.tally.by === 'records' ? listUnseenMembers(status) : []
   return { following: [...following.map(({ peer }) => peer), ...unseen], upgraded: upgraded.map(({ peer }) => peer) }
 }

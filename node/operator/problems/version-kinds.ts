@@ -11,7 +11,7 @@ import { isOldCodeCrashing } from '../applications/migration-runs.ts'
 import { readTimeoutSetting } from '../earlier-releases.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../health/fleet-health.ts'
 import { suspectPatch } from '../remedies/patch-remedies.ts'
-import { hostOf, placeOn, searchHost, seeOutput } from '../remedies/peer-remedies.ts'
+import { hostOf, placeOn, removePeer, searchHost, seeOutput } from '../remedies/peer-remedies.ts'
 import { IF_FAULTY, remedyForKill } from '../remedies/remedies.ts'
 import {
   leaveVersion,
@@ -122,6 +122,19 @@ function listCrashingFirst(status: Known): ReturnType<typeof listVersions> {
 const haltOf = ({ halts = [] }: Known, { object, version }: OfVersion): HaltStatus | undefined =>
   halts.find((one) => one.object === object && one.version === version)
 
+const listAbsent = (status: Known, peers: readonly string[]): string[] =>
+  peers.filter((id) => status.peers.some(({ peer, missed }) => peer === id && missed))
+
+/** Whether another problem reports the cause of a halt. The crashes of a host that is off show in no other problem. */
+function isExplained(status: Known, halt: HaltStatus, cases: number, failed: number): boolean {
+  if (isAboutCalls(halt)) return halt.blamesVersion && cases > 0
+  if (halt.cause === 'rolled-back') return failed > 0 || status.tally.by !== 'records'
+  const isLost = (one: PeerStatus): boolean => one.missed && !isAwayAsPlanned(one, status.at)
+  const isOfApplication = mayBeApplication(status.log, halt.version)
+  if (cases > 0 || !isOfApplication) return true
+  return !status.peers.some((one) => halt.peers.includes(one.peer) && isLost(one))
+}
+
 const SYMPTOMS: Readonly<Record<Symptom, string>> = {
   down: 'it is not serving',
   crashing: 'it keeps crashing',
@@ -190,14 +203,26 @@ export const VERSION_KINDS = {
     title: 'a guard has halted the roll-out',
     concern: 'halt',
     find: ({ status }) =>
-      listVersions(status).flatMap(({ object, className, version, cases }) => {
+      listVersions(status).flatMap(({ object, className, version, cases, failed }) => {
         const halt = haltOf(status, { object, version })
-        if (halt === undefined || !isAboutCalls(halt) || (halt.blamesVersion && cases.length > 0)) return []
+        if (halt === undefined || isExplained(status, halt, cases.length, failed)) return []
         const { peers, text: detail } = halt
         return [{ subject: { object, version }, severity: 'bad', facts: { className }, peers, detail }]
       }),
     text: ({ subject, facts }) => `the roll-out of ${facts.className} ${subject.version} is halted`,
-    remedy: (problem, { status, peers }) => chooseRemedy(status, versionIn(problem), peers),
+    remedy: (problem, { status, peers }) => {
+      const [absent] = listAbsent(status, peers)
+      if (absent === undefined) return chooseRemedy(status, versionIn(problem), peers)
+      return [
+        ...leaveVersion(status, versionIn(problem).version, IF_FAULTY),
+        option(
+          'repair',
+          'if the fault has passed',
+          step('start the host that reported it', null, hostOf(status, absent))
+        ),
+        removePeer(status, absent, 'if that host was at fault and does not come back')
+      ]
+    },
     affectsClients: () => true,
     example: {
       subject: { object: 'Cart', version: 2 },

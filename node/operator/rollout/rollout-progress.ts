@@ -79,7 +79,7 @@ export class RolloutProgress {
   }
 
   of(peer: Peer): Tally {
-    const records = peer.records().filter((record) => !peer.isGone(record))
+    const records = peer.knownRecords().filter((record) => !peer.isGone(record))
     const names = [...peer.log.schema.lineages.keys()].filter((object) => !peer.removed.has(object))
     const objects = names.map((object) => this.#object(peer, object, records))
     const newest = peer.log.chain.at(-1)

@@ -193,7 +193,7 @@ function plainStatus(init: StatusInit): Status {
     leaving: peer.leaving ?? null,
     neighbours: [...peer.neighbours.all()],
     joined: init.joined,
-    peers: peer.records().map((record) => peerStatus(init, record, records)),
+    peers: peer.knownRecords().map((record) => peerStatus(init, record, records)),
     relayed: init.relaying?.relayed ?? null,
     sent: { ...init.sent },
     bundles: init.bundles,
@@ -367,7 +367,7 @@ function peerStatus(
   const { group, labels, addresses, head, objects } = record
   const self = record.peer === peer.id
   const isConnected = self || peer.neighbours.isConnected(record.peer)
-  const annex = peer.annexOf(record.peer)
+  const annex = peer.lastAnnexOf(record.peer)
   const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = annex
   const { takesTurns, repairsInTurn, takesAcceptances, turn, restarts, voting, architecture } = annex
   const { ports, previousStates, appliesMinReady, backupAt, rebootNeed, recentTurns, boot } = annex
@@ -386,6 +386,7 @@ function peerStatus(
     gone: peer.isGone(record),
     missed:
       !self && !peer.isGone(record) && (isUnreachable?.(record.peer) ?? peer.neighbours.isUnreachable(record.peer)),
+    ...(peer.isRemembered(record.peer) && { remembered: true }),
     group,
     ticket: ticketNumberOf(peer, record),
     labels,

@@ -104,6 +104,8 @@ export interface PeerStatus {
   connected: boolean
   /** Whether the peer is unreachable, because the reporting peer cannot connect to it or its neighbours have lost contact with it. */
   missed: boolean
+  /** The reporting peer has only a stored record of this peer, and has not heard of it since its own start, or for days. */
+  remembered?: true
   /** The relay through which the peer is connected, or null if it is connected directly or not at all. */
   via?: string | null
   /** Whether the peer has left the fleet. */

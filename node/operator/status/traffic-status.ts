@@ -84,7 +84,7 @@ export interface TrafficStatus {
 function reportOf(peer: Peer, record: PeerRecord, object: string): TrafficReport | undefined {
   const version = record.objects[object]?.version ?? 0
   const own = record.peer === peer.id ? peer.objects.get(object)?.traffic?.report(peer.now) : undefined
-  return own?.version === version ? own : trafficAt(peer.annexOf(record.peer), object, version)
+  return own?.version === version ? own : trafficAt(peer.lastAnnexOf(record.peer), object, version)
 }
 
 export function peerTraffic(peer: Peer, record: PeerRecord): Record<string, TrafficReport> {
@@ -93,13 +93,14 @@ export function peerTraffic(peer: Peer, record: PeerRecord): Record<string, Traf
 }
 
 export function trafficStatusOf(peer: Peer): TrafficStatus {
-  const present = peer.records().filter((record) => !peer.isGone(record))
+  const known = peer.knownRecords().filter((record) => !peer.isGone(record))
+  const present = known.filter((record) => !peer.isRemembered(record.peer))
   const { lineages, replaced } = peer.log.schema
   const status: TrafficStatus = { traffic: [], canaries: [], halts: [] }
   for (const [object, versions] of lineages) {
     if (peer.removed.has(object)) continue
     const running = Map.groupBy(present, ({ objects }) => objects[object]?.version ?? -1)
-    const oldest = Math.min(...[...running.keys()].filter((version) => version >= 0))
+    const oldest = Math.min(...known.flatMap(({ objects }) => objects[object]?.version ?? []))
     for (const one of versions.toReversed()) {
       const records = running.get(one.version) ?? []
       if (records.length > 0) status.traffic.push(versionTraffic(peer, object, one.version, records))

@@ -163,6 +163,7 @@ const MESSAGES: Message[] = [
   },
   { kind: 'delta', entries: [entry], statements, records: [sealed], agesMs: [10], annexes: [sealedAnnex], more: true },
   { kind: 'delta', roots: [fleet.rootBytes], entries: [], statements: [], records: [], more: false },
+  { kind: 'halt', record: sealed, annex: sealedAnnex, ageMs: 10 },
   { kind: 'have', bundle, pieces: new Uint8Array([1]) },
   { kind: 'want', bundle, index: 0 },
   { kind: 'piece', bundle, index: 0, bytes: new Uint8Array(100) },

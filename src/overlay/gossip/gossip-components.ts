@@ -4,6 +4,7 @@ import { AntiEntropy } from './anti-entropy.ts'
 import { Census } from './census.ts'
 import { ClockSkew } from './clock-skew.ts'
 import { Ingest } from './ingest.ts'
+import { KnownHosts } from './known-hosts.ts'
 import { NamedSets } from './named-sets.ts'
 import { NeighbourUpdates } from './neighbour-updates.ts'
 import { PeerHistory } from './peer-history.ts'
@@ -17,6 +18,7 @@ export class Gossip {
   readonly roots: Roots
   readonly census: Census
   readonly view: View
+  readonly hosts: KnownHosts | undefined
   readonly ownRecord: SelfRecord
   readonly antiEntropy: AntiEntropy
   readonly neighbourUpdates: NeighbourUpdates
@@ -29,6 +31,7 @@ export class Gossip {
     this.roots = new Roots(context, this.history)
     this.census = new Census(context)
     this.view = new View(context, this.census, new NamedSets(context, snapshot))
+    this.hosts = context.init.remembersHosts === true ? new KnownHosts(context, this.view, snapshot) : undefined
     this.ownRecord = new SelfRecord(context, this.view, snapshot.get('peer'))
     this.antiEntropy = new AntiEntropy(context, this)
     this.neighbourUpdates = new NeighbourUpdates(context, this)

@@ -17,6 +17,7 @@ import type { SignedRecord } from '../protocol/record.ts'
 import { entryKey, statementKey } from '../protocol/snapshot.ts'
 import type { PeerHistory } from './peer-history.ts'
 import type { Roots } from './roots.ts'
+import { type EncodedSighting, openSighting, type Sighting } from './sighting.ts'
 import type { View } from './view.ts'
 
 export type Ingested =
@@ -93,17 +94,24 @@ export class Ingest {
 
   /**
    * Stores an annex if its peer's record is stored (SPEC O29). If schedules are waiting for that peer's traffic figures, the
-   * result names the peer in `awaitedFrom` (S52).
+   * result has `isAwaited` (S52).
    */
-  receiveAnnex(bytes: Uint8Array): Ingested & { awaitedFrom?: string } {
+  receiveAnnex(bytes: Uint8Array): Ingested & { peer?: string; isAwaited?: boolean } {
     const signed = attempt(() => this.#context.authority.openAnnex(bytes))
     if (signed instanceof Refusal) return { what: 'forged', refusal: signed }
     const { peer, trafficRevision } = signed.annex
     const known = this.#view.annexes.get(peer)?.annex.trafficRevision
     if (!this.#view.putAnnex(signed)) return { what: 'known' }
-    return trafficRevision === undefined || trafficRevision === known
-      ? { what: 'new' }
-      : { what: 'new', awaitedFrom: peer }
+    return { what: 'new', peer, isAwaited: trafficRevision !== undefined && trafficRevision !== known }
+  }
+
+  /** Verifies a sighting that another peer has stored. It is no sign of life, so it does not enter the view (SPEC S58). */
+  receiveSighting(encoded: EncodedSighting): Ingested & { sighting?: Sighting } {
+    const { authority, admission, self } = this.#context
+    const sighting = attempt(() => openSighting(authority, encoded))
+    if (sighting instanceof Refusal) return { what: 'forged', refusal: sighting }
+    if (!admission.covers(sighting.signed)) return { what: 'stranger' }
+    return sighting.signed.record.peer === self ? { what: 'known' } : { what: 'new', sighting }
   }
 
   /**

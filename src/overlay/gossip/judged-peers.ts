@@ -13,7 +13,7 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { isLeaving, type PeerRecord } from '../protocol/record.ts'
 import { isReadyFor, statusIn } from '../protocol/version-status.ts'
 import type { NamedSets } from './named-sets.ts'
-import { countsFor, mayWriteOff, type PanelListener, PanelRanking } from './panel-ranking.ts'
+import { countsFor, mayWriteOff, type PanelListener, PanelRanking, type ReportedRecords } from './panel-ranking.ts'
 import { placeOf } from './places.ts'
 import { FurthestBehind, type Ranking, type Records } from './ranking.ts'
 import { findIndependent, listReachable } from './reachable-panel.ts'
@@ -190,7 +190,7 @@ export class JudgedPeers implements PanelListener {
   // ---- what schedules read
 
   /** Returns the view of other peers that an upgrade's schedule evaluates. Settling time only passes while there is a neighbour (S8). */
-  others(entry: Entry, object: string, now: number, reach: Reach): PeerSample {
+  others(entry: Entry, object: string, now: number, reach: Reach, reported?: ReportedRecords): PeerSample {
     const { self, authority, log } = this.#context
     const { isAlone } = reach
     const areIndependent = findIndependent(log, { entry, object }) !== undefined
@@ -212,7 +212,13 @@ export class JudgedPeers implements PanelListener {
       panel: (filter): Panel => {
         const panel = this.#panel({ entry, object }, filter)
         panel.settledSince = since(panel.settledSince)
-        const judged = this.#withoutOffline({ entry, object }, filter, panel.members, isOffline)
+        const judged = this.#withoutOffline(
+          { entry, object },
+          filter,
+          panel.withReported(reported),
+          isOffline,
+          reported
+        )
         const wasKnown = judged.length > 0 || this.named.has(entry, object, filterKey(filter))
         return { judged, settledMs: settledMs(panel.settledSince), wasKnown }
       },
@@ -235,10 +241,11 @@ export class JudgedPeers implements PanelListener {
     own: Judged,
     filter: Filter,
     members: readonly Candidate[],
-    isOffline: (member: Candidate) => boolean
+    isOffline: (member: Candidate) => boolean,
+    reported?: ReportedRecords
   ): readonly Candidate[] {
     if (findIndependent(this.#context.log, own) === undefined) return members
-    const recordOf = (peer: string) => this.#view.get(peer)!.objects[own.object]!
+    const recordOf = (peer: string) => (reported?.get(peer)?.record ?? this.#view.get(peer)!).objects[own.object]!
     return listReachable(members, filter, { version: own.entry.version, recordOf, isOffline })
   }
 

@@ -16,6 +16,9 @@ import type { Judged } from './watched-upgrades.ts'
 const NEXT_IN_LINE = 4
 const NO_PEERS: never[] = []
 
+/** The records that a schedule judges in place of those in the view, by peer. */
+export type ReportedRecords = ReadonlyMap<string, { readonly record: PeerRecord }>
+
 export interface PanelListener extends PinListener {
   readonly named: NamedSets
   /** Other peers need the record of this peer soon. */
@@ -89,6 +92,22 @@ export class PanelRanking extends Ranking {
     const { ranked, limit } = this
     if (this.#subject === undefined) return NO_PEERS
     return this.#filter.by === 'label' || ranked.length <= limit ? ranked : ranked.slice(0, limit)
+  }
+
+  /** Returns the members as stored reports show them (S58). A report adds a host only to hold the version back, and never lets it soak. */
+  withReported(reported: ReportedRecords | undefined): readonly Candidate[] {
+    if (reported === undefined || this.#filter.by === 'class') return this.members
+    let { members } = this
+    for (const [peer, { record }] of reported) {
+      const place = this.rank(record)
+      if (place === undefined) continue
+      const candidate = this.candidateOf(record, place)
+      const others = members.filter((one) => one.peer !== peer)
+      const isFaulty = candidate.state === 'failed' || candidate.state === 'sick'
+      const isRetried = isWaiting(candidate.state) && others.length < members.length
+      if (isFaulty || isRetried) members = [...others, candidate].sort((a, b) => a.place - b.place)
+    }
+    return members
   }
 
   awaits(peer: string): boolean {

@@ -85,6 +85,12 @@ export class View {
   lastSeenAt(peer: string): number {
     return this.#records.lastSeenAt(peer)
   }
+  /** Returns the wall-clock time of a peer's last sign of life, which is now for a connected peer, and 0 for an unknown one. */
+  lastSeenTime(peer: string): number {
+    const context = this.#context
+    if (peer === context.self || context.isConnected(peer)) return context.unixTime()
+    return this.#records.has(peer) ? context.timeAt(this.lastSeenAt(peer)) : 0
+  }
   get digest(): string {
     return this.#digest.text
   }
@@ -151,7 +157,7 @@ export class View {
 
   #add(signed: SignedRecord, seenAt: number): boolean {
     const { record, stamp } = signed
-    if (this.#isForgettable(record) || this.#isTombstoned(stamp) || !this.#admits(signed)) return false
+    if (this.#isForgettable(record) || this.#isTombstoned(stamp) || !this.admits(signed)) return false
     this.#tombstones.delete(record.peer)
     const isUsual = !this.isFull || !signed.hasFailed || this.#isKept(record)
     if (record.group === this.#context.group) this.#group = undefined
@@ -275,7 +281,7 @@ export class View {
   }
 
   /** Whether to store the record of a previously unknown peer, possibly in place of another record. */
-  #admits(signed: SignedRecord): boolean {
+  admits(signed: SignedRecord): boolean {
     const { record } = signed
     const { self, limits } = this.#context
     if (record.peer === self || this.#isKept(record)) return true

@@ -10,7 +10,7 @@ import { z } from 'zod'
 import { countSchema as count, nameSchema, peerIdSchema, peerNameSchema, versionSchema } from '../../names.ts'
 import { startIdSchema } from '../../schedule/markers.ts'
 import { directiveKindSchema, MAX_DIRECTIVE_BYTES, MAX_DIRECTIVES } from '../../statements/statement.ts'
-import { MAX_ACCEPTANCE_BYTES, MAX_ACCEPTANCES } from '../../upgrade/peer-rehearsal.ts'
+import { FINDING_LEVELS, MAX_ACCEPTANCE_BYTES, MAX_ACCEPTANCES } from '../../upgrade/peer-rehearsal.ts'
 import { patchReportSchema, reportFields } from './annex-reports.ts'
 import { addressesSchema, byObjectSchema, lenient } from './record.ts'
 import { claimSchema, MAX_SUCCESSORS, runFactsSchema, successorSchema } from './run-facts.ts'
@@ -54,6 +54,10 @@ const safetyFields = {
   /** The turn that the peer holds or waits for, and the results from which `upstart restart` continues (SPEC X21, X22). */
   turn: lenient(turnSchema),
   restarts: lenient(z.array(restartResultSchema).max(MAX_RESTART_RESULTS)),
+  /** For each application, the last release that failed here, with the retries before it and its rehearsal's finding (SPEC S58). */
+  lastFailures: lenient(
+    byObjectSchema(z.object({ version: versionSchema, retries: count, finding: z.enum(FINDING_LEVELS).optional() }))
+  ),
   /** The removed objects that the record no longer lists, but whose processes may not have ended yet (SPEC L30). */
   removing: lenient(z.array(nameSchema)),
   /** What the peer knows about the runs of `migrateOnce` (SPEC L41). */

@@ -127,6 +127,16 @@ export const messageSchema = z.discriminatedUnion('kind', [
     /** Whether something was omitted because of the size limit. */
     more: z.boolean()
   }),
+  /**
+   * A stored record and annex in which a host has reported a fault of a release, or its end (SPEC S58, protocol 1.3.0). `ageMs` is the
+   * time since that host's last sign of life.
+   */
+  z.strictObject({
+    kind: z.literal('halt'),
+    record: bytesSchema(MAX_RECORD_BYTES),
+    annex: bytesSchema(MAX_ANNEX_BYTES).optional(),
+    ageMs: count
+  }),
   /** Announces the pieces of a bundle that the sender has, as a bit field. Piece 0 is the lowest bit of the first byte. */
   z.strictObject({ kind: z.literal('have'), bundle: hashSchema, pieces: bytesSchema(MAX_PIECES / 8) }),
   z.strictObject({ kind: z.literal('want'), bundle: hashSchema, index: pieceIndex }),

@@ -9,10 +9,13 @@ export const rootKey = ({ version, hash }: Head): string => `root/${padded(versi
 export const statementKey = (hash: string): string => `statement/${hash}`
 /** The prefixes of signed data, which can be fetched again from other peers. Roots come first, because they verify the rest. */
 export const SIGNED_KEYS = ['root/', 'entry/', 'statement/']
-export const isReplaceable = (key: string): boolean => SIGNED_KEYS.some((kind) => key.startsWith(kind))
+/** The evidence against releases (SPEC S58), and the known hosts, on which no decision depends (O31). */
+export const HALT_KEYS = 'halt/'
+export const HOST_KEYS = 'known-hosts/'
+export const isReplaceable = (key: string): boolean => [...SIGNED_KEYS, HOST_KEYS].some((kind) => key.startsWith(kind))
 export const TRAFFIC_KEYS = 'traffic/'
 /** Whether a peer with a full disk may skip writing a key. That is the case if no effect depends on the key's value being durable. */
-export const isExpendable = (key: string): boolean => key.startsWith(TRAFFIC_KEYS)
+export const isExpendable = (key: string): boolean => key.startsWith(TRAFFIC_KEYS) || key.startsWith(HOST_KEYS)
 const padded = (version: number): string => String(version).padStart(7, '0')
 
 /** The key-value pairs that earlier steps persisted. An implementation can provide `under` to avoid a scan of all keys. */

@@ -16,6 +16,7 @@ import type { ClockSkew } from '../gossip/clock-skew.ts'
 import type { Gossip } from '../gossip/gossip-components.ts'
 import type { PeerHistory } from '../gossip/peer-history.ts'
 import { placeOf } from '../gossip/places.ts'
+import { findSighting } from '../gossip/sighting.ts'
 import type { Membership } from '../membership/membership.ts'
 import { type AnnexFields, changedFields, type FinishStep, NO_FIELDS } from '../protocol/annex.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
@@ -24,7 +25,9 @@ import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff, MAX_AWAITED, type PeerRecord } from '../protocol/record.ts'
 import { explainsAbsence, hasBegun } from '../protocol/turn.ts'
 import type { OtherHost } from './applications/asset-wait.ts'
+import { HaltReports } from './applications/halt-reports.ts'
 import { MigrationRuns } from './applications/migration-runs.ts'
+import { hasApplication, listFaults } from './applications/release-faults.ts'
 import { Acceptances } from './documents/acceptances.ts'
 import { Directives } from './documents/directives.ts'
 import { AdoptedClasses } from './objects/adoptions.ts'
@@ -80,6 +83,8 @@ export class ObjectHost {
   forced: Work['request']
   /** This is undefined until the driver reports a deleted file. */
   deletedFiles: DeletedFiles | undefined
+  /** This is undefined until another host reports a fault of a release. */
+  halts: HaltReports | undefined
   #customSchedules: CustomSchedules | undefined
   readonly #histories: ReadonlyMap<string, TrafficHistory> | undefined
 
@@ -97,7 +102,7 @@ export class ObjectHost {
     this.pieces = pieces
     this.history = history
     this.#membership = membership
-    this.guards = new Guards(context, view, census)
+    this.guards = new Guards(context, gossip, this)
     this.#callees = new Callees(context, view, census, (entry, object) => this.facts(entry, object))
     this.conditions = new LocalConditions(context, clock, snapshot.get('locks'))
     this.departure = new Departure(context, view, ownRecord, snapshot)
@@ -141,6 +146,19 @@ export class ObjectHost {
   get customSchedules(): CustomSchedules {
     this.#customSchedules ??= new CustomSchedules(this.context, this.#gossip, this.pieces)
     return this.#customSchedules
+  }
+
+  openHalts(): HaltReports {
+    this.halts ??= new HaltReports(this.context, this.#gossip, this.acceptances)
+    return this.halts
+  }
+
+  /** Stores what the view's record and annex of a peer say about the faults of releases (S58). */
+  readFaultsOf(peer: string): void {
+    if (peer === this.self || !hasApplication(this.log.schema)) return
+    const sighting = findSighting(this.#gossip.view, peer)
+    if (sighting === undefined) return
+    if (this.halts !== undefined || listFaults(sighting, this.log).length > 0) this.openHalts().read(sighting)
   }
 
   createTraffic(owner: { readonly state: ObjectState }): ObjectTraffic {
@@ -296,7 +314,14 @@ export class ObjectHost {
       isQuiet: (below) => this.conditions.load.isQuiet(below, time),
       locks: this.conditions.locks(time),
       customAnswer: (module) => this.#observing().customSchedules.opinion(entry, object, module, time),
-      others: () => this.#observing().#gossip.view.judged.others(entry, object, time, this.#membership),
+      others: () =>
+        this.#observing().#gossip.view.judged.others(
+          entry,
+          object,
+          time,
+          this.#membership,
+          this.halts?.listReported(entry, object)
+        ),
       served: (peer) => this.guards.served(peer, entry, object),
       probes: (peer) => this.guards.probes(peer, object),
       evidence: () => this.#observing().guards.evidence(entry, object),

@@ -26,6 +26,7 @@ describe('peers that their neighbours have lost', () => {
       },
       view: { get, all: () => IDS.map((peer) => ({ record: get(peer) })) },
       annexOf: (peer: string) => annexes[peer],
+      isRemembered: () => false,
       isGone: () => false
     }
     peers[id] = new LostPeers({ core: core as never, stored, now: () => now })

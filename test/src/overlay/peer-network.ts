@@ -42,7 +42,7 @@ export class PeerNetwork {
    * @param version the newest version of the overlay protocol that the peer speaks
    * @param authority real keys, in place of those of `world`
    */
-  add(name: string, version: OverlayVersion = '1.2.0', init: Partial<PeerInit> = {}, authority?: Authority): LonePeer {
+  add(name: string, version: OverlayVersion = '1.3.0', init: Partial<PeerInit> = {}, authority?: Authority): LonePeer {
     const seed = [...name].reduce((sum, letter) => (sum * 31 + letter.charCodeAt(0)) % 1_000_000, 7)
     const own = { peer: name, addresses: [`address of ${name}`], seed, ...init }
     const onStep = (event: Event, effects: readonly Effect[]): void => {

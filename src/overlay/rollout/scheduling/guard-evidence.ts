@@ -19,13 +19,15 @@ import { SmallMap } from '../../../small-map.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import type { VersionFacts } from '../../../upgrade/version-facts.ts'
 import type { Census } from '../../gossip/census.ts'
+import type { Gossip } from '../../gossip/gossip-components.ts'
 import type { View } from '../../gossip/view.ts'
 import { BEGUN } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
-import { isWrittenOff, type ObjectRecord } from '../../protocol/record.ts'
+import { isWrittenOff, type ObjectRecord, type PeerRecord } from '../../protocol/record.ts'
 import { findKill } from '../../protocol/recorded-kill.ts'
 import { type TrafficReport, trafficAt } from '../../protocol/traffic-report.ts'
 import { callsGotWorse, statusIn } from '../../protocol/version-status.ts'
+import type { HaltReports, ReportedHost } from '../applications/halt-reports.ts'
 
 /** The maximum number of peers that a verdict names for each kind of problem. */
 const MAX_CULPRITS = 8
@@ -37,16 +39,22 @@ export interface Kill {
   readonly reason: string
 }
 
+interface Reporting {
+  readonly halts: HaltReports | undefined
+}
+
 export class Guards {
   readonly #context: PeerContext
   readonly #view: View
   readonly #census: Census
+  readonly #host: Reporting
   /** The cached evidence for each object. It is valid until the view or the statements change. */
   #counted: SmallMap<string, { entry: Entry; seen: number; evidence: Evidence }> | undefined
   /** The cached kills of each server, which are valid until the view, the statements or the upgrade log change. */
   #kills: SmallMap<string, { seen: number; kills: readonly Kill[] }> | undefined
 
-  constructor(context: PeerContext, view: View, census: Census) {
+  constructor(context: PeerContext, { view, census }: Pick<Gossip, 'view' | 'census'>, host: Reporting) {
+    this.#host = host
     this.#context = context
     this.#view = view
     this.#census = census
@@ -67,14 +75,19 @@ export class Guards {
    * Returns the halt that would apply to the known peers, and the number of peers that it holds back. Returns undefined if no
    * peer is held back.
    */
-  halt(entry: Entry, object: string, { schedule, server }: VersionFacts): (Halt & { waiting: number }) | undefined {
+  halt(
+    entry: Entry,
+    object: string,
+    { schedule, server }: VersionFacts,
+    known: readonly PeerRecord[]
+  ): (Halt & { waiting: number }) | undefined {
     const guards = schedule.constraints.filter((one) => one.kind === 'guard')
     if (guards.length === 0) return undefined
     const evidence = this.#withCensus(this.#count(entry, object, undefined), entry, object)
     const halt = guards.map((guard) => findHalt(guard, evidence)).find((one) => one !== undefined)
     if (halt === undefined) return undefined
     const isServer = server !== undefined
-    const held = this.#view.all().filter(({ record }) => {
+    const held = known.filter((record) => {
       const own = record.objects[object]
       if (own === undefined || own.version >= entry.version || isWrittenOff(record, this.#context.statements))
         return false
@@ -138,7 +151,7 @@ export class Guards {
   }
 
   #ofOthers(entry: Entry, object: string): Evidence {
-    const seen = this.#view.changes + this.#context.statements.size
+    const seen = this.#view.changes + this.#context.statements.size + (this.#host.halts?.revision ?? 0)
     const known = this.#counted?.get(object)
     if (known?.entry === entry && known.seen === seen) return known.evidence
     const evidence = this.#count(entry, object, this.#context.self)
@@ -187,14 +200,19 @@ export class Guards {
     // is pinned.
     const timely = fleet.keepsEveryRecord ? undefined : this.#view.judged.pinned
     const outsideSample = this.#view.knownAsFailed()
-    for (const { record } of this.#view.all()) {
+    const reported = this.#host.halts?.listReported(entry, object)
+    for (const { record } of withReported(this.#view, reported)) {
       // Skip the peer that the evidence is for. If it has rolled back, it needs evidence only after a retry, but its record may
       // still show the failure.
       if (record.peer === except || record.objects[object] === undefined || isWrittenOff(record, statements)) continue
       const { state, reason } = statusIn(record, object, entry)
       const runs = state === 'runs' || state === 'sick'
       const own = record.objects[object]
-      const traffic = withCalls(record.peer, own, this.#traffic(record.peer, object, own))
+      const traffic = withCalls(
+        record.peer,
+        own,
+        reported?.get(record.peer)?.traffic ?? this.#traffic(record.peer, object, own)
+      )
       // In a fleet larger than the view, the figures of most peers are hours old, and would hide a recent problem.
       const isTimely = (): boolean =>
         timely === undefined || record.peer === self || this.#view.judged.isAwaited(record.peer)
@@ -220,6 +238,12 @@ export class Guards {
     }
     return { of: 'known peers', ...counts, calls, upgraded, behind, culprits }
   }
+}
+
+/** Stored reports take the place of their hosts' records, whether or not the view has any (S58). */
+function withReported(view: View, reported: Map<string, ReportedHost> | undefined): readonly ReportedHost[] {
+  if (reported === undefined || reported.size === 0) return view.all()
+  return [...reported.values(), ...view.all().filter(({ record }) => !reported.has(record.peer))]
 }
 
 /** Returns the peer's traffic as a list of one element, or an empty list if it has had no calls. */

@@ -1,0 +1,143 @@
+/** Remembers the other hosts across restarts, so that the status can name those that are off (SPEC O31). */
+import type { PeerContext } from '../protocol/peer-context.ts'
+import type { PeerRecord } from '../protocol/record.ts'
+import { entriesUnder, HOST_KEYS } from '../protocol/snapshot.ts'
+import {
+  type EncodedSighting,
+  encodeSighting,
+  findSighting,
+  isLaterSighting,
+  isOfRemovedPeer,
+  openSighting,
+  type Sighting
+} from './sighting.ts'
+import type { View } from './view.ts'
+
+const SIGHTING_KEYS = `${HOST_KEYS}record/`
+const SEEN_KEY = `${HOST_KEYS}seen`
+/** Changes are collected for this long for each known host, because a larger fleet has more of them. */
+const DELAY_PER_HOST_MS = 250
+/** The times are stored at this interval, so after a restart a host may appear to have been absent for this much longer. */
+const SEEN_MS = 10 * 60_000
+/** A sighting that differs only in details, such as its traffic figures, is stored at most this often. */
+const DETAILS_MS = 6 * 3_600_000
+const NEVER = Number.POSITIVE_INFINITY
+
+interface KnownHost {
+  sighting: Sighting
+  /** The time of the last sign of life, in Unix milliseconds. */
+  seenAt: number
+  stored?: { readonly sighting: Sighting; readonly at: number }
+}
+
+/**
+ * Keeps the last sighting of each host that the view holds or has held. A host that the view lacks is *remembered*. Its record never
+ * enters the view, so no permit, schedule or call can mistake it for a live peer. Remembered hosts get only the room that the view
+ * leaves. In a fleet larger than the view there are none, because a missing record there says nothing about its host.
+ */
+export class KnownHosts {
+  readonly #context: PeerContext
+  readonly #view: View
+  readonly #hosts = new Map<string, KnownHost>()
+  #storeAt = NEVER
+  #seenStoredAt = 0
+
+  constructor(context: PeerContext, view: View, snapshot: ReadonlyMap<string, unknown>) {
+    this.#context = context
+    this.#view = view
+    const seen = new Map(snapshot.get(SEEN_KEY) as [string, number][] | undefined)
+    for (const [, value] of entriesUnder(snapshot, SIGHTING_KEYS)) {
+      const sighting = openSighting(context.authority, value as EncodedSighting)
+      const { peer, incarnation } = sighting.signed.record
+      // An incarnation is the time at which the host started, which is the best guess if the times were lost.
+      this.#hosts.set(peer, { sighting, seenAt: seen.get(peer) ?? 1000 * incarnation, stored: { sighting, at: 0 } })
+      this.#storeAt = 0
+    }
+  }
+
+  get(peer: string): Sighting | undefined {
+    return this.#hosts.get(peer)?.sighting
+  }
+
+  /** Returns the last records of the hosts that the view lacks, starting with the host that was seen last. */
+  listRemembered(): PeerRecord[] {
+    if (this.#view.isFull) return []
+    return [...this.#hosts]
+      .filter(([peer, { sighting }]) => this.#view.get(peer) === undefined && !isOfRemovedPeer(sighting, this.#context))
+      .sort(([, a], [, b]) => b.seenAt - a.seenAt)
+      .slice(0, this.#context.limits.view - this.#view.size)
+      .map(([, { sighting }]) => sighting.signed.record)
+  }
+
+  /** Returns the time of a host's last sign of life, in Unix milliseconds. */
+  lastSeenAt(peer: string): number {
+    const latest = Math.max(this.#hosts.get(peer)?.seenAt ?? 0, this.#view.lastSeenTime(peer))
+    return Math.round(Math.min(latest, this.#context.unixTime()))
+  }
+
+  /** Called when the view has stored a record or an annex of another peer. */
+  onHeard(peer: string): void {
+    const sighting = findSighting(this.#view, peer)
+    if (sighting !== undefined) this.learn(sighting, this.#view.lastSeenTime(peer))
+  }
+
+  /** @param seenAt the time of a sign of life, in Unix milliseconds */
+  learn(sighting: Sighting, seenAt: number): void {
+    const { peer } = sighting.signed.record
+    const known = this.#hosts.get(peer)
+    if (known === undefined) this.#hosts.set(peer, { sighting, seenAt })
+    else if (isLaterSighting(sighting, known.sighting)) known.sighting = sighting
+    else return
+    const delayMs = DELAY_PER_HOST_MS * this.#hosts.size
+    this.#storeAt = Math.min(this.#storeAt, this.#context.time + (this.#view.isFull ? SEEN_MS : delayMs))
+  }
+
+  /** Stores what is due in a single write, and returns the time of the next run. */
+  tick(now: number): number {
+    if (now < this.#storeAt) return this.#storeAt
+    this.#forgetSurplus()
+    const changed = [...this.#hosts].filter(([, host]) => needsStoring(host, now))
+    for (const [peer, host] of changed) {
+      host.stored = { sighting: host.sighting, at: now }
+      this.#context.outbox.persist(SIGHTING_KEYS + peer, encodeSighting(host.sighting))
+    }
+    if (changed.length > 0 || now >= this.#seenStoredAt + SEEN_MS) this.#storeTimes(now)
+    this.#storeAt = this.#hosts.size === 0 ? NEVER : this.#seenStoredAt + SEEN_MS
+    return this.#storeAt
+  }
+
+  #forgetSurplus(): void {
+    const remembered = new Set(this.listRemembered().map(({ peer }) => peer))
+    for (const [peer, { sighting, stored }] of this.#hosts) {
+      const isLive = this.#view.get(peer) !== undefined && !isOfRemovedPeer(sighting, this.#context)
+      if (isLive || remembered.has(peer)) continue
+      this.#hosts.delete(peer)
+      if (stored !== undefined) this.#context.outbox.forget(SIGHTING_KEYS + peer)
+    }
+  }
+
+  #storeTimes(now: number): void {
+    this.#seenStoredAt = now
+    // A host without a hardware clock may start in the past, so a stored time never goes back.
+    for (const [peer, host] of this.#hosts) host.seenAt = Math.max(host.seenAt, this.lastSeenAt(peer))
+    const times = [...this.#hosts].map(([peer, { seenAt }]) => [peer, seenAt])
+    this.#context.outbox.persist(SEEN_KEY, times)
+  }
+}
+
+function needsStoring({ sighting, stored }: KnownHost, now: number): boolean {
+  if (stored === undefined) return true
+  if (stored.sighting === sighting) return false
+  return now >= stored.at + DETAILS_MS || outline(sighting) !== outline(stored.sighting)
+}
+
+/** Returns what an operator needs to know about an absent host. Its name and its settings change only with its incarnation. */
+function outline({ signed: { record }, annex }: Sighting): string {
+  const objects = Object.entries(record.objects).map(([name, { version, phase, serving, crashes, failed }]) => [
+    [name, version, phase, serving],
+    [crashes !== undefined, failed.map((one) => one.version)]
+  ])
+  const { name, turn, faults } = annex?.annex ?? {}
+  const host = [annex !== undefined, name, turn?.stage, faults?.map(({ kind }) => kind)]
+  return JSON.stringify([record.incarnation, record.ticket, record.permit?.holding, objects, host])
+}
