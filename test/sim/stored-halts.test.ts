@@ -26,7 +26,7 @@ interface Fault {
 
 const FAULTS = {
   'a failed start': { release: { broken: 1 } },
-  'a failed start under a schedule without a guard': {
+  'a failed start without a guard': {
     release: { broken: 1, schedule: { when: oneCanary({ count: 1, soak: '1m' }), constraints: [] } }
   },
   'a crashing worker': { cause: (canary) => reportWorkers(canary, CRASHING) },
@@ -65,7 +65,7 @@ function haltAndClose({ release = {}, cause }: Fault, later: Partial<UpgradeActi
 
 describe('a halt after a night in which all hosts were off', () => {
   for (const [name, fault] of Object.entries<Fault>(FAULTS)) {
-    it(`S58: ${name} holds the first host back, also after the reboot of the canary`, () => {
+    it(`S58: the halt for ${name} holds the first host back, also after the reboot of the canary`, () => {
       const { canary, witness, open, countTries } = haltAndClose(fault)
       open(witness)
       assert.equal(countTries(), 1)
@@ -73,7 +73,7 @@ describe('a halt after a night in which all hosts were off', () => {
       assert.equal(countTries(), 1)
     })
 
-    it(`S58: ${name} is passed on to a host that has missed the release, which stores it too`, () => {
+    it(`S58: the halt for ${name} reaches the disk of a host that has missed the release`, () => {
       const { witness, unaware, open, countTries } = haltAndClose(fault)
       open(witness, unaware)
       witness.crash()

@@ -17,7 +17,7 @@ import { isGone, nameOf } from '../../operator/status/peer-status.ts'
 import type { Status } from '../../operator/status/status.ts'
 import { findHostEvents, type HostMark } from './host-events.ts'
 import { outcomeOf } from './rollout-outcome.ts'
-import { type Sighting, UnconfirmedEnds } from './unconfirmed-ends.ts'
+import { type ProblemSighting, UnconfirmedEnds } from './unconfirmed-ends.ts'
 
 /** No further problem is recorded while this many are open. The status lists the worst problems first. */
 const MAX_OPEN = 256
@@ -74,11 +74,14 @@ const isWorse = (severity: Severity, than: Severity): boolean => SEVERITIES.inde
 const idOf = ({ fleet }: Status, key: string): string =>
   createHash('sha256').update(`${fleet} ${key}`).digest('hex').slice(0, 16)
 
+/** The stored record of a remembered host may be older than what the history has already recorded. */
+const listHeard = ({ peers }: Status): Status['peers'] => peers.filter(({ remembered }) => remembered !== true)
+
 export class EventTracker {
   readonly #open: Map<string, OpenProblem>
   /** For each open problem that the latest statuses lack, when it was first missing and from how many statuses. */
   readonly #missing = new Map<string, { since: string; polls: number }>()
-  readonly #sightings = new Map<string, Sighting>()
+  readonly #sightings = new Map<string, ProblemSighting>()
   readonly #ends = new UnconfirmedEnds()
   #hosts: Record<string, HostMark>
   #restarts: Record<string, number>
@@ -114,7 +117,8 @@ export class EventTracker {
     const changes: Changes = { recorded: this.findHostEvents(status), announced: [] }
     const current = new Map((status.fleetProblems ?? []).map((one) => [idOf(status, one.key), one]))
     for (const open of this.#open.values()) if (!current.has(open.id)) this.#onMissing(open, status, changes)
-    for (const [id, problem] of current) this.#onPresent(id, problem, status, changes)
+    for (const [id, problem] of current)
+      if (!this.#isPremature(problem, status)) this.#onPresent(id, problem, status, changes)
     const crashes = this.#findCrashes(status)
     const ends = this.#findRolloutEnds(status)
     if (!this.#isBlank) {
@@ -123,6 +127,13 @@ export class EventTracker {
     }
     this.#isBlank = false
     return changes
+  }
+
+  /** Just after its start, a peer only remembers the other hosts, whether or not they are off. */
+  #isPremature(problem: DescribedProblem, { peers }: Status): boolean {
+    if (this.#polls >= POLLS_TO_SETTLE) return false
+    const affected = [problem.subject.peer, ...problem.peers]
+    return peers.some(({ peer, remembered }) => remembered === true && affected.includes(peer))
   }
 
   #onPresent(id: string, problem: DescribedProblem, status: Status, { recorded, announced }: Changes): void {
@@ -179,7 +190,7 @@ export class EventTracker {
   #findCrashes(status: Status): FleetEvent[] {
     // Until the peer has settled, the annexes of other peers may be missing, and their counts would seem new when they arrive.
     const counts = this.#polls < POLLS_TO_SETTLE ? { ...this.#restarts } : {}
-    const crashes = status.peers.flatMap((host) =>
+    const crashes = listHeard(status).flatMap((host) =>
       Object.entries(host.health ?? {}).flatMap(([object, { version, restarts = 0, cause }]): FleetEvent[] => {
         if (restarts === 0) return []
         const key = `crash/${host.peer}/${object}/${version}`
@@ -200,7 +211,7 @@ export class EventTracker {
     // A peer that was down when this peer started has no record until it is back.
     const absent = Object.entries(this.#hosts).filter(([id]) => !status.peers.some(({ peer }) => peer === id))
     for (const [peer] of absent.slice(0, -MAX_ABSENT)) delete this.#hosts[peer]
-    return status.peers.flatMap((host) => {
+    return listHeard(status).flatMap((host) => {
       const { peer } = host
       const found = findHostEvents(host, this.#hosts[peer], status.at)
       if (found === undefined) return []

@@ -16,7 +16,7 @@ interface Missing {
 }
 
 /** When this process last saw a problem, and which peers it affected. */
-export interface Sighting {
+export interface ProblemSighting {
   at: number
   peers: readonly string[]
 }
@@ -38,7 +38,7 @@ export class UnconfirmedEnds {
   }
 
   /** Whether the status could not show the problem, however long one waits. @param last undefined if an earlier process saw it */
-  isHidden({ kind, peer, object }: Missing, last: Sighting | undefined, status: Status): boolean {
+  isHidden({ kind, peer, object }: Missing, last: ProblemSighting | undefined, status: Status): boolean {
     const host = status.peers.find((one) => one.peer === peer)
     if (host !== undefined) {
       if (isGone(host)) return false
@@ -53,13 +53,13 @@ export class UnconfirmedEnds {
   }
 
   /** Whether a peer has restarted so recently that it may yet find the problem again. */
-  isTooEarly({ kind, peer }: Missing, last: Sighting | undefined, { peers, at }: Status): boolean {
+  isTooEarly({ kind, peer }: Missing, last: ProblemSighting | undefined, { peers, at }: Status): boolean {
     const isBack = ['unreachable', 'exited'].includes(kind) && peers.some((one) => one.peer === peer && one.connected)
     return !isBack && Date.parse(at) < this.#restartedAt(last, peer) + shortened(REDISCOVERY_MS)
   }
 
   /** Returns the latest start of this peer or of an affected peer since the last sighting, or 0 if there was none. */
-  #restartedAt(last: Sighting | undefined, subject = ''): number {
+  #restartedAt(last: ProblemSighting | undefined, subject = ''): number {
     const starts = [subject, ...(last?.peers ?? [])].map((peer) => this.#starts.get(peer)?.at ?? 0)
     return Math.max(0, ...[this.#firstAt!, ...starts].filter((at) => at > (last?.at ?? 0)))
   }

@@ -384,8 +384,7 @@ function peerStatus(
     connected: isConnected,
     via: relaying?.via[record.peer] ?? null,
     gone: peer.isGone(record),
-    missed:
-      !self && !peer.isGone(record) && (isUnreachable?.(record.peer) ?? peer.neighbours.isUnreachable(record.peer)),
+    missed: !self && !peer.isGone(record) && (isUnreachable?.(record.peer) ?? isMissedByCore(peer, record.peer)),
     ...(peer.isRemembered(record.peer) && { remembered: true }),
     group,
     ticket: ticketNumberOf(peer, record),
@@ -435,6 +434,9 @@ function peerStatus(
     ...(ports === undefined ? {} : { ports: [...ports] })
   }
 }
+
+const isMissedByCore = (peer: Peer, other: string): boolean =>
+  peer.isRemembered(other) || peer.neighbours.isUnreachable(other)
 
 function findSkips(peer: Peer, record: PeerRecord, objects: PeerRecord['objects']): Pick<PeerStatus, 'skips'> {
   const { schema } = peer.log

@@ -24,7 +24,7 @@ const DETAILS_MS = 6 * 3_600_000
 const NEVER = Number.POSITIVE_INFINITY
 
 interface KnownHost {
-  sighting: Sighting
+  readonly sighting: Sighting
   /** The time of the last sign of life, in Unix milliseconds. */
   seenAt: number
   stored?: { readonly sighting: Sighting; readonly at: number }
@@ -86,7 +86,8 @@ export class KnownHosts {
     const { peer } = sighting.signed.record
     const known = this.#hosts.get(peer)
     if (known === undefined) this.#hosts.set(peer, { sighting, seenAt })
-    else if (isLaterSighting(sighting, known.sighting)) known.sighting = sighting
+    else if (isLaterSighting(sighting, known.sighting))
+      this.#hosts.set(peer, { ...known, sighting, seenAt: Math.max(known.seenAt, seenAt) })
     else return
     const delayMs = DELAY_PER_HOST_MS * this.#hosts.size
     this.#storeAt = Math.min(this.#storeAt, this.#context.time + (this.#view.isFull ? SEEN_MS : delayMs))

@@ -47,7 +47,7 @@ export interface PeerLimits {
    * @default 256
    */
   strangers: number
-  /** A peer is forgotten if it has been silent for this long and then cannot be dialled. @default 259200000 */
+  /** A peer leaves the view if it has been silent for this long and then cannot be dialled. @default 259200000 */
   silentMs: number
   /** The initial and the maximum interval between rounds of anti-entropy. @default 1000, 60000 */
   roundMs: number

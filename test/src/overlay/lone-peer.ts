@@ -38,6 +38,10 @@ export interface Surroundings {
   boots?: boolean
 }
 
+/** `Signers` recognizes signed bytes by their identity, so the stored records of other peers must keep it. */
+const copyStored = (key: string, value: unknown): unknown =>
+  /^(halt|known-hosts\/record)\//.test(key) ? { ...(value as object) } : structuredClone(value)
+
 export class LonePeer {
   readonly world: Signers
   /** The next process of the peer signs and verifies with these real keys, if there are any. */
@@ -225,7 +229,7 @@ export class LonePeer {
     if (effect.type === 'alarm') this.alarms.push(effect.name)
     if (effect.type === 'persist') {
       for (const key of effect.delete) this.durable.delete(key)
-      for (const [key, value] of effect.put) this.durable.set(key, structuredClone(value))
+      for (const [key, value] of effect.put) this.durable.set(key, copyStored(key, value))
     }
     if (effect.type === 'unpack') {
       this.#held.add(effect.bundle)

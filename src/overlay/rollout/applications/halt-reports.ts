@@ -30,6 +30,8 @@ interface Report extends ReleaseFault {
 
 interface StoredReport extends EncodedSighting, Pick<ReleaseFault, 'kind' | 'object'> {
   readonly entry: string
+  /** The last sign of life from the host when the report was written, in Unix milliseconds. */
+  readonly seenAt: number
 }
 
 /** What guards and cohorts judge in place of a host's record in the view. */
@@ -70,9 +72,12 @@ export class HaltReports {
   restore(snapshot: ReadonlyMap<string, unknown>): void {
     const { log, authority } = this.#context
     for (const [key, value] of entriesUnder(snapshot, HALT_KEYS)) {
-      const { entry, kind, object, ...encoded } = value as StoredReport
+      const { entry, kind, object, seenAt, ...encoded } = value as StoredReport
       const release = log.schemaOf(entry).at(object, log.get(entry)!.version)!
-      this.#reports.set(key, toReport(openSighting(authority, encoded), { kind, object, release }))
+      const sighting = openSighting(authority, encoded)
+      this.#reports.set(key, toReport(sighting, { kind, object, release }))
+      // The known hosts are stored with a delay, and the status has to name the host behind a halt.
+      this.#gossip.hosts?.learn(sighting, seenAt)
     }
   }
 
@@ -114,7 +119,13 @@ export class HaltReports {
     this.#reports.set(key, report)
     this.#noteChange()
     if (before !== undefined && outline(before) === outline(report)) return
-    const stored: StoredReport = { entry: release.entry.hash, kind, object, ...encodeSighting(sighting) }
+    const stored: StoredReport = {
+      entry: release.entry.hash,
+      kind,
+      object,
+      seenAt: this.#lastSeenAt(peer),
+      ...encodeSighting(sighting)
+    }
     this.#context.outbox.persist(key, stored)
   }
 
@@ -172,8 +183,8 @@ export class HaltReports {
     const { peer, head } = sighting.signed.record
     if (!log.has(head.hash)) setBounded(this.#early, sighting.signed.stamp.join(), sighting, limits.view)
     const open = this.#listOf(peer).flatMap((report) => (report.hasEnded ? [] : keyOf(peer, report)))
-    this.read(sighting)
     this.#gossip.hosts?.learn(sighting, Math.max(0, this.#context.unixTime() - ageMs))
+    this.read(sighting)
     this.#context.report('view')
     for (const report of this.#listOf(peer).filter(({ hasEnded }) => hasEnded)) {
       const isOutdated = isLaterSighting(report.sighting, sighting) && showsFault(sighting, report)
@@ -184,10 +195,12 @@ export class HaltReports {
 
   #send(to: string, { peer, sighting }: Report): void {
     if (to === peer) return
-    const { hosts, view } = this.#gossip
-    const seenAt = hosts?.lastSeenAt(peer) ?? view.lastSeenTime(peer)
-    const ageMs = Math.max(0, Math.round(this.#context.unixTime() - seenAt))
+    const ageMs = Math.max(0, Math.round(this.#context.unixTime() - this.#lastSeenAt(peer)))
     this.#context.outbox.sendMessage(to, { kind: 'halt', ...encodeSighting(sighting), ageMs })
+  }
+
+  #lastSeenAt(peer: string): number {
+    return this.#gossip.hosts?.lastSeenAt(peer) ?? this.#gossip.view.lastSeenTime(peer)
   }
 
   // ---- what schedules and the status read

@@ -1,0 +1,92 @@
+import assert from 'node:assert/strict'
+import type { PeerInit } from '../../../../src/overlay/protocol/peer-defaults.ts'
+import { isExpendable } from '../../../../src/overlay/protocol/snapshot.ts'
+import { LonePeer } from '../lone-peer.ts'
+
+const MINUTE_MS = 60_000
+const DAY_MS = 24 * 60 * MINUTE_MS
+
+const listOthers = ({ peer }: LonePeer): string[] =>
+  peer.knownRecords().flatMap((record) => (record.peer === peer.id ? [] : record.peer))
+const listStored = ({ durable }: LonePeer): string[] => [...durable.keys()].filter((key) => key.includes('/record/'))
+
+function meet(peers: readonly string[], init: Partial<PeerInit> = {}): LonePeer {
+  const lone = new LonePeer({ remembersHosts: true, ...init })
+  for (const peer of peers) {
+    lone.hear(peer, { addresses: [] })
+    lone.passes(MINUTE_MS)
+  }
+  return lone
+}
+
+describe('known hosts', () => {
+  it('O31: a host is remembered with the time at which it was seen, but stays out of the view', () => {
+    const lone = meet(['till'])
+    const seenAt = lone.now - MINUTE_MS
+    for (let night = 0; night < 2; night++) {
+      lone.now += 30 * DAY_MS
+      lone.restart()
+      assert.deepEqual([listOthers(lone), lone.peer.lastSeenAt('till'), lone.peer.view.size], [['till'], seenAt, 1])
+    }
+    lone.hear('till', { incarnation: 2 })
+    assert.deepEqual([lone.peer.isRemembered('till'), lone.peer.lastSeenAt('till')], [false, lone.now])
+  })
+
+  it('O31: a connection counts as a sign of life, although the record does not change', () => {
+    const lone = meet(['till'])
+    lone.step({ type: 'connected', peer: 'till' })
+    lone.passes(DAY_MS)
+    lone.now += DAY_MS
+    lone.restart()
+    assert.equal(lone.peer.lastSeenAt('till'), lone.now - DAY_MS)
+  })
+
+  it('O31: a host stays listed after days of silence', () => {
+    const lone = meet(['till'])
+    for (let day = 0; day < 10; day++) lone.passes(DAY_MS)
+    assert.deepEqual([listOthers(lone), lone.peer.isRemembered('till')], [['till'], true])
+  })
+
+  it('O31: a host that was removed or has left is forgotten', () => {
+    const lone = meet(['removed', 'left'])
+    lone.hear('left', { counter: 2, left: true })
+    lone.passes(MINUTE_MS)
+    lone.restart()
+    lone.state({ what: 'leave', peer: 'removed' })
+    assert.deepEqual(listOthers(lone), [])
+    lone.passes(DAY_MS)
+    assert.deepEqual(listStored(lone), [])
+  })
+
+  it('O31: an expired ticket keeps its host listed, and a revoked one does not', () => {
+    const lone = new LonePeer({ remembersHosts: true }, {})
+    const ticket = lone.world.admit('till', { expires: lone.now + DAY_MS })
+    lone.step({ type: 'message', from: 'till', message: { kind: 'ticket', ticket } })
+    lone.hear('till', { ticket }, 'till')
+    lone.passes(2 * DAY_MS)
+    lone.restart()
+    assert.deepEqual(listOthers(lone), ['till'])
+    lone.state({ what: 'revoke', peer: 'till', upTo: 1 })
+    assert.deepEqual(listOthers(lone), [])
+  })
+
+  it('O31: the host that has been absent longest makes room for a live one', () => {
+    const lone = meet(['first', 'second', 'third'], { limits: { view: 5 } })
+    lone.restart()
+    for (const peer of ['new-1', 'new-2']) lone.hear(peer)
+    lone.passes(MINUTE_MS)
+    assert.deepEqual(listOthers(lone).sort(), ['new-1', 'new-2', 'second', 'third'])
+    assert.equal(listStored(lone).length, 4)
+  })
+
+  it('O31: routine records cause no write, and a full disk may skip the others', () => {
+    const lone = meet(['till'])
+    const before = new Map(lone.durable)
+    for (let counter = 2; counter < 100; counter++) {
+      lone.hear('till', { counter, addresses: [] })
+      lone.passes(1000)
+    }
+    assert.ok([...lone.durable].every(([key, value]) => before.get(key) === value))
+    assert.deepEqual(listStored(lone).map(isExpendable), [true])
+  })
+})

@@ -1,0 +1,121 @@
+/** What one peer does with the faults that an absent canary has reported. `test/sim/stored-halts.test.ts` has whole fleets. */
+import assert from 'node:assert/strict'
+import { inVersion } from '../../../../../node/network/earlier-releases.ts'
+import { isFaulty } from '../../../../../node/operator/remedies/version-remedies.ts'
+import type { AnnexFields } from '../../../../../src/overlay/protocol/annex.ts'
+import type { MessageOf } from '../../../../../src/overlay/protocol/messages.ts'
+import type { PeerInit } from '../../../../../src/overlay/protocol/peer-defaults.ts'
+import type { ObjectRecord } from '../../../../../src/overlay/protocol/record.ts'
+import { formatRemedy } from '../../../../../src/remedy.ts'
+import { guard } from '../../../../../src/schedule/dsl.ts'
+import { acceptanceTarget } from '../../../../../src/upgrade/peer-rehearsal.ts'
+import { ServiceHosts } from '../service-hosts.ts'
+
+const FAILED = { version: 1, failed: [{ version: 2, reason: 'its rehearsal found a lost row' }] }
+const FINDING = { lastFailures: { Shop: { version: 2, retries: 0, finding: 'data' } } } as const
+const withTraffic = (served: number, failed: number, perSecond = 0): AnnexFields => ({
+  traffic: {
+    Shop: { version: 2, served, perSecond, recent: { calls: 200, failed }, baseline: { calls: 200, failed: 0 } }
+  }
+})
+
+/** Version 2 awaits an approval, so only the made-up canary has tried it. */
+function release(init: Partial<PeerInit> = {}) {
+  const hosts = new ServiceHosts()
+  const lone = hosts.network.driver('peer-a')
+  hosts.ship('Shop')
+  const constraints = [guard({ failedAbove: 0, unhealthyAbove: 0, worseThanBaseline: true })]
+  const entry = hosts.ship('Shop', { when: { kind: 'manual' }, constraints })
+  lone.restart({ remembersHosts: true, ...init })
+  const authority = lone.world.authorityOf()
+  let incarnation = 0
+  /** Each call signs as a new incarnation. */
+  const sign = (said: Partial<ObjectRecord>, fields: AnnexFields = {}, peer = 'canary'): MessageOf<'halt'> => {
+    const stamp = { peer, incarnation: ++incarnation, counter: 1 }
+    const running = { version: 2, entry: entry.hash.slice(0, 16), lowest: 1, highest: 2, serving: true }
+    const objects = { Shop: { ...running, phase: 'idle' as const, target: 0, reason: '', failed: [], ...said } }
+    const record = authority.sealRecord({ ...lone.record!, ...stamp, group: null, permit: null, objects })
+    return { kind: 'halt', record, annex: authority.sealAnnex({ ...stamp, name: 'till', ...fields }), ageMs: 0 }
+  }
+  const offer = (message: MessageOf<'halt'>) => lone.step({ type: 'message', from: 'peer-b', message })
+  const isHalted = (): boolean => lone.peer.haltOf(lone.peer.log.schema.at('Shop', 2)!, 'Shop') !== undefined
+  return { hosts, lone, entry, sign, offer, isHalted }
+}
+
+describe('reports of a halt', () => {
+  it('S58: crashes survive an immediate power cut and a canary that is starting, until it serves steadily', () => {
+    const { lone, sign, offer, isHalted } = release()
+    const crashing = sign({ crashes: 3 })
+    offer(crashing)
+    lone.restart()
+    offer(sign({ serving: false }))
+    assert.deepEqual([isHalted(), lone.peer.view.get('canary')], [true, undefined])
+    offer(sign({}))
+    lone.restart()
+    offer(crashing)
+    assert.ok(!isHalted())
+  })
+
+  it('S58: figures that were restored from before the fault are no recovery', () => {
+    const { sign, offer, isHalted } = release()
+    offer(sign({}, withTraffic(400, 150)))
+    offer(sign({}, withTraffic(200, 0)))
+    assert.ok(isHalted())
+    offer(sign({}, withTraffic(300, 0, 5)))
+    assert.ok(!isHalted())
+  })
+
+  it('S58: a finding ends when an operator accepts it', () => {
+    const { lone, entry, sign, offer, isHalted } = release()
+    offer(sign(FAILED, FINDING))
+    lone.restart()
+    lone.state({ what: 'approve', target: acceptanceTarget(entry.hash, 'responses') })
+    assert.ok(isHalted())
+    lone.state({ what: 'approve', target: acceptanceTarget(entry.hash, 'data') })
+    assert.ok(!isHalted())
+  })
+
+  it('S58: a retry that arrives after the failure which followed it ends nothing', () => {
+    const { lone, entry, sign, offer, isHalted } = release()
+    offer(sign(FAILED, { lastFailures: { Shop: { version: 2, retries: 1 } } }))
+    lone.state({ what: 'retry', target: entry.hash, peer: null })
+    assert.ok(isHalted())
+  })
+
+  for (const [name, said, fields, command] of [
+    ['a failed start', FAILED, {}, /upstart retry 2/],
+    ['crashes', { crashes: 3 }, {}, /upstart (leave|host remove)/],
+    ['failing requests', {}, withTraffic(400, 150), /upstart (leave|host remove)/]
+  ] as const)
+    it(`S58: the status shows ${name} of an absent host with a command, and the release counts as faulty`, () => {
+      const { hosts, lone, sign, offer } = release()
+      offer(sign(said, fields))
+      lone.restart()
+      const status = hosts.status()
+      const canary = status.peers.find(({ peer }) => peer === 'canary')!
+      assert.deepEqual([canary.name, canary.missed, canary.remembered], ['till', true, true])
+      assert.ok(isFaulty(status, status.log.at(-1)!))
+      const problem = status.fleetProblems!.find(({ kind }) => kind === 'halted' || kind === 'rolled-back')!
+      assert.match(formatRemedy(problem.remedy), command)
+    })
+
+  it('S58: an unsigned report halts nothing, and the annex of another host does not count', () => {
+    const { sign, offer, isHalted } = release()
+    offer({ ...sign({}), annex: sign({}, withTraffic(400, 150), 'other').annex })
+    const effects = offer({ ...sign({ crashes: 3 }), annex: new Uint8Array(80) })
+    assert.ok(effects.some((one) => one.type === 'disconnect' && one.blame))
+    assert.ok(!isHalted())
+  })
+
+  it('S58: a peer stores no more reports than its view has records', () => {
+    const { lone, sign, offer } = release({ limits: { view: 8 } })
+    for (let at = 0; at < 20; at++) offer(sign({ crashes: 3 }, {}, `till-${at}`))
+    assert.equal([...lone.durable.keys()].filter((key) => key.startsWith('halt/')).length, 8)
+  })
+
+  it('J3: a peer of an earlier release is sent no report', () => {
+    const message = { kind: 'halt', record: new Uint8Array(), ageMs: 0 } as const
+    const sent = (['1.1.0', '1.2.0', '1.3.0'] as const).map((version) => inVersion(message, version))
+    assert.deepEqual(sent, [undefined, undefined, message])
+  })
+})
