@@ -130,6 +130,15 @@ describe('the history of problems, and notifications (SPEC C81)', () => {
     assert.deepEqual(ofOutage(), ['unreachable began', 'unreachable ended'])
   })
 
+  it('O31: a remembered host counts as an outage only once the peer has had time to hear from it', () => {
+    start()
+    Object.assign(other(), { missed: true, remembered: true })
+    poll(3)
+    assert.ok(!recorded().includes('unreachable began'))
+    poll(4)
+    assert.ok(recorded().includes('unreachable began'))
+  })
+
   for (const who of ['this peer', 'the affected peer'])
     it(`after a restart of ${who}, a problem ends only if there was time to find it again`, () => {
       for (const incarnation of [101, 102]) {

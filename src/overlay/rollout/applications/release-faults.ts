@@ -27,11 +27,13 @@ export interface ReleaseFault {
   readonly release: LineageVersion
 }
 
-export const hasApplication = memoize((schema: Schema): boolean =>
-  [...schema.lineages.values()].some((versions) =>
+const listApplications = memoize((schema: Schema) =>
+  [...schema.lineages.values()].filter((versions) =>
     versions.some(({ upgrade }) => isApplication(decodeVersion(upgrade).kind))
   )
 )
+
+export const hasApplication = (schema: Schema): boolean => listApplications(schema).length > 0
 
 function findRelease({ schema }: UpgradeLog, object: string, version: number): LineageVersion | undefined {
   const found = schema.at(object, version)
