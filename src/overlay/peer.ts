@@ -40,6 +40,7 @@ import { hasLeft, isWrittenOff, type ObjectRecord, type PeerRecord } from './pro
 import { entriesUnder, HALT_KEYS, hostedStates, keptBytes, keptObjects } from './protocol/snapshot.ts'
 import type { LocalTurnState, OrderMark } from './protocol/turn.ts'
 import { type ComponentName, Reconciler } from './reconcile.ts'
+import type { Releases } from './rollout/applications/releases.ts'
 import type { RunLedger } from './rollout/applications/run-ledger.ts'
 import { withWorkerCrashes } from './rollout/applications/worker-crashes.ts'
 import { type Resolved, resolveClass } from './rollout/hosted-objects.ts'
@@ -124,6 +125,10 @@ export class Peer {
   /** What this peer knows about the runs of `migrateOnce`, or undefined if its driver cannot run that command. */
   get runs(): RunLedger | undefined {
     return this.#host.runs?.ledger
+  }
+  /** What has become of the releases of applications, or undefined if the fleet has none. */
+  get releases(): Releases | undefined {
+    return this.#host.releases
   }
   /** The objects that an operator has removed. Each change creates a new set. */
   get removed(): ReadonlySet<string> {

@@ -23,8 +23,10 @@ interface Component {
   readonly tick: (peer: Components, now: number) => number | undefined
 }
 
-const readsOthers = ({ context, host }: Components): boolean =>
-  context.group !== null || host.observesPeers || host.runs?.ledger.isEmpty === false
+const collectsFacts = ({ host }: Components): boolean =>
+  host.runs?.ledger.isEmpty === false || host.releaseMemory?.isListening === true
+const readsOthers = (peer: Components): boolean =>
+  peer.context.group !== null || peer.host.observesPeers || collectsFacts(peer)
 const takesAcceptances = ({ host }: Components): boolean => host.acceptances !== undefined
 const takesDirectives = ({ host }: Components): boolean => host.directives !== undefined
 const hasHaltReports = ({ host }: Components): boolean => host.halts !== undefined

@@ -6,10 +6,12 @@
  * No bundle is kept for clients outside the fleet. Such a client can call an old version only while the called peer hosts the
  * simulation object for that version.
  */
+
 import { PHRASES } from '../../earlier-releases.ts'
 import { formatTime } from '../../schedule/duration.ts'
 import { listSharedEntries } from '../../upgrade/application/shared-code.ts'
 import { listStops } from '../../upgrade/application/skipping.ts'
+import { listApplications } from '../../upgrade/application/standing-releases.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import { type ClassUpgrade, type Entry, MAX_REPLACED } from '../../upgrade/manifest.ts'
 import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../upgrade/permissions.ts'
@@ -17,6 +19,7 @@ import { decodeVersion } from '../../upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../../upgrade/version-schema.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { ObjectView, PeerContext } from '../protocol/peer-context.ts'
+import { CLEARED } from '../protocol/release-facts.ts'
 import type { PieceTransfer } from './transfer.ts'
 
 /** The upgrade log, and the objects that have been removed. A removed service needs no bundle (SPEC L30). */
@@ -66,6 +69,21 @@ export function listNewestCode(logged: Logged): Entry[] {
   if (newest === undefined) return []
   const shared = newest.manifest.classes.flatMap((upgrade) => listSharedEntries(upgrade, true))
   return [newest, ...shared.flatMap((hash) => log.get(hash) ?? [])]
+}
+
+/** Returns the code of each application's current release and of its last two served ones, however many later ones were superseded. */
+export function listServedCode({ log, annex }: Pick<PeerContext, 'log' | 'annex'>): Entry[] {
+  const { schema } = log
+  return listApplications(schema).flatMap((object) => {
+    const facts = (annex.releases ?? []).filter(([version]) => schema.at(object, version)).sort((a, b) => b[0] - a[0])
+    const current = facts.find(([, , stage]) => stage === CLEARED)
+    const kept = facts.filter((fact, at) => at < 2 || fact === current)
+    const versions = kept.flatMap(([version]) => [
+      schema.at(object, version)!,
+      ...listShared(schema, object, version, log)
+    ])
+    return versions.map(({ entry }) => entry)
+  })
 }
 
 /** Returns the priority of each needed bundle. Within each base priority, the oldest version is fetched first. */

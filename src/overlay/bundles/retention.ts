@@ -24,6 +24,7 @@ import {
   isAllRemoved,
   listNewestCode,
   listObsolete,
+  listServedCode,
   neededBundles,
   neededByEarlierReleases,
   pendingVersion
@@ -173,6 +174,7 @@ export class BundleRetention {
     const { pieces } = this
     const needed = neededBundles(this.#context, this.#context.hosted)
     const superseded = listSuperseded(log.schema)
+    const served = listServedCode(this.#context)
     const obsolete = { log, removed: listObsolete(this.#context) }
     const kept = new Set<string>()
     this.#hasUnneeded = false
@@ -180,7 +182,8 @@ export class BundleRetention {
       const { sha256 } = entry.manifest.bundle
       if (needed.has(sha256)) continue
       this.#hasUnneeded = true
-      const isUseless = statements.forgotten(entry.hash) || superseded.has(entry) || isAllRemoved(obsolete, entry)
+      const isSkipped = superseded.has(entry) && !served.includes(entry)
+      const isUseless = statements.forgotten(entry.hash) || isSkipped || isAllRemoved(obsolete, entry)
       const mayKeep = !isUseless && !this.#evicted.has(sha256)
       if (mayKeep && this.#isKeeperOf(sha256)) kept.add(sha256)
     }
@@ -226,11 +229,11 @@ export class BundleRetention {
 
   /** Whether an input of the assignment has changed since the last call. */
   #hasMoved(): boolean {
-    const { log, statements, removed, hosted } = this.#context
+    const { log, statements, removed, hosted, annex } = this.#context
     // All these numbers only grow, so their sum changes whenever one of them does.
     const counters = log.size + statements.size + removed.size + this.pieces.arrivals
     // States are immutable, so an unchanged part is the same object.
-    const parts: unknown[] = []
+    const parts: unknown[] = annex.releases === undefined ? [] : [annex.releases]
     for (const { state } of hosted) parts.push(state.current, pendingVersion(state), state.futures)
     const seen = this.#seenObjects
     if (counters === this.#seenCounters && parts.length === seen.length && parts.every((part, at) => part === seen[at]))

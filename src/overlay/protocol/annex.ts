@@ -13,6 +13,7 @@ import { directiveKindSchema, MAX_DIRECTIVE_BYTES, MAX_DIRECTIVES } from '../../
 import { FINDING_LEVELS, MAX_ACCEPTANCE_BYTES, MAX_ACCEPTANCES } from '../../upgrade/peer-rehearsal.ts'
 import { patchReportSchema, reportFields } from './annex-reports.ts'
 import { addressesSchema, byObjectSchema, lenient } from './record.ts'
+import { releaseFactsSchema } from './release-facts.ts'
 import { claimSchema, MAX_SUCCESSORS, runFactsSchema, successorSchema } from './run-facts.ts'
 import { fitTraffic, trafficSchema } from './traffic-report.ts'
 import { conditionSchema, MAX_RESTART_RESULTS, restartResultSchema, turnSchema, unreadinessSchema } from './turn.ts'
@@ -60,6 +61,8 @@ const safetyFields = {
   ),
   /** The removed objects that the record no longer lists, but whose processes may not have ended yet (SPEC L30). */
   removing: lenient(z.array(nameSchema)),
+  /** The newest releases that hosts have served (SPEC L46). Releases up to 0.6.0 lack this field. */
+  releases: lenient(releaseFactsSchema),
   /** What the peer knows about the runs of `migrateOnce` (SPEC L41). */
   runs: lenient(runFactsSchema),
   /** The claim with which a restarted peer keeps its runs, and the claims of other peers that it has witnessed (SPEC L43). */

@@ -1,8 +1,10 @@
 /** Derives a peer's status with respect to one version from its record (SPEC S8). */
+
 import type { VersionState } from '../../schedule/peer-sample.ts'
 import { failsMore } from '../../schedule/traffic-comparison.ts'
 import type { Head } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
+import { decodeVersion } from '../../upgrade/version-facts.ts'
 import { BEGUN } from './lifecycle.ts'
 import type { ObjectRecord, PeerRecord } from './record.ts'
 import { crashesOf, reportsTrouble } from './recorded-kill.ts'
@@ -21,6 +23,9 @@ export function statusIn(
     const failure = found.failed.find((one) => one.version === entry.version)
     return failure === undefined ? { state: heard, reason: found.reason } : { state: 'failed', reason: failure.reason }
   }
+  // The faults of a later release must not keep other hosts from the current one (L48).
+  if (found.version > entry.version && decodeVersion(entry.manifest.classes[0])?.installsCode === true)
+    return { state: 'runs', reason: '' }
   if (crashesOf(found) !== undefined)
     return { state: 'sick', reason: `crashed ${found.crashes} times in a row${found.reason && `: ${found.reason}`}` }
   const goesOn = BEGUN.has(found.phase) && found.target > found.version

@@ -83,6 +83,7 @@ export class HostedObjects {
     this.#context.report('objectStates')
     const { census, statements, self, outage, runs } = this.#host
     runs?.listen()
+    const soakedAt = this.#host.releaseMemory?.tick(now) ?? Number.POSITIVE_INFINITY
     if (statements.mayHave('retry') && statements.restartOrders(self).length > 0) this.openTurns()
     let next = now
     let reads = census.reads
@@ -113,7 +114,7 @@ export class HostedObjects {
     }
     this.readsCensus = census.reads > reads || this.all.some((object) => object.waitProperties.readsCensus)
     this.#publish(now)
-    return runs === undefined ? next : Math.min(next, runs.advance(now))
+    return Math.min(next, soakedAt, runs?.advance(now) ?? next)
   }
 
   /** A repair asks first, because it can get a permit that other work cannot. Returns whether the permit has changed. */

@@ -4,8 +4,9 @@
  */
 
 import type { ConstraintFacts } from '../../schedule/constraints.ts'
-import type { Reason } from '../../schedule/verdict.ts'
+import type { Reason, Wait } from '../../schedule/verdict.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
+import { listApplications } from '../../upgrade/application/standing-releases.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
@@ -28,6 +29,8 @@ import type { OtherHost } from './applications/asset-wait.ts'
 import { HaltReports } from './applications/halt-reports.ts'
 import { MigrationRuns } from './applications/migration-runs.ts'
 import { hasApplication, listFaults } from './applications/release-faults.ts'
+import { RELEASE_FACTS, ReleaseMemory, type StoredMemory } from './applications/release-memory.ts'
+import type { Releases } from './applications/releases.ts'
 import { Acceptances } from './documents/acceptances.ts'
 import { Directives } from './documents/directives.ts'
 import { AdoptedClasses } from './objects/adoptions.ts'
@@ -86,6 +89,7 @@ export class ObjectHost {
   /** This is undefined until another host reports a fault of a release. */
   halts: HaltReports | undefined
   #customSchedules: CustomSchedules | undefined
+  #releaseMemory: ReleaseMemory | undefined
   readonly #histories: ReadonlyMap<string, TrafficHistory> | undefined
 
   /** @param snapshot the key-value pairs that earlier steps persisted */
@@ -116,6 +120,8 @@ export class ObjectHost {
       context.init.rehearses === true ? new Rehearsals(context, view, this.acceptances, membership) : undefined
     this.runs = context.annex.startId === undefined ? undefined : new MigrationRuns(this, view, membership, snapshot)
     this.#histories = storedHistories(snapshot)
+    const remembered = snapshot.get(RELEASE_FACTS) as StoredMemory | undefined
+    this.#releaseMemory = remembered && new ReleaseMemory(this, view, membership, remembered)
   }
 
   get census(): Census {
@@ -146,6 +152,20 @@ export class ObjectHost {
   get customSchedules(): CustomSchedules {
     this.#customSchedules ??= new CustomSchedules(this.context, this.#gossip, this.pieces)
     return this.#customSchedules
+  }
+  /** This is undefined until the upgrade log has an application. */
+  get releaseMemory(): ReleaseMemory | undefined {
+    if (this.#releaseMemory === undefined && listApplications(this.log.schema).length > 0)
+      this.#releaseMemory = new ReleaseMemory(this, this.#gossip.view, this.#membership, undefined)
+    return this.#releaseMemory
+  }
+  get releases(): Releases | undefined {
+    return this.releaseMemory?.releases
+  }
+
+  /** Returns a wait if a neighbour has versions that this peer has not received yet (L47). */
+  awaitLog(now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
+    return this.#observing().releaseMemory?.awaitLog(now)
   }
 
   openHalts(): HaltReports {

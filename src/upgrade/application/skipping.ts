@@ -6,7 +6,7 @@
  */
 
 import { memoize } from '../../caches.ts'
-import type { Entry } from '../manifest.ts'
+import { type Entry, MAX_WAYS } from '../manifest.ts'
 import { decodeMigration } from '../module-names.ts'
 import { decodeVersion } from '../version-facts.ts'
 import type { LineageVersion, Schema, Step } from '../version-schema.ts'
@@ -22,19 +22,29 @@ interface Hop {
   isSkippable: boolean
 }
 
+/** A manifest has room for only some ways, and a rollback treats all releases that it takes back alike (L49). */
+function wayTo(schema: Schema, lineage: string, target: LineageVersion, from: string): Step['way'] {
+  const way = schema.wayTo(lineage, target, from)
+  const { kind, repeats = target.version } = decodeVersion(target.upgrade)
+  if (way !== undefined || kind !== 'rollback' || target.upgrade.ways?.length !== MAX_WAYS) return way
+  const held = schema.versions(lineage).findLast(({ entry }) => entry.hash === from)
+  if (held === undefined || held.version <= repeats) return undefined
+  return decodeVersion(held.upgrade).kind === 'release' ? { transform: target.upgrade.transform } : undefined
+}
+
 /** Whether the step to a version only replaces the code, or runs a migration that any later release runs too. */
 function isSkippable(schema: Schema, lineage: string, target: LineageVersion, from: string): boolean {
   const { upgrade } = target
   if (!decodeVersion(upgrade).installsCode) return false
-  const way = schema.wayTo(lineage, target, from)
+  const way = wayTo(schema, lineage, target, from)
   return way !== undefined && decodeMigration(upgrade.to, way.transform) !== 'revert'
 }
 
 /** A rollback that has a way from an earlier version makes the releases in between needless. Removes those from the end of `hops`. */
-function dropBypassed(hops: Hop[], held: HeldVersion, { upgrade: { ways = [] } }: LineageVersion): void {
+function dropBypassed(hops: Hop[], held: HeldVersion, hasWay: (from: string) => boolean): void {
   for (let count = hops.length - 1; count >= 0 && hops[count]!.isSkippable; count--) {
     const from = hops[count - 1]?.target.entry.hash ?? held.entry
-    if (ways.some(({ entry }) => entry === from)) hops.length = count
+    if (hasWay(from)) hops.length = count
   }
 }
 
@@ -57,7 +67,8 @@ export function listStops(
   const hops: Hop[] = []
   for (const target of schema.versions(lineage)) {
     if (target.version <= held.version || target.version > last || schema.replaced.has(target.entry.hash)) continue
-    if (decodeVersion(target.upgrade).kind === 'rollback') dropBypassed(hops, held, target)
+    if (decodeVersion(target.upgrade).kind === 'rollback')
+      dropBypassed(hops, held, (from) => wayTo(schema, lineage, target, from) !== undefined)
     const from = hops.at(-1)?.target.entry.hash ?? held.entry
     // A peer that cannot run `revert` would never get further. It goes forward on its current data, as it does for a correction.
     const previous = hops.at(-1)?.target
@@ -79,7 +90,7 @@ export function listStops(
 
 /** Returns the migration with which a peer can get from `held` to `target` in one step, or undefined if there is none. */
 export function findWay(schema: Schema, lineage: string, target: LineageVersion, held: HeldVersion): Step['way'] {
-  const way = schema.wayTo(lineage, target, held.entry)
+  const way = wayTo(schema, lineage, target, held.entry)
   if (way !== undefined || decodeVersion(target.upgrade).kind !== 'release') return way
   // Only the peer knows what has failed or has been aborted.
   const mayBe = (): boolean => true

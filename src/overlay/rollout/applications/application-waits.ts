@@ -1,15 +1,16 @@
 /** The waits that only the versions of an application have (SPEC L31, L41, S54 to S56). `Decision` asks for each at its place. */
+
 import { restartSpreadingTimers } from '../../../schedule/spreading-timers.ts'
 import { earlier, type Reason, type Verdict, type Wait } from '../../../schedule/verdict.ts'
 import { hasIndependentHosts, isPaced } from '../../../upgrade/application/independent-hosts.ts'
-import { decodeVersion } from '../../../upgrade/version-facts.ts'
+import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
 import type { OutageObject } from '../outages/outage-work.ts'
 import { AssetWait, bringsAssets } from './asset-wait.ts'
-import { awaitRun } from './migration-runs.ts'
 import { Pace } from './pace.ts'
 import { chooseData, UNCOVERED } from './restores.ts'
+import { awaitRun } from './run-waits.ts'
 
 /** The key in the progress that shows that the timers have been restarted after the run of `migrateOnce`. */
 const MIGRATED = 'migrated'
@@ -38,14 +39,18 @@ export class ApplicationWaits {
 
   /** Called before the schedule is evaluated. The hosts could not spread out while they all waited for the run of `migrateOnce`. */
   reviewTimers(target: LineageVersion): void {
-    const { state, host } = this.#object
+    const { state } = this.#object
     if (decodeVersion(target.upgrade).runHost === undefined || MIGRATED in state.progress) return
-    if (awaitRun(host.runs, target) !== undefined) return
+    if (this.awaitRun(target) !== undefined) return
     const progress = {
       ...restartSpreadingTimers(decodeVersion(target.upgrade).schedule.when, state.progress),
       [MIGRATED]: 1
     }
     this.#object.updateState({ ...state, progress }, true)
+  }
+
+  awaitLog({ upgrade }: LineageVersion, now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
+    return isApplication(decodeVersion(upgrade).kind) ? this.#object.host.awaitLog(now) : undefined
   }
 
   awaitRestoreOrder(target: LineageVersion): Reason | undefined {
@@ -69,7 +74,7 @@ export class ApplicationWaits {
   }
 
   awaitRun(target: LineageVersion): Reason | undefined {
-    return awaitRun(this.#object.host.runs, target)
+    return awaitRun(this.#object.host, this.#object.state.object, target)
   }
 
   /**

@@ -13,9 +13,7 @@
  */
 
 import { getOrInsert } from '../../../caches.ts'
-import { peersInReason, shortenAtWord } from '../../../format.ts'
-import type { Reason } from '../../../schedule/verdict.ts'
-import { decodeVersion } from '../../../upgrade/version-facts.ts'
+import { shortenAtWord } from '../../../format.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { listShared, refusedPermission } from '../../bundles/needed-bundles.ts'
@@ -30,6 +28,7 @@ import { crashesOf } from '../../protocol/recorded-kill.ts'
 import { MAX_HAND_OVERS, MAX_RUN_REASON, type RunFacts, type RunState } from '../../protocol/run-facts.ts'
 import type { Directives } from '../documents/directives.ts'
 import { findPause, forbidden } from '../objects/target.ts'
+import type { Releases } from './releases.ts'
 import { compareRuns, isUnbegun, type Run, RunLedger } from './run-ledger.ts'
 import { RUN_WILL, Succession } from './succession.ts'
 
@@ -47,32 +46,11 @@ const HEARING_MS = 10_000
 interface RunsHost extends Pick<PeerContext, 'self' | 'log' | 'statements' | 'removed' | 'outbox'> {
   readonly context: PeerContext
   readonly pieces: PieceTransfer
+  readonly releases: Releases | undefined
   readonly directives: Directives | undefined
   readonly departure: { readonly isRequested: boolean }
   readonly outage: { readonly isHostAtWork: boolean }
   fleetTime(now: number): number
-}
-
-const UNSUPPORTED: Reason = { kind: 'unknown', sentence: 'this peer cannot learn whether "migrateOnce" has succeeded' }
-
-/** Returns why a peer must not start a version yet, or undefined if the version needs no run or its run has succeeded. */
-export function awaitRun(runs: MigrationRuns | undefined, target: LineageVersion): Reason | undefined {
-  if (runs === undefined) return decodeVersion(target.upgrade).runHost === undefined ? undefined : UNSUPPORTED
-  const { ledger } = runs
-  const needed = ledger.findNeeded(target)
-  if (needed === undefined || ledger.hasSucceeded(needed)) return undefined
-  return { kind: 'migrateOnce', sentence: describeWait(ledger, ledger.runsOf(needed.hash).at(-1)!) }
-}
-
-function describeWait(ledger: RunLedger, run: Run): string {
-  const state = ledger.stateOf(run)
-  const host = peersInReason(run.peer)
-  if (state === 'running') return `waits while "migrateOnce" runs on ${host}`
-  if (!isUnbegun(state) || !ledger.open.includes(run))
-    return `waits for an operator, because "migrateOnce" is not known to have succeeded on ${host}`
-  const [blocker] = ledger.listBlockers(run)
-  if (blocker === undefined) return `waits for "migrateOnce" to begin on ${host}`
-  return `waits until "migrateOnce" of version ${blocker.entry.version} is over on ${peersInReason(blocker.peer)}`
 }
 
 export class MigrationRuns {
@@ -203,11 +181,20 @@ export class MigrationRuns {
 
   #beginIfDue(run: Run, now: number): number {
     const agreedAt = this.#awaitAgreement(run, now)
-    const dueAt = this.#findDueTime(run, now)
+    const wantedAt = this.#findDueTime(run, now)
+    const dueAt = wantedAt > now ? wantedAt : this.#awaitLagging(run, now)
     if (dueAt > now) return agreedAt > now ? Math.min(dueAt, agreedAt) : dueAt
     if (this.#ledger.listBlockers(run).length > 0) this.#record(run, 'asked')
     else if (agreedAt <= now && this.#canRun(run)) this.#begin(run)
     return agreedAt > now ? agreedAt : NEVER
+  }
+
+  /** Returns `now` if all reachable hosts run the preceding release (L50), and otherwise when to check whether they are still online. */
+  #awaitLagging({ object, entry }: Run, now: number): number {
+    const { releases, log } = this.#host
+    const lagging = releases?.findLagging(object, log.schema.at(object, entry.version)!)
+    if (lagging === undefined) return now
+    return Math.min(...lagging.peers.map((peer) => this.#membership.checkOn(peer, shortened(ALIVE_MS), now)))
   }
 
   /** Returns `now` if no competing release can have a run, as far as this peer can find out, and otherwise when to look again. */

@@ -1,21 +1,26 @@
 /**
  * Chooses the version that an object upgrades to (SPEC L1, L5, L11). An installed object takes the next version that it may not
  * skip (L26). A new object takes the newest version that its schedule allows now (S10). There is no target if the version is in a
- * disputed fork, has failed on this peer, is aborted, or builds on an aborted version.
+ * disputed fork, has failed on this peer, is aborted, or builds on an aborted version. The host of an application also
+ * considers what has become of the earlier releases (`release-choice.ts`).
  */
 
 import { evaluate } from '../../../schedule/conditions.ts'
 import { type ConstraintFacts, evaluateConstraints } from '../../../schedule/constraints.ts'
+import type { RealSchedule } from '../../../schedule/schedule.ts'
 import type { PauseSubject, Statement } from '../../../statements/statement.ts'
 import type { StatementSet } from '../../../statements/statement-set.ts'
 import { type HeldVersion, listStops } from '../../../upgrade/application/skipping.ts'
+import { listApplications } from '../../../upgrade/application/standing-releases.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from '../../../upgrade/peer-rehearsal.ts'
 import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import { refusedPermission } from '../../bundles/needed-bundles.ts'
 import type { Failure, ObjectState } from '../../protocol/lifecycle.ts'
-import type { RunLedger } from '../applications/run-ledger.ts'
+import { chooseRelease, listForNewHost, type RunningHost } from '../applications/release-choice.ts'
+import { awaitRun, type RunKnowledge } from '../applications/run-waits.ts'
 import { findOtherPlace } from '../scheduling/placement.ts'
 import { abortOf } from './aborts.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
@@ -38,10 +43,11 @@ interface Knowledge extends Accepted {
   readonly removed: ReadonlySet<string>
 }
 
-interface ScheduleContext extends Knowledge {
+interface ScheduleContext extends Knowledge, Pick<RunKnowledge, 'runs' | 'releases'> {
   readonly labels: Readonly<Record<string, string>>
   readonly adopted: Pick<AdoptedClasses, 'all'>
-  readonly runs?: { readonly ledger: Pick<RunLedger, 'findNeeded' | 'hasSucceeded'> } | undefined
+  readonly context: { readonly allowed: readonly string[] | undefined }
+  readonly pieces: { isReady(bundle: string): boolean }
   /** Returns the wall-clock time, or the neighbours' time if this peer's clock is far ahead of theirs (S27). */
   fleetTime(now: number): number
   /** Returns the inputs of an upgrade's schedule. */
@@ -110,20 +116,28 @@ function firstTarget(state: ObjectState, knowledge: ScheduleContext, now: number
   let reason: string | undefined
   let newest: LineageVersion | undefined
   let inMs = Number.POSITIVE_INFINITY
-  for (const one of schema.versions(state.object).toReversed()) {
+  const releases = listApplications(schema).includes(state.object) ? knowledge.releases : undefined
+  const candidates = releases
+    ? listForNewHost(releases, schema, state.object)
+    : schema.versions(state.object).toReversed()
+  for (const one of candidates) {
     if (schema.replaced.has(one.entry.hash)) continue
     const obstacle = obstacleTo(one, state, knowledge)
     if (obstacle !== undefined) {
       reason ??= obstacle
       continue
     }
-    const waitMs = waitFor(one, state.object, knowledge, now)
+    // The host waits for an earlier release whose migration has to come first.
+    const prerequisite = releases?.findPrerequisite(state.object, one, 0)
+    const isElsewhere = isForOtherHosts(one, state.object, knowledge)
+    if (!isElsewhere && candidates.some((other) => other === prerequisite)) continue
+    const waitMs = waitFor(one, scheduleFor(one, state, knowledge), state.object, knowledge, now)
     if (waitMs === 0) return { target: one }
     // Only older versions need a timer here, because the object evaluates the newest version's schedule itself.
     if (newest !== undefined) inMs = Math.min(inMs, Math.max(LEAST_WAIT_MS, waitMs))
     newest ??= one
     // An earlier release must not bring an application to a host that a later one leaves out.
-    if (isForOtherHosts(one, state.object, knowledge)) break
+    if (isElsewhere) break
   }
   return newest === undefined ? { target: undefined, reason } : { target: newest, inMs }
 }
@@ -148,22 +162,36 @@ export function findPause(
   })[0]
 }
 
+/** Returns the schedule by which this object installs a version. */
+export const scheduleFor = (
+  target: LineageVersion,
+  { object, current }: ObjectState,
+  { releases }: Pick<ScheduleContext, 'releases'>
+): RealSchedule =>
+  releases?.scheduleFor(object, target, current?.version ?? 0) ?? decodeVersion(target.upgrade).schedule
+
 /**
  * Returns how long pauses and the schedule delay a version. 0 means that the version may be installed now. Infinity means that
  * the end of the delay is not known.
+ * @param running the state of the object if it runs a version. Its timers then count, and no random delay is drawn.
  */
-function waitFor(one: LineageVersion, object: string, context: ScheduleContext, now: number): number {
-  const ledger = context.runs?.ledger
-  const needed = ledger?.findNeeded(one)
-  const awaitsRun =
-    needed === undefined ? decodeVersion(one.upgrade).runHost !== undefined : !ledger!.hasSucceeded(needed)
-  if (awaitsRun) return Number.POSITIVE_INFINITY
+function waitFor(
+  one: LineageVersion,
+  { when, constraints }: RealSchedule,
+  object: string,
+  context: ScheduleContext,
+  now: number,
+  running?: ObjectState
+): number {
+  // Such a run begins as soon as a host waits for it.
+  const startsRun = running !== undefined && context.releases?.isRunHastened(one) === true
+  if (!startsRun && awaitRun(context, object, one) !== undefined) return Number.POSITIVE_INFINITY
   const pause = findPause(one, context, now)
   if (pause !== undefined) return pause.expires - context.fleetTime(now)
-  const { when, constraints } = decodeVersion(one.upgrade).schedule
-  const facts = context.facts(one.entry, object)
-  const condition = context.statements.hastened(one.entry.hash) ? undefined : evaluate(when, {}, 0, facts)
-  const verdict = condition?.go === false ? condition : evaluateConstraints(constraints, {}, 0, facts, false)
+  const facts = { ...context.facts(one.entry, object), ...(running && { random: () => 1 }) }
+  const progress = running?.progressOf === one.entry.hash ? running.progress : {}
+  const condition = context.statements.hastened(one.entry.hash) ? undefined : evaluate(when, progress, 0, facts)
+  const verdict = condition?.go === false ? condition : evaluateConstraints(constraints, progress, 0, facts, false)
   return verdict.go ? 0 : (verdict.inMs ?? Number.POSITIVE_INFINITY)
 }
 
@@ -171,18 +199,22 @@ function waitFor(one: LineageVersion, object: string, context: ScheduleContext, 
  * Returns the versions that a peer will install, in order, as far as no abort applies. A peer does not skip a version that has a
  * pause of its own, because later releases contain the changes that the operator wants to hold back.
  * @param time the fleet's time, in Unix milliseconds
+ * @param goal the highest version to consider. @default the newest that is neither aborted nor superseded
  */
 export function listNextStops(
-  knowledge: Pick<Knowledge, 'log' | 'statements' | 'removed'>,
+  knowledge: Pick<ScheduleContext, 'log' | 'statements' | 'removed' | 'releases'>,
   object: string,
   held: HeldVersion,
   peer: Omit<PauseSubject, 'classes'>,
   time: number,
-  hasFailed: (one: LineageVersion) => boolean
+  hasFailed: (one: LineageVersion) => boolean,
+  goal?: LineageVersion
 ): LineageVersion[] {
-  const { log, statements } = knowledge
+  const { log, statements, releases } = knowledge
   const isOpen = ({ entry }: LineageVersion): boolean => abortOf(knowledge, entry) === undefined
-  const last = log.schema.versions(object).findLast((one) => one.version <= held.version || isOpen(one))
+  const isWanted = (one: LineageVersion): boolean =>
+    isOpen(one) && !log.schema.replaced.has(one.entry.hash) && releases?.findSuperseding(object, one) === undefined
+  const last = goal ?? log.schema.versions(object).findLast((one) => one.version <= held.version || isWanted(one))
   const isPaused = ({ entry, upgrade }: LineageVersion): boolean =>
     statements.mayHave('pause') &&
     statements
@@ -206,20 +238,49 @@ function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleCo
     const reason = `version ${target.version} has no upgrade path from version ${held.version} (${held.entry.slice(0, 12)}), which runs here; replace version ${target.version} with a version that has such a path`
     return { target: undefined, reason: isOnChain || knowledge.log.fork.length === 0 ? reason : undefined }
   }
-  const { self: peer, labels } = knowledge
   const isAborted = (version: number): boolean => {
     const entry = knowledge.log.at(version)
     return entry !== undefined && abortOf(knowledge, entry) !== undefined
   }
   // A future simulation object hands its state to the migration of its own version, unless that migration will never run (R5).
   const maySkip = decodeVersion(target.upgrade).installsCode && state.futures.every(isAborted)
-  const hasFailed = ({ entry }: LineageVersion): boolean => failureOf(knowledge, state, entry.hash) !== undefined
+  if (maySkip) return nextRelease(state, held, target, knowledge, now)
+  const obstacle = obstacleTo(target, state, knowledge)
+  return obstacle === undefined ? { target } : { target: undefined, reason: obstacle }
+}
+
+/** @param following the first version after `held` that has not been replaced */
+function nextRelease(
+  state: ObjectState,
+  held: HeldVersion,
+  following: LineageVersion,
+  knowledge: ScheduleContext,
+  now: number
+): Choice {
+  const { self: peer, labels, releases, statements, pieces, context, log } = knowledge
+  const { object } = state
   const time = knowledge.fleetTime(now)
-  const stops = maySkip ? listNextStops(knowledge, state.object, held, { peer, labels }, time, hasFailed) : []
-  const next = stops[0] ?? target
+  const hasFailed = ({ entry }: LineageVersion): boolean => failureOf(knowledge, state, entry.hash) !== undefined
+  const stepTo = (goal?: LineageVersion): LineageVersion | undefined =>
+    listNextStops(knowledge, object, held, { peer, labels }, time, hasFailed, goal)[0]
+  const newest = stepTo()
+  if (newest === undefined) {
+    const last = log.schema.versions(object).at(-1)!
+    return { target: undefined, reason: obstacleTo(following, state, knowledge) ?? obstacleTo(last, state, knowledge) }
+  }
+  const host: RunningHost = {
+    object,
+    held: held.version,
+    stepTo,
+    isBarred: (one) => (obstacleTo(one, state, knowledge) ?? refusedPermission(one, context.allowed)) !== undefined,
+    hasCode: ({ entry }) => pieces.isReady(entry.manifest.bundle.sha256),
+    delayOf: (one, schedule) => waitFor(one, schedule, object, knowledge, now, state)
+  }
+  const chosen = releases && chooseRelease(releases, host, newest)
+  const next = chosen?.next ?? newest
   const obstacle = obstacleTo(next, state, knowledge)
   // A release with a pause of its own is not skipped, so the choice may change when such a pause expires.
-  const inMs = maySkip ? knowledge.statements.findNextExpiryOfVersionPause(time) - time : Number.POSITIVE_INFINITY
+  const inMs = Math.min(statements.findNextExpiryOfVersionPause(time) - time, chosen?.inMs ?? Number.POSITIVE_INFINITY)
   return obstacle === undefined ? { target: next, inMs } : { target: undefined, reason: obstacle, inMs }
 }
 

@@ -16,7 +16,7 @@ import type { Done } from '../../protocol/events.ts'
 import { type AwaitedMembers, NO_AWAITED_MEMBERS } from '../../protocol/turn.ts'
 import { ApplicationWaits } from '../applications/application-waits.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
-import { findPause } from '../objects/target.ts'
+import { findPause, scheduleFor } from '../objects/target.ts'
 import { type Claim, needsRepair, type OutageObject } from '../outages/outage-work.ts'
 import type { ServerMember } from '../servers/server-member.ts'
 import { findOtherPlace } from './placement.ts'
@@ -236,7 +236,7 @@ export class Decision {
     const facts = host.facts(target.entry, state.object)
     if (isRepair || this.#isInTheWay(target))
       facts.isBlocking = (peer) => host.otherMembers(state.object).some((one) => one.peer === peer)
-    const { when, constraints } = decodeVersion(target.upgrade).schedule
+    const { when, constraints } = scheduleFor(target, state, host)
     const isHastened = host.statements.hastened(target.entry.hash)
     let verdict!: Verdict
     const judged = (passedMs: number): Verdict => {
@@ -261,7 +261,9 @@ export class Decision {
       const sentence = `paused by statement ${pause.hash.slice(0, 12)}${note}`
       return wait({ kind: 'pause', sentence, statement: pause.hash }, pause.expires - host.fleetTime(now))
     }
+    const incomplete = this.#application.awaitLog(target, now)
     if (!verdict.go && !isHastened) return verdict
+    if (incomplete !== undefined) return wait(incomplete.reason, incomplete.inMs)
     // A member can leave only after it has released its permit, which may take a rollback.
     const mustRecover = target.entry.manifest.replaces !== undefined && host.outage.affects(this.#owner)
     if (host.departure.isRequested && !mustRecover)

@@ -71,6 +71,14 @@ export class Guards {
     return this.#withCensus({ ...known, behind, repairs: this.#repaired(own, report, entry, object) }, entry, object)
   }
 
+  /** Returns the halt that the evidence of all known peers calls for, including that of this peer. */
+  findHalt(entry: Entry, object: string, { schedule }: VersionFacts): Halt | undefined {
+    const guards = schedule.constraints.filter((one) => one.kind === 'guard')
+    if (guards.length === 0) return undefined
+    const evidence = this.#withCensus(this.#count(entry, object, undefined), entry, object)
+    return guards.map((guard) => findHalt(guard, evidence)).find((one) => one !== undefined)
+  }
+
   /**
    * Returns the halt that would apply to the known peers, and the number of peers that it holds back. Returns undefined if no
    * peer is held back.
@@ -78,15 +86,12 @@ export class Guards {
   halt(
     entry: Entry,
     object: string,
-    { schedule, server }: VersionFacts,
+    facts: VersionFacts,
     known: readonly PeerRecord[]
   ): (Halt & { waiting: number }) | undefined {
-    const guards = schedule.constraints.filter((one) => one.kind === 'guard')
-    if (guards.length === 0) return undefined
-    const evidence = this.#withCensus(this.#count(entry, object, undefined), entry, object)
-    const halt = guards.map((guard) => findHalt(guard, evidence)).find((one) => one !== undefined)
+    const halt = this.findHalt(entry, object, facts)
     if (halt === undefined) return undefined
-    const isServer = server !== undefined
+    const isServer = facts.server !== undefined
     const held = known.filter((record) => {
       const own = record.objects[object]
       if (own === undefined || own.version >= entry.version || isWrittenOff(record, this.#context.statements))

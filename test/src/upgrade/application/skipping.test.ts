@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { Generator } from '../../../../src/prng.ts'
 import { withRestore } from '../../../../src/upgrade/application/restore.ts'
 import { findWay, listStops, listSuperseded, locateHeld } from '../../../../src/upgrade/application/skipping.ts'
-import type { Entry } from '../../../../src/upgrade/manifest.ts'
+import { type Entry, MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
 import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { Schema } from '../../../../src/upgrade/version-schema.ts'
 import { testManifest } from '../fleet.ts'
@@ -143,5 +143,22 @@ describe('Y31 the place of a peer among the earlier releases', () => {
     const schema = schemaOf(['release', 'revert', 'release'])
     assert.deepEqual(locate(schema, 1), { reached: 3, isSkipping: false })
     assert.deepEqual(locate(schema, 2), { reached: 2, isSkipping: true })
+  })
+})
+
+describe('the rollback of a release that has superseded many others', () => {
+  it('L49: every host takes it directly, although the manifest has no room for all ways', () => {
+    const before = schemaOf(Array(40).fill('release'))
+    const ways = [1, ...Array.from({ length: MAX_WAYS - 1 }, (_, at) => 40 - at)].map((version) => ({
+      entry: hashOf(version),
+      transform: version === 1 ? null : TRANSFORMS.restore
+    }))
+    const object = encodeModule(CLASS, { role: 'program', repeats: 1 }).slice(2)
+    const classes = [{ ...before.at(CLASS, 41)!.upgrade, object, transform: TRANSFORMS.restore, ways }]
+    const head = { version: 42, parent: hashOf(41) }
+    const manifest = testManifest(FLEET, { ...head, classes, replaces: [hashOf(41)] })
+    const schema = before.after({ ...head, hash: hashOf(42), manifest, bytes: new Uint8Array() })
+    for (let held = 1; held <= 41; held++) assert.deepEqual(stopsOf(schema, held), [42])
+    assert.deepEqual(findWay(schema, CLASS, schema.at(CLASS, 42)!, heldAt(3)), { transform: TRANSFORMS.restore })
   })
 })

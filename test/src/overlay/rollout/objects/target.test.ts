@@ -62,6 +62,8 @@ function fleetAt(versions: number, when = immediately()) {
       labels: {},
       facts,
       fleetTime: (now: number) => now,
+      context: { allowed: undefined },
+      pieces: { isReady: () => true },
       adopted: { all: new Map() }
     }
     const choice = chooseTarget(object, sight, 0)

@@ -1,0 +1,16 @@
+/** What a peer stores, and publishes in its annex, about the releases that hosts have served (SPEC L46). */
+import { z } from 'zod'
+import { versionSchema } from '../../names.ts'
+
+export const MAX_RELEASE_FACTS = 48
+export const RELEASE_HASH_LENGTH = 8
+
+export const SERVED = 0
+export const CLEARED = 1
+
+/** A version, a prefix of its entry's hash, and how far the release has come. */
+const releaseFactSchema = z.tuple([versionSchema, z.string().length(RELEASE_HASH_LENGTH), z.literal([SERVED, CLEARED])])
+
+export const releaseFactsSchema = z.array(releaseFactSchema).max(MAX_RELEASE_FACTS)
+
+export type ReleaseFact = z.infer<typeof releaseFactSchema>

@@ -1,0 +1,196 @@
+/** Observes which releases are served and cleared, stores that, and exchanges it with other peers (SPEC L46). */
+
+import { getOrInsert } from '../../../caches.ts'
+import { peersInReason } from '../../../format.ts'
+import { evaluate } from '../../../schedule/conditions.ts'
+import type { ConstraintFacts } from '../../../schedule/constraints.ts'
+import { countFirstHosts, type Gates, gatesOf } from '../../../schedule/gates.ts'
+import { selectsPeer } from '../../../schedule/selected-peers.ts'
+import type { Progress, Wait } from '../../../schedule/verdict.ts'
+import { listApplications, walkStanding } from '../../../upgrade/application/standing-releases.ts'
+import type { Entry } from '../../../upgrade/manifest.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
+import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import type { View } from '../../gossip/view.ts'
+import type { Membership } from '../../membership/membership.ts'
+import { changedFields } from '../../protocol/annex.ts'
+import { CLEARED, type ReleaseFact, SERVED } from '../../protocol/release-facts.ts'
+import { statusIn } from '../../protocol/version-status.ts'
+import { abortOf } from '../objects/aborts.ts'
+import { SoakTimer } from '../scheduling/soak-timer.ts'
+import { ReleaseLedger, type StoredReleases } from './release-ledger.ts'
+import { type KnownHost, Releases, type ReleasesHost } from './releases.ts'
+
+export const RELEASE_FACTS = 'release-facts'
+
+const NEVER = Number.POSITIVE_INFINITY
+/** A neighbour that claims a longer upgrade log, and sends no entry for this long, holds nothing back any more. */
+const CATCHING_UP_MS = 60_000
+
+export interface StoredMemory {
+  facts: StoredReleases
+  /** For the hash of each release that is soaking, how long this peer has watched it serve. */
+  soaks: Record<string, Progress>
+}
+
+interface MemoryHost extends ReleasesHost {
+  facts(entry: Entry, object: string): ConstraintFacts
+}
+
+interface Soak {
+  readonly timer: SoakTimer
+  progress: Progress
+}
+
+/**
+ * Runs before the objects in each tick, so a fact is written in the same batch as the first decision that rests on it (E1). A host
+ * measures the soak of its own release, and the other peers take its word, as they take its record. They still check the approval,
+ * the run of `migrateOnce` and the guard themselves before they install that release.
+ */
+export class ReleaseMemory {
+  readonly releases: Releases
+  /** Whether some application has a version that is not cleared, so that news from other peers can matter. */
+  isListening = true
+  readonly #host: MemoryHost
+  readonly #view: View
+  readonly #ledger: ReleaseLedger
+  readonly #soaks: Map<string, Soak>
+  /** The facts of other peers that have been merged since the upgrade log had this size. */
+  #merged = { logSize: 0, facts: new WeakSet<readonly ReleaseFact[]>() }
+  /** When this peer first saw a neighbour ahead of this head. */
+  #behind: { head: number; since: number } | undefined
+  #storedRevision = 0
+  #publishedRevision = -1
+
+  constructor(host: MemoryHost, view: View, membership: Membership, stored: StoredMemory | undefined) {
+    this.#host = host
+    this.#view = view
+    this.#ledger = new ReleaseLedger(host.log, stored?.facts)
+    this.releases = new Releases(host, this.#ledger, view, membership)
+    const soaks = Object.entries(stored?.soaks ?? {})
+    this.#soaks = new Map(soaks.map(([hash, progress]) => [hash, { timer: new SoakTimer(), progress }]))
+  }
+
+  /** Returns the time of the next call. */
+  tick(now: number): number {
+    const { log, removed } = this.#host
+    const isOpen = (object: string): boolean =>
+      !removed.has(object) && !this.#ledger.isCleared(object, log.schema.versions(object).at(-1)!)
+    const open = listApplications(log.schema).filter(isOpen)
+    if (open.length > 0) this.#merge()
+    const soaking = new Set<string>()
+    const next = Math.min(...open.map((object) => this.#observe(object, soaking, now)))
+    for (const hash of this.#soaks.keys()) if (!soaking.has(hash)) this.#endSoak(hash)
+    this.isListening = open.some(isOpen)
+    this.#commit()
+    return next
+  }
+
+  /** A long upgrade log arrives in parts, and the last release of a part may be years old (L47). */
+  awaitLog(now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
+    const { log, context } = this.#host
+    const head = log.head.version
+    const ahead = context.neighbours.find((peer) => (this.#view.get(peer)?.head.version ?? 0) > head)
+    if (ahead === undefined || log.fork.length > 0) return undefined
+    if (this.#behind?.head !== head) this.#behind = { head, since: now }
+    const inMs = this.#behind.since + CATCHING_UP_MS - now
+    const sentence = `waits for the later versions that ${peersInReason(ahead)} has`
+    return inMs > 0 ? { reason: { kind: 'turn', sentence }, inMs } : undefined
+  }
+
+  #merge(): void {
+    const logSize = this.#host.log.size
+    if (this.#merged.logSize !== logSize) this.#merged = { logSize, facts: new WeakSet() }
+    for (const { record } of this.#view.all()) {
+      const facts = this.#view.annexes.get(record.peer)?.annex.releases
+      if (facts === undefined || this.#merged.facts.has(facts)) continue
+      this.#merged.facts.add(facts)
+      for (const fact of facts) this.#ledger.learn(...fact)
+    }
+  }
+
+  /** @param soaking receives the hashes of the releases whose soak goes on */
+  #observe(object: string, soaking: Set<string>, now: number): number {
+    const ledger = this.#ledger
+    const hosts = this.releases.listHosts(object)
+    const installed = new Map(hosts.map(({ objects }) => [objects[object]!.entry, objects[object]!.version]))
+    for (const [hash, version] of installed) ledger.learn(version, hash, SERVED)
+    const horizon = ledger.horizonOf(object) || NEVER
+    let next = NEVER
+    for (const release of walkStanding(this.#host.log.schema, object)) {
+      if (release.version < horizon || ledger.isCleared(object, release)) break
+      const clearedAt = ledger.isServed(object, release) ? this.#judge(object, release, hosts, now) : undefined
+      if (clearedAt === undefined) continue
+      if (clearedAt <= now) {
+        ledger.learn(release.version, release.entry.hash, CLEARED)
+        break
+      }
+      soaking.add(release.entry.hash)
+      next = Math.min(next, clearedAt)
+    }
+    return next
+  }
+
+  /** Returns `now` if a served release is cleared, when to look again if it is soaking here, and otherwise undefined. */
+  #judge(object: string, release: LineageVersion, hosts: readonly KnownHost[], now: number): number | undefined {
+    const { statements } = this.#host
+    const { entry, upgrade, version } = release
+    const { schedule, kind } = decodeVersion(upgrade)
+    const gates = gatesOf(schedule)
+    if (kind === 'first' || statements.hastened(entry.hash)) return now
+    if (gates.hasApproval && !statements.approved(entry.hash)) return undefined
+    if (gates.cohorts.length === 0) return now
+    const witnesses = hosts.filter((one) => one.objects[object]!.version === version && this.#isWatched(one))
+    if (witnesses.length === 0) return undefined
+    if (abortOf(this.#host, entry) !== undefined || this.releases.isHalted(object, release)) return undefined
+    const running = hosts.filter((one) => statusIn(one, object, entry).state === 'runs')
+    const eligible = hosts.filter((one) => this.releases.isReachable(one) && selectsPeer(schedule.when, one))
+    const needed = countFirstHosts(gates, eligible)
+    const isServing = running.length >= needed && witnesses.some((one) => running.includes(one))
+    const soakedAt = this.#countSoak(object, entry, gates, isServing, now)
+    if (soakedAt > now) return soakedAt
+    const calls = running.reduce((sum, { peer }) => sum + this.#host.guards.served(peer, entry, object), 0)
+    // A deadline may have let the other hosts go on without those calls.
+    return calls >= gates.minimumCalls || running.length > needed ? now : NEVER
+  }
+
+  /** The peers of earlier releases measure no soak, so their neighbours do it for them. */
+  #isWatched(host: KnownHost): boolean {
+    const { context } = this.#host
+    return host.peer === context.self || (context.isNeighbour(host.peer) && !this.releases.remembers(host))
+  }
+
+  /** Returns `now` once the soak is over, and otherwise when to look again. A soak pauses while its hosts restart. */
+  #countSoak(object: string, entry: Entry, { soakMs }: Gates, isServing: boolean, now: number): number {
+    const soak = getOrInsert(this.#soaks, entry.hash, (): Soak => ({ timer: new SoakTimer(), progress: {} }))
+    if (!isServing) {
+      this.#soaks.set(entry.hash, { timer: new SoakTimer(), progress: soak.progress })
+      return NEVER
+    }
+    const facts = this.#host.facts(entry, object)
+    const count = (passedMs: number) => evaluate({ kind: 'after', delayMs: soakMs }, soak.progress, passedMs, facts)
+    const verdict = soak.timer.evaluate(soak.progress, now, count, (progress, isDurable) => {
+      soak.progress = progress
+      if (isDurable) this.#storedRevision = -1
+    })
+    return verdict.go ? now : now + Math.max(1, soak.timer.nextEvaluation(verdict, now) ?? NEVER)
+  }
+
+  #endSoak(hash: string): void {
+    this.#soaks.delete(hash)
+    this.#storedRevision = -1
+  }
+
+  #commit(): void {
+    const { context } = this.#host
+    const { revision } = this.#ledger
+    if (revision !== this.#storedRevision) {
+      const soaks = Object.fromEntries([...this.#soaks].map(([hash, { progress }]) => [hash, progress]))
+      context.outbox.persist(RELEASE_FACTS, { facts: this.#ledger.stored, soaks } satisfies StoredMemory)
+    }
+    if (revision !== this.#publishedRevision)
+      context.annex = changedFields(context.annex, { releases: this.#ledger.published })
+    this.#storedRevision = revision
+    this.#publishedRevision = revision
+  }
+}

@@ -1,0 +1,62 @@
+/** Says why a run of `migrateOnce` keeps a host from starting a version (SPEC L40, L50). */
+
+import { formatCount, peersInReason } from '../../../format.ts'
+import type { Reason } from '../../../schedule/verdict.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
+import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import type { PeerContext } from '../../protocol/peer-context.ts'
+import type { Releases } from './releases.ts'
+import { isUnbegun, type Run, type RunLedger } from './run-ledger.ts'
+
+export interface RunKnowledge extends Pick<PeerContext, 'statements'> {
+  readonly runs?: { readonly ledger: RunLedger } | undefined
+  readonly releases?: Releases | undefined
+}
+
+const UNSUPPORTED: Reason = { kind: 'unknown', sentence: 'this peer cannot learn whether "migrateOnce" has succeeded' }
+
+/** Returns undefined if no run is in the way. */
+export function awaitRun(known: RunKnowledge, object: string, target: LineageVersion): Reason | undefined {
+  if (known.runs === undefined) return decodeVersion(target.upgrade).runHost === undefined ? undefined : UNSUPPORTED
+  const { ledger } = known.runs
+  const needed = ledger.findNeeded(target)
+  if (needed === undefined) {
+    const earlier = findEarlierRun(known, object, target)
+    return earlier && { kind: 'migrateOnce', sentence: describeEarlier(earlier) }
+  }
+  if (ledger.hasSucceeded(needed)) return undefined
+  const lagging = known.releases?.findLagging(object, target)
+  return { kind: 'migrateOnce', sentence: describeWait(ledger, ledger.runsOf(needed.hash).at(-1)!, lagging) }
+}
+
+/** Returns the run that is still changing the database on which a release without `migrateOnce` would start. */
+export function findEarlierRun(
+  { runs, statements, releases }: RunKnowledge,
+  object: string,
+  release: LineageVersion
+): Run | undefined {
+  const { kind, runHost } = decodeVersion(release.upgrade)
+  if (runs === undefined || kind !== 'release' || runHost !== undefined) return undefined
+  if (statements.hastened(release.entry.hash) || releases?.ledger.mayBeServed(object, release) === true)
+    return undefined
+  const earlier = runs.ledger.open.filter((run) => run.object === object && run.entry.version < release.version)
+  return earlier.find((run) => runs.ledger.stateOf(run) === 'running')
+}
+
+const describeEarlier = ({ entry, peer }: Run): string =>
+  `waits until "migrateOnce" of version ${entry.version} is over on ${peersInReason(peer)}`
+
+function describeWait(ledger: RunLedger, run: Run, lagging: ReturnType<Releases['findLagging']>): string {
+  const state = ledger.stateOf(run)
+  const host = peersInReason(run.peer)
+  if (state === 'running') return `waits while "migrateOnce" runs on ${host}`
+  if (!isUnbegun(state) || !ledger.isOpen(run))
+    return `waits for an operator, because "migrateOnce" is not known to have succeeded on ${host}`
+  if (lagging !== undefined) {
+    const [first, ...others] = lagging.peers
+    const more = others.length === 0 ? '' : ` and ${formatCount(others.length, 'other host')}`
+    return `waits for "migrateOnce", which begins once version ${lagging.preceding} has reached ${peersInReason(first!)}${more}`
+  }
+  const [blocker] = ledger.listBlockers(run)
+  return blocker === undefined ? `waits for "migrateOnce" to begin on ${host}` : describeEarlier(blocker)
+}
