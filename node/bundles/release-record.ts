@@ -9,7 +9,11 @@ import { tryParseJson } from '../../src/text-decoding.ts'
  */
 export const RECORD_FILE = '+release.json'
 
-const rollbackFactsSchema = z.object({ corrects: versionSchema.optional(), irreversible: versionSchema.optional() })
+const rollbackFactsSchema = z.object({
+  corrects: versionSchema.optional(),
+  supersedes: versionSchema.optional(),
+  irreversible: versionSchema.optional()
+})
 
 /** Reads what decides whether a release can be rolled back. `undo` reads the record again, and refuses one that is damaged. */
 export function readRollbackFacts(record: string | null | undefined): z.infer<typeof rollbackFactsSchema> | undefined {

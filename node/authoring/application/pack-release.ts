@@ -136,9 +136,9 @@ export async function packRelease(
     if (restored === undefined) return { ...(await pack(options)), rollback: false }
     const entry = isContained ? await loadBundle(restored, archive ?? new Uint8Array()) : await loadModules(restored)
     const parents = options.parents.map((one) => (one === restored.entry ? entry : one))
-    const { faulty } = release
-    const corrected = { good: { ...restored, entry }, skipped: faulty, sameApi: listSameApi(restored, faulty) }
-    const packed = await packWithRollback({ ...options, parents, ...(faulty.length > 0 && { corrected }) })
+    const { skipped } = release
+    const corrected = { good: { ...restored, entry }, skipped, sameApi: listSameApi(restored, skipped) }
+    const packed = await packWithRollback({ ...options, parents, ...(skipped.length > 0 && { corrected }) })
     return { ...packed, rollback: packed.contents.some(({ path }) => path === ROLLBACK_MANIFEST) }
   })
 }

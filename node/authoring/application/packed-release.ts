@@ -47,6 +47,8 @@ const recordSchema = z.object({
   future: z.string().optional(),
   /** If the release is a correction, the number of the first faulty version. */
   corrects: versionSchema.optional(),
+  /** The number of the first version that the release supersedes. */
+  supersedes: versionSchema.optional(),
   /** The newest earlier release of the service whose rollback has failed in a rehearsal. */
   irreversible: versionSchema.optional()
 })

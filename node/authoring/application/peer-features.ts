@@ -29,6 +29,14 @@ const PROTECTIONS = [
   'a replacement for an offline canary'
 ]
 
+/** The first release whose peers remember what became of a release, and what the earlier ones lack. */
+const MEMORY = '0.7.0'
+const REMEMBERED = [
+  'halts that outlast a restart',
+  'the current release for a new or late host',
+  'a "migrateOnce" that waits for hosts that are behind'
+]
+
 const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(nameOf).sort())
 
 /**
@@ -86,7 +94,12 @@ export function describeLackingProtections(hosts: ReleaseHosts): string[] {
   const notes: string[] = []
   if (earlier.length > 0)
     notes.push(
-      `upstart-peer 0.5.0 on ${namesOf(earlier)} lacks these protections until "upstart host update": ${PROTECTIONS.join(', ')}`
+      `upstart-peer 0.5.0 on ${namesOf(earlier)} lacks these protections until "upstart host update": ${[...PROTECTIONS, ...REMEMBERED].join(', ')}`
+    )
+  const forgetful = listEarlierHosts(hosts, MEMORY).filter((peer) => !earlier.includes(peer))
+  if (forgetful.length > 0)
+    notes.push(
+      `upstart-peer 0.6.0 on ${namesOf(forgetful)} lacks these protections until "upstart host update": ${REMEMBERED.join(', ')}`
     )
   if (unconfined.length > 0)
     notes.push(

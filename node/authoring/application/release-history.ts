@@ -25,6 +25,8 @@ import { openRemoteBundle } from './remote-bundle.ts'
 
 export interface FleetUpgrades {
   status: Status
+  /** Asks the fleet again. @default `status` stays in use */
+  readStatus?(): Promise<Status>
   /** The upgrades that the next version builds on, starting with version 1. */
   chain: readonly RemoteUpgrade[]
   /** The upgrades on the other branches of an unresolved fork. */

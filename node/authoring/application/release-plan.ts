@@ -38,6 +38,7 @@ import {
 } from './release-hosts.ts'
 import { listScratch, listWorkers, type ServiceFile } from './service-file.ts'
 import { listReplacedSymlinks } from './shipped-assets.ts'
+import { describeSuperseded, listSuperseded } from './superseded-releases.ts'
 
 /** What applies to one release only. */
 export interface ReleaseOptions extends AdapterOptions {
@@ -66,8 +67,8 @@ export interface Release {
   previous: ServiceVersion | undefined
   /** The version whose code the rollback restores. */
   restored: ServiceVersion | undefined
-  /** The faulty versions between that version and the release. */
-  faulty: readonly ServiceVersion[]
+  /** The faulty and superseded versions between that version and the release. */
+  skipped: readonly ServiceVersion[]
   notes: string[]
 }
 
@@ -169,6 +170,41 @@ function describeReplaced(correction: Correction | undefined) {
   return { replaces, ways }
 }
 
+/** Returns the fields of the record that do not depend on the earlier releases. */
+const beginRecord = (
+  { settings }: ServiceFile,
+  contents: ReleaseContents,
+  identity: string,
+  adapter: string | undefined
+): ReleaseRecord => ({
+  contents: identity,
+  files: contents.sha256,
+  commit: contents.commit?.hash ?? null,
+  hasUncommitted: contents.hasUncommitted,
+  ...contents.forSuccessor,
+  secretNames: settings.secrets?.names,
+  adapter: adapter ?? null
+})
+
+/** Chooses the version that the rollback restores. @param good the newest version that is not faulty */
+async function chooseRestored(
+  { fleet, object, versions }: ReleaseHistory,
+  good: ServiceVersion | undefined,
+  hasMigrateOnce: boolean
+) {
+  const last = good?.version ?? 0
+  const before = listSuperseded(fleet.status, object, last, hasMigrateOnce)
+  // A host may have installed one of them during the build.
+  const status = before.superseded.length === 0 ? undefined : await fleet.readStatus?.()
+  const { superseded, restored } = status === undefined ? before : listSuperseded(status, object, last, hasMigrateOnce)
+  const found = versions.find(({ version }) => version === restored)
+  return {
+    restored: found === undefined || (await isLost(found)) ? undefined : found,
+    superseded,
+    skipped: versions.filter(({ version }) => restored < version && version <= last)
+  }
+}
+
 /**
  * Builds the application, and defines its release.
  * @throws Refusal with one cause and one fix
@@ -193,15 +229,7 @@ export async function planRelease(
   const readable = await history.findReadable()
   const contents = await buildContents(service, output, readable && { record: await history.recordOf(readable) })
   const identify = (files: string): string => hash('sha256', JSON.stringify([files, settings, hosts.labels ?? null]))
-  const record: ReleaseRecord = {
-    contents: identify(contents.sha256),
-    files: contents.sha256,
-    commit: contents.commit?.hash ?? null,
-    hasUncommitted: contents.hasUncommitted,
-    ...contents.forSuccessor,
-    secretNames: settings.secrets?.names,
-    adapter: given?.sha256 ?? null
-  }
+  const record = beginRecord(service, contents, identify(contents.sha256), given?.sha256)
   const define = (version: number, { past, future, again }: Modules, correction?: Correction): UpgradeDefinition => {
     const isFirst = previous === undefined || version === history.versions[0]!.version
     const { replaces, ways } = describeReplaced(correction)
@@ -220,7 +248,7 @@ export async function planRelease(
     record,
     previous,
     restored: previous,
-    faulty: [],
+    skipped: [],
     texts: {},
     notes: []
   }
@@ -233,12 +261,17 @@ export async function planRelease(
   const faulty = correction?.faulty ?? []
   const lost = await checkLost(history, faulty)
   const good = correction === undefined ? previous : correction.good
-  const restored = good === undefined || (await isLost(good)) ? undefined : good
+  const { restored, superseded, skipped } = await chooseRestored(history, good, migrateOnce !== undefined)
   const ancestry = await history.checkAncestry(contents, faulty, options.force === true)
   checkNativeCode(contents.files, listArchitectures(hosts))
   const { own, texts, notes, ...modules } = await planAdapters(service, given, history, correction)
   const irreversible = await findIrreversibleRelease(history)
   const corrected = correction && describeCorrection(history, { ...correction, good: restored }, irreversible)
+  const overtaken = describeSuperseded(
+    superseded,
+    correction ? undefined : restored?.version,
+    migrateOnce !== undefined
+  )
   return {
     ...release,
     isUnchanged: false,
@@ -249,11 +282,12 @@ export async function planRelease(
       past: own?.past,
       future: own?.future,
       irreversible,
-      corrects: faulty[0]?.version
+      corrects: faulty[0]?.version,
+      supersedes: skipped[0]?.version
     },
     restored,
-    faulty,
+    skipped: [...skipped, ...faulty],
     texts,
-    notes: [lost, corrected ?? [], aborts, contents.notes, ancestry, notes, describeHosts(release)].flat()
+    notes: [lost, corrected ?? [], overtaken, aborts, contents.notes, ancestry, notes, describeHosts(release)].flat()
   }
 }

@@ -18,6 +18,7 @@ import { isRollback, writeRollback } from '../../authoring/pack/rollback/rollbac
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { isRelease } from '../../operator/applications/logged-kind.ts'
+import { firstTakenBack } from '../../operator/applications/served-releases.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { adviseOnLostRollback } from '../../operator/remedies/lost-code.ts'
 import {
@@ -49,6 +50,7 @@ import {
   type UndoOutlook
 } from '../applications/undo/undo-outlook.ts'
 import { checkOldCode, describeKeptSchema } from '../applications/undo/undo-schema.ts'
+import { checkRestoredCode } from '../applications/undo/undo-target.ts'
 import { type Answer, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, refuseLapsed, withConnection } from '../connection.ts'
 import { conflict, readSigners, type SigningOptions } from '../options.ts'
@@ -65,7 +67,7 @@ export interface UndoOptions extends ConnectionOptions, SigningOptions {
   undoOnFailure?: boolean
   restoreData?: boolean
   yes?: boolean
-  /** Whether to restore code that has failed on the schema of the shared database. */
+  /** Whether to restore code that has failed on the schema of the shared database, or that is older than the last release that ran. */
   force?: boolean | undefined
 }
 
@@ -143,17 +145,18 @@ export function findVersionToUndo(status: Status, name: string | undefined): Log
 
 /** @throws Refusal if the previous version is known not to work on the current data */
 function checkReversible(status: Status, undone: LoggedUpgrade): void {
-  const { version, corrects = version } = undone
+  const { version } = undone
+  const first = firstTakenBack(undone)
   const forbidden = forbidRollback(status, undone)
   if (forbidden === undefined) return
   const migrated = findIrreversible(status, undone)
-  const kept = migrated === undefined ? '' : `; ${describeKeptState(status, migrated, corrects)}`
+  const kept = migrated === undefined ? '' : `; ${describeKeptState(status, migrated, first)}`
   throw new UsageRefusal('NoRollback', `version ${version} cannot be undone: ${forbidden}${kept}`, {
     fix: [
       replaceVersion(status, version, 'to keep the current data'),
       ...(migrated === undefined
         ? []
-        : offerRestore(status, { ...undone, version: corrects }, 'to give up the writes since the migration')),
+        : offerRestore(status, { ...undone, version: first }, 'to give up the writes since the migration')),
       option('repair', 'otherwise', step('restore a backup'))
     ]
   })
@@ -213,6 +216,12 @@ export function lacksSignatures(trust: Trust, entry: Uint8Array): string | undef
   throw opened
 }
 
+/** The status lacks these facts if its peer runs an earlier release, or does not have the bundle. */
+async function withRecord(undone: LoggedUpgrade, upgrade: FetchedUpgrade): Promise<LoggedUpgrade> {
+  const { corrects, supersedes, irreversible } = (undone.fromServiceFile && (await readRecord(upgrade))) ?? {}
+  return { ...undone, corrects, supersedes, irreversible }
+}
+
 export async function undo(
   connect: Connect,
   name: string | undefined,
@@ -228,10 +237,10 @@ export async function undo(
     const upgrade = code.open((await connection.upgrade(undone.hash)).envelope, adviseOnLostRollback(status, undone))
     const trust = await connection.trust()
     trust.openEntry(upgrade.envelope.bytes)
-    // The status lacks these facts if its peer runs release 0.5.0, or does not have the bundle.
-    const { corrects, irreversible } = (undone.fromServiceFile && (await readRecord(upgrade))) ?? {}
-    checkReversible(status, { ...undone, corrects, irreversible })
-    checkOldCode(status, { ...undone, corrects }, options.force === true)
+    const recorded = await withRecord(undone, upgrade)
+    checkReversible(status, recorded)
+    checkOldCode(status, recorded, options.force === true)
+    checkRestoredCode(status, recorded, options.force === true)
     const earlier = status.log.filter(({ version }) => version < undone.version)
     const before = await fetchIfKept(
       earlier.slice(-1).find(({ hash }) => undone.replaces.includes(hash)),
@@ -269,7 +278,7 @@ export async function undo(
         : refuseWithoutRollback(status, undone, upgrade.envelope.content)
     }
     const outlook = predictUndo(status, undone, manifest.classes[0]!)
-    const objection = options.undoOnFailure === true ? objectToUnattended(status, undone, outlook) : undefined
+    const objection = options.undoOnFailure === true ? objectToUnattended(status, recorded, outlook) : undefined
     if (objection !== undefined) {
       removeFile(path)
       throw objection

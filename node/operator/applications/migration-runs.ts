@@ -9,6 +9,7 @@ import { listOpen } from '../rollout/upgrade-end.ts'
 import { isGone } from '../status/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../status/status.ts'
 import type { RunStatus } from './run-status.ts'
+import { findRestoredBy } from './served-releases.ts'
 
 type Known = Pick<Status, 'log' | 'peers' | 'migrationRuns'>
 
@@ -156,10 +157,10 @@ export function isOldCodeCrashing(
 /** Returns the version whose code the rollback of a release restores, if that code is known to fail on the present schema. */
 export function findBrokenPredecessor(
   { log, migrationRuns }: Pick<Known, 'log' | 'migrationRuns'>,
-  { version, corrects = version, classes }: LoggedUpgrade
+  upgrade: LoggedUpgrade
 ): number | undefined {
-  const { object } = classes[0]!
-  const restored = log.findLast((one) => one.version < corrects && one.classes.some((own) => own.object === object))
+  const { object } = upgrade.classes[0]!
+  const restored = findRestoredBy({ log }, upgrade)
   const broken = migrationRuns?.broken[object] ?? 0
   return restored !== undefined && restored.version <= broken ? restored.version : undefined
 }

@@ -1,4 +1,4 @@
-/** The types with which the status describes the runs of `migrateOnce`. */
+/** The types with which the status describes the releases of an application, and their runs of `migrateOnce`. */
 
 export interface RunStatus {
   id: string
@@ -33,4 +33,21 @@ export interface MigrationsStatus {
   custodians: Record<string, string[]>
   /** For each object, the newest version whose code has failed on the schema of a later release. */
   broken: Record<string, number>
+}
+
+export interface ReleaseStatus {
+  /**
+   * - `waiting`: no host has served the release, and it awaits an approval or a window, or it is faulty.
+   * - `under way`: no host has served it yet, and it needs only time.
+   * - `superseded`: no host has served it, and a later release has taken its place.
+   * - `served`: a host has served it, but it has not passed its approval or its soak.
+   * - `cleared`: it has passed those too.
+   * - `current`: it is the newest cleared release that has not been undone or corrected. A new host starts it.
+   */
+  stage: 'waiting' | 'under way' | 'superseded' | 'served' | 'cleared' | 'current'
+  supersededBy?: number
+  /** The hosts that have to install the preceding release before `migrateOnce` begins. */
+  lagging?: { preceding: number; peers: string[] }
+  /** For a release without `migrateOnce`, the id of an earlier run that has to end first. */
+  earlierRun?: string
 }

@@ -1,6 +1,7 @@
 /** The kinds of problem of `migrateOnce`, which migrates a database that all hosts share. */
 
 import { option, type Remedy, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
+import { propertiesOf } from '../../../src/wait-kinds.ts'
 import {
   findMigrated,
   findReachableHost,
@@ -57,6 +58,20 @@ function describeOldCodeFault(status: Known, host: PeerStatus, object: string): 
   if (!isOldCodeCrashing(status, host, object)) return undefined
   return `${nameIn(status, host.peer)} ${findCase(host, object, record)?.reason ?? 'keeps crashing'}`
 }
+
+/** The waits that end by themselves, but may last for hours. */
+const LONG_WAITS: ReadonlySet<string | undefined> = new Set(['task', 'database', 'lock', 'window', 'at', 'notWhile'])
+
+/** Whether a reachable host does not get to a version in the normal course of its roll-out. */
+function isHeldBefore(host: PeerStatus, object: string, version: number): boolean {
+  const { why, failed, target } = host.objects[object]!
+  if (host.missed) return false
+  if (target === 0) return failed.some((one) => one.version === version)
+  return LONG_WAITS.has(why?.kind) || propertiesOf(why).endedBy === 'operator'
+}
+
+const goOnAtOnce = (when: string, version: number): RemedyOption =>
+  option('force', when, step('go on, which also skips the schedule of the release', upstart`hasten ${version}`))
 
 export const MIGRATION_KINDS = {
   'migration-failed': derivedKind<{ state: string }>({
@@ -146,6 +161,67 @@ export const MIGRATION_KINDS = {
       option('proceed', 'if nobody else is deploying', step('run it anyway', upstart`migrate-again ${version!}`))
     ],
     example: { subject: { object: 'Cart', version: 2 }, severity: 'bad', facts: {}, peers: ['PEER'] }
+  }),
+
+  'migration-waits': derivedKind<{ preceding: number }>({
+    title: '"migrateOnce" waits for a host that is two releases behind',
+    concern: 'version',
+    find: ({ status }) =>
+      listAwaitedRuns(status).flatMap(({ upgrade, run: { object, version, state } }) => {
+        const { preceding = 0, peers: lagging = [] } = upgrade.release?.lagging ?? {}
+        const held = status.peers.filter((one) => lagging.includes(one.peer) && isHeldBefore(one, object, preceding))
+        if (state !== 'pending' || held.length === 0) return []
+        const detail = `${nameIn(status, held[0]!.peer)}: ${held[0]!.objects[object]!.reason}`
+        const peers = held.map(({ peer }) => peer)
+        return [{ subject: { object, version }, severity: 'asks', facts: { preceding }, peers, detail }]
+      }),
+    text: ({ subject: { object, version }, facts: { preceding } }, { status, peers }) =>
+      `"migrateOnce" of ${object} ${version} waits until version ${preceding} has reached ${namesIn(status, peers)}, because older code may still use what the migration drops`,
+    remedy: ({ subject: { version }, facts: { preceding } }) => [
+      option('wait', null, step(`see what holds version ${preceding} back`, upstart`wait ${preceding}`)),
+      goOnAtOnce('if the older code works on the new schema', version!)
+    ],
+    example: { subject: { object: 'Cart', version: 3 }, severity: 'asks', facts: { preceding: 2 }, peers: ['PEER'] }
+  }),
+
+  /** The subject has no `migrateOnce`, so `migrate-again` does not apply to it. */
+  'earlier-migration-unknown': derivedKind<{ runVersion: number }>({
+    title: 'an earlier "migrateOnce" may still be running, so no host starts the version',
+    concern: 'failed',
+    find: ({ status }) =>
+      listRunning(status)
+        .filter((run) => findReachableHost(status, run) === undefined)
+        .flatMap(({ id, object, peer, version: runVersion }) => {
+          const version = listOpen(status).findLast(({ release }) => release?.earlierRun === id)?.version
+          if (version === undefined) return []
+          return [{ subject: { object, version }, severity: 'bad', facts: { runVersion }, peers: [peer] }]
+        }),
+    text: ({ subject: { object, version }, facts: { runVersion } }, { status, peers }) =>
+      `${namesIn(status, peers)} cannot be reached, and may still be running "migrateOnce" of ${object} ${runVersion}, so no host starts version ${version}`,
+    remedy: ({ subject: { version } }, { status, peers: [peer] }) => [
+      option('repair', 'if you can', step('bring the peer back', null, hostOf(status, peer!))),
+      goOnAtOnce('once you have checked that no migration is running in the database', version!)
+    ],
+    example: { subject: { object: 'Cart', version: 3 }, severity: 'bad', facts: { runVersion: 2 }, peers: ['PEER'] }
+  }),
+
+  /** The subject is the release that has migrated the database. */
+  'outdated-code': derivedKind({
+    title: 'a host serves code that is at least two releases behind the database',
+    concern: 'version',
+    find: ({ status }) =>
+      status.peers
+        .filter((one) => !one.missed && !isGone(one))
+        .flatMap(({ peer, objects, outdatedBy = {} }) =>
+          Object.entries(outdatedBy)
+            .filter(([object]) => object in objects)
+            .map(([object, version]) => ({ subject: { peer, object, version }, severity: 'poor', facts: {} }))
+        ),
+    groupBy: ({ subject }) => `${subject.object} ${subject.version}`,
+    text: ({ subject: { object, version } }, { status, peers }) =>
+      `the code of ${object} on ${namesIn(status, peers)} is at least two releases behind the database, which version ${version} has migrated`,
+    remedy: () => [option('wait', null, step('follow its upgrade, which waits for no window', upstart`wait`))],
+    example: { subject: { peer: 'PEER', object: 'Cart', version: 3 }, severity: 'poor', facts: {} }
   }),
 
   'migration-running': derivedKind({

@@ -5,6 +5,7 @@
  */
 
 import type { RehearsalResult } from '../../../src/upgrade/peer-rehearsal.ts'
+import { firstTakenBack } from '../applications/served-releases.ts'
 import { findSuccessor } from '../rollout/upgrade-end.ts'
 import { isGone } from '../status/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../status/status.ts'
@@ -59,7 +60,7 @@ function showsReversible({ isReversible, isIrreversible, scope, totals }: Rehear
 
 /** Returns the version, among those that a rollback takes back, on whose data the old code is known to fail on some member. */
 function findFailedRollback(status: Known, upgrade: LoggedUpgrade, object: string): number | undefined {
-  const { version, corrects = version, irreversible } = upgrade
+  const { version, irreversible } = upgrade
   const results = status.peers.flatMap(({ rehearsals }) => rehearsals?.[object] ?? [])
   const published = results.filter((one) => one.isIrreversible).map((one) => one.version)
   const isDisproved = results.some((one) => one.version === version && showsReversible(one))
@@ -69,7 +70,7 @@ function findFailedRollback(status: Known, upgrade: LoggedUpgrade, object: strin
     return failed <= runs && runs <= version
   }
   return [...published, irreversible ?? 0]
-    .filter((failed) => corrects <= failed && failed <= version)
+    .filter((failed) => firstTakenBack(upgrade) <= failed && failed <= version)
     .find((failed) => running.some((runs) => isAffected(failed, runs)))
 }
 
@@ -88,7 +89,10 @@ export function forbidRollback(status: Known, upgrade: LoggedUpgrade): string | 
   const irreversible = findIrreversible(status, upgrade)
   if (irreversible !== undefined) {
     const failed = findFailedRollback(status, upgrade, irreversible)
-    const rehearsal = failed === upgrade.version ? 'its rehearsal' : `it corrects version ${failed}, whose rehearsal`
+    const rehearsal =
+      failed === upgrade.version
+        ? 'its rehearsal'
+        : `it ${failed! >= (upgrade.corrects ?? upgrade.version) ? 'corrects' : 'supersedes'} version ${failed}, whose rehearsal`
     return `${rehearsal} showed that the previous code of ${irreversible} does not work on the migrated data`
   }
   const never = upgrade.servers?.find(({ undo }) => undo === 'never')

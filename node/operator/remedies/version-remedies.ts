@@ -7,6 +7,7 @@ import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
 import { readKind } from '../applications/logged-kind.ts'
 import { findBrokenPredecessor, isRunHalted } from '../applications/migration-runs.ts'
+import { findWrongRollback } from '../applications/served-releases.ts'
 import { findOpenAbort, findUncorrectedAbort, listAbortsOf } from '../rollout/upgrade-end.ts'
 import { findFailure, isGone, isSwitching } from '../status/peer-status.ts'
 import { listHalting } from '../status/rehearsal-status.ts'
@@ -138,7 +139,7 @@ export function isStopped(status: Known, upgrade: LoggedUpgrade): boolean {
 function mayUndo(status: Known, upgrade: LoggedUpgrade): boolean {
   const isBlocked = status.fork.length > 0 || listAbortsOf(status, upgrade).some((one) => one !== upgrade)
   if (isBlocked || upgrade.version === 1 || status.log.at(-1) !== upgrade) return false
-  if (findBrokenPredecessor(status, upgrade) !== undefined) return false
+  if ((findBrokenPredecessor(status, upgrade) ?? findWrongRollback(status, upgrade)) !== undefined) return false
   return upgrade.rollback !== false && forbidRollback(status, upgrade) === undefined
 }
 

@@ -56,13 +56,21 @@ export function findUncorrectedAbort(status: Pick<Status, 'log'>, object: string
   return own.find((aborted) => doesAbortReach(aborted, [...status.log.slice(aborted.version), next]))
 }
 
+/** Hosts get the changes of a superseded release only with a later one, so an abort of the newest release ends it too (L49). */
+function findAbortedSuccessor({ log }: Pick<Status, 'log'>, upgrade: LoggedUpgrade): LoggedUpgrade | undefined {
+  if (upgrade.release?.stage !== 'superseded') return undefined
+  const later = log.filter((one) => one.version > upgrade.version && sharesService(one, upgrade))
+  const wanted = later.filter(({ release }) => release?.stage !== 'superseded')
+  return wanted.every(({ aborted }) => aborted) ? wanted.at(-1) : undefined
+}
+
 /** Returns the reason why an upgrade is over, or undefined if peers may still start it. */
 export function endOf(status: Pick<Status, 'log'>, upgrade: LoggedUpgrade): UpgradeEnd | undefined {
   const { version, hash } = upgrade
   if (isRemoved(upgrade)) return { by: 'removal', version }
   const successor = findSuccessor(status, hash)
   if (successor !== undefined) return { by: 'replacement', version: successor.version }
-  const aborted = listAbortsOf(status, upgrade).at(-1)
+  const aborted = listAbortsOf(status, upgrade).at(-1) ?? findAbortedSuccessor(status, upgrade)
   return aborted === undefined ? undefined : { by: 'abort', version: aborted.version }
 }
 
@@ -71,7 +79,8 @@ export function listOpen({ log }: Pick<Status, 'log'>): LoggedUpgrade[] {
   const replaced = new Set(log.flatMap(({ replaces }) => replaces))
   const standing = log.filter(({ hash }) => !replaced.has(hash))
   const aborted = standing.filter((one) => one.aborted)
-  return standing.filter((one) => !isRemoved(one) && !aborted.some((earlier) => stops({ log }, earlier, one)))
+  const wanted = standing.filter((one) => findAbortedSuccessor({ log }, one) === undefined)
+  return wanted.filter((one) => !isRemoved(one) && !aborted.some((earlier) => stops({ log }, earlier, one)))
 }
 
 /** Returns the first of these class names that belongs to a removed service. */

@@ -274,6 +274,12 @@ const STOPPING: ReadonlySet<string> = new Set<ProblemKind>([
   'migration-unknown',
   'migration-hand-over'
 ])
+/** These stop it too, until the version is hastened. */
+const HASTENED: ReadonlySet<string> = new Set<ProblemKind>([
+  'old-code-fails',
+  'migration-waits',
+  'earlier-migration-unknown'
+])
 const FAILURES: ReadonlySet<string> = new Set<ProblemKind>(['rolled-back', 'rehearsal-finding', 'rehearsal-incomplete'])
 
 /** @param members the members of the groups whose permits the installations need */
@@ -285,7 +291,7 @@ function findFailures(status: Status, pending: readonly Installation[], members:
     if (kind === 'disk') return facts['full'] === true && ofObject.some((one) => one.peer.peer === peer)
     if (kind === 'killed') return ofObject.some(({ upgrade }) => upgrade.replaces.length === 0)
     if (!ofObject.some(({ upgrade }) => upgrade.version === version)) return false
-    if (kind === 'old-code-fails')
+    if (HASTENED.has(kind))
       return ofObject.some(({ upgrade }) => upgrade.version === version && upgrade.ordered?.includes('hasten') !== true)
     // The outcome of an attempt is not certain until the peer has returned to its version.
     const hasGivenUp = ({ peer: { peer, objects }, object }: Installation): boolean =>

@@ -14,6 +14,7 @@ import { parseRoot } from '../../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../../src/trust/rotation.ts'
 import type { Entry, Manifest } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion, findApplicationRole, settleKind } from '../../../src/upgrade/version-facts.ts'
+import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
 import { readRollbackFacts } from '../../bundles/release-record.ts'
 import { canRollBack } from '../../bundles/rollback.ts'
 import type { Sandbox } from '../../host/sandbox.ts'
@@ -21,6 +22,7 @@ import { type FailedAddress, mostTelling } from '../../network/dial-failure.ts'
 import type { RelaysReport } from '../../network/relays.ts'
 import { describeRunOf, describeRuns } from '../applications/migration-runs.ts'
 import { independenceOf } from '../applications/offline-hosts.ts'
+import { describeOutdated, describeRelease } from '../applications/release-status.ts'
 import { headlineOf } from '../health/headline.ts'
 import { findUnobserved } from '../health/unobserved.ts'
 import { assess, withFaultFixes } from '../problems/assessment.ts'
@@ -279,6 +281,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     ...(isPending && { schedules: schedulesOf(manifest) }),
     ...independenceOf(manifest),
     ...describeRunOf(peer, entry),
+    ...describeRelease(peer, entry),
     ...(isAvailable(peer, entry) && { available: true as const }),
     ...(isStored(peer, entry) && { stored: true as const }),
     rehearsed: manifest.rehearsed ?? [],
@@ -396,6 +399,7 @@ function peerStatus(
     objects: self ? { ...own } : readableObjects(objects),
     ...waitsIn(annex),
     ...(annex.dropsOldCode === true && findSkips(peer, record, self ? own : objects)),
+    ...describeOutdated(peer, self ? own : objects),
     health: { ...health },
     finish: { ...finish },
     lastBackupAt: backupAt === undefined ? null : new Date(backupAt * 1000).toISOString(),
@@ -440,7 +444,7 @@ const isMissedByCore = (peer: Peer, other: string): boolean =>
 
 function findSkips(peer: Peer, record: PeerRecord, objects: PeerRecord['objects']): Pick<PeerStatus, 'skips'> {
   const { schema } = peer.log
-  const skips = Object.entries(objects).flatMap(([object, { version, entry, highest, failed }]) => {
+  const skips = Object.entries(objects).flatMap(([object, { version, entry, highest, failed, target }]) => {
     const held = schema.at(object, version)?.entry.hash
     if (held?.startsWith(entry) !== true || highest > version) return []
     const subject = { peer: record.peer, labels: record.labels }
@@ -449,7 +453,9 @@ function findSkips(peer: Peer, record: PeerRecord, objects: PeerRecord['objects'
     const passed = schema
       .versions(object)
       .filter((one) => one.version > version && one.version < (stops.at(-1)?.version ?? 0))
-    const skipped = passed.filter((one) => !stops.includes(one) && !schema.replaced.has(one.entry.hash))
+    // A host may take an earlier release on its way (L48, L50).
+    const isStop = (one: LineageVersion): boolean => stops.includes(one) || one.version === target
+    const skipped = passed.filter((one) => !isStop(one) && !schema.replaced.has(one.entry.hash))
     return skipped.length === 0 ? [] : [[object, skipped.map((one) => one.version)] as const]
   })
   return skips.length === 0 ? {} : { skips: Object.fromEntries(skips) }

@@ -30,7 +30,7 @@ import type { RankedFinding, RehearsalResult } from '../../../src/upgrade/peer-r
 import type { SettingProblem } from '../../config/setting-problems.ts'
 import type { DialCause } from '../../network/dial-failure.ts'
 import type { Relayed } from '../../network/relay-server.ts'
-import type { MigrationsStatus, RunStatus } from '../applications/run-status.ts'
+import type { MigrationsStatus, ReleaseStatus, RunStatus } from '../applications/run-status.ts'
 import type { DescribedProblem, Severity } from '../problems/problem.ts'
 import type { Tally } from '../rollout/rollout-timeline.ts'
 import type { ServedCount } from './served-counts.ts'
@@ -137,6 +137,8 @@ export interface PeerStatus {
   waits?: Readonly<Record<string, ReportedWait>>
   /** The releases that each object will skip on its way to a later one. Omitted if there are none, and by releases up to 0.4.0. */
   skips?: Record<string, number[]>
+  /** For each object whose code is at least two releases behind the shared database, the release that has migrated that database. */
+  outdatedBy?: Record<string, number>
   /** Additional health data for each object: its restarts within a day and its failure rate. Peers of earlier releases omit this field. */
   health?: Record<string, ObjectHealth>
   /**
@@ -300,6 +302,10 @@ export interface LoggedUpgrade {
   hasIndependentHosts?: true
   /** For a correction, the first faulty version. It is set only if the peer has the bundle, and so is `irreversible`. */
   corrects?: number | undefined
+  /** The first version that the release has superseded. It is set only if the peer has the bundle. */
+  supersedes?: number | undefined
+  /** What has become of a recent version of an application, unless it is replaced. Releases up to 0.6.0 omit this field. */
+  release?: ReleaseStatus
   /** The newest earlier release of the service whose rollback has failed in a rehearsal. */
   irreversible?: number | undefined
   /** Whether the peer or one of its neighbours has the whole bundle. Releases up to 0.4.0 omit this field. */

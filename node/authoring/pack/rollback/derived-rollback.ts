@@ -8,7 +8,7 @@ import { defaultSchedule, guard } from '../../../../src/schedule/dsl.ts'
 import { isOfRecipe } from '../../../../src/schedule/markers.ts'
 import type { Schedule } from '../../../../src/schedule/schedule.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../../src/upgrade/define.ts'
-import type { ClassUpgrade, Interface } from '../../../../src/upgrade/manifest.ts'
+import { type ClassUpgrade, type Interface, MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
 import { decodeModule, encodeModule, isRestoredArchive, toArchive } from '../../../../src/upgrade/module-names.ts'
 import type { Needs } from '../../../../src/upgrade/permissions.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
@@ -91,7 +91,9 @@ export default rollbackTo(Former, ${JSON.stringify({ application, environment })
 `
   // Where the faulty version is not an application, the restored code installs itself over it when it starts.
   const ways = new Map<string, string | null>((upgrade.ways ?? []).map(({ entry }) => [entry, null]))
-  for (const one of skipped) ways.set(one.entry.hash, decodeVersion(one.upgrade).kind === 'release' ? transform : null)
+  // A peer finds the way from an older superseded release by itself (SPEC L49).
+  for (const one of skipped.slice(1 - MAX_WAYS))
+    ways.set(one.entry.hash, decodeVersion(one.upgrade).kind === 'release' ? transform : null)
   for (const way of defined.ways) ways.set(way.from, way.transform)
   return {
     ...defined,

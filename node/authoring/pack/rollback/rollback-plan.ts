@@ -26,13 +26,13 @@ export interface ClassRollback {
   replaced: ClassInForce
   /** Whether either version is a server. If so, the rollback of the class has no simulation objects. */
   isServer: boolean
-  /** The faulty versions between the two, if the undone version is the correction of an application. */
+  /** The faulty and superseded versions between the two, if the undone version is an application's. */
   skipped?: CorrectedVersions['skipped']
   /** Those of them that have the API of the restored version, after that version itself. */
   sameApi?: CorrectedVersions['sameApi']
 }
 
-/** What the rollback of an application's correction restores in place of the previous version (SPEC U34). */
+/** What the rollback of a release restores if the previous version is faulty or superseded (SPEC U34, U40). */
 export interface CorrectedVersions {
   good: ClassInForce
   skipped: readonly ClassInForce[]

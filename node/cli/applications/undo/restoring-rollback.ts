@@ -1,4 +1,5 @@
 /** Finds or builds the version with which `undo --restore-data` returns to the old code (SPEC L31). */
+
 import { Refusal } from '../../../../src/errors.ts'
 import { advise, upstart } from '../../../../src/remedy.ts'
 import { withRestore } from '../../../../src/upgrade/application/restore.ts'
@@ -15,6 +16,7 @@ import type { Terminal } from '../../command-output.ts'
 import type { Connection } from '../../connection.ts'
 import { type FetchedUpgrade, streamBundle } from '../../rollout/inject.ts'
 import { checkOldCode } from './undo-schema.ts'
+import { checkRestoredCode } from './undo-target.ts'
 
 export interface RestoringRollback {
   object: string
@@ -77,6 +79,8 @@ export async function findRestoringRollback(
   const packed = await readPackedRollback({ upgrade: upgrade.envelope, bundle: bundle(), after })
   const earlier = packed && decodeVersion(packed.manifest.classes[0]!).repeats
   if (packed === undefined || earlier === undefined) throw refuseOtherKind(status, logged)
+  // The status knows what the rollback restores only if its peer has the bundle.
+  checkRestoredCode(status, { ...logged, supersedes: earlier + 1 }, options.force === true)
   if (!isLast) checkAppended(status, logged, name!, options)
   return build(withRestore(packed.manifest, earlier), earlier, { bundle: () => [packed.code] })
 }

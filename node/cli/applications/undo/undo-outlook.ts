@@ -21,7 +21,7 @@ import type { LoggedUpgrade, PeerStatus, Status } from '../../../operator/status
 type HostOutcome = 'safe' | 'reverts' | 'stays' | 'unknown'
 
 export interface UndoOutlook {
-  /** The first version that the rollback takes back. It is older than the undone version if that is a correction. */
+  /** The first version that the rollback takes back. It is older than the undone version if that corrects or supersedes others. */
   first: number
   /** The hosts, by what `revert` means for them. It is empty if the rollback has no `revert`. */
   hosts: Partial<Record<HostOutcome, PeerStatus[]>>
@@ -80,7 +80,9 @@ export function objectToUnattended(
 ): Refusal | undefined {
   const { name, object } = undone.classes[0]!
   const isInstalled = status.peers.some((peer) => !isGone(peer) && peer.objects[object]?.version === undone.version)
-  if (first < undone.version && !isInstalled)
+  const onlySupersedes = undone.supersedes !== undefined && undone.corrects === undefined
+  const isCorrection = first < undone.version && !onlySupersedes
+  if (isCorrection && !isInstalled)
     return new Refusal(
       'NotConfirmed',
       `no host has installed this correction, and its rollback would also take back version ${first}`,

@@ -57,6 +57,36 @@ describe('the runs of migrateOnce in the status', () => {
     assert.deepEqual([predict(status).state, isFaulty(status, status.log[1]!)], ['moving', false])
   })
 
+  it('L50: a run that waits for a held host names that host, and the command that goes on without it', () => {
+    const status = statusWith({ state: 'succeeded' }, {})
+    status.log[2]!.release = { stage: 'under way', lagging: { preceding: 2, peers: [NAMED] } }
+    const record = Object.assign(status.peers[1]!.objects['IntSet']!, { target: 2, why: { kind: 'pace', peers: [] } })
+    assert.equal(predict(status).outcome, null)
+    record.why.kind = 'window'
+    const { text, remedy } = predict(status)
+    assert.match(`${text} ${formatRemedy(remedy)}`, /until version 2 has reached web-2.*upstart hasten 3/)
+    status.log[2]!.ordered = ['hasten']
+    assert.equal(predict(status).outcome, null)
+  })
+
+  it('L50: a release without the key names the unreachable host of an earlier run', () => {
+    const status = statusWith({ state: 'running' }, { state: 'skipped' })
+    delete status.log[2]!.migrateOnce
+    status.log[2]!.release = { stage: 'under way', earlierRun: idOf(2) }
+    assert.equal(predict(status).outcome, null)
+    const { text, remedy } = predict(withoutNamed(status))
+    assert.match(`${text} ${formatRemedy(remedy)}`, /web-2 .*may still be running.*upstart hasten 3/)
+  })
+
+  it('L51: a host that is two releases behind the database is a problem while it is reachable', () => {
+    const status = statusWith({ state: 'succeeded' }, { state: 'succeeded' })
+    status.peers[1]!.outdatedBy = { IntSet: 3 }
+    const isListed = () => assess(status, []).fleetProblems!.some(({ kind }) => kind === 'outdated-code')
+    assert.ok(isListed())
+    withoutNamed(status)
+    assert.ok(!isListed())
+  })
+
   it('L44: a failure waits for the operator, and the next release corrects that version', () => {
     const status = statusWith({ state: 'failed', reason: 'the table is locked' })
     const { outcome, cause, remedy } = predict(status)

@@ -39,6 +39,7 @@ export class FleetReader implements AsyncDisposable {
       const chain = await load([...status.log, ...branch])
       return {
         status,
+        readStatus: () => this.#steps.connected(options.peer, (again) => again.status()),
         trust,
         chain,
         rivals: await load(rivals),

@@ -1,0 +1,33 @@
+/** Keeps `undo` from starting other code than that of the newest earlier release which has run (SPEC U41). */
+import { UsageRefusal } from '../../../../src/errors.ts'
+import { option, type RemedyOption, step, upstart } from '../../../../src/remedy.ts'
+import { findRestoredBy, findWrongRollback, hasNeverRun } from '../../../operator/applications/served-releases.ts'
+import type { LoggedUpgrade, Status } from '../../../operator/status/status.ts'
+
+function deployAgain({ version }: LoggedUpgrade): RemedyOption {
+  const text = `check out the commit of version ${version} and deploy it, which reverses no migration`
+  return option('replace', null, step(text, upstart`deploy --force`))
+}
+
+function findLastRun(status: Status, unserved: LoggedUpgrade): LoggedUpgrade {
+  const earlier = findRestoredBy(status, unserved)
+  if (earlier === undefined) return unserved
+  return earlier.aborted || hasNeverRun(status, earlier) ? findLastRun(status, earlier) : earlier
+}
+
+/** @throws Refusal NoRollback */
+export function checkRestoredCode(status: Status, undone: LoggedUpgrade, isForced: boolean): void {
+  const { restored, passed } = findWrongRollback(status, undone) ?? {}
+  if (restored === undefined) return
+  const fact = `nothing was sent, because the rollback of version ${undone.version} has the code of version ${restored.version}`
+  if (passed === undefined) {
+    const abort = option('roll-back', 'since no host runs it yet', step('stop it', upstart`abort ${undone.version}`))
+    const fix = hasNeverRun(status, undone) ? abort : deployAgain(findLastRun(status, restored))
+    throw new UsageRefusal('NoRollback', `${fact}, which no known host has ever run`, { fix: [fix] })
+  }
+  if (isForced) return
+  const force = step('roll back', upstart`undo ${undone.classes[0]!.name} --force`)
+  throw new UsageRefusal('NoRollback', `${fact}, but hosts have since served version ${passed.version}`, {
+    fix: [deployAgain(passed), option('force', `to take back version ${passed.version} too`, force)]
+  })
+}

@@ -1,0 +1,96 @@
+/** Which release a rollback returns to (SPEC U40, U41). */
+import assert from 'node:assert/strict'
+import { describeSuperseded, listSuperseded } from '../../../../node/authoring/application/superseded-releases.ts'
+import { checkRestoredCode } from '../../../../node/cli/applications/undo/undo-target.ts'
+import type { ReleaseStatus } from '../../../../node/operator/applications/run-status.ts'
+import { endOf } from '../../../../node/operator/rollout/upgrade-end.ts'
+import type { Status } from '../../../../node/operator/status/status.ts'
+import { FakeFleet } from '../../cli/fake-fleet.ts'
+
+/** The hosts run version 1. A later version has this stage, belongs to another service, or is reported by upstart-peer 0.6.0. */
+function statusWith(...later: (ReleaseStatus['stage'] | 'other' | 'unknown')[]): Status {
+  const { status } = new FakeFleet()
+  const log = ['current' as const, ...later].map((stage, at) => ({
+    ...status.log[0]!,
+    version: at + 1,
+    hash: String(at + 1).padStart(64, '0'),
+    application: 'release' as const,
+    ...(stage === 'other' && { classes: [{ name: 'Blog', object: 'Blog', calls: {} }] }),
+    ...(stage !== 'other' && stage !== 'unknown' && { release: { stage } })
+  }))
+  return { ...status, log }
+}
+
+function withHop(status: Status, from: number, version: number): Status {
+  for (const peer of status.peers) {
+    peer.objects = { IntSet: { ...peer.objects['IntSet']!, version } }
+    peer.migrations = { IntSet: { version, changed: [], unchanged: [[from, version]] } }
+  }
+  return status
+}
+
+const choose = (status: Status, migrates = false) => listSuperseded(status, 'IntSet', status.log.length, migrates)
+const undo = (status: Status, isForced = false) => checkRestoredCode(status, status.log.at(-1)!, isForced)
+
+describe('superseded releases', () => {
+  it('U40: the rollback passes any number of releases that no host has served, and those of other services', () => {
+    const { superseded, restored } = choose(statusWith('served', ...Array(40).fill('superseded'), 'other', 'under way'))
+    assert.deepEqual([superseded.length, restored], [41, 2])
+  })
+
+  it('U40: with migrateOnce, only a release that waits is superseded, and the note says that the migrations run together', () => {
+    assert.equal(choose(statusWith('under way'), true).restored, 2)
+    const status = statusWith('waiting')
+    status.log[1]!.migrateOnce = { id: '', object: 'IntSet', version: 2, peer: '', state: 'pending' }
+    const { superseded, restored } = choose(status, true)
+    assert.match(
+      describeSuperseded(superseded, restored, true).join(),
+      /supersedes version 2.*restores version 1.*run together/
+    )
+  })
+
+  it('U40: a release counts as installed once a reachable host has stopped for it', () => {
+    const status = statusWith('under way')
+    const host = status.peers[1]!
+    host.objects = { IntSet: { ...host.objects['IntSet']!, target: 2, phase: 'transforming' } }
+    assert.equal(choose(status).restored, 2)
+    host.missed = true
+    assert.equal(choose(status).restored, 1)
+  })
+
+  it('U40: a superseded correction does not bring back the release that it has corrected', () => {
+    const status = statusWith('served', 'other', 'waiting')
+    status.log[3]!.corrects = 2
+    assert.equal(choose(status).restored, 1)
+  })
+
+  it('U40: the records decide if the peer remembers nothing', () => {
+    assert.equal(choose(statusWith('unknown')).restored, 1)
+    assert.equal(choose(withHop(statusWith('unknown'), 1, 2)).restored, 2)
+  })
+
+  it('L49: the abort of the newest release ends the wait for those that it has superseded', () => {
+    const status = statusWith('superseded', 'waiting')
+    assert.equal(endOf(status, status.log[1]!), undefined)
+    status.log[2]!.aborted = true
+    assert.deepEqual(endOf(status, status.log[1]!), { by: 'abort', version: 3 })
+  })
+
+  it('U41: undo refuses code that every host has skipped, and names the release that ran', () => {
+    const status = withHop(statusWith('unknown', 'current'), 1, 3)
+    assert.throws(() => undo(status, true), { code: 'Usage', fix: /commit of version 1 .*upstart deploy --force/ })
+    status.log[2]!.supersedes = 2
+    assert.doesNotThrow(() => undo(status))
+  })
+
+  it('U41: undo does not conclude from a gap in the memory that a release never ran', () => {
+    for (const from of [0, 2]) assert.doesNotThrow(() => undo(withHop(statusWith('superseded', 'current'), from, 3)))
+  })
+
+  it('U41: undo needs --force to take back a superseded release that was cleared after all', () => {
+    const status = withHop(statusWith('cleared', 'current'), 2, 3)
+    status.log[2]!.supersedes = 2
+    assert.throws(() => undo(status), { code: 'Usage', fix: /upstart undo IntSet --force/ })
+    assert.doesNotThrow(() => undo(status, true))
+  })
+})
