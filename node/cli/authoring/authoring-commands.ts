@@ -97,7 +97,10 @@ export const undoCommand = defineCommand<UndoOptions>({
         'if other services have later versions, ship the previous code of this service as an ordinary version after them'
       )
       .option('--restore-data', 'also return to the data that the hosts have kept from before the release')
-      .option('--force', 'roll back although the old code has failed on the schema that "migrateOnce" has left')
+      .option(
+        '--force',
+        'roll back although the old code has failed on the schema that "migrateOnce" has left, or is not the last that ran'
+      )
       .option('--yes', 'with --restore-data: give up the later writes without asking')
       .addOption(outOption('upgrade file to write (default: undo-N.upgrade)')),
   run: async (options, [given], { connect, terminal }) => {

@@ -165,7 +165,7 @@ export const MIGRATION_KINDS = {
 
   'migration-waits': derivedKind<{ preceding: number }>({
     title: '"migrateOnce" waits for a host that is two releases behind',
-    concern: 'version',
+    concern: 'held',
     find: ({ status }) =>
       listAwaitedRuns(status).flatMap(({ upgrade, run: { object, version, state } }) => {
         const { preceding = 0, peers: lagging = [] } = upgrade.release?.lagging ?? {}
@@ -208,7 +208,7 @@ export const MIGRATION_KINDS = {
   /** The subject is the release that has migrated the database. */
   'outdated-code': derivedKind({
     title: 'a host serves code that is at least two releases behind the database',
-    concern: 'version',
+    concern: 'host',
     find: ({ status }) =>
       status.peers
         .filter((one) => !one.missed && !isGone(one))
