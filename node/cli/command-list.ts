@@ -31,6 +31,7 @@ export const CHAPTERS: Readonly<Record<string, readonly CommandDefinition[]>> = 
   'Set up a fleet and its hosts': [
     fleet.fleetNewCommand,
     fleet.fleetStopCommand,
+    fleet.fleetStartCommand,
     fleet.renewCommand,
     fleet.hostAddCommand,
     fleet.hostRemoveCommand,

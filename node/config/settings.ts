@@ -6,6 +6,7 @@ import { isIP } from 'node:net'
 import { homedir } from 'node:os'
 import { z } from 'zod'
 import { groupSchema, MAX_LABELS, nameSchema, peerNameSchema } from '../../src/names.ts'
+import { MAX_MAY_BE_OFF_MS } from '../../src/overlay/protocol/annex.ts'
 import { DURATION_FORM, formatDuration, parseDuration } from '../../src/schedule/duration.ts'
 import { type DailyWindow, dailyWindow, windowError } from '../../src/schedule/window.ts'
 import { MAX_CLASSES } from '../../src/upgrade/manifest.ts'
@@ -93,7 +94,7 @@ const readDuration = (given: unknown): unknown =>
 const durationBetween = (shortestMs: number, longestMs: number) =>
   z
     .int(`write ${DURATION_FORM}`)
-    .min(shortestMs, `must be at least ${formatDuration(shortestMs)}`)
+    .min(shortestMs, `must be at least ${formatDuration(shortestMs)}; a number without a unit is in milliseconds`)
     .max(longestMs, `must be at most ${formatDuration(longestMs)}`)
 const duration = (shortestMs: number, longestMs: number) =>
   z.preprocess(readDuration, durationBetween(shortestMs, longestMs).nullable())
@@ -351,6 +352,12 @@ export const configurationSchema = z.strictObject({
       value: 'FORMAT',
       about: `the format of notifications: ${NOTIFY_FORMATS.slice(1).join(', ')}; auto recognises a chat service by its URL, and otherwise sends json`
     }),
+  mayBeOffMs: duration(60_000, MAX_MAY_BE_OFF_MS).default(null).register(fieldHelp, {
+    value: 'DURATION',
+    about:
+      'how long this host may be offline before that is a problem, such as 3d; permits and quorums still count it as down',
+    otherwise: 'any absence is a problem'
+  }),
   /** The interval cannot exceed 10 s, because other peers report this peer as lost unless it refutes their claims in time. */
   reportIntervalMs: z.preprocess(readDuration, durationBetween(100, 10_000)).default(10_000).register(fieldHelp, {
     value: 'DURATION',
@@ -487,6 +494,7 @@ export const TASKS: Readonly<Record<string, readonly FieldName[]>> = {
     'http',
     'notify',
     'notifyFormat',
+    'mayBeOffMs',
     'reportIntervalMs',
     'libp2pMetrics',
     'logLevel',

@@ -35,7 +35,10 @@ import type { RunningCore } from './running-core.ts'
 type Below = Resources &
   RunningCore &
   Monitors &
-  ObjectsAndCalls & { listeners: Pick<LocalListeners, 'configured'>; lostPeers: Pick<LostPeers, 'isUnreachable'> }
+  ObjectsAndCalls & {
+    listeners: Pick<LocalListeners, 'configured'>
+    lostPeers: Pick<LostPeers, 'isUnreachable' | 'lostAt'>
+  }
 
 export class OperatorEndpoints {
   readonly submissions: PendingSubmissions
@@ -110,6 +113,7 @@ export class OperatorEndpoints {
       proxies: listeners.configured.proxy,
       gateways: listeners.configured.gateway,
       isUnreachable: (peer) => this.#below.lostPeers.isUnreachable(peer),
+      lostAt: (peer) => this.#below.lostPeers.lostAt(peer),
       sandbox,
       problems: problems.current(),
       onsets: this.#onsets,

@@ -165,7 +165,7 @@ export function needsRestart(changes: Changes, present: Configuration, release: 
     if (name === 'bootstrap') return true
     // A process that is running keeps its permissions, so only a restart takes one away.
     if (name === 'allow') return release !== '0.1.0' && present.allow.every((one) => changes.allow?.includes(one))
-    return ['proxy', 'gateway', 'ignoreOpenBy'].includes(name)
+    return ['proxy', 'gateway', 'ignoreOpenBy', 'mayBeOffMs'].includes(name)
   }
   // Only root can bind a privileged port, which the unit does before it starts the peer.
   const open = new Set(listenersOf(present).map(addressOf))

@@ -13,6 +13,7 @@ import { SPEED_VARIABLE } from '../config/test-speed.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { writeWhole } from '../files/whole-file.ts'
 import { PRACTICE_SECRETS } from '../library/program/host-variables.ts'
+import { probePort } from '../os/listening-ports.ts'
 import { bootId, signal, startTimeOf } from '../os/processes.ts'
 import { PACKAGE_DIRECTORY } from '../startup/package.ts'
 
@@ -35,6 +36,19 @@ interface RecordedProcess {
 async function identify(pid: number): Promise<string | null> {
   const started = await startTimeOf(pid)
   return started === null || process.platform !== 'linux' ? started : `${bootId()} ${started}`
+}
+
+/** The first line of a peer's output. */
+interface Greeting {
+  addresses: string[]
+  http: string | null
+}
+
+/** Returns a port of the loopback interface if it is still free, and otherwise 0, with which the peer chooses one. */
+async function reusePort(port: string | undefined): Promise<number> {
+  if (!port) return 0
+  const probed = await probePort(Number(port), '127.0.0.1')
+  return probed instanceof Error ? 0 : probed
 }
 
 export class LocalPeer {
@@ -84,7 +98,7 @@ export class LocalPeer {
     return (await this.isRunning()) && this.#readRecord()?.hasSecrets !== true
   }
 
-  /** Starts the peer on a free port of the loopback interface. */
+  /** Starts the peer on the loopback interface. */
   async start(root: string, flags: readonly string[]): Promise<void> {
     if (!existsSync(this.file)) await writeWhole(this.file, this.readFile())
     const settings = await this.readSettings()
@@ -96,8 +110,9 @@ export class LocalPeer {
       Object.entries(process.env).filter(([name]) => !name.startsWith('UPSTART_') || name === SPEED_VARIABLE)
     )
     env[PRACTICE_SECRETS] = resolve(this.secrets)
+    const ports = await this.#choosePorts(settings)
     const outputs = [openSync(this.#output, 'w'), openSync(this.log, 'a')]
-    const args = [program, ...files, '--listen', '/ip4/127.0.0.1/tcp/0', ...flags]
+    const args = [program, ...files, ...ports, ...flags]
     const child = spawn(process.execPath, args, { env, detached: true, stdio: ['ignore', ...outputs] })
     child.unref()
     for (const descriptor of outputs) closeSync(descriptor)
@@ -105,11 +120,25 @@ export class LocalPeer {
     await writeWhole(this.#record, Buffer.from(JSON.stringify(record)))
   }
 
+  /** Returns the flags with which the peer keeps the ports of its last start, which other peers and open dashboards still use. */
+  async #choosePorts({ http }: Configuration): Promise<string[]> {
+    const last = this.#readGreeting()
+    const listen = ['--listen', `/ip4/127.0.0.1/tcp/${await reusePort(last?.addresses[0]?.split('/')[4])}`]
+    if (http !== '127.0.0.1:0') return listen
+    return [...listen, '--http', `127.0.0.1:${await reusePort(URL.parse(last?.http ?? '')?.port)}`]
+  }
+
+  #readGreeting(): Greeting | undefined {
+    if (!existsSync(this.#output)) return undefined
+    const [line, rest] = readFileSync(this.#output, 'utf8').split('\n')
+    return rest === undefined ? undefined : (JSON.parse(line!) as Greeting)
+  }
+
   /** Waits until the running peer has printed its address. */
   async readAddress(): Promise<string> {
     for (const end = performance.now() + START_MS; performance.now() < end; await delay(POLL_MS)) {
-      const [line, rest] = readFileSync(this.#output, 'utf8').split('\n')
-      if (rest !== undefined) return (JSON.parse(line!) as { addresses: string[] }).addresses[0]!
+      const greeting = this.#readGreeting()
+      if (greeting !== undefined) return greeting.addresses[0]!
       if (!(await this.isRunning())) break
     }
     const last = readFileSync(this.log, 'utf8').trim().split('\n').at(-1)

@@ -160,6 +160,15 @@ export const FIGURES: readonly Figure[] = [
     }
   },
   {
+    name: 'upstart_may_be_off_until_seconds',
+    help: 'Unix time until which this peer may be offline if it stops now; absent without `may-be-off`',
+    labels: [],
+    read: ({ peers, at }) => {
+      const { mayBeOffMs } = peers.find(({ self }) => self) ?? {}
+      return mayBeOffMs === undefined ? [] : [[{}, seconds(at) + mayBeOffMs / 1000]]
+    }
+  },
+  {
     name: 'upstart_neighbours',
     help: 'Neighbours that this peer is connected to',
     labels: [],

@@ -4,7 +4,10 @@ groups:
   - name: upstart-peer
     rules:
       - alert: UpstartPeerDown
-        expr: up{job="upstart-peer"} == 0
+        # The last scrape of a peer with the setting may-be-off says when the peer has to be back.
+        expr: >-
+          up{job="upstart-peer"} == 0
+          unless on (job, instance) last_over_time(upstart_may_be_off_until_seconds[30d]) > time()
         for: 5m
         labels: { severity: critical }
         annotations:

@@ -25,6 +25,8 @@ const MINUTES = 13 * 60
 export interface Scrape {
   /** The /metrics response of each instance, which stays constant for half a day, or null if the instance does not respond. */
   metrics: Readonly<Record<string, string | null>>
+  /** The instances that respond only during the first hour. @default none */
+  switchedOff?: readonly string[]
   /** The names of exactly those alerts that must fire. */
   firing: readonly string[]
   /** Names of alerts that may fire too. @default none */
@@ -32,9 +34,11 @@ export interface Scrape {
 }
 
 export function assertFiring(...scrapes: Scrape[]): void {
-  const tests = scrapes.map(({ metrics, firing, undecided = [] }) => ({
+  const tests = scrapes.map(({ metrics, firing, undecided = [], switchedOff = [] }) => ({
     interval: '1m',
-    input_series: Object.entries(metrics).flatMap(([instance, text]) => seriesOf(instance, text)),
+    input_series: Object.entries(metrics).flatMap(([instance, text]) =>
+      seriesOf(instance, text, switchedOff.includes(instance))
+    ),
     promql_expr_test: [
       {
         expr: `group by (alertname) (ALERTS{alertstate="firing", alertname!~"${undecided.join('|')}"})`,
@@ -53,15 +57,15 @@ export function assertFiring(...scrapes: Scrape[]): void {
   }
 }
 
-function seriesOf(instance: string, text: string | null): { series: string; values: string }[] {
+function seriesOf(instance: string, text: string | null, isSwitchedOff: boolean): { series: string; values: string }[] {
   const own = `job="upstart-peer",instance="${instance}"`
   const constant = (value: string): string => `${value}+0x${MINUTES}`
   const samples = [...(text ?? '').matchAll(SAMPLE)].filter(([, name]) => /^(upstart_|process_start_time)/.test(name!))
   return [
-    { series: `up{${own}}`, values: constant(text === null ? '0' : '1') },
+    { series: `up{${own}}`, values: isSwitchedOff ? `1+0x60 ${constant('0')}` : constant(text === null ? '0' : '1') },
     ...samples.map(([, name, labels, value]) => ({
       series: `${name}{${[own, ...(labels === undefined ? [] : [labels])].join()}}`,
-      values: constant(value!)
+      values: isSwitchedOff ? `${value}+0x60 stale` : constant(value!)
     }))
   ]
 }

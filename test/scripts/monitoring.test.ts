@@ -83,6 +83,17 @@ describe('monitoring', function () {
       }
     })
 
+    it('C52: a peer that does not respond fires no alert until its may-be-off has passed', async () => {
+      const scrape = async (hours: number, ...firing: string[]): Promise<Scrape> => {
+        const { status } = new FakeFleet()
+        // The clock of promtool starts in 1970.
+        status.at = new Date(3_600_000).toISOString()
+        status.peers.find(({ self }) => self)!.mayBeOffMs = hours * 3_600_000
+        return { metrics: { till: (await new Metrics().text(status)).text }, switchedOff: ['till'], firing }
+      }
+      assertFiring(await scrape(13), await scrape(11, 'UpstartPeerDown'))
+    })
+
     it('each problem fires its alert once for the fleet, and a healthy fleet fires none @long', async () => {
       const metrics = new Metrics()
       const tell = async (change: (status: Status) => void): Promise<string> => {

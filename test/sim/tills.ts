@@ -1,6 +1,6 @@
 /** A simulated fleet of independent hosts, which a test switches on and off while releases with the default schedule roll out. */
 import assert from 'node:assert/strict'
-import { Simulator } from '../../sim/fleet/simulator.ts'
+import { type RunOptions, Simulator } from '../../sim/fleet/simulator.ts'
 import type { Machine } from '../../sim/machine/machine.ts'
 import { storedObject } from '../../sim/machine/observer.ts'
 import { hash53 } from '../../sim/names.ts'
@@ -22,13 +22,18 @@ export class Tills {
   /** The most hosts that were down for an upgrade at once. */
   mostDown = 0
 
-  constructor(peers: number, releases: readonly Partial<UpgradeAction>[] = [{}], more: Partial<Scenario> = {}) {
+  constructor(
+    peers: number,
+    releases: readonly Partial<UpgradeAction>[] = [{}],
+    more: Partial<Scenario> = {},
+    options: RunOptions = {}
+  ) {
     const quiet = { strict: false, history: 0, unavailable: Infinity, writesPerSecond: 2 }
     const calm = scenario({ seed: 7, peers, groupSize: 0, ...quiet, start: 'formed', startMs: 0, ...more })
     const [install, ...setUp] = calm.actions.slice(0, -1)
     const usual = { ...install, isRelease: true, future: false, past: false, schedule: independentSchedule() }
     const actions = releases.map((one, at) => ({ ...usual, atMs: releasedAt(at + 2), ...one }) as Action)
-    this.simulator = new Simulator({ ...calm, actions: [install!, ...setUp, ...actions], durationMs: 1e9 }, {})
+    this.simulator = new Simulator({ ...calm, actions: [install!, ...setUp, ...actions], durationMs: 1e9 }, options)
     const down = new Set<Machine>()
     for (const machine of this.hosts) {
       const { onDown, onServing } = machine

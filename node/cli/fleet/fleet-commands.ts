@@ -5,9 +5,10 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
+import type { FleetContext } from '../../fleet/context-file.ts'
 import type { Architecture } from '../../fleet/host-archive.ts'
 import type { SecretsOptions } from '../applications/secrets/secrets.ts'
-import { defineCommand } from '../command.ts'
+import { defineCommand, type Invocation } from '../command.ts'
 import { CONTEXT_FILE } from '../fleet-selection.ts'
 import {
   collect,
@@ -58,11 +59,7 @@ export const fleetNewCommand = defineCommand<NewFleetOptions>({
   options: (command) =>
     command
       .argument('[name]', 'name of the fleet, and of its first group (default with --local: practice)')
-      .option(
-        '--local [n]',
-        'also start this many peers (default: 1) on this machine, for practice; run the command again to restart them',
-        countOfPeers
-      )
+      .option('--local [n]', 'also start this many peers (default: 1) on this machine, for practice', countOfPeers)
       .option(
         '--set <flag=value>',
         'with --local: change a setting of the peers, as in "upstart host add" (repeatable)',
@@ -72,21 +69,39 @@ export const fleetNewCommand = defineCommand<NewFleetOptions>({
   run: async (options, [name], invocation) => (await import('./fleet-new.ts')).createFleet(invocation, name, options)
 })
 
+function requireContext({ context }: Invocation, action: 'started' | 'stopped'): FleetContext {
+  if (context !== undefined) return context
+  throw new Refusal('Usage', `no ${CONTEXT_FILE} describes the fleet, so nothing was ${action}`, {
+    fix: 'unset UPSTART_ROOT, and run this command in the directory where you ran "upstart fleet new"'
+  })
+}
+
+const withPracticePeers = (command: Command): Command =>
+  command.argument('[peer...]', 'names of practice peers (default: all)').addOption(rootOption().hideHelp())
+
 export const fleetStopCommand = defineCommand({
   name: 'fleet stop',
-  summary: 'stop a practice fleet',
+  summary: 'stop a practice fleet, or some of its peers',
   description: 'stop the peers of a practice fleet, and keep their data',
-  examples: { 'fleet stop': 'stop the peers and keep their data' },
+  examples: { 'fleet stop': 'stop the peers and keep their data', 'fleet stop shop-3': 'switch one peer off' },
   answer: { name: '', stopped: 'names of the peers that were running' },
-  options: (command) => command.addOption(rootOption().hideHelp()),
-  run: async (_, __, invocation) => {
-    const context = invocation.context
-    if (context === undefined)
-      throw new Refusal('Usage', `no ${CONTEXT_FILE} describes the fleet, so nothing was stopped`, {
-        fix: 'unset UPSTART_ROOT, and run this command in the directory where you ran "upstart fleet new"'
-      })
-    return await (await import('./fleet-new.ts')).stopPracticeFleet(context)
+  options: withPracticePeers,
+  run: async (_, names, invocation) => {
+    const context = requireContext(invocation, 'stopped')
+    if (names.length === 0) return await (await import('./fleet-new.ts')).stopPracticeFleet(context)
+    return await (await import('./practice/practice-power.ts')).stopPeers(invocation, context, names)
   }
+})
+
+export const fleetStartCommand = defineCommand({
+  name: 'fleet start',
+  summary: 'start stopped practice peers again',
+  description: 'start the stopped peers of a practice fleet again, with their data, settings and ports',
+  examples: { 'fleet start shop-3': 'switch one peer on', 'fleet start': 'start all peers' },
+  answer: { name: '', started: 'names of the peers that were not running' },
+  options: withPracticePeers,
+  run: async (_, names, invocation) =>
+    (await import('./practice/practice-power.ts')).startPeers(invocation, requireContext(invocation, 'started'), names)
 })
 
 export const renewCommand = defineCommand<RenewOptions>({
@@ -124,7 +139,7 @@ export const deployCommand = defineCommand<DeployOptions>({
   name: 'deploy',
   summary: 'release the next version of a service',
   description:
-    'check, pack, sign and inject the next version of a service, and wait for the outcome. The exit codes are the same as for "upstart wait". The command also exits with 5 if signatures are missing, and with 6 once only offline hosts have yet to follow',
+    'check, pack, sign and inject the next version of a service, and wait for the outcome. The exit codes are the same as for "upstart wait". The command also exits with 5 if signatures are missing, and with 6 once only offline hosts have yet to follow, unless their setting may-be-off allows that',
   examples: {
     deploy: 'release the application here, as its upstart-service.yaml describes it',
     'deploy --past old-api.ts': 'release a breaking change of that application, with an adapter for its old clients',

@@ -192,7 +192,7 @@ export async function stopPracticeFleet(context: FleetContext): Promise<Answer> 
   const stopped = names.filter((_, index) => wereRunning[index])
   const lines = [
     `fleet ${context.name}: ${stopped.length === 0 ? 'no peer was running' : `stopped ${stopped.join(', ')}`}`,
-    `to start it again with its data: ${formatCommand(upstart`fleet new ${context.name} --local ${Math.max(1, context.hosts.length)}`)}`,
+    `to start it again with its data: ${formatCommand(upstart`fleet start`)}`,
     `to delete it: ${formatCommand(system`rm -r ${context.pathOf('')} ${relative('.', context.file)}`)}`
   ]
   return { json: { name: context.name, stopped }, text: lines.join('\n') }

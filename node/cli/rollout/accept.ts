@@ -20,7 +20,7 @@ import { type Connect, fetchStatus, toUnreachable } from '../connection.ts'
 import { describeHalts } from '../fleet/deploy/rehearsal-verdict.ts'
 import { conflict } from '../options.ts'
 import { remedyLines } from '../remedy-text.ts'
-import { type WaitOptions, wait } from '../watching/wait.ts'
+import { type WaitOptions, waitForExpected } from '../watching/wait.ts'
 import { checkTakes, settledAnswer } from './command-effect.ts'
 import {
   type Content,
@@ -168,9 +168,9 @@ async function follow(
   accepted: Answer
 ): Promise<Answer> {
   if (options.json !== true) printMessage(terminal, accepted.text)
-  const waited = await wait(connect, String(version), options, terminal)
+  const waited = await waitForExpected(connect, String(version), options, terminal)
   const answer = { ...waited, json: { ...accepted.json, wait: waited.json, remedy: waited.json['remedy'] } }
-  if (waited.json['outcome'] === 'done') return answer
+  if (waited.code === 0) return answer
   const status = await fetchStatus(connect, options).catch(toUnreachable)
   if (status instanceof Refusal) return withNotes(answer, [`the rehearsals were not checked: ${status.problem}`])
   return { ...answer, text: [...describeHalts(status, version), answer.text].join('\n') }

@@ -6,6 +6,7 @@ import type { Clock } from '../../operator/doctor/clocks.ts'
 import type { Finding } from '../../operator/doctor/finding.ts'
 import type { Asked } from '../../operator/doctor/peer-checks.ts'
 import { remedyOf } from '../../operator/earlier-releases.ts'
+import { isOffAsAllowed } from '../../operator/status/absent-hosts.ts'
 import { isGone } from '../../operator/status/peer-status.ts'
 import type { PeerStatus } from '../../operator/status/status.ts'
 import { wrapped } from '../../os/text-layout.ts'
@@ -51,7 +52,9 @@ async function ask(connect: Connect, root: Uint8Array, peer: readonly string[], 
   const others = own.status.peers.filter((one) => !one.self && !isGone(one))
   const waits = ({ objects }: PeerStatus) => Object.values(objects).some(({ why }) => why?.kind === 'permit')
   const near = others.filter((one) => one.connected).toSorted((a, b) => Number(waits(b)) - Number(waits(a)))
-  const unreached = others.filter((one) => !one.connected && one.missed)
+  const unreached = others
+    .filter((one) => !one.connected && one.missed)
+    .toSorted((a, b) => Number(isOffAsAllowed(a)) - Number(isOffAsAllowed(b)))
   const [neighbours, found] = await Promise.all([
     askEach(connect, root, near.slice(0, MAX_NEIGHBOURS), timedStatus),
     // If a member responds to this host, the member is running, and only the network path from the peer to the member is

@@ -5,7 +5,7 @@
 
 import { Refusal } from '../../../src/errors.ts'
 import { formatCommand, formatOption, upstart } from '../../../src/remedy.ts'
-import { formatDuration } from '../../../src/schedule/duration.ts'
+import { formatDuration, formatTime } from '../../../src/schedule/duration.ts'
 import { type KeyNames, keyNamesFor, NO_NAMES } from '../../keys/key-names.ts'
 import { unreachedMembers } from '../../operator/doctor/reachability.ts'
 import { remedyOf } from '../../operator/earlier-releases.ts'
@@ -16,6 +16,7 @@ import type { DescribedProblem } from '../../operator/problems/problem.ts'
 import { listAwaited } from '../../operator/remedies/peer-remedies.ts'
 import { remediesOf, type Unreachable } from '../../operator/remedies/remedies.ts'
 import { Activities } from '../../operator/rollout/rollout-activity.ts'
+import { describeLastSeen } from '../../operator/status/absent-hosts.ts'
 import { isGone, nameIn } from '../../operator/status/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status/status.ts'
 import { inOneLine, sinceWhen, wrapped } from '../../os/text-layout.ts'
@@ -116,6 +117,8 @@ function explanationText(
     return [...lines, `has left the fleet; to bring it back, run "${formatCommand(upstart`return`)}" on its host`].join(
       '\n'
     )
+  if (peer.lastSeenAt !== undefined) lines.push(describeLastSeen(peer.lastSeenAt, Date.parse(status.at)))
+  if (peer.mayBeOffUntil !== undefined) lines.push(`may be offline until ${formatTime(Date.parse(peer.mayBeOffUntil))}`)
   if (status.forecast && status.forecast.state !== 'done') lines.push(formatForecast(status.forecast))
   if (peer.self && status.leaving !== null) lines.push(`is leaving the fleet: ${status.leaving}`)
   if (peer.gone === true && !peer.left) lines.push('an operator has excluded this peer, so no other peer waits for it')

@@ -13,6 +13,7 @@ import { unobservedIn } from '../../operator/health/unobserved.ts'
 import { remedyForPause } from '../../operator/remedies/remedies.ts'
 import { Activities, compareNames, figureOf } from '../../operator/rollout/rollout-activity.ts'
 import { findNewestInUse } from '../../operator/rollout/upgrade-end.ts'
+import { areOffAsAllowed, isOffAsAllowed } from '../../operator/status/absent-hosts.ts'
 import { describeWorker, isGone, listWorkers, nameOf, namesIn } from '../../operator/status/peer-status.ts'
 import { describePatches, findRestored, lacksRollback } from '../../operator/status/service-summary.ts'
 import type { Concern, LoggedUpgrade, PeerStatus, Status } from '../../operator/status/status.ts'
@@ -35,6 +36,8 @@ const MARKS = { bad: 'BAD ', poor: 'look', asks: 'asks' } as const
 const MAX_CONCERNS = 8
 /** A table with more rows than this collapses the rows that differ only in their peer. */
 const MAX_UNFOLDED = 12
+/** This many rows of unreachable peers are never collapsed, because each has its own time. */
+const MAX_UNREACHABLE = 20
 const INDENT = '     '
 
 function verdictLine(status: Status): string {
@@ -59,7 +62,7 @@ function newestLines(status: Status): string[] {
     .join(', ')
   return [
     `version ${newest.version}: ${newest.description} (${classes})${remarkOnRollback(status, newest)}`,
-    ...(status.forecast?.following === undefined ? [] : [status.forecast.text]),
+    ...(areOffAsAllowed(status, status.forecast?.following ?? []) ? [] : [status.forecast!.text]),
     ...removedLines(status)
   ]
 }
@@ -129,6 +132,15 @@ function buildRow(status: Status, activities: Activities, peer: PeerStatus, obje
   return { peer, cells, state: text, text }
 }
 
+type Row = ReturnType<typeof buildRow>
+
+/** Groups the rows that are alike. It leaves out the peers that are offline as allowed, which the first line counts. */
+function foldRows(rows: readonly Row[]): Row[][] {
+  const shown = rows.filter(({ peer }) => !isOffAsAllowed(peer))
+  const single = shown.filter(({ peer }) => peer.missed).slice(0, MAX_UNREACHABLE)
+  return [...Map.groupBy(shown, (row) => (single.includes(row) ? row : `${row.cells} ${row.text}`)).values()]
+}
+
 function peersText(status: Status, columns: number, { all = false, verbose = false }: StatusLayout): string {
   const activities = new Activities(status)
   const rows = status.peers
@@ -138,25 +150,24 @@ function peersText(status: Status, columns: number, { all = false, verbose = fal
       return (objects.length === 0 ? [''] : objects).map((one) => buildRow(status, activities, peer, one, verbose))
     })
   const isFolded = !all && rows.length > MAX_UNFOLDED
-  const alike = isFolded
-    ? [...Map.groupBy(rows, ({ cells, text }) => `${cells} ${text}`).values()]
-    : rows.map((row) => [row])
+  const alike = isFolded ? foldRows(rows) : rows.map((row) => [row])
   const lines = alike.map((some) => {
     const { peer, cells, state, text } = some[0]!
     const names = some.map((one) => activities.nameOf(one.peer.peer))
     return some.length === 1 ? [nameOf(peer), ...cells, state] : [formatSome(names, 2), ...cells, text]
   })
+  const offline = status.peers.some(isOffAsAllowed) ? ', including the offline peers' : ''
   const head = ['PEER', 'SERVICE', 'VERSION', ...(verbose ? ['SERVES', 'GROUP', 'LOG'] : []), 'STATE']
   return [
     wrappedTable([head, ...lines], columns),
-    ...(lines.length < rows.length ? ['--all lists every row'] : [])
+    ...(lines.length < rows.length ? [`--all lists every row${offline}`] : [])
   ].join('\n')
 }
 
 /** Peers on which a worker is in the same state share a row. The last report of an unreachable peer is not shown. */
 function workersText(status: Status, columns: number, { all = false }: StatusLayout): string {
   const rows = status.peers
-    .filter((peer) => !isGone(peer))
+    .filter((peer) => !isGone(peer) && !isOffAsAllowed(peer))
     .flatMap((peer) =>
       Object.keys(peer.workers ?? {}).flatMap((object) =>
         listWorkers(peer, object).map((worker) => ({

@@ -259,8 +259,8 @@ export const waitCommand = defineCommand<WaitOptions & { peers?: number; acceptA
   },
   answer: {
     outcome:
-      '`done`, `rolled back`, `aborted`, `waits for you` or `time is over`; with `--accept-absent` also `continues`',
-    'following?': 'with `--accept-absent`: the offline hosts that have yet to follow (`peer`, `name`)',
+      '`done`, `rolled back`, `aborted`, `waits for you` or `time is over`; with `--accept-absent` or `may-be-off` also `continues`',
+    'following?': 'with `continues`: the offline hosts that have yet to follow (`peer`, `name`)',
     version: '',
     hash: '',
     done: 'number of peers that run it',
@@ -286,12 +286,10 @@ export const waitCommand = defineCommand<WaitOptions & { peers?: number; acceptA
         'wait until this many peers are connected, instead of waiting for an upgrade',
         wholeNumber
       ),
-  run: async ({ peers, acceptAbsent, ...options }, [upgrade], { connect, terminal }) => {
-    if (peers === undefined) {
-      const { wait, waitForReachable } = await import('./wait.ts')
-      return await (acceptAbsent === true ? waitForReachable : wait)(connect, upgrade, options, terminal)
-    }
-    if (acceptAbsent === true) throw new Refusal('Usage', 'specify either --accept-absent or --peers, not both')
+  run: async ({ peers, ...options }, [upgrade], { connect, terminal }) => {
+    if (peers === undefined)
+      return await (await import('./wait.ts')).waitForExpected(connect, upgrade, options, terminal)
+    if (options.acceptAbsent === true) throw new Refusal('Usage', 'specify either --accept-absent or --peers, not both')
     if (upgrade !== undefined) throw new Refusal('Usage', 'specify either an upgrade or --peers, not both')
     return await (await import('./wait-peers.ts')).waitForPeers(connect, peers, options, terminal)
   }

@@ -16,6 +16,7 @@ import { unobservedIn } from '../../operator/health/unobserved.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { forecast } from '../../operator/rollout/forecast.ts'
 import { findNewestInUse } from '../../operator/rollout/upgrade-end.ts'
+import { areOffAsAllowed } from '../../operator/status/absent-hosts.ts'
 import { isOnlyIncomplete } from '../../operator/status/rehearsal-status.ts'
 import type { Concern, Forecast, Status } from '../../operator/status/status.ts'
 import type { CanaryStatus, HaltStatus } from '../../operator/status/traffic-status.ts'
@@ -86,6 +87,10 @@ export type Review = (forecast: Forecast, status: Status, isLast: boolean) => Fo
 /** Offline hosts may follow days later, so a command can count a roll-out as done once the reachable hosts are. */
 export const withoutOffline = (forecast: Forecast): Forecast =>
   forecast.following === undefined ? forecast : { ...forecast, outcome: 'done' }
+
+/** Whether a command succeeds although offline hosts have yet to follow. */
+export const acceptsFollowers = ({ following = [] }: Forecast, status: Status, acceptAbsent = false): boolean =>
+  acceptAbsent || areOffAsAllowed(status, following)
 
 /** Returns the fields of the JSON output that say which offline hosts have yet to follow, or undefined if there are none. */
 export function describeFollowers({ following }: Forecast, { peers }: Pick<Status, 'peers'>) {
@@ -267,17 +272,17 @@ export async function wait(
   }
 }
 
-/** Implements `wait --accept-absent`. */
-export async function waitForReachable(
+/** Waits like `wait`, but not for hosts that are offline as allowed, and with `acceptAbsent` for no offline host that will follow. */
+export async function waitForExpected(
   connect: Connect,
   upgrade: string | undefined,
-  options: WaitOptions,
+  options: WaitOptions & { acceptAbsent?: boolean },
   terminal: Terminal
 ): Promise<Answer> {
   let followers: ReturnType<typeof describeFollowers>
   const review: Review = (forecast, status) => {
     followers = describeFollowers(forecast, status)
-    return withoutOffline(forecast)
+    return acceptsFollowers(forecast, status, options.acceptAbsent) ? withoutOffline(forecast) : forecast
   }
   const answer = await wait(connect, upgrade, options, terminal, undefined, review)
   return answer.json.outcome === 'done' ? { ...answer, json: { ...answer.json, ...followers } } : answer

@@ -14,6 +14,7 @@
  * An annex has room for few claims, but most independent hosts may be offline at once. Such a host also counts as unreachable if its
  * record does not show a new version in time (SPEC S53).
  */
+import { hash } from 'node:crypto'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import { type AnnexFields, type LostPeer, MAX_LOST } from '../../../src/overlay/protocol/annex.ts'
 import { hasIndependentHosts } from '../../../src/upgrade/application/independent-hosts.ts'
@@ -41,6 +42,8 @@ export class LostPeers {
   #claimedSince = new Map<string, number>()
   /** For each peer whose record lacks a version of independent hosts, when this peer first saw that. */
   #behindSince = new Map<string, number>()
+  /** For each lost peer, when the last of its connections broke, as Unix time in milliseconds. */
+  #lostAt = new Map<string, number>()
   #neighbours: readonly string[] = []
   #alive = 0
 
@@ -61,7 +64,12 @@ export class LostPeers {
       const { alive = 0, reportsAll } = this.#init.core.annexOf(peer)
       // Skip peers that run an earlier release, because they cannot refute a claim.
       if (record !== undefined && reportsAll !== undefined)
-        this.#claims.set(peer, { peer, incarnation: record.incarnation, alive })
+        this.#claims.set(peer, {
+          peer,
+          incarnation: record.incarnation,
+          alive,
+          at: Math.floor(this.#init.now() / 1000)
+        })
     }
   }
 
@@ -80,11 +88,42 @@ export class LostPeers {
       this.#alive += 1
     const lost = claims.filter((claim) => this.#holds(claim))
     this.#claimedSince = new Map(lost.map(({ peer }) => [peer, this.#claimedSince.get(peer) ?? now()]))
+    this.#noteTimes(lost)
     this.#behindSince = new Map(this.#listBehind().map((peer) => [peer, this.#behindSince.get(peer) ?? now()]))
     return {
-      lost: this.#claims.size === 0 ? undefined : [...this.#claims.values()].slice(-MAX_LOST),
+      lost: this.#claims.size === 0 ? undefined : this.#selectClaims(),
       alive: this.#alive === 0 ? undefined : this.#alive
     }
+  }
+
+  /** A time in the future is ignored, because a neighbour with a wrong clock would otherwise prolong `may-be-off`. */
+  #noteTimes(lost: readonly LostPeer[]): void {
+    const before = this.#lostAt
+    this.#lostAt = new Map()
+    for (const { peer, at = 0 } of lost) {
+      const known = this.#lostAt.get(peer) ?? before.get(peer) ?? 0
+      this.#lostAt.set(peer, 1000 * at > this.#init.now() ? known : Math.max(known, 1000 * at))
+    }
+  }
+
+  /**
+   * The members of a group all lose the same peers. Each publishes the newest claims and its own sample of the others, so that
+   * together they cover many more peers than one annex has room for.
+   */
+  #selectClaims(): LostPeer[] {
+    const all = [...this.#claims.values()]
+    if (all.length <= MAX_LOST) return all
+    const half = MAX_LOST / 2
+    const ranked = all
+      .slice(0, -half)
+      .map((claim) => ({ claim, rank: hash('sha256', this.#init.core.id + claim.peer) }))
+    const sample = ranked.sort((a, b) => (a.rank < b.rank ? -1 : 1)).slice(0, half)
+    return [...sample.map(({ claim }) => claim), ...all.slice(-half)]
+  }
+
+  /** Returns when a neighbour was last connected to a lost peer, as Unix time in milliseconds, or 0 if none has said so. */
+  lostAt(peer: string): number {
+    return this.#lostAt.get(peer) ?? 0
   }
 
   /** Returns true if this peer's dials to the other peer fail, or if a claim that the other peer is lost was not refuted in time. */

@@ -45,7 +45,7 @@ const LOST_AFTER_MS = 60_000
 
 type Below = Pick<Resources, 'snapshot' | 'store' | 'options' | 'bundles' | 'sandbox'> &
   Pick<RunningCore, 'core' | 'upcalls' | 'now' | 'changes' | 'post'> &
-  Pick<Monitors, 'annex' | 'problems'> &
+  Pick<Monitors, 'annex' | 'problems' | 'settings'> &
   Pick<ObjectsAndCalls, 'objects' | 'stateGuard'> &
   ClientReportsInit & { host: ServerHost }
 
@@ -55,6 +55,7 @@ export function connectReports(below: Below): LostPeers {
   watchObjects(below)
   watchDisk(below)
   annex.addFields(() => ({ architecture: process.arch, isUnconfined: below.sandbox.bwrap === null || undefined }))
+  annex.addFields(() => ({ mayBeOffMs: below.settings.followed.mayBeOffMs ?? undefined }))
   problems.add(() => below.stateGuard.problems())
   // Only systemd sets this variable. A peer on a developer's machine has no business reporting that machine's updates.
   if (process.env['NOTIFY_SOCKET']) watchRebootNeed(below)

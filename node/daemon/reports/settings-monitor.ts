@@ -52,7 +52,7 @@ export function sourceOf(sources: Sources | undefined, field: FieldName): string
   return sources.get(field) ?? `--${FIELDS.find(({ name }) => name === field)!.flag}`
 }
 
-type FollowedSettings = Pick<Configuration, 'gateway' | 'proxy' | 'allow' | 'ignoreOpenBy'>
+type FollowedSettings = Pick<Configuration, 'gateway' | 'proxy' | 'allow' | 'ignoreOpenBy' | 'mayBeOffMs'>
 
 export class SettingsMonitor {
   readonly #init: SettingsMonitorInit

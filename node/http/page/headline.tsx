@@ -7,6 +7,7 @@ import { findUnlisted, verdictOf } from '../../operator/health/headline.ts'
 import { remedyForPause } from '../../operator/remedies/remedies.ts'
 import type { ObjectTally } from '../../operator/rollout/rollout-timeline.ts'
 import { findNewestInUse } from '../../operator/rollout/upgrade-end.ts'
+import { isOffAsAllowed } from '../../operator/status/absent-hosts.ts'
 import { byUrgency, describePatches, findRestored, lacksRollback } from '../../operator/status/service-summary.ts'
 import type { Alarm, Concern, Status } from '../../operator/status/status.ts'
 import { colourOf } from './colours.ts'
@@ -45,7 +46,7 @@ export function Headline({ status }: { status: Status }) {
         </div>
       )}
       {byUrgency(tally.objects, concerns).map((object) => (
-        <Bar key={object.object} object={object} log={log} />
+        <Bar key={object.object} object={object} status={status} />
       ))}
       {newest !== undefined && (
         <p class="quiet">
@@ -73,14 +74,17 @@ function Verdict({ status }: { status: Status }) {
  * A bar that shows the share of peers running each version of an object. The version that is being rolled out fills it from the
  * left, and the older versions are only outlined, so that a full bar always means a finished roll-out.
  */
-function Bar({ object: { object, peers: all, versions }, log }: { object: ObjectTally; log: Status['log'] }) {
+function Bar({ object: { object, peers: all, versions }, status }: { object: ObjectTally; status: Status }) {
+  const { log } = status
   const goal = versions.find(({ version }) => log.some((one) => one.version === version && !one.aborted))?.version ?? 0
   const running = versions.filter(({ run, version }) => run > 0 || version === goal)
   const paint = (version: number) =>
     version < goal ? { boxShadow: `inset 0 0 0 2px ${colourOf(version)}` } : { background: colourOf(version) }
   const counted = running.reduce((sum, { run }) => sum + run, 0)
-  const unreachable = versions.reduce((sum, one) => sum + (one.unreachable ?? 0), 0)
-  const empty = Math.max(0, all - counted - unreachable)
+  const absent = versions.reduce((sum, one) => sum + (one.unreachable ?? 0), 0)
+  const offline = status.peers.filter((one) => isOffAsAllowed(one) && (one.objects[object]?.version ?? 0) > 0).length
+  const unreachable = absent - offline
+  const empty = Math.max(0, all - counted - absent)
   return (
     <div class="census">
       <div class="bar" aria-hidden="true">
@@ -90,6 +94,7 @@ function Bar({ object: { object, peers: all, versions }, log }: { object: Object
             <span key={version} style={{ flexGrow: run, ...paint(version) }} />
           ))}
         {unreachable > 0 && <span class="unreachable" style={{ flexGrow: unreachable }} />}
+        {offline > 0 && <span class="offline" style={{ flexGrow: offline }} />}
         {empty > 0 && <span style={{ flexGrow: empty, background: colourOf(0) }} />}
       </div>
       <ul class="legend" aria-label={`${object} by version`}>
@@ -104,6 +109,12 @@ function Bar({ object: { object, peers: all, versions }, log }: { object: Object
           <li>
             <i class="unreachable" />
             unreachable: <b>{unreachable.toLocaleString('en')}</b>
+          </li>
+        )}
+        {offline > 0 && (
+          <li>
+            <i class="offline" />
+            offline: <b>{offline.toLocaleString('en')}</b>
           </li>
         )}
         {empty > 0 && (

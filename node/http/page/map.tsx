@@ -2,6 +2,7 @@
 
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
 import { formatCount, shortPeer } from '../../../src/format.ts'
+import { isOffAsAllowed } from '../../operator/status/absent-hosts.ts'
 import { nameOf } from '../../operator/status/peer-status.ts'
 import { painted, useTheme, useWidth } from './colours.ts'
 import { layOutMap, type Places, type Spot } from './map-layout.ts'
@@ -97,7 +98,7 @@ function paint(canvas: HTMLCanvasElement, { places, now, neighbours, width }: Pa
   for (const one of places.spots) {
     const row = now.get(one.key)
     if (row === undefined) continue
-    if (row.peer.missed) paintUnreachable(brush, one, places.radius)
+    if (row.peer.missed) paintUnreachable(brush, one, places.radius, row)
     else paintPeer(brush, one, places.radius, row)
     if (places.nameWidth > 0) paintName(brush, one, places, row)
   }
@@ -146,7 +147,7 @@ function paintName(
   { peer }: Row
 ): void {
   brush.textAlign = 'center'
-  brush.fillStyle = painted(peer.missed ? '--wrong' : '--text')
+  brush.fillStyle = painted(peer.missed ? colourOfAbsent(peer) : '--text')
   let name = peer.name ?? shortPeer(peer.peer)
   // Truncate the start of the name, because host names usually differ at the end.
   while (name.length > 2 && brush.measureText(name).width > nameWidth) name = `…${name.slice(2)}`
@@ -154,7 +155,7 @@ function paintName(
 }
 
 /** Draws a crossed-out circle. It has no version colour, because the peer's current version is unknown. */
-function paintUnreachable(brush: CanvasRenderingContext2D, { x, y }: Spot, radius: number): void {
+function paintUnreachable(brush: CanvasRenderingContext2D, { x, y }: Spot, radius: number, { peer }: Row): void {
   const arm = radius / 2
   brush.beginPath()
   brush.arc(x, y, radius, 0, TURN)
@@ -162,10 +163,12 @@ function paintUnreachable(brush: CanvasRenderingContext2D, { x, y }: Spot, radiu
     brush.moveTo(x - side, y - arm)
     brush.lineTo(x + side, y + arm)
   }
-  brush.strokeStyle = painted('--wrong')
+  brush.strokeStyle = painted(colourOfAbsent(peer))
   brush.lineWidth = Math.min(2.5, radius / 3)
   brush.stroke()
 }
+
+const colourOfAbsent = (peer: Row['peer']): string => (isOffAsAllowed(peer) ? '--quiet' : '--wrong')
 
 /** Draws a disc in the current version's colour, with the target version's colour inside. This peer and peers with problems get a ring. */
 function paintPeer(

@@ -7,11 +7,12 @@ import { formatCount } from '../../../src/format.ts'
 import type { Remedy } from '../../../src/remedy.ts'
 import { remediesOf } from '../../operator/remedies/remedies.ts'
 import { Activities, type Activity } from '../../operator/rollout/rollout-activity.ts'
+import { isOffAsAllowed } from '../../operator/status/absent-hosts.ts'
 import type { History } from '../../operator/status/history.ts'
 import { isGone } from '../../operator/status/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status/status.ts'
 
-export type Standing = 'trouble' | 'moving' | 'waiting' | 'through' | 'left'
+export type Standing = 'trouble' | 'moving' | 'waiting' | 'through' | 'offline' | 'left'
 
 /** The row for one object on one peer. */
 export interface Row {
@@ -31,7 +32,7 @@ export interface Row {
 }
 
 const STANDINGS = { failed: 'trouble', active: 'moving', waiting: 'waiting', done: 'through' } as const
-const ORDER: readonly Standing[] = ['trouble', 'moving', 'waiting', 'through', 'left']
+const ORDER: readonly Standing[] = ['trouble', 'moving', 'waiting', 'through', 'offline', 'left']
 
 const NO_OBJECT: PeerStatus['objects'][string] = {
   version: 0,
@@ -47,6 +48,11 @@ const NO_OBJECT: PeerStatus['objects'][string] = {
 
 export const shortHash = (hash: string): string => hash.slice(0, 8)
 export const peers = (count: number): string => formatCount(count, 'peer')
+
+function standingOf(peer: PeerStatus, { state }: Activity): Standing {
+  if (isGone(peer)) return 'left'
+  return isOffAsAllowed(peer) ? 'offline' : STANDINGS[state]
+}
 
 export function buildPeerRows(status: Status): Row[] {
   // Failures of aborted versions no longer matter.
@@ -67,10 +73,10 @@ export function buildPeerRows(status: Status): Row[] {
           target,
           served: [lowest, highest],
           phase,
-          standing: isGone(peer) ? 'left' : STANDINGS[activity.state],
+          standing: standingOf(peer, activity),
           activity,
           reason: peer.missed ? (peer.unreached?.text ?? '') : reason || (failed.at(-1)?.reason ?? ''),
-          sinceMs: since === undefined ? null : since * 1000,
+          sinceMs: since === undefined || peer.missed ? null : since * 1000,
           remedy: isGone(peer) ? [] : remediesOf(status, peer, object, record)
         }
       }

@@ -7,6 +7,7 @@ import { shortPeer } from '../../../src/format.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
 import { withProblems } from '../problems/earlier-releases.ts'
 import { signRoster } from '../remedies/peer-remedies.ts'
+import { isOffAsAllowed } from '../status/absent-hosts.ts'
 import { isGone, nameIn, namer } from '../status/peer-status.ts'
 import type { Status } from '../status/status.ts'
 import { backupFinding } from './backups.ts'
@@ -59,6 +60,8 @@ function checkNeighbours({ neighbours, peers, joined }: Status): Finding {
   if (neighbours.length > 0) return good('neighbours', text)
   if (joined === false)
     return bad('neighbours', 'it has not joined its fleet yet', 'correct --bootstrap, or start the bootstrap peers')
+  if (known > 0 && peers.filter(isOffAsAllowed).length === known)
+    return good('neighbours', 'all other known peers are offline, as may-be-off allows')
   if (known === 0)
     return poor(
       'neighbours',

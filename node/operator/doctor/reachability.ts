@@ -10,6 +10,7 @@ import { isBeyondLoopback } from '../../network/address-strings.ts'
 import { hostAndPort } from '../../network/dial-failure.ts'
 import { hostOf, listAwaited, onItsHost, removePeer, reviveStep } from '../remedies/peer-remedies.ts'
 import type { Unreachable } from '../remedies/remedies.ts'
+import { areOffAsAllowed } from '../status/absent-hosts.ts'
 import { isGone } from '../status/peer-status.ts'
 import type { PeerStatus, Status, Unreached } from '../status/status.ts'
 import { isAwayAsPlanned } from '../status/turns.ts'
@@ -33,6 +34,7 @@ export function unreachedMembers(statuses: readonly Status[]): UnreachedMember[]
     const missedBy = missing(statuses, peer)
     if (missedBy.length === 0 || isGone(member) || isAwayAsPlanned(member, statuses[0]!.at)) return []
     const isReached = statuses.some((status) => reaches(status, peer))
+    if (!isReached && statuses.some((status) => areOffAsAllowed(status, [peer]))) return []
     const failure = findDialFailure(statuses, missedBy, peer)
     const explained = isReached
       ? explainReached(member, [...known.values()], missedBy, failure)

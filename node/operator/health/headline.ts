@@ -6,6 +6,7 @@ import { formatTime } from '../../../src/schedule/duration.ts'
 import { remedyOf } from '../earlier-releases.ts'
 import type { ObjectTally } from '../rollout/rollout-timeline.ts'
 import { isRemoved } from '../rollout/upgrade-end.ts'
+import { describeAbsences } from '../status/absent-hosts.ts'
 import { byUrgency } from '../status/service-summary.ts'
 import type { Forecast, Headline, Status } from '../status/status.ts'
 import { unobservedIn } from './unobserved.ts'
@@ -60,8 +61,13 @@ function describeShare(name: string, { peers, versions: [newest, ...older] }: Ob
   return [`${name} is not installed yet`, ...running].join('; ')
 }
 
-/** Describes the progress of the newest upgrade, whatever problems the fleet has. */
+/** Describes the progress of the newest upgrade and counts the absent hosts, whatever problems the fleet has. */
 export function describeProgress(status: Status): Headline {
+  const progress = describeNewest(status)
+  return { ...progress, text: [progress.text, ...describeAbsences(status)].join('; ') }
+}
+
+function describeNewest(status: Status): Headline {
   const calm = { cause: null, fix: null, remedy: [], leftMs: null }
   const { tally, forecast } = status
   // Skip classes that no peer hosts yet, and versions that a peer claims but that were never signed.
@@ -88,7 +94,12 @@ export function describeProgress(status: Status): Headline {
     const text = newest.run < behind.peers ? describeShare(name, behind) : forecast.text
     return { ...calm, state, text, cause, leftMs: state === 'moving' ? behind.leftMs : null }
   }
-  if (newest.run < behind.peers) return { ...calm, state: 'waiting', text: describeShare(name, behind) }
+  if (newest.run < behind.peers)
+    return {
+      ...calm,
+      state: forecast?.state === 'done' && newest.unreachable ? 'done' : 'waiting',
+      text: describeShare(name, behind)
+    }
   const text = behind.peers === 1 ? `the one peer runs ${name}` : `all ${formatCount(behind.peers, 'peer')} run ${name}`
   return { ...calm, state: 'done', text }
 }

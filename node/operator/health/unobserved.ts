@@ -3,6 +3,7 @@
 import { formatCount, shortPeer } from '../../../src/format.ts'
 import { advise, option, type Remedy, type RemedyOption, step, upstart, withFix } from '../../../src/remedy.ts'
 import { hostOf, peerArgument, removePeer } from '../remedies/peer-remedies.ts'
+import { isOffAsAllowed } from '../status/absent-hosts.ts'
 import { isGone, listUnseenMembers, namesIn } from '../status/peer-status.ts'
 import type { PeerStatus, Status, Unobserved } from '../status/status.ts'
 
@@ -39,7 +40,7 @@ export const findUnobserved = (status: Status): Unobserved[] => [
 ]
 
 function incompleteReports(status: Status): Unobserved[] {
-  const others = status.peers.filter((one) => !one.self && !isGone(one))
+  const others = status.peers.filter((one) => !one.self && !isGone(one)).filter((one) => !isOffAsAllowed(one))
   const partial = others.filter(({ reportsAll }) => reportsAll === undefined)
   // A name or a release shows that an annex has arrived. Without one, the peer's release is not known.
   const hasAnnex = ({ name, release }: PeerStatus): boolean => (name ?? release ?? null) !== null

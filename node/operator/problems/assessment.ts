@@ -5,6 +5,7 @@
 
 import { formatRemedy } from '../../../src/remedy.ts'
 import { healthOf } from '../health/fleet-health.ts'
+import { isOffAsAllowed } from '../status/absent-hosts.ts'
 import { isEchoOfOutage, isGone, listUnreachable } from '../status/peer-status.ts'
 import type { ConcernKind, PeerStatus, Status } from '../status/status.ts'
 import type { Surroundings } from './kind-definition.ts'
@@ -38,6 +39,8 @@ export function assess(observed: Status, own: readonly Problem[], onsets = new O
     ...own.map((one) => ({ ...one, subject: { ...one.subject, peer: observed.peer } })),
     ...observed.peers
       .filter((one) => !one.self && !isGone(one))
+      // Nobody can repair a host that is switched off, and it reports its problems again when it returns.
+      .filter((one) => !isOffAsAllowed(one))
       .flatMap(({ peer, faults = [] }) => fromFaults(peer, faults, Date.parse(observed.at)))
   ]
   const undated = reported.map((one) => ({ since: observed.at, ...one }))

@@ -13,6 +13,7 @@ import { hostOf, onItsHost, placeOn, removePeer, seeOutput, signRoster } from '.
 import { findMembers, isFinishing, needsFinish } from '../remedies/server-rollback.ts'
 import { leaveVersion, replaceVersion } from '../remedies/version-remedies.ts'
 import { endOf, listNewestInUse } from '../rollout/upgrade-end.ts'
+import { isOffAsAllowed } from '../status/absent-hosts.ts'
 import {
   findFinishDeadline,
   isCatchingUp,
@@ -38,7 +39,7 @@ const FETCHING_MS = 120_000
 
 const waitsIn = ({ peers }: Known): Wait[] =>
   peers
-    .filter((peer) => !isGone(peer))
+    .filter((peer) => !isGone(peer) && !isOffAsAllowed(peer))
     .flatMap((host) =>
       Object.entries(host.objects).map(([object, record]) => {
         const { peer, group } = host

@@ -7,6 +7,7 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeDirective } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import {
+  adviseOnAbsence,
   hostOf,
   listAwaited,
   placeOn,
@@ -16,6 +17,7 @@ import {
   seeExplanation
 } from '../remedies/peer-remedies.ts'
 import { replaceVersion } from '../remedies/version-remedies.ts'
+import { findReturnDeadline, isOffAsAllowed } from '../status/absent-hosts.ts'
 import { isGone, listUnseenMembers, nameIn, namesIn } from '../status/peer-status.ts'
 import type { ExpiringTicket } from '../status/status.ts'
 import { explainExit } from './host-kinds.ts'
@@ -38,6 +40,13 @@ function findExit({ peers }: Known, id: string): ReturnType<typeof explainExit> 
 /** If the queried peer reaches none of several peers, then it is more likely cut off itself. */
 const isCutOff = ({ status, peers }: Description<Facts>): boolean =>
   otherPeers(status).length > 1 && otherPeers(status).every(({ peer }) => peers.includes(peer))
+
+/** Returns a clause if all these hosts have been offline for longer than their setting allows. */
+function remarkOnDeadline({ status, peers }: Description<Facts>): string {
+  const overdue = status.peers.filter((one) => (findReturnDeadline(one) ?? Infinity) <= Date.parse(status.at))
+  if (!peers.every((id) => overdue.some(({ peer }) => peer === id))) return ''
+  return `, and ${peers.length === 1 ? 'has' : 'have'} been offline for longer than may-be-off allows`
+}
 
 /** A peer that its group cannot do without has to be restored. Any other peer may also be given up. */
 function adviseOnLoss(status: Known, peer: string): Remedy {
@@ -136,7 +145,7 @@ export const FLEET_KINDS = {
     title: 'the peer cannot be reached',
     concern: (_, description) => (isCutOff(description) ? 'isolated' : 'peer'),
     find: ({ status }) =>
-      [...otherPeers(status).filter(({ missed }) => missed), ...listUnseen(status)].map(
+      [...otherPeers(status).filter((one) => one.missed && !isOffAsAllowed(one)), ...listUnseen(status)].map(
         ({ peer, objects, unreached }) => ({
           subject: { peer },
           severity: 'bad',
@@ -148,7 +157,7 @@ export const FLEET_KINDS = {
     text: (_, description) =>
       isCutOff(description)
         ? `the queried peer cannot reach any of the ${description.peers.length} other peers`
-        : `${namesIn(description.status, description.peers)} cannot be reached`,
+        : `${namesIn(description.status, description.peers)} cannot be reached${remarkOnDeadline(description)}`,
     cause: ({ detail = null }, { status, peers }) => {
       const exit = peers.length === 1 ? findExit(status, peers[0]!) : undefined
       return exit === undefined ? detail : `it has exited because ${exit.why}`
@@ -160,6 +169,11 @@ export const FLEET_KINDS = {
       if (isCutOff(description)) return advise('inspect', 'find the cause', upstart`doctor`)
       const exit = second === undefined ? findExit(status, first) : undefined
       if (exit !== undefined) return [...placeOn(exit.remedy, hostOf(status, first)), ...adviseOnLoss(status, first)]
+      const ofLoss =
+        second === undefined
+          ? adviseOnLoss(status, first)
+          : [replaceHost(status, first, `if the host of ${nameIn(status, first)} is lost`)]
+      const ofAbsence = adviseOnAbsence(status, peers)
       return [
         option(
           'repair',
@@ -167,9 +181,7 @@ export const FLEET_KINDS = {
           reviveStep(cause, second === undefined ? hostOf(status, first) : ITS_HOST)
         ),
         seeExplanation(first, 'see whether other peers reach it'),
-        ...(second === undefined
-          ? adviseOnLoss(status, first)
-          : [replaceHost(status, first, `if the host of ${nameIn(status, first)} is lost`)])
+        ...(ofAbsence ?? ofLoss)
       ]
     },
     affectsClients: ({ facts }, description) => facts.hostsObjects || isCutOff(description),

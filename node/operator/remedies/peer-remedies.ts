@@ -14,7 +14,8 @@ import {
   upstart
 } from '../../../src/remedy.ts'
 import { predictLostMajority, remedyForLostMajority } from '../health/lost-majority.ts'
-import { isGone } from '../status/peer-status.ts'
+import { goesOnWithoutOffline } from '../status/absent-hosts.ts'
+import { hostsService, isGone, nameIn } from '../status/peer-status.ts'
 import type { PeerStatus, Status } from '../status/status.ts'
 
 type Peers = Pick<Status, 'peers'>
@@ -166,6 +167,41 @@ export function removePeer(
   const command = group === undefined ? dismiss : upstart`exclude ${id} --group ${group}`
   return option('remove-peer', when, step('stop waiting for it', command))
 }
+
+/** Whether it is plausible that somebody has switched a host off: it has `may-be-off`, or no other host depends on its services. */
+function mayBeSwitchedOff({ peers, log }: Pick<Status, 'peers' | 'log'>, id: string): boolean {
+  const host = peers.find(({ peer }) => peer === id)
+  if (host === undefined || isGone(host)) return false
+  if (host.mayBeOffMs !== undefined) return true
+  const isIndependent = (object: string): boolean => {
+    const newest = log.findLast(({ classes }) => classes.some((one) => one.object === object))
+    return newest !== undefined && goesOnWithoutOffline(log, newest)
+  }
+  const services = Object.keys(host.objects).filter((object) => hostsService(host, object))
+  return services.length > 0 && services.every(isIndependent)
+}
+
+/** Returns the options for hosts that are more likely switched off than lost, or undefined for other hosts. */
+export function adviseOnAbsence(
+  status: Pick<Status, 'peers' | 'log' | 'rosters'>,
+  ids: readonly string[]
+): Remedy | undefined {
+  if (!ids.every((id) => mayBeSwitchedOff(status, id))) return undefined
+  const first = ids[0]!
+  const subject = ids.length === 1 ? 'it' : nameIn(status, first)
+  const lacksSetting = status.peers.some(({ peer, mayBeOffMs }) => ids.includes(peer) && mayBeOffMs === undefined)
+  const allow = step('allow them once the host is back', upstart`host add DESTINATION --set may-be-off=3d`)
+  const removal = removePeer(status, first, `if ${subject} does not come back`)
+  return [
+    ...(lacksSetting ? [option('repair', 'if such absences are normal', allow)] : []),
+    removal,
+    ...(removal.action === 'remove-peer' ? [replaceHost(status, first, `if ${subject} has lost its disk`)] : [])
+  ]
+}
+
+/** Returns the remedy for something that waits for a host whose absence is otherwise no problem. */
+export const switchOn = (status: Peers, peer: string): Remedy =>
+  advise('repair', 'switch the host on, or wait until it returns', undefined, hostOf(status, peer))
 
 export const signRoster = (
   group: string,

@@ -15,6 +15,7 @@ import type { DescribedProblem } from '../problems/problem.ts'
 import { seeExplanation } from '../remedies/peer-remedies.ts'
 import { runsServer } from '../remedies/repairs.ts'
 import { findNewestOf } from '../remedies/version-remedies.ts'
+import { goesOnWithoutOffline, isOffAsAllowed } from '../status/absent-hosts.ts'
 import {
   findFailure,
   findHiddenWait,
@@ -26,7 +27,7 @@ import {
 } from '../status/peer-status.ts'
 import type { Concern, Forecast, LoggedUpgrade, PeerStatus, Status } from '../status/status.ts'
 import { findTurnDeadline, isAwayAsPlanned } from '../status/turns.ts'
-import { describeProblem, type Obstacle, type ObstacleKind } from './peer-obstacles.ts'
+import { describeProblem, findUnreachable, type Obstacle, type ObstacleKind } from './peer-obstacles.ts'
 import { isRemoved } from './upgrade-end.ts'
 import { findEnd, findVersionObstacles, listHosted, listInstallations } from './version-obstacles.ts'
 import { type Blocker, WaitGraph } from './wait-graph.ts'
@@ -139,13 +140,24 @@ function judgeProgress(status: Status, upgrade: LoggedUpgrade): Verdict {
   if (of === 0) return { state: 'waiting', text: `no known peer hosts ${classes.map(({ name }) => name).join(' or ')}` }
   // When a host goes down, its last record still says that it is serving.
   const done = of - count([...behind, ...hosted.filter(({ peer }) => peer.missed)])
-  const verdict =
-    upgrade.hasIndependentHosts === true && hosted.some(({ peer }) => !peer.missed)
-      ? judgeReachable(status, upgrade, hosted)
-      : judgeAll(status, upgrade, hosted, behind)
+  const verdict = countsOnlyReachable(status, upgrade, hosted)
+    ? judgeReachable(status, upgrade, hosted)
+    : judgeAll(status, upgrade, hosted, behind)
   const share = `version ${version} runs on ${done} of ${formatCount(of, 'peer')}`
   return { ...verdict, done, of, text: verdict.text === undefined ? share : `${share}; ${verdict.text}` }
 }
+
+/** A version that no host has installed is never done, so it waits for an offline host if there is no other host. */
+function countsOnlyReachable({ log }: Status, upgrade: LoggedUpgrade, hosted: readonly Hosted[]): boolean {
+  const offline = hosted.filter(({ peer }) => peer.missed)
+  const areAllowed = offline.length > 0 && offline.every(({ peer }) => isOffAsAllowed(peer))
+  if (offline.length === hosted.length) return areAllowed && hosted.some((one) => hasInstalled(one, upgrade.version))
+  if (offline.length === 0) return upgrade.hasIndependentHosts === true
+  return areAllowed || goesOnWithoutOffline(log, upgrade)
+}
+
+const hasInstalled = ({ peer, object }: Hosted, version: number): boolean =>
+  (peer.objects[object]?.version ?? 0) >= version
 
 function judgeAll(
   status: Status,
@@ -248,7 +260,7 @@ function judgeRest(status: Status, upgrade: LoggedUpgrade, behind: readonly Host
     if (upgrading.length === 0) return describeRestart(status, behind, earliest(turns))
     return { ...describeWork(status, upgrading, upgrade.version), until: earliest([...ends, ...turns]) }
   }
-  const isInstalled = ({ peer, object }: Hosted): boolean => (peer.objects[object]?.version ?? 0) >= upgrade.version
+  const isInstalled = (one: Hosted): boolean => hasInstalled(one, upgrade.version)
   const until = earliest(waits.map((one) => (one.peers.length > 0 ? one.deadline : undefined)))
   const meanwhile = until === null ? '' : `; other peers stop waiting at ${formatTime(Date.parse(until))}`
   return {
@@ -302,6 +314,8 @@ function describeBlocker(status: Status, graph: WaitGraph, { peer, object }: Blo
     status.fleetProblems?.find(({ peers, subject }) => peers.includes(peer) && subject.version === target) ??
     graph.findProblem(peer)
   if (problem !== undefined) return describeProblem(status, problem)
+  if (host !== undefined && isOffAsAllowed(host))
+    return findUnreachable(status, [host], 'and the roll-out waits for it')[0]!
   return {
     kind: host !== undefined && waitOf(host, object).endedBy === 'operator' ? 'held' : 'stuck',
     text: `${object} on ${nameIn(status, peer)} cannot go on by itself`,

@@ -6,7 +6,8 @@ import { findCase } from '../health/fleet-health.ts'
 import { describeLostMajority, remedyForLostMajority } from '../health/lost-majority.ts'
 import type { ProblemKind } from '../problems/kinds.ts'
 import type { DescribedProblem } from '../problems/problem.ts'
-import { signRoster } from '../remedies/peer-remedies.ts'
+import { signRoster, switchOn } from '../remedies/peer-remedies.ts'
+import { areOffAsAllowed } from '../status/absent-hosts.ts'
 import { isGone, nameOf, namesIn } from '../status/peer-status.ts'
 import type { LostMajority, PeerStatus, Status } from '../status/status.ts'
 
@@ -59,8 +60,11 @@ export function findUnreachable(status: Status, among: readonly PeerStatus[], co
   const peers = among.filter((one) => one.missed && !isGone(one)).map(({ peer }) => peer)
   if (peers.length === 0) return []
   const text = `${namesIn(status, peers)} cannot be reached, ${consequence}`
-  const problem = status.fleetProblems?.find(({ kind, subject }) => kind === 'unreachable' && subject.peer === peers[0])
-  return [{ kind: 'unreachable', text, peers, remedy: adviseOn(problem) }]
+  const problem = status.fleetProblems?.find(
+    ({ kind, subject }) => kind === 'unreachable' && peers.includes(subject.peer!)
+  )
+  const remedy = areOffAsAllowed(status, peers) ? switchOn(status, peers[0]!) : adviseOn(problem)
+  return [{ kind: 'unreachable', text, peers, remedy }]
 }
 
 /** Describes an object that is down with a fault or keeps crashing. Returns undefined for any other object. */

@@ -9,6 +9,7 @@ import type { ObjectRecord, PhaseName } from '../../../src/overlay/protocol/reco
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import type { WaitKind } from '../../../src/wait-kinds.ts'
 import { findCase } from '../health/fleet-health.ts'
+import { describeLastSeen, isOffAsAllowed } from '../status/absent-hosts.ts'
 import {
   hasWorker,
   isCatchingUp,
@@ -32,6 +33,8 @@ export interface Activity {
   until?: number | undefined
   /** The progress of a migration, from 0 to 1. It is known only for the queried peer. */
   share?: number | undefined
+  /** The last sign of life of an absent peer. */
+  lastSeenAt?: string | undefined
 }
 
 const SYMPTOMS: Readonly<Record<Symptom, string>> = {
@@ -98,8 +101,9 @@ export function plainNamer({ peers }: Pick<Status, 'peers'>): (id: string) => st
   }
 }
 
-/** Returns the countdown or the percentage of an activity, if it has one. @param now Unix time in milliseconds */
-export function figureOf({ until, share = 0 }: Activity, now: number): string | undefined {
+/** Returns the countdown, the percentage or the age of an activity, if it has one. @param now Unix time in milliseconds */
+export function figureOf({ until, share = 0, lastSeenAt }: Activity, now: number): string | undefined {
+  if (lastSeenAt !== undefined) return describeLastSeen(lastSeenAt, now)
   if (share > 0) return `${Math.floor(100 * share)}%`
   return until === undefined || until - now < 1000 ? undefined : `${formatDuration(until - now)} left`
 }
@@ -121,7 +125,9 @@ export class Activities {
   of(peer: PeerStatus, object: string, wanted: number): Activity {
     const planned = this.#findPlannedStop(peer, object)
     if (planned !== undefined) return { state: 'active', text: planned }
-    if (peer.missed) return { state: 'failed', text: 'cannot be reached' }
+    const { lastSeenAt } = peer
+    if (isOffAsAllowed(peer)) return { state: 'waiting', text: 'offline as allowed', lastSeenAt }
+    if (peer.missed) return { state: 'failed', text: 'cannot be reached', lastSeenAt }
     const record = peer.objects[object]
     const unaware: Activity = { state: 'waiting', text: `has not received version ${wanted} yet` }
     if (record === undefined) return unaware
@@ -168,7 +174,9 @@ export class Activities {
     return { state: 'failed', text: `${text}; its host has a problem` }
   }
 
-  #hasHostFault({ faults = [] }: PeerStatus): boolean {
+  #hasHostFault(peer: PeerStatus): boolean {
+    if (isOffAsAllowed(peer)) return false
+    const { faults = [] } = peer
     // The activity already names a wait for a task or for a database, and neither is a fault of the host.
     const ofHost = faults.filter(({ kind }) => kind !== 'task' && kind !== 'open-database')
     if (ofHost.length === 0) return false

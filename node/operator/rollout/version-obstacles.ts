@@ -25,6 +25,7 @@ import type { ProblemKind } from '../problems/kinds.ts'
 import type { DescribedProblem } from '../problems/problem.ts'
 import { needsFinish } from '../remedies/server-rollback.ts'
 import { findAbortBefore, leaveVersion, replaceVersion } from '../remedies/version-remedies.ts'
+import { goesOnWithoutOffline, isOffAsAllowed } from '../status/absent-hosts.ts'
 import {
   findMiscountedService,
   hasCoupledServices,
@@ -127,7 +128,9 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
     (one) => one.from !== undefined && scheduleOf(one)?.constraints.some(({ kind }) => kind === 'rolling')
   )
   const groups = new Set(rolling.flatMap(({ peer }) => peer.group ?? []))
-  const awaited = pending.filter(({ upgrade }) => upgrade.hasIndependentHosts !== true)
+  const awaited = pending.filter(
+    ({ upgrade, peer }) => !goesOnWithoutOffline(status.log, upgrade) && !isOffAsAllowed(peer)
+  )
   const behind = new Set(awaited.map(({ peer }) => peer))
   const members = status.peers.filter(({ group }) => group !== null && groups.has(group))
   const conditional = pending.filter(({ upgrade }) => upgrade.ordered?.includes('hasten') !== true)

@@ -33,6 +33,7 @@ import { forbidRollback } from '../remedies/server-rollback.ts'
 import { forecastFields } from '../rollout/forecast.ts'
 import { rolloutSteps } from '../rollout/rollout-steps.ts'
 import { schedulesOf } from '../rollout/version-obstacles.ts'
+import { withAllowedAbsences } from './absent-hosts.ts'
 import { accessPathOf } from './access-paths.ts'
 import { signedIn } from './history.ts'
 import { readLastCalls } from './last-calls.ts'
@@ -82,6 +83,8 @@ export interface StatusInit
   gateways?: readonly string[]
   /** Returns true if a peer is unreachable. @default based only on this peer's own dials */
   isUnreachable?(peer: string): boolean
+  /** Returns when other peers were last connected to an unreachable peer, as Unix time in milliseconds. @default 0 */
+  lostAt?(peer: string): number
   /** Returns the reason why the last dial to a peer failed. */
   failure(peer: string): FailedAddress | undefined
   alarms: readonly Alarm[]
@@ -96,7 +99,8 @@ export interface StatusInit
 }
 
 export function statusOf(init: StatusInit): Status {
-  const status = withFaultFixes(withReadableReasons(applyUndoRules(withoutRemoved(plainStatus(init), init.peer))))
+  const observed = withAllowedAbsences(withoutRemoved(plainStatus(init), init.peer))
+  const status = withFaultFixes(withReadableReasons(applyUndoRules(observed)))
   const assessed = { ...status, ...assess(status, init.problems, init.onsets) }
   const complete = { ...assessed, ...forecastFields(assessed) }
   const rollouts = rolloutSteps(init.peer, status)
@@ -362,11 +366,8 @@ function listPauses(peer: Peer): PauseStatus[] {
 }
 
 /** @param own the up-to-date records of this peer's own objects */
-function peerStatus(
-  { peer, failure, relaying, isUnreachable }: StatusInit,
-  record: PeerRecord,
-  own: Readonly<Record<string, ObjectRecord>>
-): PeerStatus {
+function peerStatus(init: StatusInit, record: PeerRecord, own: Readonly<Record<string, ObjectRecord>>): PeerStatus {
+  const { peer, failure, relaying } = init
   const { group, labels, addresses, head, objects } = record
   const self = record.peer === peer.id
   const isConnected = self || peer.neighbours.isConnected(record.peer)
@@ -387,8 +388,9 @@ function peerStatus(
     connected: isConnected,
     via: relaying?.via[record.peer] ?? null,
     gone: peer.isGone(record),
-    missed: !self && !peer.isGone(record) && (isUnreachable?.(record.peer) ?? isMissedByCore(peer, record.peer)),
     ...(peer.isRemembered(record.peer) && { remembered: true }),
+    ...readPresence(init, record),
+    ...(annex.mayBeOffMs !== undefined && { mayBeOffMs: annex.mayBeOffMs }),
     group,
     ticket: ticketNumberOf(peer, record),
     labels,
@@ -441,6 +443,17 @@ function peerStatus(
 
 const isMissedByCore = (peer: Peer, other: string): boolean =>
   peer.isRemembered(other) || peer.neighbours.isUnreachable(other)
+
+function readPresence(
+  { peer, isUnreachable, lostAt }: StatusInit,
+  record: PeerRecord
+): Pick<PeerStatus, 'missed' | 'lastSeenAt'> {
+  const isExpected = record.peer !== peer.id && !peer.isGone(record)
+  const missed = isExpected && (isUnreachable?.(record.peer) ?? isMissedByCore(peer, record.peer))
+  // An idle peer signs no records, so only its neighbours know for how long it was still running.
+  const seenAt = Math.max(peer.lastSeenAt(record.peer), lostAt?.(record.peer) ?? 0)
+  return missed ? { missed, lastSeenAt: new Date(seenAt).toISOString() } : { missed }
+}
 
 function findSkips(peer: Peer, record: PeerRecord, objects: PeerRecord['objects']): Pick<PeerStatus, 'skips'> {
   const { schema } = peer.log

@@ -106,6 +106,12 @@ export interface PeerStatus {
   missed: boolean
   /** The reporting peer has only a stored record of this peer, and has not heard of it since its own start, or for days. */
   remembered?: true
+  /** The last known sign of life of a peer that is `missed`. Releases up to 0.6.0 omit this field. */
+  lastSeenAt?: string
+  /** The peer's setting `may-be-off`, if it has one. */
+  mayBeOffMs?: number
+  /** When the peer's absence becomes a problem. It is present only while the peer is `missed` and that is no problem. */
+  mayBeOffUntil?: string
   /** The relay through which the peer is connected, or null if it is connected directly or not at all. */
   via?: string | null
   /** Whether the peer has left the fleet. */

@@ -55,6 +55,7 @@ Most settings take effect only after a restart. A running peer applies only the 
 
 - If you change \`proxy\` or \`gateway\` in the file, the peer opens the new listeners within seconds. It closes a removed listener once the requests in progress have finished.
 - If you add a value to \`allow\`, the value applies to processes that start afterwards.
+- If you change \`mayBeOffMs\`, the peer tells its fleet within seconds.
 - If you replace the ticket file, the peer reads the new ticket within 30 seconds.
 
 If the changed file has a mistake, the listeners stay as they are. The log of the peer, \`upstart status\` and \`upstart doctor\` then report the mistake.

@@ -58,7 +58,7 @@ export class RemedyFollower {
     // No version loses data on purpose.
     if (action === 'accept') return false
     // The simulated hosts have neither ssh nor backups.
-    if (steps[0]?.command?.argv.slice(1, 3).join(' ') === 'host replace') return false
+    if (['host replace', 'host add'].includes(steps[0]?.command?.argv.slice(1, 3).join(' ') ?? '')) return false
     if (steps[0]?.command?.argv[1] === 'undo' && this.#wouldUndoCorrection()) return false
     if (action === 'remove-peer') return peers.every((peer) => this.#site.fleet.machines[indexOfPeer(peer)]!.departed)
     return steps.some(({ command }) => !PASSIVE.has(command?.argv[1] ?? ''))

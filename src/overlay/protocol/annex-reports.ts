@@ -115,7 +115,13 @@ const portSchema = z.object({
 })
 
 /** A neighbour whose connection broke, with its incarnation and its `alive` number at that time. */
-const lostPeerSchema = z.object({ peer: peerIdSchema, incarnation: count, alive: count })
+const lostPeerSchema = z.object({
+  peer: peerIdSchema,
+  incarnation: count,
+  alive: count,
+  /** When the connection broke, in Unix seconds. Releases up to 0.6.0 omit this field. */
+  at: lenient(count)
+})
 
 /** The last hour, counted from 1970, in which the peer served a call to a version that is too old to be counted in the census. */
 const oldCallSchema = z.object({ object: nameSchema, version: versionSchema, hour: count })

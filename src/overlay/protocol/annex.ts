@@ -26,6 +26,8 @@ export const MAX_ANNEX_BYTES = 8 * 1024
 /** An upper bound for the size of the signature, the peer's id and its counters. */
 const ENVELOPE_BYTES = 256
 
+/** The alert rule `UpstartPeerDown` looks back this far. */
+export const MAX_MAY_BE_OFF_MS = 30 * 86_400_000
 export const MAX_KEPT_BUNDLES = 64
 export const MAX_RELEASED_ATTEMPTS = 4
 /** The maximum size of all reports in one annex, as JSON. It leaves room for `traffic`, which guards read. */
@@ -86,6 +88,8 @@ const peerFields = {
   keeps: lenient(z.array(versionSchema).max(MAX_KEPT_BUNDLES)),
   /** The release of upstart-peer that the peer runs, with its commit. Release 0.1.0 does not publish this field. */
   release: lenient(z.string().regex(/^[\w.+-]{1,64}$/)),
+  /** The setting `may-be-off`, which only the status reads (SPEC C52). Releases up to 0.6.0 lack this field. */
+  mayBeOffMs: lenient(count.max(MAX_MAY_BE_OFF_MS)),
   /** When another peer lists this peer as lost, this peer raises the number to show that it is still running. */
   alive: lenient(count),
   /** Whether the reports are complete. Earlier releases report only a part, and lack this field. */

@@ -34,6 +34,7 @@ import {
   describeUncheckedReplacement
 } from '../../rollout/server-summary.ts'
 import {
+  acceptsFollowers,
   describeFollowers,
   type Review,
   type WaitOptions,
@@ -85,6 +86,8 @@ export class DeployReport {
   readonly #toldWaits = new Set<string>()
   /** The display of the roll-out, while a terminal shows one. */
   #progress: PeerProgress | undefined
+  /** This is decided from the status that ends the wait, because a host may return just afterwards. */
+  #acceptsFollowers = false
 
   constructor(steps: ReportedSteps, definition: UpgradeDefinition, before: Status, earlier?: readonly Manifest[]) {
     this.#steps = steps
@@ -217,6 +220,7 @@ export class DeployReport {
     this.#progress = progress
     const reviewReachable: Review = (forecast, status, isLast) => {
       if (isBrief && !hasScreen) this.#tellWaits(status, version, forecast)
+      this.#acceptsFollowers = acceptsFollowers(forecast, status, options.acceptAbsent)
       const revised = withoutOffline(forecast)
       return review?.(revised, status, isLast) ?? revised
     }
@@ -266,8 +270,10 @@ export class DeployReport {
     const { version } = manifest
     const status = await steps.statusAt(steps.options.peer ?? [])
     // The version has been deployed, so a peer that stops responding now must not make the command fail.
-    if (status instanceof Refusal)
-      return withNotes(outcome, [`the rehearsals and the listeners were not checked: ${status.problem}`])
+    if (status instanceof Refusal) {
+      const known = waited.outcome === 'done' ? this.#withFollowers(outcome, waited, this.#before) : outcome
+      return withNotes(known, [`the rehearsals and the listeners were not checked: ${status.problem}`])
+    }
     for (const line of describeRehearsals(status, version)) steps.detail(line)
     const rehearsals = listRehearsals(status, version).map(({ peer: { peer, name = null }, object, result }) => {
       return { peer, name, object, ...result }
@@ -332,7 +338,7 @@ export class DeployReport {
   #withFollowers(answer: Answer, { forecast }: WaitResult, status: Status): Answer {
     const followers = describeFollowers(forecast, status)
     if (followers === undefined) return answer
-    const code = EXIT_CODES[this.#steps.options.acceptAbsent === true ? 'done' : 'time is over']
+    const code = EXIT_CODES[this.#acceptsFollowers ? 'done' : 'time is over']
     return { ...answer, json: { ...answer.json, ...followers }, code }
   }
 

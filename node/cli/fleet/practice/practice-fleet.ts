@@ -17,6 +17,7 @@ import {
 import { LocalPeer } from '../../../fleet/local-peer.ts'
 import { adaptSettings, listPorts, PORT_STEP, urlOf } from '../../../fleet/practice-settings.ts'
 import { loadPeerKey } from '../../../keys/peer-key.ts'
+import { isGone } from '../../../operator/status/peer-status.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import { probePort } from '../../../os/listening-ports.ts'
 import { ownDirectory } from '../../../store/data-directory.ts'
@@ -77,6 +78,34 @@ export class PracticeFleet {
     await this.#awaitJoined(names)
   }
 
+  /** Starts some peers again, and waits until the running peers know that. @returns The names of those that were not running. */
+  async switchOn(names: readonly string[]): Promise<string[]> {
+    const all = this.#context.hosts.map(({ name }) => name)
+    const before = await this.listRunning(names)
+    for (const name of names) {
+      if (before.includes(name)) await this.#record(name)
+      else await this.#startPeer(name, all)
+    }
+    for (const name of names) await this.#awaitKnown(name, await this.listRunning(all))
+    return names.filter((name) => !before.includes(name))
+  }
+
+  /** Stops some peers, and waits until the others miss them, so that the next command sees it. @returns Those that were running. */
+  async switchOff(names: readonly string[]): Promise<string[]> {
+    const { hosts } = this.#context
+    const wereRunning = await Promise.all(names.map((name) => this.peerOf(name).stop()))
+    const ids = hosts.filter(({ name }) => names.includes(name)).map(peerOfHost)
+    for (const { name, address } of hosts)
+      await this.#awaitClear(async () => {
+        if (!(await this.peerOf(name).isRunning())) return undefined
+        const status = await this.#steps.statusAt([address])
+        if (status instanceof Refusal) return status.problem
+        const stopped = status.peers.filter((one) => ids.includes(one.peer) && !isGone(one))
+        return stopped.every(({ missed }) => missed) ? undefined : `${name} has not noticed the stop yet`
+      })
+    return names.filter((_, at) => wereRunning[at])
+  }
+
   async #startPeer(name: string, all: readonly string[]): Promise<void> {
     const { name: group, root } = this.#context
     const peer = this.peerOf(name)
@@ -84,7 +113,7 @@ export class PracticeFleet {
     const { peer: id } = await loadPeerKey(join(peer.data, 'peer.key'))
     if (!existsSync(peer.ticket))
       await admit(this.#steps.connect, id, { ...this.#steps.signingFor('admission'), root, out: peer.ticket })
-    // Ports change on every start, so a peer can join only through peers that are currently running.
+    // A stopped peer may lose its port to another program, so a peer joins only through peers that are currently running.
     const bootstrap: string[] = []
     for (const other of await this.listRunning(all))
       bootstrap.push('--bootstrap', await this.peerOf(other).readAddress())
@@ -211,8 +240,21 @@ export class PracticeFleet {
     })
   }
 
+  /** The next command may switch the peer off, so it has to have reloaded and published this setting by then. */
+  async #awaitMayBeOff({ name, before, after }: PlannedChange): Promise<void> {
+    if (before.mayBeOffMs === after.mayBeOffMs || !(await this.peerOf(name).isRunning())) return
+    const address = await this.peerOf(name).readAddress()
+    await this.#awaitClear(async () => {
+      const status = await this.#steps.statusAt([address])
+      if (status instanceof Refusal) return status.problem
+      const { mayBeOffMs = null } = status.peers.find(({ self }) => self)!
+      return mayBeOffMs === after.mayBeOffMs ? undefined : `${name} has not applied may-be-off yet`
+    })
+  }
+
   async awaitPlanned(planned: readonly PlannedChange[]): Promise<OpenListener[]> {
     const open: OpenListener[] = []
+    for (const change of planned) await this.#awaitMayBeOff(change)
     for (const { name, listeners } of planned) open.push(...(await this.awaitListeners(name, listeners)))
     return open
   }

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { mkdtemp, writeFile } from 'node:fs/promises'
+import { mkdtemp, readFile, writeFile } from 'node:fs/promises'
 import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -102,6 +102,19 @@ describe('a practice fleet', function () {
       ['fleet new practice --set allow=network', /add --local/]
     ] as const)
       assert.match((await upstart(line, 2)).error.message, message)
+  })
+
+  it('C62: switches the first peer off and on, with its address, its data and its settings', async () => {
+    const readContext = () => readFile(join(directory, 'upstart-fleet.yaml'), 'utf8')
+    const context = await readContext()
+    assert.deepEqual((await upstart('host add practice-1 --set may-be-off=3d')).restarted, [])
+    assert.deepEqual((await upstart('fleet stop practice-1')).stopped, ['practice-1'])
+    assert.deepEqual((await upstart('fleet stop practice-1')).stopped, [])
+    assert.match((await run('status')).out, /^practice-1 .* offline as allowed \(last seen \w+ ago\)$/m)
+    assert.equal((await upstart('fleet start practice-3', 2)).error.name, 'Usage')
+    assert.deepEqual((await upstart('fleet start')).started, ['practice-1'])
+    assert.equal(await readContext(), context)
+    assert.equal(await readText(url), 'desk')
   })
 
   it('starts again with its name, its size and its listeners', async () => {
