@@ -132,13 +132,13 @@ function needsStoring({ sighting, stored }: KnownHost, now: number): boolean {
   return now >= stored.at + DETAILS_MS || outline(sighting) !== outline(stored.sighting)
 }
 
-/** Returns what an operator needs to know about an absent host. Its name and its settings change only with its incarnation. */
+/** Returns what an operator needs to know about an absent host. */
 function outline({ signed: { record }, annex }: Sighting): string {
   const objects = Object.entries(record.objects).map(([name, { version, phase, serving, crashes, failed }]) => [
     [name, version, phase, serving],
     [crashes !== undefined, failed.map((one) => one.version)]
   ])
-  const { name, turn, faults } = annex?.annex ?? {}
-  const host = [annex !== undefined, name, turn?.stage, faults?.map(({ kind }) => kind)]
+  const { name, mayBeOffMs, turn, faults } = annex?.annex ?? {}
+  const host = [annex !== undefined, name, mayBeOffMs, turn?.stage, faults?.map(({ kind }) => kind)]
   return JSON.stringify([record.incarnation, record.ticket, record.permit?.holding, objects, host])
 }
