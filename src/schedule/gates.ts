@@ -9,7 +9,6 @@ import {
   childrenOf,
   combinedCondition,
   conditionsOf,
-  hasDeadline,
   MILLION,
   placesOf,
   type RealConstraint,
@@ -54,12 +53,21 @@ export const withoutPace = memoize((schedule: RealSchedule) => waiveInSchedule(s
 /** Returns a schedule without its delays, canaries and windows. Labels, approvals, locks, guards and custom code remain. */
 export const withoutTiming = memoize((schedule: RealSchedule) => waiveInSchedule(withoutPace(schedule), CLOCK))
 
+const isForAllHosts = (condition: Condition): boolean => placesOf(condition).kind === 'immediately'
+
 /** Whether some host needs an approval, for however long it waits. */
 function hasApproval(condition: Condition): boolean {
   if (condition.kind === 'manual') return true
   if (condition.kind === 'not') return false
-  if (condition.kind === 'any' && hasDeadline(condition.of)) return false
-  return childrenOf(condition).some(hasApproval)
+  const alternatives = condition.kind === 'any' ? condition.of.filter(isForAllHosts) : []
+  return alternatives.every(hasApproval) && childrenOf(condition).some(hasApproval)
+}
+
+/** Whether canaries or waves still come first once the version is approved. */
+function hasCohortsIfApproved(condition: Condition): boolean {
+  const alternatives = condition.kind === 'any' ? condition.of.filter(isForAllHosts) : []
+  if (alternatives.some((one) => hasApproval(one) && !hasCohortsIfApproved(one))) return false
+  return COHORTS.has(condition.kind) || childrenOf(condition).some(hasCohortsIfApproved)
 }
 
 export interface Gates {
@@ -68,6 +76,7 @@ export interface Gates {
   readonly hasWindow: boolean
   /** The conditions that let some hosts go first. */
   readonly cohorts: readonly Cohorts[]
+  readonly hasCohortsIfApproved: boolean
   /** How long the first hosts have to serve, and how many calls. */
   readonly soakMs: number
   readonly minimumCalls: number
@@ -79,6 +88,7 @@ export const gatesOf = memoize((schedule: RealSchedule): Gates => {
     hasApproval: hasApproval(schedule.when),
     hasWindow: contains(combinedCondition(schedule), CLOCK),
     cohorts,
+    hasCohortsIfApproved: hasCohortsIfApproved(schedule.when),
     soakMs: Math.max(0, ...cohorts.map((one) => (one.kind === 'canary' ? one.soakMs : one.everyMs))),
     minimumCalls: Math.max(0, ...cohorts.map((one) => one.minimumCalls ?? 0))
   }

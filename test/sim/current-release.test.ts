@@ -75,6 +75,28 @@ describe('the current release on simulated hosts', () => {
     })
   }
 
+  it('L46: a release is cleared by whichever alternative of its schedule lets all hosts go', () => {
+    const canary = { kind: 'canary', share: { count: 1 }, soakMs: minute(100_000) } as const
+    const either = (...of: Schedule['when'][]) =>
+      plain(minute(1), { schedule: { when: { kind: 'any', of }, constraints: [] } })
+    assert.equal(findCurrent(new Shop(either(MANUAL.when, until(minute(2)).when)).at(minute(2))), 2)
+    assert.equal(findCurrent(new Shop(either(canary, from(minute(2)).when)).at(minute(13))), 2)
+    const shop = new Shop(either(canary, MANUAL.when), { atMs: minute(20), what: 'approve', upgrade: 1 })
+    assert.deepEqual([findCurrent(shop.at(minute(19))), findCurrent(shop.at(minute(21)))], [1, 2])
+  })
+
+  it('L48: crashes on a later release still halt a release that was never cleared', () => {
+    const soaking = plain(minute(1), { schedule: independentSchedule() })
+    const canary = new Shop(soaking).at(minute(1.5)).versions.indexOf(2)
+    const shop = new Shop(soaking, plain(minute(1.6)), { atMs: minute(2), what: 'abort', upgrade: 2 }).at(minute(1.5))
+    const others = shop.hosts.filter(({ index }) => index !== canary)
+    for (const host of others) host.step(TASK)
+    const crashing = { names: ['jobs'], crashes: 3, reason: 'a bug of both releases' }
+    shop.at(minute(2.1)).hosts[canary]!.step({ type: 'workers', object: OBJECT, version: 3, crashing })
+    for (const host of others) host.step({ ...TASK, reason: undefined })
+    assert.deepEqual(shop.at(minute(8)).versions.toSorted(), [1, 1, 3])
+  })
+
   it('L47: a new host waits while the current release is paused or aborted, and takes no older one', () => {
     const pause = { atMs: minute(2), what: 'pause', version: 2, lastsMs: minute(5) } as const
     const paused = withAbsent('new', plain(minute(1)), pause)
@@ -113,6 +135,12 @@ describe('the current release on simulated hosts', () => {
     const shop = holdThird()
     shop.hosts[2].step({ ...TASK, reason: undefined })
     assert.deepEqual(watch(shop, minute(1)), [1, 2, 3])
+  })
+
+  it('L50: the releases that queue up meanwhile keep their code', () => {
+    const shop = holdThird(...[6, 7, 8, 9].map((at) => release(minute(at)))).at(minute(45))
+    shop.hosts[2].step({ ...TASK, reason: undefined })
+    assert.deepEqual(shop.pass(minute(5)).versions, [7, 7, 7])
   })
 
   it('L50: the run goes on if the operator hastens it, or if that host goes offline', () => {

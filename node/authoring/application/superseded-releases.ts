@@ -65,6 +65,6 @@ export function describeSuperseded(
   if (unmigrated.length === 0) return [fact]
   const migrations = hasMigrateOnce
     ? `the migrations of ${name(unmigrated)} and of this release will run together, while the hosts still serve their present code`
-    : `"migrateOnce" of ${name(unmigrated)} will not run, and this release has none`
+    : `"migrateOnce" of ${name(unmigrated)} has not succeeded, and this release has none`
   return [fact, migrations]
 }

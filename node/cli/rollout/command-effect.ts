@@ -13,7 +13,7 @@ import { finishTarget } from '../../../src/statements/statement.ts'
 import type { RestoreOrder } from '../../../src/upgrade/application/restore.ts'
 import { type AcceptanceBody, isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import { isRunHalted } from '../../operator/applications/migration-runs.ts'
-import { replaceVersion } from '../../operator/remedies/version-remedies.ts'
+import { findNewestOf, replaceVersion } from '../../operator/remedies/version-remedies.ts'
 import { endOf } from '../../operator/rollout/upgrade-end.ts'
 import { findEnd } from '../../operator/rollout/version-obstacles.ts'
 import { isGone, nameIn, nameOf } from '../../operator/status/peer-status.ts'
@@ -134,6 +134,19 @@ function upgradeEffect(command: UpgradeCommand, status: Status): CommandEffect {
   // A version can be aborted even if an earlier aborted version already blocks it, because its own abort stays in effect after
   // the earlier version is replaced.
   if (end !== undefined && !(what === 'abort' && end.by === 'abort')) return effectUnlessEnded(status, upgrade)
+  const supersededBy = upgrade.release?.supersededBy
+  const advances = what === 'approve' || what === 'hasten'
+  if (supersededBy !== undefined && advances) {
+    const { version: newest } = findNewestOf(status, upgrade.classes[0]!.object)!
+    return {
+      none: `version ${upgrade.version} has been superseded by version ${supersededBy}, so no host will install it`,
+      remedy: advise(
+        'proceed',
+        'to release its changes with the newest version, run',
+        what === 'approve' ? upstart`approve ${newest}` : upstart`hasten ${newest}`
+      )
+    }
+  }
   return what === 'retry' ? retryEffect(command as Command<'retry'>, upgrade, status) : ACTS
 }
 

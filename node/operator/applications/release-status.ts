@@ -10,6 +10,9 @@ import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
 import type { LoggedUpgrade, PeerStatus } from '../status/status.ts'
 import type { ReleaseStatus } from './run-status.ts'
 
+/** How many versions count as recent while no current release is known. */
+const RECENT = 32
+
 function describeUnserved(peer: Peer, releases: Releases, object: string, release: LineageVersion): ReleaseStatus {
   const supersededBy = releases.findSuperseding(object, release)?.version
   if (supersededBy !== undefined) return { stage: 'superseded', supersededBy }
@@ -29,7 +32,11 @@ export function describeRelease(peer: Peer, { manifest, version, hash }: Entry):
   if (findApplicationRole(manifest.classes) === undefined) return {}
   const { object, ...release } = log.schema.find(manifest.classes[0]!.to, version)!
   const { ledger } = releases
-  if (!ledger.mayBeServed(object, release)) return { release: describeUnserved(peer, releases, object, release) }
+  if (!ledger.mayBeServed(object, release)) {
+    // An older release may have run before the peers began to remember.
+    const isRecent = version > (releases.findCurrent(object)?.version ?? log.head.version - RECENT)
+    return isRecent ? { release: describeUnserved(peer, releases, object, release) } : {}
+  }
   if (!ledger.isCleared(object, release))
     return ledger.isServed(object, release) ? { release: { stage: 'served' } } : {}
   return { release: { stage: releases.findCurrent(object)?.version === version ? 'current' : 'cleared' } }

@@ -60,7 +60,18 @@ function describeOldCodeFault(status: Known, host: PeerStatus, object: string): 
 }
 
 /** The waits that end by themselves, but may last for hours. */
-const LONG_WAITS: ReadonlySet<string | undefined> = new Set(['task', 'database', 'lock', 'window', 'at', 'notWhile'])
+const LONG_WAITS: ReadonlySet<string | undefined> = new Set([
+  'task',
+  'database',
+  'lock',
+  'window',
+  'at',
+  'notWhile',
+  'not',
+  'any',
+  'quiet',
+  'custom'
+])
 
 /** Whether a reachable host does not get to a version in the normal course of its roll-out. */
 function isHeldBefore(host: PeerStatus, object: string, version: number): boolean {
@@ -220,7 +231,7 @@ export const MIGRATION_KINDS = {
     groupBy: ({ subject }) => `${subject.object} ${subject.version}`,
     text: ({ subject: { object, version } }, { status, peers }) =>
       `the code of ${object} on ${namesIn(status, peers)} is at least two releases behind the database, which version ${version} has migrated`,
-    remedy: () => [option('wait', null, step('follow its upgrade, which waits for no window', upstart`wait`))],
+    remedy: () => [option('wait', null, step('follow its upgrade, or see what holds it back', upstart`wait`))],
     example: { subject: { peer: 'PEER', object: 'Cart', version: 3 }, severity: 'poor', facts: {} }
   }),
 

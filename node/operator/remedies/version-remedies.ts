@@ -274,7 +274,8 @@ export function leaveVersion(status: Known, version: number, when: string | null
   // Peers skip a release for any later one.
   const last = isRelease ? findNewestOf(status, faulty.classes[0]!.object)! : findLastReplacement(status, faulty)
   if (last !== faulty) {
-    if (isStopped(status, last)) return leaveVersion(status, last.version, when)
+    const awaitsFaulty = last.release?.lagging?.preceding === version
+    if (awaitsFaulty || isStopped(status, last)) return leaveVersion(status, last.version, when)
     return advise('wait', `wait for version ${last.version}, which replaces it`, upstart`wait ${last.version}`)
   }
   if (isRelease) return [replaceVersion(status, version, when), ...offerRelief(status, faulty)]

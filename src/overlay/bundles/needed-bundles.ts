@@ -71,17 +71,28 @@ export function listNewestCode(logged: Logged): Entry[] {
   return [newest, ...shared.flatMap((hash) => log.get(hash) ?? [])]
 }
 
-/** Returns the code of each application's current release and of its last two served ones, however many later ones were superseded. */
+/** How many releases with `migrateOnce` can wait behind the newest served one, and keep their code. */
+const MAX_QUEUED = 64
+
+/**
+ * Returns the code that hosts may need although two later releases exist. That is each application's current release, its last two
+ * served ones, and the later ones that a migration does not let hosts skip (L50).
+ */
 export function listServedCode({ log, annex }: Pick<PeerContext, 'log' | 'annex'>): Entry[] {
   const { schema } = log
+  const hasRun = (one: LineageVersion | undefined): boolean => decodeVersion(one?.upgrade)?.runHost !== undefined
   return listApplications(schema).flatMap((object) => {
     const facts = (annex.releases ?? []).filter(([version]) => schema.at(object, version)).sort((a, b) => b[0] - a[0])
     const current = facts.find(([, , stage]) => stage === CLEARED)
-    const kept = facts.filter((fact, at) => at < 2 || fact === current)
-    const versions = kept.flatMap(([version]) => [
-      schema.at(object, version)!,
-      ...listShared(schema, object, version, log)
-    ])
+    const served = facts
+      .filter((fact, at) => at < 2 || fact === current)
+      .map(([version]) => schema.at(object, version)!)
+    const later = schema
+      .versions(object)
+      .slice(-MAX_QUEUED)
+      .filter(({ version }) => version > (facts[0]?.[0] ?? 0))
+    const queued = later.filter((one, at) => hasRun(one) || hasRun(later[at + 1]))
+    const versions = [...served, ...queued].flatMap((one) => [one, ...listShared(schema, object, one.version, log)])
     return versions.map(({ entry }) => entry)
   })
 }

@@ -14,3 +14,6 @@ const releaseFactSchema = z.tuple([versionSchema, z.string().length(RELEASE_HASH
 export const releaseFactsSchema = z.array(releaseFactSchema).max(MAX_RELEASE_FACTS)
 
 export type ReleaseFact = z.infer<typeof releaseFactSchema>
+
+export const showsCleared = (facts: readonly ReleaseFact[] | undefined, { version }: { version: number }): boolean =>
+  facts?.some((fact) => fact[0] === version && fact[2] === CLEARED) === true

@@ -11,11 +11,15 @@ import { crashesOf, reportsTrouble } from './recorded-kill.ts'
 
 type Shows = Pick<PeerRecord, 'head' | 'objects'>
 
-/** A peer that is still starting, or is down for its next upgrade, does not count as unhealthy. */
+/**
+ * A peer that is still starting, or is down for its next upgrade, does not count as unhealthy.
+ * @param isUnproven whether the entry is a release that is not cleared, so that the faults of later releases may be its own
+ */
 export function statusIn(
   { head, objects }: Shows,
   object: string,
-  entry: Entry
+  entry: Entry,
+  isUnproven = false
 ): { state: VersionState; reason: string } {
   const found = objects[object]!
   const heard = head.version >= entry.version ? 'waits' : 'behind'
@@ -24,7 +28,8 @@ export function statusIn(
     return failure === undefined ? { state: heard, reason: found.reason } : { state: 'failed', reason: failure.reason }
   }
   // The faults of a later release must not keep other hosts from the current one (L48).
-  if (found.version > entry.version && decodeVersion(entry.manifest.classes[0])?.installsCode === true)
+  const hasMovedOn = found.version > entry.version && !isUnproven
+  if (hasMovedOn && decodeVersion(entry.manifest.classes[0])?.installsCode === true)
     return { state: 'runs', reason: '' }
   if (crashesOf(found) !== undefined)
     return { state: 'sick', reason: `crashed ${found.crashes} times in a row${found.reason && `: ${found.reason}`}` }

@@ -2,17 +2,19 @@
 
 import { gatesOf, withoutPace } from '../../../schedule/gates.ts'
 import type { RealSchedule } from '../../../schedule/schedule.ts'
-import { walkStanding } from '../../../upgrade/application/standing-releases.ts'
+import { findStanding, walkStanding } from '../../../upgrade/application/standing-releases.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../../../upgrade/version-schema.ts'
 import type { Releases } from './releases.ts'
 
-/** Only the target has timers. The delay of any other version starts again at each choice, so a short one would wake the peer constantly. */
+/** The least time between two choices. Only the target has timers, so the delay of any other version never gets shorter. */
 const LEAST_WAIT_MS = 5_000
 
 /** Lists the versions that a new host may start, newest first. None is older than the current release. */
 export function listForNewHost(releases: Releases, schema: Schema, object: string): LineageVersion[] {
-  const oldest = releases.findCurrent(object)?.version ?? releases.ledger.horizonOf(object)
+  const floor =
+    releases.findCurrent(object) ?? findStanding(schema, object, (one) => releases.ledger.mayBeServed(object, one))
+  const oldest = floor?.version ?? 0
   const found: LineageVersion[] = []
   for (const one of walkStanding(schema, object)) {
     if (one.version < oldest || releases.findOutdating(object, one.version, true) !== undefined) return found

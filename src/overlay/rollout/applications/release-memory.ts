@@ -4,7 +4,7 @@ import { getOrInsert } from '../../../caches.ts'
 import { peersInReason } from '../../../format.ts'
 import { evaluate } from '../../../schedule/conditions.ts'
 import type { ConstraintFacts } from '../../../schedule/constraints.ts'
-import { countFirstHosts, type Gates, gatesOf } from '../../../schedule/gates.ts'
+import { countFirstHosts, gatesOf } from '../../../schedule/gates.ts'
 import { selectsPeer } from '../../../schedule/selected-peers.ts'
 import type { Progress, Wait } from '../../../schedule/verdict.ts'
 import { listApplications, walkStanding } from '../../../upgrade/application/standing-releases.ts'
@@ -26,6 +26,8 @@ export const RELEASE_FACTS = 'release-facts'
 const NEVER = Number.POSITIVE_INFINITY
 /** A neighbour that claims a longer upgrade log, and sends no entry for this long, holds nothing back any more. */
 const CATCHING_UP_MS = 60_000
+/** A deadline can let all hosts install a release long before the end of its soak, which then protects nobody. */
+const SOAK_ON_ALL_HOSTS_MS = 10 * 60_000
 
 export interface StoredMemory {
   facts: StoredReleases
@@ -137,9 +139,14 @@ export class ReleaseMemory {
     const { entry, upgrade, version } = release
     const { schedule, kind } = decodeVersion(upgrade)
     const gates = gatesOf(schedule)
+    // Right after an update from upstart-peer 0.6.0, the release of a host that is far behind must not become the current one.
+    const further = hosts.filter((one) => one.objects[object]!.version > version)
+    if (2 * further.length > hosts.length && this.releases.findCurrent(object) === undefined) return undefined
     if (kind === 'first' || statements.hastened(entry.hash)) return now
-    if (gates.hasApproval && !statements.approved(entry.hash)) return undefined
-    if (gates.cohorts.length === 0) return now
+    const isApproved = statements.approved(entry.hash)
+    if (gates.hasApproval && !isApproved) return undefined
+    const needsSoak = isApproved ? gates.hasCohortsIfApproved : gates.cohorts.length > 0
+    if (!needsSoak) return now
     const witnesses = hosts.filter((one) => one.objects[object]!.version === version && this.#isWatched(one))
     if (witnesses.length === 0) return undefined
     if (abortOf(this.#host, entry) !== undefined || this.releases.isHalted(object, release)) return undefined
@@ -147,7 +154,9 @@ export class ReleaseMemory {
     const eligible = hosts.filter((one) => this.releases.isReachable(one) && selectsPeer(schedule.when, one))
     const needed = countFirstHosts(gates, eligible)
     const isServing = running.length >= needed && witnesses.some((one) => running.includes(one))
-    const soakedAt = this.#countSoak(object, entry, gates, isServing, now)
+    const isEverywhere = running.length > needed && eligible.every((one) => running.includes(one))
+    const soakMs = Math.min(gates.soakMs, isEverywhere ? SOAK_ON_ALL_HOSTS_MS : NEVER)
+    const soakedAt = this.#countSoak(object, entry, soakMs, isServing, now)
     if (soakedAt > now) return soakedAt
     const calls = running.reduce((sum, { peer }) => sum + this.#host.guards.served(peer, entry, object), 0)
     // A deadline may have let the other hosts go on without those calls.
@@ -161,7 +170,7 @@ export class ReleaseMemory {
   }
 
   /** Returns `now` once the soak is over, and otherwise when to look again. A soak pauses while its hosts restart. */
-  #countSoak(object: string, entry: Entry, { soakMs }: Gates, isServing: boolean, now: number): number {
+  #countSoak(object: string, entry: Entry, soakMs: number, isServing: boolean, now: number): number {
     const soak = getOrInsert(this.#soaks, entry.hash, (): Soak => ({ timer: new SoakTimer(), progress: {} }))
     if (!isServing) {
       this.#soaks.set(entry.hash, { timer: new SoakTimer(), progress: soak.progress })

@@ -1,8 +1,10 @@
 /** Says which release of an application is current, which is superseded, and which has to precede a migration (SPEC L46 to L51). */
 
 import { gatesOf, withoutTiming } from '../../../schedule/gates.ts'
+import type { VersionState } from '../../../schedule/peer-sample.ts'
 import { MILLION, type RealSchedule } from '../../../schedule/schedule.ts'
 import { findStanding, lacksCodeOf, originOf } from '../../../upgrade/application/standing-releases.ts'
+import type { Entry } from '../../../upgrade/manifest.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { View } from '../../gossip/view.ts'
@@ -12,12 +14,14 @@ import { isWrittenOff, type PeerRecord } from '../../protocol/record.ts'
 import { paceStageOf, statusIn } from '../../protocol/version-status.ts'
 import { abortOf } from '../objects/aborts.ts'
 import type { Guards } from '../scheduling/guard-evidence.ts'
+import type { HaltReports } from './halt-reports.ts'
 import type { ReleaseLedger } from './release-ledger.ts'
 import { isUnbegun, type RunLedger } from './run-ledger.ts'
 
 export interface ReleasesHost extends Pick<PeerContext, 'log' | 'statements' | 'removed'> {
   readonly context: PeerContext
   readonly guards: Pick<Guards, 'findHalt' | 'served'>
+  readonly halts: Pick<HaltReports, 'listReported'> | undefined
   readonly runs: { readonly ledger: RunLedger } | undefined
 }
 
@@ -72,13 +76,21 @@ export class Releases {
 
   // ---- one release
 
+  /** Lists how a release fares on each host. A stored fault counts in place of the host's record (S58). */
+  #listStates(object: string, entry: Entry): VersionState[] {
+    const hosts = new Map(this.listHosts(object).map((one) => [one.peer, one]))
+    for (const [peer, { record }] of this.#host.halts?.listReported(entry, object) ?? [])
+      if (object in record.objects) hosts.set(peer, record)
+    return [...hosts.values()].map((one) => statusIn(one, object, entry).state)
+  }
+
   /** Whether the release's guard stops the roll-out, or more hosts have failed than its canaries may. */
   isHalted(object: string, { entry, upgrade }: LineageVersion): boolean {
     const facts = decodeVersion(upgrade)
     if (this.#host.guards.findHalt(entry, object, facts) !== undefined) return true
     const { cohorts } = gatesOf(facts.schedule)
     if (cohorts.length === 0) return false
-    const states = this.listHosts(object).map((one) => statusIn(one, object, entry).state)
+    const states = this.#listStates(object, entry)
     const well = states.filter((state) => state === 'runs').length
     const tried = well + states.filter((state) => state === 'failed' || state === 'sick').length
     return cohorts.some(({ success = MILLION }) => well * MILLION < tried * success)
@@ -97,8 +109,7 @@ export class Releases {
   }
 
   #hasFault(object: string, release: LineageVersion): boolean {
-    const hasFailed = (host: KnownHost): boolean => statusIn(host, object, release.entry).state === 'failed'
-    return this.listHosts(object).some(hasFailed) || this.isHalted(object, release)
+    return this.#listStates(object, release.entry).includes('failed') || this.isHalted(object, release)
   }
 
   /** Whether a release that no host has served needs nothing but time. A release with a window counts as waiting until its run begins. */
@@ -130,7 +141,7 @@ export class Releases {
   findCurrent(object: string): LineageVersion | undefined {
     const horizon = this.ledger.horizonOf(object)
     const isCurrent = (one: LineageVersion): boolean =>
-      this.ledger.isCleared(object, one) || decodeVersion(one.upgrade).kind === 'first'
+      horizon === 0 ? decodeVersion(one.upgrade).kind === 'first' : this.ledger.isCleared(object, one)
     const found = findStanding(this.#host.log.schema, object, (one) => one.version < horizon || isCurrent(one))
     return found !== undefined && found.version >= horizon ? found : undefined
   }
@@ -142,7 +153,8 @@ export class Releases {
       if (one.version >= version || abortOf(this.#host, one.entry) !== undefined) return false
       if (!this.ledger.mayBeServed(object, one))
         return this.findSuperseding(object, one) === undefined && this.isUnderWay(object, one)
-      // A correction would have replaced the entry right before it. So nobody has seen this fault, or agreed to leave its host behind.
+      // If the next entry belongs to this service and has not replaced the release, it is no correction. A fault on a late host must
+      // then not start its migration.
       const isBuiltOn = this.ledger.isCleared(object, one) && schema.at(object, one.version + 1) !== undefined
       return isBuiltOn || !this.#hasFault(object, one)
     })

@@ -25,6 +25,7 @@ import { BEGUN } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isWrittenOff, type ObjectRecord, type PeerRecord } from '../../protocol/record.ts'
 import { findKill } from '../../protocol/recorded-kill.ts'
+import { showsCleared } from '../../protocol/release-facts.ts'
 import { type TrafficReport, trafficAt } from '../../protocol/traffic-report.ts'
 import { callsGotWorse, statusIn } from '../../protocol/version-status.ts'
 import type { HaltReports, ReportedHost } from '../applications/halt-reports.ts'
@@ -156,7 +157,9 @@ export class Guards {
   }
 
   #ofOthers(entry: Entry, object: string): Evidence {
-    const seen = this.#view.changes + this.#context.statements.size + (this.#host.halts?.revision ?? 0)
+    const { statements, annex } = this.#context
+    const reports = (this.#host.halts?.revision ?? 0) + Number(showsCleared(annex.releases, entry))
+    const seen = this.#view.changes + statements.size + reports
     const known = this.#counted?.get(object)
     if (known?.entry === entry && known.seen === seen) return known.evidence
     const evidence = this.#count(entry, object, this.#context.self)
@@ -204,13 +207,14 @@ export class Guards {
     // In a large fleet, news of a failure arrives within minutes, but news of a success can take hours unless the peer's record
     // is pinned.
     const timely = fleet.keepsEveryRecord ? undefined : this.#view.judged.pinned
+    const isUnproven = !showsCleared(this.#context.annex.releases, entry)
     const outsideSample = this.#view.knownAsFailed()
     const reported = this.#host.halts?.listReported(entry, object)
     for (const { record } of withReported(this.#view, reported)) {
       // Skip the peer that the evidence is for. If it has rolled back, it needs evidence only after a retry, but its record may
       // still show the failure.
       if (record.peer === except || record.objects[object] === undefined || isWrittenOff(record, statements)) continue
-      const { state, reason } = statusIn(record, object, entry)
+      const { state, reason } = statusIn(record, object, entry, isUnproven)
       const runs = state === 'runs' || state === 'sick'
       const own = record.objects[object]
       const traffic = withCalls(
