@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import type { Machine } from '../../sim/machine/machine.ts'
 import { storedObject } from '../../sim/machine/observer.ts'
 import type { UpgradeAction } from '../../sim/scenario.ts'
+import type { Peer } from '../../src/overlay/peer.ts'
 import { canary as oneCanary } from '../../src/schedule/dsl.ts'
 import type { StatementBody } from '../../src/statements/statement.ts'
 import { MINUTE_MS, releasedAt, Tills } from './tills.ts'
@@ -69,6 +70,8 @@ describe('a halt after a night in which all hosts were off', () => {
       const { canary, witness, open, countTries } = haltAndClose(fault)
       open(witness)
       assert.equal(countTries(), 1)
+      const { releases, log } = witness.peer as Peer
+      assert.ok(releases!.isHalted(OBJECT, log.schema.at(OBJECT, 2)!))
       open(canary)
       assert.equal(countTries(), 1)
     })

@@ -214,7 +214,7 @@ export class HaltReports {
       const host = combine(reports.filter((report) => !this.#isCleared(report)))
       const live = this.#gossip.view.get(peer)
       if (host !== undefined) hosts.set(peer, host)
-      else if (live !== undefined) hosts.set(peer, { record: this.withoutClearedFailures(live) })
+      else if (live?.objects[object] !== undefined) hosts.set(peer, { record: this.withoutClearedFailures(live) })
     }
     return hosts
   }
