@@ -96,7 +96,7 @@ describe('reports of a halt', () => {
       assert.deepEqual([canary.name, canary.missed, canary.remembered], ['till', true, true])
       assert.ok(isFaulty(status, status.log.at(-1)!))
       const problem = status.fleetProblems!.find(({ kind }) => kind === 'halted' || kind === 'rolled-back')!
-      assert.match(formatRemedy(problem.remedy), command)
+      assert.match(formatRemedy(problem.remedy ?? []), command)
     })
 
   it('S58: an unsigned report halts nothing, and the annex of another host does not count', () => {
