@@ -96,13 +96,6 @@ export class Releases {
     return cohorts.some(({ success = MILLION }) => well * MILLION < tried * success)
   }
 
-  /** Returns how a release stands on each host. A stored report takes the place of its host's record (S58). */
-  #listStates(object: string, entry: Entry): VersionState[] {
-    const hosts = new Map(this.listHosts(object).map((host) => [host.peer, host]))
-    for (const [peer, { record }] of this.#host.halts?.listReported(entry, object) ?? []) hosts.set(peer, record)
-    return [...hosts.values()].map((host) => statusIn(host, object, entry).state)
-  }
-
   #stageOfRun({ entry }: LineageVersion): RunStage {
     const ledger = this.#host.runs?.ledger
     const run = ledger?.runsOf(entry.hash).at(-1)
