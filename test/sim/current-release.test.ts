@@ -1,9 +1,11 @@
 /** Which release a simulated host starts when it is new, late or overtaken (SPEC L46 to L51). */
 
 import assert from 'node:assert/strict'
+import { mock } from 'node:test'
 import { type Action, EPOCH_MS, type UpgradeAction } from '../../sim/scenario.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { independentSchedule } from '../../src/upgrade/application/independent-hosts.ts'
+import { UpgradeLog } from '../../src/upgrade/log.ts'
 import { MANUAL, MINUTE_MS, release, Shop } from './shop.ts'
 
 const OBJECT = 'Thingv1'
@@ -44,6 +46,8 @@ function switchOn(shop: Shop, atMs: number, forMs = minute(2)): number[] {
 const findCurrent = (shop: Shop, node = 0) => (shop.hosts[node]!.peer as Peer).releases!.findCurrent(OBJECT)?.version
 
 describe('the current release on simulated hosts', () => {
+  afterEach(() => mock.restoreAll())
+
   it('L46: a release is cleared only after its soak, and a host that restarts alone still knows that', () => {
     const shop = new Shop(plain(minute(1), { schedule: independentSchedule() })).at(minute(2))
     assert.deepEqual([shop.versions.toSorted(), findCurrent(shop)], [[1, 1, 2], 1])
@@ -103,6 +107,21 @@ describe('the current release on simulated hosts', () => {
     assert.deepEqual([switchOn(paused, minute(3)), watch(paused, minute(3))], [[], [2]])
     const abort = { atMs: minute(2), what: 'abort', upgrade: 1 } as const
     assert.deepEqual(switchOn(withAbsent('new', plain(minute(1)), abort), minute(3)), [])
+  })
+
+  it('L47: a new host starts nothing while it has only a part of the upgrade log', () => {
+    const shop = withAbsent('new', plain(minute(1)), plain(minute(2))).at(minute(4))
+    const { missingFrom } = UpgradeLog.prototype
+    mock.method(
+      UpgradeLog.prototype,
+      'missingFrom',
+      function (this: UpgradeLog, ...given: Parameters<typeof missingFrom>) {
+        return missingFrom.apply(this, given).filter(({ version }) => version < 3)
+      }
+    )
+    assert.deepEqual([switchOn(shop, minute(4), 20_000), shop.hosts[2].knownVersion], [[], 2])
+    mock.restoreAll()
+    assert.deepEqual(watch(shop, minute(2)), [3])
   })
 
   it('L47: a new host does not start a release that has been corrected', () => {

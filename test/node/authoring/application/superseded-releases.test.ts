@@ -1,7 +1,9 @@
 /** Which release a rollback returns to (SPEC U40, U41). */
+
 import assert from 'node:assert/strict'
 import { describeSuperseded, listSuperseded } from '../../../../node/authoring/application/superseded-releases.ts'
 import { checkRestoredCode } from '../../../../node/cli/applications/undo/undo-target.ts'
+import { predictEffect } from '../../../../node/cli/rollout/command-effect.ts'
 import type { ReleaseStatus } from '../../../../node/operator/applications/run-status.ts'
 import { endOf } from '../../../../node/operator/rollout/upgrade-end.ts'
 import type { Status } from '../../../../node/operator/status/status.ts'
@@ -74,6 +76,15 @@ describe('superseded releases', () => {
     assert.equal(endOf(status, status.log[1]!), undefined)
     status.log[2]!.aborted = true
     assert.deepEqual(endOf(status, status.log[1]!), { by: 'abort', version: 3 })
+  })
+
+  it('L49: the approval of a superseded release is not sent', () => {
+    const status = statusWith('superseded', 'waiting')
+    status.log[1]!.release!.supersededBy = 3
+    assert.match(
+      predictEffect({ what: 'approve', target: status.log[1]!.hash }, status).none!,
+      /superseded by version 3/
+    )
   })
 
   it('U41: undo refuses code that every host has skipped, and names the release that ran', () => {
