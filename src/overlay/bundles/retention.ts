@@ -79,7 +79,7 @@ export class BundleRetention {
 
   /** Makes the next `tick` redo the assignment, unless a change in the view has already scheduled one (SPEC M76). */
   recheck(): void {
-    if (this.#view.changes === this.#seenView) this.#seenCounters = -1
+    if (this.#view.reportedChanges === this.#seenView) this.#seenCounters = -1
   }
 
   /** Registers the bundles of new entries. The next `tick` decides whether to fetch them. */
@@ -91,14 +91,14 @@ export class BundleRetention {
   tick(now: number): number {
     const view = this.#view
     const hasMoved = this.#hasMoved()
-    const viewMoved = this.#hasUnneeded && view.changes !== this.#seenView
+    const viewMoved = this.#hasUnneeded && view.reportedChanges !== this.#seenView
     const assignAt = viewMoved ? this.#assignedAt + REASSIGN_MS : Number.POSITIVE_INFINITY
     if (hasMoved || assignAt <= now) {
-      this.#seenView = view.changes
+      this.#seenView = view.reportedChanges
       this.#assignedAt = now
       this.#assignDuties(now)
     }
-    this.#isPlanned = viewMoved && view.changes !== this.#seenView
+    this.#isPlanned = viewMoved && view.reportedChanges !== this.#seenView
     return Math.min(this.#removeIdle(now), this.#isPlanned ? assignAt : Number.POSITIVE_INFINITY) + PATIENCE_MS
   }
 
@@ -201,8 +201,8 @@ export class BundleRetention {
   /** Caches the result until the view changes, because computing it hashes all known peers. */
   #isKeeperOf(sha256: string): boolean {
     const view = this.#view
-    if (this.#rankedView !== view.changes) this.#keeps.clear()
-    this.#rankedView = view.changes
+    if (this.#rankedView !== view.reportedChanges) this.#keeps.clear()
+    this.#rankedView = view.reportedChanges
     const known = this.#keeps.get(sha256)
     if (known !== undefined) return known
     const isOne = isKeeper(this.#context, view, sha256)

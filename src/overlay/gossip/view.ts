@@ -53,6 +53,8 @@ export class View {
   #strangers = 0
   /** A counter that increases with every change. */
   changes = 0
+  /** Counts only the changes that wake other components, which most changes of this peer's own record do not. */
+  reportedChanges = 0
   /** The cached members of this peer's group, with the roster and the number of statements from which they were computed. */
   #group: { members: ReadonlySet<string>; roster: Roster | undefined; statements: number } | undefined
 
@@ -344,6 +346,7 @@ export class View {
 
   #note(): void {
     this.changes += 1
+    this.reportedChanges += 1
     this.#context.report('view')
   }
 
