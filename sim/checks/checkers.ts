@@ -12,7 +12,7 @@ import { entryKey, rootKey } from '../../src/overlay/protocol/snapshot.ts'
 import type { PermitState } from '../../src/overlay/rollout/permits/permits.ts'
 import type { Statement } from '../../src/statements/statement.ts'
 import { listSharedEntries } from '../../src/upgrade/application/shared-code.ts'
-import type { Entry } from '../../src/upgrade/manifest.ts'
+import type { ClassUpgrade, Entry } from '../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import { groupCount } from '../inventory.ts'
 import {
@@ -66,6 +66,19 @@ export const mayLead = (from: PhaseName, to: PhaseName, isEmpty = false): boolea
 
 const hasDirective = ({ durable }: ObservedMachine): boolean =>
   [...durable.keys()].some((key) => key.startsWith('directive/'))
+
+/**
+ * A release from a service file converts the data of any earlier release, and a rollback that of the versions from which it has a
+ * way (L26). Neither can stand in for a hand-written migration or for `revert`.
+ */
+function maySkip(skipped: Entry, held: Entry | undefined, target: Entry | undefined): boolean {
+  const isPlain = (upgrade: ClassUpgrade): boolean => ['install', 'restore'].includes(decodeVersion(upgrade).migration)
+  const converts = (upgrade: ClassUpgrade): boolean => {
+    const { kind } = decodeVersion(upgrade)
+    return kind === 'rollback' ? (upgrade.ways ?? []).some(({ entry }) => entry === held?.hash) : kind === 'release'
+  }
+  return skipped.manifest.classes.every(isPlain) && target?.manifest.classes.every(converts) === true
+}
 
 const stepOf = ({ index }: ObservedMachine, { object, phase, attempts }: ObjectState): string =>
   `${index} ${object} ${phase.name} ${attempts}`
@@ -256,11 +269,9 @@ export class Checkers implements MachineObserver {
       .filter(({ manifest }) => manifest.classes.some(({ to }) => objectOfClass(to) === state.object))
     const replaced = this.#replacedOn(machine)
     this.#checkSharedCode(machine, state.object, current.entry)
-    // A release from a service file converts the data of any earlier release (L26).
-    const isRelease = (one: Entry | undefined): boolean =>
-      one?.manifest.classes.every((upgrade) => decodeVersion(upgrade).kind === 'release') === true
-    const maySkipReleases = isRelease(this.#world.entryOf(current.entry))
-    if (skipped.some((entry) => !replaced.has(entry.hash) && !(maySkipReleases && isRelease(entry))))
+    const target = this.#world.entryOf(current.entry)
+    const held = this.#world.entries[(old ?? 0) - 1]
+    if (skipped.some((entry) => !replaced.has(entry.hash) && !maySkip(entry, held, target)))
       this.#illegal(machine, state, `it skips from version ${old} to version ${current.version}`)
     const entry = this.#world.entries[current.version - 1]
     if (replaced.has(current.entry) || this.#isAborted(machine, entry))

@@ -99,11 +99,16 @@ export class ForgottenMarks {
   readonly #processes: Process[] = []
 
   makePeer(init: PeerInit, authority: Authority, snapshot: ReadonlyMap<string, unknown>): Peer {
+    return new RecordedPeer(init, authority, snapshot, this)
+  }
+
+  /** Begins the recording of a process, and returns the list to which its calls are added. */
+  record(init: PeerInit, authority: Authority, snapshot: ReadonlyMap<string, unknown>): Call[] {
     // Copy both values, because the machine modifies them later.
     const kept = { init: { ...init }, snapshot: new Map(snapshot) }
     const process: Process = { ...kept, epochMs: authority.epochMs, calls: [] }
     this.#processes.push(process)
-    return new RecordedPeer(init, authority, snapshot, process.calls)
+    return process.calls
   }
 
   /** Checks randomly chosen stretches of the run. @param authorityOf creates an authority whose signatures the checkers do not see */
@@ -200,13 +205,13 @@ function describe(effect: Effect): string {
   return effect.type === 'persist' ? `persist ${effect.put.map(([key]) => key).join(' ')}` : effect.type
 }
 
-/** A peer that records every call that may change its state. */
-class RecordedPeer extends Peer {
-  readonly #calls: Call[]
+/** A peer that records every call that may change its state, unless it is created without `marks`. */
+export class RecordedPeer extends Peer {
+  readonly #calls: Call[] | undefined
 
-  constructor(init: PeerInit, authority: Authority, snapshot: ReadonlyMap<string, unknown>, calls: Call[]) {
+  constructor(init: PeerInit, authority: Authority, snapshot: ReadonlyMap<string, unknown>, marks?: ForgottenMarks) {
     super(init, authority, snapshot)
-    this.#calls = calls
+    this.#calls = marks?.record(init, authority, snapshot)
   }
 
   override step(event: Event, now: number): Effect[] {
@@ -221,7 +226,7 @@ class RecordedPeer extends Peer {
   }
 
   #record<Result>(what: string, result: Result, make: Call['make']): Result {
-    this.#calls.push({ what, make, effects: countOf(result) })
+    this.#calls?.push({ what, make, effects: countOf(result) })
     return result
   }
 }

@@ -33,6 +33,11 @@ interface Command {
   readonly beganMs: number
 }
 
+export interface RunWitness {
+  onRunBegins(node: number, run: string, entry: Entry): void
+  onRunExits(run: string, hasSucceeded: boolean): void
+}
+
 export class Migrations {
   /** How often each thing has happened, so that a test can tell what a scenario has exercised. */
   readonly counts = {
@@ -51,6 +56,7 @@ export class Migrations {
   readonly #checker: MigrationChecker
   readonly #random: Generator
   readonly #releases = new Map<string, { entry: Entry; plan: MigrationPlan; retries: RunOutcome[] }>()
+  readonly #witness: RunWitness | undefined
   readonly #commands = new Map<string, Command>()
   /** The directives that the operator has signed, by their hashes. A signed directive is sent again until a peer has it, or has dropped it. */
   readonly #directives = new Map<string, { bytes: Uint8Array; root: number }>()
@@ -59,7 +65,8 @@ export class Migrations {
   /** The host of the previous run as the signer of the newest release has seen it, and so as the signer of its rival does. */
   #beforeRelease: Machine | undefined
 
-  constructor(fleet: Fleet, checker: MigrationChecker, random: Generator) {
+  constructor(fleet: Fleet, checker: MigrationChecker, random: Generator, witness?: RunWitness) {
+    this.#witness = witness
     this.#fleet = fleet
     this.#checker = checker
     this.#random = random
@@ -99,6 +106,7 @@ export class Migrations {
     if (step === 'stop') return this.#after(STOP_MS, () => this.#exit(run, 'stopped'))
     const { entry, plan, retries } = this.#releases.get(hash)!
     this.#checker.onBegin(machine, run, entry)
+    this.#witness?.onRunBegins(machine.index, run, entry)
     this.counts.begun += 1
     this.#commands.set(run, { machine, process: machine.process, beganMs: this.#fleet.kernel.now })
     const outcome = run === runIdOf(entry) ? OUTCOMES[plan.ending] : (retries.shift() ?? 'succeeded')
@@ -111,6 +119,7 @@ export class Migrations {
     this.#commands.delete(run)
     if (command === undefined || !command.machine.up || command.machine.process !== command.process) return
     if (outcome !== 'interrupted') this.#checker.onExit(run, outcome === 'succeeded')
+    this.#witness?.onRunExits(run, outcome === 'succeeded')
     this.counts[outcome] += 1
     command.machine.step({ type: 'migrated', run, outcome, reason: '' })
   }

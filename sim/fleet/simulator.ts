@@ -5,7 +5,7 @@
  */
 
 import { Peer } from '../../src/overlay/peer.ts'
-import type { Authority, Event } from '../../src/overlay/protocol/events.ts'
+import type { Authority, Event, HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
@@ -45,7 +45,7 @@ import { Downtime, type MostDown, type ServedTime } from './downtime.ts'
 import { applyFault } from './fault-injection.ts'
 import type { Fleet } from './fleet.ts'
 import type { LoadReport } from './load.ts'
-import { MIGRATING_PEER, Migrations } from './migrations.ts'
+import { MIGRATING_PEER, Migrations, type RunWitness } from './migrations.ts'
 import { Operator } from './operator.ts'
 import { Presence } from './presence.ts'
 import { Requests } from './requests.ts'
@@ -120,7 +120,15 @@ export interface Result {
   stuck: { peer: string; why: string }[]
 }
 
+/** Sees what the hosts of an application and its database really do. */
+export interface Witness extends RunWitness {
+  onCommand(node: number, command: HostCommand): void
+  onServing(node: number, object: string, version: number): void
+}
+
 export interface RunOptions {
+  /** For a caller that ships releases by itself. The peers then take part in `migrateOnce`, whatever the scenario says. */
+  witness?: Witness
   /** @default the production Peer */
   makePeer?: MakePeer
   /** Creates the servers of a scenario that has no `servers` of its own. */
@@ -227,9 +235,10 @@ export class Simulator implements Fleet {
       processOf: (node) => this.machines[node]!.process,
       isUp: (node) => this.machines[node]!.up
     })
-    if (scenario.actions.some((one) => one.what === 'upgrade' && one.migrateOnce !== undefined)) {
+    const hasRuns = scenario.actions.some((one) => one.what === 'upgrade' && one.migrateOnce !== undefined)
+    if (hasRuns || options.witness !== undefined) {
       this.checkers.migrations = new MigrationChecker(this.world, this.checkers)
-      this.migrations = new Migrations(this, this.checkers.migrations, new Generator(seed, 73))
+      this.migrations = new Migrations(this, this.checkers.migrations, new Generator(seed, 73), options.witness)
     }
     this.operator = new Operator(this, new Generator(seed, 4))
     this.byzantine = new ByzantinePeers(this, new Generator(seed, 9))
@@ -472,6 +481,7 @@ export class Simulator implements Fleet {
       authority: world.authorityOf((signed) => this.#onSealed(signed), scenario.startsAtMs - originMs),
       command: (host, command, node) => {
         checkers.servers?.onCommand(node, command)
+        this.#options.witness?.onCommand(node, command)
         host.run(command)
       },
       migrate: (node, effect) => this.migrations!.perform(this.machines[node]!, effect),
@@ -500,6 +510,7 @@ export class Simulator implements Fleet {
       },
       onWatched: (node, isWatched) => this.clients.onWatched(this.machines[node]!, isWatched),
       onServing: (node, version, object) => {
+        this.#options.witness?.onServing(node, object, version)
         downtime.onServing(node, object)
         this.clients.onServing(node, object, version)
         measures.onServing(node, version)

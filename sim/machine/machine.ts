@@ -611,8 +611,8 @@ export class Machine implements ObservedMachine, HostContext {
   onRuns(version: number): void {
     this.#context.checkers.onRuns(this, version)
   }
-  versionAfter(object: string, version: number): number {
-    return this.#context.world.versionAfter(object, version)
+  findPastAdapter(object: string, version: number): number | undefined {
+    return this.#context.world.findPastAdapter(object, version)
   }
   onDown(object: string): void {
     this.#context.checkers.onDown(this, object)

@@ -60,8 +60,8 @@ export interface HostContext {
   onEvent(event: Event): void
   /** Called before code of this version runs. */
   onRuns(version: number): void
-  /** Returns the object's next version. The versions in between belong to other objects. */
-  versionAfter(object: string, version: number): number
+  /** Returns the version whose bundle has the adapter for a past version, or undefined if that needs no code. */
+  findPastAdapter(object: string, version: number): number | undefined
   /** Called when the object stops serving for an upgrade. */
   onDown(object: string): void
   onServing(object: string, version: number): void
@@ -396,7 +396,7 @@ export class SimulatedHost {
 
   /** The code that simulates a past version is in the bundle of the object's next version. */
   #onRunsChain({ object, version, past, future }: Extract<HostCommand, { command: 'start' | 'prove' }>): void {
-    const bringing = past.map((one) => this.#context.versionAfter(object, one))
+    const bringing = past.flatMap((one) => this.#context.findPastAdapter(object, one) ?? [])
     for (const one of [version, ...bringing, ...future]) this.#context.onRuns(one)
   }
 

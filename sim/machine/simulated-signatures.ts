@@ -63,6 +63,8 @@ export interface EntryRequest extends Omit<UpgradeAction, 'atMs' | 'what' | 'rep
   replaces?: Entry[]
   /** The host that runs the `migrateOnce` of the first lineage. */
   runHost?: RunHost | undefined
+  /** Gives the version the manifest that `deploy` would pack, with ways from these entries. Its class keeps its first name. */
+  packed?: { ways: readonly string[] }
 }
 
 function transformOf({ server, isRelease, repeats }: EntryRequest, className: string): string | null {
@@ -83,6 +85,23 @@ const describeFirstRelease = (className: string): Pick<ClassUpgrade, 'object' | 
   object: encodeModule(className, { role: 'program' }).slice('./'.length),
   interface: { methods: { [HTTP_METHOD]: { kind: 'mutator' } }, calls: {} }
 })
+
+function asPacked(upgrade: ClassUpgrade, request: EntryRequest): ClassUpgrade {
+  const { packed, repeats } = request
+  const { ways: _, ...common } = upgrade
+  const to = upgrade.from
+  if (packed === undefined || to === null) return upgrade
+  const transform = transformOf(request, to)
+  return {
+    ...common,
+    ...describeFirstRelease(to),
+    ...(repeats !== undefined && { object: encodeModule(to, { role: 'program', repeats }).slice('./'.length) }),
+    ...(packed.ways.length > 0 && { ways: packed.ways.map((entry) => ({ entry, transform })) }),
+    to,
+    transform,
+    past: 'subtype'
+  }
+}
 
 /** An immutable chain of trust roots. Peers that know the same roots share one instance. */
 class SimulatedTrust implements Trusted {
@@ -270,12 +289,15 @@ export class SigningWorld {
     return chained === undefined ? rivals : [chained, ...rivals]
   }
 
-  /** Returns the first later version that changes an object, or a version that was never signed if there is none. */
-  versionAfter(object: string, version: number): number {
+  /**
+   * Returns the first later version that changes an object, or a version that was never signed if there is none. Returns undefined
+   * if that version is a subtype, which serves the earlier one without an adapter.
+   */
+  findPastAdapter(object: string, version: number): number | undefined {
     const isOfObject = ({ manifest }: Entry): boolean => manifest.classes.some(({ to }) => objectOfClass(to) === object)
     let next = version + 1
     while (this.entriesOf(next).length > 0 && !this.entriesOf(next).some(isOfObject)) next += 1
-    return next
+    return this.entries[next - 1]?.manifest.classes[0]?.past === 'subtype' ? undefined : next
   }
 
   entryOf(hash: string): Entry | undefined {
@@ -515,7 +537,7 @@ export class SigningWorld {
         parent: parent?.hash ?? this.fleet,
         description: `simulated upgrade ${version}${salt}`,
         classes: request.lineages.map((lineage) =>
-          withCodeOf(parent, this.#classUpgrade(lineage, version, request), request)
+          withCodeOf(parent, asPacked(this.#classUpgrade(lineage, version, request), request), request)
         ),
         ...(request.replaces === undefined ? {} : { replaces: request.replaces.map((one) => one.hash) }),
         bundle: {

@@ -7,6 +7,7 @@ import { combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
 import { calmHost, calmNetwork } from '../environment.ts'
 import { isRemovable, withActions, withoutGroup } from '../random/parts.ts'
 import { type Action, type Scenario, schedulesOf } from '../scenario.ts'
+import type { ApplicationEpisode } from './application-episode.ts'
 import type { Episode } from './episode.ts'
 
 export interface Shrunk {
@@ -75,6 +76,34 @@ export function shrinkEpisode(failing: Episode, breaks: (candidate: Episode) => 
       takes({ ...best, quirks: { ...best.quirks, hooks: best.quirks.hooks.filter((one) => one !== hook) } })
     for (const [index, step] of best.steps.entries())
       if (step.what === 'deploy') takes({ ...best, steps: best.steps.with(index, { ...step, code: {} }) })
+  }
+  return best
+}
+
+/** Removes steps, hosts, faults and migrations from the episode of an application. */
+export async function shrinkApplicationEpisode(
+  failing: ApplicationEpisode,
+  breaks: (candidate: ApplicationEpisode) => Promise<boolean>,
+  runs: number
+): Promise<ApplicationEpisode> {
+  let best = failing
+  let left = runs
+  const attempt = async (change: Partial<ApplicationEpisode>): Promise<void> => {
+    const candidate = { ...best, ...change }
+    if (JSON.stringify(candidate) === JSON.stringify(best) || left-- <= 0) return
+    if (await breaks(candidate)) best = candidate
+  }
+  for (let before: ApplicationEpisode | undefined; before !== best; ) {
+    before = best
+    for (const size of [4, 1])
+      for (let from = best.steps.length - size; from >= 0; from -= size)
+        await attempt({ steps: best.steps.toSpliced(from, size) })
+    await attempt({ hosts: Math.max(1, best.hosts - 1) })
+    for (const index of best.steps.keys())
+      for (const key of ['fault', 'migrateOnce']) {
+        const step = best.steps[index]!
+        if (step.what === 'deploy') await attempt({ steps: best.steps.with(index, { ...step, [key]: undefined }) })
+      }
   }
   return best
 }

@@ -14,11 +14,11 @@ import { findUnitProblems } from '../../../node/daemon/reports/unit-problems.ts'
 import { fromSetting } from '../../../node/operator/problems/setting-problems.ts'
 import { RolloutProgress } from '../../../node/operator/rollout/rollout-progress.ts'
 import type { Status } from '../../../node/operator/status/status.ts'
-import { statusOf } from '../../../node/operator/status/status-report.ts'
+import { type StatusInit, statusOf } from '../../../node/operator/status/status-report.ts'
+import { type ForgottenMarks, RecordedPeer } from '../../../sim/checks/forgotten-marks.ts'
 import { EventKind } from '../../../sim/kernel/event-queue.ts'
 import type { Machine } from '../../../sim/machine/machine.ts'
 import { OBJECT, UNIT } from '../../../sim/swarm/toy-runner.ts'
-import { Peer } from '../../../src/overlay/peer.ts'
 import type { Authority, Effect, Event, Persist } from '../../../src/overlay/protocol/events.ts'
 import { type HaltingFinding, haltedBy } from '../../../src/upgrade/peer-rehearsal.ts'
 
@@ -45,6 +45,9 @@ const ANNEX = {
 
 export interface DaemonHost {
   machine: Machine
+  /** Records the peer's inputs, for the search for missed notifications. */
+  marks?: ForgottenMarks
+  recordIn?: StatusInit['recordIn']
   isUnitStopped(): boolean
   doHooksDisagree(): boolean
   losesData(version: number): boolean
@@ -54,7 +57,7 @@ export interface DaemonHost {
   onCrash(): void
 }
 
-export class SimulatedDaemon extends Peer {
+export class SimulatedDaemon extends RecordedPeer {
   readonly #host: DaemonHost
   readonly #problems: OwnProblems
   readonly #annex: OwnAnnex
@@ -62,7 +65,12 @@ export class SimulatedDaemon extends Peer {
 
   constructor(host: DaemonHost, authority: Authority) {
     const { machine } = host
-    super({ ...machine.init, annex: ANNEX, rehearses: true }, authority, machine.disk)
+    super(
+      { ...machine.init, annex: { ...ANNEX, ...machine.init.annex }, rehearses: true },
+      authority,
+      machine.disk,
+      host.marks
+    )
     this.#host = host
     this.#startedAtMs = machine.kernel.now
     const now = (): number => machine.clockMs
@@ -107,7 +115,7 @@ export class SimulatedDaemon extends Peer {
   }
 
   status(): Status {
-    const { machine, hasRollback } = this.#host
+    const { machine, hasRollback, recordIn } = this.#host
     return statusOf({
       peer: this,
       now: machine.clockMs,
@@ -115,6 +123,7 @@ export class SimulatedDaemon extends Peer {
       tally: new RolloutProgress((peer) => this.neighbours.isUnreachable(peer)).of(this),
       problems: this.#problems.current(),
       rollbackIn: ({ content }) => (hasRollback(content.version) ? '' : null),
+      ...(recordIn && { recordIn }),
       ...{ release: ANNEX.release, http: null, sandbox: { bwrap: 'bwrap' }, joined: true, relaying: undefined },
       ...{ alarms: [], sent: {}, calls: [], answered: [], guests: [] },
       bundles: { usedBytes: 0, quotaBytes: 1, sentBytes: 0 },

@@ -30,6 +30,7 @@ interface Options {
   first: boolean
   servers: boolean
   operator?: boolean
+  application?: boolean
   trace: boolean
 }
 
@@ -52,7 +53,13 @@ const program = new Command('scripts/swarm')
       'play episodes, in which a random operator works on a server with lasting quirks'
     ).conflicts(['servers', 'peers', 'replay', 'first', 'out'])
   )
-  .option('--trace', 'with --operator, print every event that leads to a failure', false)
+  .addOption(
+    new Option(
+      '--application',
+      'play episodes, in which an application gets releases while its hosts are switched off and on'
+    ).conflicts(['operator', 'servers', 'peers', 'replay', 'first', 'out'])
+  )
+  .option('--trace', 'with --operator or --application, print every event that leads to a failure', false)
   .option(
     '--shrink <n>',
     'maximum number of runs to spend on shrinking a failing scenario, or 0 to skip shrinking',
@@ -108,7 +115,8 @@ async function replay(file: string): Promise<boolean> {
 async function sweep(options: Options): Promise<boolean> {
   const { seed = freshSeed(Date.now()), seeds, jobs, peers, servers } = options
   // Only episodes need the daemon's code.
-  if (options.operator) return await (await import('./search.ts')).searchEpisodes({ ...options, seed })
+  const mode = options.application ? 'application' : 'operator'
+  if (options[mode]) return await (await import('./search.ts')).searchEpisodes(mode, { ...options, seed })
   const commit = readCommit()
   const task = { variant: {}, commit, scenario: 'faults', faults: true as const, peers, servers, rechecks: RECHECKS }
   const tasks = Array.from({ length: seeds }, (_, index) => ({ ...task, seed: seed + index }))

@@ -1,18 +1,13 @@
-/**
- * Follows the remedies in a status, as an operator would who knows what has happened to the hosts. It chooses an option by its
- * action, and never by its words. It tries each option before it repeats one, and forces something only as a last resort.
- */
+/** Follows the remedies in a status, as an operator would who knows what has happened to the hosts. */
 import type { DescribedProblem } from '../../../node/operator/problems/problem.ts'
 import { indexOfPeer } from '../../../sim/names.ts'
 import { formatOption, type RemedyOption, type RemedyStep } from '../../../src/remedy.ts'
 import type { Commands } from './commands.ts'
+import { PASSIVE, RemedyChooser } from './remedy-chooser.ts'
 import { SIDE_OBJECT } from './side-service.ts'
 import type { Site } from './site.ts'
 
-const MAX_TRIES = 2
 const STEP_MS = 1000
-/** These commands change nothing in the fleet. */
-const PASSIVE = new Set(['init', 'logs', 'explain', 'findings', 'status', 'wait'])
 
 /** The remedies for these problems tell the operator to bring back the hosts that the group needs. */
 const ASKS_FOR_HOSTS = new Set(['no-majority', 'unreachable', 'alone'])
@@ -21,7 +16,7 @@ export class RemedyFollower {
   followed = 0
   readonly #site: Site
   readonly #commands: Commands
-  readonly #tries = new Map<string, number>()
+  readonly #chooser = new RemedyChooser()
 
   constructor(site: Site, commands: Commands) {
     this.#site = site
@@ -30,21 +25,9 @@ export class RemedyFollower {
 
   /** Follows one option. Returns false if none is left. */
   followOne(problems: readonly DescribedProblem[]): boolean {
-    const choices = problems.flatMap((problem) =>
-      problem.remedy!.flatMap((option) => {
-        const key = `${problem.key} ${option.action} ${option.steps.map(({ command }) => command?.argv)}`
-        const tries = this.#tries.get(key) ?? 0
-        // Every new version brings new problems, so the rank must not depend on the version.
-        const isForOneMember = option.steps.some(({ command }) => command?.argv.includes('--node'))
-        const sort = `${problem.kind} ${option.action} ${isForOneMember}`
-        const rank = (this.#tries.get(sort) ?? 0) + (option.action === 'force' ? 0.5 : 0)
-        return tries < MAX_TRIES && this.#applies(problem, option) ? [{ problem, option, keys: [key, sort], rank }] : []
-      })
-    )
-    const [choice] = choices.sort((a, b) => a.rank - b.rank)
+    const choice = this.#chooser.choose(problems, (problem, option) => this.#applies(problem, option))
     if (choice === undefined) return false
-    const { problem, option, keys } = choice
-    for (const key of keys) this.#tries.set(key, (this.#tries.get(key) ?? 0) + 1)
+    const { problem, option } = choice
     this.followed += 1
     this.#site.journal.note(`REMEDY for ${problem.key}: ${formatOption(option)}`)
     for (const step of option.steps) {
@@ -55,13 +38,9 @@ export class RemedyFollower {
   }
 
   #applies({ peers }: DescribedProblem, { action, steps }: RemedyOption): boolean {
-    // No version loses data on purpose.
-    if (action === 'accept') return false
-    // The simulated hosts have neither ssh nor backups.
-    if (['host replace', 'host add'].includes(steps[0]?.command?.argv.slice(1, 3).join(' ') ?? '')) return false
     if (steps[0]?.command?.argv[1] === 'undo' && this.#wouldUndoCorrection()) return false
     if (action === 'remove-peer') return peers.every((peer) => this.#site.fleet.machines[indexOfPeer(peer)]!.departed)
-    return steps.some(({ command }) => !PASSIVE.has(command?.argv[1] ?? ''))
+    return true
   }
 
   /** The operator does not go back from a correction to the defect that it has corrected. */

@@ -4,9 +4,11 @@ import { writeSync } from 'node:fs'
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import { readCommit } from '../../../sim/runs/git-commit.ts'
 import { delayOptimization } from '../../../sim/runs/optimizing.ts'
+import { type ApplicationEpisode, drawApplicationEpisode } from '../../../sim/swarm/application-episode.ts'
 import { drawEpisode, type Episode } from '../../../sim/swarm/episode.ts'
-import type { Breach } from '../../../sim/swarm/journal.ts'
-import { shrinkEpisode } from '../../../sim/swarm/shrink.ts'
+import type { Breach, Journal } from '../../../sim/swarm/journal.ts'
+import { shrinkApplicationEpisode, shrinkEpisode } from '../../../sim/swarm/shrink.ts'
+import { playApplication } from './application/play.ts'
 import { play } from './play.ts'
 
 export interface SearchOptions {
@@ -18,30 +20,63 @@ export interface SearchOptions {
   trace: boolean
 }
 
+/** The option of the command line that selects the kind of episode. */
+type Mode = 'operator' | 'application'
+
 type Failure = Breach & { seed: number }
 
 const SEEDS_SHOWN = 8
 
-const playAll = (seeds: readonly number[]): Failure[] =>
-  seeds.flatMap((seed) => {
-    const { breaches } = play(drawEpisode(seed))
+/** What the search needs of a kind of episode. */
+interface Tester<Played> {
+  draw(seed: number): Played
+  play(episode: Played): Journal | Promise<Journal>
+  shrink(episode: Played, fails: (journal: Journal) => boolean, runs: number): Played | Promise<Played>
+}
+
+const operator: Tester<Episode> = {
+  draw: drawEpisode,
+  play,
+  shrink: (episode, fails, runs) => shrinkEpisode(episode, (one) => fails(play(one)), runs)
+}
+const application: Tester<ApplicationEpisode> = {
+  draw: drawApplicationEpisode,
+  play: playApplication,
+  shrink: (episode, fails, runs) =>
+    shrinkApplicationEpisode(episode, async (one) => fails(await playApplication(one)), runs)
+}
+const TESTERS: Record<Mode, Tester<unknown>> = { operator, application }
+
+async function playAll(mode: Mode, seeds: readonly number[]): Promise<Failure[]> {
+  const tester = TESTERS[mode]
+  const failures: Failure[] = []
+  for (const seed of seeds) {
+    const { breaches } = await tester.play(tester.draw(seed))
     // A search that is interrupted must not lose its finds, and the console of a busy worker thread prints nothing.
     for (const { kind } of breaches) writeSync(1, `seed ${seed}: ${kind}\n`)
-    return breaches.map((one) => ({ ...one, seed }))
-  })
+    failures.push(...breaches.map((one) => ({ ...one, seed })))
+  }
+  return failures
+}
 
-async function playInThreads(seeds: readonly number[], jobs: number): Promise<Failure[]> {
-  if (jobs <= 1 || seeds.length <= 1) return playAll(seeds)
+async function playInThreads(mode: Mode, seeds: readonly number[], jobs: number): Promise<Failure[]> {
+  if (jobs <= 1 || seeds.length <= 1) return await playAll(mode, seeds)
   const shares = [...Map.groupBy(seeds, (seed) => seed % jobs).values()]
-  const messages = shares.map((share) => once(new Worker(import.meta.filename, { workerData: share }), 'message'))
+  const messages = shares.map((share) =>
+    once(new Worker(import.meta.filename, { workerData: { mode, share } }), 'message')
+  )
   return ((await Promise.all(messages)) as Failure[][][]).flat(2).sort((a, b) => a.seed - b.seed)
 }
 
 /** Returns whether any seed has failed. */
-export async function searchEpisodes({ seed, seeds, jobs, shrink, trace }: SearchOptions): Promise<boolean> {
+export async function searchEpisodes(
+  mode: Mode,
+  { seed, seeds, jobs, shrink, trace }: SearchOptions
+): Promise<boolean> {
   console.log(`seeds ${seed} to ${seed + seeds - 1}, commit ${readCommit()}`)
   delayOptimization()
   const failures = await playInThreads(
+    mode,
     Array.from({ length: seeds }, (_, index) => seed + index),
     jobs
   )
@@ -51,21 +86,22 @@ export async function searchEpisodes({ seed, seeds, jobs, shrink, trace }: Searc
   for (const [kind, alike] of Map.groupBy(failures, (one) => one.kind)) {
     const shown = alike.slice(0, SEEDS_SHOWN).map((one) => one.seed)
     console.log(`FAILED ${kind} (${alike.length} of the seeds: ${shown.join(', ')})`)
-    if (shrink > 0 || trace) printShrunk(alike[0]!, shrink, trace)
+    if (shrink > 0 || trace) await printShrunk(mode, alike[0]!, shrink, trace)
   }
   return failures.length > 0
 }
 
-function printShrunk({ seed, kind }: Failure, runs: number, isTraced: boolean): void {
+async function printShrunk(mode: Mode, { seed, kind }: Failure, runs: number, isTraced: boolean): Promise<void> {
+  const tester = TESTERS[mode]
   const isAlike = (one: Breach): boolean => one.kind === kind
-  const small = shrinkEpisode(drawEpisode(seed), (candidate: Episode) => play(candidate).breaches.some(isAlike), runs)
-  const { lines, breaches } = play(small)
+  const small = await tester.shrink(tester.draw(seed), (journal) => journal.breaches.some(isAlike), runs)
+  const { lines, breaches } = await tester.play(small)
   // The list of fixed episodes takes this line as it is.
   console.log(`  ${JSON.stringify(small)}`)
   const { atMs, text } = breaches.find(isAlike)!
   console.log(`  at ${Math.round(atMs)} ms: ${text}`)
   if (isTraced) console.log(lines.slice(0, lines.findIndex((line) => line.endsWith(text)) + 1).join('\n'))
-  else console.log(`  to see every event, run scripts/swarm --operator --seed ${seed} --seeds 1 --trace`)
+  else console.log(`  to see every event, run scripts/swarm --${mode} --seed ${seed} --seeds 1 --trace`)
 }
 
-if (!isMainThread) parentPort!.postMessage(playAll(workerData as number[]))
+if (!isMainThread) parentPort!.postMessage(await playAll(workerData.mode, workerData.share))

@@ -1,0 +1,94 @@
+/** What has really become of the releases of an episode. The hosts, the database and the operator write it, and no peer does. */
+import { objectName } from '../../../../sim/names.ts'
+import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
+import type { Statement } from '../../../../src/statements/statement.ts'
+import type { Entry } from '../../../../src/upgrade/manifest.ts'
+
+export const LINEAGE = 'Shop'
+export const OBJECT = objectName(LINEAGE)
+export const SIDE_LINEAGE = 'Side'
+export const SIDE_OBJECT = objectName(SIDE_LINEAGE)
+
+/** The window opens at the start of an episode, and then at this interval. */
+export const WINDOW_EVERY_MINUTES = 10
+export const WINDOW_OPEN_MS = 120_000
+
+export interface ShippedRelease extends ReleasePlan {
+  readonly version: number
+  readonly entry: Entry
+  /** The release whose code this version has. It differs from `version` for a rollback. */
+  readonly origin: number
+  readonly isGuarded: boolean
+  /** The version that has undone or corrected it. */
+  withdrawnBy?: number
+  supersededBy?: number
+  /** Whether a host has started its code, if only for the health check. */
+  wasStarted?: true
+  wasServed?: true
+  isMended?: true
+}
+
+export interface ObservedRun {
+  readonly version: number
+  readonly node: number
+  /** It is undefined while the command runs, and after it has died with its host. */
+  hasSucceeded?: boolean
+}
+
+export class Chronicle {
+  /** The versions of the application, oldest first. */
+  readonly releases: ShippedRelease[] = []
+  readonly statements: Statement[] = []
+  readonly runs = new Map<string, ObservedRun>()
+  /** The version that each host has served last. */
+  readonly installed = new Map<number, number>()
+
+  get(version: number): ShippedRelease | undefined {
+    return this.releases.find((one) => one.version === version)
+  }
+
+  /** Returns the fault that the code of a version has now. */
+  faultOf(version: number): ReleasePlan['fault'] {
+    const release = this.get(version)
+    return release?.isMended ? undefined : release?.fault
+  }
+
+  listOrders(what: 'approve' | 'abort' | 'retry' | 'hasten', { entry }: ShippedRelease): Statement[] {
+    return this.statements.filter(({ body }) => body.what === what && body.target === entry.hash)
+  }
+
+  isOrdered(what: 'approve' | 'abort' | 'retry' | 'hasten', release: ShippedRelease): boolean {
+    return this.listOrders(what, release).length > 0
+  }
+
+  /** Lists the pauses and holds that apply to a release on a peer, including those that have been lifted. */
+  listPauses({ entry }: ShippedRelease, peer: string): Statement[] {
+    return this.statements.filter(({ body }) => {
+      if (body.what !== 'pause' || (body.target ?? entry.hash) !== entry.hash) return false
+      return (body.of?.peer ?? peer) === peer
+    })
+  }
+
+  listResumes({ hash }: Statement): Statement[] {
+    return this.statements.filter(({ body }) => body.what === 'resume' && body.lifts === hash)
+  }
+
+  listRuns({ version }: ShippedRelease): ObservedRun[] {
+    return [...this.runs.values()].filter((run) => run.version === version)
+  }
+
+  /** Whether a release has been neither undone, corrected nor superseded. */
+  isStanding({ withdrawnBy, supersededBy }: ShippedRelease): boolean {
+    return withdrawnBy === undefined && supersededBy === undefined
+  }
+
+  /** Whether nobody has ever had a reason to call a release faulty. */
+  isBlameless(release: ShippedRelease): boolean {
+    if (release.fault !== undefined || this.isOrdered('abort', release)) return false
+    return this.listRuns(release).every(({ hasSucceeded }) => hasSucceeded === true)
+  }
+}
+
+/** @param marginMs widens the window at both ends */
+export const isWindowOpen = (nowMs: number, marginMs: number): boolean =>
+  (nowMs + marginMs) % (WINDOW_EVERY_MINUTES * 60_000) < WINDOW_OPEN_MS + 2 * marginMs

@@ -1,0 +1,120 @@
+/** The commands of an application's operator. Each gives one running peer what the real command would sign. */
+import { parseArgs } from 'node:util'
+import { orderRun, orderStop } from '../../../../node/cli/applications/migration-orders.ts'
+import type { Content, Making, Settled } from '../../../../node/cli/rollout/statement.ts'
+import type { Said } from '../../../../sim/fleet/operator.ts'
+import { hash64 } from '../../../../sim/names.ts'
+import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
+import { Refusal } from '../../../../src/errors.ts'
+import type { DirectiveBody, RunOrder } from '../../../../src/statements/statement.ts'
+import { runIdOf } from '../../../../src/upgrade/application/migrate-once.ts'
+import { LINEAGE, SIDE_LINEAGE, SIDE_OBJECT } from './chronicle.ts'
+import { ACCEPTING_MS, Releases } from './releases.ts'
+import type { ApplicationSite } from './site.ts'
+
+const PAUSE_MS = 7 * 24 * 3_600_000
+const TEXT = { type: 'string' } as const
+const FLAG = { type: 'boolean' } as const
+const OPTIONS = { node: TEXT, class: TEXT, 'migrate-on': TEXT, append: FLAG, force: FLAG }
+
+export class ApplicationCommands {
+  readonly releases: Releases
+  /** What the working directory holds, and the next `deploy` ships. */
+  plan: ReleasePlan = { schedule: 'default' }
+  readonly #site: ApplicationSite
+  #sequence = 0
+
+  constructor(site: ApplicationSite) {
+    this.#site = site
+    this.releases = new Releases(site)
+  }
+
+  /**
+   * Runs an `upstart` command. If it refuses and offers a way to proceed, the operator takes that way.
+   * @throws Error if the simulator does not know the command or one of its options
+   */
+  async run(...args: string[]): Promise<void> {
+    if (this.#site.contacted === undefined) return
+    const refusal = await this.#attempt(args)
+    const way = refusal?.remedy?.find(({ action }) => action === 'proceed')
+    for (const { command } of way?.steps ?? []) if (command !== null) await this.#attempt(command.argv.slice(1))
+  }
+
+  async #attempt(args: string[]): Promise<Refusal | undefined> {
+    try {
+      await this.#perform(args)
+      return undefined
+    } catch (error) {
+      if (!(error instanceof Refusal)) throw error
+      this.#site.note(`${args[0]} refuses: ${error.message}`)
+      return error
+    }
+  }
+
+  async #perform(args: string[]): Promise<void> {
+    const { positionals, values: flags } = parseArgs({ args, options: OPTIONS, allowPositionals: true })
+    const [what, argument] = positionals
+    const site = this.#site
+    const ask = async () => site.status()
+    const target = site.fleet.world.entries.slice(0, site.contacted!.knownVersion)[Number(argument) - 1]?.hash
+    switch (what) {
+      case 'deploy':
+        if (flags.class === SIDE_OBJECT) return await this.releases.deploy(SIDE_LINEAGE, { schedule: 'immediate' })
+        return await this.releases.deploy(LINEAGE, this.plan, flags['migrate-on'])
+      case 'undo':
+        return this.releases.undo(flags)
+      case 'approve':
+      case 'abort':
+      case 'hasten':
+        return target === undefined ? undefined : this.#sign({ what, target })
+      case 'retry':
+        return target === undefined ? undefined : this.#sign({ what, target, peer: flags.node ?? null })
+      case 'pause':
+        return this.#sign({ what, target: target ?? null }, PAUSE_MS)
+      case 'hold':
+        return this.#sign({ what: 'pause', target: null, of: { peer: argument! } }, PAUSE_MS)
+      case 'resume':
+        for (const { hash } of site.status().pauses)
+          if (hash.startsWith(argument ?? '')) this.#sign({ what, lifts: hash })
+        return
+      case 'leave':
+        return this.#sign({ what, peer: argument! })
+      case 'migrate-again':
+        return this.#direct(await orderRun(argument!, flags.node, ask, this.#making))
+      case 'stop-migration':
+        return this.#direct(await orderStop(argument!, ask, this.#making))
+      default:
+        throw new Error(`the simulated operator does not know the command "${args.join(' ')}"`)
+    }
+  }
+
+  get #making(): Making {
+    const note = (text: string): void => this.#site.note(text)
+    return { keys: [], now: this.#site.contacted!.clockMs, note, follows: note, describe: () => undefined }
+  }
+
+  #nextHeader(): { format: 1; fleet: string; sequence: number; note: string } {
+    return { format: 1, fleet: this.#site.fleet.world.fleet, sequence: ++this.#sequence, note: '' }
+  }
+
+  #direct(content: Content | Settled): void {
+    if ('settled' in content) return this.#site.note(`nothing is signed: ${content.settled.text}`)
+    const { world, checkers } = this.#site.fleet
+    const body = { ...this.#nextHeader(), ...content } as DirectiveBody
+    const run = runIdOf({ hash: hash64(JSON.stringify(body)) })
+    if (body.what === 'migrate-again') checkers.migrations!.onOrder(run, body as DirectiveBody & RunOrder)
+    this.#send('directive', world.makeDocument(body))
+  }
+
+  #sign(said: Said, lastsMs = Number.POSITIVE_INFINITY): void {
+    const { fleet, chronicle, contacted } = this.#site
+    const statement = fleet.world.makeStatement({ ...this.#nextHeader(), ...said }, contacted!.clockMs + lastsMs)
+    chronicle.statements.push(statement)
+    this.#send('statement', statement.bytes)
+  }
+
+  #send(topic: 'statement' | 'directive', bytes: Uint8Array): void {
+    this.#site.contacted!.step({ type: 'inject', request: -1, topic, bytes })
+    this.#site.wait(ACCEPTING_MS)
+  }
+}

@@ -1,0 +1,43 @@
+/** What the laws may look at, and the terms that several of them use. */
+import type { Status } from '../../../../node/operator/status/status.ts'
+import type { Machine } from '../../../../sim/machine/machine.ts'
+import type { Journal } from '../../../../sim/swarm/journal.ts'
+import type { Peer } from '../../../../src/overlay/peer.ts'
+import { type Chronicle, OBJECT, type ShippedRelease } from './chronicle.ts'
+import type { Knowledge } from './knowledge.ts'
+
+export interface Observations {
+  readonly now: number
+  readonly journal: Journal
+  readonly chronicle: Chronicle
+  readonly running: readonly Machine[]
+  readonly told: readonly Knowledge[]
+  readonly clearedAtDeploy: ReadonlyMap<number, ReadonlySet<ShippedRelease>>
+  status(machine: Machine): Status
+}
+
+/**
+ * Returns the newest release that a peer must know to be cleared, and that still stands. The peer has seen that itself, or has a later
+ * release whose `deploy` could see it, or has a neighbour that serves the release and has seen it.
+ */
+export function findCurrent(
+  { chronicle, told, running, clearedAtDeploy }: Observations,
+  machine: Machine
+): ShippedRelease | undefined {
+  const known = chronicle.releases.filter(({ version }) => version <= machine.knownVersion)
+  const neighbours = running.filter(({ id }) => (machine.peer as Peer).neighbours.has(id))
+  const isCleared = (release: ShippedRelease): boolean => {
+    if (told[machine.index]!.cleared.has(release)) return true
+    if (known.some(({ version }) => clearedAtDeploy.get(version)?.has(release))) return true
+    const serving = neighbours.filter(({ host }) => host.servedVersion(OBJECT) === release.version)
+    return serving.some(({ index }) => told[index]!.cleared.has(release))
+  }
+  return known.findLast((one) => chronicle.isStanding(one) && isCleared(one))
+}
+
+/** Returns the newest earlier release that is neither faulty nor superseded. */
+export const findPreceding = (chronicle: Chronicle, { version }: ShippedRelease): ShippedRelease | undefined =>
+  chronicle.releases.findLast((one) => one.version < version && isSound(chronicle, one))
+
+export const isSound = (chronicle: Chronicle, release: ShippedRelease): boolean =>
+  chronicle.isStanding(release) && chronicle.isBlameless(release)

@@ -1,0 +1,176 @@
+/**
+ * Models `deploy` and `undo`. The product's own functions decide from a peer's status what a release corrects, what its rollback
+ * restores, where its migration runs, and when a command refuses. Only the packing is left out.
+ */
+import type { ReleaseRecord } from '../../../../node/authoring/application/packed-release.ts'
+import { findCorrection } from '../../../../node/authoring/application/release-correction.ts'
+import { isLost, ReleaseHistory, type ServiceVersion } from '../../../../node/authoring/application/release-history.ts'
+import type { RemoteUpgrade } from '../../../../node/bundles/remote-upgrade.ts'
+import { checkOldCode } from '../../../../node/cli/applications/undo/undo-schema.ts'
+import { replacementFor } from '../../../../node/cli/authoring/init-history.ts'
+import { checkAppended, findVersionToUndo, type UndoOptions } from '../../../../node/cli/authoring/undo.ts'
+import { nameRunHost } from '../../../../node/operator/applications/run-hosts.ts'
+import { isGone } from '../../../../node/operator/status/peer-status.ts'
+import type { Status } from '../../../../node/operator/status/status.ts'
+import type { EntryRequest } from '../../../../sim/machine/simulated-signatures.ts'
+import { objectName } from '../../../../sim/names.ts'
+import type { ReleasePlan, ScheduleName } from '../../../../sim/swarm/application-episode.ts'
+import { gradual, immediately, manual, window } from '../../../../src/schedule/dsl.ts'
+import { rollbackSchedule } from '../../../../src/schedule/rollback-schedule.ts'
+import type { Condition, Schedule } from '../../../../src/schedule/schedule.ts'
+import { independentSchedule } from '../../../../src/upgrade/application/independent-hosts.ts'
+import type { Entry } from '../../../../src/upgrade/manifest.ts'
+import { LINEAGE, OBJECT, WINDOW_EVERY_MINUTES, WINDOW_OPEN_MS } from './chronicle.ts'
+import type { ApplicationSite } from './site.ts'
+import { judgeRollback, mustSupersede } from './start-laws.ts'
+
+/** A command exits only after its peer has stored what it has sent. */
+export const ACCEPTING_MS = 50
+
+const AT_ONCE: Schedule = { when: immediately(), constraints: [] }
+const guarded = (when: Condition): Schedule => ({ ...independentSchedule(), when })
+const SCHEDULES: Record<ScheduleName, Schedule> = {
+  default: independentSchedule(),
+  manual: guarded(manual()),
+  window: guarded(window({ cron: `*/${WINDOW_EVERY_MINUTES} * * * *`, duration: WINDOW_OPEN_MS })),
+  gradual: guarded(gradual({ over: '1m' })),
+  immediate: AT_ONCE
+}
+
+/** A simulated bundle has no bytes, so the records come from the site. */
+class SimulatedHistory extends ReleaseHistory {
+  readonly #site: ApplicationSite
+
+  constructor(site: ApplicationSite, status: Status, name: string) {
+    const open = ({ hash, manifest }: Entry): RemoteUpgrade => ({
+      envelope: { hash, content: manifest } as RemoteUpgrade['envelope'],
+      piece: () => Promise.reject(new Error('a simulated bundle cannot be read')),
+      isLost: async () => !site.running.some(({ disk }) => disk.isUnpacked(manifest.bundle.sha256))
+    })
+    const firstFaulty = replacementFor(status, [name], true)?.version
+    super({ status, chain: site.fleet.world.entries.map(open), rivals: [], firstFaulty }, name)
+    this.#site = site
+  }
+
+  override async recordOf(one: ServiceVersion): Promise<ReleaseRecord | undefined> {
+    const origin = this.originOf(one)
+    return (await isLost(origin)) ? undefined : this.#site.packed.get(origin.version)?.record
+  }
+}
+
+export class Releases {
+  readonly #site: ApplicationSite
+
+  constructor(site: ApplicationSite) {
+    this.#site = site
+  }
+
+  /** Sends the contacted peer the versions that it lacks. A release on top of its shorter upgrade log would be a fork. */
+  resend(): void {
+    const site = this.#site
+    const contacted = site.contacted!
+    for (const { manifest, bytes } of site.fleet.world.entries.slice(contacted.knownVersion)) {
+      contacted.storePiece(manifest.bundle.sha256, 0)
+      contacted.step({ type: 'inject', request: -1, topic: 'entry', bytes })
+      site.wait(ACCEPTING_MS)
+      if (contacted.knownVersion < manifest.version) throw new Error(`the peer refuses version ${manifest.version}`)
+    }
+  }
+
+  /** @throws Refusal if the real command would refuse */
+  async deploy(lineage: string, plan: ReleasePlan, migratingPeer?: string): Promise<void> {
+    this.resend()
+    const site = this.#site
+    const { world, migrations } = site.fleet
+    const status = site.status()
+    const history = new SimulatedHistory(site, status, objectName(lineage))
+    const hosts = status.peers.filter((one) => !isGone(one))
+    const runHost = plan.migrateOnce && nameRunHost(status, history.object, hosts, migratingPeer)
+    const correction = await findCorrection(history)
+    const { faulty = [], replaced = [], ways = [] } = correction ?? {}
+    const good = correction === undefined ? history.newest : correction.good
+    const restored = good === undefined || (await isLost(good)) ? undefined : good
+    const schedule = history.newest === undefined ? 'immediate' : plan.schedule
+    const entry = this.#sign(lineage, {
+      schedule: SCHEDULES[schedule],
+      runHost: runHost && { kind: 'migrateOnce', ...runHost },
+      packed: { ways },
+      ...(replaced.length > 0 && { replaces: replaced.map(({ hash }) => world.entryOf(hash)!) })
+    })
+    const { version } = entry
+    site.packed.set(version, {
+      record: {
+        contents: entry.hash,
+        commit: null,
+        hasUncommitted: false,
+        adapter: null,
+        corrects: faulty[0]?.version
+      },
+      rollback: restored && {
+        restores: restored.version,
+        ways: [...new Set([...ways, ...[restored, ...faulty].map((one) => one.entry.hash)])]
+      }
+    })
+    const corrected = faulty.map((one) => one.version)
+    site.note(
+      `version ${version} of ${lineage} corrects [${corrected}], and its rollback restores ${restored?.version ?? 'nothing'}`
+    )
+    if (plan.migrateOnce !== undefined) migrations!.onRelease(entry, plan.migrateOnce)
+    if (lineage === LINEAGE) {
+      if (restored !== undefined) judgeRollback(site, site.contacted!, restored.version)
+      this.#overtake(version, plan, corrected)
+      this.#record(entry, { ...plan, schedule }, version)
+    }
+    this.resend()
+  }
+
+  /** @throws Refusal if the real command would refuse */
+  undo(options: Pick<UndoOptions, 'append' | 'force'>): void {
+    this.resend()
+    const site = this.#site
+    const status = site.status()
+    const undone = findVersionToUndo(status, OBJECT)
+    const { record, rollback } = site.packed.get(undone.version) ?? {}
+    const release = site.chronicle.get(undone.version)!
+    const hasCode = site.running.some(({ disk }) => disk.isUnpacked(release.entry.manifest.bundle.sha256))
+    if (rollback === undefined || !hasCode) return site.note(`version ${undone.version} has no rollback at hand`)
+    checkOldCode(status, { ...undone, corrects: record!.corrects }, options.force === true)
+    const isNewest = undone === status.log.at(-1)
+    if (!isNewest) checkAppended(status, undone, OBJECT, options as UndoOptions)
+    const entry = this.#sign(LINEAGE, {
+      schedule: rollbackSchedule(independentSchedule(), SCHEDULES[release.schedule]),
+      repeats: rollback.restores,
+      packed: { ways: isNewest ? rollback.ways : [] },
+      ...(isNewest && { replaces: [release.entry] })
+    })
+    const { origin } = site.chronicle.get(rollback.restores)!
+    release.withdrawnBy ??= entry.version
+    site.note(`version ${entry.version} undoes version ${undone.version}, and restores version ${origin}`)
+    this.#record(entry, { schedule: 'immediate', fault: site.chronicle.faultOf(origin) }, origin)
+    this.resend()
+  }
+
+  #sign(lineage: string, request: Pick<EntryRequest, 'schedule'> & Partial<EntryRequest>): Entry {
+    const common = { lineages: [lineage], pieces: 1, future: false, past: false, isRelease: true }
+    return this.#site.fleet.world.makeEntry({ ...common, ...request })
+  }
+
+  /** Records what a new release does to the earlier ones. */
+  #overtake(version: number, { migrateOnce }: ReleasePlan, corrected: readonly number[]): void {
+    const site = this.#site
+    site.clearedAtDeploy.set(version, new Set(site.told[site.contacted!.index]!.cleared))
+    for (const one of corrected) site.chronicle.get(one)!.withdrawnBy ??= version
+    const previous = site.chronicle.releases.at(-1)
+    if (previous === undefined || !site.chronicle.isStanding(previous)) return
+    if (mustSupersede(site, previous, migrateOnce !== undefined)) previous.supersededBy = version
+  }
+
+  #record(entry: Entry, { schedule, fault, migrateOnce }: ReleasePlan, origin: number): void {
+    const { chronicle, fleet } = this.#site
+    const { version, manifest } = entry
+    const isGuarded = manifest.classes[0]!.schedule.constraints.some(({ kind }) => kind === 'guard')
+    chronicle.releases.push({ version, entry, origin, schedule, fault, migrateOnce, isGuarded })
+    if (fault === 'broken') fleet.world.broken.set(version, 1)
+    if (fault === 'fragile') fleet.world.broken.set(version, 0.5)
+  }
+}

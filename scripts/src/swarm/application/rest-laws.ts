@@ -1,0 +1,94 @@
+/** The laws about what must happen without the operator. They are judged once nothing has moved for longer than any pace explains. */
+import type { Machine } from '../../../../sim/machine/machine.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
+import { OBJECT, type ShippedRelease } from './chronicle.ts'
+import { findCurrent, findPreceding, isSound, type Observations } from './observations.ts'
+
+export const REST_MS = 170_000
+
+export function judgeRest(seen: Observations): void {
+  for (const machine of seen.running) {
+    judgeCatchingUp(seen, machine)
+    judgeOutdated(seen, machine)
+    judgeWaitingRun(seen, machine)
+  }
+}
+
+const listReached = ({ running, told }: Observations, { index }: Machine): Machine[] =>
+  running.filter((other) => told[index]!.reaches(other))
+
+const describeWait = ({ objects }: Machine): string => objects[OBJECT]?.reason || 'it gives no reason'
+
+function judgeCatchingUp(seen: Observations, machine: Machine): void {
+  const own = seen.chronicle.installed.get(machine.index) ?? 0
+  const current = findCurrent(seen, machine)
+  if (current === undefined || own >= current.origin || !isFree(seen, machine, current)) return
+  const report = (law: number, text: string): void => {
+    const finding = `${machine.id} does not take the current version ${current.version} ${text}`
+    seen.journal.report(`law ${law}`, `${finding}: ${describeWait(machine)}`, finding)
+  }
+  if (own === 0) report(3, 'as a new host')
+  else if (current.schedule !== 'window') report(4, `in place of version ${own}`)
+  else if (isOutdated(seen, machine)) report(7, 'before its window, although the database has moved on')
+}
+
+/** Whether a host has the means to take a release, and neither a fault nor the operator is in the way. */
+function isFree(seen: Observations, machine: Machine, release: ShippedRelease): boolean {
+  const { chronicle } = seen
+  const { statements } = seen.told[machine.index]!
+  const reached = listReached(seen, machine)
+  if (release.fault !== undefined) return false
+  if (!reached.some(({ disk }) => disk.isUnpacked(release.entry.manifest.bundle.sha256))) return false
+  const approvals = chronicle.listOrders('approve', release)
+  if (release.schedule === 'manual' && !approvals.some((one) => statements.has(one))) return false
+  // A release contains the changes of the earlier ones, so their pauses and aborts hold it back too.
+  const contained = chronicle.releases.filter(({ version }) => version <= release.version)
+  const aborted = contained.filter((one) => chronicle.isOrdered('abort', one))
+  if (aborted.some(({ withdrawnBy = Number.POSITIVE_INFINITY }) => withdrawnBy > release.version)) return false
+  const pauses = contained.flatMap((one) => chronicle.listPauses(one, machine.id))
+  return pauses.every((pause) => chronicle.listResumes(pause).some((one) => statements.has(one)))
+}
+
+/** Whether a host can see another one serve a release that has migrated the database, and that is two or more after its own. */
+function isOutdated(seen: Observations, machine: Machine): boolean {
+  const { chronicle } = seen
+  const own = chronicle.installed.get(machine.index)
+  if (own === undefined) return false
+  return listReached(seen, machine).some(({ host }) => {
+    const served = chronicle.get(host.servedVersion(OBJECT))
+    if (served?.migrateOnce === undefined) return false
+    return own < (findPreceding(chronicle, served)?.origin ?? 0)
+  })
+}
+
+function judgeOutdated(seen: Observations, machine: Machine): void {
+  if (!isOutdated(seen, machine)) return
+  const { chronicle, journal } = seen
+  const { id, index, host } = machine
+  const own = chronicle.get(chronicle.installed.get(index)!)!
+  if (host.servedVersion(OBJECT) === 0 && own.fault === undefined)
+    journal.report('law 7', `${id} is two releases behind the database, and has stopped serving`)
+  if (!seen.status(machine).fleetProblems!.some(({ peers }) => peers.includes(id)))
+    journal.report('law 7', `${id} is two releases behind the database, and no problem names it`)
+}
+
+/** The newest release's run must have begun on its host if only offline hosts lack the release before it. */
+function judgeWaitingRun(seen: Observations, machine: Machine): void {
+  const { chronicle, running, journal } = seen
+  const release = chronicle.releases.at(-1)
+  const previous = chronicle.releases.at(-2)
+  if (release === undefined || previous === undefined) return
+  const hostOf = ({ entry }: ShippedRelease) => decodeVersion(entry.manifest.classes[0]!).runHost
+  if (hostOf(release)?.startId !== machine.init.annex!.startId || chronicle.listRuns(release).length > 0) return
+  if (release.schedule === 'window' || !isSound(chronicle, previous)) return
+  const isReady = (one: Machine): boolean =>
+    one.host.servedVersion(OBJECT) === previous.version && isFree(seen, one, release)
+  if (!running.every(isReady)) return
+  // An earlier run without an outcome, or the absence of its host, is a reason of its own to wait.
+  const earlier = chronicle.releases.slice(0, -1).filter(({ migrateOnce }) => migrateOnce !== undefined)
+  if (earlier.some((one) => chronicle.listRuns(one).length !== 1)) return
+  const runs = [...chronicle.runs.values()]
+  if (runs.some(({ node, hasSucceeded }) => node !== machine.index || hasSucceeded === undefined)) return
+  const finding = `"migrateOnce" of version ${release.version} does not begin, although all running hosts are ready`
+  journal.report('law 7', `${finding}: ${describeWait(machine)}`, finding)
+}

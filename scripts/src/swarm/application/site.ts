@@ -1,0 +1,232 @@
+/** Sets the simulator up for the episode of an application: its hosts with their power switches, its clients and its faults. */
+import type { ReleaseRecord } from '../../../../node/authoring/application/packed-release.ts'
+import type { Status } from '../../../../node/operator/status/status.ts'
+import { ForgottenMarks } from '../../../../sim/checks/forgotten-marks.ts'
+import { Simulator, type Witness } from '../../../../sim/fleet/simulator.ts'
+import { EventKind } from '../../../../sim/kernel/event-queue.ts'
+import type { Machine } from '../../../../sim/machine/machine.ts'
+import { indexOfPeer, peerName } from '../../../../sim/names.ts'
+import { scenario } from '../../../../sim/scenario.ts'
+import { type ApplicationEpisode, SPARE_HOSTS } from '../../../../sim/swarm/application-episode.ts'
+import { Journal } from '../../../../sim/swarm/journal.ts'
+import { CallWindow } from '../../../../src/overlay/protocol/call-sample.ts'
+import type { HostCommand } from '../../../../src/overlay/protocol/events.ts'
+import { Generator } from '../../../../src/prng.ts'
+import type { Entry } from '../../../../src/upgrade/manifest.ts'
+import { type DaemonHost, SimulatedDaemon } from '../daemon.ts'
+import { Chronicle, LINEAGE, OBJECT } from './chronicle.ts'
+import { Knowledge, LOOK_MS } from './knowledge.ts'
+import { judgeRest, REST_MS } from './rest-laws.ts'
+import { judgeRun, judgeStart } from './start-laws.ts'
+
+const YEAR_MS = 365 * 24 * 3_600_000
+/** At this interval, each host gets a burst of requests, and its daemon publishes its problems. */
+const BURST_MS = 15_000
+const BURST_REQUESTS = 30
+const CRASH_AFTER_MS = 4000
+const SHUTDOWN_MS = 200
+
+/** What the bundle of a release holds besides its code. */
+export interface PackedContents {
+  record: ReleaseRecord
+  rollback: { restores: number; ways: string[] } | undefined
+}
+
+export class ApplicationSite implements Witness {
+  readonly journal = new Journal(() => this.now)
+  readonly chronicle = new Chronicle()
+  readonly fleet: Simulator
+  readonly random: Generator
+  /** What the peer of each machine has been told. */
+  readonly told: readonly Knowledge[]
+  /** For each release, what the peer that `deploy` asked had seen to be cleared. */
+  readonly clearedAtDeploy = new Map<number, Knowledge['cleared']>()
+  readonly packed = new Map<number, PackedContents>()
+  /** The host that last began to try a faulty release. */
+  reporter = 0
+  quietUntilMs = 0
+  /** When the operator, a host or the database last did something. */
+  activeAtMs = 0
+  readonly #marks = new ForgottenMarks()
+  #added = 0
+
+  /** @param Daemon lets a test plant a defect */
+  constructor({ seed, hosts }: ApplicationEpisode, Daemon = SimulatedDaemon) {
+    const empty = scenario({
+      ...{ seed, peers: hosts + SPARE_HOSTS, groupSize: 0, lineages: [LINEAGE], actions: [] },
+      ...{ writesPerSecond: 0.1, strict: false, history: 0 },
+      faults: [{ atMs: YEAR_MS, what: 'stop' }]
+    })
+    this.random = new Generator(seed, 91)
+    this.fleet = new Simulator(empty, {
+      makePeer: ({ peer }, authority) => new Daemon(this.#hostOf(indexOfPeer(peer)), authority),
+      witness: this
+    })
+    const { world, machines, migrations } = this.fleet
+    migrations!.isAttended = false
+    // The status shows the expiry as a date.
+    Object.assign(world.roots[0]!, { expires: empty.startsAtMs + YEAR_MS })
+    this.told = machines.map((machine) => new Knowledge(machine, this.chronicle))
+    for (const machine of machines) machine.isSwitchedOff = true
+    while (this.#added < hosts) this.addHost()
+    this.#repeat(LOOK_MS, () => this.#look())
+    this.#repeat(BURST_MS, () => this.#serveClients())
+  }
+
+  get now(): number {
+    return this.fleet.kernel.now
+  }
+  /** The hosts that have been added and have not been lost. */
+  get hosts(): Machine[] {
+    return this.fleet.machines.slice(0, this.#added).filter(({ departed }) => !departed)
+  }
+  get running(): Machine[] {
+    return this.fleet.machines.filter(({ up }) => up)
+  }
+  /** The peer that commands connect to. */
+  get contacted(): Machine | undefined {
+    const { running } = this
+    return running[this.fleet.scenario.seed % running.length]
+  }
+
+  status(machine = this.contacted!): Status {
+    return (machine.peer as SimulatedDaemon).status()
+  }
+
+  /** Notes an event after which the fleet is not at rest. */
+  note(text: string): void {
+    this.activeAtMs = this.now
+    this.journal.note(text)
+  }
+
+  wait(ms: number): void {
+    this.fleet.advance(this.now + ms)
+    for (const { rule, peer, text } of this.fleet.checkers.violations.splice(0))
+      this.journal.report(rule, `${peer}: ${text}`)
+  }
+
+  addHost(): void {
+    const machine = this.fleet.machines[this.#added]
+    if (machine === undefined) return
+    machine.init.bootstrap = this.hosts.map(({ id, init }) => ({ peer: id, addresses: init.addresses }))
+    this.#added += 1
+    this.switchOn([machine])
+  }
+
+  switchOn(machines: readonly Machine[]): void {
+    for (const machine of machines) {
+      machine.isSwitchedOff = false
+      machine.boot()
+    }
+  }
+
+  switchOff(machines: readonly Machine[], isClean: boolean): void {
+    if (isClean) {
+      for (const machine of machines) machine.step({ type: 'stopping' })
+      this.wait(SHUTDOWN_MS)
+    }
+    for (const machine of machines) {
+      machine.isSwitchedOff = true
+      machine.crash()
+      this.told[machine.index]!.onStopped()
+    }
+  }
+
+  mend(): void {
+    for (const release of this.chronicle.releases) release.isMended = true
+    this.fleet.world.broken.clear()
+  }
+
+  /** Checks one random stretch of the episode for missed change notifications (SPEC M76). */
+  findForgottenMarks(): void {
+    const found = this.#marks.find(1, this.random, (epochMs) => this.fleet.world.authorityOf(() => {}, epochMs))
+    for (const { peer, text } of found) this.journal.report('M76', `${peer}: ${text}`)
+  }
+
+  onCommand(node: number, command: HostCommand): void {
+    if (command.command !== 'prove' || command.object !== OBJECT) return
+    const release = this.chronicle.get(command.version)!
+    this.note(`${peerName(node)} starts version ${release.version}`)
+    judgeStart(this, this.fleet.machines[node]!, release)
+    release.wasStarted = true
+    if (release.fault !== undefined) this.reporter = node
+  }
+
+  onServing(node: number, object: string, version: number): void {
+    if (object !== OBJECT) return
+    const { chronicle } = this
+    const machine = this.fleet.machines[node]!
+    if (chronicle.installed.get(node) !== version) this.note(`${machine.id} serves version ${version}`)
+    chronicle.installed.set(node, version)
+    chronicle.get(version)!.wasServed = true
+    if (chronicle.faultOf(version) !== 'crashes') return
+    this.#after(CRASH_AFTER_MS, () => {
+      if (machine.host.servedVersion(OBJECT) === version) machine.host.kill(OBJECT, true)
+    })
+  }
+
+  onRunBegins(node: number, run: string, { version }: Entry): void {
+    this.note(`${peerName(node)} begins "migrateOnce" of version ${version}`)
+    judgeRun(this, this.fleet.machines[node]!, run, this.chronicle.get(version)!)
+    this.chronicle.runs.set(run, { version, node })
+  }
+
+  onRunExits(id: string, hasSucceeded: boolean): void {
+    const run = this.chronicle.runs.get(id)!
+    run.hasSucceeded = hasSucceeded
+    this.note(`"migrateOnce" of version ${run.version} has ${hasSucceeded ? 'succeeded' : 'failed'}`)
+  }
+
+  #look(): void {
+    for (const knowledge of this.told) knowledge.look(this.fleet.machines)
+    const restMs = this.now - this.activeAtMs
+    if (restMs >= REST_MS && restMs % REST_MS < LOOK_MS) judgeRest(this)
+  }
+
+  #serveClients(): void {
+    for (const { host, peer } of this.running) {
+      const daemon = peer as SimulatedDaemon
+      daemon.publishReports()
+      if (this.now < this.quietUntilMs) continue
+      host.answerAll((version) => {
+        const window = new CallWindow()
+        const fails = this.chronicle.faultOf(version) === 'errors'
+        while (window.calls < BURST_REQUESTS) window.count(fails)
+        return window
+      })
+    }
+  }
+
+  #after(ms: number, act: () => void): void {
+    this.fleet.kernel.after(ms, EventKind.cluster, 0, 0, act)
+  }
+
+  #repeat(intervalMs: number, act: () => void): void {
+    this.#after(intervalMs, () => {
+      act()
+      this.#repeat(intervalMs, act)
+    })
+  }
+
+  #hostOf(node: number): DaemonHost {
+    const machine = this.fleet.machines[node]!
+    return {
+      machine,
+      marks: this.#marks,
+      recordIn: ({ version, bundle }) => {
+        if (!machine.disk.isUnpacked(bundle.sha256)) return undefined
+        return this.packed.has(version) ? JSON.stringify(this.packed.get(version)!.record) : null
+      },
+      losesData: (version) => {
+        const hasFindings = this.chronicle.faultOf(version) === 'loses-data'
+        if (hasFindings) this.reporter = node
+        return hasFindings
+      },
+      hasRollback: (version) => this.packed.get(version)?.rollback !== undefined,
+      isUnitStopped: () => false,
+      doHooksDisagree: () => false,
+      onCrash: () => undefined,
+      onAlarm: (name) => this.journal.note(`${machine.id} raises the alarm ${name}`)
+    }
+  }
+}

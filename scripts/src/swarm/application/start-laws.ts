@@ -1,0 +1,104 @@
+/** The laws about what must not happen. They are judged when a host starts a release, a migration begins, or a release is signed. */
+import type { Machine } from '../../../../sim/machine/machine.ts'
+import { peerName } from '../../../../sim/names.ts'
+import { runIdOf } from '../../../../src/upgrade/application/migrate-once.ts'
+import { type Chronicle, isWindowOpen, type ShippedRelease } from './chronicle.ts'
+import type { ToldHalt } from './knowledge.ts'
+import { findCurrent, findPreceding, isSound, type Observations } from './observations.ts'
+
+/** A switch that has begun at the end of the window starts the new code a moment later. */
+const SWITCH_MS = 2000
+
+export function judgeStart(seen: Observations, machine: Machine, release: ShippedRelease): void {
+  const { chronicle, journal } = seen
+  const told = seen.told[machine.index]!
+  const isNew = !chronicle.installed.has(machine.index)
+  const report = (law: number, text: string): void =>
+    journal.report(`law ${law}`, `${machine.id} starts version ${release.version}${text}`)
+  for (const halt of told.halts.values()) {
+    if (halt.version !== release.version || !isInForce(chronicle, halt, release)) continue
+    if (halt.process < machine.process) report(1, ', whose halt it knew before its restart')
+    else report(2, `, although ${peerName(halt.reporter)} has not recovered from it`)
+  }
+  const current = findCurrent(seen, machine)?.version ?? 0
+  if (isNew && release.version < current) report(3, ` as a new host, although version ${current} is current`)
+  const obstacle = findObstacle(seen, machine, release)
+  if (obstacle !== undefined) report(isNew ? 3 : 4, ` ${obstacle}`)
+  // A host that had not heard of the next release may have served this one after all.
+  const isSuperseded = !release.wasServed && told.head >= (release.supersededBy ?? Number.POSITIVE_INFINITY)
+  if (isSuperseded) report(5, ', which it knows to be superseded')
+  if (release.origin !== release.version && !chronicle.get(release.origin)!.wasServed)
+    report(5, `, a rollback to version ${release.origin}, which no host has served`)
+}
+
+/** A halt may end once its reporter has really recovered, or the operator has given a command for it. */
+function isInForce(chronicle: Chronicle, { reporter }: ToldHalt, release: ShippedRelease): boolean {
+  if (!release.isGuarded || chronicle.faultOf(release.version) === undefined) return false
+  if ((chronicle.installed.get(reporter) ?? 0) > release.version) return false
+  if (chronicle.isOrdered('retry', release)) return false
+  return !chronicle.statements.some(({ body }) => body.what === 'leave' && body.peer === peerName(reporter))
+}
+
+/** Returns what forbids a host to start a release now. */
+function findObstacle(
+  { chronicle, told, now }: Observations,
+  { id, index }: Machine,
+  release: ShippedRelease
+): string | undefined {
+  const pauses = chronicle.listPauses(release, id).filter((one) => told[index]!.statements.has(one))
+  if (pauses.some((one) => chronicle.listResumes(one).length === 0)) return 'during a pause or a hold'
+  if (chronicle.isOrdered('hasten', release)) return undefined
+  if (release.schedule === 'manual' && !chronicle.isOrdered('approve', release)) return 'without an approval'
+  if (release.schedule !== 'window' || isWindowOpen(now, SWITCH_MS)) return undefined
+  const own = chronicle.installed.get(index)
+  const isExempt = own === undefined ? release.wasServed : mayBeOutdated(chronicle, own)
+  return isExempt ? undefined : 'outside of its window'
+}
+
+/** Whether a run has succeeded for a release that is two or more after a version. */
+function mayBeOutdated(chronicle: Chronicle, own: number): boolean {
+  const later = chronicle.releases.filter(({ version }) => version > chronicle.get(own)!.origin).slice(1)
+  return later.some((one) => chronicle.listRuns(one).some(({ hasSucceeded }) => hasSucceeded))
+}
+
+export function judgeRun(seen: Observations, machine: Machine, run: string, release: ShippedRelease): void {
+  const { chronicle, journal } = seen
+  const preceding = findPreceding(chronicle, release)
+  const isOrdered = run !== runIdOf(release.entry) || chronicle.isOrdered('hasten', release)
+  if (preceding === undefined || isOrdered) return
+  for (const host of seen.running) {
+    const own = chronicle.installed.get(host.index)
+    if (own === undefined || own >= preceding.origin) continue
+    if (!seen.told[machine.index]!.seesServing(host, own)) continue
+    const behind = `${host.id} serves version ${own} instead of ${preceding.version}`
+    journal.report('law 6', `"migrateOnce" of version ${release.version} begins while ${behind}`)
+  }
+}
+
+/** Judges the rollback that `deploy` packs, before the release is signed. @param restored the version that the rollback restores */
+export function judgeRollback(seen: Observations, contacted: Machine, restored: number): void {
+  const { chronicle, journal, running } = seen
+  const isServed = ({ version }: ShippedRelease): boolean =>
+    running.some((host) => seen.told[contacted.index]!.seesServing(host, version))
+  // An abort also stops the releases that build on the aborted one.
+  const later = chronicle.releases.filter(({ version }) => version > restored)
+  const aborted = later.find((one) => chronicle.isOrdered('abort', one))?.version ?? Number.POSITIVE_INFINITY
+  const better = later
+    .filter(({ version }) => version < aborted)
+    .findLast((one) => isSound(chronicle, one) && isServed(one))
+  if (better !== undefined && better.origin !== chronicle.get(restored)?.origin)
+    journal.report('law 5', `a rollback would restore version ${restored}, although version ${better.version} serves`)
+  if (chronicle.get(restored)?.withdrawnBy !== undefined)
+    journal.report('law 5', `a rollback would restore version ${restored}, which has been undone or corrected`)
+}
+
+/** Whether the next release has to supersede a release, whatever `deploy` says. */
+export function mustSupersede({ chronicle, now }: Observations, release: ShippedRelease, migrates: boolean): boolean {
+  // A first release is cleared by its schedule alone.
+  if (release === chronicle.releases[0]) return false
+  if (release.wasStarted || release.origin !== release.version) return false
+  if (release.migrateOnce === undefined && !migrates) return true
+  if (chronicle.listRuns(release).length > 0 || chronicle.isOrdered('hasten', release)) return false
+  if (release.schedule === 'window') return !isWindowOpen(now, SWITCH_MS)
+  return release.schedule === 'manual' && !chronicle.isOrdered('approve', release)
+}
