@@ -187,7 +187,7 @@ const beginRecord = (
 })
 
 /** Chooses the version that the rollback restores. @param good the newest version that is not faulty */
-async function chooseRestored(
+export async function chooseRestored(
   { fleet, object, versions }: ReleaseHistory,
   good: ServiceVersion | undefined,
   hasMigrateOnce: boolean

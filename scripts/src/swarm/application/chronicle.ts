@@ -31,6 +31,8 @@ export interface ShippedRelease extends ReleasePlan {
 export interface ObservedRun {
   readonly version: number
   readonly node: number
+  readonly process: number
+  readonly beganMs: number
   /** It is undefined while the command runs, and after it has died with its host. */
   hasSucceeded?: boolean
 }

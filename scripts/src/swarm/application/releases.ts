@@ -5,6 +5,8 @@
 import type { ReleaseRecord } from '../../../../node/authoring/application/packed-release.ts'
 import { findCorrection } from '../../../../node/authoring/application/release-correction.ts'
 import { isLost, ReleaseHistory, type ServiceVersion } from '../../../../node/authoring/application/release-history.ts'
+import { chooseRestored } from '../../../../node/authoring/application/release-plan.ts'
+import { checkRestoredCode } from '../../../../node/cli/applications/undo/undo-target.ts'
 import type { RemoteUpgrade } from '../../../../node/bundles/remote-upgrade.ts'
 import { checkOldCode } from '../../../../node/cli/applications/undo/undo-schema.ts'
 import { replacementFor } from '../../../../node/cli/authoring/init-history.ts'
@@ -89,7 +91,7 @@ export class Releases {
     const correction = await findCorrection(history)
     const { faulty = [], replaced = [], ways = [] } = correction ?? {}
     const good = correction === undefined ? history.newest : correction.good
-    const restored = good === undefined || (await isLost(good)) ? undefined : good
+    const { restored, superseded, skipped } = await chooseRestored(history, good, plan.migrateOnce !== undefined)
     const schedule = history.newest === undefined ? 'immediate' : plan.schedule
     const entry = this.#sign(lineage, {
       schedule: SCHEDULES[schedule],
@@ -104,21 +106,22 @@ export class Releases {
         commit: null,
         hasUncommitted: false,
         adapter: null,
-        corrects: faulty[0]?.version
+        corrects: faulty[0]?.version, supersedes: skipped[0]?.version
       },
       rollback: restored && {
         restores: restored.version,
-        ways: [...new Set([...ways, ...[restored, ...faulty].map((one) => one.entry.hash)])]
+        ways: [...new Set([...ways, ...[restored, ...skipped, ...faulty].map((one) => one.entry.hash)])]
       }
     })
     const corrected = faulty.map((one) => one.version)
+    const overtaken = superseded.map((one) => one.version)
     site.note(
-      `version ${version} of ${lineage} corrects [${corrected}], and its rollback restores ${restored?.version ?? 'nothing'}`
+      `version ${version} of ${lineage} corrects [${corrected}], supersedes [${overtaken}], and its rollback restores ${restored?.version ?? 'nothing'}`
     )
     if (plan.migrateOnce !== undefined) migrations!.onRelease(entry, plan.migrateOnce)
     if (lineage === LINEAGE) {
       if (restored !== undefined) judgeRollback(site, site.contacted!, restored.version)
-      this.#overtake(version, plan, corrected)
+      this.#overtake(version, plan, corrected, overtaken)
       this.#record(entry, { ...plan, schedule }, version)
     }
     this.resend()
@@ -134,7 +137,9 @@ export class Releases {
     const release = site.chronicle.get(undone.version)!
     const hasCode = site.running.some(({ disk }) => disk.isUnpacked(release.entry.manifest.bundle.sha256))
     if (rollback === undefined || !hasCode) return site.note(`version ${undone.version} has no rollback at hand`)
-    checkOldCode(status, { ...undone, corrects: record!.corrects }, options.force === true)
+    const recorded = { ...undone, corrects: record!.corrects, supersedes: record!.supersedes }
+    checkOldCode(status, recorded, options.force === true)
+    checkRestoredCode(status, recorded, options.force === true)
     const isNewest = undone === status.log.at(-1)
     if (!isNewest) checkAppended(status, undone, OBJECT, options as UndoOptions)
     const entry = this.#sign(LINEAGE, {
@@ -144,7 +149,7 @@ export class Releases {
       ...(isNewest && { replaces: [release.entry] })
     })
     const { origin } = site.chronicle.get(rollback.restores)!
-    release.withdrawnBy ??= entry.version
+    for (const one of site.chronicle.releases) if (one.version > rollback.restores) one.withdrawnBy ??= entry.version
     site.note(`version ${entry.version} undoes version ${undone.version}, and restores version ${origin}`)
     this.#record(entry, { schedule: 'immediate', fault: site.chronicle.faultOf(origin) }, origin)
     this.resend()
@@ -156,10 +161,11 @@ export class Releases {
   }
 
   /** Records what a new release does to the earlier ones. */
-  #overtake(version: number, { migrateOnce }: ReleasePlan, corrected: readonly number[]): void {
+  #overtake(version: number, { migrateOnce }: ReleasePlan, corrected: readonly number[], superseded: readonly number[]): void {
     const site = this.#site
     site.clearedAtDeploy.set(version, new Set(site.told[site.contacted!.index]!.cleared))
     for (const one of corrected) site.chronicle.get(one)!.withdrawnBy ??= version
+    for (const one of superseded) site.chronicle.get(one)!.supersededBy ??= version
     const previous = site.chronicle.releases.at(-1)
     if (previous === undefined || !site.chronicle.isStanding(previous)) return
     if (mustSupersede(site, previous, migrateOnce !== undefined)) previous.supersededBy = version

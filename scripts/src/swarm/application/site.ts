@@ -54,7 +54,7 @@ export class ApplicationSite implements Witness {
   constructor({ seed, hosts }: ApplicationEpisode, Daemon = SimulatedDaemon) {
     const empty = scenario({
       ...{ seed, peers: hosts + SPARE_HOSTS, groupSize: 0, lineages: [LINEAGE], actions: [] },
-      ...{ writesPerSecond: 0.1, strict: false, history: 0 },
+      ...{ writesPerSecond: 0.1, strict: false, history: 0, remembersHosts: true },
       faults: [{ atMs: YEAR_MS, what: 'stop' }]
     })
     this.random = new Generator(seed, 91)
@@ -167,8 +167,8 @@ export class ApplicationSite implements Witness {
 
   onRunBegins(node: number, run: string, { version }: Entry): void {
     this.note(`${peerName(node)} begins "migrateOnce" of version ${version}`)
-    judgeRun(this, this.fleet.machines[node]!, run, this.chronicle.get(version)!)
-    this.chronicle.runs.set(run, { version, node })
+    judgeRun(this, this.fleet.machines[node]!, this.chronicle.get(version)!)
+    this.chronicle.runs.set(run, { version, node, process: this.fleet.machines[node]!.process, beganMs: this.now })
   }
 
   onRunExits(id: string, hasSucceeded: boolean): void {

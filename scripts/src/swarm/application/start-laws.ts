@@ -1,13 +1,14 @@
 /** The laws about what must not happen. They are judged when a host starts a release, a migration begins, or a release is signed. */
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import { peerName } from '../../../../sim/names.ts'
-import { runIdOf } from '../../../../src/upgrade/application/migrate-once.ts'
 import { type Chronicle, isWindowOpen, type ShippedRelease } from './chronicle.ts'
 import type { ToldHalt } from './knowledge.ts'
 import { findCurrent, findPreceding, isSound, type Observations } from './observations.ts'
 
 /** A switch that has begun at the end of the window starts the new code a moment later. */
 const SWITCH_MS = 2000
+/** The beginning of a run reaches all neighbours within this time. */
+const SPREADING_MS = 10_000
 
 export function judgeStart(seen: Observations, machine: Machine, release: ShippedRelease): void {
   const { chronicle, journal } = seen
@@ -29,6 +30,20 @@ export function judgeStart(seen: Observations, machine: Machine, release: Shippe
   if (isSuperseded) report(5, ', which it knows to be superseded')
   if (release.origin !== release.version && !chronicle.get(release.origin)!.wasServed)
     report(5, `, a rollback to version ${release.origin}, which no host has served`)
+  if (overtakesRun(seen, machine, release)) report(6, ', which has no "migrateOnce", while an earlier run is going')
+}
+
+/** Whether a host is the first to start a release without `migrateOnce`, although it can see an earlier run change the database. */
+function overtakesRun(seen: Observations, { index }: Machine, release: ShippedRelease): boolean {
+  const { chronicle, running, told, now } = seen
+  if (release.migrateOnce !== undefined || release.origin !== release.version) return false
+  if (release.wasStarted || chronicle.isOrdered('hasten', release)) return false
+  const going = [...chronicle.runs.values()].filter((run) => run.version < release.version && run.hasSucceeded === undefined)
+  return going.some(({ node, process, beganMs }) => {
+    const host = running.find((one) => one.index === node)
+    if (host?.process !== process) return false
+    return now - beganMs > SPREADING_MS && told[index]!.reaches(host)
+  })
 }
 
 /** A halt may end once its reporter has really recovered, or the operator has given a command for it. */
@@ -61,11 +76,10 @@ function mayBeOutdated(chronicle: Chronicle, own: number): boolean {
   return later.some((one) => chronicle.listRuns(one).some(({ hasSucceeded }) => hasSucceeded))
 }
 
-export function judgeRun(seen: Observations, machine: Machine, run: string, release: ShippedRelease): void {
+export function judgeRun(seen: Observations, machine: Machine, release: ShippedRelease): void {
   const { chronicle, journal } = seen
   const preceding = findPreceding(chronicle, release)
-  const isOrdered = run !== runIdOf(release.entry) || chronicle.isOrdered('hasten', release)
-  if (preceding === undefined || isOrdered) return
+  if (preceding === undefined || chronicle.isOrdered('hasten', release)) return
   for (const host of seen.running) {
     const own = chronicle.installed.get(host.index)
     if (own === undefined || own >= preceding.origin) continue
