@@ -130,7 +130,9 @@ function missedIn(calls: readonly Call[], first: number, replay: (last: number) 
   for (let last = first; last < Math.min(first + STRETCH, calls.length); last++) {
     const { what, make, effects } = calls[last]!
     if (peer === undefined || countOf(make(peer)) !== effects) peer = replay(last)
-    if (whatFollows(peer).length === 0) continue
+    // Work that a component may postpone is no finding, and each suspicion costs a replay for every component.
+    const punctual = CHECKED.filter((component) => !mayWait(peer!, component))
+    if (whatFollows(peer, punctual).length === 0) continue
     peer = undefined
     const missed = missedBy(() => replay(last))
     if (missed.length > 0) return missed.map((text) => `after the event ${what}, ${text}`)
@@ -154,20 +156,19 @@ function missedBy(replay: () => Peer): string[] {
   return CHECKED.flatMap((component) => {
     const peer = replay()
     const waitsMs = peer.plannedRuns[component]! - peer.now
-    const missed = mayWait(peer, component) ? [] : whatFollows(peer, component)
+    const missed = mayWait(peer, component) ? [] : whatFollows(peer, [component])
     if (missed.length === 0) return []
     const next = waitsMs === Number.POSITIVE_INFINITY ? 'no run is planned' : `its next run is in ${waitsMs} ms`
     return `${component} would ${missed.join(', ')}; ${next}`
   })
 }
 
-/** Runs components again and describes what they do. @param component the component to run, or undefined to run all of them */
-function whatFollows(peer: Peer, component?: ComponentName): string[] {
+/** Runs components again and describes what they do. */
+function whatFollows(peer: Peer, components: readonly ComponentName[]): string[] {
   const planned = peer.plannedRuns
   const records = peer.objectRecords
   const states = new Map([...peer.objects].map(([name, { state }]) => [`object/${name}`, withoutProgress(state)]))
   const firstVersions = firstVersionsOf(peer)
-  const components = component === undefined ? CHECKED : [component]
   const effects = peer.recheck(components)
   // An object without state picks the newest permitted version whenever it runs. By design, it does not wake up for each new
   // version.
@@ -178,7 +179,7 @@ function whatFollows(peer: Peer, component?: ComponentName): string[] {
   if (components.some(isEarlier)) missed.push('run earlier')
   if (components.includes('rounds') && peer.view.judged.takeChanged().length > 0)
     missed.push('report changes to the peers that it evaluates')
-  if ((component ?? 'announcer') === 'announcer' && shown(records) !== shown(peer.objectRecords))
+  if (components.includes('announcer') && shown(records) !== shown(peer.objectRecords))
     missed.push('publish a different status')
   return missed
 }
