@@ -53,6 +53,7 @@ export class Knowledge {
 
   /** Whether a connected host has served a version for a while. */
   seesServing(other: Machine, version: number): boolean {
+    if (other.host.servedVersion(OBJECT) !== version) return false
     return this.reaches(other) && (this.#streaks.get(`${other.index} serves ${version}`) ?? 0) >= ACQUAINTED_LOOKS
   }
 

@@ -6,9 +6,9 @@ import type { ReleaseRecord } from '../../../../node/authoring/application/packe
 import { findCorrection } from '../../../../node/authoring/application/release-correction.ts'
 import { isLost, ReleaseHistory, type ServiceVersion } from '../../../../node/authoring/application/release-history.ts'
 import { chooseRestored } from '../../../../node/authoring/application/release-plan.ts'
-import { checkRestoredCode } from '../../../../node/cli/applications/undo/undo-target.ts'
 import type { RemoteUpgrade } from '../../../../node/bundles/remote-upgrade.ts'
 import { checkOldCode } from '../../../../node/cli/applications/undo/undo-schema.ts'
+import { checkRestoredCode } from '../../../../node/cli/applications/undo/undo-target.ts'
 import { replacementFor } from '../../../../node/cli/authoring/init-history.ts'
 import { checkAppended, findVersionToUndo, type UndoOptions } from '../../../../node/cli/authoring/undo.ts'
 import { nameRunHost } from '../../../../node/operator/applications/run-hosts.ts'
@@ -106,7 +106,8 @@ export class Releases {
         commit: null,
         hasUncommitted: false,
         adapter: null,
-        corrects: faulty[0]?.version, supersedes: skipped[0]?.version
+        corrects: faulty[0]?.version,
+        supersedes: skipped[0]?.version
       },
       rollback: restored && {
         restores: restored.version,
@@ -161,7 +162,12 @@ export class Releases {
   }
 
   /** Records what a new release does to the earlier ones. */
-  #overtake(version: number, { migrateOnce }: ReleasePlan, corrected: readonly number[], superseded: readonly number[]): void {
+  #overtake(
+    version: number,
+    { migrateOnce }: ReleasePlan,
+    corrected: readonly number[],
+    superseded: readonly number[]
+  ): void {
     const site = this.#site
     site.clearedAtDeploy.set(version, new Set(site.told[site.contacted!.index]!.cleared))
     for (const one of corrected) site.chronicle.get(one)!.withdrawnBy ??= version

@@ -38,7 +38,9 @@ function overtakesRun(seen: Observations, { index }: Machine, release: ShippedRe
   const { chronicle, running, told, now } = seen
   if (release.migrateOnce !== undefined || release.origin !== release.version) return false
   if (release.wasStarted || chronicle.isOrdered('hasten', release)) return false
-  const going = [...chronicle.runs.values()].filter((run) => run.version < release.version && run.hasSucceeded === undefined)
+  const going = [...chronicle.runs.values()].filter(
+    (run) => run.version < release.version && run.hasSucceeded === undefined
+  )
   return going.some(({ node, process, beganMs }) => {
     const host = running.find((one) => one.index === node)
     if (host?.process !== process) return false
