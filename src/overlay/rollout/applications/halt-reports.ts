@@ -15,8 +15,12 @@ import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { ObjectRecord, PeerRecord } from '../../protocol/record.ts'
 import { entriesUnder, HALT_KEYS } from '../../protocol/snapshot.ts'
 import type { TrafficReport } from '../../protocol/traffic-report.ts'
-import type { Acceptances } from '../documents/acceptances.ts'
 import { isFailureCleared, listFaults, type ReleaseFault, showsFault, tellsAbout, trafficIn } from './release-faults.ts'
+
+interface Acceptances {
+  readonly revision: number
+  has(entry: string, id: string): boolean
+}
 
 interface Report extends ReleaseFault {
   readonly peer: string
