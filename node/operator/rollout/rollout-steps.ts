@@ -10,6 +10,7 @@ import { exactDuration, formatTime } from '../../../src/schedule/duration.ts'
 import type { Candidate } from '../../../src/schedule/peer-sample.ts'
 import { MILLION } from '../../../src/schedule/schedule.ts'
 import { type Cohort, formatStep, type ScheduleStep, stepsOf } from '../../../src/schedule/schedule-steps.ts'
+import { isOffAsAllowed } from '../status/absent-hosts.ts'
 import { hostsService, isGone, isSwitching, type ObjectWait, waitOf } from '../status/peer-status.ts'
 import type { RolloutStep, RolloutSteps, Status } from '../status/status.ts'
 
@@ -52,6 +53,9 @@ export function rolloutSteps(
     const logged = status.log.find((one) => one.version === newest?.version)
     if (newest === undefined || logged?.aborted === true || run + unreachable >= peers) return []
     const { version, entry, upgrade } = newest
+    // Some hosts may always be offline, and the steps would then never go away.
+    const offlineHosts = status.peers.filter((one) => isOffAsAllowed(one) && hostsService(one, object))
+    if (run > 0 && run + offlineHosts.length >= peers) return []
     const reports = collectReports(status, object, version)
     // `upstart hasten` skips all conditions.
     const when =
