@@ -1,4 +1,5 @@
 /** Compares the versions of one service side by side, by traffic and by the health of their peers. */
+import { isOffAsAllowed } from '../../operator/status/absent-hosts.ts'
 import { formatFigures, formatTraffic, type TrafficTexts, trafficOf } from '../../operator/status/service-summary.ts'
 import type { Status, VersionHealth } from '../../operator/status/status.ts'
 import { Card, Version } from './parts.tsx'
@@ -20,8 +21,11 @@ const PROBLEM_ROWS: readonly [title: string, count: (one: VersionHealth) => numb
 
 export function Versions({ status, object }: { status: Status; object: string }) {
   const health = status.health?.find((one) => one.object === object)
+  const countOffline = (version: number): number =>
+    status.peers.filter((one) => isOffAsAllowed(one) && one.objects[object]?.version === version).length
   const versions = (health?.versions ?? [])
-    .filter(({ run, failed, unreachable = 0 }) => run + failed + unreachable > 0)
+    .map((one) => ({ ...one, unreachable: (one.unreachable ?? 0) - countOffline(one.version) }))
+    .filter(({ run, failed, unreachable }) => run + failed + unreachable > 0)
     .sort((a, b) => a.version - b.version)
   if (health === undefined || versions.length === 0) return null
   return (
