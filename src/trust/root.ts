@@ -223,11 +223,17 @@ export function checkThreshold(root: ParsedRoot, role: RoleName, metadata: Verif
 const importKey = memoize((key: Root['keys'][string]) => publicKeyFromRaw(Buffer.from(key.keyVal['public']!, 'hex')))
 
 /** Whether `checkThreshold` would pass for a signed part that consists of exactly these bytes. */
-export function acceptsSignatures(root: ParsedRoot, role: RoleName, { signatures, message }: StoredEntry): boolean {
-  const { keys, roles } = root.metadata.signed
-  if (signatures.length < (roles[role]?.threshold ?? Number.POSITIVE_INFINITY)) return false
-  if (!signatures.every(({ keyid }) => hasRole(root, role, keyid))) return false
+export function acceptsSignatures(root: ParsedRoot, role: RoleName, entry: StoredEntry): boolean {
+  const { keys } = root.metadata.signed
+  const { signatures, message } = entry
+  if (!acceptsSigners(root, role, entry)) return false
   return signatures.every(({ keyid, sig }) => verifyEd25519(importKey(keys[keyid]!), message, Buffer.from(sig, 'hex')))
+}
+
+/** Whether the keys that an entry names would satisfy a role. Their signatures are not verified. */
+export function acceptsSigners(root: ParsedRoot, role: RoleName, { signatures }: StoredEntry): boolean {
+  const threshold = root.metadata.signed.roles[role]?.threshold ?? Number.POSITIVE_INFINITY
+  return signatures.length >= threshold && signatures.every(({ keyid }) => hasRole(root, role, keyid))
 }
 
 function underThreshold(root: ParsedRoot, role: RoleName, metadata: Verifiable, what: string, cause: unknown): Refusal {

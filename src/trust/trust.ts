@@ -16,6 +16,7 @@ import type { Entry } from '../upgrade/manifest.ts'
 import type { Acceptance } from '../upgrade/peer-rehearsal.ts'
 import {
   acceptsSignatures,
+  acceptsSigners,
   checkNext,
   checkSignatures,
   checkThreshold,
@@ -49,6 +50,17 @@ const MAX_REMEMBERED = 512
 const MAX_TICKETS = 1024
 /** The size limit for a file that contains all roots of a fleet. */
 export const MAX_ROOTS_BYTES = 256 * MAX_ROOT_BYTES
+
+/** The signatures of this many of the newest stored entries are verified, even if a later entry has signed their hashes. */
+export const ALWAYS_VERIFIED = 64
+
+/** What the stored entries that have been opened so far save the older ones. */
+interface StoreOpening {
+  /** The classes that have been parsed, as JSON. */
+  classes: Map<string, string>
+  /** Maps the hash of each authentic entry's parent to the root under which that entry is authentic. */
+  parents: Map<string, ParsedRoot>
+}
 
 /** The kinds of statement that the `control` role may sign. */
 const CONTROLS: ReadonlySet<StatementBody['what']> = new Set(['pause', 'resume', 'approve'])
@@ -86,8 +98,9 @@ export interface Trust {
   /** Verifies an entry. It is accepted if any root in the chain accepts its signatures, even if it has lapsed since. */
   openEntry(bytes: Uint8Array): Entry
   /**
-   * Opens the entries in a peer's own store (SPEC T19). It verifies the same signatures as `openEntry`, in a fraction of the time,
-   * because a peer does this for the whole upgrade log whenever it starts.
+   * Opens the entries in a peer's own store (SPEC T19). It takes a fraction of the time of `openEntry`, because a peer does
+   * this for the whole upgrade log whenever it starts.
+   * @param stored oldest first
    */
   openStoredEntries(stored: readonly Uint8Array[]): Entry[]
   openStatement(bytes: Uint8Array): Statement
@@ -168,10 +181,10 @@ class RootChain implements Trust {
   readonly openStatement = (bytes: Uint8Array): Statement => this.#cachedStatement(bytes, () => this.#statement(bytes))
 
   openStoredEntries(stored: readonly Uint8Array[]): Entry[] {
-    const classes = new Map<string, string>()
-    return stored.map((bytes) =>
-      this.#cachedEntry(bytes, () => this.#storedEntry(bytes, classes) ?? this.#entry(bytes))
-    )
+    const opening: StoreOpening = { classes: new Map(), parents: new Map() }
+    const open = (bytes: Uint8Array, newer: number): Entry =>
+      this.#cachedEntry(bytes, () => this.#storedEntry(bytes, opening, newer >= ALWAYS_VERIFIED) ?? this.#entry(bytes))
+    return stored.toReversed().map(open).reverse()
   }
 
   get fleet(): string {
@@ -265,15 +278,22 @@ class RootChain implements Trust {
     return entry
   }
 
-  /** Verifies the signatures directly over the stored bytes. If that fails, `#entry` decides, and explains any refusal. */
-  #storedEntry(bytes: Uint8Array, classes: Map<string, string>): Entry | undefined {
+  /**
+   * Authenticates the stored bytes directly. If that fails, `#entry` decides, and explains any refusal.
+   * @param isOld whether it is enough that an authentic entry names the hash of these bytes as its parent
+   */
+  #storedEntry(bytes: Uint8Array, { classes, parents }: StoreOpening, isOld: boolean): Entry | undefined {
     const found = splitStoredEntry(bytes)
     const content = found?.signed[UPGRADE_FIELD]
     if (found === undefined || content?.fleet !== this.fleet) return undefined
-    const root = this.roots.findLast((one) => acceptsSignatures(one, 'targets', found))
+    const hash = sha256(found.message)
+    const ofChild = isOld ? parents.get(hash) : undefined
+    const root = this.roots.findLast((one) =>
+      one === ofChild ? acceptsSigners(one, 'targets', found) : acceptsSignatures(one, 'targets', found)
+    )
     if (root === undefined) return undefined
     const manifest = readStoredManifest(content, classes)
-    const hash = sha256(found.message)
+    parents.set(manifest.parent, root)
     const entry = { version: manifest.version, parent: manifest.parent, hash, manifest, bytes }
     this.#expiries.set(entry, Date.parse(found.signed.expires))
     if (root !== this.root && !this.#vouched.has(hash)) this.#lapsed.add(entry)

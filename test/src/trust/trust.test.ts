@@ -15,7 +15,7 @@ import {
   signStatement,
   signTicket
 } from '../../../src/trust/signed-metadata.ts'
-import { openTrust } from '../../../src/trust/trust.ts'
+import { ALWAYS_VERIFIED, openTrust } from '../../../src/trust/trust.ts'
 import { MAX_ENTRY_BYTES, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { FAR, testFleet, testManifest, testSigner } from '../upgrade/fleet.ts'
 
@@ -390,6 +390,22 @@ describe("trust: the entries in a peer's own store", () => {
     const restarted = openTrust(rootBytes)
     for (let at = 0; at < stored.length; at += 3)
       assert.throws(() => restarted.openStoredEntries([stored.with(at, stored[at]! ^ 1)]), Refusal, `byte ${at}`)
+  })
+
+  it('T19: an old entry is authentic only if its own signatures or those of its descendants cover it', () => {
+    const chain = [stored]
+    for (let version = 2; version <= ALWAYS_VERIFIED + 3; version++) {
+      const { hash: parent, content } = parseEntry(chain.at(-1)!)
+      chain.push(signEntry({ ...content, version, parent }, FAR, [a, b]))
+    }
+    assert.deepEqual(openTrust(rootBytes).openStoredEntries(chain), chain.map(trust.openEntry))
+    const forge = (at: number, fields: object): Uint8Array =>
+      changed(chain[at]!, ({ signed }) => void Object.assign(signed['x-upstart-upgrade'], fields))
+    const forged = forge(0, { description: 'forged' })
+    refuses('WrongSignature', () => restore(...chain.with(0, forged)))
+    const adopting = forge(1, { parent: parseEntry(forged).hash })
+    refuses('WrongSignature', () => restore(forged, adopting, ...chain))
+    refuses('UnderThreshold', () => restore(...chain.with(0, signEntry(parseEntry(stored).content, FAR, [a]))))
   })
 
   it('T19: a forged entry is refused', () => {
