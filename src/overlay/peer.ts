@@ -34,6 +34,7 @@ import { type AnnexFields, changedFields, type DriverFields, NO_FIELDS } from '.
 import type { Authority, Effect, Event, EventOf, Topic } from './protocol/events.ts'
 import type { ObjectState } from './protocol/lifecycle.ts'
 import type { Message, MessageOf } from './protocol/messages.ts'
+import { MAX_DELTA_ENTRIES } from './protocol/messages.ts'
 import type { PeerContext } from './protocol/peer-context.ts'
 import type { PeerInit, PeerLimits } from './protocol/peer-defaults.ts'
 import { hasLeft, isWrittenOff, type ObjectRecord, type PeerRecord } from './protocol/record.ts'
@@ -705,7 +706,9 @@ export class Peer {
       if (!this.#onRecordBytes(from, bytes, this.now - (delta.agesMs?.[at] ?? 0))) return
     }
     for (const bytes of delta.annexes ?? []) if (!this.#onAnnexBytes(from, bytes)) return
-    if (delta.more) this.#gossip.antiEntropy.pull(from)
+    // Each round starts another series of deltas. Only the series that is ahead goes on, or every entry would arrive many times.
+    const isRepeated = !news && delta.entries.length > 0 && this.log.size >= MAX_DELTA_ENTRIES
+    if (delta.more && !isRepeated) this.#gossip.antiEntropy.pull(from)
     // The delta contained entries without their parents, although an honest peer would have included the parents. Ask again,
     // subject to the rate limit.
     else if (orphans) this.#pullRateLimited(from)

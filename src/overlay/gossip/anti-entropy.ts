@@ -13,6 +13,7 @@
 import { SmallMap } from '../../small-map.ts'
 import type { Head } from '../../upgrade/log.ts'
 import type { MessageOf } from '../protocol/messages.ts'
+import { MAX_DELTA_ENTRIES, MAX_TIPS } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isNewer, type SignedRecord, type Stamp } from '../protocol/record.ts'
 import type { Census } from './census.ts'
@@ -247,7 +248,7 @@ export class AntiEntropy {
     this.#context.outbox.sendMessage(to, {
       kind: 'digest',
       ...this.#roots.headField,
-      tips: this.#context.log.tips(),
+      tips: this.#listTips(),
       ...this.#listStatements(scope),
       records,
       annexes: this.#view.annexes.vector(records),
@@ -264,6 +265,18 @@ export class AntiEntropy {
     const slice: [number, number] = [this.#slice, of]
     const hashes = Array.from(statements.all(), (one) => one.hash)
     return of === 1 ? { statements: hashes } : { statements: hashes.filter((hash) => isInSlice(hash, slice)), slice }
+  }
+
+  /**
+   * A neighbour that knows none of the tips starts with version 1, and one delta would never reach the end of a long upgrade log. The
+   * digest therefore also names a recent ancestor, which a neighbour on another branch of a fork knows too.
+   */
+  #listTips(): Head[] {
+    const { log } = this.#context
+    const tips = log.tips()
+    if (log.head.version < MAX_DELTA_ENTRIES || tips.length === MAX_TIPS) return tips
+    const { version, hash } = log.at(log.head.version - MAX_DELTA_ENTRIES / 2)!
+    return [...tips, { version, hash }]
   }
 
   get #slices(): number {
@@ -335,7 +348,10 @@ export class AntiEntropy {
   }
 
   #entriesMissingIn({ tips }: Digest): Uint8Array[] {
-    return this.#roots.withoutLapsed(this.#context.log.missingFrom(tips)).map(({ bytes }) => bytes)
+    const { log } = this.#context
+    // A peer that is far behind knows none of the tips, and would send its whole upgrade log back. It catches up first.
+    if (log.size > MAX_DELTA_ENTRIES && tips.every(({ version }) => version > log.size)) return NONE
+    return this.#roots.withoutLapsed(log.missingFrom(tips)).map(({ bytes }) => bytes)
   }
 
   #statementsMissingIn({ statements, slice = [0, 1] }: Digest): Uint8Array[] {

@@ -1,5 +1,5 @@
 /** Builds one message from the data that a neighbour lacks, within the size limit (SPEC O4, O27). */
-import { MAX_DELTA_BYTES, MAX_ROOTS_TOLD, type MessageOf } from '../protocol/messages.ts'
+import { MAX_DELTA_BYTES, MAX_DELTA_ENTRIES, MAX_ROOTS_TOLD, type MessageOf } from '../protocol/messages.ts'
 
 /** The signed bytes that a neighbour lacks. */
 export interface Missing {
@@ -30,7 +30,7 @@ export function buildDelta(missing: Missing): MessageOf<'delta'> | undefined {
   }
   const roots = fit(missing.roots, MAX_ROOTS_TOLD)
   const hasAllRoots = !more
-  const entries = hasAllRoots ? fit(missing.entries, 64) : NOTHING
+  const entries = hasAllRoots ? fit(missing.entries, MAX_DELTA_ENTRIES) : NOTHING
   const statements = hasAllRoots ? fit(missing.statements, 256) : NOTHING
   const records = fit(missing.records, 1024)
   const annexes = fit(missing.annexes, 1024)

@@ -13,10 +13,9 @@ import {
   type Filter,
   type FirstWave,
   firstWaveIn,
-  panelsOf,
-  type Schedule
+  panelsOf
 } from '../../schedule/schedule.ts'
-import type { Entry } from '../../upgrade/manifest.ts'
+import type { ClassUpgrade, Entry } from '../../upgrade/manifest.ts'
 import { decodeVersion } from '../../upgrade/version-facts.ts'
 import type { Schema } from '../../upgrade/version-schema.ts'
 import type { PeerRecord } from '../protocol/record.ts'
@@ -70,20 +69,40 @@ const isCustom = (condition: Condition): boolean => [...conditionsOf(condition)]
 
 export const hasCustomCondition = (schema: Schema): boolean => watchedBy(schema).hasCustomCondition
 
+type Traits = Record<'isGuarded' | 'isCoded' | 'isSudden' | 'mayHavePanels' | 'mayCountReady', boolean>
+
+/** Each schedule is read only once, because every new entry makes a new schema with all earlier versions. */
+const traitsOf = memoize((upgrade: ClassUpgrade): Traits => {
+  const { schedule } = decodeVersion(upgrade)
+  const all = combineConditions(upgrade)
+  return {
+    isGuarded: schedule.constraints.some(({ kind }) => kind === 'guard'),
+    isCoded: isCustom(combinedCondition(schedule)),
+    isSudden: schedule.when.kind === 'immediately',
+    mayHavePanels: panelsOf(all).length > 0,
+    mayCountReady: isSignalled(all)
+  }
+})
+
+function combineConditions({ schedule, simulate = schedule.when }: ClassUpgrade): Condition {
+  return { kind: 'all', of: [combinedCondition(schedule), simulate] }
+}
+
+const isSignalled = (condition: Condition, classes?: readonly string[]): boolean =>
+  [...conditionsOf(condition, classes)].some(({ kind }) => kind === 'signalled')
+
 /** All simulated peers with the same schema share the result. */
 const watchedBy = memoize((schema: Schema): Watched => {
-  const newest = (fits: (schedule: Schedule) => boolean): Judged[] => {
+  const newest = (trait: keyof Traits): Judged[] => {
     const listed: Judged[] = []
     for (const [object, versions] of schema.lineages)
-      for (const { entry, upgrade } of versions)
-        if (fits(decodeVersion(upgrade).schedule)) listed.push({ object, entry })
+      for (const { entry } of versions.filter(({ upgrade }) => traitsOf(upgrade)[trait]).slice(-MAX_WATCHED))
+        listed.push({ object, entry })
     return listed.sort((a, b) => b.entry.version - a.entry.version).slice(0, MAX_WATCHED)
   }
-  const guarded = newest(({ constraints }) => constraints.some(({ kind }) => kind === 'guard'))
-  const coded = newest((schedule) => isCustom(combinedCondition(schedule)))
-  const sudden = newest(({ when }) => when.kind === 'immediately').filter(
-    ({ object, entry }) => schema.versions(object).at(-1)?.entry === entry
-  )
+  const guarded = newest('isGuarded')
+  const coded = newest('isCoded')
+  const sudden = newest('isSudden').filter(({ object, entry }) => schema.versions(object).at(-1)?.entry === entry)
   const linesOf = (listed: Judged[], share: number) =>
     listed.map(({ object, entry }): [string, number] => [keyOf(object, shortHash(entry.hash)), share])
   const lines = new Map([...linesOf(sudden, SUDDEN_NEWS), ...linesOf([...guarded, ...coded], 0)])
@@ -105,13 +124,17 @@ export interface WatchedPanels {
 export const panelsWatchedBy = memoize((schema: Schema): WatchedPanels => {
   const schedules: (Judged & { filters: Filter[]; firstWave: FirstWave; countsReady: boolean })[] = []
   for (const [object, versions] of schema.lineages) {
-    const classes = versions.map((one) => one.className)
-    for (const { entry, upgrade } of versions) {
-      const { schedule, simulate = schedule.when } = upgrade
-      const all = { kind: 'all' as const, of: [combinedCondition(schedule), simulate] }
-      const countsReady = [...conditionsOf(all, classes)].some(({ kind }) => kind === 'signalled')
+    const classes = [...new Set(versions.map((one) => one.className))]
+    let room = MAX_SCHEDULES
+    for (const { entry, upgrade } of versions.toReversed()) {
+      const { mayHavePanels, mayCountReady } = traitsOf(upgrade)
+      const mayTakeRoom = mayHavePanels && room > 0
+      if (!mayTakeRoom && !mayCountReady) continue
+      const all = combineConditions(upgrade)
+      const filters = panelsOf(all, classes)
+      if (filters.length > 0) room -= 1
       const firstWave = firstWaveIn(all, classes)
-      schedules.push({ entry, object, filters: panelsOf(all, classes), firstWave, countsReady })
+      schedules.push({ entry, object, filters, firstWave, countsReady: isSignalled(all, classes) })
     }
   }
   schedules.sort((a, b) => b.entry.version - a.entry.version)

@@ -17,6 +17,8 @@ export const MAX_DELTA_BYTES = 512 * 1024
 export const MAX_MESSAGE_BYTES = 4 * 1024 * 1024 + 4096
 /** The maximum number of roots in one delta. */
 export const MAX_ROOTS_TOLD = 64
+export const MAX_DELTA_ENTRIES = 64
+export const MAX_TIPS = 16
 /** The census counts only this many of an object's newest versions. */
 export const MAX_COUNTED_VERSIONS = 4
 const MAX_CENSUS_LINES = MAX_CLASSES * MAX_COUNTED_VERSIONS
@@ -94,7 +96,7 @@ export const messageSchema = z.discriminatedUnion('kind', [
   z.strictObject({
     kind: z.literal('digest'),
     root: headSchema.optional(),
-    tips: z.array(headSchema).max(16),
+    tips: z.array(headSchema).max(MAX_TIPS),
     statements: z.array(hashSchema).max(MAX_DIGEST),
     /** The index of the slice that `statements` lists, and the number of slices. If it is omitted, the list is complete. */
     slice: z.tuple([count, z.int().min(1).max(MAX_SLICES)]).optional(),
@@ -114,7 +116,7 @@ export const messageSchema = z.discriminatedUnion('kind', [
     kind: z.literal('delta'),
     /** The roots, oldest first. The receiver processes them before everything else (O27). */
     roots: z.array(bytesSchema(MAX_ROOT_BYTES)).max(MAX_ROOTS_TOLD).optional(),
-    entries: z.array(bytesSchema(MAX_ENTRY_BYTES * 2)).max(64),
+    entries: z.array(bytesSchema(MAX_ENTRY_BYTES * 2)).max(MAX_DELTA_ENTRIES),
     statements: z.array(bytesSchema(MAX_STATEMENT_BYTES)).max(256),
     records: z.array(bytesSchema(MAX_RECORD_BYTES)).max(1024),
     /**

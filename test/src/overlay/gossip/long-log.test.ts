@@ -1,0 +1,51 @@
+import assert from 'node:assert/strict'
+import { sha256 } from '../../../../src/canonical-json.ts'
+import { MAX_DELTA_ENTRIES } from '../../../../src/overlay/protocol/messages.ts'
+import type { Entry } from '../../../../src/upgrade/manifest.ts'
+import { ServiceHosts } from '../rollout/service-hosts.ts'
+
+describe('gossip: an upgrade log that is longer than a delta', () => {
+  const LENGTH = 4 * MAX_DELTA_ENTRIES
+  let hosts: ServiceHosts
+  let chain: Entry[]
+
+  function follow(parent: Entry, branch = ''): Entry {
+    const place = { version: parent.version + 1, parent: parent.hash }
+    const manifest = { ...parent.manifest, ...place }
+    return hosts.network.world.signed({ ...place, hash: sha256(parent.hash + branch), manifest })
+  }
+
+  /** Starts two peers with these entries, and connects them. */
+  function meet(left: readonly Entry[], right: readonly Entry[]): void {
+    const { network } = hosts
+    for (const [name, entries] of Object.entries({ left, right })) {
+      const { peer } = network.add(name, undefined, { classes: [] })
+      for (const entry of entries) peer.log.add(entry)
+    }
+    network.join('left', 'right')
+    hosts.settle()
+  }
+
+  const countSent = (sender: string): number =>
+    hosts.network.sent.flatMap(({ from, message }) =>
+      from === sender && message.kind === 'delta' ? message.entries : []
+    ).length
+
+  beforeEach(() => {
+    hosts = new ServiceHosts()
+    chain = [hosts.ship('Shop'), hosts.ship('Shop')]
+    while (chain.length < LENGTH) chain.push(follow(chain.at(-1)!))
+  })
+
+  it('O4: a peer that catches up sends no entries back, and gets few of them twice', () => {
+    meet(chain, chain.slice(0, MAX_DELTA_ENTRIES + 1))
+    assert.equal(hosts.network.peer('right').log.size, LENGTH)
+    assert.equal(countSent('right'), 0)
+    assert.ok(countSent('left') < 1.5 * LENGTH, `${countSent('left')} entries were sent`)
+  })
+
+  it('O4: both sides learn of a fork at its end', () => {
+    meet([...chain, follow(chain.at(-1)!, 'left')], [...chain, follow(chain.at(-1)!, 'right')])
+    for (const name of ['left', 'right']) assert.equal(hosts.network.peer(name).log.fork.length, 2)
+  })
+})
