@@ -159,8 +159,8 @@ async function openPeerStore(options: PeerOptions, opened: CloseStack): Promise<
   const given = openTrust(rootBytes)
   const store = openStore(data, isReplaceable)
   opened.push(() => store.close())
-  checkFleet(store.read(), given.fleet, data)
-  const known = store.read().get('identity')
+  checkFleet(store.read('fleet'), given.fleet, data)
+  const known = store.read('identity').get('identity')
   const key = await loadPeerKey(join(data, 'peer.key'), known === undefined ? undefined : String(known))
   if (known === undefined) {
     const { describeUnignored } = await import('../keys/work-tree.ts')
@@ -180,7 +180,7 @@ async function openPeerStore(options: PeerOptions, opened: CloseStack): Promise<
     const { repairStore } = await import('./store-repair.ts')
     await repairStore({ store, trust: given, key, bootstrap, ticket, log, file: storeFile(data) })
   }
-  const trust = keptBytes(store.read(), 'root/').reduce((older, bytes) => older.withRoot(bytes), given)
+  const trust = keptBytes(store.read('root/'), 'root/').reduce((older, bytes) => older.withRoot(bytes), given)
   return { store, key, trust }
 }
 

@@ -33,8 +33,8 @@ import { DiskReserve } from './disk-reserve.ts'
 export interface Store {
   /** The keys of damaged values that can be fetched again from other peers. `read` omits them until a commit rewrites them. */
   readonly damaged: ReadonlySet<string>
-  /** Returns all committed values in a new map. */
-  read(): Map<string, unknown>
+  /** Returns the committed values whose keys start with the prefix, in a new map. By default it returns all of them. */
+  read(prefix?: string): Map<string, unknown>
   /**
    * Atomically applies the deletions and then the puts. The change is durable on return. A commit that throws `NoSpace` or
    * `Malformed` has changed nothing and may be retried. After any other failure the state on disk is unknown, so the store
@@ -154,9 +154,9 @@ class SqliteStore implements Store {
     }
   }
 
-  read(): Map<string, unknown> {
+  read(prefix = ''): Map<string, unknown> {
     return this.#guard(() => {
-      const sound = this.#rows().filter(({ key }) => !this.damaged.has(key))
+      const sound = this.#rows(prefix).filter(({ key }) => !this.damaged.has(key))
       return new Map(sound.map(({ key, value }) => [key, this.#decode(key, value)]))
     })
   }
@@ -238,8 +238,12 @@ class SqliteStore implements Store {
     }
   }
 
-  #rows(): Row[] {
-    return this.#database.prepare('SELECT key, value, sum FROM entry').all() as unknown as Row[]
+  /** The filter scans the rows that `#verify` has checked, and does not rely on the order of an index, which may be damaged. */
+  #rows(prefix = ''): Row[] {
+    const select = this.#database.prepare(
+      'SELECT key, value, sum FROM entry WHERE :length = 0 OR substr(key, 1, :length) = :prefix'
+    )
+    return select.all({ length: prefix.length, prefix }) as unknown as Row[]
   }
 
   #decode(key: string, value: Uint8Array): unknown {

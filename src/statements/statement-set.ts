@@ -202,6 +202,11 @@ export class StatementSet {
     )
   }
 
+  /** Returns the hashes of the entries that have a pause of their own. */
+  listPausedEntries(now: number): string[] {
+    return this.#pausesInForce(now).flatMap(({ body }) => body.target ?? [])
+  }
+
   /** Returns when the next pause of a single version expires, or Infinity if none is in force. */
   findNextExpiryOfVersionPause(now: number): number {
     return this.#pausesInForce(now).findLast(({ body }) => body.target !== null)?.expires ?? Number.POSITIVE_INFINITY

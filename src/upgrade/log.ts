@@ -101,12 +101,12 @@ export class UpgradeLog {
   }
 
   /**
-   * Validates an entry. Its parent and the entries that it replaces must already be known.
+   * Validates an entry, and returns the schema as of that entry. Its parent and the entries that it replaces must already be known.
    * @throws Refusal StaleParent if its version is not its parent's plus one
    * @throws Refusal UnknownClass if it does not fit the schema
    * @throws Refusal Malformed if it replaces other entries but has no upgrade path from a version that a node may be running
    */
-  check(entry: Entry): void {
+  check(entry: Entry): Schema {
     const parent = this.#state.entries.get(entry.parent)
     if (entry.version !== (parent?.version ?? 0) + 1) {
       throw new Refusal(
@@ -115,14 +115,15 @@ export class UpgradeLog {
         { fix: 'pack it again' }
       )
     }
-    this.#schemaAt(entry.parent).after(entry)
+    const schema = this.#schemaAt(entry.parent).after(entry)
     checkReplacement(entry, { get: (hash) => this.#state.entries.get(hash), schemaAt: (hash) => this.#schemaAt(hash) })
+    return schema
   }
 
   /** Whether this entry would become the head of the undisputed chain. Operators can inject only such entries. */
   wouldBecomeHead(entry: Entry): boolean {
     // The usual case needs no second copy of the upgrade log.
-    if (entry.parent === this.head.hash && this.fork.length === 0 && entry.manifest.replaces === undefined) {
+    if (this.#onlyExtends(entry)) {
       this.check(entry)
       return true
     }
@@ -149,7 +150,8 @@ export class UpgradeLog {
     const parent = this.#state.entries.get(entry.parent)
     if (parent === undefined && entry.parent !== this.fleet) return 'orphan'
     if (entry.manifest.replaces?.some((hash) => !this.#state.entries.has(hash))) return 'orphan'
-    this.check(entry)
+    const schema = this.check(entry)
+    const onlyExtends = this.#onlyExtends(entry)
     if (siblings.length >= MAX_BRANCHES)
       throw new Refusal('Fork', `version ${entry.version} already has ${siblings.length} competing upgrades`, {
         fix: 'pack an upgrade that replaces them'
@@ -161,7 +163,7 @@ export class UpgradeLog {
     }
     this.#state.entries.set(entry.hash, entry)
     this.#state.children.set(entry.parent, [...siblings, entry])
-    if (this.#onlyExtends(entry)) this.#extend([entry])
+    if (onlyExtends) this.#extend(entry, schema)
     else this.#rebuild()
     return siblings.length > 0 ? 'fork' : 'added'
   }
@@ -174,6 +176,11 @@ export class UpgradeLog {
     const entry = this.#state.entries.get(hash)
     if (entry === undefined || this.#state.chain[entry.version - 1] === entry) return this.#state.schema
     return getOrInsert(this.#state.branches, hash, () => this.#schemaAt(hash))
+  }
+
+  /** Returns an unbroken sequence of entries that starts with version 1 and contains this entry. It is never modified. */
+  pathThrough(entry: Entry): readonly Entry[] {
+    return this.at(entry.version) === entry ? this.chain : [entry, ...this.#ancestors(entry.parent)].reverse()
   }
 
   /** The competing entries after the head, or an empty list if the chain does not end in a fork. */
@@ -212,26 +219,24 @@ export class UpgradeLog {
   }
 
   #schemaAt(hash: string): Schema {
-    const path: Entry[] = []
-    for (const entry of this.#ancestors(hash)) {
-      if (this.#state.chain[entry.version - 1] === entry && this.#state.chain.length === entry.version)
-        return path.reduceRight((s, e) => s.after(e), this.#state.schema)
-      path.push(entry)
-    }
-    return path.reduceRight((schema, entry) => schema.after(entry), new Schema())
+    const { chain, schema } = this.#state
+    const branch: Entry[] = []
+    let base = this.get(hash)
+    for (; base !== undefined && this.at(base.version) !== base; base = this.get(base.parent)) branch.push(base)
+    const common = base === chain.at(-1) ? schema : schema.rewindTo(chain.slice(0, base?.version ?? 0))
+    return branch.reduceRight((before, entry) => before.after(entry), common)
   }
 
-  /** Whether a new entry follows the head, and neither creates nor resolves a fork. */
-  #onlyExtends(entry: Entry): boolean {
-    const hasRival = ({ parent }: Entry): boolean => this.#state.children.get(parent)!.length > 1
-    const replaced = (entry.manifest.replaces ?? []).map((hash) => this.get(hash)!)
-    return entry.parent === this.head.hash && ![entry, ...replaced].some(hasRival)
+  /** Whether an entry that has not been added yet follows the head, and neither creates nor resolves a fork. */
+  #onlyExtends({ parent, manifest: { replaces = [] } }: Entry): boolean {
+    const { children } = this.#state
+    const isUnrivalled = (hash: string): boolean => children.get(this.get(hash)?.parent ?? '')?.length === 1
+    return parent === this.head.hash && !children.has(parent) && replaces.every(isUnrivalled)
   }
 
-  #extend(entries: readonly Entry[]): void {
-    const state = this.#state
-    state.chain = [...state.chain, ...entries]
-    for (const entry of entries) state.schema = state.schema.after(entry)
+  #extend(entry: Entry, schema: Schema): void {
+    this.#state.chain = this.#state.chain.concat([entry])
+    this.#state.schema = schema
   }
 
   #rebuild(): void {
@@ -242,7 +247,8 @@ export class UpgradeLog {
       state.chain = []
       state.schema = new Schema()
     }
-    for (let next = this.#next(); next.length > 0; next = this.#next()) this.#extend(next)
+    for (let next = this.#next(); next.length > 0; next = this.#next())
+      for (const entry of next) this.#extend(entry, state.schema.after(entry))
   }
 
   /**

@@ -53,7 +53,9 @@ export function checkReplacement(entry: Entry, ancestry: Ancestry): void {
 /** Checks that the descendants of a replaced entry are replaced too. A descendant is exempt if it already replaces the same entry. */
 function checkClosed(entry: Entry, replaces: ReadonlySet<string>, ancestry: Ancestry): void {
   const above: Entry[] = []
+  const oldest = Math.min(...[...replaces].map((hash) => ancestry.get(hash)!.version))
   for (let one = ancestry.get(entry.parent); one !== undefined; one = ancestry.get(one.parent)) {
+    if (one.version < oldest) return
     if (replaces.has(one.hash)) {
       const left = above.find((a) => !replaces.has(a.hash) && !a.manifest.replaces?.includes(one!.hash))
       if (left !== undefined) {
@@ -119,15 +121,22 @@ export const sharesService = (one: AbortScope, other: AbortScope): boolean =>
  * Whether an abort that nothing has replaced stops a later entry. An application is independent of all other services. Once another
  * service has followed an aborted release, a replacement would have to contain that service too (R1). The next release then takes
  * the place of the replacement, and peers skip to it.
- * @param later the entries after the aborted one, up to the entry in question
+ * @param later the entries after the aborted one, up to and including `entry`. Only as many as necessary are read.
  */
-export function doesAbortReach(aborted: AbortScope, later: readonly AbortScope[]): boolean {
-  const entry = later.at(-1)
-  if (entry === undefined) return true
+export function doesAbortStop(aborted: AbortScope, entry: AbortScope, later: Iterable<AbortScope>): boolean {
   if (!sharesService(aborted, entry)) return (aborted.application ?? entry.application) === undefined
   if (aborted.application === undefined) return true
-  const foreign = later.findIndex((one) => !sharesService(aborted, one))
-  if (foreign < 0) return true
-  if (entry.application !== undefined) return false
-  return !later.slice(foreign).some((one) => one.application === 'release' && sharesService(aborted, one))
+  let isPassed = false
+  for (const one of later) {
+    const isOwn = sharesService(aborted, one)
+    isPassed ||= !isOwn
+    if (!isPassed) continue
+    if (entry.application !== undefined) return false
+    if (isOwn && one.application === 'release') return false
+  }
+  return true
 }
+
+/** Like `doesAbortStop`, for the last of the later entries. If there are none, the aborted entry itself is meant. */
+export const doesAbortReach = (aborted: AbortScope, later: readonly AbortScope[]): boolean =>
+  later.length === 0 || doesAbortStop(aborted, later.at(-1)!, later)

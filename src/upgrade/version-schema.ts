@@ -5,6 +5,7 @@
  */
 import { Refusal } from '../errors.ts'
 import { type ClassUpgrade, type Entry, MAX_CLASSES } from './manifest.ts'
+import { countBelow } from './version-order.ts'
 
 export interface LineageVersion {
   version: number
@@ -22,17 +23,8 @@ export interface Step {
   way: { transform: string | null } | undefined
 }
 
-/** Counts the versions below `version` with a binary search, because a service gets hundreds of them. */
-function countBelow(versions: readonly LineageVersion[], version: number): number {
-  let low = 0
-  let high = versions.length
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    if (versions[middle]!.version < version) low = middle + 1
-    else high = middle
-  }
-  return low
-}
+const listReplacements = (entry: Entry): [string, Entry][] =>
+  (entry.manifest.replaces ?? []).map((hash) => [hash, entry])
 
 /** An immutable snapshot of the classes and their versions as of one entry of the upgrade log. `after` returns the next snapshot. */
 export class Schema {
@@ -75,10 +67,8 @@ export class Schema {
           { fix: 'choose another name' }
         )
       }
-      next.set(lineage, [
-        ...(next.get(lineage) ?? []),
-        { version: entry.version, className: upgrade.to, upgrade, entry }
-      ])
+      const added: LineageVersion = { version: entry.version, className: upgrade.to, upgrade, entry }
+      next.set(lineage, (next.get(lineage) ?? []).concat([added]))
     }
     if (next.size > MAX_CLASSES) {
       throw new Refusal(
@@ -87,9 +77,18 @@ export class Schema {
         { fix: 'upgrade an existing class instead of adding one' }
       )
     }
-    const replaced = new Map(this.replaced)
-    for (const hash of entry.manifest.replaces ?? []) replaced.set(hash, entry)
-    return new Schema(next, replaced)
+    if (entry.manifest.replaces === undefined) return new Schema(next, this.replaced)
+    return new Schema(next, new Map([...this.replaced, ...listReplacements(entry)]))
+  }
+
+  /** Returns an earlier snapshot. @param first the first of the entries that have led to this snapshot */
+  rewindTo(first: readonly Entry[]): Schema {
+    const last = first.at(-1)?.version ?? 0
+    const lineages = new Map<string, readonly LineageVersion[]>()
+    for (const [lineage, versions] of this.lineages)
+      if (versions[0]!.version <= last) lineages.set(lineage, versions.slice(0, countBelow(versions, last + 1)))
+    const replacing = first.filter(({ manifest }) => manifest.replaces !== undefined)
+    return new Schema(lineages, new Map(replacing.flatMap(listReplacements)))
   }
 
   /** Finds the class that has this name at this version. `object` in the result is the name of its lineage. */
@@ -146,9 +145,8 @@ export class Schema {
    * undefined if there is no such version.
    */
   stepFrom(lineage: string, held: { version: number; entry: string }): Step | undefined {
-    const target = this.versions(lineage).find(
-      (one) => one.version > held.version && !this.replaced.has(one.entry.hash)
-    )
+    let target = this.next(lineage, held.version)
+    while (target !== undefined && this.replaced.has(target.entry.hash)) target = this.next(lineage, target.version)
     return target === undefined ? undefined : { target, way: this.wayTo(lineage, target, held.entry) }
   }
 
@@ -176,8 +174,8 @@ export class Schema {
     const served: number[] = []
     for (let i = versions.findIndex((one) => one.version === version); i > 0; i--) {
       if (versions[i]!.upgrade.past === null) break
-      served.unshift(versions[i - 1]!.version)
+      served.push(versions[i - 1]!.version)
     }
-    return served
+    return served.reverse()
   }
 }

@@ -5,13 +5,14 @@
  */
 
 import type { Socket } from 'node:net'
+import { memoize } from '../../../src/caches.ts'
 import { CallError } from '../../../src/errors.ts'
 import { HTTP_METHOD } from '../../../src/http-method.ts'
 import { BEGUN } from '../../../src/overlay/protocol/lifecycle.ts'
 import type { Resolved } from '../../../src/overlay/rollout/hosted-objects.ts'
 import type { HostedObject } from '../../../src/overlay/rollout/objects/hosted-object.ts'
 import { decodeVersion, isApplication } from '../../../src/upgrade/version-facts.ts'
-import type { Schema } from '../../../src/upgrade/version-schema.ts'
+import type { LineageVersion, Schema } from '../../../src/upgrade/version-schema.ts'
 import type { CallCounter } from '../../calls/call-counter.ts'
 import { RequestWatch } from '../../calls/request-watch.ts'
 import { removedError } from '../../calls/router.ts'
@@ -215,8 +216,7 @@ export class HttpRoutes {
   #isTranslated({ object, version }: Resolved, current: { version: number; entry: string }): boolean {
     if (version >= current.version) return version > current.version
     const versions = this.#init.core.log.schemaOf(current.entry).versions(object)
-    const above = versions.filter((one) => one.version > version && one.version <= current.version)
-    return above.some(({ upgrade }) => upgrade.past !== 'subtype')
+    return listAdapting(versions).some((one) => one.version > version && one.version <= current.version)
   }
 }
 
@@ -293,6 +293,11 @@ function isKnownApplication(schema: Schema, object: string, version: number): bo
   const facts = decodeVersion(schema.at(object, version)?.upgrade)
   return facts !== undefined && facts.kind !== 'first' && isApplication(facts.kind)
 }
+
+/** Few of the thousands of releases of a service have an adapter. */
+const listAdapting = memoize((versions: readonly LineageVersion[]) =>
+  versions.filter(({ upgrade }) => upgrade.past !== 'subtype')
+)
 
 const RETRY_MS = 1_000
 

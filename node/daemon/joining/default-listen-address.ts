@@ -127,7 +127,7 @@ export class Listening {
     const hosts = await ownHosts(this.#elsewhere)
     // The network may not be up yet. `follow` tries again.
     if (hosts.length === 0) return
-    const known = store.read().get(PORT_KEY)
+    const known = store.read(PORT_KEY).get(PORT_KEY)
     const wanted = this.#sharedPort ?? (typeof known === 'number' ? known : USUAL_PORT)
     const own = (host: string): boolean => this.addresses.includes(`${multiaddrOf(host)}/tcp/${wanted}`)
     const port = await freePort(

@@ -56,7 +56,7 @@ export class IdentityConflict {
       log.error({ error }, 'could not check whether another process has the same identity as this peer')
     this.#duplicates = new OwnDuplicates({
       ...{ network, form, addressesOf, failed },
-      hasYielded: store.read().get(HAS_YIELDED) === true,
+      hasYielded: store.read(HAS_YIELDED).get(HAS_YIELDED) === true,
       changed: (status) => this.#changed(status)
     })
     this.#peerDuplicates = new PeerDuplicates({

@@ -1,6 +1,7 @@
 /** Checks of individual settings, such as classes, listeners, paths and the ticket (SPEC J9). Each returns the current problems. */
 
 import { accessSync, constants, existsSync } from 'node:fs'
+import { memoize } from '../../../src/caches.ts'
 import { nearest } from '../../../src/did-you-mean.ts'
 import { attempt, PlacedRefusal, Refusal } from '../../../src/errors.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
@@ -8,6 +9,7 @@ import { advise, ITS_HOST, option, step, upstart, withFix } from '../../../src/r
 import { parseTicket } from '../../../src/trust/signed-metadata.ts'
 import { checkTicket, isLater, type Ticket } from '../../../src/trust/ticket.ts'
 import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../../src/upgrade/permissions.ts'
+import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { pin, pinnedOf, selectsListener } from '../../config/http-address.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import type { Sandbox } from '../../host/sandbox.ts'
@@ -18,12 +20,12 @@ import { isRemoved } from '../calls/service-directory.ts'
 import { addressOf } from './listener-use.ts'
 
 /** Returns the names of all classes in this fleet, including former names. */
-const classesOf = ({ log }: Peer): string[] => [
-  ...new Set([...log.schema.lineages.values()].flat().map((one) => one.className))
-]
+const classesOf = memoize(({ lineages }: Schema): string[] => [
+  ...new Set([...lineages.values()].flat().map((one) => one.className))
+])
 
 function unknownClass(core: Peer, name: string): Pick<Problem, 'cause' | 'fix'> {
-  const known = classesOf(core)
+  const known = classesOf(core.log.schema)
   const meant = nearest(name, known)
   const correction = meant === null ? `one of ${known.slice(0, 8).join(', ')}` : meant
   return {
@@ -35,7 +37,7 @@ function unknownClass(core: Peer, name: string): Pick<Problem, 'cause' | 'fix'> 
 /** Reports configured classes that the fleet does not have. Nothing is reported before the first upgrade, when no classes exist. */
 export function classProblems(core: Peer, source: string, classes: readonly string[]): Problem[] {
   if (core.log.size === 0) return []
-  const known = new Set(classesOf(core))
+  const known = new Set(classesOf(core.log.schema))
   return classes
     .filter((name) => !known.has(name))
     .map((name) => ({ source, value: name, grade: 'bad', ...unknownClass(core, name) }))
@@ -76,6 +78,7 @@ function listenerProblem(
   const inUse = listeners.some((one) => one.class === name && one.version === version && one.inUse)
   const found = core.resolve(name, version)
   if (found !== undefined) {
+    if (!core.statements.mayHave('retire')) return undefined
     const { object } = found
     const versions = core.log.schemaOf(found.entry.hash).versions(object)
     const isRetired = versions.some(

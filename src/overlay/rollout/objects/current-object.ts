@@ -255,7 +255,9 @@ export class CurrentObject {
     if (current === null || this.#hostedPast.length === 0 || this.#state.name !== 'serving') return
     if (this.#futures.obstacle !== undefined) return
     const past = pastOf(this.#owner, current.version)
-    const retired = this.#hostedPast.filter((version) => !past.includes(version))
+    if (past === this.#hostedPast) return
+    const served = new Set(past)
+    const retired = this.#hostedPast.filter((version) => !served.has(version))
     if (retired.length === 0) return
     this.#state = RETIRING
     this.#hostedPast = past
