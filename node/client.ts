@@ -34,7 +34,7 @@ import { createNode, Libp2pTransport } from './network/transport.ts'
 import { protocolOf } from './network/wire.ts'
 import { type KeptData, keptDataSchema } from './operator/applications/kept-copies.ts'
 import type { History } from './operator/status/history.ts'
-import type { PeerStatus, Status } from './operator/status/status.ts'
+import type { PeerStatus, Status, StatusRequest } from './operator/status/status.ts'
 import type { StrayWriteWarnings } from './operator/status/stray-writes.ts'
 import { unreadable } from './os/system-errors.ts'
 
@@ -67,7 +67,7 @@ export interface Client {
    */
   object<Class = any>(className: string, version: number, target?: CallTarget): Declared<Class>
   /** Returns the status of the first peer that responds. */
-  status(): Promise<Status>
+  status(request?: StatusRequest): Promise<Status>
   /** Returns the history of the first peer that responds. */
   history(): Promise<History>
   /**
@@ -222,6 +222,8 @@ class LightClient implements Client {
   #trust: Trust
   #control: Control | undefined
   #status: Status | undefined
+  /** The peers of the last status, which are tried if no configured peer responds. */
+  #fallbacks: readonly PeerStatus[] = []
   #statusAt = Number.NEGATIVE_INFINITY
   #hostingCache: { status: Status | undefined; className: string; to: unknown; known: Candidate[] } | undefined
   #requestedStatus: Promise<Status> | undefined
@@ -288,7 +290,9 @@ class LightClient implements Client {
     ) as Declared<Class>
   }
 
-  async status(): Promise<Status> {
+  async status({ abridged = false }: StatusRequest = {}): Promise<Status> {
+    // Calls may name any version, so an abridged status is not kept for routing them.
+    if (abridged) return this.#readStatus(await this.#ask((control) => control.abridgedStatus()))
     this.#requestedStatus ??= this.#requestStatus().finally(() => {
       this.#requestedStatus = undefined
     })
@@ -468,14 +472,20 @@ class LightClient implements Client {
   }
 
   async #requestStatus(): Promise<Status> {
-    const status = statusSchema.safeParse(await this.#ask((control) => control.status()))
+    this.#status = this.#readStatus(await this.#ask((control) => control.status()))
+    this.#statusAt = performance.now()
+    return this.#status
+  }
+
+  #readStatus(response: unknown): Status {
+    const status = statusSchema.safeParse(response)
     if (!status.success) {
       const issue = status.error.issues[0]
       throw new Refusal('Malformed', `cannot parse the peer's status: ${issue?.path.join('.')}: ${issue?.message}`)
     }
-    this.#status = status.data as unknown as Status
-    this.#statusAt = performance.now()
-    return this.#status
+    const parsed = status.data as unknown as Status
+    this.#fallbacks = parsed.peers
+    return parsed
   }
 
   /**
@@ -501,7 +511,7 @@ class LightClient implements Client {
    */
   async #openControl(): Promise<Control> {
     if (this.#control?.open) return this.#control
-    const others = (this.#status?.peers ?? []).map(({ peer, addresses }) => [peer, addresses] as const)
+    const others = this.#fallbacks.map(({ peer, addresses }) => [peer, addresses] as const)
     const failures: Refusal[] = []
     for (const [peer, addresses] of new Map([...this.#seeds, ...others.filter(([peer]) => !this.#seeds.has(peer))])) {
       try {

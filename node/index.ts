@@ -27,6 +27,7 @@ export type {
   PeerStatus,
   RootStatus,
   Status,
+  StatusRequest,
   Symptom,
   Unreached,
   VersionHealth

@@ -69,6 +69,25 @@ export const withConnection = async <Result>(
   use: (connection: Connection) => Promise<Result>
 ): Promise<Result> => await connected(connect, await readRoot(root), peer, use)
 
+/**
+ * Returns connections that ask for the abridged status by default.
+ * @param isEnough whether a status with gaps has the versions that the command needs. Otherwise the whole status is fetched.
+ */
+export function withAbridgedStatus(connect: Connect, isEnough: (status: Status) => boolean = () => true): Connect {
+  return async (...target) => {
+    const connection = await connect(...target)
+    const status: Connection['status'] = async (request = { abridged: true }) => {
+      const found = await connection.status(request)
+      return found.omittedVersions === undefined || isEnough(found)
+        ? found
+        : await connection.status({ abridged: false })
+    }
+    return new Proxy(connection, {
+      get: (own, name) => (name === 'status' ? status : Reflect.get(own, name)?.bind(own))
+    })
+  }
+}
+
 export const fetchStatus = (connect: Connect, options: ConnectionOptions): Promise<Status> =>
   withConnection(connect, options, (connection) => connection.status())
 

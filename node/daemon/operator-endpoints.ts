@@ -17,8 +17,8 @@ import { PendingSubmissions } from '../operator/pending-submissions.ts'
 import { Onsets } from '../operator/problems/problem.ts'
 import { RolloutProgress } from '../operator/rollout/rollout-progress.ts'
 import { historyOf, signedIn } from '../operator/status/history.ts'
-import type { Status } from '../operator/status/status.ts'
-import { statusOf } from '../operator/status/status-report.ts'
+import type { Status, StatusRequest } from '../operator/status/status.ts'
+import { type StatusInit, statusOf } from '../operator/status/status-report.ts'
 import { RELEASE } from '../startup/package.ts'
 import type { LocalListeners } from './calls/local-listeners.ts'
 import { heldEntry } from './calls/service-directory.ts'
@@ -96,15 +96,15 @@ export class OperatorEndpoints {
 
   /** Returns the status, and records in the history what has changed. Called once in each report interval. */
   pollStatus(): Status {
-    const status = this.status()
+    const status = this.status({ abridged: true })
     this.#history.observe(status)
     return status
   }
 
-  status(): Status {
+  status(request?: StatusRequest): Status {
     const { options, sandbox, bundles, network, core, loop, problems, joining, dials, listeners } = this.#below
     const { objects, progress, authorization, incomingCalls, callerSideCalls, router, locality } = this.#below
-    const status = statusOf({
+    const init: StatusInit = {
       tally: this.#rollout.of(core),
       peer: core,
       now: loop.time(),
@@ -138,11 +138,11 @@ export class OperatorEndpoints {
       expiring: this.#tickets?.listExpiring() ?? [],
       unavailable: (object) => objects.unavailable(object),
       progress: (object) => progress.get(object) ?? 0
-    })
+    }
     const separateData = [...core.log.schema.lineages.keys()].filter(
       (object) => !core.removed.has(object) && locality.hasSeparateData(object)
     )
-    return { ...status, separateData }
+    return { ...statusOf(init, request), separateData }
   }
 
   /** @param ownHost the identity of the programs that can read this peer's key, which need no ticket */
@@ -153,9 +153,9 @@ export class OperatorEndpoints {
       admit: ({ peer, ticket }) => {
         if (peer !== ownHost) authorization.check(peer, ticket)
       },
-      status: (client) => {
+      status: (client, request) => {
         this.#seen.set(client, this.#markProgress())
-        return this.status()
+        return this.status(request)
       },
       untilChanged: async (ms, client) => {
         const findChange = () => this.#markProgress() !== this.#seen.get(client) || undefined
@@ -163,7 +163,7 @@ export class OperatorEndpoints {
       },
       strayFiles: (object, rules) => applications.findStrayFiles(object, rules),
       history: () => {
-        this.#history.catchUp(this.status())
+        this.#history.catchUp(this.status({ abridged: true }))
         return { ...historyOf(core), events: this.#history.events }
       },
       findings: (proof, { peer: client }) => {
@@ -175,7 +175,7 @@ export class OperatorEndpoints {
       testNotification: (token) => {
         // Anyone can connect to a peer of an open fleet, and must not be able to fill the operators' chat.
         if (this.#below.trust.isPrivate || this.#isLocal(token ?? ''))
-          return this.#history.testNotification(this.status())
+          return this.#history.testNotification(this.status({ abridged: true }))
         throw new Refusal(
           'Unsigned',
           "in an open fleet, only programs that can read this peer's data directory may test its notifications"
@@ -241,7 +241,7 @@ export class OperatorEndpoints {
       events: () => this.#history.events,
       metering,
       counters: () => counters.loaded,
-      status: () => this.status(),
+      status: (request) => this.status(request),
       injectRoot: (bytes) => loop.inject('root', bytes)
     }
   }

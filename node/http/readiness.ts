@@ -10,7 +10,7 @@ import type { Libp2pMetrics } from '../network/libp2p-metrics.ts'
 import type { PendingSubmissions } from '../operator/pending-submissions.ts'
 import type { RolloutTimeline } from '../operator/rollout/rollout-timeline.ts'
 import type { FleetEvent } from '../operator/status/history.ts'
-import type { Status } from '../operator/status/status.ts'
+import type { Status, StatusRequest } from '../operator/status/status.ts'
 import type { ClassCounters } from './class-counters.ts'
 
 export interface ObservedPeer {
@@ -27,7 +27,7 @@ export interface ObservedPeer {
   /** Returns true if most calls to one of this peer's objects have been failing for a while. */
   isFailing(object: string): boolean
   isUnreachable(peer: string): boolean
-  status(): Status
+  status(request?: StatusRequest): Status
   /** Returns the problems, crashes and ends of roll-outs that the peer has seen. */
   events(): FleetEvent[]
   injectRoot(bytes: Uint8Array): Promise<string>

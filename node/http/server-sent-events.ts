@@ -6,15 +6,17 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { sendProblem } from '../http1/problem.ts'
 import { historyOf } from '../operator/status/history.ts'
-import type { Status } from '../operator/status/status.ts'
+import type { Status, StatusRequest } from '../operator/status/status.ts'
 import type { ObservedPeer } from './readiness.ts'
 
 const MAX_SUBSCRIBERS = 32
 /** The pause after an update lasts at least this many times as long as the update took. This limits CPU use to 2% for any fleet size. */
 const PAUSE_FACTOR = 50
 const HEARTBEAT_MS = 15_000
+/** How many of the newest upgrades the history has in an abridged stream. */
+const ABRIDGED_ENTRIES = 100
 
-export interface EventsLimits {
+export interface EventsInit extends StatusRequest {
   /** The minimum time between two updates, in milliseconds. @default 1000 */
   intervalMs?: number
   /** A subscriber that reads nothing for this many milliseconds is disconnected. It reconnects by itself. @default 30000 */
@@ -32,6 +34,7 @@ interface Subscriber {
 /** Publishes changes to all subscribers. The status is polled only while there is at least one subscriber. */
 export class Events {
   readonly #peer: ObservedPeer
+  readonly #request: StatusRequest
   readonly #intervalMs: number
   readonly #timeoutMs: number
   readonly #subscribers = new Set<Subscriber>()
@@ -41,7 +44,8 @@ export class Events {
   #sentSchedule = ''
   #sentAt = 0
 
-  constructor(peer: ObservedPeer, { intervalMs = 1_000, timeoutMs = 30_000 }: EventsLimits = {}) {
+  constructor(peer: ObservedPeer, { intervalMs = 1_000, timeoutMs = 30_000, abridged = false }: EventsInit = {}) {
+    this.#request = { abridged }
     this.#peer = peer
     this.#intervalMs = intervalMs
     this.#timeoutMs = timeoutMs
@@ -63,10 +67,10 @@ export class Events {
       subscriber.blockedSince = undefined
     })
     response.once('close', () => this.#remove(subscriber))
-    const { core, timeline } = this.#peer
+    const { timeline } = this.#peer
     // Get the status first, because doing so also updates the timeline.
-    const status = this.#peer.status()
-    const before = [event('course', timeline.samples), event('history', historyOf(core)), this.#schedule(status)]
+    const status = this.#peer.status(this.#request)
+    const before = [event('course', timeline.samples), this.#history(), this.#schedule(status)]
     send(subscriber, `retry: 2000\n\n${before.join('')}${event('status', status)}`)
     if (this.#timer === undefined) this.#publish()
   }
@@ -88,7 +92,7 @@ export class Events {
     const text = this.#changes(begun)
     for (const subscriber of this.#subscribers) {
       if (subscriber.blockedSince === undefined) {
-        const events = subscriber.missed ? `${event('history', historyOf(this.#peer.core))}${text}` : text
+        const events = subscriber.missed ? `${this.#history()}${text}` : text
         subscriber.missed = false
         if (events !== '') send(subscriber, events)
       } else {
@@ -101,6 +105,10 @@ export class Events {
     this.#timer = setTimeout(() => this.#publish(), Math.max(this.#intervalMs, PAUSE_FACTOR * tookMs)).unref()
   }
 
+  #history(): string {
+    return event('history', historyOf(this.#peer.core, this.#request.abridged ? ABRIDGED_ENTRIES : undefined))
+  }
+
   #schedule(status: Pick<Status, 'rollouts'>): string {
     return event('schedule', status.rollouts ?? [])
   }
@@ -108,13 +116,13 @@ export class Events {
   /** Returns the events for whatever has changed, or an empty string if there is nothing to send. */
   #changes(now: number): string {
     const { core } = this.#peer
-    const { at, upMs, sent, ...status } = this.#peer.status()
+    const { at, upMs, sent, ...status } = this.#peer.status(this.#request)
     let text = ''
     const schedule = this.#schedule(status)
     if (schedule !== this.#sentSchedule) text += schedule
     this.#sentSchedule = schedule
     const historyKey = historyKeyOf(core)
-    if (historyKey !== this.#historyKey) text += event('history', historyOf(core))
+    if (historyKey !== this.#historyKey) text += this.#history()
     this.#historyKey = historyKey
     const body = JSON.stringify(status)
     if (body !== this.#status) text += event('status', { at, upMs, sent, ...status })

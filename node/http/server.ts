@@ -76,11 +76,13 @@ const SECURITY_HEADERS = {
 function addRoutes(app: FastifyInstance, peer: ObservedPeer): void {
   const { core } = peer
   const events = new Events(peer)
+  const abridgedEvents = new Events(peer, { abridged: true })
   const upload = uploadHandler(peer)
   let metrics: Metrics | undefined
   let files: Promise<ReadonlyMap<string, PageFile>> | undefined
   app.addHook('onRequest', async (_, reply) => void reply.headers(SECURITY_HEADERS))
   app.addHook('preClose', async () => events.close())
+  app.addHook('preClose', async () => abridgedEvents.close())
   app.setReplySerializer((value) => `${JSON.stringify(value)}\n`)
   const get = (path: string, answer: (request: FastifyRequest, reply: FastifyReply) => unknown): void =>
     route(app, 'GET', path, answer)
@@ -99,13 +101,14 @@ function addRoutes(app: FastifyInstance, peer: ObservedPeer): void {
   get('/api/status', () => peer.status())
   get('/api/history', () => ({ ...historyOf(core), events: peer.events() }))
   get('/api/matrix', () => matrices(core.log))
-  get('/api/schedule', () => peer.status().rollouts ?? [])
+  get('/api/schedule', () => peer.status({ abridged: true }).rollouts ?? [])
   get('/api/events', (request, reply) => events.add(request.raw, reply.hijack().raw))
+  get('/api/events/abridged', (request, reply) => abridgedEvents.add(request.raw, reply.hijack().raw))
   route(app, 'POST', '/api/inject', async ({ raw }) => ({ accepted: await upload(raw) }))
   get('/metrics', async (_, reply) => {
     const { Metrics } = await import('./metrics.ts')
     metrics ??= new Metrics()
-    const { type, text } = await metrics.text(peer.status())
+    const { type, text } = await metrics.text(peer.status({ abridged: true }))
     reply.type(type)
     const ofClasses = (await peer.counters?.()?.text()) ?? ''
     return text + ofClasses + ((await peer.metering?.text()) ?? '')

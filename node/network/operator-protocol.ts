@@ -5,7 +5,7 @@
  */
 
 import { z } from 'zod'
-import { decodeError, encodeError, Refusal } from '../../src/errors.ts'
+import { decodeError, encodeError, Refusal, toRefusal } from '../../src/errors.ts'
 import { hashSchema, nameSchema, versionSchema } from '../../src/names.ts'
 import { MAX_ROOTS_TOLD, pieceIndex } from '../../src/overlay/protocol/messages.ts'
 import { MAX_LOCK_MS, MAX_LOCK_NAME, MAX_LOCK_REASON } from '../../src/overlay/rollout/scheduling/upgrade-locks.ts'
@@ -38,7 +38,7 @@ export interface ControlClient {
 export interface ControlHandlers {
   /** Throws Refusal if the client may not read the state of this peer (SPEC A7). */
   admit(client: ControlClient): void
-  status(client: ControlClient): unknown
+  status(client: ControlClient, request: { abridged: boolean }): unknown
   history(): unknown
   /**
    * Accepts an entry, or returns the pieces of its bundle that are missing. The client then uploads each piece with
@@ -126,6 +126,7 @@ const strayFilesSchema = z.object({
 const requestSchema = z.discriminatedUnion('op', [
   z.strictObject({ op: z.literal('ticket'), ticket: z.string().max(MAX_TICKET_BYTES) }),
   z.strictObject({ op: z.literal('status') }),
+  z.strictObject({ op: z.literal('abridged-status') }),
   z.strictObject({ op: z.literal('history') }),
   z.strictObject({ op: z.literal('test-notification'), token: hashSchema.nullable() }),
   z.strictObject({ op: z.literal('findings'), proof: bytesSchema(MAX_STATEMENT_BYTES) }),
@@ -285,8 +286,9 @@ async function answerTo(request: ControlRequest, handlers: ControlHandlers, clie
       handlers.admit(client)
       return { answer: 'accepted', text: 'admitted' }
     case 'status':
+    case 'abridged-status':
       handlers.admit(client)
-      return { answer: 'status', status: handlers.status(client) }
+      return { answer: 'status', status: handlers.status(client, { abridged: request.op === 'abridged-status' }) }
     case 'history':
       handlers.admit(client)
       return { answer: 'history', history: await handlers.history() }
@@ -355,6 +357,8 @@ export async function openControl(
 
 /** The client that operators use to send control requests. */
 export class Control extends RequestWire<Reply> {
+  #canAbridge = true
+
   constructor(wire: Wire, answerMs: number) {
     const fix = 'run the command again; the peer has stored everything that it acknowledged'
     super(wire, { maxRequestBytes: MAX_REQUEST_BYTES, maxReplyBytes: MAX_REPLY_BYTES, replySchema, answerMs, fix })
@@ -367,6 +371,16 @@ export class Control extends RequestWire<Reply> {
 
   async status(): Promise<unknown> {
     return expected(await this.#request({ op: 'status' }), 'status').status
+  }
+
+  /** A peer of release 0.6.0 or older refuses this request as malformed, and is asked for its whole status from then on. */
+  async abridgedStatus(): Promise<unknown> {
+    if (!this.#canAbridge) return await this.status()
+    const reply = await this.#request({ op: 'abridged-status' }).catch(toRefusal)
+    if (!(reply instanceof Refusal)) return expected(reply, 'status').status
+    if (reply.code !== 'Malformed' || !this.open) throw reply
+    this.#canAbridge = false
+    return await this.status()
   }
 
   async history(): Promise<unknown> {

@@ -48,6 +48,8 @@ export class ReleaseFleet {
   readonly #ports = new Map<string, { port: number; listen: number }>()
   /** The peer to which the commands connect. */
   first!: Host
+  /** The service file of the next commits. */
+  settings = SETTINGS
 
   private constructor(environment: NodeJS.ProcessEnv) {
     this.#environment = environment
@@ -110,7 +112,7 @@ export class ReleaseFleet {
   commit(release: number, hasMigration = false): void {
     const migrate = hasMigration ? `migrate: echo ${release} >> migrations.txt\n` : ''
     this.app.commit(`Release ${release}`, {
-      'upstart-service.yaml': SETTINGS + migrate,
+      'upstart-service.yaml': this.settings + migrate,
       'server.cjs': serverText(release)
     })
   }

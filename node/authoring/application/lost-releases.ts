@@ -6,6 +6,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import { MAX_WAYS } from '../../../src/upgrade/manifest.ts'
 import { START_HOLDER } from '../../operator/remedies/lost-code.ts'
+import { findLogged } from '../../operator/status/logged-versions.ts'
 import { isLost, type ReleaseHistory, type ServiceVersion } from './release-history.ts'
 
 /** Returns the oldest of the newest versions that are lost, or undefined if the newest version is at hand. */
@@ -24,7 +25,7 @@ export async function findFirstLost({ versions, replaced }: ReleaseHistory): Pro
 export function hasNeededAdapter({ versions, fleet }: ReleaseHistory, one: ServiceVersion): boolean {
   if (one.upgrade.past === null || one.upgrade.past === 'subtype') return false
   const served = versions.findLast(({ version }) => version < one.version)?.version ?? 0
-  return !versions.some(({ version }) => version >= served && fleet.status.log[version - 1]?.retired === true)
+  return !versions.some(({ version }) => version >= served && findLogged(fleet.status, version)?.retired === true)
 }
 
 /**

@@ -8,6 +8,7 @@ import { RECORD_FILE } from '../../bundles/release-record.ts'
 import { ROLLBACK_MANIFEST } from '../../bundles/rollback.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { encodeList, listOf, originOf } from '../../library/program/archived-files.ts'
+import { findLogged } from '../../operator/status/logged-versions.ts'
 import { type Packed, type PackOptions, pack } from '../pack/pack.ts'
 import { type LoadedEntry, splitBundle } from '../pack/rollback/former-code.ts'
 import { packWithRollback } from '../pack/rollback/pack-rollback.ts'
@@ -47,7 +48,7 @@ async function findShared({ contents, history }: Release): Promise<SharedFiles> 
   if (list === undefined) return NOTHING_SHARED
   const { status, chain } = history.fleet
   // A bundle may be forgotten because it holds a secret. No peer could delete it while new releases refer to it.
-  const files = list.files.filter(({ storedIn = 0 }) => !status.log[storedIn - 1]?.ordered?.includes('forget'))
+  const files = list.files.filter(({ storedIn = 0 }) => !findLogged(status, storedIn)?.ordered?.includes('forget'))
   return chooseShared(contents.files, { list: { ...list, files }, chain: chain.map(({ envelope }) => envelope) })
 }
 
@@ -129,6 +130,7 @@ export async function packRelease(
       source: release.service.path,
       given,
       parents: chain.map(({ envelope }) => envelope),
+      hasGaps: status.omittedVersions !== undefined,
       rivals: rivals.map(({ envelope }) => envelope),
       retired: status.log.findLast(({ retired }) => retired)?.version,
       isRehearsed: true

@@ -5,14 +5,15 @@ import { advise, upstart } from '../../../src/remedy.ts'
 import { MAX_REPLACED } from '../../../src/upgrade/manifest.ts'
 import { replaceVersion } from '../../operator/remedies/version-remedies.ts'
 import { listAborted } from '../../operator/rollout/upgrade-end.ts'
+import { listLoggedAfter } from '../../operator/status/logged-versions.ts'
 import { hasCoupledServices, nameOf } from '../../operator/status/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status/status.ts'
 
 const namesOf = ({ classes }: LoggedUpgrade): string => classes.map(({ name }) => name).join(' and ')
 
 /** Whether all versions from an aborted one on belong to one service, so that the next release of that service replaces them. */
-const isLeftTo = ({ log }: Status, aborted: LoggedUpgrade, object: string): boolean =>
-  log.slice(aborted.version - 1).every(({ classes }) => classes.every((one) => one.object === object))
+const isLeftTo = (status: Status, aborted: LoggedUpgrade, object: string): boolean =>
+  listLoggedAfter(status, aborted.version - 1).every(({ classes }) => classes.every((one) => one.object === object))
 
 function refuseEarlier(status: Status, aborted: LoggedUpgrade, earlier: readonly PeerStatus[]): Refusal {
   const isReplaceable = aborted.application === undefined || isLeftTo(status, aborted, aborted.classes[0]!.object)
@@ -42,7 +43,7 @@ export function checkPassedAborts(status: Status, object: string, hosts: readonl
   const aborted = passed.find(({ application }) => application === undefined)
   if (aborted === undefined) return []
   const subject = `version ${aborted.version} of ${namesOf(aborted)} is aborted, and its replacement`
-  if (status.log.length + 1 - aborted.version < MAX_REPLACED)
+  if (status.head.version + 1 - aborted.version < MAX_REPLACED)
     return [`${subject} will have to contain this release, and restart it`]
   throw new Refusal('StaleParent', `${subject} could not contain more than the ${MAX_REPLACED - 1} versions after it`, {
     fix: [replaceVersion(status, aborted.version, null)]

@@ -44,7 +44,12 @@ export function chooseShared(files: readonly ReleaseFile[], { list, chain }: Ear
   const known = new Map(list.files.map((one) => [one.sha256, one]))
   const found = files.flatMap(({ facts }) => (facts && known.get(facts.sha256)) ?? [])
   const worthwhile = [...Map.groupBy(found, ({ storedIn }) => storedIn!)]
-    .map(([version, used]) => ({ version, used, bytes: measureArchived(used), entry: chain[version - 1]! }))
+    .map(([version, used]) => ({
+      version,
+      used,
+      bytes: measureArchived(used),
+      entry: chain.find(({ content }) => content.version === version)!
+    }))
     .filter(({ bytes, entry }) => bytes >= Math.max(LEAST_SHARED_BYTES, entry.content.bundle.length / 2))
     .sort((a, b) => b.bytes - a.bytes)
     .slice(0, MAX_SHARED_BUNDLES)

@@ -10,6 +10,7 @@ import { MAX_REPLACED, MAX_WAYS, type Manifest } from '../../../src/upgrade/mani
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { isFaulty, leaveVersion, needsReplacement, replaceVersion } from '../../operator/remedies/version-remedies.ts'
 import { findOpenAbort } from '../../operator/rollout/upgrade-end.ts'
+import { findLogged } from '../../operator/status/logged-versions.ts'
 import { hostsService, isGone, nameOf } from '../../operator/status/peer-status.ts'
 import { findRestored } from '../pack/rollback/restored-class.ts'
 import { findFirstLost } from './lost-releases.ts'
@@ -34,7 +35,7 @@ function findStopped(history: ReleaseHistory): ServiceVersion | undefined {
   const { status, firstFaulty = Number.POSITIVE_INFINITY } = history.fleet
   const standing = history.versions.filter(({ entry }) => !history.replaced.has(entry.hash))
   const isStopped = ({ version }: ServiceVersion): boolean =>
-    version >= firstFaulty || isFaulty(status, status.log[version - 1]!)
+    version >= firstFaulty || isFaulty(status, findLogged(status, version)!)
   const reached = standing.findLastIndex((one) => history.isInstalled(one))
   const stopped = standing.findIndex((one, at) => one.version >= firstFaulty || (at >= reached && isStopped(one)))
   if (stopped < 0) return undefined
@@ -59,7 +60,7 @@ async function findFirst(history: ReleaseHistory): Promise<number | undefined> {
 function passHandWritten({ versions, fleet: { status }, replaced }: ReleaseHistory, first: number): number {
   const last = versions.findLast((one) => one.version >= first && isHandWritten(one))
   if (last === undefined) return first
-  const logged = status.log[last.version - 1]
+  const logged = findLogged(status, last.version)
   if (logged !== undefined && !replaced.has(logged.hash) && !needsReplacement(status, logged)) return last.version + 1
   throw new Refusal(
     'StaleParent',
@@ -85,7 +86,7 @@ function listReplaced(history: ReleaseHistory, faulty: readonly ServiceVersion[]
       { fix: [replaceVersion(status, barred, null)] }
     )
   const own = entries.slice(entries.findLastIndex((one) => !isReplaceable(one)) + 1)
-  const oldest = Math.min(barred, entries.length + others.length - MAX_REPLACED + 1)
+  const oldest = Math.min(barred, history.nextVersion + others.length - MAX_REPLACED)
   const first = own.findIndex(({ hash, content }) => content.version >= oldest && !history.replaced.has(hash))
   return [...(first < 0 ? [] : own.slice(first)), ...others]
 }

@@ -27,7 +27,7 @@ export interface FleetUpgrades {
   status: Status
   /** Asks the fleet again. @default `status` stays in use */
   readStatus?(): Promise<Status>
-  /** The upgrades that the next version builds on, starting with version 1. */
+  /** The upgrades that the next version builds on, starting with version 1. It has the same gaps as an abridged status. */
   chain: readonly RemoteUpgrade[]
   /** The upgrades on the other branches of an unresolved fork. */
   rivals: readonly RemoteUpgrade[]
@@ -111,6 +111,10 @@ export class ReleaseHistory {
     )
   }
 
+  get nextVersion(): number {
+    return (this.fleet.chain.at(-1)?.envelope.content.version ?? 0) + 1
+  }
+
   get newest(): ServiceVersion | undefined {
     return this.versions.at(-1)
   }
@@ -149,7 +153,7 @@ export class ReleaseHistory {
       // Only a committed file has an id that could be asked for.
       if (same?.facts?.blob !== undefined) yield readWhole(same)
       if (same !== undefined) continue
-      const bundle = openRemoteBundle(this.fleet.chain[storedIn! - 1]!)
+      const bundle = openRemoteBundle(this.fleet.chain.find(({ envelope }) => envelope.content.version === storedIn)!)
       const archive = (await bundle.listFiles()).get(list.archives[storedIn!]!.archive)!
       yield await bundle.read({ offset: archive.offset + offset!, length: bytes })
     }

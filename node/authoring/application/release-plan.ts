@@ -275,7 +275,7 @@ export async function planRelease(
   return {
     ...release,
     isUnchanged: false,
-    definition: define(fleet.chain.length + 1, modules, correction),
+    definition: define(history.nextVersion, modules, correction),
     record: {
       ...record,
       adapter: own?.sha256 ?? null,

@@ -20,6 +20,7 @@ import {
 } from '../../../src/upgrade/define.ts'
 import type { BundleTable, ClassUpgrade, Interface, Manifest, Simulation } from '../../../src/upgrade/manifest.ts'
 import { pieceTable, streamPieceTable } from '../../../src/upgrade/piece-table.ts'
+import { checkReplacement } from '../../../src/upgrade/replacement.ts'
 import { checkSchedules } from '../../../src/upgrade/schedule-checks.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { asCalled, hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
@@ -36,7 +37,7 @@ import { type Declared, findUpgrade, readDefinition } from './modules/author-mod
 import { type BuiltFile, bundledPath, describeOwnFile, largestFirst } from './modules/build.ts'
 import { type BuiltUpgrade, buildUpgrade } from './modules/built-upgrade.ts'
 import { warnAboutDetour } from './modules/same-release.ts'
-import { buildLog, readParents, toLogEntry } from './parent-files.ts'
+import { buildAncestry, buildLog, readParents, toLogEntry } from './parent-files.ts'
 import { adviseServer, checkServerUpgrade } from './programs/server-checks.ts'
 import { addRehearsalSettings } from './rehearsal-settings.ts'
 import { type ClassInForce, classesInForce } from './rollback/former-code.ts'
@@ -70,6 +71,8 @@ export interface PackOptions {
    * this upgrade changes. An upgrade that replaces other upgrades needs all entries from version 1.
    */
   parents: readonly Envelope<Manifest>[]
+  /** Whether `parents` lacks the settled releases that an abridged status leaves out. @default false */
+  hasGaps?: boolean
   /** Entries on other branches of a fork, which this upgrade replaces. @default none */
   rivals?: readonly Envelope<Manifest>[]
   /** The deadline for injecting the upgrade into the fleet for the first time, in Unix milliseconds. */
@@ -158,7 +161,7 @@ function classBefore(name: string, classes: Map<string, ClassInForce>): ClassInF
   )
 }
 
-function checkParents(version: number, fleet: string, parents: readonly Envelope<Manifest>[]): string {
+function checkParents(version: number, { fleet, parents, hasGaps = false }: PackOptions): string {
   const parent = parents.at(-1)
   const wanted = version - 1
   if (wanted === 0 && parent === undefined) return fleet
@@ -178,7 +181,9 @@ function checkParents(version: number, fleet: string, parents: readonly Envelope
   }
   for (const [at, one] of parents.entries()) {
     const before = parents[at - 1]
-    if (before !== undefined && one.content.parent !== before.hash) {
+    if (before === undefined) continue
+    const followsGap = hasGaps && one.content.version > before.content.version + 1
+    if (!followsGap && one.content.parent !== before.hash) {
       throw new Refusal(
         'StaleParent',
         `the parents do not form a chain: version ${one.content.version} was packed with a different parent from the file given for version ${before.content.version}`,
@@ -226,7 +231,7 @@ function findRollback(again: number, earlier: readonly Envelope<Manifest>[]): Ma
   })
 }
 
-/** Runs the validation that peers apply to an upgrade that replaces other upgrades (SPEC R2). It needs the whole upgrade log. */
+/** Runs the validation that peers apply to an upgrade that replaces other upgrades (SPEC R2). */
 function checkReplaced(
   upgrade: Envelope<Manifest>,
   options: PackOptions,
@@ -244,7 +249,8 @@ function checkReplaced(
     )
   }
   if (content.replaces === undefined && content.classes.every((one) => one.ways === undefined)) return
-  buildLog(options.fleet, earlier).check(toLogEntry(upgrade))
+  if (options.hasGaps === true) checkReplacement(toLogEntry(upgrade), buildAncestry(options.parents))
+  else buildLog(options.fleet, earlier).check(toLogEntry(upgrade))
 }
 
 /**
@@ -441,7 +447,7 @@ export async function packBuilt(
   build: (before: ReadonlyMap<string, ClassInForce>) => Promise<BuiltUpgrade>
 ): Promise<Packed> {
   const earlier = [...options.parents, ...(options.rivals ?? [])]
-  const parent = checkParents(version, options.fleet, options.parents)
+  const parent = checkParents(version, options)
   const rollback = again === undefined ? undefined : findRollback(again, earlier)
   const inForce = classesInForce(options.parents)
   const before = new Map(

@@ -2,6 +2,8 @@
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import { UpgradeLog } from '../../../src/upgrade/log.ts'
 import type { Entry, Manifest } from '../../../src/upgrade/manifest.ts'
+import type { Ancestry } from '../../../src/upgrade/replacement.ts'
+import { Schema } from '../../../src/upgrade/version-schema.ts'
 import { unpackBundle } from '../../bundles/archive.ts'
 import { openUpgradeFile, readEntry } from '../../bundles/upgrade-file.ts'
 
@@ -35,4 +37,12 @@ export function buildLog(fleet: string, entries: readonly Envelope<Manifest>[]):
     log.add(toLogEntry(replaces === undefined ? one : { ...one, content: { ...one.content, replaces } }))
   }
   return log
+}
+
+/** Stands in for an upgrade log without a fork, of which the settled releases are left out. @param chain oldest first */
+export function buildAncestry(chain: readonly Envelope<Manifest>[]): Ancestry {
+  const entries = chain.map(toLogEntry)
+  const get = (hash: string): Entry | undefined => entries.findLast((one) => one.hash === hash)
+  const schema = entries.reduce((before, entry) => before.after(entry), new Schema())
+  return { get, schemaAt: (hash) => schema.rewindTo(entries.slice(0, entries.indexOf(get(hash)!) + 1)) }
 }

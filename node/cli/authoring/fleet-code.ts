@@ -6,6 +6,7 @@ import { listSharedEntries } from '../../../src/upgrade/application/shared-code.
 import type { RemoteUpgrade } from '../../bundles/remote-upgrade.ts'
 import { adviseOnLostCode } from '../../operator/remedies/lost-code.ts'
 import { listOtherHolders, listOtherReachable } from '../../operator/status/code-holders.ts'
+import { listLoggedAfter } from '../../operator/status/logged-versions.ts'
 import type { Status } from '../../operator/status/status.ts'
 import { askEach, type Connect, type Connection, type ConnectionOptions } from '../connection.ts'
 import { readRoot } from '../options.ts'
@@ -50,7 +51,9 @@ export class FleetCode implements AsyncDisposable {
   async #lacksShared({ content: { version, classes } }: Signed): Promise<boolean> {
     const { log } = this.#status
     for (const upgrade of classes) {
-      const isNewest = !log.slice(version).some((later) => later.classes.some(({ name }) => name === upgrade.to))
+      const isNewest = !listLoggedAfter({ log }, version).some((later) =>
+        later.classes.some(({ name }) => name === upgrade.to)
+      )
       for (const hash of listSharedEntries(upgrade, isNewest))
         if (log.some((one) => one.hash === hash) && (await this.isLost(hash))) return true
     }

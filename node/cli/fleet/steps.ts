@@ -7,7 +7,7 @@ import type { Status } from '../../operator/status/status.ts'
 import { wrapped } from '../../os/text-layout.ts'
 import type { Invocation } from '../command.ts'
 import { printMessage, type Terminal } from '../command-output.ts'
-import { type Connect, type Connection, toUnreachable, withConnection } from '../connection.ts'
+import { type Connect, type Connection, toUnreachable, withAbridgedStatus, withConnection } from '../connection.ts'
 import type { FleetOptions } from '../fleet-selection.ts'
 import type { SigningOptions } from '../options.ts'
 import { STATEMENT_DEFAULTS, type StatementOptions } from '../rollout/statement.ts'
@@ -28,6 +28,8 @@ export class Steps<Options extends StepOptions = StepOptions> {
   readonly context: FleetContext | undefined
   /** Whether a pipe gets a line for each step. */
   logsSteps = false
+  /** Whether the steps can do without the settled releases in a status. */
+  abridgesStatus = false
   #lastProgress = ''
   #kept: KeptConnection | undefined
 
@@ -90,7 +92,8 @@ export class Steps<Options extends StepOptions = StepOptions> {
   readonly connect: Connect = (root, addresses) => {
     const { ticket, identity } = this.options
     const credentials = ticket === undefined || identity === undefined ? undefined : { ticket, key: identity }
-    const open = (): Promise<Connection> => this.#invocation.connect(root, addresses, credentials)
+    const connect = this.abridgesStatus ? withAbridgedStatus(this.#invocation.connect) : this.#invocation.connect
+    const open = (): Promise<Connection> => connect(root, addresses, credentials)
     const isToFleet = addresses.join() === this.options.peer?.join()
     return isToFleet && this.#kept !== undefined ? this.#kept.borrow(addresses.join(), open) : open()
   }

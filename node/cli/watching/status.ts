@@ -19,6 +19,7 @@ import {
   connected,
   fetchStatus,
   toUnreachable,
+  withAbridgedStatus,
   withConnection
 } from '../connection.ts'
 import { intervalOption, readRoot, settleOption, waitOption, wholeNumber, withFleet } from '../options.ts'
@@ -44,8 +45,9 @@ const complete = async (told: Status): Promise<Status> =>
   told.forecast === undefined ? (await import('../../operator/problems/earlier-releases.ts')).withRemedies(told) : told
 
 async function status(connect: Connect, terminal: Terminal, options: StatusOptions): Promise<Answer> {
-  if (options.watch) return watch(connect, terminal, options)
-  const found = await fetchStatus(connect, options).then(complete)
+  const source = options.json === true ? connect : withAbridgedStatus(connect)
+  if (options.watch) return watch(source, terminal, options)
+  const found = await fetchStatus(source, options).then(complete)
   return {
     json: { ...found },
     text: statusText(found, {

@@ -17,12 +17,20 @@ import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { forecast } from '../../operator/rollout/forecast.ts'
 import { findNewestInUse } from '../../operator/rollout/upgrade-end.ts'
 import { areOffAsAllowed } from '../../operator/status/absent-hosts.ts'
+import { findLogged } from '../../operator/status/logged-versions.ts'
 import { isOnlyIncomplete } from '../../operator/status/rehearsal-status.ts'
 import type { Concern, Forecast, Status } from '../../operator/status/status.ts'
 import type { CanaryStatus, HaltStatus } from '../../operator/status/traffic-status.ts'
 import { wrapped } from '../../os/text-layout.ts'
 import { type Answer, EXIT_CODES, printMessage, type Terminal } from '../command-output.ts'
-import { type Connect, type Connection, type ConnectionOptions, toUnreachable, withConnection } from '../connection.ts'
+import {
+  type Connect,
+  type Connection,
+  type ConnectionOptions,
+  toUnreachable,
+  withAbridgedStatus,
+  withConnection
+} from '../connection.ts'
 import { openPeerProgress, type ProgressFrame } from '../peer-progress.ts'
 import { remedyLines } from '../remedy-text.ts'
 import { findEntryHash } from '../rollout/statement.ts'
@@ -231,6 +239,8 @@ function frameOf({ status, reading, silence, isFinal }: Poll<UpgradeReading>): P
   return { ...frame, note: isHidden ? formatForecast(reading.forecast) : undefined }
 }
 
+const VERSION_NUMBER = /^[1-9]\d{0,6}$/
+
 /** @param show displays the progress in place of the command's own display, and nothing else is printed then */
 export async function wait(
   connect: Connect,
@@ -241,7 +251,7 @@ export async function wait(
   review?: Review
 ): Promise<Answer<WaitResult>> {
   // A version number is not validated, because the upgrade may not have reached this peer yet.
-  let name = /^[1-9]\d{0,6}$/.test(upgrade ?? '') ? upgrade : undefined
+  let name = VERSION_NUMBER.test(upgrade ?? '') ? upgrade : undefined
   const read = async (status: Status, isLast: boolean): Promise<UpgradeReading> => {
     name ??= await nameOfUpgrade(upgrade, status)
     return readOutcome(status, name, review, isLast)
@@ -254,7 +264,8 @@ export async function wait(
     hasWaited ||= !poll.isFinal
     if (hasWaited && (show !== undefined || !isQuiet)) progress.show(frameOf(poll))
   }
-  const reading = await pollOutcome(connect, options, terminal, read, onPoll).finally(() => progress.close())
+  const source = withAbridgedStatus(connect, (status) => !mayBeOmitted(status, name ?? upgrade))
+  const reading = await pollOutcome(source, options, terminal, read, onPoll).finally(() => progress.close())
   const { outcome, text, notes, hasRestarted: _, mayRecover: __, awaitsPeer: ___, ...result } = reading
   // The outcome comes last, where scripts and people look for it.
   if (!isQuiet && show === undefined)
@@ -286,6 +297,13 @@ export async function waitForExpected(
   }
   const answer = await wait(connect, upgrade, options, terminal, undefined, review)
   return answer.json.outcome === 'done' ? { ...answer, json: { ...answer.json, ...followers } } : answer
+}
+
+/** Whether a version number or a hash may belong to a release that an abridged status leaves out. */
+function mayBeOmitted({ log, head }: Status, name: string | undefined): boolean {
+  if (name === undefined) return false
+  if (!VERSION_NUMBER.test(name)) return !log.some(({ hash }) => hash.startsWith(name))
+  return Number(name) <= head.version && findLogged({ log }, Number(name)) === undefined
 }
 
 async function nameOfUpgrade(upgrade: string | undefined, status: Status): Promise<string> {

@@ -11,7 +11,7 @@ const PAGE = 6
 type Item = ReturnType<typeof mergeHistory>[number]
 
 export function HistoryList({ history, now }: { history: History | null; now: number }) {
-  const { items = [] } = history ?? {}
+  const { items = [], omittedVersions } = history ?? {}
   const [most, setMost] = useState(PAGE)
   const newest = history === null ? [] : mergeHistory(history)
   const versions = new Map(items.flatMap((item) => (item.kind === 'entry' ? [[item.hash, item.version] as const] : [])))
@@ -35,6 +35,11 @@ export function HistoryList({ history, now }: { history: History | null; now: nu
         <button type="button" onClick={() => setMost(most + 10 * PAGE)}>
           Show older
         </button>
+      )}
+      {newest.length <= most && omittedVersions !== undefined && (
+        <p class="quiet">
+          <code>upstart history</code> also lists the older upgrades.
+        </p>
       )}
     </Card>
   )

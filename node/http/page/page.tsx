@@ -149,7 +149,7 @@ function useLive(): Live {
     }
     const open = () => {
       close()
-      events = new EventSource('/api/events')
+      events = new EventSource('/api/events/abridged')
       const on = (name: string, receive: (value: never) => void) =>
         events?.addEventListener(name, (event) => receive(parse((event as MessageEvent<string>).data) as never))
       on('course', (samples: Sample[]) => change({ samples }))

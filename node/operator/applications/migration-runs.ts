@@ -1,5 +1,6 @@
 /** Reports the runs of `migrateOnce` in the status, and says which of them keep a release from starting (SPEC L40 to L45). */
 
+import { getOrInsert } from '../../../src/caches.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import type { RunState } from '../../../src/overlay/protocol/run-facts.ts'
@@ -28,6 +29,17 @@ const FORGOTTEN =
 
 const timeOf = ({ at }: { at: number }): string => new Date(1000 * at).toISOString()
 
+const OUTER_RUNS = 32
+
+/**
+ * Leaves out the middle of a long queue of runs of which nothing is known. A new host has thousands of them until it has the whole
+ * upgrade log, and each one waits for all earlier ones.
+ */
+function shortenQueue({ runs: ledger }: Peer, runs: readonly Run[]): Run[] {
+  const isOuter = (at: number): boolean => at < OUTER_RUNS || at >= runs.length - OUTER_RUNS
+  return runs.filter((run, at) => isOuter(at) || ledger!.factOf(run) !== undefined)
+}
+
 function describeRun(asked: Peer, run: Run): RunStatus {
   const ledger = asked.runs!
   const { id, object, peer, entry } = run
@@ -37,7 +49,7 @@ function describeRun(asked: Peer, run: Run): RunStatus {
   const isOverridden = !isOpen && (known === 'pending' || known === 'running')
   const state = !isOverridden ? known : known === 'pending' ? 'skipped' : 'unknown'
   const reason = fact?.state === 'forgotten' ? FORGOTTEN : fact?.reason
-  const waitsFor = state === 'pending' ? ledger.listBlockers(run).map((one) => one.id) : []
+  const waitsFor = state === 'pending' ? shortenQueue(asked, ledger.listBlockers(run)).map((one) => one.id) : []
   const handOvers = state === 'pending' ? (asked.annexOf(peer).runs?.handOvers ?? []) : []
   const awaitsHandOver = handOvers.filter((one) => one.run === id).map(({ from }) => from)
   return {
@@ -64,7 +76,8 @@ export function describeRunOf(peer: Peer, entry: Entry): Pick<LoggedUpgrade, 'mi
 export function describeRuns(peer: Peer): Pick<Status, 'migrationRuns'> {
   const { runs: ledger, removed } = peer
   if (ledger === undefined || ledger.isEmpty) return {}
-  const open = ledger.open.filter(({ object }) => !removed.has(object)).map((run) => describeRun(peer, run))
+  const inUse = ledger.open.filter(({ object }) => !removed.has(object))
+  const open = shortenQueue(peer, inUse).map((run) => describeRun(peer, run))
   const live = [...new Set([peer.id, ...peer.view.all().map(({ record }) => record.peer)])]
     .flatMap((one) => peer.annexOf(one).runs?.live ?? [])
     .flatMap((one): RunStatus[] => {
@@ -120,21 +133,26 @@ export function isRunHalted(status: Known, { migrateOnce: run }: LoggedUpgrade):
   return findUnknownRun(status, run) !== undefined || listMissingHandOvers(status, run).length > 0
 }
 
+/** Lists the newest version of a service, the targets of its reachable hosts, and the releases whose runs those versions need. */
+function listAwaitedVersions({ peers }: Known, open: readonly LoggedUpgrade[], object: string): number[] {
+  const newest = open.findLast(({ classes }) => classes.some((one) => one.object === object))
+  const targets = peers.filter((one) => !one.missed && !isGone(one)).map((one) => one.objects[object]?.target)
+  const wanted = new Set([newest?.version, ...targets])
+  return open
+    .filter(({ version }) => wanted.has(version))
+    .flatMap(({ version, awaitsRunOf = version }) => [version, awaitsRunOf])
+}
+
 /** Lists the runs that hosts are waiting for. A release that all hosts skip needs no run. */
 export function listAwaitedRuns(status: Known): { upgrade: LoggedUpgrade; run: RunStatus }[] {
   if (status.migrationRuns === undefined) return []
   const open = listOpen(status)
+  const byObject = new Map<string, number[]>()
   return open.flatMap((upgrade) => {
     const { migrateOnce: run, version } = upgrade
     if (run === undefined || run.state === 'succeeded') return []
-    const newest = open.findLast(({ classes }) => classes.some(({ object }) => object === run.object))
-    const targets = status.peers
-      .filter((one) => !one.missed && !isGone(one))
-      .map((one) => one.objects[run.object]?.target)
-    const isAwaited = [newest?.version, ...targets].some(
-      (one) => one === version || open.some((other) => other.version === one && other.awaitsRunOf === version)
-    )
-    return isAwaited ? [{ upgrade, run }] : []
+    const awaited = getOrInsert(byObject, run.object, () => listAwaitedVersions(status, open, run.object))
+    return awaited.includes(version) ? [{ upgrade, run }] : []
   })
 }
 

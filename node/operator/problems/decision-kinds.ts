@@ -14,6 +14,7 @@ import { findMembers, isFinishing, needsFinish } from '../remedies/server-rollba
 import { leaveVersion, replaceVersion } from '../remedies/version-remedies.ts'
 import { endOf, listNewestInUse } from '../rollout/upgrade-end.ts'
 import { isOffAsAllowed } from '../status/absent-hosts.ts'
+import { findLogged } from '../status/logged-versions.ts'
 import {
   findFinishDeadline,
   isCatchingUp,
@@ -69,7 +70,7 @@ function isHeld({ peer, group, kind, why, since }: Wait, { rosters, peers, at }:
 
 /** Whether a peer of an earlier release has long been waiting for a bundle that is not at hand (SPEC B10). */
 function lacksOldCode({ peer, phase, reason, since }: Wait, { peers, log, at }: Known): boolean {
-  const fetched = log[readFetchedVersion(reason) - 1]
+  const fetched = findLogged({ log }, readFetchedVersion(reason))
   if (phase !== 'fetching' || since === undefined || fetched === undefined || fetched.available) return false
   // A peer of this release reports a lost bundle itself. A status from an earlier release does not say which bundles are at hand.
   const isEarlier = peers.find((one) => one.peer === peer)!.waits === undefined

@@ -1,6 +1,7 @@
 /** Determines why no more peers will start an upgrade, so that commands can say so instead of waiting forever (SPEC L11, R1). */
 
-import { type AbortScope, doesAbortReach, sharesService } from '../../../src/upgrade/replacement.ts'
+import { type AbortScope, doesAbortReach, doesAbortStop, sharesService } from '../../../src/upgrade/replacement.ts'
+import { listLoggedAfter, walkLoggedAfter } from '../status/logged-versions.ts'
 import type { LoggedUpgrade, Status } from '../status/status.ts'
 
 export type UpgradeEnd =
@@ -38,8 +39,10 @@ export function listAborted({ log }: Pick<Status, 'log'>): LoggedUpgrade[] {
   return log.filter(({ aborted, hash }) => aborted && !replaced.has(hash))
 }
 
-const stops = ({ log }: Pick<Status, 'log'>, aborted: LoggedUpgrade, { version }: LoggedUpgrade): boolean =>
-  aborted.version <= version && doesAbortReach(aborted, log.slice(aborted.version, version))
+function stops(status: Pick<Status, 'log'>, aborted: LoggedUpgrade, upgrade: LoggedUpgrade): boolean {
+  if (upgrade.version <= aborted.version) return upgrade.version === aborted.version
+  return doesAbortStop(aborted, upgrade, walkLoggedAfter(status, aborted.version, upgrade.version))
+}
 
 /** Returns the aborted versions that stop an upgrade, oldest first. They may include the upgrade itself. */
 export const listAbortsOf = (status: Pick<Status, 'log'>, upgrade: LoggedUpgrade): LoggedUpgrade[] =>
@@ -47,13 +50,13 @@ export const listAbortsOf = (status: Pick<Status, 'log'>, upgrade: LoggedUpgrade
 
 /** Returns the first aborted version that would stop a next version, unless that version replaces it. */
 export const findOpenAbort = (status: Pick<Status, 'log'>, next: AbortScope): LoggedUpgrade | undefined =>
-  listAborted(status).find((aborted) => doesAbortReach(aborted, [...status.log.slice(aborted.version), next]))
+  listAborted(status).find((aborted) => doesAbortReach(aborted, [...listLoggedAfter(status, aborted.version), next]))
 
 /** Returns the first aborted version of a service that has not been corrected yet. */
 export function findUncorrectedAbort(status: Pick<Status, 'log'>, object: string): LoggedUpgrade | undefined {
   const next = { classes: [{ object }] }
   const own = listAborted(status).filter((aborted) => sharesService(aborted, next))
-  return own.find((aborted) => doesAbortReach(aborted, [...status.log.slice(aborted.version), next]))
+  return own.find((aborted) => doesAbortReach(aborted, [...listLoggedAfter(status, aborted.version), next]))
 }
 
 /** Hosts get the changes of a superseded release only with a later one, so an abort of the newest release ends it too (L49). */

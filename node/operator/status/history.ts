@@ -99,6 +99,8 @@ export interface History {
   peer: string
   /** The items, oldest first. */
   items: HistoryItem[]
+  /** How many older upgrades `items` leaves out. Only the stream of the dashboard leaves out any. */
+  omittedVersions?: number
   /**
    * The problems, crashes, turns and ends of roll-outs, oldest first. Peers of earlier releases omit this field. Events are not
    * among the items, because earlier releases would not understand a new kind of item.
@@ -110,9 +112,12 @@ export interface History {
   directives?: ReceivedDirective[]
 }
 
-export function historyOf({ id, log, statements, acceptances, directives, roots, history }: Peer): History {
+/** @param maxEntries how many of the newest upgrades are listed */
+export function historyOf(peer: Peer, maxEntries = Number.POSITIVE_INFINITY): History {
+  const { id, log, statements, acceptances, directives, roots, history } = peer
+  const listed = [...log.entries()].slice(-maxEntries)
   const receivedAt = (hash: string): string | null => timeOf(history.receivedAt(hash))
-  const entries = [...log.entries()].map(
+  const entries = listed.map(
     ({ version, hash, manifest, bytes }): HistoryItem => ({
       kind: 'entry',
       at: receivedAt(hash),
@@ -122,7 +127,7 @@ export function historyOf({ id, log, statements, acceptances, directives, roots,
       keys: signersOf(bytes)
     })
   )
-  const finished = new Map([...log.entries()].map(({ hash, version }) => [finishTarget(hash), version]))
+  const finished = new Map(listed.map(({ hash, version }) => [finishTarget(hash), version]))
   const stated = reported([...statements.all()].sort((a, b) => a.body.sequence - b.body.sequence)).map(
     ({ hash, keys, body }): HistoryItem => ({
       kind: 'statement',
@@ -169,6 +174,7 @@ export function historyOf({ id, log, statements, acceptances, directives, roots,
   return {
     peer: id,
     items,
+    ...(listed.length < log.size && { omittedVersions: log.size - listed.length }),
     ...(accepted.length > 0 && { acceptances: accepted }),
     ...(directed.length > 0 && { directives: directed })
   }

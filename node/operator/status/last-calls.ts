@@ -2,7 +2,7 @@
  * When a version was last called anywhere in the fleet. The census is not stored on disk, so its times are lost if all
  * peers restart at once.
  */
-import { HOUR_MS } from '../../../src/overlay/gossip/census-line.ts'
+import { countedVersions, HOUR_MS } from '../../../src/overlay/gossip/census-line.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import { MAX_OLD_CALLS } from '../../../src/overlay/protocol/annex.ts'
 
@@ -22,8 +22,8 @@ export function readLastCalls(peer: Peer, object: string): (version: number) => 
   const reports = peer.records().map((record) => peer.annexOf(record.peer).oldCalls ?? [])
   const isComplete = !peer.view.isFull && reports.every(({ length }) => length < MAX_OLD_CALLS)
   const alwaysIncluded = isComplete ? 0 : census.oldestVersion(object)
-  const counted = log.schema.versions(object).map(({ version, entry }) => ({
-    version: version <= alwaysIncluded ? 0 : version,
+  const counted = (countedVersions(log.schema).byObject.get(object) ?? []).map(({ entry }) => ({
+    version: entry.version <= alwaysIncluded ? 0 : entry.version,
     time: census.lastCall(object, entry)
   }))
   const reported = reports

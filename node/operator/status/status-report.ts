@@ -33,6 +33,7 @@ import { forbidRollback } from '../remedies/server-rollback.ts'
 import { forecastFields } from '../rollout/forecast.ts'
 import { rolloutSteps } from '../rollout/rollout-steps.ts'
 import { schedulesOf } from '../rollout/version-obstacles.ts'
+import { abridgeChain } from './abridged-log.ts'
 import { withAllowedAbsences } from './absent-hosts.ts'
 import { accessPathOf } from './access-paths.ts'
 import { signedIn } from './history.ts'
@@ -50,6 +51,7 @@ import type {
   PeerStatus,
   RootStatus,
   Status,
+  StatusRequest,
   VersionUsage
 } from './status.ts'
 import { peerTraffic, trafficStatusOf } from './traffic-status.ts'
@@ -98,13 +100,30 @@ export interface StatusInit
   progress(object: string): number
 }
 
-export function statusOf(init: StatusInit): Status {
-  const observed = withAllowedAbsences(withoutRemoved(plainStatus(init), init.peer))
-  const status = withFaultFixes(withReadableReasons(applyUndoRules(observed)))
+export function statusOf(init: StatusInit, request: StatusRequest = {}): Status {
+  const logged = withLog(withoutRemoved(plainStatus(init), init.peer), init, request)
+  const status = withFaultFixes(withReadableReasons(applyUndoRules(withAllowedAbsences(logged))))
   const assessed = { ...status, ...assess(status, init.problems, init.onsets) }
   const complete = { ...assessed, ...forecastFields(assessed) }
   const rollouts = rolloutSteps(init.peer, status)
   return { headline: headlineOf(complete), rollouts, unobserved: findUnobserved(status), ...complete }
+}
+
+function withLog(status: Status, init: StatusInit, { abridged = false }: StatusRequest): Status {
+  const { peer } = init
+  const { chain, head } = peer.log
+  const usage = new Usage(peer)
+  const log = (abridged ? abridgeChain(peer, status) : chain).map((entry) => {
+    const record = init.recordIn?.(entry.manifest)
+    return {
+      ...loggedUpgrade(peer, entry, usage),
+      ...describeKind(entry.manifest, record),
+      ...readRollbackFacts(record),
+      ...(entry.hash === head.hash ? rollbackOf(entry, init) : {})
+    }
+  })
+  const omittedVersions = chain.length - log.length
+  return { ...status, log, ...(omittedVersions > 0 && { omittedVersions }) }
 }
 
 /** Marks the newest version as having no rollback if the members of a cluster would refuse the rollback. */
@@ -149,7 +168,6 @@ function plainStatus(init: StatusInit): Status {
   const { peer } = init
   const { log } = peer
   const records = ownObjects(peer)
-  const usage = new Usage(peer)
   const objects: Record<string, ObjectStatus> = {}
   for (const [name, object] of peer.objects) {
     const record = records[name]!
@@ -178,12 +196,7 @@ function plainStatus(init: StatusInit): Status {
     proxies: init.proxies ?? [],
     head: log.head,
     root: rootStatus(peer),
-    log: log.chain.map((entry) => ({
-      ...loggedUpgrade(peer, entry, usage),
-      ...describeKind(entry.manifest, init.recordIn?.(entry.manifest)),
-      ...readRollbackFacts(init.recordIn?.(entry.manifest)),
-      ...(entry.hash === log.head.hash ? rollbackOf(entry, init) : {})
-    })),
+    log: [],
     fork: log.fork.map(({ version, hash }) => ({ version, hash })),
     pauses: listPauses(peer),
     ...listDirectives(peer),
@@ -236,7 +249,8 @@ function rootStatus(peer: Peer): RootStatus {
     ...roots.lapsed(),
     ...peer.directivesInForce.flatMap((one) => (one.isLapsed ? one.hash : []))
   ])
-  const forgotten = signedIn(peer).filter((item) => lapsed.has(item.hash) && !isLeftOut(chain, item))
+  const signed = lapsed.size === 0 ? [] : signedIn(peer)
+  const forgotten = signed.filter((item) => lapsed.has(item.hash) && !isLeftOut(chain, item))
   const replaced = trust.isPrivate ? replacedHolders(chain) : []
   return {
     ...status,
@@ -322,7 +336,7 @@ function listServers({ log }: Peer, { version, manifest }: Entry): NonNullable<L
 function rollbackOf(entry: Entry, { peer, rollbackIn }: StatusInit): Pick<LoggedUpgrade, 'rollback'> {
   if (entry.version === 1) return { rollback: false }
   const hashed = ({ hash, manifest }: Entry) => ({ hash, content: manifest })
-  const before = peer.log.chain.find((one) => entry.manifest.replaces?.includes(one.hash) && one.hash === entry.parent)
+  const before = entry.manifest.replaces?.includes(entry.parent) ? peer.log.get(entry.parent) : undefined
   const rollback = canRollBack(hashed(entry), before && hashed(before), rollbackIn)
   return rollback === undefined ? {} : { rollback }
 }
@@ -348,10 +362,11 @@ function listPauses(peer: Peer): PauseStatus[] {
   // Ignore pauses of replaced, aborted or removed upgrades, because no peer starts those upgrades anyway.
   const isOpen = (entry: Entry): boolean =>
     !log.schema.replaced.has(entry.hash) && abortOf(peer, entry) === undefined && !isAllRemoved(peer, entry)
-  // `abortOf` walks the whole upgrade log, so it is asked only about the few upgrades that have a pause of their own.
-  const isPaused = ({ hash }: Entry): boolean =>
-    statements.pauses(hash, time).some(({ body }) => body.what === 'pause' && body.target === hash)
-  const paused = log.chain.filter((entry) => isPaused(entry) && isOpen(entry))
+  const paused = statements
+    .listPausedEntries(time)
+    .flatMap((hash) => log.get(hash) ?? [])
+    .filter((entry) => log.at(entry.version) === entry && isOpen(entry))
+    .sort((a, b) => a.version - b.version)
   const pauses = [null, ...paused, ...log.fork].flatMap((entry) => statements.pauses(entry?.hash ?? null, time))
   const waits = presentRecords(peer).flatMap(({ objects }) => Object.values(objects).map((one) => one.why?.statement))
   return [...new Set(pauses)].map(({ hash, keys, body, expires }) => ({

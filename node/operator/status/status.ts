@@ -644,6 +644,11 @@ export interface ExpiringTicket {
   expires: string
 }
 
+export interface StatusRequest {
+  /** Whether `log` may leave out the old releases of applications that no longer affect anything. @default false */
+  abridged?: boolean
+}
+
 export interface Status {
   /** The fleet's most severe concern, or the progress of its newest upgrade. Peers of earlier releases omit this field. */
   headline?: Headline
@@ -689,6 +694,8 @@ export interface Status {
   head: { version: number; hash: string }
   root: RootStatus
   log: LoggedUpgrade[]
+  /** How many settled releases `log` leaves out. It is present only in an abridged status, and only if there are any. */
+  omittedVersions?: number
   fork: { version: number; hash: string }[]
   pauses: PauseStatus[]
   /** The directives that have not been dropped, oldest first. Only they and `log` mention a removed service. The field is omitted if there are none. */

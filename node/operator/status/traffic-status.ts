@@ -10,7 +10,9 @@ import { abortOf } from '../../../src/overlay/rollout/objects/aborts.ts'
 import { blamesVersion, type HaltCause } from '../../../src/schedule/guard.ts'
 import { stepsOf } from '../../../src/schedule/schedule-steps.ts'
 import { type Figures, failureRate } from '../../../src/schedule/traffic-comparison.ts'
+import { countBelow } from '../../../src/upgrade/version-order.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
+import { EARLIER_VERSIONS } from './abridged-log.ts'
 
 export type { Figures, HaltCause, TrafficReport }
 
@@ -100,11 +102,12 @@ export function trafficStatusOf(peer: Peer): TrafficStatus {
   for (const [object, versions] of lineages) {
     if (peer.removed.has(object)) continue
     const running = Map.groupBy(present, ({ objects }) => objects[object]?.version ?? -1)
-    const oldest = Math.min(...known.flatMap(({ objects }) => objects[object]?.version ?? []))
-    for (const one of versions.toReversed()) {
+    const held = known.flatMap(({ objects }) => objects[object]?.version ?? [])
+    const oldest = Math.min(...held)
+    for (const one of listUnsettled(versions, held).reverse()) {
       const records = running.get(one.version) ?? []
       if (records.length > 0) status.traffic.push(versionTraffic(peer, object, one.version, records))
-      if (one.version < oldest || replaced.has(one.entry.hash) || abortOf(peer, one.entry) !== undefined) continue
+      if (replaced.has(one.entry.hash) || abortOf(peer, one.entry) !== undefined) continue
       const canaries = findCanaries(peer, object, one, records)
       if (canaries !== undefined) status.canaries.push(canaries)
       const halt = one.version > oldest ? peer.haltOf(one, object) : undefined
@@ -122,6 +125,12 @@ export function trafficStatusOf(peer: Peer): TrafficStatus {
     }
   }
   return status
+}
+
+/** Lists the versions that a peer runs or may take. A peer without a version takes no release that all others have long left. */
+function listUnsettled(versions: readonly LineageVersion[], held: readonly number[]): LineageVersion[] {
+  const installed = countBelow(versions, Math.min(...held.filter((version) => version > 0)))
+  return versions.slice(held.includes(0) ? Math.max(0, installed - EARLIER_VERSIONS) : installed)
 }
 
 const sum = (values: readonly number[]): number => values.reduce((all, one) => all + one, 0)

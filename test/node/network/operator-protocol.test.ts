@@ -69,11 +69,11 @@ for (const [name, create] of forms) {
       roots: (after) => (after === 1 ? [new Uint8Array(7)] : []),
       fault: (error) => void faults.push(error)
     }
-    const make = async (limits?: ControlLimits): Promise<[server: Network, client: Network]> => {
+    const make = async (limits?: ControlLimits, own = handlers): Promise<[server: Network, client: Network]> => {
       const pair = [await create(), await create()] as [Network, Network]
       networks.push(...pair)
       for (const network of pair) record(network)
-      await serveControl(pair[0], handlers, limits)
+      await serveControl(pair[0], own, limits)
       return pair
     }
 
@@ -109,6 +109,20 @@ for (const [name, create] of forms) {
       const signed = await control.signed()
       assert.deepEqual([signed.length, signed[2999]!.hash], [3000, '2999'.padStart(64, '0')])
       assert.deepEqual(faults, [])
+      await control.close()
+    })
+
+    it('C75: a peer that does not know the abridged status is asked for it only once', async () => {
+      const asked: boolean[] = []
+      const status: ControlHandlers['status'] = (_, { abridged }) => {
+        asked.push(abridged)
+        if (abridged) throw new Refusal('Malformed', 'request: op: invalid input')
+        return 'whole'
+      }
+      const [server, client] = await make({}, { ...handlers, status })
+      const control = await openControl(client, server.peer, server.addresses())
+      assert.deepEqual([await control.abridgedStatus(), await control.abridgedStatus()], ['whole', 'whole'])
+      assert.deepEqual(asked, [true, false, false])
       await control.close()
     })
 

@@ -186,7 +186,7 @@ async function packRollback(
   packIt: (init: PackOptions) => Promise<Packed>,
   upgrade: Envelope<Manifest>,
   built: BuiltUpgrade,
-  { source, fleet, parents, rivals = [], expiresMs, files = [] }: PackOptions,
+  { source, fleet, parents, hasGaps = false, rivals = [], expiresMs, files = [] }: PackOptions,
   name: string
 ): Promise<ReadonlyMap<string, Uint8Array>> {
   return await withScratchDirectory('undo', async (work) => {
@@ -196,6 +196,7 @@ async function packRollback(
       source,
       fleet,
       parents: [...parents, upgrade],
+      hasGaps,
       rivals,
       files,
       expiresMs,

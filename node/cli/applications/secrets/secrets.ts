@@ -193,7 +193,7 @@ class SecretsChange {
     const { history, wanted } = this.#plan
     const version = peer?.objects[history.object]?.version ?? 0
     // A version that was deployed during this command may read the file too.
-    return version > history.fleet.chain.length || readsFile(history, version, wanted.file)
+    return version >= history.nextVersion || readsFile(history, version, wanted.file)
   }
 
   async #readSigners(): Promise<readonly Signer[]> {

@@ -63,7 +63,7 @@ export class Replay implements Commands {
     this.#server.on('request', ({ url }, response) => {
       const file = files.get(url!)
       if (file !== undefined) response.writeHead(200, { 'content-type': file.type }).end(file.bytes)
-      else if (url !== '/api/events') response.writeHead(404).end()
+      else if (url !== '/api/events/abridged') response.writeHead(404).end()
       else {
         response.writeHead(200, { 'content-type': 'text/event-stream' })
         response.write(`event: status\ndata: ${JSON.stringify(this.#statusOf(0))}\n\n`)

@@ -1,6 +1,6 @@
 /** A group of two real cores, `peer-a` and `peer-b`, to which a test ships the versions of several services. */
 import { RolloutProgress } from '../../../../node/operator/rollout/rollout-progress.ts'
-import type { Status } from '../../../../node/operator/status/status.ts'
+import type { Status, StatusRequest } from '../../../../node/operator/status/status.ts'
 import { statusOf } from '../../../../node/operator/status/status-report.ts'
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
@@ -111,17 +111,26 @@ export class ServiceHosts {
     return hasTurn
   }
 
-  status(host: Host = 'peer-a'): Status {
+  status(host: Host = 'peer-a', request?: StatusRequest): Status {
     const peer = this.network.peer(host)
-    return statusOf({
-      ...{ peer, now: this.network.now, upMs: 3_600_000, tally: new RolloutProgress().of(peer), problems: [] },
-      ...{ release: this.#releases[host]!, http: null, sandbox: { bwrap: 'bwrap' }, joined: true, relaying: undefined },
-      ...{ alarms: [], sent: {}, calls: [], answered: [], guests: [] },
-      bundles: { usedBytes: 0, quotaBytes: 1, sentBytes: 0 },
-      rollbackIn: () => '',
-      failure: () => undefined,
-      unavailable: () => ({ unavailableMs: [], unavailableAt: [], cutCalls: 0 }),
-      progress: () => 0
-    })
+    return statusOf(
+      {
+        ...{ peer, now: this.network.now, upMs: 3_600_000, tally: new RolloutProgress().of(peer), problems: [] },
+        ...{
+          release: this.#releases[host]!,
+          http: null,
+          sandbox: { bwrap: 'bwrap' },
+          joined: true,
+          relaying: undefined
+        },
+        ...{ alarms: [], sent: {}, calls: [], answered: [], guests: [] },
+        bundles: { usedBytes: 0, quotaBytes: 1, sentBytes: 0 },
+        rollbackIn: () => '',
+        failure: () => undefined,
+        unavailable: () => ({ unavailableMs: [], unavailableAt: [], cutCalls: 0 }),
+        progress: () => 0
+      },
+      request
+    )
   }
 }

@@ -1,5 +1,6 @@
 /** Implements `deploy` for a service file (SPEC C61). It writes nothing into the application's directory, except through `build`. */
 
+import { combinedCondition, conditionsOf } from '../../../../../src/schedule/schedule.ts'
 import { refuseRemovedName } from '../../../../../src/statements/statement.ts'
 import { type FleetUpgrades, ReleaseHistory } from '../../../../authoring/application/release-history.ts'
 import { planRelease, type Release, type ReleaseOptions } from '../../../../authoring/application/release-plan.ts'
@@ -24,6 +25,7 @@ import { ReleaseOutput } from './release-output.ts'
 
 export async function deployRelease(steps: Steps<DeployOptions>, service: ServiceFile): Promise<Answer> {
   const output = new ReleaseOutput(steps)
+  steps.abridgesStatus = !namesVersion(service)
   await using _connection = steps.keepConnection()
   await using reader = new FleetReader(steps)
   await using background = new BackgroundWork(output)
@@ -61,6 +63,13 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
 function preparePacking(background: BackgroundWork): void {
   prepareInspection()
   background.add('building the runtime', buildApplicationRuntime())
+}
+
+/** Whether the schedule waits for a certain version of a service, which may be a release of any age. */
+function namesVersion({ settings: { schedule } }: ServiceFile): boolean {
+  if (schedule === undefined) return false
+  const { when, constraints = [] } = schedule
+  return [...conditionsOf(combinedCondition({ when, constraints }))].some(({ kind }) => kind === 'afterClass')
 }
 
 function refuseRemoved({ settings: { name } }: ServiceFile, { status }: FleetUpgrades): void {

@@ -18,6 +18,7 @@ import {
 import type { Release } from '../../../../authoring/application/release-plan.ts'
 import type { ServiceFile } from '../../../../authoring/application/service-file.ts'
 import { isAwaited } from '../../../../operator/status/code-holders.ts'
+import { findLogged } from '../../../../operator/status/logged-versions.ts'
 import { upgradePath } from '../../../authoring/fleet-upgrades.ts'
 import { replacementFor } from '../../../authoring/init-history.ts'
 import { attachEntry } from '../deploy-delivery.ts'
@@ -40,7 +41,7 @@ export interface Rebuilding {
 async function findCandidate({ service, fleet }: Rebuilding): Promise<ServiceVersion | undefined> {
   const history = new ReleaseHistory(fleet, service.settings.name)
   for (const one of history.versions.toReversed()) {
-    const logged = fleet.status.log[one.version - 1]
+    const logged = findLogged(fleet.status, one.version)
     if (logged === undefined || decodeVersion(one.upgrade).kind === 'rollback') continue
     const isNewest = one === history.newest
     const isWanted = hasNeededAdapter(history, one)
@@ -56,10 +57,10 @@ async function findCandidate({ service, fleet }: Rebuilding): Promise<ServiceVer
 
 /** Returns the fleet as it was before a version. */
 function rewind({ status, chain }: FleetUpgrades, { version, upgrade }: ServiceVersion): FleetUpgrades {
-  const log = status.log.slice(0, version - 1)
+  const log = status.log.filter((one) => one.version < version)
   const earlier = { ...status, log, fork: [], head: log.at(-1) ?? { version: 0, hash: status.fleet } }
   const firstFaulty = replacementFor(earlier, [upgrade.to])?.version
-  return { status: earlier, chain: chain.slice(0, version - 1), rivals: [], firstFaulty }
+  return { status: earlier, chain: chain.slice(0, log.length), rivals: [], firstFaulty }
 }
 
 /** The refusals of a plan that depend on the earlier versions, and that therefore only show that this checkout is another one. */
