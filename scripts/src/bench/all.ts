@@ -16,6 +16,7 @@ const COMMANDS: readonly { name: string; command: string }[] = [
   { name: 'bundles', command: 'scripts/bench bundles --rounds 2' },
   { name: 'deploy', command: 'scripts/bench deploy' },
   { name: 'releases', command: 'scripts/bench releases' },
+  { name: 'years', command: 'scripts/bench years' },
   { name: 'offline', command: 'scripts/bench offline' },
   { name: 'lines', command: 'scripts/bench lines --only simulated --peers 100 --mib 16' },
   { name: 'real-lines', command: 'scripts/bench lines --only real --speeds 1000,10000' },

@@ -1,18 +1,12 @@
 /**
  * `scripts/bench releases` deploys many releases of a small program from a service file to one peer, whose clients stay at version
- * 1. It compares the costs after the last release with those of a second fleet that is at its third release. The two fleets are
- * measured in turn, so that other programs on the machine slow both down alike.
+ * 1. It compares the costs after the last release with those of a second fleet that is at its third release.
  */
-import { execFile, execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { readdirSync, readFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { setTimeout as pause } from 'node:timers/promises'
-import { parseArgs, promisify } from 'node:util'
+import { parseArgs } from 'node:util'
 import { aligned } from '../../../sim/runs/statistics.ts'
-import { unlessCode } from '../../../src/error-codes.ts'
 import { ReleaseFleet } from '../../../test/harness/release-fleet.ts'
-import { removeDirectory } from '../../../test/harness/removal.ts'
+import { compare, type Figures, Subject, toRows } from './releases/comparison.ts'
 
 const { values } = parseArgs({
   options: {
@@ -28,169 +22,14 @@ const last = Number(values.releases)
 const copies = Math.max(0, last - Number(values.deployed))
 const ASSETS = randomBytes(Number(values.mb) * 1e6)
 const ROUNDS = Number(values.rounds)
-/** A download has finished once nothing has been sent for this long. */
-const QUIET_MS = 3000
-const REQUESTS = 1000
-const TICK_MS = 10
-const UPSTART = join(import.meta.dirname, '../../../node/bin/upstart.js')
-
-type Figures = Record<string, number>
-type Round = Record<'early' | 'late', Figures>
-
-/** Returns the CPU time of a process and that of its children that have exited, in milliseconds. */
-function readCpuMs(pid: number): { own: number; children: number } {
-  const stat = unlessCode(() => readFileSync(`/proc/${pid}/stat`, 'utf8'), '', 'ENOENT')
-  const [user = 0, system = 0, ...children] = stat.split(') ').at(-1)!.split(' ').slice(11, 15).map(Number)
-  return { own: (user + system) * TICK_MS, children: children.reduce((sum, one) => sum + one, 0) * TICK_MS }
-}
-
-/** Returns the CPU time of a process and all of its descendants, in milliseconds. */
-function readTreeCpuMs(pid: number): number {
-  const { own, children } = readCpuMs(pid)
-  const living = unlessCode(() => readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8'), '', 'ENOENT')
-  return (living.match(/\d+/g) ?? []).reduce((sum, child) => sum + readTreeCpuMs(Number(child)), own + children)
-}
-
-const median = (all: readonly number[]): number => all.toSorted((a, b) => a - b)[all.length >> 1]!
-
-/** The ratio is the median of the rounds' ratios, because the two figures of one round were measured under the same load. */
-function toRows(rounds: readonly Round[]): string[][] {
-  return Object.keys(rounds[0]!.early).map((name) => {
-    const ratios = rounds.map(({ early, late }) => late[name]! / early[name]!)
-    return [
-      name,
-      median(rounds.map(({ early }) => early[name]!)).toFixed(0),
-      median(rounds.map(({ late }) => late[name]!)).toFixed(0),
-      median(ratios).toFixed(2),
-      rounds.length === 1 ? '' : `${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)}`
-    ]
-  })
-}
-
-const sizeKb = (...paths: string[]): number =>
-  Number.parseInt(
-    execFileSync('du', ['-skc', ...paths], { encoding: 'utf8' })
-      .trim()
-      .split('\n')
-      .at(-1)!,
-    10
-  )
-
-/** A fleet of one peer, and the number of the release that it runs. */
-class Subject {
-  readonly fleet: ReleaseFleet
-  readonly #signing: string[]
-  release = 0
-
-  constructor(fleet: ReleaseFleet) {
-    this.fleet = fleet
-    this.#signing = ['--sign', fleet.path('me')]
-    fleet.app.write({ 'assets.bin': ASSETS })
-  }
-
-  get #peerCpuMs(): number {
-    return readTreeCpuMs(this.fleet.first.process.pid!)
-  }
-
-  async deployUpTo(last: number): Promise<void> {
-    while (this.release < last) {
-      this.fleet.commit(++this.release)
-      await this.fleet.upstart(['deploy', ...this.#signing], this.fleet.app.directory)
-      if (this.release % 10 === 0) console.error(`${this.release} releases in ${process.uptime().toFixed(0)} s`)
-    }
-  }
-
-  async injectCopies(count: number): Promise<void> {
-    await this.fleet.injectCopies(count)
-    this.release += count
-    await this.fleet.upstart(['wait', String(this.release)])
-  }
-
-  async measureDeploy(): Promise<Figures> {
-    const { fleet } = this
-    const cwd = fleet.path('checkout')
-    fleet.commit(++this.release)
-    fleet.app.git('clone', '--quiet', '.', cwd)
-    const began = performance.now()
-    const command = readCpuMs(process.pid).children
-    const peer = this.#peerCpuMs
-    await promisify(execFile)(process.execPath, [UPSTART, 'deploy', ...this.#signing, ...fleet.access], { cwd })
-    const commandMs = readCpuMs(process.pid).children - command
-    const figures = {
-      'deploy, elapsed ms': performance.now() - began,
-      'deploy, CPU ms of the command and the peer': commandMs + this.#peerCpuMs - peer,
-      '  of the command': commandMs
-    }
-    removeDirectory(cwd)
-    return figures
-  }
-
-  async measureStart(): Promise<Figures> {
-    const { fleet } = this
-    await fleet.stop(fleet.first)
-    const began = performance.now()
-    fleet.first = await fleet.startHost('first')
-    await fleet.untilServes(fleet.first, this.release)
-    return { 'start, elapsed ms': performance.now() - began, 'start, CPU ms': this.#peerCpuMs }
-  }
-
-  async measureRequests(): Promise<Figures> {
-    const began = performance.now()
-    const before = this.#peerCpuMs
-    for (let count = 0; count < REQUESTS; count++) await this.fleet.ask(this.fleet.first)
-    const inMicroseconds = (ms: number): number => (1000 * ms) / REQUESTS
-    return {
-      'request, elapsed µs': inMicroseconds(performance.now() - began),
-      'request, CPU µs': inMicroseconds(this.#peerCpuMs - before)
-    }
-  }
-
-  /** The peer is stopped meanwhile, so that its databases have no write-ahead logs. */
-  async measureDisk(): Promise<Figures> {
-    const { fleet } = this
-    const running = (await fleet.listEntries()).at(-1)!.content.bundle.sha256
-    await fleet.stop(fleet.first)
-    const data = fleet.path('first')
-    const bundles = fleet.path('first/bundles')
-    const own = readdirSync(bundles).filter((name) => name.startsWith(running))
-    const others = sizeKb(bundles) - sizeKb(...own.map((name) => join(bundles, name)))
-    const figures = { 'needed disk space, KiB': sizeKb(data) - others, 'copies for late hosts, KiB': others }
-    fleet.first = await fleet.startHost('first')
-    return figures
-  }
-
-  async measureNewHost(): Promise<Figures> {
-    const { fleet } = this
-    const logBytes = (await fleet.listEntries()).reduce((sum, { bytes }) => sum + bytes.length, 0)
-    const readSent = async (): Promise<number> => (await fleet.status()).bundles.sentBytes
-    const before = await readSent()
-    const host = await fleet.startHost('new')
-    await fleet.untilServes(host, this.release)
-    // The host also fetches the copies that it keeps for others.
-    let after = before
-    for (let earlier = -1; after !== earlier; after = await readSent()) {
-      earlier = after
-      await pause(QUIET_MS)
-    }
-    await fleet.upstart(['leave', host.peer, ...this.#signing])
-    await fleet.stop(host)
-    return { 'download of a new host, KiB': (after - before + logBytes) / 1024, '  of the signed log': logBytes / 1024 }
-  }
-}
 
 process.env['UPSTART_SETTLE'] = '10ms'
 const early = new Subject(await ReleaseFleet.start())
 const late = new Subject(await ReleaseFleet.start())
 
-/** Measures both fleets in turn, and swaps their order in each round. */
-async function interleave(rounds: number, measure: (subject: Subject) => Promise<Figures>): Promise<Round[]> {
-  const all: Round[] = []
-  for (let round = 0; round < rounds; round++) {
-    if (round % 2 === 0) all.push({ early: await measure(early), late: await measure(late) })
-    else all.push({ late: await measure(late), early: await measure(early) })
-  }
-  return all
-}
+for (const { fleet } of [early, late]) fleet.app.write({ 'assets.bin': ASSETS })
+const interleave = (rounds: number, measure: (subject: Subject) => Promise<Figures>) =>
+  compare(early, late, rounds, measure)
 
 try {
   if (copies > 0) {
