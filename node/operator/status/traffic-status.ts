@@ -10,9 +10,9 @@ import { abortOf } from '../../../src/overlay/rollout/objects/aborts.ts'
 import { blamesVersion, type HaltCause } from '../../../src/schedule/guard.ts'
 import { stepsOf } from '../../../src/schedule/schedule-steps.ts'
 import { type Figures, failureRate } from '../../../src/schedule/traffic-comparison.ts'
+import { MAX_WAYS } from '../../../src/upgrade/manifest.ts'
 import { countBelow } from '../../../src/upgrade/version-order.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
-import { EARLIER_VERSIONS } from './abridged-log.ts'
 
 export type { Figures, HaltCause, TrafficReport }
 
@@ -130,7 +130,7 @@ export function trafficStatusOf(peer: Peer): TrafficStatus {
 /** Lists the versions that a peer runs or may take. A peer without a version takes no release that all others have long left. */
 function listUnsettled(versions: readonly LineageVersion[], held: readonly number[]): LineageVersion[] {
   const installed = countBelow(versions, Math.min(...held.filter((version) => version > 0)))
-  return versions.slice(held.includes(0) ? Math.max(0, installed - EARLIER_VERSIONS) : installed)
+  return versions.slice(held.includes(0) ? Math.max(0, installed - MAX_WAYS) : installed)
 }
 
 const sum = (values: readonly number[]): number => values.reduce((all, one) => all + one, 0)

@@ -34,7 +34,7 @@ type Contents = Record<string, Buffer | string>
 
 describe('the archive of a release', () => {
   let top: string
-  let chain: { hash: string; content: { bundle: { sha256: string; length: number } } }[]
+  let chain: { hash: string; content: { version: number; bundle: { sha256: string; length: number } } }[]
   let list: FileList | undefined
   beforeEach(() => {
     top = mkdtempSync(join(tmpdir(), 'upstart-archive-'))
@@ -63,7 +63,7 @@ describe('the archive of a release', () => {
     await writeArchive(listOwnFiles(files, shared), path)
     list = await listRelease(files, shared, { version, archive: ARCHIVE, path })
     writeFileSync(listOf(path), encodeList(list))
-    chain.push({ hash: `v${version}`, content: { bundle: { sha256, length: statSync(path).size } } })
+    chain.push({ hash: `v${version}`, content: { version, bundle: { sha256, length: statSync(path).size } } })
     return { bundle, sha256, path, refers: shared.entries.toSorted(), bytes: statSync(path).size }
   }
 
