@@ -403,7 +403,6 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: Readonly<Record<s
     connected: isConnected,
     via: relaying?.via[record.peer] ?? null,
     gone: peer.isGone(record),
-    ...(peer.isRemembered(record.peer) && { remembered: true }),
     ...readPresence(init, record),
     ...(annex.mayBeOffMs !== undefined && { mayBeOffMs: annex.mayBeOffMs }),
     group,
@@ -462,12 +461,16 @@ const isMissedByCore = (peer: Peer, other: string): boolean =>
 function readPresence(
   { peer, isUnreachable, lostAt }: StatusInit,
   record: PeerRecord
-): Pick<PeerStatus, 'missed' | 'lastSeenAt'> {
+): Pick<PeerStatus, 'missed' | 'lastSeenAt' | 'remembered'> {
   const isExpected = record.peer !== peer.id && !peer.isGone(record)
   const missed = isExpected && (isUnreachable?.(record.peer) ?? isMissedByCore(peer, record.peer))
   // An idle peer signs no records, so only its neighbours know for how long it was still running.
   const seenAt = Math.max(peer.lastSeenAt(record.peer), lostAt?.(record.peer) ?? 0)
-  return missed ? { missed, lastSeenAt: new Date(seenAt).toISOString() } : { missed }
+  return {
+    missed,
+    ...(missed && { lastSeenAt: new Date(seenAt).toISOString() }),
+    ...(peer.isRemembered(record.peer) && { remembered: true })
+  }
 }
 
 function findSkips(peer: Peer, record: PeerRecord, objects: PeerRecord['objects']): Pick<PeerStatus, 'skips'> {
