@@ -20,7 +20,10 @@ export function refuseIfFull(active: readonly Counted[], added: Counted, count =
   const shortage = describeShortage(sharing, added, count)
   if (shortage === undefined) return undefined
   return new Refusal('Oversize', `the fleet has no room for this command, because ${shortage} are still in force`, {
-    fix: 'start or remove the offline hosts, and deploy a release of each service that the directives concern'
+    fix:
+      added.what === 'remove'
+        ? 'leave the service in place, or move the other services to a new fleet'
+        : 'start or remove the offline hosts, and deploy a release of each service that the directives concern'
   })
 }
 

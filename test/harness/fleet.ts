@@ -262,7 +262,7 @@ export class LiveFleet {
     let status: Status | undefined
     await until(`${count} peers are known`, async () => {
       status = await client.status()
-      return status.peers.length === count
+      return status.peers.filter(({ remembered }) => remembered !== true).length === count
     })
     const groups = Map.groupBy(status!.peers, (one) => one.group ?? '')
     for (const [group, members] of groups) {
@@ -354,6 +354,7 @@ export class LiveFleet {
 export const allAt = (status: Status, object: string, version: number, count: number): boolean =>
   status.peers.filter(
     (one) =>
+      one.remembered !== true &&
       one.objects[object]?.version === version &&
       one.objects[object]?.serving === true &&
       one.objects[object]?.phase === 'idle'

@@ -14,6 +14,7 @@ import { ticketBodySchema } from '../../../src/trust/ticket.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import { writeWhole } from '../../files/whole-file.ts'
 import { readPublicKey } from '../../keys/operator-keys.ts'
+import { isFormerMember } from '../../operator/status/absent-hosts.ts'
 import { isGone, nameOf } from '../../operator/status/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status/status.ts'
 import { defineCommand } from '../command.ts'
@@ -69,7 +70,8 @@ async function buildRoster(
   // Members that left or were excluded are omitted, because the group would otherwise wait for them.
   // An excluded peer counts again while it is connected, but its own status does not say so.
   const isPresent = (one: PeerStatus): boolean => !isGone(one) || (one.self && !one.left && one.leaving !== true)
-  const known = peers.filter((one) => one.group === group && isPresent(one)).map((one) => one.peer)
+  const ofGroup = peers.filter((one) => one.group === group && !isFormerMember({ rosters }, one))
+  const known = ofGroup.filter(isPresent).map((one) => one.peer)
   const listed = given ?? known.sort()
   if (listed.length === 0) {
     const groups = [...new Set(peers.map((one) => one.group))].filter((one) => one !== null)

@@ -208,7 +208,7 @@ export class EventTracker {
 
   /** Returns each event only once, so it may also be called between two observations. */
   findHostEvents(status: Status): FleetEvent[] {
-    // A peer that was down when this peer started has no record until it is back.
+    // A peer that is down may have no record until it is back.
     const absent = Object.entries(this.#hosts).filter(([id]) => !status.peers.some(({ peer }) => peer === id))
     for (const [peer] of absent.slice(0, -MAX_ABSENT)) delete this.#hosts[peer]
     return listHeard(status).flatMap((host) => {

@@ -1,6 +1,6 @@
 /**
  * Decides whether the absence of a problem from a status shows that the problem has ended. A peer that has restarted
- * has forgotten its problems and the records of other peers, so for a while its silence proves nothing.
+ * has forgotten its problems, and has only old records of other peers, so for a while its silence proves nothing.
  */
 import { shortened } from '../../../src/waiting-times.ts'
 import { isGone } from '../../operator/status/peer-status.ts'

@@ -2,11 +2,13 @@
  * Decides from the status of a host's own peer whether its timer may patch it (SPEC C66). Each function returns what the timer has
  * to wait for, or undefined. The permit keeps a group safe without these rules. They keep a bad update from reaching a second host.
  */
+
 import { findOpenWindow } from '../../../src/schedule/weekly-window.ts'
 import { appliesTo } from '../../../src/statements/statement.ts'
 import { findNewestOf } from '../remedies/version-remedies.ts'
 import { forecast } from '../rollout/forecast.ts'
 import { listHosted } from '../rollout/version-obstacles.ts'
+import { isFormerMember } from '../status/absent-hosts.ts'
 import {
   hasWorker,
   hostsService,
@@ -23,7 +25,8 @@ import { isAwayAsPlanned } from '../status/turns.ts'
 /** How long a timer may need to start, and its peer to spread the news. It also covers a difference between the clocks. */
 const START_MS = 60_000
 
-const listPresent = ({ peers }: Status): PeerStatus[] => peers.filter((one) => !isGone(one))
+const listPresent = (status: Status): PeerStatus[] =>
+  status.peers.filter((one) => !isGone(one) && !isFormerMember(status, one))
 const selfIn = ({ peers }: Status): PeerStatus => peers.find(({ self }) => self)!
 
 /** What keeps a timer from doing anything. A host whose result cannot be seen is not known to be fine. */

@@ -2,7 +2,7 @@
 
 import { formatCount, formatSome, shortPeer } from '../../../src/format.ts'
 import { ROOT_WARNING_MS } from '../../../src/overlay/gossip/roots.ts'
-import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { advise, ITS_HOST, option, type Remedy, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeDirective } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
@@ -17,7 +17,7 @@ import {
   seeExplanation
 } from '../remedies/peer-remedies.ts'
 import { replaceVersion } from '../remedies/version-remedies.ts'
-import { findReturnDeadline, isOffAsAllowed } from '../status/absent-hosts.ts'
+import { findReturnDeadline, isOffAsAllowed, isYetToBeHeard } from '../status/absent-hosts.ts'
 import { isGone, listUnseenMembers, nameIn, namesIn } from '../status/peer-status.ts'
 import type { ExpiringTicket } from '../status/status.ts'
 import { explainExit } from './host-kinds.ts'
@@ -30,6 +30,10 @@ const EXAMPLE_TIME = '2031-01-01T00:00:00.000Z'
 
 const msUntil = (time: string, { at }: Known): number => Date.parse(time) - Date.parse(at)
 const otherPeers = ({ peers }: Known) => peers.filter((one) => !one.self && !isGone(one))
+const listMissed = (status: Known) =>
+  otherPeers(status)
+    .filter((one) => one.missed && !isOffAsAllowed(one))
+    .filter((one) => !isYetToBeHeard(status, one))
 
 /** Returns why a peer has exited, if it has said so. */
 function findExit({ peers }: Known, id: string): ReturnType<typeof explainExit> | undefined {
@@ -40,6 +44,23 @@ function findExit({ peers }: Known, id: string): ReturnType<typeof explainExit> 
 /** If the queried peer reaches none of several peers, then it is more likely cut off itself. */
 const isCutOff = ({ status, peers }: Description<Facts>): boolean =>
   otherPeers(status).length > 1 && otherPeers(status).every(({ peer }) => peers.includes(peer))
+
+const stepsToRejoin = (status: Known): RemedyStep[] => [
+  step('start the peers of the other members if they are down'),
+  step('restart the peer with --bootstrap and the address of another member', null, hostOf(status, status.peer))
+]
+
+/** A peer that has heard from no other peer since its start may merely be the first one that was switched on. */
+function adviseOnIsolation(status: Known, peers: readonly string[]): Remedy {
+  const inspect = advise('inspect', 'find the cause', upstart`doctor`)
+  if (!otherPeers(status).every(({ remembered }) => remembered === true)) return inspect
+  const [start, bootstrap] = stepsToRejoin(status)
+  return [
+    option('repair', null, start!),
+    option('repair', 'if their addresses have changed', bootstrap!),
+    ...(adviseOnAbsence(status, peers) ?? inspect)
+  ]
+}
 
 /** Returns a clause if all these hosts have been offline for longer than their setting allows. */
 function remarkOnDeadline({ status, peers }: Description<Facts>): string {
@@ -145,14 +166,12 @@ export const FLEET_KINDS = {
     title: 'the peer cannot be reached',
     concern: (_, description) => (isCutOff(description) ? 'isolated' : 'peer'),
     find: ({ status }) =>
-      [...otherPeers(status).filter((one) => one.missed && !isOffAsAllowed(one)), ...listUnseen(status)].map(
-        ({ peer, objects, unreached }) => ({
-          subject: { peer },
-          severity: 'bad',
-          facts: { hostsObjects: Object.values(objects).some(({ version }) => version > 0), dial: unreached?.cause },
-          ...(unreached == null ? {} : { detail: unreached.text })
-        })
-      ),
+      [...listMissed(status), ...listUnseen(status)].map(({ peer, objects, unreached }) => ({
+        subject: { peer },
+        severity: 'bad',
+        facts: { hostsObjects: Object.values(objects).some(({ version }) => version > 0), dial: unreached?.cause },
+        ...(unreached == null ? {} : { detail: unreached.text })
+      })),
     groupBy: () => 'all',
     text: (_, description) =>
       isCutOff(description)
@@ -166,7 +185,7 @@ export const FLEET_KINDS = {
       const { status, alike, peers } = description
       const [first, second] = peers as [string, ...string[]]
       const cause = alike.every((one) => one.facts.dial === facts.dial) ? facts.dial : undefined
-      if (isCutOff(description)) return advise('inspect', 'find the cause', upstart`doctor`)
+      if (isCutOff(description)) return adviseOnIsolation(status, peers)
       const exit = second === undefined ? findExit(status, first) : undefined
       if (exit !== undefined) return [...placeOn(exit.remedy, hostOf(status, first)), ...adviseOnLoss(status, first)]
       const ofLoss =
@@ -207,12 +226,7 @@ export const FLEET_KINDS = {
     text: ({ facts }) =>
       `the queried peer knows of no other peers, although its group has ${formatCount(facts.others, 'other member')}`,
     remedy: ({ facts }, { status }) => [
-      option(
-        'repair',
-        null,
-        step('start the peers of the other members if they are down'),
-        step('restart the peer with --bootstrap and the address of another member', null, hostOf(status, status.peer))
-      ),
+      option('repair', null, ...stepsToRejoin(status)),
       option(
         'repair',
         'if the other members are gone permanently',

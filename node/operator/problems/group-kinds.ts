@@ -4,6 +4,7 @@ import { advise, option, type Remedy, step, upstart } from '../../../src/remedy.
 import { majorityOf, STATELESS, select, VOTES } from '../../../src/statements/roster-steps.ts'
 import { describeLostMajority, findLostMajority, readVoters, remedyForLostMajority } from '../health/lost-majority.ts'
 import { seeOutput, signRoster } from '../remedies/peer-remedies.ts'
+import { isYetToBeHeard } from '../status/absent-hosts.ts'
 import { isDown, isGone, isPlacedElsewhere, namesIn } from '../status/peer-status.ts'
 import type { PeerStatus } from '../status/status.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
@@ -57,6 +58,7 @@ export const GROUP_KINDS = {
         // A peer is certain to keep the records of only its own group.
         const isOwn = status.peers.some((one) => one.self && one.group === group)
         if (!isOwn && known.includes(undefined)) return []
+        if (known.some((one) => one !== undefined && isYetToBeHeard(status, one))) return []
         return [...new Set(known.flatMap((one) => Object.keys(one?.voting ?? {})))].flatMap((object) => {
           const hasBegun = select(readVoters(status, group, object), members, STATELESS).length < members.length
           const peers = members.filter((_, at) => isLost(known[at], object, hasBegun))

@@ -125,11 +125,12 @@ const haltOf = ({ halts = [] }: Known, { object, version }: OfVersion): HaltStat
 const listAbsent = (status: Known, peers: readonly string[]): string[] =>
   peers.filter((id) => status.peers.some(({ peer, missed }) => peer === id && missed))
 
-/** Whether another problem reports the cause of a halt. The crashes of a host that is off show in no other problem. */
+/** Whether another problem reports the cause of a halt. The crashes of a host that is off, or was restored, show in no other problem. */
 function isExplained(status: Known, halt: HaltStatus, cases: number, failed: number): boolean {
   if (isAboutCalls(halt)) return halt.blamesVersion && cases > 0
   if (halt.cause === 'rolled-back') return failed > 0 || status.tally.by !== 'records'
-  const isLost = (one: PeerStatus): boolean => one.missed && !isAwayAsPlanned(one, status.at)
+  const isRestored = ({ objects }: PeerStatus): boolean => (objects[halt.object]?.version ?? 0) < halt.version
+  const isLost = (one: PeerStatus): boolean => (one.missed ? !isAwayAsPlanned(one, status.at) : isRestored(one))
   const isOfApplication = mayBeApplication(status.log, halt.version)
   if (cases > 0 || !isOfApplication) return true
   return !status.peers.some((one) => halt.peers.includes(one.peer) && isLost(one))

@@ -2,8 +2,10 @@
  * Decides which absent hosts are offline as their setting `may-be-off` allows, and puts absences into words (SPEC C52). This only
  * affects what operators are told. The core never reads the setting, so it cannot relax a permit or a quorum.
  */
+
 import { formatCount } from '../../../src/format.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
+import { shortened } from '../../../src/waiting-times.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from './status.ts'
 
 /** The reports that stop other hosts, and the report with which a peer says that it has failed instead of being switched off. */
@@ -56,4 +58,19 @@ export function describeAbsences({ peers }: Pick<Status, 'peers'>): string[] {
     ...(others > 0 ? [`${formatCount(others, 'peer is', 'peers are')} unreachable`] : []),
     ...(allowed > 0 ? [`${formatCount(allowed, 'peer is', 'peers are')} offline as allowed`] : [])
   ]
+}
+
+/** A peer that has restarted normally hears from the hosts that are online within this time. */
+const HEARING_MS = 15_000
+
+/** Whether the queried peer has only just started, and has neither heard from a remembered host nor failed to dial it. */
+export function isYetToBeHeard({ upMs }: Pick<Status, 'upMs'>, { remembered, unreached }: PeerStatus): boolean {
+  const isUntried = remembered === true && unreached == null
+  return isUntried && upMs < shortened(HEARING_MS)
+}
+
+/** Whether a host is only remembered, and an operator has left it out of its group's roster. No command waits for such a host. */
+export function isFormerMember({ rosters }: Pick<Status, 'rosters'>, { peer, group, remembered }: PeerStatus): boolean {
+  const roster = rosters.find((one) => one.group === group)
+  return remembered === true && roster?.members.includes(peer) === false
 }

@@ -37,7 +37,7 @@ export function withoutRemoved(status: Status, { removed, log }: Peer): Status {
 export function listDirectives(peer: Peer): Pick<Status, 'directives'> {
   const directives = peer.directivesInForce
   if (directives.length === 0) return {}
-  const records = peer.records().filter((record) => !peer.isGone(record))
+  const records = peer.knownRecords().filter((record) => !peer.isGone(record))
   return { directives: directives.map((one) => describeDirective(peer, one, records)) }
 }
 
@@ -49,11 +49,11 @@ function describeDirective(peer: Peer, directive: Directive, present: readonly P
   const records = present.filter((record) => order === undefined || Object.hasOwn(order.copies, record.peer))
   // An annex may arrive after its record.
   const cannotObey = records.filter((record) => {
-    const annex = peer.annexOf(record.peer)
+    const annex = peer.lastAnnexOf(record.peer)
     return annex !== NO_FIELDS && annex.obeys?.includes(body.what) !== true
   })
   const pending = records.filter((record) => {
-    const { directives, removing = [] } = peer.annexOf(record.peer)
+    const { directives, removing = [] } = peer.lastAnnexOf(record.peer)
     const isRunning = object !== undefined && (object in record.objects || removing.includes(object))
     const lacksIt = !isLapsed && !listReceived(directives).includes(abbreviateHash(directive))
     return !cannotObey.includes(record) && (isRunning || lacksIt)

@@ -9,7 +9,7 @@ export const rootKey = ({ version, hash }: Head): string => `root/${padded(versi
 export const statementKey = (hash: string): string => `statement/${hash}`
 /** The prefixes of signed data, which can be fetched again from other peers. Roots come first, because they verify the rest. */
 export const SIGNED_KEYS = ['root/', 'entry/', 'statement/']
-/** The evidence against releases (SPEC S58), and the known hosts, on which no decision depends (O31). */
+/** The evidence against releases (SPEC S58), and the known hosts, whose loss allows nothing (O31). */
 export const HALT_KEYS = 'halt/'
 export const HOST_KEYS = 'known-hosts/'
 export const isReplaceable = (key: string): boolean => [...SIGNED_KEYS, HOST_KEYS].some((kind) => key.startsWith(kind))

@@ -132,7 +132,7 @@ describe('the history of problems, and notifications (SPEC C81)', () => {
 
   it('O31: a remembered host counts as an outage only once the peer has had time to hear from it', () => {
     start()
-    Object.assign(other(), { missed: true, remembered: true })
+    Object.assign(other(), { missed: true, remembered: true, unreached: { cause: 'silent', text: 'no response' } })
     poll(3)
     assert.ok(!recorded().includes('unreachable began'))
     poll(4)

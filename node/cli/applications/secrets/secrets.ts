@@ -3,6 +3,7 @@
  * before the next host gets the file, so a faulty file reaches only one of them. The hosts keep all the state, so an interrupted
  * command can be run again.
  */
+
 import { Refusal, toRefusal, UsageRefusal } from '../../../../src/errors.ts'
 import { formatSome } from '../../../../src/format.ts'
 import { advise, formatOption, option, type Remedy, step, upstart } from '../../../../src/remedy.ts'
@@ -15,6 +16,7 @@ import type { SecretsHost, SecretsState, WantedSecrets } from '../../../fleet/se
 import { forEachConcurrently } from '../../../fleet/ticket-survey.ts'
 import { listAwaitedRuns } from '../../../operator/applications/migration-runs.ts'
 import { findRemovedName } from '../../../operator/rollout/upgrade-end.ts'
+import { isFormerMember } from '../../../operator/status/absent-hosts.ts'
 import { findFailure, isGone, isSwitching } from '../../../operator/status/peer-status.ts'
 import type { PeerStatus, Status } from '../../../operator/status/status.ts'
 import { oneLine } from '../../../os/text-layout.ts'
@@ -275,9 +277,10 @@ class SecretsChange {
   }
 
   /** A service that is down needs no permit. */
-  #needsOfflineMember({ peers }: Status, { group, objects }: PeerStatus): boolean {
+  #needsOfflineMember(status: Status, { group, objects }: PeerStatus): boolean {
     if (group === null || objects[this.#plan.history.object]?.serving !== true) return false
-    return peers.some((one) => one.missed && !isGone(one) && one.group === group)
+    const members = status.peers.filter((one) => one.group === group && !isFormerMember(status, one))
+    return members.some((one) => one.missed && !isGone(one))
   }
 
   /**
