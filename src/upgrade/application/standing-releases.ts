@@ -1,6 +1,7 @@
 /** Reads from the upgrade log which versions of an application have been neither replaced nor rolled back (SPEC L46). */
 import { memoize } from '../../caches.ts'
 import { decodeVersion, isApplication } from '../version-facts.ts'
+import { countBelow } from '../version-order.ts'
 import type { LineageVersion, Schema } from '../version-schema.ts'
 
 /** Lists the objects whose newest version belongs to an application. */
@@ -24,6 +25,24 @@ export function* walkStanding(schema: Schema, object: string): Generator<Lineage
     if (one.version <= restored && !schema.replaced.has(one.entry.hash)) yield one
     if (kind === 'rollback') restored = Math.min(restored, repeats ?? restored)
   }
+}
+
+/** The standing versions of each application, oldest first. */
+const listStanding = memoize(
+  (schema: Schema) =>
+    new Map(listApplications(schema).map((object) => [object, [...walkStanding(schema, object)].reverse()]))
+)
+
+/** Like `findStanding`, for the versions below `version`. Its cost does not depend on the number of later versions. */
+export function findStandingBefore(
+  schema: Schema,
+  object: string,
+  version: number,
+  fits: (one: LineageVersion) => boolean
+): LineageVersion | undefined {
+  const standing = listStanding(schema).get(object) ?? []
+  for (let at = countBelow(standing, version) - 1; at >= 0; at--) if (fits(standing[at]!)) return standing[at]
+  return undefined
 }
 
 /** Returns the newest standing version that has a property. */

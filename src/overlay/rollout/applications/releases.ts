@@ -3,7 +3,12 @@
 import { gatesOf, withoutTiming } from '../../../schedule/gates.ts'
 import type { VersionState } from '../../../schedule/peer-sample.ts'
 import { MILLION, type RealSchedule } from '../../../schedule/schedule.ts'
-import { findStanding, lacksCodeOf, originOf } from '../../../upgrade/application/standing-releases.ts'
+import {
+  findStanding,
+  findStandingBefore,
+  lacksCodeOf,
+  originOf
+} from '../../../upgrade/application/standing-releases.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
@@ -29,6 +34,8 @@ export type KnownHost = Pick<PeerRecord, 'peer' | 'labels' | 'head' | 'objects'>
 
 /** How far the run of a release has come. A run that is `stuck` does not succeed without an operator. */
 type RunStage = 'none' | 'pending' | 'running' | 'succeeded' | 'stuck'
+
+export type Prerequisites = Map<LineageVersion, LineageVersion>
 
 const hasRun = ({ upgrade }: LineageVersion): boolean => decodeVersion(upgrade).runHost !== undefined
 
@@ -149,8 +156,8 @@ export class Releases {
   /** Returns the newest earlier release that is neither faulty nor superseded (L50). */
   #findPreceding(object: string, { version }: LineageVersion): LineageVersion | undefined {
     const { schema } = this.#host.log
-    return findStanding(schema, object, (one) => {
-      if (one.version >= version || abortOf(this.#host, one.entry) !== undefined) return false
+    return findStandingBefore(schema, object, version, (one) => {
+      if (abortOf(this.#host, one.entry) !== undefined) return false
       if (!this.ledger.mayBeServed(object, one))
         return this.findSuperseding(object, one) === undefined && this.isUnderWay(object, one)
       // If the next entry belongs to this service and has not replaced the release, it is no correction. A fault on a late host must
@@ -178,15 +185,26 @@ export class Releases {
     return hasRun(preceding) && !this.ledger.mayBeServed(object, preceding) ? preceding : undefined
   }
 
-  /** Returns the first version that a host at version `held` has to install because of a migration, on its way to a release. */
-  findPrerequisite(object: string, release: LineageVersion, held: number): LineageVersion | undefined {
+  /**
+   * Returns the first version that a host at version `held` has to install because of a migration, on its way to a release.
+   * @param known the results of the earlier calls within one choice
+   */
+  findPrerequisite(
+    object: string,
+    release: LineageVersion,
+    held: number,
+    known?: Prerequisites
+  ): LineageVersion | undefined {
+    if (known?.has(release) === true) return known.get(release)
     const { schema } = this.#host.log
     const awaited = this.#findAwaited(object, release)
     if (awaited === undefined || !lacksCodeOf(schema, object, held, awaited.version)) return undefined
     // A rollback can be installed only on the code that it restores or takes back.
     const origin = schema.at(object, originOf(schema, object, awaited.version))!
     if (origin !== awaited) return held > 0 && held < origin.version ? origin : awaited
-    return this.findPrerequisite(object, awaited, held) ?? awaited
+    const first = this.findPrerequisite(object, awaited, held, known) ?? awaited
+    known?.set(release, first)
+    return first
   }
 
   /**

@@ -8,6 +8,7 @@
 import { evaluate } from '../../../schedule/conditions.ts'
 import { type ConstraintFacts, evaluateConstraints } from '../../../schedule/constraints.ts'
 import type { RealSchedule } from '../../../schedule/schedule.ts'
+import type { Wait } from '../../../schedule/verdict.ts'
 import type { PauseSubject, Statement } from '../../../statements/statement.ts'
 import type { StatementSet } from '../../../statements/statement-set.ts'
 import { type HeldVersion, listStops } from '../../../upgrade/application/skipping.ts'
@@ -19,7 +20,9 @@ import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { refusedPermission } from '../../bundles/needed-bundles.ts'
 import type { Failure, ObjectState } from '../../protocol/lifecycle.ts'
+import { MAX_DELTA_ENTRIES } from '../../protocol/messages.ts'
 import { chooseRelease, listForNewHost, type RunningHost } from '../applications/release-choice.ts'
+import type { Prerequisites } from '../applications/releases.ts'
 import { awaitRun, type RunKnowledge } from '../applications/run-waits.ts'
 import { findOtherPlace } from '../scheduling/placement.ts'
 import { abortOf } from './aborts.ts'
@@ -50,6 +53,8 @@ interface ScheduleContext extends Knowledge, Pick<RunKnowledge, 'runs' | 'releas
   readonly pieces: { isReady(bundle: string): boolean }
   /** Returns the wall-clock time, or the neighbours' time if this peer's clock is far ahead of theirs (S27). */
   fleetTime(now: number): number
+  /** Returns a wait if a neighbour has versions that this peer has not received yet. */
+  awaitLog(now: number): Pick<Wait, 'reason' | 'inMs'> | undefined
   /** Returns the inputs of an upgrade's schedule. */
   facts(entry: Entry, object: string): ConstraintFacts
 }
@@ -93,8 +98,18 @@ export function countRetries(
   return 'entry' in phase ? statements.retries(phase.entry, self) : 0
 }
 
+/** While the upgrade log arrives in parts, such a host would weigh all of those releases after each part, and fetch their code (L47). */
+function isFarBehind({ object, current }: ObjectState, { log: { schema } }: Knowledge): boolean {
+  const older = schema.versions(object).at(-MAX_DELTA_ENTRIES)
+  if (older === undefined || older.version <= (current?.version ?? 0)) return false
+  return listApplications(schema).includes(object)
+}
+
 export function chooseTarget(state: ObjectState, knowledge: ScheduleContext, now: number): Choice {
   if (knowledge.removed.has(state.object)) return { target: undefined, reason: 'it is being removed' }
+  const incomplete = isFarBehind(state, knowledge) ? knowledge.awaitLog(now) : undefined
+  if (incomplete !== undefined)
+    return { target: undefined, reason: incomplete.reason.sentence, inMs: incomplete.inMs ?? LEAST_WAIT_MS }
   if (state.current !== null) return nextTarget(state, state.current, knowledge, now)
   return knowledge.adopted.all.has(state.object) ? adoptionTarget(state, knowledge) : firstTarget(state, knowledge, now)
 }
@@ -120,6 +135,8 @@ function firstTarget(state: ObjectState, knowledge: ScheduleContext, now: number
   const candidates = releases
     ? listForNewHost(releases, schema, state.object)
     : schema.versions(state.object).toReversed()
+  const prerequisites: Prerequisites = new Map()
+  const offered = new Set<LineageVersion | undefined>(candidates)
   for (const one of candidates) {
     if (schema.replaced.has(one.entry.hash)) continue
     const obstacle = obstacleTo(one, state, knowledge)
@@ -128,9 +145,9 @@ function firstTarget(state: ObjectState, knowledge: ScheduleContext, now: number
       continue
     }
     // The host waits for an earlier release whose migration has to come first.
-    const prerequisite = releases?.findPrerequisite(state.object, one, 0)
+    const prerequisite = releases?.findPrerequisite(state.object, one, 0, prerequisites)
     const isElsewhere = isForOtherHosts(one, state.object, knowledge)
-    if (!isElsewhere && candidates.some((other) => other === prerequisite)) continue
+    if (!isElsewhere && offered.has(prerequisite)) continue
     const waitMs = waitFor(one, scheduleFor(one, state, knowledge), state.object, knowledge, now)
     if (waitMs === 0) return { target: one }
     // Only older versions need a timer here, because the object evaluates the newest version's schedule itself.

@@ -44,6 +44,17 @@ describe('gossip: an upgrade log that is longer than a delta', () => {
     assert.ok(countSent('left') < 1.5 * LENGTH, `${countSent('left')} entries were sent`)
   })
 
+  it('L47: a new host aims at no release before it has the whole upgrade log', () => {
+    const { network } = hosts
+    const targets = new Set<number>()
+    meet(chain, [])
+    const { peer } = network.add('new')
+    network.onStep = () => void targets.add(peer.objects.get('Shop')?.record().target ?? 0)
+    network.join('new', 'left')
+    hosts.settle()
+    assert.deepEqual([...targets], [0, LENGTH])
+  })
+
   it('O4: both sides learn of a fork at its end', () => {
     meet([...chain, follow(chain.at(-1)!, 'left')], [...chain, follow(chain.at(-1)!, 'right')])
     for (const name of ['left', 'right']) assert.equal(hosts.network.peer(name).log.fork.length, 2)
