@@ -2,6 +2,7 @@
 import { objectName } from '../../../../sim/names.ts'
 import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
 import type { Statement } from '../../../../src/statements/statement.ts'
+import { runIdOf } from '../../../../src/upgrade/application/migrate-once.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
 
 export const LINEAGE = 'Shop'
@@ -42,6 +43,8 @@ export class Chronicle {
   readonly releases: ShippedRelease[] = []
   readonly statements: Statement[] = []
   readonly runs = new Map<string, ObservedRun>()
+  /** The runs that the operator has given up, because nobody could tell their outcome. */
+  readonly overridden = new Set<string>()
   /** The version that each host has served last. */
   readonly installed = new Map<number, number>()
 
@@ -87,6 +90,7 @@ export class Chronicle {
   /** Whether nobody has ever had a reason to call a release faulty. */
   isBlameless(release: ShippedRelease): boolean {
     if (release.fault !== undefined || this.isOrdered('abort', release)) return false
+    if (this.overridden.has(runIdOf(release.entry))) return false
     return this.listRuns(release).every(({ hasSucceeded }) => hasSucceeded === true)
   }
 }

@@ -1,6 +1,7 @@
 /** The commands of an application's operator. Each gives one running peer what the real command would sign. */
 import { parseArgs } from 'node:util'
 import { orderRun, orderStop } from '../../../../node/cli/applications/migration-orders.ts'
+import { predictEffect } from '../../../../node/cli/rollout/command-effect.ts'
 import type { Content, Making, Settled } from '../../../../node/cli/rollout/statement.ts'
 import type { Said } from '../../../../sim/fleet/operator.ts'
 import { hash64 } from '../../../../sim/names.ts'
@@ -102,13 +103,20 @@ export class ApplicationCommands {
     const { world, checkers } = this.#site.fleet
     const body = { ...this.#nextHeader(), ...content } as DirectiveBody
     const run = runIdOf({ hash: hash64(JSON.stringify(body)) })
-    if (body.what === 'migrate-again') checkers.migrations!.onOrder(run, body as DirectiveBody & RunOrder)
+    if (body.what === 'migrate-again') {
+      const order = body as DirectiveBody & RunOrder
+      checkers.migrations!.onOrder(run, order)
+      for (const id of order.overrides) this.#site.chronicle.overridden.add(id)
+    }
     this.#send('directive', world.makeDocument(body))
   }
 
   #sign(said: Said, lastsMs = Number.POSITIVE_INFINITY): void {
     const { fleet, chronicle, contacted } = this.#site
-    const statement = fleet.world.makeStatement({ ...this.#nextHeader(), ...said }, contacted!.clockMs + lastsMs)
+    const body = { ...this.#nextHeader(), ...said }
+    const { already, none = already } = predictEffect(body, this.#site.status())
+    if (none !== undefined) return this.#site.note(`nothing is signed: ${none}`)
+    const statement = fleet.world.makeStatement(body, contacted!.clockMs + lastsMs)
     chronicle.statements.push(statement)
     this.#send('statement', statement.bytes)
   }

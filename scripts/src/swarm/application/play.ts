@@ -10,8 +10,8 @@ import { ApplicationSite } from './site.ts'
 
 /** The time that the first peers get to find each other. */
 const JOINING_MS = 5000
-/** The search for missed notifications costs more than the episode itself, so only one seed in this many has it. */
-const RECHECKED_EVERY = 5
+/** The search for missed notifications costs as much as several episodes, so only one seed in this many has it. */
+const RECHECKED_EVERY = 20
 
 /** @param Daemon lets a test plant a defect */
 export async function playApplication(episode: ApplicationEpisode, Daemon?: typeof SimulatedDaemon): Promise<Journal> {

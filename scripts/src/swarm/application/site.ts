@@ -9,6 +9,8 @@ import { indexOfPeer, peerName } from '../../../../sim/names.ts'
 import { scenario } from '../../../../sim/scenario.ts'
 import { type ApplicationEpisode, SPARE_HOSTS } from '../../../../sim/swarm/application-episode.ts'
 import { Journal } from '../../../../sim/swarm/journal.ts'
+import { getOrInsert } from '../../../../src/caches.ts'
+import { MAX_REPORTED_HOPS } from '../../../../src/overlay/protocol/annex-reports.ts'
 import { CallWindow } from '../../../../src/overlay/protocol/call-sample.ts'
 import type { HostCommand } from '../../../../src/overlay/protocol/events.ts'
 import { Generator } from '../../../../src/prng.ts'
@@ -48,6 +50,7 @@ export class ApplicationSite implements Witness {
   /** When the operator, a host or the database last did something. */
   activeAtMs = 0
   readonly #marks = new ForgottenMarks()
+  readonly #hops = new Map<number, [from: number, to: number][]>()
   #added = 0
 
   /** @param Daemon lets a test plant a defect */
@@ -157,6 +160,7 @@ export class ApplicationSite implements Witness {
     const { chronicle } = this
     const machine = this.fleet.machines[node]!
     if (chronicle.installed.get(node) !== version) this.note(`${machine.id} serves version ${version}`)
+    this.#publishHops(machine, version)
     chronicle.installed.set(node, version)
     chronicle.get(version)!.wasServed = true
     if (chronicle.faultOf(version) !== 'crashes') return
@@ -175,6 +179,15 @@ export class ApplicationSite implements Witness {
     const run = this.chronicle.runs.get(id)!
     run.hasSucceeded = hasSucceeded
     this.note(`"migrateOnce" of version ${run.version} has ${hasSucceeded ? 'succeeded' : 'failed'}`)
+  }
+
+  /** A daemon publishes from which version its host came to each release, and `undo` reads from that which ones were skipped. */
+  #publishHops({ index, process }: Machine, version: number): void {
+    const hops = getOrInsert(this.#hops, index, () => [])
+    const from = this.chronicle.installed.get(index) ?? 0
+    if (from !== version && this.packed.has(version)) hops.push([from, version])
+    const migrations = { [OBJECT]: { version, changed: [], unchanged: hops.slice(-MAX_REPORTED_HOPS) } }
+    this.fleet.kernel.after(0, EventKind.completion, index, process, { type: 'annex', fields: { migrations } })
   }
 
   #look(): void {
