@@ -242,6 +242,7 @@ export class PieceRequests {
   }
 
   #listSources(bundle: Bundle, now: number): Source[] {
+    if (bundle.holders.size === 0) return []
     const most = this.#mostRequests(bundle)
     const sources: Source[] = []
     bundle.holders.forEach((pieces, peer) => {

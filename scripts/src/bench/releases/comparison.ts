@@ -231,5 +231,6 @@ export async function compare(
     if (round % 2 === 0) all.push({ early: await measure(early), late: await measure(late) })
     else all.push({ late: await measure(late), early: await measure(early) })
   }
+  for (const row of toRows(all)) console.error(row.join('  '))
   return all
 }

@@ -61,6 +61,7 @@ function fleetAt(versions: number, when = immediately()) {
       removed: new Set<string>(),
       labels: {},
       facts,
+      awaitLog: () => undefined,
       fleetTime: (now: number) => now,
       context: { allowed: undefined },
       pieces: { isReady: () => true },
