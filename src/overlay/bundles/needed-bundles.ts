@@ -98,7 +98,10 @@ export function listServedCode({ log, annex }: Pick<PeerContext, 'log' | 'annex'
 }
 
 /** Returns the priority of each needed bundle. Within each base priority, the oldest version is fetched first. */
-export function neededBundles(logged: Logged, objects: Iterable<NeedingObject>): Map<string, number> {
+export function neededBundles(
+  logged: Logged & Partial<Pick<PeerContext, 'runCode'>>,
+  objects: Iterable<NeedingObject>
+): Map<string, number> {
   const { log, removed } = logged
   const needed = new Map<string, number>()
   const add = (entry: Entry | undefined, base: number): void => {
@@ -106,6 +109,7 @@ export function neededBundles(logged: Logged, objects: Iterable<NeedingObject>):
     const { sha256 } = entry.manifest.bundle
     needed.set(sha256, Math.min(needed.get(sha256) ?? Number.POSITIVE_INFINITY, base + entry.version))
   }
+  for (const entry of logged.runCode ?? []) add(entry, CURRENT_UPGRADE)
   // New peers install the newest version, so every peer stores it for them.
   for (const entry of listNewestCode(logged)) add(entry, OTHERS)
   for (const object of objects) {

@@ -229,12 +229,13 @@ export class BundleRetention {
 
   /** Whether an input of the assignment has changed since the last call. */
   #hasMoved(): boolean {
-    const { log, statements, removed, hosted, annex } = this.#context
+    const { log, statements, removed, hosted, annex, runCode } = this.#context
     // All these numbers only grow, so their sum changes whenever one of them does.
     const counters = log.size + statements.size + removed.size + this.pieces.arrivals
     // States are immutable, so an unchanged part is the same object.
     const parts: unknown[] = annex.releases === undefined ? [] : [annex.releases]
     for (const { state } of hosted) parts.push(state.current, pendingVersion(state), state.futures)
+    if (runCode !== undefined) parts.push(...runCode)
     const seen = this.#seenObjects
     if (counters === this.#seenCounters && parts.length === seen.length && parts.every((part, at) => part === seen[at]))
       return false

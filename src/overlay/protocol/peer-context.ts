@@ -9,6 +9,7 @@ import { Generator } from '../../prng.ts'
 import { listOf, SmallSet } from '../../small-map.ts'
 import { StatementSet } from '../../statements/statement-set.ts'
 import { UpgradeLog } from '../../upgrade/log.ts'
+import type { Entry } from '../../upgrade/manifest.ts'
 import type { WaitProperties } from '../../wait-kinds.ts'
 import { type Admission, OPEN_FLEET } from './admission.ts'
 import { type AnnexFields, NO_FIELDS } from './annex.ts'
@@ -52,6 +53,8 @@ export class PeerContext {
   #hosted: readonly ObjectView[] = NO_OBJECTS
   /** The objects that an operator has removed. `rollout/documents/directives.ts` maintains this field, and each change creates a new set. */
   removed = NO_NAMES
+  /** The code of the runs of `migrateOnce` that are due or running here. `rollout/applications/migration-runs.ts` maintains this field. */
+  runCode: readonly Entry[] | undefined
   /** In a private fleet, this is replaced by a `TicketAdmission`. */
   admission: Admission = OPEN_FLEET
   /** The addresses at which this peer can be dialled. */

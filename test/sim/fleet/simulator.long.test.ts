@@ -59,6 +59,10 @@ describe('sim/fleet/simulator, in long runs', () => {
     }
   }).timeout(300_000)
 
+  it('L44: a host that runs a later release fetches the code of a run that an operator has ordered there', () => {
+    assert.deepEqual(run(drawScenario(931_300_160, 3).scenario, { rechecks: 3 }).violations, [])
+  }).timeout(300_000)
+
   it('M7: an idle month, and clocks that are a year off, change nothing', () => {
     const DAY_MS = 24 * 3_600_000
     const upgrade = { what: 'upgrade', pieces: 1, future: true, past: true, schedule: immediateSchedule } as const

@@ -14,6 +14,7 @@
 
 import { getOrInsert } from '../../../caches.ts'
 import { shortenAtWord } from '../../../format.ts'
+import type { Entry } from '../../../upgrade/manifest.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { listShared, refusedPermission } from '../../bundles/needed-bundles.ts'
@@ -130,6 +131,7 @@ export class MigrationRuns {
     this.#stopIfOrdered()
     const awaited = JSON.stringify(this.#handOvers)
     this.#handOvers = []
+    this.#host.context.runCode = [...this.#live.values()].flatMap(({ run }) => this.#listCode(run))
     let next = NEVER
     for (const run of this.#listOwn()) if (ledger.isOpen(run)) next = Math.min(next, this.#advanceOwn(run, now))
     if (JSON.stringify(this.#handOvers) !== awaited) this.#publishedRevision = -1
@@ -184,6 +186,9 @@ export class MigrationRuns {
     const wantedAt = this.#findDueTime(run, now)
     const dueAt = wantedAt > now ? wantedAt : this.#awaitLagging(run, now)
     if (dueAt > now) return agreedAt > now ? Math.min(dueAt, agreedAt) : dueAt
+    // This host may run a later release, and then has no other reason to store that code.
+    const { context } = this.#host
+    context.runCode = [...context.runCode!, ...this.#listCode(run)]
     if (this.#ledger.listBlockers(run).length > 0) this.#record(run, 'asked')
     else if (agreedAt <= now && this.#canRun(run)) this.#begin(run)
     return agreedAt > now ? agreedAt : NEVER
@@ -274,6 +279,11 @@ export class MigrationRuns {
     this.#host.outbox.run({ type: 'migrate-once', step: 'start', run: id, object, entry: entry.hash })
   }
 
+  #listCode({ object, entry }: Pick<Run, 'object' | 'entry'>): Entry[] {
+    const { log } = this.#host
+    return [entry, ...listShared(log.schema, object, entry.version, log).map((one) => one.entry)]
+  }
+
   #canRun({ object, entry }: Run): boolean {
     const { context, log, pieces, directives, departure, outage } = this.#host
     // The command of a run that an operator has overridden may still be running here.
@@ -281,8 +291,7 @@ export class MigrationRuns {
     // A directive that this peer lacks may order another run.
     if (directives?.isBehind === true || context.duplicates !== undefined) return false
     if (departure.isRequested || outage.isHostAtWork) return false
-    const code = [entry, ...listShared(log.schema, object, entry.version, log).map((one) => one.entry)]
-    if (!code.every(({ manifest }) => pieces.isReady(manifest.bundle.sha256))) return false
+    if (!this.#listCode({ object, entry }).every(({ manifest }) => pieces.isReady(manifest.bundle.sha256))) return false
     return refusedPermission(log.schema.at(object, entry.version)!, context.allowed) === undefined
   }
 
