@@ -14,7 +14,7 @@
  */
 
 import { listOf, SmallMap, SmallSet } from '../../small-map.ts'
-import { listSuperseded } from '../../upgrade/application/skipping.ts'
+import { listSkippedByAll } from '../../upgrade/application/skipping.ts'
 import type { View } from '../gossip/view.ts'
 import type { Membership } from '../membership/membership.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
@@ -173,7 +173,7 @@ export class BundleRetention {
     const { log, statements } = this.#context
     const { pieces } = this
     const needed = neededBundles(this.#context, this.#context.hosted)
-    const superseded = listSuperseded(log.schema)
+    const skipped = listSkippedByAll(log.schema)
     const served = listServedCode(this.#context)
     const obsolete = { log, removed: listObsolete(this.#context) }
     const kept = new Set<string>()
@@ -182,7 +182,7 @@ export class BundleRetention {
       const { sha256 } = entry.manifest.bundle
       if (needed.has(sha256)) continue
       this.#hasUnneeded = true
-      const isSkipped = superseded.has(entry) && !served.includes(entry)
+      const isSkipped = skipped.has(entry) && !served.includes(entry)
       const isUseless = statements.forgotten(entry.hash) || isSkipped || isAllRemoved(obsolete, entry)
       const mayKeep = !isUseless && !this.#evicted.has(sha256)
       if (mayKeep && this.#isKeeperOf(sha256)) kept.add(sha256)

@@ -122,8 +122,8 @@ export function locateHeld(schema: Schema, lineage: string, held: number, target
 const CURRENT_RELEASES = 2
 
 /** Returns the entries that every peer skips, whatever version it runs, and that hold no files of another. Only their adapters can still be of use. */
-export const listSuperseded = memoize((schema: Schema): ReadonlySet<Entry> => {
-  const superseded = new Set<Entry>()
+export const listSkippedByAll = memoize((schema: Schema): ReadonlySet<Entry> => {
+  const skipped = new Set<Entry>()
   const inUse = new Set<string>()
   for (const versions of schema.lineages.values()) {
     let laterReleases = 0
@@ -132,7 +132,7 @@ export const listSuperseded = memoize((schema: Schema): ReadonlySet<Entry> => {
       const changesData = runsRevert || restoreTo !== undefined
       const isSkipped = installsCode && !changesData && laterReleases >= CURRENT_RELEASES
       const isNewest = entry === versions.at(-1)!.entry
-      if (isSkipped) superseded.add(entry)
+      if (isSkipped) skipped.add(entry)
       else for (const hash of [entry.hash, ...listSharedEntries(upgrade, isNewest)]) inUse.add(hash)
       if (schema.replaced.has(entry.hash)) continue
       const isAppendedRevert = changesData && entry.manifest.replaces === undefined
@@ -140,5 +140,5 @@ export const listSuperseded = memoize((schema: Schema): ReadonlySet<Entry> => {
       else if (!installsCode || isAppendedRevert) laterReleases = 0
     }
   }
-  return new Set([...superseded].filter((entry) => !inUse.has(entry.hash)))
+  return new Set([...skipped].filter((entry) => !inUse.has(entry.hash)))
 })

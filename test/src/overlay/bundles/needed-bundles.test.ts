@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { findUnready, neededBundles } from '../../../../src/overlay/bundles/needed-bundles.ts'
 import { emptyObject } from '../../../../src/overlay/protocol/lifecycle.ts'
 import { withSharedCode } from '../../../../src/upgrade/application/shared-code.ts'
-import { listSuperseded } from '../../../../src/upgrade/application/skipping.ts'
+import { listSkippedByAll } from '../../../../src/upgrade/application/skipping.ts'
 import { UpgradeLog } from '../../../../src/upgrade/log.ts'
 import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { testManifest } from '../../upgrade/fleet.ts'
@@ -66,10 +66,10 @@ describe('the bundles of releases that share their files', () => {
   })
 
   it('U36: a release that holds files of a current one keeps its keepers', () => {
-    assert.deepEqual([...listSuperseded(log.schema)].map(({ version }) => version).sort(), [3, 4, 5])
+    assert.deepEqual([...listSkippedByAll(log.schema)].map(({ version }) => version).sort(), [3, 4, 5])
   })
 
   it('U36: so does the release that the rollback of a correction restores', () => {
-    assert.deepEqual([...listSuperseded(createLog(4).schema)].map(({ version }) => version).sort(), [3, 5])
+    assert.deepEqual([...listSkippedByAll(createLog(4).schema)].map(({ version }) => version).sort(), [3, 5])
   })
 })

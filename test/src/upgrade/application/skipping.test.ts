@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { Generator } from '../../../../src/prng.ts'
 import { withRestore } from '../../../../src/upgrade/application/restore.ts'
-import { findWay, listStops, listSuperseded, locateHeld } from '../../../../src/upgrade/application/skipping.ts'
+import { findWay, listSkippedByAll, listStops, locateHeld } from '../../../../src/upgrade/application/skipping.ts'
 import { type Entry, MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
 import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { Schema } from '../../../../src/upgrade/version-schema.ts'
@@ -71,7 +71,7 @@ describe('the releases that a peer skips (SPEC L26)', () => {
 
   it('L31: the bundle of a return to kept data stays, because a peer may be waiting for it', () => {
     const schema = schemaOf(['release', 'restore', 'release', 'release', 'release'], true)
-    assert.ok(!listSuperseded(schema).has(schema.at(CLASS, 3)!.entry))
+    assert.ok(!listSkippedByAll(schema).has(schema.at(CLASS, 3)!.entry))
   })
 
   it('L26: a hand-written migration runs on the version before it', () => {
@@ -92,7 +92,7 @@ describe('the releases that a peer skips (SPEC L26)', () => {
     for (let seed = 1; seed <= 500; seed++) {
       const kinds = randomKinds(new Generator(seed))
       const schema = schemaOf(kinds)
-      const superseded = listSuperseded(schema)
+      const skipped = listSkippedByAll(schema)
       const kindOf = (version: number): Kind | undefined => kinds[version - 2]
       for (let start = 1; start <= kinds.length; start++) {
         const about = `from version ${start} of ${kinds.join(' ')}`
@@ -105,7 +105,7 @@ describe('the releases that a peer skips (SPEC L26)', () => {
         for (const [at, stop] of stops.entries()) {
           const from = versions[at - 1] ?? start
           const way = findWay(schema, CLASS, stop, heldAt(from))
-          assert.ok(way !== undefined && !superseded.has(stop.entry), about)
+          assert.ok(way !== undefined && !skipped.has(stop.entry), about)
           assert.ok(!schema.replaced.has(stop.entry.hash), about)
           assert.deepEqual(stopsOf(schema, from), versions.slice(at), about)
           if (way.transform !== TRANSFORMS.release && way.transform !== null)
@@ -125,8 +125,8 @@ describe('the releases that a peer skips (SPEC L26)', () => {
   })
 
   it('B2: all releases but the newest two lose their keepers', () => {
-    const superseded = listSuperseded(schemaOf(Array(5).fill('release')))
-    assert.deepEqual([...superseded].map(({ version }) => version).sort(), [2, 3, 4])
+    const skipped = listSkippedByAll(schemaOf(Array(5).fill('release')))
+    assert.deepEqual([...skipped].map(({ version }) => version).sort(), [2, 3, 4])
   })
 })
 
