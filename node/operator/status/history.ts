@@ -1,9 +1,11 @@
 /** Builds the history that a peer reports as JSON: log entries, statements, trust roots and its own upgrades. */
+
 import type { UpgradeNote } from '../../../src/overlay/gossip/peer-history.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { DirectiveBody, Statement, StatementBody } from '../../../src/statements/statement.ts'
 import { finishTarget } from '../../../src/statements/statement.ts'
 import { signedKindOf } from '../../../src/trust/trust.ts'
+import { findApplicationRole } from '../../../src/upgrade/version-facts.ts'
 import type { SignedItem } from '../../network/operator-protocol.ts'
 
 /**
@@ -127,7 +129,8 @@ export function historyOf(peer: Peer, maxEntries = Number.POSITIVE_INFINITY): Hi
       keys: signersOf(bytes)
     })
   )
-  const finished = new Map(listed.map(({ hash, version }) => [finishTarget(hash), version]))
+  const finishable = [...log.entries()].filter(({ manifest }) => findApplicationRole(manifest.classes) === undefined)
+  const finished = new Map(finishable.map(({ hash, version }) => [finishTarget(hash), version]))
   const stated = reported([...statements.all()].sort((a, b) => a.body.sequence - b.body.sequence)).map(
     ({ hash, keys, body }): HistoryItem => ({
       kind: 'statement',
