@@ -82,6 +82,17 @@ describe('retention of bundles (SPEC B)', () => {
     assert.equal(hand.removed.length, 2)
   })
 
+  it("M76: a change of the peer's own record plans no assignment", () => {
+    const hand = new OldHand()
+    const { peer } = hand.peer
+    hand.passes(HOUR_MS)
+    hand.peer.step({ type: 'addresses', addresses: ['/ip4/127.0.0.1/tcp/1'] })
+    peer.sign()
+    const planned = peer.plannedRuns['retention']
+    peer.recheck(['retention'])
+    assert.equal(peer.plannedRuns['retention'], planned)
+  })
+
   it('a piece that is stored when its bundle is no longer needed is removed, too', () => {
     const hand = new OldHand()
     hand.meet(200)
