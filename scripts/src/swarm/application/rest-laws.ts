@@ -23,12 +23,14 @@ function judgeCatchingUp(seen: Observations, machine: Machine): void {
   const own = seen.chronicle.installed.get(machine.index) ?? 0
   const current = findCurrent(seen, machine)
   if (current === undefined || own >= current.origin || !isFree(seen, machine, current)) return
+  // A rollback makes the release that it restores current again, and a host that lacks this release takes it by its own schedule.
+  const { schedule } = seen.chronicle.get(current.origin)!
   const report = (law: number, text: string): void => {
     const finding = `${machine.id} does not take the current version ${current.version} ${text}`
     seen.journal.report(`law ${law}`, `${finding}: ${describeWait(machine)}`, finding)
   }
   if (own === 0) report(3, 'as a new host')
-  else if (current.schedule !== 'window') report(4, `in place of version ${own}`)
+  else if (schedule !== 'window') report(4, `in place of version ${own}`)
   else if (isOutdated(seen, machine)) report(7, 'before its window, although the database has moved on')
 }
 
