@@ -2,8 +2,10 @@
 import { readSigners } from '../../node/cli/options.ts'
 import { changeCopy, readCopy } from '../../node/store/store.ts'
 import { sha256 } from '../../src/canonical-json.ts'
+import { CLEARED, RELEASE_HASH_LENGTH } from '../../src/overlay/protocol/release-facts.ts'
 import { entryKey, keptBytes, statementKey } from '../../src/overlay/protocol/snapshot.ts'
 import { RUN_FACTS } from '../../src/overlay/rollout/applications/migration-runs.ts'
+import { RELEASE_FACTS } from '../../src/overlay/rollout/applications/release-memory.ts'
 import type { Signer } from '../../src/trust/keys.ts'
 import {
   type Envelope,
@@ -16,7 +18,8 @@ import {
 import { runIdOf } from '../../src/upgrade/application/migrate-once.ts'
 import type { ClassUpgrade, Manifest } from '../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../src/upgrade/version-facts.ts'
-import type { ReleaseFleet } from './release-fleet.ts'
+import { until } from './fleet.ts'
+import { type ReleaseFleet, SERVICE } from './release-fleet.ts'
 
 type Signed = Envelope<Manifest>
 
@@ -28,6 +31,8 @@ export interface HistorySize {
 
 /** The newest releases have the code of the template. Each older one has a bundle of its own, which the peers have deleted. */
 const WITH_CODE = 8
+/** A peer remembers of this many releases that they were served. */
+const REMEMBERED = 4
 /** The host that runs `migrateOnce` restarts after this many releases, which changes their schedules. */
 const RELEASES_PER_START = 30
 
@@ -97,9 +102,14 @@ export async function appendHistory(fleet: ReleaseFleet, size: HistorySize): Pro
     const success = { run: runIdOf(last), state: 'succeeded', at: Math.floor(Date.now() / 1000) }
     put.push([RUN_FACTS, { ...(stored.get(RUN_FACTS) as object), facts: [success] }])
   }
+  const served = entries.slice(-REMEMBERED).reverse()
+  const facts = served.map(({ content, hash }) => [content.version, hash.slice(0, RELEASE_HASH_LENGTH), CLEARED])
+  put.push([RELEASE_FACTS, { facts: { [SERVICE]: facts }, soaks: {} }])
   changeCopy(data, { put, delete: [] })
   fleet.first = await fleet.startHost('first')
-  await fleet.upstart(['wait', String(last.content.version)])
+  // The peer is busy while it skips all of those versions, so it may not accept the first connection in time.
+  const wait = () => fleet.upstart(['wait', String(last.content.version)], fleet.directory, [0, 1])
+  await until('the last release is installed', async () => (await wait()).outcome === 'done', 600_000)
   return entries
 }
 

@@ -35,12 +35,12 @@ const interleave = (rounds: number, measure: (subject: Subject) => Promise<Figur
   compare(early, late, rounds, measure)
 
 try {
-  await early.deployUpTo(FEW)
   await late.deployUpTo(FEW - 1)
   const entries = await appendHistory(late.fleet, { releases: RELEASES - FEW, aborts: Number(values.aborts) })
   await injectOrders(late.fleet, entries, Number(values.orders))
   late.release += entries.length
   await late.deployUpTo(RELEASES)
+  await early.deployUpTo(FEW)
   const starts = await interleave(ROUNDS, (one) => one.measureStart())
   // The first requests and the first statuses run code that has not been optimized yet.
   await interleave(1, (one) => one.measureRequests())
