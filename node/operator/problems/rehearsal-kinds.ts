@@ -9,6 +9,10 @@ import { type DerivedRow, derivedKind } from './kind-definition.ts'
 type Facts = { className: string }
 type Result = PeerRehearsal['result']
 
+/** A host publishes its last rehearsal until the next one, even if it has since skipped that release for a later one. */
+const isPassed = ({ peer, object, result }: PeerRehearsal): boolean =>
+  (peer.objects[object]?.version ?? 0) > result.version
+
 /** Returns what the two kinds have in common. The detail is that of the peer with the worst finding. */
 const haltedBy = (
   isOfKind: (result: Result) => boolean,
@@ -19,7 +23,7 @@ const haltedBy = (
     status.log
       .filter(({ aborted }) => !aborted)
       .flatMap(({ version, classes }) => {
-        const halting = listHalting(status, version).filter(({ result }) => isOfKind(result))
+        const halting = listHalting(status, version).filter((one) => isOfKind(one.result) && !isPassed(one))
         return [...Map.groupBy(halting, ({ object }) => object)].flatMap(([object, own]) => {
           const className = classes.find((one) => one.object === object)?.name
           if (className === undefined) return []

@@ -14,6 +14,8 @@ import { suspectPatch } from '../remedies/patch-remedies.ts'
 import { hostOf, placeOn, removePeer, searchHost, seeOutput } from '../remedies/peer-remedies.ts'
 import { IF_FAULTY, remedyForKill } from '../remedies/remedies.ts'
 import {
+  findNewestOf,
+  isCorrectedByDeploy,
   leaveVersion,
   listLongMigrations,
   mayHang,
@@ -365,7 +367,11 @@ function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string
   const search = (evidence: string | null): Remedy => searchHost(status, object, peer, evidence)
   if (isShared(status, subject)) {
     const check = step('check the dependencies that both versions share, such as a database')
-    return [option('repair', 'since another version is affected too', check), ...search(null)]
+    return [
+      option('repair', 'since another version is affected too', check),
+      ...search(null),
+      ...correctBoth(status, object)
+    ]
   }
   const otherwise = leaveVersion(status, version, 'if the version is at fault')
   if (haltOf(status, subject)?.cause === 'no-baseline') return [...search(null), ...otherwise]
@@ -383,6 +389,13 @@ function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string
         ...(hasExited ? [seeOutput(status, object, peer)] : [])
       ]
   }
+}
+
+/** A release may have inherited its bug from the one before it. No repair of a dependency ends that, and neither does a rollback. */
+function correctBoth(status: Known, object: string): Remedy {
+  const newest = findNewestOf(status, object)
+  if (newest === undefined || !isCorrectedByDeploy(status, newest)) return []
+  return [replaceVersion(status, newest.version, 'if both versions have the same bug')]
 }
 
 /** A rollback or a correction that changes only the hooks keeps the running process, so neither of them ends a hang. */
