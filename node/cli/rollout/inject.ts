@@ -31,8 +31,7 @@ import {
   withConnection
 } from '../connection.ts'
 import { isDocument, outOption, readBounded, readRoot, waitOption, withFleet } from '../options.ts'
-import { type Content, checkTakes, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
-import { checkEarlierRoom } from './directive-room.ts'
+import type { Content } from './command-effect.ts'
 import type { Injection } from './second-copy.ts'
 import { findEntryHash } from './statement.ts'
 
@@ -165,6 +164,8 @@ async function injectAndWait(
 }
 
 async function injectDocument(connect: Connect, path: string, options: InjectOptions): Promise<Answer> {
+  const { checkTakes, findFinished, predictEffect, settledAnswer } = await import('./command-effect.ts')
+  const { checkEarlierRoom } = await import('./directive-room.ts')
   const { findObstacles, withObstacles } = await import('./obstacles.ts')
   const rootBytes = await readRoot(options.root)
   const bytes = await readBounded(path, MAX_ENTRY_BYTES, 'specify an upgrade file, a statement or the next root')

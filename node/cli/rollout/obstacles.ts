@@ -14,6 +14,7 @@ import { removePeer } from '../../operator/remedies/peer-remedies.ts'
 import { findRepairObstacle, forceRestart, skipsPermit } from '../../operator/remedies/repairs.ts'
 import { findMembers } from '../../operator/remedies/server-rollback.ts'
 import { forecast } from '../../operator/rollout/forecast.ts'
+import { isHeldBy, listInstallations } from '../../operator/rollout/installations.ts'
 import {
   findOutage,
   findUnreachable,
@@ -22,13 +23,7 @@ import {
   warnOfLostMajority
 } from '../../operator/rollout/peer-obstacles.ts'
 import { findNewestInUse } from '../../operator/rollout/upgrade-end.ts'
-import {
-  findEnd,
-  findVersionObstacles,
-  isHeldBy,
-  listInstallations,
-  schedulesOf
-} from '../../operator/rollout/version-obstacles.ts'
+import { findEnd, findVersionObstacles, schedulesOf } from '../../operator/rollout/version-obstacles.ts'
 import { isGone, isSwitching, namesIn } from '../../operator/status/peer-status.ts'
 import type { Forecast, LoggedUpgrade, Status } from '../../operator/status/status.ts'
 import type { Answer } from '../command-output.ts'

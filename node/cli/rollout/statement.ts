@@ -38,8 +38,7 @@ import {
   INJECTORS
 } from '../connection.ts'
 import { expiry, outOption, readRoot, readSigners, type SigningOptions, withFleet, withSigning } from '../options.ts'
-import { type Content, findFinished, predictEffect, settledAnswer } from './command-effect.ts'
-import { checkEarlierRoom } from './directive-room.ts'
+import type { Content } from './command-effect.ts'
 
 export interface StatementOptions extends ConnectionOptions, SigningOptions {
   out?: string
@@ -194,7 +193,8 @@ function sign(
   return { kind, body: body.data, bytes, hash: COMMAND_PARSERS[kind](bytes).hash }
 }
 
-function describeBody(body: CommandBody, said: Content, { log }: Status): string {
+async function describeBody(body: CommandBody, said: Content, { log }: Status): Promise<string> {
+  const { findFinished } = await import('./command-effect.ts')
   if ('role' in body) return describeDirective(body)
   if (body.what === 'accept') return `accept ${body.ids.join(', ')}`
   const versionOf = (target: string) => log.find((one) => one.hash === target)?.version
@@ -274,6 +274,7 @@ export async function makeStatement(
     if ('settled' in said) return said.settled
     // A statement that is written to a file may be sent much later, so there is no point in checking what effect it would have
     // now.
+    const { predictEffect, settledAnswer } = await import('./command-effect.ts')
     const settled =
       connection === null || options.out !== undefined
         ? undefined
@@ -296,10 +297,10 @@ export async function makeStatement(
       throw new Refusal('Usage', 'the fleet is open, so there is no ticket to revoke', {
         fix: advise('remove-peer', 'take the peer out instead', upstart`leave ${said.peer}`)
       })
-    if ('role' in body) checkEarlierRoom(await ask(), body)
+    if ('role' in body) (await import('./directive-room.ts')).checkEarlierRoom(await ask(), body)
     await checkSignatures(trust, signed)
     const answer = await connection![INJECTORS[signed.kind]](bytes)
-    const what = describeBody(body, said, await ask())
+    const what = await describeBody(body, said, await ask())
     const parts = ['it is accepted and being distributed', ...remarks.consequences, `statement ${shortHash(hash)}`]
     const text = remarks.description ?? `${what}: ${parts.join('; ')}`
     return await warn(remarks.addTo({ json: { ...json, injected: true, answer }, text }))

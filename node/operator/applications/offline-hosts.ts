@@ -1,7 +1,7 @@
 /** Tells which independent hosts a roll-out goes on without, for the forecast (SPEC S53, C51). */
 import { hasIndependentHosts } from '../../../src/upgrade/application/independent-hosts.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { listHosted } from '../rollout/version-obstacles.ts'
+import { listHosted } from '../rollout/installations.ts'
 import { areOffAsAllowed } from '../status/absent-hosts.ts'
 import { listUnseenMembers, namesIn } from '../status/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../status/status.ts'

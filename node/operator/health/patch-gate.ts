@@ -7,7 +7,7 @@ import { findOpenWindow } from '../../../src/schedule/weekly-window.ts'
 import { appliesTo } from '../../../src/statements/statement.ts'
 import { findNewestOf } from '../remedies/version-remedies.ts'
 import { forecast } from '../rollout/forecast.ts'
-import { listHosted } from '../rollout/version-obstacles.ts'
+import { listHosted } from '../rollout/installations.ts'
 import { isFormerMember } from '../status/absent-hosts.ts'
 import {
   hasWorker,

@@ -27,9 +27,10 @@ import {
 } from '../status/peer-status.ts'
 import type { Concern, Forecast, LoggedUpgrade, PeerStatus, Status } from '../status/status.ts'
 import { findTurnDeadline, isAwayAsPlanned } from '../status/turns.ts'
+import { listHosted, listInstallations } from './installations.ts'
 import { describeProblem, findUnreachable, type Obstacle, type ObstacleKind } from './peer-obstacles.ts'
 import { isRemoved } from './upgrade-end.ts'
-import { findEnd, findVersionObstacles, listHosted, listInstallations } from './version-obstacles.ts'
+import { findEnd, findVersionObstacles } from './version-obstacles.ts'
 import { type Blocker, WaitGraph } from './wait-graph.ts'
 
 /** The faults of a version, which decide the outcome even while other peers still go on. */

@@ -4,21 +4,11 @@
  * the statements and the schedule is therefore derived from those. Failures come from the problems in the status.
  */
 
-import {
-  advise,
-  formatCommand,
-  ITS_HOST,
-  option,
-  type Remedy,
-  type RemedyCommand,
-  step,
-  upstart
-} from '../../../src/remedy.ts'
+import { advise, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { unknownPeers } from '../../../src/schedule/limits-of-schedules.ts'
 import { withPeerLabel } from '../../../src/schedule/peer-label.ts'
 import { type Condition, childrenOf, type Schedule } from '../../../src/schedule/schedule.ts'
-import { commandToLift, isHold } from '../../../src/statements/describe.ts'
-import { appliesTo } from '../../../src/statements/statement.ts'
+import { isHold } from '../../../src/statements/describe.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { oneLine } from '../../os/text-layout.ts'
 import type { ProblemKind } from '../problems/kinds.ts'
@@ -30,66 +20,19 @@ import {
   findMiscountedService,
   hasCoupledServices,
   isGone,
-  isPlacedElsewhere,
   listAbsentVoters,
   nameOf,
   namesIn
 } from '../status/peer-status.ts'
-import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../status/status.ts'
+import type { PauseStatus, PeerStatus, Status } from '../status/status.ts'
+import { type Installation, isHeldBy, liftCommand } from './installations.ts'
 import { describeProblem, findRosterObstacles, findUnreachable, type Obstacle } from './peer-obstacles.ts'
-import { endOf, listAborted, listOpen } from './upgrade-end.ts'
-
-/** An upgrade of one object that one peer has yet to install. */
-export interface Installation {
-  peer: PeerStatus
-  object: string
-  upgrade: LoggedUpgrade
-  /** The names of the class before and after the upgrade. */
-  classes: string[]
-  /** The version that the object runs just before, or undefined for its first installation on this peer. */
-  from: LoggedUpgrade | undefined
-}
+import { endOf, listAborted } from './upgrade-end.ts'
 
 export const schedulesOf = ({ classes }: Manifest): Record<string, Schedule> =>
   Object.fromEntries(classes.map(({ to, schedule }) => [to, schedule]))
 
-const classIn = (upgrade: LoggedUpgrade | undefined, object: string): string | undefined =>
-  upgrade?.classes.find((one) => one.object === object)?.name
-
 const peersOf = (some: readonly Installation[]): string[] => [...new Set(some.map(({ peer }) => peer.peer))]
-
-/** Returns the peers that host an object, or may turn out to. A peer that knows a class and has no record of it does not host it. */
-export function listHosted({ log, peers }: Status, object: string): PeerStatus[] {
-  const { version: first, classes } = log.find((one) => classIn(one, object) !== undefined)!
-  if (classes.some((one) => one.object === object && one.removed)) return []
-  return peers.filter((peer) => {
-    const record = peer.objects[object]
-    return !isGone(peer) && (record === undefined ? peer.head.version < first : !isPlacedElsewhere(record))
-  })
-}
-
-/** Lists the installations that lead to these upgrades. They include the earlier versions that a peer does not skip. */
-export function listInstallations(status: Status, wanted: readonly LoggedUpgrade[]): Installation[] {
-  const open = listOpen(status)
-  const goals = open.filter((one) => wanted.includes(one))
-  const newest = new Map(goals.flatMap((one) => one.classes.map(({ object }) => [object, one.version] as const)))
-  return [...newest].flatMap(([object, goal]) => {
-    const lineage = status.log.filter((one) => one.version <= goal && classIn(one, object) !== undefined)
-    const versions = open.filter((one) => one.version <= goal && classIn(one, object) !== undefined)
-    return listHosted(status, object).flatMap((peer) => {
-      const running = peer.objects[object]?.version ?? 0
-      const skipped = new Set(peer.skips?.[object])
-      const isAhead = ({ version }: LoggedUpgrade): boolean =>
-        version > running && (version === goal || !skipped.has(version))
-      const path = running === 0 ? versions.slice(-1) : versions.filter(isAhead)
-      return path.map((upgrade, at) => ({
-        ...{ peer, object, upgrade },
-        classes: [lineage[lineage.indexOf(upgrade) - 1], upgrade].flatMap((one) => classIn(one, object) ?? []),
-        from: path[at - 1] ?? lineage.find(({ version }) => version === running)
-      }))
-    })
-  })
-}
 
 /** Returns why no peer will ever install the entry with this hash, or undefined if peers may install it. */
 export function findEnd(status: Status, hash: string): Obstacle | undefined {
@@ -115,12 +58,6 @@ export function findEnd(status: Status, hash: string): Obstacle | undefined {
   const text = `version ${end.version} is aborted${also}, so no peer will install it`
   return { kind: 'aborted', text, peers: [], remedy: leaveVersion(status, end.version, 'to continue') }
 }
-
-export const isHeldBy = (
-  { target, of }: Pick<PauseStatus, 'target' | 'of'>,
-  { upgrade, peer, classes }: Installation
-): boolean =>
-  (target === null || target === upgrade.hash) && appliesTo(of ?? {}, { peer: peer.peer, labels: peer.labels, classes })
 
 export function findVersionObstacles(status: Status, pending: readonly Installation[]): Obstacle[] {
   const scheduleOf = ({ upgrade, classes }: Installation) => upgrade.schedules?.[classes.at(-1)!]
@@ -228,13 +165,6 @@ function needsApproval(condition: Condition, classes: readonly string[]): boolea
   if (condition.kind === 'manual' || condition.kind === 'not') return condition.kind === 'manual'
   const needs = childrenOf(condition, classes).map((one) => needsApproval(one, classes))
   return condition.kind === 'any' ? !needs.includes(false) : needs.includes(true)
-}
-
-/** `release` refuses to choose between several holds of the same peers, so those are lifted by their hashes. */
-export function liftCommand(pause: PauseStatus, { pauses }: Pick<Status, 'pauses'>): RemedyCommand {
-  const command = commandToLift(pause)
-  const alike = pauses.filter((one) => formatCommand(commandToLift(one)) === formatCommand(command))
-  return alike.length > 1 ? upstart`resume ${pause.hash.slice(0, 16)}` : command
 }
 
 function describePause(status: Status, pause: PauseStatus, pending: readonly Installation[]): Obstacle[] {
