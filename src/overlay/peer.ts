@@ -460,7 +460,12 @@ export class Peer {
     if (event.type === 'schedule-answer') this.#host.customSchedules.onAnswer(event, this.now)
     else if (event.type === 'migrated') this.#host.runs?.onEnded(event)
     else if (event.type === 'adopt') this.#onAdopt(event)
-    else this.#host.runs?.onStopping()
+    else this.#onStopping()
+  }
+
+  #onStopping(): void {
+    this.#host.runs?.onStopping()
+    this.#gossip.hosts?.flush(this.now)
   }
 
   #onTurnRequest(event: EventOf<'turn' | 'forced-restart' | 'pass-offline' | 'deleted-files'>): void {

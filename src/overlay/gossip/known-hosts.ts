@@ -107,6 +107,12 @@ export class KnownHosts {
     return this.#storeAt
   }
 
+  /** Stores the pending changes at once, because the peer is about to stop. */
+  flush(now: number): void {
+    this.#storeAt = now
+    this.tick(now)
+  }
+
   #forgetSurplus(): void {
     const remembered = new Set(this.listRemembered().map(({ peer }) => peer))
     for (const [peer, { sighting, stored }] of this.#hosts) {

@@ -231,8 +231,8 @@ export interface RecordChange {
   /** Failures and addresses concern every peer. */
   forAll: boolean
   /**
-   * The neighbours have to learn of the change at once. Either the peer's turn has changed, and its host may be about to go down as
-   * planned, or a run of `migrateOnce` has advanced, which must be known even if this peer is lost.
+   * The neighbours have to learn of the change at once. Either the peer's turn or its `may-be-off` has changed, and its host may be about
+   * to go down as planned, or a run of `migrateOnce` has advanced, which must be known even if this peer is lost.
    */
   isUrgent?: true
   /** Only the traffic figures have changed, and no schedule is waiting for them. */
@@ -256,7 +256,8 @@ function changeBetween(last: RecordContent, next: RecordContent): RecordChange |
     hasChanged ||= before === undefined || !isEquivalent(before, now)
   }
   for (const name in last.objects) if (next.objects[name] === undefined) forGroup = forAll = true
-  const isUrgent = last.annex.turn?.stage !== next.annex.turn?.stage || !same(last.annex.runs, next.annex.runs)
+  const mayGoDown = last.annex.turn?.stage !== next.annex.turn?.stage || last.annex.mayBeOffMs !== next.annex.mayBeOffMs
+  const isUrgent = mayGoDown || !same(last.annex.runs, next.annex.runs)
   if (isUrgent) return { forGroup, forAll, isUrgent: true }
   if (hasChanged || forGroup || forAll) return { forGroup, forAll }
   return last.annex === next.annex ? undefined : { forGroup, forAll, isMinor: true }

@@ -32,6 +32,14 @@ describe('known hosts', () => {
     assert.deepEqual([lone.peer.isRemembered('till'), lone.peer.lastSeenAt('till')], [false, lone.now])
   })
 
+  it('O31: a clean stop stores a host that was heard of a moment ago', () => {
+    const lone = meet([])
+    lone.hear('till', { addresses: [] })
+    lone.step({ type: 'stopping' })
+    lone.restart()
+    assert.deepEqual(listOthers(lone), ['till'])
+  })
+
   it('O31: a connection counts as a sign of life, although the record does not change', () => {
     const lone = meet(['till'])
     lone.step({ type: 'connected', peer: 'till' })
