@@ -14,7 +14,7 @@ describe('the progress of a roll-out', () => {
       log.add(world.makeEntry({ lineages: ['A'], schedule, pieces: 1, future: true, past: true }))
     const progress = new RolloutProgress()
     let isAborted = false
-    const statements = { mayHave: () => isAborted, abort: () => (isAborted ? {} : undefined) }
+    const statements = { digest: '', mayHave: () => isAborted, abort: () => (isAborted ? {} : undefined) }
     /** Returns the tally of six peers, of which `run` run version 2 and `failed` have rolled back from it. The others run version 1. */
     const after = (now: number, run: number, failed: number, waitsFor?: string) => {
       const records = Array.from({ length: 6 }, (_, at) => {
