@@ -92,9 +92,9 @@ export class Releases {
   }
 
   /** Whether the release's guard stops the roll-out, or more hosts have failed than its canaries may. */
-  isHalted(object: string, { entry, upgrade }: LineageVersion): boolean {
+  isHalted(object: string, { entry, upgrade }: LineageVersion, blamesLater = true): boolean {
     const facts = decodeVersion(upgrade)
-    if (this.#host.guards.findHalt(entry, object, facts) !== undefined) return true
+    if (this.#host.guards.findHalt(entry, object, facts, blamesLater) !== undefined) return true
     const { cohorts } = gatesOf(facts.schedule)
     if (cohorts.length === 0) return false
     const states = this.#listStates(object, entry)
@@ -115,8 +115,9 @@ export class Releases {
     return state === 'running' ? 'running' : 'stuck'
   }
 
+  /** A migration passes a faulty release, so a suspicion from the crashes of a later release is not enough. */
   #hasFault(object: string, release: LineageVersion): boolean {
-    return this.#listStates(object, release.entry).includes('failed') || this.isHalted(object, release)
+    return this.#listStates(object, release.entry).includes('failed') || this.isHalted(object, release, false)
   }
 
   /** Whether a release that no host has served needs nothing but time. A release with a window counts as waiting until its run begins. */

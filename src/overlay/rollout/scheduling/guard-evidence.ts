@@ -72,11 +72,14 @@ export class Guards {
     return this.#withCensus({ ...known, behind, repairs: this.#repaired(own, report, entry, object) }, entry, object)
   }
 
-  /** Returns the halt that the evidence of all known peers calls for, including that of this peer. */
-  findHalt(entry: Entry, object: string, { schedule }: VersionFacts): Halt | undefined {
+  /**
+   * Returns the halt that the evidence of all known peers calls for, including that of this peer.
+   * @param blamesLater whether the faults of later releases count against a release that is unproven
+   */
+  findHalt(entry: Entry, object: string, { schedule }: VersionFacts, blamesLater = true): Halt | undefined {
     const guards = schedule.constraints.filter((one) => one.kind === 'guard')
     if (guards.length === 0) return undefined
-    const evidence = this.#withCensus(this.#count(entry, object, undefined), entry, object)
+    const evidence = this.#withCensus(this.#count(entry, object, undefined, blamesLater), entry, object)
     return guards.map((guard) => findHalt(guard, evidence)).find((one) => one !== undefined)
   }
 
@@ -90,7 +93,8 @@ export class Guards {
     facts: VersionFacts,
     known: readonly PeerRecord[]
   ): (Halt & { waiting: number }) | undefined {
-    const halt = this.findHalt(entry, object, facts)
+    // The status reports a crash for the release that has it, and `deploy` corrects only that one.
+    const halt = this.findHalt(entry, object, facts, false)
     if (halt === undefined) return undefined
     const isServer = facts.server !== undefined
     const held = known.filter((record) => {
@@ -156,6 +160,14 @@ export class Guards {
     return { isHealthy: record.serving && record.crashes === undefined, recent: report?.recent ?? record.calls?.now }
   }
 
+  /** Whether a release is not cleared, and no host is left on it that could show whether it works. */
+  #isUnproven(entry: Entry, object: string): boolean {
+    const { releases } = this.#context.annex
+    if (releases === undefined) return true
+    if (showsCleared(releases, entry)) return false
+    return this.#view.all().every(({ record }) => record.objects[object]?.version !== entry.version)
+  }
+
   #ofOthers(entry: Entry, object: string): Evidence {
     const { statements, annex } = this.#context
     const reports = (this.#host.halts?.revision ?? 0) + Number(showsCleared(annex.releases, entry))
@@ -194,7 +206,7 @@ export class Guards {
   }
 
   /** @param except the peer that the evidence is for, which is left out of the counts */
-  #count(entry: Entry, object: string, except: string | undefined): Evidence {
+  #count(entry: Entry, object: string, except: string | undefined, blamesLater = true): Evidence {
     const counts = { tried: 0, mayRun: 0, failed: 0, failedOutsideSample: 0, run: 0, unhealthy: 0 }
     const culprits: Culprit[] = []
     const upgraded: PeerTraffic[] = []
@@ -207,7 +219,7 @@ export class Guards {
     // In a large fleet, news of a failure arrives within minutes, but news of a success can take hours unless the peer's record
     // is pinned.
     const timely = fleet.keepsEveryRecord ? undefined : this.#view.judged.pinned
-    const isUnproven = !showsCleared(this.#context.annex.releases, entry)
+    const isUnproven = blamesLater && this.#isUnproven(entry, object)
     const outsideSample = this.#view.knownAsFailed()
     const reported = this.#host.halts?.listReported(entry, object)
     for (const { record } of withReported(this.#view, reported)) {
