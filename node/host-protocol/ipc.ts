@@ -24,6 +24,8 @@ export interface IpcChannelInit {
   maxQueuedBytes: number
   /** The longest time that a message waits to be batched with others from the same event loop turn, in milliseconds. @default Infinity */
   longestTurnMs?: number
+  /** Rewrites the messages of the other side's errors. The error of a call is a response to its caller, and stays as it is. */
+  mask?(message: string): string
   /** Called whenever a batch of messages is written. */
   writes?(): void
   /** Called once when the pipe closes or the other side violates the protocol (`isBroken`), before the pending requests fail. */
@@ -297,13 +299,19 @@ export class IpcChannel {
       this.#pending.delete(id)
       pending?.stop?.()
       if (kind === 'answer') pending?.resolve(value)
-      else pending?.reject(errorOf(message.slice(2)))
+      else pending?.reject(this.#errorOf(pending, message.slice(2)))
       this.#begin(id, pending)
       return
     }
     const handler = Object.hasOwn(this.#init.handlers, kind) ? this.#init.handlers[kind] : undefined
     if (handler === undefined) throw new Refusal('Malformed', `received a message of unknown kind ${kind.slice(0, 40)}`)
     this.#answer(id, kind, handler, message.slice(2), CALLS.has(kind) ? bytes + CALL_BYTES : 0)
+  }
+
+  #errorOf({ kind }: PendingRequest, [family, name, sent, retryAfterMs, serves]: unknown[]): Error {
+    const { mask } = this.#init
+    const message = mask === undefined || CALLS.has(kind) ? sent : mask(String(sent).slice(0, MAX_ERROR_LENGTH))
+    return decodeError({ family, name, message, retryAfterMs, serves }, MAX_ERROR_LENGTH)
   }
 
   #answer(id: number, kind: string, handler: Handlers[string], args: unknown[], cost: number): void {
@@ -353,9 +361,6 @@ function failure(id: number, error: unknown): unknown[] {
   const { family, name, message, retryAfterMs, serves } = encodeError(error, MAX_ERROR_LENGTH)
   return [id, 'fail', family, name, message, retryAfterMs, serves]
 }
-
-const errorOf = ([family, name, message, retryAfterMs, serves]: unknown[]): Error =>
-  decodeError({ family, name, message, retryAfterMs, serves }, MAX_ERROR_LENGTH)
 
 /**
  * Encodes arguments or a result from hosted code.

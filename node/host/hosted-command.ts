@@ -40,7 +40,8 @@ export class ChildCommand implements AttachedCommand {
     // The processes that a stopping command has left behind get the rest of its time.
     if (exit !== undefined) await this.#stopped
     await hosted.kill('its command has exited')
-    return exit ?? { code: null, signal: null, reason: await hosted.ended, isInterrupted: hosted.interrupted }
+    if (exit !== undefined) return { ...exit, reason: hosted.mask(exit.reason) }
+    return { code: null, signal: null, reason: await hosted.ended, isInterrupted: hosted.interrupted }
   }
 
   #ask(method: string, ...args: unknown[]): Promise<unknown> {

@@ -29,10 +29,15 @@ import { endProcesses, type ProcessRecords, processesOf } from './orphans.ts'
 import { connectNetwork, NETWORK_PIPES } from './outside-network.ts'
 import { takeTurn } from './pause-turn.ts'
 import { markOfProcess, type ProcessMark, START_FAILED, WORK_PREFIX, withMark } from './process-mark.ts'
+import { UNMASKED } from './process-secrets.ts'
 import { MemoryUsage, ProcessFamily, throttle } from './resource-limits.ts'
 import { commandLine, type Reach, resolveSandbox } from './sandbox.ts'
+import type { Mask } from './secret-mask.ts'
 
 export type Settings = HostOptions & typeof HOST_DEFAULTS & { compiledDirectory: string }
+
+/** `flush` is called once the process has exited and its output has been read. `mask` is the one that the log applies to its lines. */
+export type ProcessLog = Log & Partial<Pick<ThrottledLog, 'flush'>> & { mask?: Mask }
 
 export interface HostedInit {
   /** The purpose of the process as shown by `ps`, such as `object KV 2`, `transform KV 2` or `probe`. */
@@ -43,8 +48,7 @@ export interface HostedInit {
   /** Whether the process can pass connected sockets to the daemon. */
   sendsSockets: boolean
   handlers: Handlers
-  /** `flush` is called once the process has exited and its output has been read. */
-  log: Log & Partial<Pick<ThrottledLog, 'flush'>>
+  log: ProcessLog
 }
 
 /** How long to wait for the remaining output of a process that has exited. */
@@ -83,6 +87,8 @@ export class HostedProcess {
   readonly conversation: IpcChannel
   /** Resolves with the reason once the process has exited and its output has been read. */
   readonly ended: Promise<string>
+  /** Hides the service's secrets. It has been applied to `ended`, and to the errors of all requests other than calls (Y46). */
+  readonly mask: Mask
   readonly #process: ChildProcess
   readonly #launched: Launched
   readonly #confined: boolean
@@ -126,6 +132,7 @@ export class HostedProcess {
     this.pid = child.pid!
     this.#confined = isConfined
     this.#log = log
+    this.mask = log.mask ?? UNMASKED
     eachLine(this.#process.stdout as Readable, (text) => log(text, { stream: 'stdout' }))
     eachLine(this.#process.stderr as Readable, (text) => {
       if (!ASIDE.test(text)) this.#lastLine = text.trim().slice(0, MAX_ERROR_LENGTH)
@@ -135,6 +142,7 @@ export class HostedProcess {
       handlers,
       maxFrameBytes,
       maxQueuedBytes,
+      mask: this.mask,
       writes: () => this.#lookOften(),
       closed: (reason, isBroken) => this.#closed(reason, isBroken),
       lost: (kind, sent, reason) => lost(kind, sent, reason, this)
@@ -268,7 +276,7 @@ export class HostedProcess {
     const { bytesRead } = this.#process.stdio[3] as Socket
     const isNoStart = START_FAILED.has(code) || (code === 1 && this.#lastLine.startsWith('bwrap: '))
     this.neverRan = isNoStart && bytesRead === 0
-    const said = this.#lastLine === '' ? '' : `: ${this.#lastLine}`
+    const said = this.#lastLine === '' ? '' : `: ${this.mask(this.#lastLine)}`
     const reason = this.#reason ?? `${exit}${said}`
     this.conversation.abandon(reason)
     try {

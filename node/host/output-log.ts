@@ -22,7 +22,12 @@ export interface OutputLine {
   fields?: Record<string, Value>
   /** Whether the line only logs one of the peer's own health checks. Releases up to 0.4.0 omit this field. */
   isHealthCheck?: true
+  /** The line without the service's secrets, if it has any. Releases up to 0.6.0 omit this field. */
+  masked?: { text: string; fields: Record<string, Value> }
 }
+
+/** Returns a line as it may be shown anywhere other than in `upstart logs` (SPEC Y46). */
+export const withoutSecrets = ({ masked, ...line }: OutputLine): OutputLine => ({ ...line, ...masked })
 
 export interface LineSelection {
   /** The number of earlier lines. */

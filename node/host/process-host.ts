@@ -46,11 +46,13 @@ import { PACKAGE_DIRECTORY, RELEASE } from '../startup/package.ts'
 import { ChildObject, encodedSchema } from './child-object.ts'
 import { EtcCopies } from './etc-copies.ts'
 import { HealthCheckLines } from './health-check-lines.ts'
-import { HostedProcess, type Settings } from './hosted-process.ts'
+import { HostedProcess, type ProcessLog, type Settings } from './hosted-process.ts'
 import { HOST_DEFAULTS, type HostOptions } from './options.ts'
 import { endSurvivors, ProcessRecords } from './orphans.ts'
 import type { OutputLine, OutputLog } from './output-log.ts'
+import { maskLine, openMask, UNMASKED } from './process-secrets.ts'
 import { type Reach, resolveSandbox } from './sandbox.ts'
+import type { Mask } from './secret-mask.ts'
 import type { ServerHost, ServerLaunch } from './server-host.ts'
 import { type HeldTemporary, ServerTemporaries } from './server-temporaries.ts'
 import { sealHandlers, sealsIn } from './spare-code.ts'
@@ -183,7 +185,8 @@ export class ProcessHost implements ServerHost {
     const current = plan.links.find((link) => link.role === 'current')
     const setting = await this.#settingOf(current?.module)
     const checks = new HealthCheckLines((line) => this.#keep(plan.object, line))
-    const log = this.#logOf(plan.object, titleOf(current), (message, fields) => outward.log(message, fields), checks)
+    const mask = maskOf(plan, setting)
+    const log = this.#logOf(plan.object, titleOf(current), (...line) => outward.log(...line), mask, checks)
     const role = ['object', plan.object, String(current?.version)]
     const gone = new AbortController()
     const { links, needs } = plan
@@ -203,10 +206,10 @@ export class ProcessHost implements ServerHost {
         outward.call({ ...outwardCallSchema.parse(request), args: encodedSchema.parse(args), signal: gone.signal }),
       log: ([message, fields]) => log(String(message), fields),
       begun: ([ids]) => hosted.conversation.begun(ids),
-      faulty: ([version, reason]) => outward.faulty?.(Number(version), brief(reason)),
+      faulty: ([version, reason]) => outward.faulty?.(Number(version), mask(brief(reason))),
       counted: ([className, version, counts]) =>
         outward.counted?.(nameSchema.parse(className), versionSchema.parse(version), countsSchema.parse(counts)),
-      fatal: ([reason, isFull]) => void hosted.kill(brief(reason), isFull === true)
+      fatal: ([reason, isFull]) => void hosted.kill(mask(brief(reason)), isFull === true)
     })
     void hosted.ended.then(() => gone.abort())
     this.#note(plan.object, `${titleOf(current)} starts`)
@@ -247,7 +250,8 @@ export class ProcessHost implements ServerHost {
       throw new Error('this peer has no sandbox')
     await makeDurableDirectory(newDirectory)
     let report: ((fraction: number) => void) | undefined
-    const said = this.#logOf(plan.object, `transform ${plan.object}@${plan.to}${isTrial ? ' (trial)' : ''}`, log)
+    const title = `transform ${plan.object}@${plan.to}${isTrial ? ' (trial)' : ''}`
+    const said = this.#logOf(plan.object, title, log, maskOf(plan, setting))
     // The parent directory is synced at the end, so it must be readable.
     const readable = [dirname(newDirectory), oldDirectory, ...(module === null ? [] : [dirname(module)])]
     const role = ['transform', plan.object, String(plan.to)]
@@ -293,7 +297,10 @@ export class ProcessHost implements ServerHost {
       },
       copyAhead: (progress) => step(progress, 'copy-ahead'),
       copySnapshot: async (isLast) => reasonsSchema.parse(await step(undefined, 'copy-snapshot', isLast)),
-      tryMigrate: async () => trialSchema.parse(await step(undefined, 'try-migrate')),
+      tryMigrate: async () => {
+        const trial = trialSchema.parse(await step(undefined, 'try-migrate'))
+        return 'doubt' in trial ? { doubt: hosted.mask(trial.doubt) } : trial
+      },
       run: async (progress, hasStore = false, trial) => {
         try {
           const { unkept, ...result } = transformedSchema.parse(
@@ -345,7 +352,7 @@ export class ProcessHost implements ServerHost {
     const { role, title, object, version, module, attemptDirectory, needs } = plan
     const { ChildCommand, outputHandlers } = await import('./hosted-command.ts')
     const setting = await this.#settingOf(module)
-    const said = this.#logOf(object, title, log)
+    const said = this.#logOf(object, title, log, maskOf(plan, setting))
     const places = {
       writable: [attemptDirectory],
       attemptDirectory: setting.hasStablePaths ? attemptDirectory : undefined,
@@ -366,7 +373,7 @@ export class ProcessHost implements ServerHost {
   async startServer(launch: ServerLaunch): Promise<[HostedProcess, unknown]> {
     const { object, title, plan, isWriting, runningVersion, needs } = launch
     if (isWriting) await makeDurableDirectory(plan.attemptDirectory)
-    const log = this.#logOf(object, title, launch.log)
+    const log = this.#logOf(object, title, launch.log, openMask(needs))
     const data = [plan.attemptDirectory]
     const code = [dirname(plan.module)]
     const paths = isWriting ? { writable: data, readable: code } : { writable: [], readable: [...code, ...data] }
@@ -454,12 +461,27 @@ export class ProcessHost implements ServerHost {
     await (await this.#output)?.close()
   }
 
-  /** Returns a logger that writes hosted code's output to the peer's log and, with a higher rate limit, to the object's log file. */
-  #logOf(object: string, by: string, log: Log, checks?: HealthCheckLines): ThrottledLog {
-    const limited = throttled(log)
-    if (this.#settings.outputDirectory === undefined) return limited
+  /**
+   * Returns a logger that passes hosted code's output to `log` and, with a higher rate limit, to the object's log file. Only that
+   * file gets the secrets in the output (Y46).
+   */
+  #logOf(
+    object: string,
+    by: string,
+    log: Log,
+    mask = UNMASKED,
+    checks?: HealthCheckLines
+  ): ThrottledLog & { mask: Mask } {
+    const limited = throttled((text, fields) => {
+      const shown = maskLine(mask, { text, fields }) ?? { text, fields }
+      log(shown.text, shown.fields)
+    })
+    if (this.#settings.outputDirectory === undefined) return Object.assign(limited, { mask })
     const store: Log = (text, fields) => {
-      const line = { at: new Date().toISOString(), by, text, ...(Object.keys(fields).length > 0 ? { fields } : {}) }
+      const line: OutputLine = { at: new Date().toISOString(), by, text }
+      if (Object.keys(fields).length > 0) line.fields = fields
+      const masked = maskLine(mask, { text, fields })
+      if (masked !== undefined) line.masked = masked
       if (checks === undefined) this.#keep(object, line)
       else checks.add(line)
     }
@@ -473,7 +495,7 @@ export class ProcessHost implements ServerHost {
       checks?.flush()
       limited.flush()
     }
-    return Object.assign(both, { flush })
+    return Object.assign(both, { flush, mask })
   }
 
   /** Writes a message from the host itself to the object's log file. */
@@ -500,7 +522,7 @@ export class ProcessHost implements ServerHost {
     this.#settings = { ...this.#settings, allowed }
   }
 
-  async #start(role: string[], places: Places, log: Log, handlers: Handlers, settings = this.#settings) {
+  async #start(role: string[], places: Places, log: ProcessLog, handlers: Handlers, settings = this.#settings) {
     if ((await resolveSandbox(settings.sandbox)).bwrap === null)
       return await this.#track(role, settings, NOTHING, log, handlers)
     // The first word of the role selects the entry point of the process.
@@ -589,7 +611,7 @@ export class ProcessHost implements ServerHost {
     await hosted.kill(`its ${kind} request has finished`)
   }
 
-  async #track(role: string[], settings: Settings, confinement: Reach, log: Log, handlers: Handlers) {
+  async #track(role: string[], settings: Settings, confinement: Reach, log: ProcessLog, handlers: Handlers) {
     const records = this.#records
     const sendsSockets = role[0] === 'object'
     const hosted = await HostedProcess.start({ role, settings, records, confinement, sendsSockets, handlers, log })
@@ -628,6 +650,9 @@ export function compiledIn(directory: string): string {
 }
 
 const titleOf = (link: LinkPlan | undefined): string => `${link?.className}@${link?.version}`
+
+const maskOf = ({ needs }: Pick<Places, 'needs'>, { program }: ApplicationSetting): Mask =>
+  openMask(needs, program?.environment?.file)
 
 const brief = (reason: unknown): string => String(reason).slice(0, MAX_ERROR_LENGTH)
 

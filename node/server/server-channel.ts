@@ -89,7 +89,7 @@ export class ServerChannel implements ServerRunner {
     if (host.startServer === undefined) throw new Error('this host cannot run servers')
     const plan: ServerPlan = { peer, group, version, module, attemptDirectory, isRollback }
     const { network: _, ...files } = needs ?? {}
-    const [hosted, facts] = await host.startServer({
+    const [hosted, facts]: [HostedProcess, unknown] = await host.startServer({
       object,
       title: `${access === 'server' ? '' : `${access} of `}${className}@${plan.version}`,
       plan,
@@ -97,7 +97,10 @@ export class ServerChannel implements ServerRunner {
       isWriting: access === 'server',
       needs: access === 'check' ? files : needs,
       log,
-      handlers: { exited: ([reason, isKilled]) => exited(String(reason).slice(0, MAX_ERROR_LENGTH), isKilled === true) }
+      handlers: {
+        exited: ([reason, isKilled]) =>
+          exited(hosted.mask(String(reason).slice(0, MAX_ERROR_LENGTH)), isKilled === true)
+      }
     })
     return new ServerChannel(hosted, factsSchema.parse(facts), described)
   }
@@ -204,7 +207,7 @@ export class ServerChannel implements ServerRunner {
     const late = () => new Error(`the process that runs the "${name}" hook is not responding`)
     const request = this.hosted.conversation.request('run', name, running ?? null, facts)
     const exit = resultSchema.parse(await within(request, this.facts.hookMs[name] + MARGIN_MS, late))
-    return { ...exit, hasRun: hasRun(exit.cause) }
+    return { ...exit, text: this.hosted.mask(exit.text), hasRun: hasRun(exit.cause) }
   }
 }
 

@@ -11,7 +11,8 @@ import {
   lastLines,
   type OutputLine,
   outputDirectory,
-  printingObjects
+  printingObjects,
+  withoutSecrets
 } from '../../host/output-log.ts'
 import { escaped } from '../../os/control-characters.ts'
 import { unreadable } from '../../os/system-errors.ts'
@@ -92,8 +93,9 @@ async function openLog(options: LogsOptions, name: string, closed?: AbortSignal)
   return readRemoteLog(fleet, { host, name, data, ...selectLines(options), follows: follow !== false }, closed)
 }
 
+/** Returns the lines without the service's secrets, because the output of other commands ends up in the logs of CI jobs. */
 export async function readLastLines(options: LogsOptions, name: string): Promise<OutputLine[]> {
-  for await (const { lines } of await openLog({ ...options, follow: false }, name)) return lines
+  for await (const { lines } of await openLog({ ...options, follow: false }, name)) return lines.map(withoutSecrets)
   return []
 }
 

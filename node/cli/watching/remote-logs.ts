@@ -24,7 +24,8 @@ const lineSchema = z.object({
   by: z.string(),
   text: z.string(),
   fields: z.record(z.string(), z.any()).optional(),
-  isHealthCheck: z.literal(true).optional()
+  isHealthCheck: z.literal(true).optional(),
+  masked: z.object({ text: z.string(), fields: z.record(z.string(), z.any()) }).optional()
 })
 const outputSchema = z.union([
   lineSchema,

@@ -2,14 +2,16 @@
  * The entry point of the process in which a peer rehearses. The processes of the rehearsed versions inherit its
  * niceness. Comparing a large state would block the daemon, and a crash here must not take the peer down.
  */
+
 import { flushCompileCache } from 'node:module'
 import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { HostOptions } from '../../host/options.ts'
 import { ProcessHost } from '../../host/process-host.ts'
+import { openMask } from '../../host/process-secrets.ts'
 import type { ObjectPlan, ObjectProcess, Outward, TransformPlan, TransformProcess } from '../../host-protocol/host.ts'
 import type { Log } from '../../host-protocol/log-throttle.ts'
-import { excused } from '../../rehearsal/findings.ts'
+import { excused, type Finding } from '../../rehearsal/findings.ts'
 import type { RehearsalPlan } from '../../rehearsal/plan.ts'
 import { rehearseObject } from '../../rehearsal/rehearsal.ts'
 import type { RehearsalReport } from '../../rehearsal/report.ts'
@@ -52,12 +54,15 @@ async function rehearse({ host: options, plan }: RehearsalJob, signal: AbortSign
   const needs = [plan.old.needs, plan.next.needs, plan.rollback?.needs]
   const isolation = prepareIsolation(needs, options.allowed ?? [], join(options.directory, 'needs'))
   const host = new IsolatedHost(options, isolation)
+  // The host masks what the code prints, but an example quotes a response, which may be a debug page.
+  const mask = openMask({ files: needs.flatMap((one) => one?.files ?? []) })
+  const maskExamples = (one: Finding): Finding => ({ ...one, examples: one.examples.map(mask) })
   // If the version itself is at fault, the upgrade fails in the same step, which is still before the commit.
   const withExcuses = (report: RehearsalReport): RehearsalReport => ({
     ...report,
-    findings: report.findings.map((one) =>
-      isolation.isWithheld && one.kind === 'failure' ? excused(one, WITHHELD) : one
-    )
+    findings: report.findings
+      .map(maskExamples)
+      .map((one) => (isolation.isWithheld && one.kind === 'failure' ? excused(one, WITHHELD) : one))
   })
   const interim = (report: RehearsalReport): void => respond({ interim: withExcuses(report) })
   try {

@@ -1,9 +1,11 @@
 /** Tests the commands that run in the environment of an application's version (SPEC Y37). */
+
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
+import { lastLines, withoutSecrets } from '../../../node/host/output-log.ts'
 import { ProcessHost } from '../../../node/host/process-host.ts'
 import { trySandbox } from '../../../node/host/sandbox.ts'
 import { type CommandPlan, forwardStream, type StreamSetting } from '../../../node/host-protocol/command.ts'
@@ -20,7 +22,7 @@ for (const sandbox of ['bwrap', 'none'] as const)
     const place = new Place()
     const at = (path: string): string => join(place.directory, path)
     const secrets = at('secrets.env')
-    const host = new ProcessHost({ directory: at('host'), sandbox, allowed: [secrets] })
+    const host = new ProcessHost({ directory: at('host'), sandbox, allowed: [secrets], outputDirectory: at('logs') })
 
     before(function () {
       if (sandbox === 'bwrap' && bwrap === null) return this.skip() // lacks: bubblewrap
@@ -53,12 +55,21 @@ for (const sandbox of ['bwrap', 'none'] as const)
 
     it('Y37: it has the variables, the secrets and the directory of its version, and its output goes to the log', async () => {
       const lines: string[] = []
-      const script = 'echo $MODE $TOKEN $UPSTART_VERSION $PWD; echo it broke >&2; exit 3'
+      const script = 'echo $MODE $TOKEN $UPSTART_VERSION $PWD; echo $TOKEN broke >&2; exit 3'
       const command = await host.startCommand(planOf('sh', '-c', script), (line) => lines.push(line))
       const { code, reason } = await command.ended
       const directory = sandbox === 'bwrap' ? '/application/files/object' : at('state/files/object')
-      assert.deepEqual([code, reason], [3, 'sh exited with code 3: it broke'])
-      assert.ok(lines.includes(`live hush 7 ${directory}`), lines.join('\n'))
+      assert.deepEqual([code, reason], [3, 'sh exited with code 3: [secret TOKEN] broke'])
+      assert.ok(lines.includes(`live [secret TOKEN] 7 ${directory}`), lines.join('\n'))
+    })
+
+    it('Y46: its log file and its attached caller get a secret as it was printed', async () => {
+      await (await host.startCommand(planOf('sh', '-c', 'echo stored $TOKEN'), () => undefined)).ended
+      const find = async () =>
+        (await lastLines(at('logs'), 'Desk', { last: 99 })).find(({ text }) => text === 'stored hush')
+      await until('the line is stored', async () => (await find()) !== undefined, 60_000)
+      assert.equal(withoutSecrets((await find())!).text, 'stored [secret TOKEN]')
+      await (await attach('echo $TOKEN')).untilPrinted('hush')
     })
 
     it('Y37: a stop reports whether the command had to be killed', async () => {

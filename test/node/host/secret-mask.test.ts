@@ -1,0 +1,57 @@
+/** Tests how secrets are hidden in the output of hosted code (SPEC Y46). */
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { maskLine, openMask } from '../../../node/host/process-secrets.ts'
+import { createMask } from '../../../node/host/secret-mask.ts'
+
+const URL = 'postgres://shop:p%40ss-word@db.example/shop'
+const FILLER = '.'.repeat(1_000)
+const HIDDEN: [what: string, value: string, printed: string, masked: string][] = [
+  ['a value', URL, `cannot reach ${URL}, ${URL}`, 'cannot reach [secret A], [secret A]'],
+  ['the password of a URL', URL, 'db.example refuses p@ss-word', 'db.example refuses [secret A]'],
+  ['a password that its URL does not escape', 'mysql://u:a/b@c#d@db/x', 'bad a/b@c#d', 'bad [secret A]'],
+  ['the password of a Go DSN', 'shop:hunter2@tcp(db)/shop', 'bad hunter2', 'bad [secret A]'],
+  ['the password of a connection string', 'Host=db;Password=hunter2;', 'bad hunter2', 'bad [secret A]'],
+  ['the password of any other URL', '', 'redis://:x@cache:6379/0', 'redis://:[secret]@cache:6379/0'],
+  ['one line of a key', 'BEGIN\nMIIEvQIBADAN\nEND', 'MIIEvQIBADAN', '[secret A]'],
+  ['escaped forms', 'a"b&c', 'a\\"b&c a%22b%26c a&quot;b&amp;c', '[secret A] [secret A] [secret A]'],
+  ['a short value as a whole word', 'shop', 'shop, workshop, \x1b[1mshop', '[secret A], workshop, \x1b[1m[secret A]'],
+  ['a value at the end of a shortened text', 'abcdefghijkl', `${FILLER}abcdefg`, `${FILLER}[secret A]`],
+  ['a value next to an ellipsis', 'abcdefghijkl', 'abcde… | …ghijkl', '[secret A]… | …[secret A]']
+]
+
+describe('the mask of secrets', () => {
+  for (const [what, value, printed, masked] of HIDDEN)
+    it(`Y46: it hides ${what}`, () => assert.equal(createMask([['A', value]])(printed), masked))
+
+  it('Y46: it leaves nothing of values that overlap', () => {
+    assert.equal(createMask(Object.entries({ A: 'abcdefgh', B: 'efghijkl' }))('abcdefghijkl'), '[secret A]')
+  })
+
+  it('Y46: it keeps common settings, unless they are used as a password', () => {
+    const mask = createMask(Object.entries({ DEBUG: '1', LEVEL: 'error', PORT: '5432', DB_PASSWORD: 'test' }))
+    assert.equal(mask('error 1 at 5432: test'), 'error 1 at 5432: [secret DB_PASSWORD]')
+  })
+
+  it('Y46: it hides the fields of a line', () => {
+    const mask = createMask([['A', 'hunter2']])
+    assert.deepEqual(maskLine(mask, { text: 'failed', fields: { stack: 'hunter2' } })?.fields, { stack: '[secret A]' })
+    assert.equal(maskLine(mask, { text: 'failed', fields: { count: 1 } }), undefined)
+  })
+
+  it('Y46: it knows the old and the new values after the file has been replaced or deleted', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'mask-'))
+    const file = join(directory, 'secrets')
+    writeFileSync(file, 'A=first\n')
+    const mask = openMask({ files: [file] }, file)
+    writeFileSync(file, 'A=second\n')
+    await nextTurn()
+    const replaced = mask('first second')
+    rmSync(directory, { recursive: true })
+    await nextTurn()
+    assert.deepEqual([replaced, mask('first second')], Array(2).fill('[secret A] [secret A]'))
+  })
+})
