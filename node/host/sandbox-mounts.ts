@@ -6,6 +6,7 @@ import type { NetworkAccess } from '../../src/upgrade/permissions.ts'
 import { isWithin } from '../files/byte-paths.ts'
 import { readProcessFile } from '../os/processes.ts'
 import { ETC_FILES, type EtcGroup } from './etc-copies.ts'
+import { listRuntimeSettings } from './runtime-settings.ts'
 
 /** The paths and the network access that a sandboxed process has. */
 export interface Reach {
@@ -90,7 +91,7 @@ function settings(): string[] {
   const below = (directory: string) => readdirSync(directory).map((name) => join(directory, name))
   const found = below('/etc').filter((path) => SETTINGS.test(basename(path)))
   const ssl = existsSync('/etc/ssl') ? below('/etc/ssl').filter((path) => path !== PRIVATE) : []
-  return [...found, ...ssl, ...CERTIFICATES]
+  return [...found, ...ssl, ...CERTIFICATES, ...listRuntimeSettings()]
 }
 
 /** Returns the flags for the files of /etc that change while a process runs, and the paths of those files. */

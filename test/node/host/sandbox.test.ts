@@ -93,6 +93,11 @@ describe('host, sandbox', () => {
     assert.match(run('cat /etc/shadow /etc/gshadow /etc/ssl/private/*'), /^(cat: .*No such file or directory\n?){3}$/)
   })
 
+  it('H9 PHP has the same extensions as on the host', function () {
+    if (bwrap === null || !existsSync('/usr/bin/php')) return this.skip() // lacks: bubblewrap and PHP
+    assert.equal(confined('/usr/bin/php -m'), spawnSync('/usr/bin/php', ['-m'], { encoding: 'utf8' }).stdout.trim())
+  })
+
   /** Runs a shell script instead of Node in the sandbox for hosted code. */
   const confined = (script: string, network = false): string => {
     const reach = { readable: [], writable: [], network, workDirectory: tmpdir() }
