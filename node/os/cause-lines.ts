@@ -17,6 +17,10 @@ const RUBY_ERROR = /:\d+:in [`'][^']*': (?=.* \([A-Z][\w:]*\)$)/
 /** The level of a fatal record in Gitea's log. */
 const FATAL_LEVEL = /\[F\] /
 
+/** The levels at which nginx gives up. It goes on after an `[alert]`, such as the one about its default log file. */
+const NGINX_FATAL = /\[emerg\] /
+const PHP_ERROR = /\b(?:Fatal|Parse) error: /
+
 /** A line that states an exception or a fatal error. */
 const STATEMENT = anyOf(
   /(?<!Server )(?:Error|Exception)(?: \[\w+\])?(?:: | \()\S/,
@@ -27,16 +31,24 @@ const STATEMENT = anyOf(
   /\w::\w+ \(.*\):$/,
   /^(?:panic|fatal error): |\bpanic serving /,
   FATAL_LEVEL,
+  NGINX_FATAL,
+  PHP_ERROR,
+  // A Java exception need not have a message.
+  /(?:^|: |" )(?:[a-z_]\w*\.)+[A-Z][\w$]*(?:Error|Exception)$/,
   /\blevel"?[=:]"?(?:fatal|FATAL)\b/
 )
 const MENTION = /\[E\] |⨯|\b(?:errors?|fatal|failed|cannot|could not|unable to)\b/i
+/** A line whose level says that the program goes on, whatever its message mentions. */
+const HARMLESS = /\[(?:debug|info|notice|warn)\] |\] (?:NOTICE|DEBUG): |^(?:PHP )?(?:Notice|Deprecated): /
 
 /** The remarks of a launcher or a runtime around a program's error, and the errors that merely accompany a 404. */
 const REMARK = anyOf(
   /\bHaltServer\b|^npm (?:error|ERR!)|\bELIFECYCLE\b|^error Command failed/,
   /^Traceback \(most recent|^During handling of the above|^The above exception/,
   /^Tasks: TOP =>|^\(See full trace|^Node\.js v\d|^exit status \d+$/,
-  /\bRoutingError\b|\bRecordNotFound\b|^Not Found: /
+  /\bRoutingError\b|\bRecordNotFound\b|^Not Found: /,
+  /^Stack trace:$|\bFPM initialization failed$|\[emerg\] .*(?:still could not bind|initgroups)\(/,
+  /\[error\] .*(?:open\(\) ".*" failed|is not found) \(2: |^Primary script unknown$|\bcould not open error log file/
 )
 /** The peer's own lines about a failure, which the cause of a halt repeats. */
 const OF_PEER = anyOf(
@@ -45,11 +57,26 @@ const OF_PEER = anyOf(
   /^\s*\[cause\]: Error: the program responded to |^\s*\.\.\. \d+ lines matching cause stack trace/
 )
 
-const FRAME = anyOf(/^\s|^[\])}]*$/, /:\d+:in [`']/, /^goroutine \d+ \[|^created by |^[\w./*()[\]-]+\(.*\)$/)
-const LIBRARY = /\bnode:|node_modules\/|-packages\/|\/gems\/|\/lib\/(?:python3|ruby\/)|<frozen |<internal:/
+const FRAME = anyOf(/^\s|^[\])}]*$/, /:\d+:in [`']/, /^#\d+ /, /^goroutine \d+ \[|^created by |^[\w./*()[\]-]+\(.*\)$/)
+const LIBRARY = anyOf(
+  /\bnode:|node_modules\/|-packages\/|\/gems\/|\/lib\/(?:python3|ruby\/)|<frozen |<internal:/,
+  /^#\d+ (?:\/usr\/|\S*\/vendor\/|\{main\})|^\s+at (?:javax?|jakarta|jdk|org\.apache\.(?:catalina|coyote|tomcat))\./
+)
 const PYTHON_FRAME = /^\s+File ".*", line \d+/
 const LOG_RECORD = /^.{0,16}\d\d[T ]\d\d:\d\d:\d\d/
 const TIME_OF_DAY = /\d\d:\d\d:\d\d(?:[.,]\d+)?/
+/** The time at the start of a record, and what nginx and PHP add to only one of their two copies of an error. */
+const DECORATION = anyOf(
+  /^\[[^\]]{0,16}\d\d:\d\d:\d\d[^\]]{0,32}\] |^\d{4}[/-]\d\d[/-]\d\d[T ]\d\d:\d\d:\d\d\S* /,
+  /^nginx: |(?<=\] )\d+#\d+: (?:\*\d+ )?/
+)
+/** What nginx and php-fpm put around the messages of PHP. A message may span lines, so each end is removed by itself. */
+const WRAPPINGS = [
+  /^.{0,80} FastCGI sent in stderr: "/,
+  /" while reading (?:response header from )?upstream, client: .*/
+]
+const FPM_WRAPPING = /^.{0,120} said into std(?:err|out): "(.*)"$/
+const PHP_MESSAGE = /(?:^NOTICE: |; )?PHP message: /
 
 /** How many lines after a statement may still belong to its message. */
 const MESSAGE_LINES = 4
@@ -65,42 +92,68 @@ function endsTraceback(lines: readonly string[], at: number): boolean {
   return /^\s/.test(before.at(-1) ?? '') && before.some((line) => PYTHON_FRAME.test(line))
 }
 
+const isAside = (line: string): boolean => [REMARK, OF_PEER, HARMLESS].some((one) => one.test(line))
+
 /** Returns the index of the last line that states an error, or -1. */
 function findStatement(lines: readonly string[]): number {
   return lines.findLastIndex((line, at) => {
     const isSource = PYTHON_FRAME.test(lines[at - 1] ?? '') && /^\s/.test(line)
-    if (isSource || REMARK.test(line) || OF_PEER.test(line)) return false
+    if (isSource || isAside(line)) return false
     return STATEMENT.test(line) || endsTraceback(lines, at)
   })
 }
 
-const mentionsError = (line: string): boolean => MENTION.test(line) && !REMARK.test(line) && !FRAME.test(line)
+const mentionsError = (line: string): boolean => MENTION.test(line) && !isAside(line) && !FRAME.test(line)
 
-const plain = (text: string): string => stripVTControlCharacters(text).trimEnd()
+/** Returns the lines that the application itself has written, without colours. nginx joins the messages of one request. */
+function toPlainLines(text: string): string[] {
+  return text.split('\n').flatMap((printed) => {
+    let line = stripVTControlCharacters(printed).trimEnd().replace(FPM_WRAPPING, '$1')
+    for (const wrapping of WRAPPINGS) line = line.replace(wrapping, '')
+    return line === '' ? [line] : line.split(PHP_MESSAGE).filter((part) => part !== '')
+  })
+}
+
+const withoutDecoration = (line: string): string => line.split(DECORATION).join('')
+
+/** Returns a string that is equal for the copies of one message. */
+export const toMessageKey = (line: string): string =>
+  withoutDecoration(line).replace(TIME_OF_DAY, '').replace(/^PHP /, '').replaceAll(/\s+/g, ' ')
 
 /** Whether a line on stderr is a message that the program has written for people, such as that of `sys.exit`. */
-const isLastWord = (line: string): boolean => ![FRAME, REMARK, LOG_RECORD].some((one) => one.test(line))
+const isLastWord = (line: string): boolean => ![FRAME, REMARK, HARMLESS, LOG_RECORD].some((one) => one.test(line))
 
 /** Returns a statement without its time and position. One that ends in a colon is continued by the next lines. */
 function quoteStatement([first, ...following]: readonly string[]): string {
   const prefix = RUBY_ERROR.exec(first!) ?? FATAL_LEVEL.exec(first!)
-  let text = first!.slice(prefix === null ? 0 : prefix.index + prefix[0].length).trim()
+  let text = (prefix === null ? withoutDecoration(first!) : first!.slice(prefix.index + prefix[0].length)).trim()
   for (const line of following) if (/[^)]:$/.test(text)) text = `${text} ${line.trim()}`.trimEnd()
   return text
 }
 
 /** Returns the one line that best explains why a program has exited with an error, or an empty string. */
 export function quoteCause(output: readonly PrintedLine[]): string {
-  const lines = output.map(({ text }) => plain(text))
-  const isOnStderr = (at: number): boolean => output[at]!.stream === 'stderr'
+  const printed = output.flatMap(({ text, stream }) => toPlainLines(text).map((line) => ({ line, stream })))
+  const lines = printed.map(({ line }) => line)
+  const isOnStderr = (at: number): boolean => printed[at]!.stream === 'stderr'
   const statement = findStatement(lines)
   const lastWord = lines.findLastIndex((line, at) => isOnStderr(at) && isLastWord(line))
   // A program may have survived an exception, and given up later for another reason.
   if (statement >= 0 && lastWord <= statement + MESSAGE_LINES)
     return quoteStatement(lines.slice(statement, statement + 1 + MESSAGE_LINES))
   if (statement >= 0) return lines[lastWord]!
-  const last = lines.findLast((line, at) => isOnStderr(at) && !FRAME.test(line) && !REMARK.test(line))
-  return (last ?? lines.findLast(mentionsError) ?? '').trim()
+  const messages = lines.filter((line, at) => isOnStderr(at) && !FRAME.test(line) && !REMARK.test(line))
+  const last = messages.findLast((line) => !HARMLESS.test(line))
+  return (last ?? lines.findLast(mentionsError) ?? messages.at(-1) ?? '').trim()
+}
+
+/** Returns the latest error of a program that is still running, as one line without its time, or undefined if it has printed none. */
+export function quoteError(output: readonly string[]): string | undefined {
+  const lines = output.flatMap(toPlainLines)
+  const statement = findStatement(lines)
+  if (statement >= 0) return quoteStatement(lines.slice(statement, statement + 1 + MESSAGE_LINES))
+  const mention = lines.findLast(mentionsError)
+  return mention && withoutDecoration(mention)
 }
 
 /** Removes empty lines, the peer's own lines, and the frames of libraries, which make up most of a stack. */
@@ -117,7 +170,7 @@ function withoutNoise(lines: readonly string[]): string[] {
 
 /** Keeps the last of equal lines. A program prints its error again for each health check, and in each of its processes. */
 function withoutRepeats(lines: readonly string[]): string[] {
-  const keys = lines.map((line) => line.replace(TIME_OF_DAY, ''))
+  const keys = lines.map(toMessageKey)
   const lastAt = new Map(keys.map((key, at) => [key, at]))
   return lines.filter((_, at) => lastAt.get(keys[at]!) === at)
 }
@@ -127,9 +180,26 @@ const withoutEarlierRecords = (lines: readonly string[], first: number): string[
   lines.slice(lines.slice(0, first).findLastIndex((line) => LOG_RECORD.test(line)) + 1)
 
 /** Whether any line of the output mentions an error. */
-export function hasError(output: readonly string[]): boolean {
-  const lines = output.map(plain)
-  return findStatement(lines) >= 0 || lines.some(mentionsError)
+export const hasError = (output: readonly string[]): boolean => quoteError(output) !== undefined
+
+/** Returns the lines that are worth showing, and the index of the last error among them, or -1. */
+function locateError(output: readonly string[]): { lines: string[]; error: number } {
+  const all = output.flatMap(toPlainLines)
+  const lines = withoutRepeats(withoutNoise(all))
+  // The frames of libraries may be all that marks a line as an exception, so the search includes them.
+  const statement = all[findStatement(all)]
+  return { lines, error: statement === undefined ? lines.findLastIndex(mentionsError) : lines.lastIndexOf(statement) }
+}
+
+/** Returns the last error with the nearest frame of the program's own code, and nothing else. That is at most three lines. */
+export function excerptError(output: readonly string[]): string[] {
+  const { lines, error } = locateError(output)
+  if (error === -1) return []
+  const statement = withoutDecoration(lines[error]!)
+  const before = lines.slice(Math.max(0, error - LEADING_LINES), error).findLast((line) => PYTHON_FRAME.test(line))
+  const next = lines.slice(error + 1).find((line) => !REMARK.test(line)) ?? ''
+  const belongs = FRAME.test(next) || statement.endsWith(':')
+  return [before ?? '', statement, belongs ? next : ''].filter((line) => line !== '')
 }
 
 /**
@@ -137,11 +207,7 @@ export function hasError(output: readonly string[]): boolean {
  * @param most the maximum number of lines, which is at least 8
  */
 export function excerptCause(output: readonly string[], most: number): string[] {
-  const all = output.flatMap((one) => one.split('\n')).map(plain)
-  const lines = withoutRepeats(withoutNoise(all))
-  // The frames of libraries may be all that marks a line as an exception, so the search includes them.
-  const statement = all[findStatement(all)]
-  const error = statement === undefined ? lines.findLastIndex(mentionsError) : lines.lastIndexOf(statement)
+  const { lines, error } = locateError(output)
   if (error === -1) return lines.slice(-most)
   let first = error
   while (first > Math.max(0, error - LEADING_LINES) && /^\s/.test(lines[first - 1]!)) first -= 1

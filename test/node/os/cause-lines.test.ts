@@ -1,7 +1,14 @@
 /** Tests the choice of the lines that explain a failure, on output in the forms that real servers and launchers print. */
 import assert from 'node:assert/strict'
 import { LastLine } from '../../../node/library/program/last-line.ts'
-import { excerptCause, hasError, type PrintedLine, quoteCause } from '../../../node/os/cause-lines.ts'
+import {
+  excerptCause,
+  excerptError,
+  hasError,
+  type PrintedLine,
+  quoteCause,
+  quoteError
+} from '../../../node/os/cause-lines.ts'
 import { classifyExit } from '../../../node/os/exit.ts'
 
 const on =
@@ -108,6 +115,35 @@ const FAILURES: Record<string, { output: PrintedLine[]; quote: string; own?: str
     ),
     quote: 'function "Copyright" not defined'
   },
+  'nginx, between a harmless alert and the notices of php-fpm': {
+    output: err(
+      'nginx: [alert] could not open error log file: open() "/var/log/nginx/error.log" failed (2: No such file)',
+      '2026/01/05 10:00:00 [emerg] 7#7: unknown directive "lisen" in nginx.conf:9',
+      'nginx: [emerg] unknown directive "lisen" in nginx.conf:9',
+      ...times(6, '[05-Jan-2026 10:00:00] NOTICE: ready to handle connections')
+    ),
+    quote: '[emerg] unknown directive "lisen" in nginx.conf:9'
+  },
+  'php-fpm, with a wrong setting': {
+    output: err(
+      "[05-Jan-2026 10:00:00] ERROR: unknown entry 'lisen'",
+      '[05-Jan-2026 10:00:00] ERROR: FPM initialization failed'
+    ),
+    quote: "[05-Jan-2026 10:00:00] ERROR: unknown entry 'lisen'"
+  },
+  'a script in PHP': {
+    output: err('PHP Parse error:  syntax error in /app/hooks.php on line 3', 'PHP Deprecated:  cannot pass null'),
+    quote: 'PHP Parse error:  syntax error in /app/hooks.php on line 3'
+  },
+  'Java, with an exception that has no message': {
+    output: err(
+      'java.lang.NullPointerException',
+      '\tat shop.Cart.total(Cart.java:9)',
+      ...times(30, '\tat java.base/Thread.run')
+    ),
+    quote: 'java.lang.NullPointerException',
+    own: 'Cart.java:9'
+  },
   'a panic in Go': {
     output: err(
       ...['panic: assignment to entry in nil map', '', 'goroutine 1 [running]:'],
@@ -151,6 +187,37 @@ describe('the cause in the output of a program', () => {
     assert.deepEqual(excerptCause([...failed, ...later], 10).slice(0, 2), failed.slice(1))
     assert.equal(hasError([...failed, ...later]), true)
     assert.equal(hasError(later), false)
+  })
+
+  it('is the message of PHP, without what nginx or php-fpm put around it', () => {
+    const error = 'PHP Fatal error:  Uncaught Error: Call to undefined function strlne() in /app/hooks.php:6'
+    const own = '#1 /app/index.php(3): save()'
+    const stack = ['Stack trace:', '#0 /app/vendor/web/Hooks.php(9): run()', own]
+    const record = '2026/01/05 10:00:00 [error] 7#7: *3'
+    const byNginx = [
+      `${record} FastCGI sent in stderr: "PHP message: PHP Notice:  no cache; PHP message: ${error}`,
+      ...stack,
+      '#2 {main}" while reading response header from upstream, client: 127.0.0.1, request: "POST /?token=1"'
+    ]
+    const byFpm = [`NOTICE: PHP message: ${error}`, ...stack].map(
+      (line) => `[05-Jan-2026 10:00:00] WARNING: [pool www] child 9 said into stderr: "${line}"`
+    )
+    const missing = `${record} open() "/app/health" failed (2: No such file or directory), client: 127.0.0.1`
+    for (const output of [byNginx, byFpm]) {
+      assert.equal(quoteError([...output, missing]), error)
+      assert.deepEqual(excerptError([...output, missing]), [error, own])
+    }
+    assert.equal(quoteError([missing]), undefined)
+    assert.equal(
+      quoteError([`${record} connect() to unix:php.sock failed`]),
+      '[error] connect() to unix:php.sock failed'
+    )
+  })
+
+  it('has one of the two copies that nginx and PHP print of an error', () => {
+    const ofNginx = ['2026/01/05 10:00:00 [emerg] 7#7: no "events"', 'nginx: [emerg] no "events"']
+    const ofPhp = ['PHP Fatal error:  no memory', 'Fatal error: no memory']
+    for (const copies of [ofNginx, ofPhp]) assert.deepEqual(excerptCause(copies, 10), copies.slice(1))
   })
 
   it('has each line once, also if only its time differs', () => {
