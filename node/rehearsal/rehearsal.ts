@@ -96,7 +96,10 @@ class Rehearsal {
     this.#plan = plan
     this.#isLegacy = !hasCurrentRules(plan.declared)
     const { release } = plan.declared
-    this.#reading = { isLegacy: this.#isLegacy, ...(release && { data: release.data }) }
+    this.#reading = {
+      isLegacy: this.#isLegacy,
+      ...(release && { data: release.data, scratchTables: release.scratchTables })
+    }
     this.#inspector = new Inspector(plan)
     this.#steps = new Steps(plan, SharedCode.of(plan, this.#inspector))
     this.#stage = this.#steps.stage

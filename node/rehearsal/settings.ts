@@ -17,6 +17,8 @@ export const CURRENT_RULES = 2
 const releaseRulesSchema = z.object({
   /** The paths that hold data. Everything else is replaced by each release, and is not compared. */
   data: z.array(z.string()),
+  /** Patterns for the tables that are not compared. */
+  scratchTables: z.array(z.string()).optional(),
   strict: z.boolean(),
   hasAdapter: z.boolean()
 })

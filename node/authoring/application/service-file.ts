@@ -19,7 +19,8 @@ import {
   byWorkerSchema,
   hostLabelSchema,
   SETTABLE_KEYS,
-  shapeOf
+  shapeOf,
+  tablePatternSchema
 } from '../../../src/upgrade/application/application.ts'
 import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application/application-paths.ts'
 import { filePathSchema, needsSchema } from '../../../src/upgrade/permissions.ts'
@@ -51,6 +52,7 @@ const SYNONYMS: Readonly<Record<string, string>> = {
   volumes: 'data',
   static: 'assets',
   cache: 'caches',
+  loses: 'scratchTables',
   asset_path: 'assets',
   ignore: 'exclude',
   files: 'include',
@@ -118,6 +120,9 @@ function toList(given: unknown, context: z.core.$RefinementCtx): unknown {
 }
 
 const list = <Item extends z.ZodType>(item: Item) => z.preprocess(toList, z.array(item).max(MAX_PATHS)).default([])
+
+/** An empty list must not make the release need a newer peer. */
+const unlessEmpty = (all: string[]): string[] | undefined => (all.length === 0 ? undefined : all)
 
 const isOutside = (path: string): boolean => isAbsolute(path) || /^(~|\.\.)(\/|$)/.test(normalize(path))
 
@@ -195,14 +200,17 @@ const orderedKeys = {
     'Patterns for caches and logs that a release may drop, in addition to the usual ones.'
   ),
   caches: list(application.scratch.unwrap().element)
-    // Without a pattern, the release must not need a newer peer.
-    .transform((all) => (all.length === 0 ? undefined : all))
+    .transform(unlessEmpty)
     .optional()
     .describe('Patterns for caches that check their own inputs, such as that of Bootsnap. A release keeps them.'),
   migrate: line('python3 manage.py migrate')
     .optional()
     .describe('A shell line that converts the files in `data` before a release starts.'),
   skipNoopMigrate: application.skipNoopMigrate,
+  scratchTables: list(tablePatternSchema)
+    .transform(unlessEmpty)
+    .optional()
+    .describe('SQLite tables, such as caches, whose rows may change or vanish without halting a release.'),
   revert: line('./bin/revert').optional().describe('A shell line that reverses `migrate` before a rollback.'),
   migrateOnce: line('python3 manage.py migrate')
     .optional()
@@ -254,6 +262,10 @@ export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, {
     path: ['revert'],
     error: 'there is no "migrate" to reverse; add that key, or remove this one'
+  })
+  .refine(({ data, scratchTables = [] }) => data.length > 0 || scratchTables.length === 0, {
+    path: ['scratchTables'],
+    error: 'only the SQLite databases in "data" are compared; list the database there, or remove this key'
   })
   .refine(({ migrate, skipNoopMigrate }) => migrate !== undefined || skipNoopMigrate !== true, {
     path: ['skipNoopMigrate'],

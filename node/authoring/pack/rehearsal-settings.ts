@@ -36,6 +36,7 @@ export function addRehearsalSettings(
     if (application !== undefined)
       settings[to].release = {
         data: application.data,
+        ...(application.scratchTables && { scratchTables: application.scratchTables }),
         strict: application.strict,
         hasAdapter: decodeVersion(upgrades[at]!).isTranslating
       }

@@ -24,13 +24,17 @@ export interface Reading {
   isLegacy: boolean
   /** The only paths that hold data, if the version says so. */
   data?: readonly string[]
+  scratchTables?: readonly string[] | undefined
 }
 
 /** A state no longer changes once it is first compared, or else it is not compared again. */
 const inventories = new Map<string, Inventory>()
 
-const inventoryOf = (state: string, { data }: Reading): Inventory =>
-  getOrInsert(inventories, state, () => takeInventory(state, data))
+const readState = (state: string, { data, scratchTables }: Reading): Inventory =>
+  takeInventory(state, data, scratchTables)
+
+const inventoryOf = (state: string, reading: Reading): Inventory =>
+  getOrInsert(inventories, state, () => readState(state, reading))
 
 const watches = new Map<string, ChangeWatch>()
 
@@ -49,7 +53,7 @@ const INSPECTIONS = {
   },
   count(snapshot: string, upgraded: string, reading: Reading): Counted {
     const before = inventoryOf(snapshot, reading)
-    const after = takeInventory(upgraded, reading.data)
+    const after = readState(upgraded, reading)
     const { findings, gaps } = compareCounts(before, after, reading.isLegacy)
     // A table that could not be counted must not be shown as absent.
     const collections = countCollections(before, after).filter(
@@ -60,7 +64,7 @@ const INSPECTIONS = {
   compare: (snapshot: string, restored: string, unit: StoredUnit, reading: Reading, onlyLosses: boolean): Outcome =>
     compareStates(inventoryOf(snapshot, reading), inventoryOf(restored, reading), unit, reading.isLegacy, onlyLosses),
   listWritten: (snapshot: string, written: string, reading: Reading, converted: Converted): Written =>
-    listWritten(inventoryOf(snapshot, reading), takeInventory(written, reading.data), converted),
+    listWritten(inventoryOf(snapshot, reading), readState(written, reading), converted),
   listLaterWrites,
   parkState,
   readForm(directory: string): FormResult | null {

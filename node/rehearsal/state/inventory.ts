@@ -14,7 +14,7 @@ import { lacksSpace } from '../../os/system-errors.ts'
 import { filesOf, STATE_FILE } from '../../sqlite/object-state.ts'
 import { sqliteCodeOf } from '../../sqlite/sqlite.ts'
 import { ALL_DATA, explainError, placeOf, type Why } from '../coverage.ts'
-import type { Unit } from '../findings.ts'
+import { isDeclared, type Unit } from '../findings.ts'
 import type { Gap } from '../report.ts'
 import { prefixOf } from '../responses/fields.ts'
 
@@ -60,6 +60,7 @@ const PROBED_BYTES = 512
 const MAX_PREFIXES = 1000
 
 const TRANSIENT: Why = { cause: 'scope', reason: 'logs, caches and temporary files are left out' }
+const SCRATCH: Why = { cause: 'scope', reason: 'the service file says so in "scratchTables"' }
 const IRREGULAR: Why = { cause: 'format', reason: 'only regular files with UTF-8 names are read' }
 const NO_CONTENT: Why = { cause: 'format', reason: 'such a virtual table is only an index, or needs an extension' }
 const DEFINITION: Why = { cause: 'scope', reason: 'only the tables of a database are compared' }
@@ -149,8 +150,14 @@ function countRows(database: DatabaseSync, name: string): CountedTable {
   return { ...table, unit: 'row', count: count!, filled, unique: listUnique(database, table) }
 }
 
-/** @param gaps receives the views, the triggers, and the tables that cannot be counted */
-function countTables(path: string, gaps: Gap[]): CountedTable[] {
+/** SQLite ignores the case of a table's name. */
+function isScratch(patterns: readonly string[], table: string): boolean {
+  const lowered = patterns.map((one) => one.toLowerCase())
+  return isDeclared(lowered, table.toLowerCase())
+}
+
+/** @param gaps receives the views, the triggers, and the tables that are not counted */
+function countTables(path: string, scratchTables: readonly string[], gaps: Gap[]): CountedTable[] {
   using database = openCopy(path)
   const definitions = "SELECT DISTINCT type FROM sqlite_schema WHERE type IN ('view', 'trigger')"
   for (const { type } of database.prepare(definitions).all())
@@ -161,6 +168,10 @@ function countTables(path: string, gaps: Gap[]): CountedTable[] {
   const shadows = new Set(listed.flatMap(({ name, type }) => (type === 'shadow' ? [name] : [])))
   return listed.flatMap(({ name, type }) => {
     if (type === 'view' || type === 'shadow') return []
+    if (isScratch(scratchTables, name)) {
+      gaps.push({ ...placeOf('row', name), ...SCRATCH })
+      return []
+    }
     const isVirtual = type === 'virtual'
     try {
       // Full-text tables and R-trees keep their content in these shadow tables.
@@ -241,7 +252,11 @@ function isMessageLog(root: string, file: string): boolean {
 }
 
 /** Sorts the object's files into databases, other data and gaps. Files that a version installed are code, unless they have changed. */
-function sortFiles(root: string, data: readonly string[] | undefined): Pick<Inventory, 'databases' | 'files' | 'gaps'> {
+function sortFiles(
+  root: string,
+  data: readonly string[] | undefined,
+  scratchTables: readonly string[]
+): Pick<Inventory, 'databases' | 'files' | 'gaps'> {
   const databases = new Map<string, CountedTable[]>()
   const files = [] as string[]
   const gaps = [] as Gap[]
@@ -262,7 +277,7 @@ function sortFiles(root: string, data: readonly string[] | undefined): Pick<Inve
       const owner = path.replace(JOURNAL, '')
       if (owner !== path && isFile(owner)) continue
       if (owner !== path || DISPOSABLE.test(file) || isMessageLog(root, file)) skip(file, TRANSIENT)
-      else if (isDatabase(path)) databases.set(file, countTables(path, gaps))
+      else if (isDatabase(path)) databases.set(file, countTables(path, scratchTables, gaps))
       else files.push(file)
     } catch (error) {
       // Otherwise the tables of a database that SQLite had no room to recover would count as lost.
@@ -282,9 +297,16 @@ function sumTables(tables: readonly Collection[]): Collection {
   return { ...tables[0]!, count, filled, unique: tables.flatMap((one) => one.unique!) }
 }
 
-/** @param data the only paths that hold data, if the version says so */
-export function takeInventory(directory: string, data?: readonly string[]): Inventory {
-  const { databases, files, gaps } = sortFiles(objectFiles(directory), data)
+/**
+ * @param data the only paths that hold data, if the version says so
+ * @param scratchTables patterns for the tables to leave out
+ */
+export function takeInventory(
+  directory: string,
+  data?: readonly string[],
+  scratchTables: readonly string[] = []
+): Inventory {
+  const { databases, files, gaps } = sortFiles(objectFiles(directory), data, scratchTables)
   const collections: Collection[] = []
   try {
     collections.push(...countEntries(directory))

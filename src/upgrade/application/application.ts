@@ -23,6 +23,18 @@ const scratchPatternSchema = z
   .max(200)
   .regex(/^(?!!|\.?\/?$|(.*\/)?\.\.(\/|$))[^\0]+$/, 'expected a pattern as in .gitignore, like "*.bak" or "/var/cache"')
 
+const TABLE_ADVICE = 'write only its name, such as objectcache, or a pattern such as "cache_*"'
+
+export const tablePatternSchema = z
+  .string(`this is not a table; ${TABLE_ADVICE}`)
+  .max(200)
+  .regex(/^[\p{L}\p{N}_$*-]+$/u, { error: `this is not a table; ${TABLE_ADVICE}`, abort: true })
+  .regex(/[\p{L}\p{N}]/u, {
+    error: 'this would hide lost data in any table; name the tables that hold caches',
+    abort: true
+  })
+  .regex(/^[^*]*(\*[^*]*){0,2}$/, 'this pattern has too many wildcards; use at most two')
+
 const MAX_PREFIXES = 16
 const MAX_ASSET_SYMLINKS = 10_000
 const PREFIX = /^\/((?!\.{1,2}\/)[\w.~@+-]+\/)*$/
@@ -182,6 +194,11 @@ const APPLICATION_KEYS = {
         'Whether `migrate` is left out if it does nothing on a copy. The command must record in `data` what it has applied.'
       ),
     feature: { name: 'skip-noop-migrate', since: '0.6.0' }
+  },
+  /** The SQLite tables that rehearsals do not compare, like 'cache_*'. Peers keep their rows. It needs peers of release 0.7.0. */
+  scratchTables: {
+    schema: z.array(tablePatternSchema).max(MAX_PATHS).optional(),
+    feature: { name: 'scratch-tables', since: '0.7.0' }
   }
 } as const satisfies Record<string, KeyDeclaration>
 

@@ -90,6 +90,7 @@ export class Author {
       ...(hasWorker && { workers: { jobs: run('work') } }),
       hosts: this.#application === 'Mail' ? 'one' : 'each',
       data: databases,
+      ...(this.#habits.hasScratchTable && { scratchTables: ['table1'] }),
       // Without the companion files of a database, a late host would halt before it had to decide anything.
       ...(dropped.length > 0 && { scratch: dropped.map((name) => `${name}*`) }),
       ...(migrates !== 'start' && { migrate: run('migrate'), skipNoopMigrate: skipsNoopMigrate }),

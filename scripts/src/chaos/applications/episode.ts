@@ -22,6 +22,8 @@ export interface Habits {
   skipsNoopMigrate?: boolean
   /** Whether the code is so large that hosts reuse its directory, and that its bundles share files. @default false */
   isLarge?: boolean
+  /** Whether `scratchTables` lists a table of the clients, whose rows the peers must keep all the same. @default false */
+  hasScratchTable?: boolean
 }
 
 /**
@@ -183,13 +185,14 @@ export function drawApplicationEpisode(seed: number): ApplicationEpisode {
   for (let left = random.between(4, 6); left > 0; left--)
     steps.push({ ...drawDeed(random, mix, steps), isAwaited: random.chance(0.85) })
   const episode = withWorkers({ seed, habits, steps })
-  return withHabit(withHabit(episode, 'skipsNoopMigrate', 66), 'isLarge', 67)
+  const varied = withHabit(withHabit(episode, 'skipsNoopMigrate', 66), 'isLarge', 67)
+  return withHabit(varied, 'hasScratchTable', 76)
 }
 
 /** Gives a habit to half of the episodes. Each of these draws has a generator of its own too. */
 function withHabit(
   episode: ApplicationEpisode,
-  habit: 'skipsNoopMigrate' | 'isLarge',
+  habit: 'skipsNoopMigrate' | 'isLarge' | 'hasScratchTable',
   stream: number
 ): ApplicationEpisode {
   if (!new Generator(episode.seed, stream).chance(0.5)) return episode

@@ -151,6 +151,19 @@ schedule: { canary: { count: 1, soak: 10m } }
       /remove/
     ],
     ['a lone reverse migration', `${MINIMAL}revert: x`, /revert: there is no "migrate"/, /add that key/],
+    [
+      'all tables as scratch',
+      `${MINIMAL}data: [a.db]\nscratchTables: ["*"]`,
+      /scratchTables.*any table/,
+      /name the tables/
+    ],
+    [
+      'a file as a table',
+      `${MINIMAL}data: [a.db]\nscratchTables: [a.db]`,
+      /scratchTables.*not a table/,
+      /only its name/
+    ],
+    ['tables without data', `${MINIMAL}scratchTables: cache`, /scratchTables: only the SQLite/, /list the database/],
     ['nothing to skip', `${MINIMAL}skipNoopMigrate: true`, /:4:1: skipNoopMigrate: there is no "migrate"/, /add that/],
     ['a cache outside of the application', `${MINIMAL}caches: [../cache]`, /:4:\d+: caches: /, /./],
     ['a path as the health command', `${MINIMAL}health: /up`, /health: this key takes a command/, /healthPath/],

@@ -22,8 +22,8 @@ import { objectProgramSchema } from '../../../../src/upgrade/program.ts'
 const PROGRAM = objectProgramSchema.parse({ command: ['./serve'], http: true, directory: './code' })
 const DEFAULTS = { data: [], scratch: [], variables: {}, strict: false }
 
-/** The type makes a new key add its value here. */
-const EVERY_KEY: Required<Application> = {
+/** The keys of release 0.6.0. */
+const EARLIER_KEYS: Required<Omit<Application, 'scratchTables'>> = {
   data: ['db.sqlite3'],
   scratch: ['*.bak'],
   variables: { MODE: 'live' },
@@ -40,6 +40,9 @@ const EVERY_KEY: Required<Application> = {
   caches: ['/tmp/cache'],
   skipNoopMigrate: true
 }
+/** The type makes a new key add its value here. */
+const EVERY_KEY: Required<Application> = { ...EARLIER_KEYS, scratchTables: ['cache_*'] }
+const WITH_EARLIER_KEYS: ApplicationProgram = { ...PROGRAM, application: EARLIER_KEYS }
 const WITH_EVERY_KEY: ApplicationProgram = { ...PROGRAM, application: EVERY_KEY }
 
 /** What release 0.6.0 writes for those keys. */
@@ -77,7 +80,7 @@ describe('the description of an application', () => {
   })
 
   it('Y34: the description keeps the fields that release 0.6.0 reads', () => {
-    const written = read(describeApplication(WITH_EVERY_KEY))
+    const written = read(describeApplication(WITH_EARLIER_KEYS))
     assert.deepEqual({ ...written, ...EARLIER_DESCRIPTION }, written)
   })
 
@@ -92,7 +95,7 @@ describe('the description of an application', () => {
   it('Y34: the compiled copy completes a description of release 0.6.0', () => {
     const written = read(EARLIER_DESCRIPTION)
     assert.equal(findDescribedProgram(written), undefined)
-    assert.deepEqual(resolveProgram(written, compiledCopyOf(WITH_EVERY_KEY)), WITH_EVERY_KEY)
+    assert.deepEqual(resolveProgram(written, compiledCopyOf(WITH_EVERY_KEY)), WITH_EARLIER_KEYS)
   })
 
   it('Y34: a complete description takes nothing from the compiled copy', () => {
