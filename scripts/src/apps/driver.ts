@@ -30,7 +30,16 @@ export interface Tasks {
   change: Change
 }
 
-export interface Driver {
+/** A planted mistake. */
+export interface Fault {
+  /** What the application prints because of the mistake. */
+  cause: string
+  addFault(project: Project): void
+  removeFault(project: Project): void
+}
+
+/** The driver's own fault keeps the application from starting. */
+export interface Driver extends Fault {
   /** The name on the command line and in the table. */
   name: string
   /** The most edits that the generated service file may need. There is no limit if `init --app` does not know the framework. */
@@ -41,16 +50,16 @@ export interface Driver {
   workerProcesses?: RegExp
   /** The paths that a browser would load. The client requests them in turn. */
   pages: readonly string[]
-  /** What the application prints when the faulty release starts. */
-  cause: string
   /** Whether the old code cannot run on the migrated data. The operator then accepts that halt, and `undo` restores the data. */
   isIrreversible?: true
 
   /** Installs what is missing in the cache, and writes the first release. */
   create: Change
   changeCode: Change
-  addFault(project: Project): void
-  removeFault(project: Project): void
+  /** More ordinary releases. */
+  furtherChanges?: readonly Change[]
+  /** A mistake with which the application starts, but fails to store a write. */
+  brokenWrite?: Fault
   addMigration: Change
   tasks?: Tasks
 

@@ -4,9 +4,12 @@
  */
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { Write } from './client.ts'
-import type { Change } from './driver.ts'
+import type { Change, Fault } from './driver.ts'
 import { explain, type Operator, SERVICE } from './operator.ts'
 import { useConsole, writeDuringRelease } from './task-steps.ts'
+
+const MAX_HALT_LINES = 12
+const MAX_LINE_LENGTH = 250
 
 interface Step {
   name: string
@@ -15,7 +18,9 @@ interface Step {
   /** Whether the step may cut off a job. Only an application with a worker takes a step that `needsWorker`. */
   cutsJobs?: true
   needsWorker?: true
-  run(operator: Operator): Promise<void>
+  run(operator: Operator): Promise<unknown>
+  /** The part of a driver without which it leaves the step out. */
+  needs?: 'furtherChanges' | 'brokenWrite'
   /** Whether only an application with `tasks` takes the step. */
   needsTasks?: true
   /** Whether the step may drop an acknowledged write. */
@@ -43,18 +48,35 @@ async function restart(operator: Operator): Promise<void> {
   if (exit.code !== 0) operator.note(operator.report.wrongHalts, explain(exit))
 }
 
-async function releaseFault(operator: Operator): Promise<void> {
-  const { driver, project, report } = operator
-  driver.addFault(project)
-  const exit = await operator.attemptDeploy()
-  if (exit.code === 0) throw new Error('"deploy" reports success for a release that cannot start')
-  operator.note(report.rightHalts, explain(exit))
-  if (!exit.output.includes(driver.cause)) operator.note(report.faults, `the halt does not show "${driver.cause}"`)
+async function releaseFurtherChanges(operator: Operator): Promise<void> {
+  for (const change of operator.driver.furtherChanges!) await releaseChange(operator, change)
 }
 
-async function releaseCorrection(operator: Operator): Promise<void> {
-  operator.driver.removeFault(operator.project)
+/** @returns the lines of the halt */
+async function releaseFault(operator: Operator, { addFault, cause }: Fault): Promise<string[]> {
+  const { project, report } = operator
+  addFault(project)
+  const exit = await operator.attemptDeploy()
+  if (exit.code === 0) throw new Error('"deploy" reports success for a faulty release')
+  operator.note(report.rightHalts, explain(exit))
+  if (!exit.output.includes(cause)) operator.note(report.faults, `the halt does not show "${cause}"`)
+  const lines = exit.output.trimEnd().split('\n')
+  const first = lines.findIndex((line) => line.startsWith('cause: '))
+  return lines.slice(Math.max(0, first))
+}
+
+async function releaseCorrection(operator: Operator, { removeFault }: Fault): Promise<void> {
+  removeFault(operator.project)
   await operator.deploy()
+}
+
+async function releaseBrokenWrite(operator: Operator): Promise<void> {
+  const { driver, report } = operator
+  const halt = await releaseFault(operator, driver.brokenWrite!)
+  if (halt.length > MAX_HALT_LINES) operator.note(report.faults, `the halt has ${halt.length} lines`)
+  const long = halt.find((line) => line.length > MAX_LINE_LENGTH)
+  if (long !== undefined) operator.note(report.faults, `a line of the halt has ${long.length} characters`)
+  await releaseCorrection(operator, driver.brokenWrite!)
 }
 
 async function undo(operator: Operator): Promise<void> {
@@ -101,8 +123,10 @@ const STEPS: readonly Step[] = [
     needsTasks: true,
     run: (operator) => writeDuringRelease(operator, () => releaseChange(operator, operator.driver.tasks!.change))
   },
-  { name: 'faulty release', isDisruptive: true, run: releaseFault },
-  { name: 'correction', run: releaseCorrection },
+  { name: 'faulty release', isDisruptive: true, run: (operator) => releaseFault(operator, operator.driver) },
+  { name: 'correction', run: (operator) => releaseCorrection(operator, operator.driver) },
+  { name: 'broken write', needs: 'brokenWrite', run: releaseBrokenWrite },
+  { name: 'further releases', needs: 'furtherChanges', run: releaseFurtherChanges },
   {
     name: 'migration',
     run: (operator) => releaseChange(operator, operator.driver.addMigration, operator.driver.isIrreversible)
@@ -119,7 +143,7 @@ const STEPS: readonly Step[] = [
 ]
 
 /** The steps that need no other step than the first release. */
-export const SINGLE_STEPS = ['code', 'kill', 'kill worker', 'restart', 'console', 'task', 'migration']
+export const SINGLE_STEPS = ['code', 'kill', 'kill worker', 'restart', 'console', 'task', 'broken write', 'migration']
 
 /**
  * Fills the operator's report. After each step, the expected release must serve, and must have the acknowledged writes.
@@ -137,6 +161,7 @@ export async function live(
       if (step !== STEPS[0] && only?.includes(step.name) === false) continue
       if (step.needsTasks && operator.driver.tasks === undefined) continue
       if (step.needsWorker && !hasWorker) continue
+      if (step.needs !== undefined && driver[step.needs] === undefined) continue
       progress(step.name)
       operator.begin(step.name)
       if (step.isDisruptive) report.disruptive.add(step.name)

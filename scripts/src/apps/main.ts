@@ -4,6 +4,7 @@ import type { Driver } from './driver.ts'
 import { actual } from './drivers/actual.ts'
 import { django } from './drivers/django.ts'
 import { gitea } from './drivers/gitea.ts'
+import { mediawiki } from './drivers/mediawiki.ts'
 import { next } from './drivers/next.ts'
 import { rails } from './drivers/rails.ts'
 import type { Fleet } from './fleet.ts'
@@ -13,7 +14,7 @@ import type { Project } from './project.ts'
 import { formatReports, Report } from './report.ts'
 import { Workspace, withWorkspaceOptions } from './workspace.ts'
 
-const DRIVERS = [rails, django, gitea, actual, next]
+const DRIVERS = [rails, django, gitea, actual, next, mediawiki]
 const NAMES = DRIVERS.map(({ name }) => name)
 
 const command = withWorkspaceOptions(new Command('scripts/apps'))
