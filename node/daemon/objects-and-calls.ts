@@ -113,9 +113,10 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     stops: (object, attempt) => metrics.onStopped(object, attempt)
   })
   upcalls.on('run', (command) => objects.run(command))
-  const rehearsals = new RehearsalService({ ...below, objects, writersOf })
+  const rehearsals = new RehearsalService({ ...below, objects, writersOf }, () => annex.publishChanges())
   upcalls.on('rehearsal', (effect) => rehearsals.perform(effect))
   annex.addFields(() => rehearsals.space.poll())
+  annex.addFields(() => rehearsals.poll())
 
   const authorization = new CallerAuthorization(core)
   const called = reportCalls(below)

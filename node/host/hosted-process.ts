@@ -22,7 +22,7 @@ import { PRACTICE_SECRETS } from '../library/program/host-variables.ts'
 import { classifyExit } from '../os/exit.ts'
 import { killGroup, type TaskCounts, taskCounts } from '../os/processes.ts'
 import { repeat } from '../os/repeating.ts'
-import { lowerSessionPriority } from '../os/session-priority.ts'
+import { setSessionNiceness } from '../os/session-priority.ts'
 import { isAtLimit, obstacle } from '../os/system-errors.ts'
 import type { HOST_DEFAULTS, HostOptions } from './options.ts'
 import { endProcesses, type ProcessRecords, processesOf } from './orphans.ts'
@@ -367,7 +367,7 @@ async function launch(
     })
     // Node throws some spawn failures and emits others as events. The pipes may not exist until the `spawn` event.
     await once(child, 'spawn')
-    if (settings.sessionNiceness !== undefined) void lowerSessionPriority(child.pid!, settings.sessionNiceness)
+    if (settings.sessionNiceness !== undefined) void setSessionNiceness(child.pid!, settings.sessionNiceness())
     if (isOutside) await connectNetwork(child)
     return { child, mark, before, isConfined: bwrap !== null }
   } catch (cause) {

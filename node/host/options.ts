@@ -58,8 +58,8 @@ export interface HostOptions extends Partial<typeof HOST_DEFAULTS> {
   sealDirectory?: string
   /** The loopback port for the Node inspector, when a single object is hosted. For development only. @default none */
   inspector?: number
-  /** The niceness for the session of each process (see `lowerSessionPriority`). @default the normal priority */
-  sessionNiceness?: number
+  /** The niceness for the session of each process (see `setSessionNiceness`). @default the normal priority */
+  sessionNiceness?: () => number
   /**
    * The directory with the objects' state. It is used to find leftover processes of an earlier daemon that are still writing
    * there.

@@ -1,4 +1,4 @@
-/** Lowers the CPU priority of a session. */
+/** Changes the CPU priority of a session. */
 import { writeFileSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { hasCode, isSystemError } from '../../src/error-codes.ts'
@@ -12,7 +12,7 @@ const MAX_TRIES = 5
  * inherit the niceness of its parent's session, so this must be called for each session.
  * @param pid a process in the session
  */
-export async function lowerSessionPriority(pid: number, niceness: number): Promise<void> {
+export async function setSessionNiceness(pid: number, niceness: number): Promise<void> {
   for (let tries = 1; ; tries++) {
     try {
       return writeFileSync(`/proc/${pid}/autogroup`, String(niceness))

@@ -16,6 +16,14 @@ function asFinding(place: Place): Finding | undefined {
   )
 }
 
+/** The tables of software that is installed on the host do not occur in the code. An operator finds their names in the examples. */
+function rename(finding: Finding, names: Pick<Finding, 'subject' | 'fields'>): Finding {
+  const { unit, subject, examples } = finding
+  if (unit !== 'row' || subject === names.subject) return { ...finding, ...names }
+  const [first = 'some rows differ', ...others] = examples
+  return { ...finding, ...names, examples: [`in the table ${subject}: ${first}`, ...others] }
+}
+
 /** Remembers its results, because a rehearsal reports after every step, and a new name requires a search of the code. */
 export class OutcomeMask {
   readonly #directories: readonly string[]
@@ -38,7 +46,7 @@ export class OutcomeMask {
       return { ...place, name, ...(place.element !== undefined && { element: fields[0] ?? '*' }) }
     }
     return {
-      findings: findings.map((one) => ({ ...one, ...this.#known.get(keyOf(one))! })),
+      findings: findings.map((one) => rename(one, this.#known.get(keyOf(one))!)),
       compared: compared.map(mask),
       gaps: gaps.map(mask)
     }

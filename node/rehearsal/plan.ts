@@ -41,6 +41,8 @@ export interface RehearsalPlan {
   limitMs?: number | undefined
   /** Receives a report after each step, for a caller that may have to kill the rehearsal before it returns. */
   interim?(report: RehearsalReport): void
+  /** Reports what the rehearsal is doing, in a few words for an operator. It changes less often than the step. */
+  activity?(text: string): void
   /** Reports progress, without users' data. @param share the completed fraction of the step, from 0 to 1 */
   step?(name: string, share?: number): void
 }

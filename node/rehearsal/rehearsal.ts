@@ -139,6 +139,7 @@ class Rehearsal {
   /** Returns why the remaining steps were not taken, if any were left. */
   async #tryVersions(): Promise<Why | undefined> {
     const { snapshot, old, rollback, scope, isIsolated, declared } = this.#plan
+    this.#plan.activity?.('starting the old version')
     const noOld = await this.#steps.tryOld(() => this.#stage.run({ version: old, directory: snapshot }))
     this.#starts.old = noOld === undefined
     if (noOld === undefined) this.#control = 'due'
@@ -200,6 +201,7 @@ class Rehearsal {
 
   #tryForm(): Promise<Why | undefined> {
     const { old, next, snapshot, declared, isIsolated } = this.#plan
+    if (declared.hasForm !== false) this.#plan.activity?.('converting all entries')
     return this.#steps.try('upgrade', async () => {
       const result =
         declared.hasForm === false ? undefined : await this.#stage.tryForm(old, next, snapshot, this.#inspector)
@@ -224,6 +226,7 @@ class Rehearsal {
     const { legs } = this.#steps
     const version = after === 'upgrade' ? next : rollback!
     const directory = await this.#stage.newDirectory()
+    this.#plan.activity?.(after === 'upgrade' ? 'migrating and starting the new version' : 'rolling back')
     const isMigrationOnly = noService !== undefined
     let isWatched = false
     const migrated: Run['migrated'] = async ({ isDataChanged, replacedFiles }) => {
@@ -294,6 +297,7 @@ class Rehearsal {
 
   /** Compares each kind of data separately, so that a crash or a stop keeps the findings about the other kinds. */
   async #compareData(directory: string, outcomes: Outcome[], onlyLosses = false): Promise<Why | undefined> {
+    this.#plan.activity?.('comparing the data')
     let failure: Why | undefined
     for (const unit of STORED_UNITS) {
       const compare = () =>
@@ -387,6 +391,7 @@ class Rehearsal {
       collections,
       converted: this.#converted,
       oldFailure,
+      firstFailure: replayed.firstFailure,
       upgrade: { ...legs.upgrade, ...replayed.legs.upgrade },
       rollback: legs.rollback && { ...legs.rollback, ...replayed.legs.rollback }
     }

@@ -1,6 +1,6 @@
 /** The result of rehearsing the upgrade of one object. */
 import { formatCount } from '../../src/format.ts'
-import { type Finding, formatUnits, type Unit } from './findings.ts'
+import { type Finding, formatUnits, type Moment, type Unit } from './findings.ts'
 
 export interface TriedEntries {
   /** The number of entries that were converted or renamed. */
@@ -58,6 +58,23 @@ export const emptyLeg = (): Leg => ({
   requests: 0,
   calls: 0
 })
+
+/** The request with which a version began to fail. */
+export interface FirstFailure {
+  after: Moment
+  /** The route or the method. */
+  request: string
+  status: string
+  /** It is false for a write whose response is different, but has the status of a success. */
+  isRefused: boolean
+  /** The first new error that the version printed from then on, in a few lines. */
+  output: string[]
+}
+
+export function describeFirstFailure({ after, request, status, isRefused, output }: FirstFailure): string {
+  const what = isRefused || output.length > 0 ? 'failing request' : 'write with another response'
+  return `first ${what}${after === 'rollback' ? ' after the rollback' : ''}: ${request} (${status})`
+}
 
 export interface Compared {
   reads: number
@@ -141,6 +158,7 @@ export interface RehearsalReport {
   converted: RehearsedForm | null
   /** Why the old version did not run on the copy, or null if it did. */
   oldFailure: Leg['failure']
+  firstFailure?: FirstFailure | undefined
   upgrade: Leg
   /** Null if the rollback was not rehearsed. */
   rollback: Leg | null

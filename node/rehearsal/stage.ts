@@ -79,6 +79,8 @@ export class Stage {
   step = ''
   /** How often the code has tried to call another object during the current run. */
   outwardCalls = 0
+  /** Receives the output of the code until the next run begins. */
+  onLine: ((line: string) => void) | undefined
   /** The names that earlier releases give to some steps. The id of a finding keeps that name. */
   readonly earlierNames = new Map<string, string>()
   readonly #plan: StagePlan
@@ -104,8 +106,12 @@ export class Stage {
 
   /** Collects the output of the hosted code. */
   readonly log: Log = (message, { stream: _, link: __, stack, ...fields }: Record<string, Value>) => {
-    this.#said.push([message, ...Object.entries(fields).map(([name, value]) => `${name}: ${value}`)].join('; '))
-    if (typeof stack === 'string') this.#said.push(...stack.split('\n').map((line) => `  ${line}`))
+    const first = [message, ...Object.entries(fields).map(([name, value]) => `${name}: ${value}`)].join('; ')
+    const frames = typeof stack === 'string' ? stack.split('\n').map((line) => `  ${line}`) : []
+    for (const line of [first, ...frames]) {
+      this.#said.push(line)
+      this.onLine?.(line)
+    }
     if (this.#said.length > 2 * MAX_SAID) this.#said = this.#said.slice(-MAX_SAID)
   }
 
@@ -240,6 +246,7 @@ export class Stage {
     // Keep the output of the first run together with what the caller logged before it.
     if (this.#runs++ > 0) this.#said = []
     this.outwardCalls = 0
+    this.onLine = undefined
     await using trial = new Trial({
       host,
       plan: { ...identity, needs, links, attemptDirectory: directory },

@@ -12,6 +12,7 @@ import type { RehearsalDetails } from '../../daemon/rehearsal/results.ts'
 import { acceptFindings } from '../../operator/remedies/remedies.ts'
 import { summarizeCounts } from '../../operator/status/rehearsal-status.ts'
 import { unreadable } from '../../os/system-errors.ts'
+import { describeFirstFailure } from '../../rehearsal/report.ts'
 import { storeFile } from '../../store/data-directory.ts'
 import type { Answer } from '../command-output.ts'
 import type { Connect, ConnectionOptions } from '../connection.ts'
@@ -59,11 +60,12 @@ function remedyFor({ version, findings }: RehearsalDetails): Remedy {
 }
 
 function describeDetails(details: RehearsalDetails): string[] {
-  const { object, version, compared, counts, findings, failures, skipped, ignored } = details
+  const { object, version, compared, counts, findings, failures, firstFailure, skipped, ignored } = details
   const indented = (texts: readonly string[]): string[] => texts.map((text) => text.replaceAll(/^/gm, '    '))
   return [
     `${object}, version ${version}: compared ${compared}`,
     ...summarizeCounts(counts).map((line) => `  ${line}`),
+    ...(firstFailure ? [`  ${describeFirstFailure(firstFailure)}`, ...indented(firstFailure.output)] : []),
     ...findings.flatMap(({ id, rank, summary, halts, examples }) => [
       `  ${rank === 'unknown' ? 'INCOMPLETE' : halts ? 'FOUND' : 'note'}: ${summary}`,
       ...indented([...(halts && id !== undefined ? [`id: ${id}`] : []), ...examples])

@@ -1,9 +1,11 @@
 /** Implements `accept`, which lets a roll-out continue after a rehearsal has halted it (SPEC L24). */
+
 import { Refusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
 import { advise, formatCommand, type Remedy, upstart } from '../../../src/remedy.ts'
 import { acceptanceTarget, findingIdSchema, type RankedFinding } from '../../../src/upgrade/peer-rehearsal.ts'
+import { expandSetName, isSetName } from '../../operator/remedies/finding-sets.ts'
 import { offerAcceptance } from '../../operator/remedies/remedies.ts'
 import { nameOf } from '../../operator/status/peer-status.ts'
 import {
@@ -73,11 +75,12 @@ function acceptAll({ status, hash, version }: Subject, { describe }: Making): Co
 
 /**
  * Release 0.4.0 named a changed response by its route alone, and scripts may pass such an id. Unless a peer still reports that id,
- * it stands for the findings that peers report about the route now.
+ * it stands for the findings that peers report about the route now. The name of a set stands for its findings.
  */
 export function narrowIds(status: Pick<Status, 'peers'>, version: number, ids: readonly string[]): string[] {
   const known = listRehearsals(status, version).flatMap(({ result }) => result.ranked?.map(({ id }) => id) ?? [])
   const narrowed = ids.flatMap((id) => {
+    if (isSetName(id)) return expandSetName(status, version, id) ?? id
     const narrower = known.filter((one) => one.replace(/@\w+$/, '') === id)
     return known.includes(id) || narrower.length === 0 ? id : narrower
   })
@@ -94,7 +97,7 @@ function acceptSome({ status, hash, version }: Subject, ids: string[], making: M
     ({ result: { totals, ranked = [] } }) => totals !== undefined && ranked.length < totals.open + totals.accepted
   )
   const command = { what: 'accept', target: hash, ids } as const
-  if (unknown.length > 0 && !isCut) {
+  if (isCut ? unknown.some(isSetName) : unknown.length > 0) {
     const offered = offerAcceptance(status, version)
     const none = `no known peer reports the finding ${unknown.join(' or ')} about version ${version || shortHash(hash)}`
     return { settled: settledAnswer(command, { none, ...(offered.length > 0 && { remedy: offered }) })! }

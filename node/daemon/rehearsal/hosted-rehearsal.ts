@@ -30,7 +30,7 @@ export type RehearsingPeer = Pick<Resources, 'options' | 'host' | 'sandbox' | 'r
   }
 
 export interface RehearsalOrder
-  extends Pick<PeerRehearsalInit, 'object' | 'scope' | 'settings' | 'limitMs' | 'signal'> {
+  extends Pick<PeerRehearsalInit, 'object' | 'scope' | 'settings' | 'limitMs' | 'signal' | 'onActivity'> {
   /** The hash of the entry to rehearse. */
   entry: string
   directory: string

@@ -3,8 +3,7 @@
  * the rehearsal is skipped or ended if the host is short of space or memory. What it has found until then still counts, and a
  * hand-written migration whose data was not compared waits for an operator.
  *
- * A busy host must not upgrade untested, so a rehearsal that starves at its low CPU priority starts again at the normal priority.
- * It has to start again, because only root can raise the priority of a running process.
+ * A busy host must not upgrade untested, so a rehearsal that starves at its low CPU priority continues at the normal priority.
  */
 
 import { globSync } from 'node:fs'
@@ -30,16 +29,10 @@ import { unpackRollback } from '../../rehearsal/rollback.ts'
 import type { RehearsalSettings } from '../../rehearsal/settings.ts'
 import { neededBytes } from './needed-space.ts'
 import type { RehearsalJob } from './rehearsal-main.ts'
-import { endRehearsal, NICENESS, RehearsalProcess, removeRehearsal } from './rehearsal-process.ts'
+import { restorePriority } from './rehearsal-priority.ts'
+import { endRehearsal, RehearsalProcess, removeRehearsal } from './rehearsal-process.ts'
 import type { CollectedWrites, RequestSample } from './request-sample.ts'
-import {
-  describeInterrupted,
-  describeReport,
-  type Interruption,
-  type Rehearsed,
-  type Subject,
-  withEarlierFindings
-} from './results.ts'
+import { describeInterrupted, describeReport, type Interruption, type Rehearsed, type Subject } from './results.ts'
 import { StarvationWatch } from './starvation.ts'
 
 const MIB = 1024 * 1024
@@ -51,8 +44,8 @@ const COLLECT_MS = 3_000
 const WRITTEN_MS = 60_000
 /** The share of the time limit after which the comparison stops, so that its report arrives within the limit. */
 const COMPARING_SHARE = 0.95
-/** The share of the time limit that a rehearsal may spend waiting for a CPU at its low priority. */
-const STARVING_SHARE = 0.05
+/** How long a rehearsal may starve at its low priority. */
+const STARVING_MS = 3_000
 /** A process at a low priority may be slow on a busy host. That must not look like a fault of the version. */
 const PATIENT = { warmTimeoutMs: 240_000, startTimeoutMs: 240_000, healthTimeoutMs: 60_000, stopGraceMs: 60_000 }
 
@@ -83,6 +76,8 @@ export interface PeerRehearsalInit extends Pick<Plan, 'spareCodeIn'> {
   /** Takes the spare directory of code back from a state that still has it. It never rejects. */
   reclaimCode?: ((state: string) => Promise<void>) | undefined
   log(message: string): void
+  /** Receives what the rehearsal is doing. */
+  onActivity?(activity: string): void
   /** Cancels the rehearsal. */
   signal: AbortSignal
 }
@@ -133,32 +128,16 @@ export function subjectOf(
   }
 }
 
-const STARVED = Symbol('starved')
-
-/** One run of a rehearsal. Its times come from `performance.now`. */
 interface Run {
-  /** When the first run began. All runs share one time limit. */
+  /** When the rehearsal began, by `performance.now`. */
   begun: number
-  /** Whether the run has a low CPU priority. */
-  isYielding: boolean
   /** The last report that the process sent while it was running. */
-  interim?: RehearsalReport | undefined
-  /** The last report of the run before this one. */
-  earlier: RehearsalReport | undefined
+  interim?: RehearsalReport
 }
 
 /** Resolves when the processes of the rehearsal have exited and its copies are deleted. */
 export async function rehearseOnPeer(init: PeerRehearsalInit): Promise<Rehearsed> {
-  const begun = performance.now()
-  for (let run: Run = { begun, isYielding: true, earlier: undefined }; ; ) {
-    const rehearsed = await runOnce(init, run)
-    if (rehearsed !== STARVED) return rehearsed
-    run = { begun, isYielding: false, earlier: run.interim }
-    init.log('the host is too busy for a rehearsal at a low priority, so it starts again at the normal priority')
-  }
-}
-
-async function runOnce(init: PeerRehearsalInit, run: Run): Promise<Rehearsed | typeof STARVED> {
+  const run: Run = { begun: performance.now() }
   const { host } = init
   const subject = subjectOf(init)
   const ended = new AbortController()
@@ -168,21 +147,20 @@ async function runOnce(init: PeerRehearsalInit, run: Run): Promise<Rehearsed | t
     makeDirectories(host.directory)
     using _ = watchBounds(init, run, (why) => ended.abort(why))
     signal.throwIfAborted()
-    return await compare(init, run, subject, signal, () => ended.abort(STARVED))
+    return await compare(init, run, subject, signal)
   } catch (error) {
     const cause: unknown = signal.aborted ? signal.reason : error
-    if (cause === STARVED) return STARVED
-    return describeInterrupted(subject, explainEnd(cause), run.interim ?? run.earlier)
+    return describeInterrupted(subject, explainEnd(cause), run.interim)
   } finally {
-    // Any other abort leaves no time or no resources for this.
-    if (!signal.aborted || signal.reason === STARVED) await returnCode(init)
+    // An abort leaves no time or no resources for this.
+    if (!signal.aborted) await returnCode(init)
     // Other peers wait for the result only until the time limit, so a slow removal must not delay it.
     const leftMs = Math.max(0, Math.floor(run.begun + init.limitMs - performance.now()))
     await removeRehearsal(host.directory, AbortSignal.any([signal, AbortSignal.timeout(leftMs)]))
   }
 }
 
-/** The next run, or the release itself, would otherwise write all files again. */
+/** The release would otherwise write all files again. */
 async function returnCode({ host: { directory }, reclaimCode }: PeerRehearsalInit): Promise<void> {
   if (reclaimCode === undefined) return
   await endRehearsal(directory)
@@ -208,16 +186,25 @@ function hasSpace(directory: string, bytes: number): boolean {
   }
 }
 
-async function compare(
-  init: PeerRehearsalInit,
-  run: Run,
-  subject: Subject,
-  signal: AbortSignal,
-  onStarved: () => void
-): Promise<Rehearsed> {
+/** The priority is restored again and again, because a process that is being started at that moment inherits the low one. */
+function preventStarvation(child: RehearsalProcess, log: PeerRehearsalInit['log']): Disposable {
+  let isKnown = false
+  return new StarvationWatch(STARVING_MS).follow(child.pid, () => {
+    if (!child.isRunning) return
+    restorePriority(child.pid).catch((error: unknown) =>
+      log(`the rehearsal keeps its low priority for now: ${errorMessage(error)}`)
+    )
+    if (isKnown) return
+    isKnown = true
+    child.send('starved')
+    log('the host is busy, so the priority of the rehearsal is restored as far as the system allows')
+  })
+}
+
+async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, signal: AbortSignal): Promise<Rehearsed> {
   const { object, peer, group, from, settings, host, limitMs, spareCodeIn } = init
   const { scope } = subject
-  const { begun, isYielding } = run
+  const { begun } = run
   const stopsAt = begun + COMPARING_SHARE * limitMs
   const limits =
     scope === init.scope ? [] : ['responses and migrations were not tested, because this host has no sandbox']
@@ -232,22 +219,23 @@ async function compare(
   if (spareCodeIn === undefined) await checkSpace(from.directory, false)
 
   // The process imports its code while the snapshot is taken.
-  const child = await RehearsalProcess.start(host.directory, isYielding)
+  const child = await RehearsalProcess.start(host.directory)
   child.onInterim((report) => {
-    run.interim = withEarlierFindings(report, run.earlier)
+    run.interim = report
   })
+  child.onActivity((activity) => init.onActivity?.(activity))
+  init.onActivity?.('copying the data')
   signal.addEventListener('abort', () => child.kill(), { once: true })
-  using _ = isYielding ? new StarvationWatch(STARVING_SHARE * limitMs).follow(child.pid, onStarved) : undefined
+  using _ = preventStarvation(child, init.log)
   const [snapshot, work, code] = ['snapshot', 'work', 'rollback'].map((name) => join(host.directory, name)) as Paths
   const versions = await planVersions(init, scope === 'conversions' ? undefined : code)
   const { reads, writes } = await takeSnapshot(init, snapshot, scope === 'all', signal)
   if (spareCodeIn !== undefined) await checkSpace(snapshot, true)
   makeDirectories(work)
   signal.throwIfAborted()
-  const priority = isYielding ? { sessionNiceness: NICENESS } : {}
   const leftMs = Math.max(0, stopsAt - performance.now())
   child.send({
-    host: { ...host, ...PATIENT, ...priority, codeDirectories: [...(host.codeDirectories ?? []), code] },
+    host: { ...host, ...PATIENT, codeDirectories: [...(host.codeDirectories ?? []), code] },
     plan: {
       object,
       peer,
@@ -267,7 +255,7 @@ async function compare(
   const outcome = await child.outcome.finally(() => clearTimeout(timer))
   signal.throwIfAborted()
   if ('error' in outcome) throw new Error(outcome.error)
-  return describeReport(subject, withEarlierFindings(outcome.report, run.earlier), limits)
+  return describeReport(subject, outcome.report, limits)
 }
 
 type Paths = [snapshot: string, work: string, code: string]

@@ -16,19 +16,20 @@ import type { RehearsalPlan } from '../../rehearsal/plan.ts'
 import { rehearseObject } from '../../rehearsal/rehearsal.ts'
 import type { RehearsalReport } from '../../rehearsal/report.ts'
 import { type Isolation, prepareIsolation } from './isolation.ts'
+import { NICENESS } from './rehearsal-priority.ts'
 
 export interface RehearsalJob {
   /** `allowed` has the permissions of the live service. The rehearsal gets only a part of them. */
   host: HostOptions
-  plan: Omit<RehearsalPlan, 'host' | 'isIsolated' | 'signal' | 'step' | 'interim'>
+  plan: Omit<RehearsalPlan, 'host' | 'isIsolated' | 'signal' | 'step' | 'activity' | 'interim'>
 }
 
-/** `stop` asks for a report of what has been compared so far. */
-export type ToRehearsal = RehearsalJob | 'stop'
+/** `stop` asks for a report of what has been compared so far. After `starved`, new processes get the normal priority. */
+export type ToRehearsal = RehearsalJob | 'stop' | 'starved'
 /** `error` may contain users' data. */
 export type Outcome = { report: RehearsalReport } | { error: string }
 /** `interim` keeps the findings so far from being lost if the process is killed. */
-export type FromRehearsal = Outcome | { interim: RehearsalReport }
+export type FromRehearsal = Outcome | { interim: RehearsalReport } | { activity: string }
 
 const WITHHELD = 'a rehearsal has no network and no sockets of the host, which may be the cause'
 
@@ -53,30 +54,37 @@ class IsolatedHost extends ProcessHost {
 async function rehearse({ host: options, plan }: RehearsalJob, signal: AbortSignal): Promise<RehearsalReport> {
   const needs = [plan.old.needs, plan.next.needs, plan.rollback?.needs]
   const isolation = prepareIsolation(needs, options.allowed ?? [], join(options.directory, 'needs'))
-  const host = new IsolatedHost(options, isolation)
+  const host = new IsolatedHost({ ...options, sessionNiceness: () => sessionNiceness }, isolation)
   // The host masks what the code prints, but an example quotes a response, which may be a debug page.
   const mask = openMask({ files: needs.flatMap((one) => one?.files ?? []) })
   const maskExamples = (one: Finding): Finding => ({ ...one, examples: one.examples.map(mask) })
   // If the version itself is at fault, the upgrade fails in the same step, which is still before the commit.
   const withExcuses = (report: RehearsalReport): RehearsalReport => ({
     ...report,
+    firstFailure: report.firstFailure && { ...report.firstFailure, request: mask(report.firstFailure.request) },
     findings: report.findings
       .map(maskExamples)
       .map((one) => (isolation.isWithheld && one.kind === 'failure' ? excused(one, WITHHELD) : one))
   })
   const interim = (report: RehearsalReport): void => respond({ interim: withExcuses(report) })
+  const activity = (text: string): void => respond({ activity: text })
   try {
-    return withExcuses(await rehearseObject({ ...plan, host, isIsolated: true, signal, interim }))
+    return withExcuses(await rehearseObject({ ...plan, host, isIsolated: true, signal, interim, activity }))
   } finally {
     await host.close()
   }
 }
 
+let sessionNiceness = NICENESS
 const stopped = new AbortController()
 const respond = (outcome: FromRehearsal): void => void process.send!(outcome)
 
 process.on('message', (message: ToRehearsal) => {
   if (message === 'stop') return stopped.abort()
+  if (message === 'starved') {
+    sessionNiceness = 0
+    return
+  }
   rehearse(message, stopped.signal).then(
     (report) => respond({ report }),
     (error: unknown) => respond({ error: errorMessage(error) })

@@ -2,19 +2,15 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { setPriority } from 'node:os'
 import { extname, join } from 'node:path'
-import { unlessCode } from '../../../src/error-codes.ts'
 import { removeGradually } from '../../files/gradual-removal.ts'
 import { endSurvivors, ProcessRecords } from '../../host/orphans.ts'
 import { offerToOomKiller } from '../../os/processes.ts'
-import { lowerSessionPriority } from '../../os/session-priority.ts'
 import type { RehearsalReport } from '../../rehearsal/report.ts'
 import { LOADING } from '../../startup/loading.ts'
 import type { FromRehearsal, Outcome, ToRehearsal } from './rehearsal-main.ts'
+import { lowerPriority } from './rehearsal-priority.ts'
 
-/** With this niceness, a rehearsal gets about a tenth of a CPU that the live service wants too. */
-export const NICENESS = 10
 const MAX_HEAP_MIB = 512
 
 /** The process is recorded in the rehearsal's directory, so that `removeRehearsal` ends it even after a crash of the daemon. */
@@ -23,8 +19,8 @@ export class RehearsalProcess {
   readonly outcome: Promise<Outcome>
   readonly #child: ChildProcess
 
-  /** @param isYielding whether the process runs at a low CPU priority */
-  static async start(directory: string, isYielding: boolean): Promise<RehearsalProcess> {
+  /** Starts the process at a low CPU priority. */
+  static async start(directory: string): Promise<RehearsalProcess> {
     const child = fork(new URL(`./rehearsal-main${extname(import.meta.filename)}`, import.meta.url), {
       execArgv: [...LOADING, `--max-old-space-size=${MAX_HEAP_MIB}`, '--disable-sigusr1'],
       serialization: 'advanced',
@@ -35,7 +31,7 @@ export class RehearsalProcess {
     await once(child, 'spawn')
     const started = new RehearsalProcess(child)
     try {
-      if (isYielding) await lowerPriority(child.pid!)
+      await lowerPriority(child.pid!)
       offerToOomKiller(child.pid!)
       await new ProcessRecords(join(directory, 'processes')).add(child.pid!)
     } catch (error) {
@@ -49,7 +45,7 @@ export class RehearsalProcess {
     this.#child = child
     this.outcome = new Promise((resolve) => {
       child.on('message', (message: FromRehearsal) => {
-        if (!('interim' in message)) resolve(message)
+        if ('report' in message || 'error' in message) resolve(message)
       })
       child.on('error', (error) => resolve({ error: error.message }))
       child.once('close', (code, signal) => resolve({ error: `its process exited with ${signal ?? code}` }))
@@ -60,9 +56,19 @@ export class RehearsalProcess {
     return this.#child.pid!
   }
 
+  get isRunning(): boolean {
+    return this.#child.connected
+  }
+
   onInterim(receive: (report: RehearsalReport) => void): void {
     this.#child.on('message', (message: FromRehearsal) => {
       if ('interim' in message) receive(message.interim)
+    })
+  }
+
+  onActivity(receive: (activity: string) => void): void {
+    this.#child.on('message', (message: FromRehearsal) => {
+      if ('activity' in message) receive(message.activity)
     })
   }
 
@@ -74,13 +80,6 @@ export class RehearsalProcess {
   kill(): void {
     this.#child.kill('SIGKILL')
   }
-}
-
-/** The children of the process inherit its niceness, but not that of its session. */
-async function lowerPriority(pid: number): Promise<void> {
-  // The call is refused if the peer itself already runs at a lower priority.
-  unlessCode(() => setPriority(pid, NICENESS), undefined, 'ERR_SYSTEM_ERROR')
-  await lowerSessionPriority(pid, NICENESS)
 }
 
 /** Resolves when no process of a rehearsal is left. */

@@ -2,10 +2,12 @@
  * Performs the core's `rehearsal` effects. Most of the code is loaded only when a version is rehearsed, so that it does not slow
  * down the start of a peer.
  */
+
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
+import type { DriverFields } from '../../../src/overlay/protocol/annex.ts'
 import type { Effect, EventOf } from '../../../src/overlay/protocol/events.ts'
 import type { RehearsalScope, RehearsalWish } from '../../../src/upgrade/peer-rehearsal.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
@@ -17,6 +19,8 @@ import type { RehearsalDetails } from './results.ts'
 const DEFAULT_LIMIT_MS = 300_000
 /** The pause before a request is tried again, if the peer could not even read the bundle or load its own code. */
 const TRY_AGAIN_MS = 5_000
+/** Each change of the annex is sent to all peers, so a rehearsal publishes its steps only once it has run for this long. */
+const QUIET_MS = 3_000
 
 type Requested = Extract<Effect, { type: 'rehearsal' }>
 type Response = Pick<EventOf<'rehearsal'>, 'wish' | 'result' | 'lists'>
@@ -25,14 +29,18 @@ type Response = Pick<EventOf<'rehearsal'>, 'wish' | 'result' | 'lists'>
 export class RehearsalService {
   readonly space: SpaceWatch
   readonly #init: RehearsingPeer
+  readonly #publish: () => void
   readonly #directory: string
   readonly #pending = new Map<number, AbortController>()
   readonly #details = new Map<string, RehearsalDetails>()
   #queue: Promise<unknown> = Promise.resolve()
   #socket: Disposable | undefined
   #isClosed = false
+  #running: { object: string; begun: number; activity: string } | undefined
 
-  constructor(init: RehearsingPeer) {
+  /** @param publish updates the annex */
+  constructor(init: RehearsingPeer, publish: () => void) {
+    this.#publish = publish
     this.#init = init
     this.#directory = join(init.options.data, 'host', 'rehearsal')
     if (existsSync(this.#directory)) this.#queue = this.#removeLeftovers()
@@ -71,6 +79,13 @@ export class RehearsalService {
       const run = () => this.#rehearse(effect, request.scope, signal)
       this.#queue = this.#queue.then(() => this.#respond(effect, signal, run))
     }
+  }
+
+  /** Returns what the annex says about the rehearsal that is running. */
+  poll(): Pick<DriverFields, 'rehearsalSteps'> {
+    const running = this.#running
+    const isQuiet = running === undefined || performance.now() - running.begun < QUIET_MS
+    return { rehearsalSteps: isQuiet ? undefined : { [running.object]: running.activity } }
   }
 
   /** Returns the details of each object's last rehearsal. They contain users' data. */
@@ -129,9 +144,17 @@ export class RehearsalService {
     const { rehearseHosted } = await import('./hosted-rehearsal.ts')
     const settings = await this.#readSettings(effect)
     const { limitMs = DEFAULT_LIMIT_MS } = settings
-    const order = { object, entry, scope, settings, limitMs, signal, directory: this.#directory }
+    const begun = performance.now()
+    const onActivity = (activity: string): void => {
+      this.#running = { object, begun, activity }
+      this.#publish()
+    }
+    const order = { object, entry, scope, settings, limitMs, signal, onActivity, directory: this.#directory }
     logs.objects.info({ object, scope }, 'rehearsing the upgrade on a copy of the state')
-    const { result, lists, details } = await rehearseHosted(this.#init, order)
+    const { result, lists, details } = await rehearseHosted(this.#init, order).finally(() => {
+      this.#running = undefined
+      if (!this.#isClosed) this.#publish()
+    })
     if (signal.aborted) return {}
     // A result from a mixture of two releases says nothing about the version.
     checkRelease()

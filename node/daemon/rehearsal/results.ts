@@ -25,7 +25,7 @@ import {
   summarize,
   worstFirst
 } from '../../rehearsal/findings.ts'
-import { describeCompared, type Obstacle, type RehearsalReport } from '../../rehearsal/report.ts'
+import { describeCompared, type FirstFailure, type Obstacle, type RehearsalReport } from '../../rehearsal/report.ts'
 import type { EarlierStarts } from './earlier-starts.ts'
 
 /** How many lines of the code's output the details include for a failed step. */
@@ -56,6 +56,8 @@ export interface RehearsalDetails {
   failures: { step: string; reason: string; output: string[] }[]
   /** What the new version printed while it served the sample, if some requests failed. Releases up to 0.5.0 omit it. */
   output?: string[]
+  /** Releases up to 0.6.0 omit it. */
+  firstFailure?: FirstFailure
   skipped: string[]
   /** The fields in which the old version differs from itself. */
   ignored: string[]
@@ -247,23 +249,15 @@ function observe(report: RehearsalReport): Observed {
   }
 }
 
-/** Adds what an abandoned run has found to the report of a later run, unless that run has met no obstacle and so knows better. */
-export function withEarlierFindings(report: RehearsalReport, earlier: RehearsalReport | undefined): RehearsalReport {
-  if (earlier === undefined || !report.coverage.notCompared.some(({ cause }) => cause in OBSTACLES)) return report
-  const known = new Set(report.findings.map((one) => findingId('', one)))
-  const missed = earlier.findings.filter(
-    (one) => ![findingId('', one), ...listWiderIds('', one)].some((id) => known.has(id))
-  )
-  const { isDataChanged = earlier.isDataChanged } = report
-  const starts = { ...earlier.starts, ...report.starts }
-  const findings = [...report.findings, ...missed]
-  return { ...report, ...(isDataChanged !== undefined && { isDataChanged }), starts, findings }
-}
-
 function withOutput(rehearsed: Rehearsed, report: RehearsalReport | undefined): Rehearsed {
-  const hasFailedRequests = report?.findings.some(({ kind, after }) => kind === 'fails' && after === 'upgrade')
-  if (hasFailedRequests !== true) return rehearsed
-  return { ...rehearsed, details: { ...rehearsed.details, output: excerpt(report!.upgrade.said ?? []) } }
+  if (report === undefined) return rehearsed
+  const { findings, upgrade, firstFailure: first } = report
+  const details = { ...rehearsed.details }
+  if (findings.some(({ kind, after }) => kind === 'fails' && after === 'upgrade'))
+    details.output = excerpt(upgrade.said ?? [])
+  if (first !== undefined)
+    details.firstFailure = { ...first, request: clip(first.request), output: first.output.map(clipExample) }
+  return { ...rehearsed, details }
 }
 
 /** @param limits what the peer left out before the comparison began, and why */

@@ -23,7 +23,7 @@ import {
   nameOf,
   waitOf
 } from '../status/peer-status.ts'
-import { isHaltedByRehearsal } from '../status/rehearsal-status.ts'
+import { describeRehearsing, isHaltedByRehearsal } from '../status/rehearsal-status.ts'
 import type { PeerStatus, Status, Symptom } from '../status/status.ts'
 
 export interface Activity {
@@ -151,7 +151,7 @@ export class Activities {
     if (version >= wanted) return serving ? { state: 'done', text: 'serving' } : { state: 'active', text: 'starting' }
     if (phase === 'fetching' && record.why?.kind !== 'allow') return { state: 'active', text: PHASES.fetching }
     if (phase === 'idle' && peer.head.version < wanted) return unaware
-    if (record.why?.kind === 'rehearsal') return { state: 'active', text: 'rehearsing on a copy of its data' }
+    if (record.why?.kind === 'rehearsal') return { state: 'active', text: describeRehearsing(peer, object) }
     if (reason === '') return { state: 'waiting', text: 'waiting' }
     return { state: 'waiting', share, ...this.#describeWait(peer, object, record) }
   }

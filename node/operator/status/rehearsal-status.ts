@@ -15,8 +15,10 @@ export interface PeerRehearsal {
 }
 
 /** Joins the results in an annex with their lists. */
-export function readRehearsals(annex: AnnexFields): Pick<PeerStatus, 'rehearsals' | 'rehearsalNeedsMib'> {
-  const { rehearsals, rehearsalNeedsMib, findings = [], notCompared = [] } = annex
+export function readRehearsals(
+  annex: AnnexFields
+): Pick<PeerStatus, 'rehearsals' | 'rehearsalNeedsMib' | 'rehearsalSteps'> {
+  const { rehearsals, rehearsalNeedsMib, rehearsalSteps, findings = [], notCompared = [] } = annex
   const joined = Object.entries(rehearsals ?? {}).map(([name, result]) => {
     if (result.totals === undefined) return [name, result] as const
     const ranked = findings.flatMap(({ object, ...finding }) => (object === name ? [finding] : []))
@@ -27,8 +29,14 @@ export function readRehearsals(annex: AnnexFields): Pick<PeerStatus, 'rehearsals
   })
   return {
     ...(rehearsals && { rehearsals: Object.fromEntries(joined) }),
-    ...(rehearsalNeedsMib && { rehearsalNeedsMib })
+    ...(rehearsalNeedsMib && { rehearsalNeedsMib }),
+    ...(rehearsalSteps && { rehearsalSteps })
   }
+}
+
+export function describeRehearsing({ rehearsalSteps }: PeerStatus, object: string): string {
+  const step = rehearsalSteps?.[object]
+  return step === undefined ? 'rehearsing on a copy of its data' : `rehearsing: ${step}`
 }
 
 /** The names of the ranks, with the worst first. */
@@ -55,9 +63,19 @@ export function listOpenFindings(rehearsals: readonly Pick<PeerRehearsal, 'resul
   const open = rehearsals
     .flatMap(({ result }) => (result.level === undefined ? [] : (result.ranked ?? [])))
     .filter(({ accepted }) => accepted !== true)
-    .sort((a, b) => RANKS.indexOf(a.rank) - RANKS.indexOf(b.rank))
-  return open.filter(({ id }, at) => open.findIndex((one) => one.id === id) === at)
+  return sortFindings(open)
 }
+
+/** Returns each finding once, with the worst first. */
+export function sortFindings(findings: readonly RankedFinding[]): RankedFinding[] {
+  const sorted = findings.toSorted((a, b) => RANKS.indexOf(a.rank) - RANKS.indexOf(b.rank))
+  return sorted.filter(({ id }, at) => sorted.findIndex((one) => one.id === id) === at)
+}
+
+/** Whether a finding says that the old code does not work after the rollback. */
+export const isAboutRollback = ({ id }: Pick<RankedFinding, 'id'>): boolean => /^[^:]+:no-rollback(@|$)/.test(id)
+
+export const ONLY_RESTORE = 'only "undo --restore-data" can then go back, and it gives up the later writes'
 
 /** Returns the number of findings that halt a peer, but for which its annex has no room. */
 export const countUnlisted = ({ result: { level, totals, ranked = [] } }: PeerRehearsal): number =>

@@ -11,7 +11,16 @@ import type { DirectiveStatus, PeerStatus, Status } from './status.ts'
 /** The fields of a peer that have an entry for each object. */
 const BY_OBJECT = [
   ...(['objects', 'waits', 'health', 'conditions', 'unreadiness', 'probeTimeouts'] as const),
-  ...(['voting', 'finish', 'rehearsals', 'rehearsalNeedsMib', 'traffic', 'forcedStops', 'oldCodeFailures'] as const),
+  ...([
+    'voting',
+    'finish',
+    'rehearsals',
+    'rehearsalNeedsMib',
+    'rehearsalSteps',
+    'traffic',
+    'forcedStops',
+    'oldCodeFailures'
+  ] as const),
   ...(['workers', 'workerKills', 'untriedPatches'] as const)
 ] satisfies (keyof PeerStatus)[]
 

@@ -210,6 +210,8 @@ export interface PeerStatus {
   rehearsals?: Record<string, RehearsalResult & { ranked?: RankedFinding[]; notCompared?: string[] }>
   /** For each object whose rehearsal would not fit on the peer's disk, the free space that it needs in MiB. */
   rehearsalNeedsMib?: Record<string, number>
+  /** What the running rehearsal is doing, in words for people. Releases up to 0.6.0 omit this field. */
+  rehearsalSteps?: Record<string, string>
   /** For each object, the last stop that has cut off requests or killed an application. Releases up to 0.5.0 omit this field. */
   forcedStops?: Record<string, ForcedStop>
   /** For each application, the workers that run on this peer. Omitted if there are none. */

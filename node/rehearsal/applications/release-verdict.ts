@@ -19,8 +19,12 @@ function explainHalt({ strict, hasAdapter }: ReleaseRules, rewrite: Rewrite): st
   return rewrite ? 'the migration has changed existing data' : undefined
 }
 
-const nameFailure = ({ kind, subject }: Finding): string =>
-  kind === 'fails' ? subject : subject === MIGRATION ? '"revert"' : `the step "${subject}"`
+function nameFailure({ kind, subject, idSubject }: Finding): string {
+  if (kind === 'fails') return subject
+  if (subject === MIGRATION) return '"revert"'
+  // Only a start has another name in its id. Its own name has the version of the rollback, which the author has never seen.
+  return idSubject === undefined ? `the step "${subject}"` : 'the start of the old code'
+}
 
 const breaksRollback = ({ kind, after, halts }: Finding): boolean =>
   halts && after === 'rollback' && (kind === 'failure' || kind === 'fails')

@@ -188,7 +188,9 @@ export class Evidence {
     // The rules of release 0.3.0 ignore all values of a field that varies, which must not hide changes of the existing data.
     const elsewhere = phase === 'writes' || (this.#isLegacy && !followsWrites) ? [] : otherReads
     const rules = { after, subtypes, noise, comparesForms, followsWrites, isLegacy: this.#isLegacy }
-    const comparison = compareRounds({ old, now, elsewhere, ...rules })
+    // The clients of an application usually name no version and so use the first one, which reads as if that release had responded.
+    const omitsVersions = this.#plan.declared.release !== undefined
+    const comparison = compareRounds({ old, now, elsewhere, omitsVersions, ...rules })
     const compared = new Set(comparison.compared)
     const missed = [...round.keys()]
       .filter((one) => !compared.has(one) && old[0]?.has(one))

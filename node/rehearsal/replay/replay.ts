@@ -10,12 +10,13 @@
  *
  * The old version runs first and last, so a time that has changed for the new version has also changed for the old version.
  */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import { findAssetRequests } from '../applications/sampled-assets.ts'
 import { ALL_RESPONSES, type Outcome, type Why } from '../coverage.ts'
 import { excused, isDeclared, type Moment, type Unconfirmed } from '../findings.ts'
 import type { RehearsalPlan } from '../plan.ts'
-import type { Compared, Gap } from '../report.ts'
+import type { Compared, FirstFailure, Gap } from '../report.ts'
 import { hasCurrentRules } from '../settings.ts'
 import { isHostFailure, type Run } from '../stage.ts'
 import { compareStoredWrites, STORED_VALUES } from '../state/stored-writes.ts'
@@ -23,6 +24,7 @@ import type { Written } from '../state/written-values.ts'
 import type { Steps } from '../steps.ts'
 import { DIVERGED, Evidence, type Judgement, LACKS_NEEDS, mayLackNeeds, mergePhases, type Phase } from './evidence.ts'
 import { type Observation, Player, type Round, type Target } from './player.ts'
+import { RequestOutput } from './request-output.ts'
 import { isCall, routeOf, type Sample } from './samples.ts'
 
 /** Further runs of the old version make it unlikely that a random value is the same in all of them. */
@@ -55,6 +57,13 @@ export type ListWritten = (directory: string) => Promise<Written | Why>
 /** `repeat` is the second run of the new version. */
 type Role = Moment | 'old' | 'repeat'
 
+const ACTIVITIES: Readonly<Record<Role, string>> = {
+  old: 'replaying requests on the old version',
+  upgrade: 'replaying requests on the new version',
+  rollback: 'replaying requests after the rollback',
+  repeat: 'repeating requests to confirm a difference'
+}
+
 /** Puts one read of each route first, so that a sample that is cut short still covers as many routes as possible. */
 function interleave(reads: readonly Sample[]): Sample[] {
   const turns = [...Map.groupBy(reads, (one) => routeOf(one)).values()].flatMap((some) => [...some.entries()])
@@ -67,6 +76,7 @@ export class Replay {
   readonly #steps: Steps
   readonly #evidence: Evidence
   readonly #player: Player
+  readonly #output = new RequestOutput()
   readonly #checkpoint: () => Promise<void>
   readonly #endsAt: number
   #reads: readonly Sample[]
@@ -236,6 +246,8 @@ export class Replay {
 
   async #serve(role: Role, run: Run, script: Script): Promise<void> {
     const { stage } = this.#steps
+    const isControl = role === 'repeat' || (role === 'old' && this.#controls > 0)
+    this.#plan.activity?.(ACTIVITIES[isControl ? 'repeat' : role])
     const rounds: Map<Sample, Observation>[] = []
     const use = async (target: Target): Promise<void> => {
       stage.begin(`requests ${role === 'old' ? 'before' : 'after'} the ${role === 'rollback' ? role : 'upgrade'}`)
@@ -246,8 +258,11 @@ export class Replay {
         if (role === 'old') this.#evidence.old[phase].push(round)
         else if (role !== 'repeat') this.#evidence.add(role, phase, round)
         else if (phase !== 'reads') this.#evidence.repeated[phase] = round
-        const count = await this.#fill(round, target, samples, share)
-        const isControl = role === 'repeat' || (role === 'old' && this.#controls > 0)
+        const listen = (sample: Sample): void => {
+          if (role === 'old') stage.onLine = this.#output.addOldLine
+          else if (role !== 'repeat') stage.onLine = this.#output.begin({ after: role, phase, sample, round })
+        }
+        const count = await this.#fill(round, target, samples, listen, share)
         if (!isControl) for (const one of samples.slice(count)) this.#unsent.set(one, SHRUNK)
         return samples.slice(0, count)
       })
@@ -266,11 +281,13 @@ export class Replay {
     round: Map<Sample, Observation>,
     target: Target,
     samples: readonly Sample[],
+    beforeEach: (sample: Sample) => void,
     share?: number
   ): Promise<number> {
     let spentMs = 0
     for (const [at, sample] of samples.entries()) {
       if (share !== undefined && spentMs > share * (this.#leftMs + spentMs)) return at
+      beforeEach(sample)
       const begun = performance.now()
       const seen = (await this.#player.play(target, [sample])).get(sample)
       if (seen?.status === '404' && this.#assets.has(sample)) this.#leftToPeer.add(sample)
@@ -315,7 +332,9 @@ export class Replay {
       return { calls, requests: samples.size - calls }
     }
     const stored = this.#judgeStored(unfinished)
+    const storesOtherValues = stored.findings.some(({ halts }) => halts)
     return {
+      firstFailure: this.#output.findFirstFailure(judged, storesOtherValues),
       findings: [...mergePhases(judged), ...stored.findings],
       compared: [...compared.upgrade].map((one) => this.#evidence.placeOf(one)),
       // Of two gaps in one place that have the same cause, the first is shown.
@@ -355,6 +374,7 @@ export const explainUnconfirmed = (hasFailed: boolean, unfinished: Why | undefin
   hasFailed ? 'failure' : unfinished?.cause === 'time' ? 'time' : 'end'
 
 export interface Replayed extends Outcome {
+  firstFailure: FirstFailure | undefined
   counts: Pick<Compared, 'reads' | 'writes' | 'refusedReads' | 'refusedWrites'>
   legs: Record<Moment, { calls: number; requests: number }>
   ignored: string[]

@@ -31,6 +31,8 @@ export interface ComparisonInit {
   isLegacy?: boolean
   /** Whether a form that has lost a field is a finding of its own. @default false */
   comparesForms?: boolean
+  /** Whether examples leave out the version that a client has used. @default false */
+  omitsVersions?: boolean
 }
 
 export interface Comparison {
@@ -44,10 +46,10 @@ export interface Comparison {
 const UNSTEADY_STATUS: RouteGap = { cause: 'varies', reason: 'the status also varies without an upgrade' }
 const REWORDED: RouteGap = { element: 'error', cause: 'scope', reason: 'an upgrade may reword its error messages' }
 
-const describeSample = (sample: Sample): string =>
+const describeSample = (sample: Sample, omitsVersion: boolean): string =>
   isCall(sample)
     ? `${sample.method}(${shortened((Encoded.from(sample.args).value as unknown[]).map(keyOf).join(', '))})@${sample.version}`
-    : `${sample.method} ${shortened(sample.target)} at version ${sample.version}`
+    : `${sample.method} ${shortened(sample.target)}${omitsVersion ? '' : ` at version ${sample.version}`}`
 
 const isObserved = ({ old: [first], now }: Pair): boolean =>
   (first!.outcome === 'success' || first!.outcome === 'refusal') && now.outcome !== 'unknown'
@@ -69,10 +71,10 @@ function statusDifference({ sample, old: [was], now }: Pair): Difference | undef
   return { kind: now.status.startsWith('5') ? 'fails' : 'status', ...found }
 }
 
-const describeDifference = ({ kind, sample, was, now }: Difference): string =>
+const describeDifference = ({ kind, sample, was, now }: Difference, omitsVersion: boolean): string =>
   kind === 'presentation'
-    ? `${describeSample(sample)} returns other markup or additional content`
-    : `${describeSample(sample)} returns ${now}, but returned ${was} before the upgrade`
+    ? `${describeSample(sample, omitsVersion)} returns other markup or additional content`
+    : `${describeSample(sample, omitsVersion)} returns ${now}, but returned ${was} before the upgrade`
 
 const samplesOf = (differences: readonly Difference[]): Sample[] => [...new Set(differences.map((one) => one.sample))]
 
@@ -80,8 +82,7 @@ function toFinding(
   differences: readonly Difference[],
   subject: string,
   of: number,
-  after: Moment,
-  isLegacy: boolean
+  { after, isLegacy = false, omitsVersions = false }: ComparisonInit
 ): Finding {
   const { kind, sample, excuse } = differences[0]!
   const paths = differences.flatMap((one) => one.paths)
@@ -97,7 +98,7 @@ function toFinding(
     of,
     unit: isCall(sample) ? 'call' : 'request',
     halts: kind !== 'succeeds' && kind !== 'disallowed' && kind !== 'presentation',
-    examples: differences.slice(0, MAX_EXAMPLES).map(describeDifference)
+    examples: differences.slice(0, MAX_EXAMPLES).map((one) => describeDifference(one, omitsVersions))
   }
   if (excuse !== undefined) return excused(finding, excuse)
   return kind === 'order' && paths.length === 0 ? excused(finding, 'the list does not seem to be sorted') : finding
@@ -127,7 +128,7 @@ export function compareRounds(init: ComparisonInit): Comparison {
     const found = differences.filter((one) => one !== undefined)
     for (const group of Map.groupBy(found, ({ kind, excuse }) => `${kind} ${excuse}`).values())
       result.findings.push({
-        finding: toFinding(group, route, some.length, after, isLegacy),
+        finding: toFinding(group, route, some.length, init),
         samples: samplesOf(group)
       })
     const { gaps } = comparison

@@ -322,6 +322,8 @@ export const reportFields = {
   untriedPatches: lenient(byObjectSchema(untriedPatchSchema)),
   /** For each object whose rehearsal would not fit on the disk, the free space that it needs in MiB. */
   rehearsalNeedsMib: lenient(byObjectSchema(count)),
+  /** What the running rehearsal is doing, in words for people. */
+  rehearsalSteps: lenient(byObjectSchema(z.string().max(80))),
   /** The first digits of the kernel's boot id. */
   boot: lenient(z.string().max(8)),
   /** The CPU architecture of the peer's host, such as `x64`. */

@@ -103,7 +103,7 @@ describe('host, child process only', () => {
   it('lowers the priority of the session of a process if asked to', async function () {
     if (!existsSync('/proc/self/autogroup')) return this.skip() // lacks: a Linux kernel with autogroups
     await host.close()
-    host = make({ sessionNiceness: 10 })
+    host = make({ sessionNiceness: () => 10 })
     const [pid] = await (await serve()).pids!()
     await until('the session is lowered', () => readFileSync(`/proc/${pid}/autogroup`, 'utf8').endsWith(' nice 10\n'))
   })

@@ -1,4 +1,5 @@
 /** Describes a roll-out that has halted: first the cause and the program's last output, and then the verdict and the options. */
+
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
 import { usualOptions } from '../../../../src/remedy.ts'
 import type { RehearsalDetails } from '../../../daemon/rehearsal/results.ts'
@@ -7,7 +8,8 @@ import type { OutputLine } from '../../../host/output-log.ts'
 import { peerArgument } from '../../../operator/remedies/peer-remedies.ts'
 import { listHalting } from '../../../operator/status/rehearsal-status.ts'
 import type { Status } from '../../../operator/status/status.ts'
-import { excerptCause, hasError } from '../../../os/cause-lines.ts'
+import { excerptCause, hasError, toMessageKey } from '../../../os/cause-lines.ts'
+import { describeFirstFailure, type FirstFailure } from '../../../rehearsal/report.ts'
 import { remedyLines } from '../../remedy-text.ts'
 import { readLastLines } from '../../watching/logs.ts'
 import type { WaitResult } from '../../watching/wait.ts'
@@ -24,6 +26,7 @@ const SHORTEST_QUOTE = 8
 interface Output {
   /** The error with which a step of a rehearsal has failed, and a label that says whose error it is. */
   error?: { label: string; reason: string } | undefined
+  firstFailure?: FirstFailure
   lines: string[]
   /** Whether the version has served requests, and is halted because of its responses. @default false */
   isAboutRequests?: boolean
@@ -54,16 +57,23 @@ export async function describeHalt(steps: Steps, status: Status, waited: WaitRes
       ? await readServiceOutput(steps, status, id, waited)
       : await readRehearsalOutput(steps, id, version!)
   const output = peer === undefined || !isFault ? { lines: [] } : await read(peer).catch(toRefusal)
-  const { error, lines: printed, isAboutRequests }: Output = output instanceof Refusal ? { lines: [] } : output
+  const {
+    error,
+    firstFailure,
+    lines: printed,
+    isAboutRequests
+  }: Output = output instanceof Refusal ? { lines: [] } : output
   // A finding about stray files already quotes its error.
   const isNews = error !== undefined && !causes.includes(`cause: ${error.reason}`)
   const stated = isNews ? causes.toSpliced(-1, 0, `  ${error.label}: ${error.reason}`) : causes
-  const lines = omitQuoted(excerptCause(printed, SHOWN_LINES), stated)
-  const isSilent = isAboutRequests === true && !hasError(printed)
+  const ownError = firstFailure?.output ?? []
+  const lastLines = ownError.length > 0 ? [] : omitQuoted(excerptCause(printed, SHOWN_LINES), stated)
+  const lines = [...ownError, ...lastLines]
+  const isSilent = isAboutRequests === true && ownError.length === 0 && !hasError(printed)
   if (output instanceof Refusal) steps.detail(`the program's output could not be read: ${output.problem}`)
   // If the output is shown, the operator no longer has to be sent to it first.
   const decisions = remedy.filter(({ action }) => action !== 'inspect')
-  const isShown = error !== undefined || printed.length > 0
+  const isShown = error !== undefined || printed.length + ownError.length > 0
   const isDecided = steps.options.undoOnFailure === true && isBlamed(waited)
   const options = isDecided ? [] : usualOptions(isShown && decisions.length > 0 ? decisions : remedy)
   const columns = steps.terminal.columns?.() || Number.POSITIVE_INFINITY
@@ -71,7 +81,8 @@ export async function describeHalt(steps: Steps, status: Status, waited: WaitRes
   const verdict = Number.isFinite(columns) ? text.replace('; ', '\n  ') : text
   return [
     ...stated.map((one) => steps.fit(one)),
-    ...(lines.length === 0 ? [] : [`  last output on ${peerArgument(status, peer!)}:`]),
+    ...(firstFailure === undefined ? [] : [steps.fit(`  ${describeFirstFailure(firstFailure)}`)]),
+    ...(lastLines.length === 0 ? [] : [`  last output on ${peerArgument(status, peer!)}:`]),
     ...lines.flatMap((one) => splitLine(one, columns - GUTTER.length)).map((one) => GUTTER + one),
     ...(isSilent ? [NO_ERROR] : []),
     steps.fit(`${outcome === 'rolled back' ? 'failed' : outcome}: ${verdict}`),
@@ -82,11 +93,10 @@ export async function describeHalt(steps: Steps, status: Status, waited: WaitRes
 /** A cause quotes the program's last words, and so does the stack of the error that the peer logs after them. */
 export function omitQuoted(output: readonly string[], causes: readonly string[]): string[] {
   const isQuoted = (line: string): boolean => {
-    const text = line
+    const text = toMessageKey(line)
       .replace(/^\s*\w*Error: |\u2026$/g, '')
-      .replaceAll(/\s+/g, ' ')
       .trim()
-    return text.length >= SHORTEST_QUOTE && causes.some((one) => one.includes(text))
+    return text.length >= SHORTEST_QUOTE && causes.some((one) => toMessageKey(one).includes(text))
   }
   return output.flatMap((one) => one.trimEnd().split('\n')).filter((line) => !isQuoted(line))
 }
@@ -108,26 +118,34 @@ async function readRehearsalOutput(steps: Steps, peer: string, version: number):
     sign: listed.length > 0 ? listed : given
   })
   const halting = all.filter((one) => one.version === version && one.findings.some(({ halts }) => halts))
-  return (
-    halting.map(explainRehearsal).find(({ error, isAboutRequests }) => error !== undefined || isAboutRequests) ?? {
-      lines: []
-    }
-  )
+  const explained = halting.map(explainRehearsal)
+  return explained.find((one) => one.error ?? one.firstFailure ?? one.isAboutRequests) ?? { lines: [] }
+}
+
+/** Returns the lines that an operator has to see before accepting the findings of a peer's rehearsal. */
+export async function quoteRehearsal(steps: Steps, peer: string, version: number): Promise<string[]> {
+  const output = await readRehearsalOutput(steps, peer, version).catch(toRefusal)
+  if (output instanceof Refusal) return [`the program's output could not be read: ${output.problem}`]
+  const { error, firstFailure } = output
+  if (error !== undefined) return [`${error.label}: ${error.reason}`]
+  return firstFailure ? [describeFirstFailure(firstFailure), ...firstFailure.output.map((one) => `| ${one}`)] : []
 }
 
 /** Chooses the failure that has halted a version. A failure that the rehearsal has excused would send the operator astray. */
-export function explainRehearsal({ findings, failures, output }: RehearsalDetails): Output {
+export function explainRehearsal({ findings, failures, output, firstFailure }: RehearsalDetails): Output {
   // Peers of release 0.3.0 report no ranks.
   const ranks = new Set(findings.filter(({ halts }) => halts).map(({ rank = 'failures' }) => rank))
   const blamesVersion = ranks.has('failures')
-  if (!blamesVersion && !ranks.has('unknown')) return { lines: [] }
+  if (!blamesVersion && !ranks.has('unknown')) return { lines: [], ...(firstFailure && { firstFailure }) }
   for (const [part, label] of Object.entries(LABELS)) {
     // The released format of the details names the part only at the start of `step`.
     const failure = failures.find(({ step }) => step.startsWith(part))
     if (failure === undefined || (part === 'the old version' && blamesVersion)) continue
+    // The new version's own failure matters more than that of its rollback.
+    if (part === 'the rollback' && firstFailure?.after === 'upgrade') break
     return { error: { label, reason: failure.reason }, lines: failure.output }
   }
-  return { lines: output ?? [], isAboutRequests: output !== undefined }
+  return { lines: output ?? [], isAboutRequests: output !== undefined, ...(firstFailure && { firstFailure }) }
 }
 
 /** Reads what the code of a version has printed, as `upstart logs --host` does. */

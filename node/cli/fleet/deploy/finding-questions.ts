@@ -1,12 +1,19 @@
 /** Lets the operator of `deploy` accept the findings of a rehearsal on the spot, if there is a terminal to ask in (SPEC Q40). */
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
-import type { RankedFinding } from '../../../../src/upgrade/peer-rehearsal.ts'
-import { countUnlisted, listHalting, listOpenFindings } from '../../../operator/status/rehearsal-status.ts'
+import {
+  countUnlisted,
+  isAboutRollback,
+  listHalting,
+  listOpenFindings,
+  ONLY_RESTORE
+} from '../../../operator/status/rehearsal-status.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import { sanitized, type Terminal } from '../../command-output.ts'
 import { accept } from '../../rollout/accept.ts'
 import { STATEMENT_DEFAULTS } from '../../rollout/statement.ts'
 import type { Steps } from '../steps.ts'
+import { quoteRehearsal } from './deploy-halt.ts'
+import { condenseFindings } from './rehearsal-verdict.ts'
 
 /** A habitual "yes" must not delete anything. */
 const LOSE_DATA = 'lose data'
@@ -14,26 +21,36 @@ const LOSE_DATA = 'lose data'
 /**
  * Returns the ids of all findings that halt a version if the operator accepts them all, and otherwise no id. An acceptance cannot be
  * withdrawn, and a part of the findings would not let the roll-out continue.
+ * @param quoted the error that the version has printed
  */
-export async function askAboutFindings(terminal: Terminal, status: Status, version: number): Promise<string[]> {
+export async function askAboutFindings(
+  terminal: Terminal,
+  status: Status,
+  version: number,
+  quoted: readonly string[] = []
+): Promise<string[]> {
   const halting = listHalting(status, version)
   // Nobody can accept a finding that they have not seen.
   if (halting.some((one) => countUnlisted(one) > 0)) return []
   const open = listOpenFindings(halting)
   const { lost = [], others = [] } = Object.groupBy(open, ({ rank }) => (rank === 'data' ? 'lost' : 'others'))
-  const ask = async (title: string, findings: readonly RankedFinding[], question: string): Promise<string> => {
-    const lines = [title, ...findings.map(({ id, text = id }) => `  ${text}`), question]
+  const ask = async (title: string, texts: readonly string[], question: string): Promise<string> => {
+    const lines = [title, ...texts.map((text) => `  ${text}`), question]
     terminal.progress?.('')
     return (await terminal.ask?.(sanitized(lines.join('\n')), 'no'))?.toLowerCase() ?? 'no'
   }
   if (lost.length > 0) {
     const question = `To install it and lose this data, type "${LOSE_DATA}"`
-    if ((await ask(`version ${version} would lose data:`, lost, question)) !== LOSE_DATA) return []
+    // No loss is merely counted, so an id stands in for a text that the status has no room for.
+    const losses = lost.map(({ id, text = id }) => text)
+    if ((await ask(`version ${version} would lose data:`, losses, question)) !== LOSE_DATA) return []
   }
   if (others.length > 0) {
+    const { causes, rest } = condenseFindings(status, version, others)
+    const warning = others.some(isAboutRollback) ? [`if you install it, ${ONLY_RESTORE}`] : []
     const answer = await ask(
       `the rehearsal has halted version ${version}:`,
-      others,
+      [...causes, ...rest, ...quoted, ...warning],
       'Install it anyway? Type "yes" or "no"'
     )
     if (answer !== 'yes' && answer !== 'y') return []
@@ -46,7 +63,11 @@ export async function offerToAccept(steps: Steps, version: number): Promise<bool
   const { root, peer, sign, signWith, as } = steps.options
   const status = await steps.statusAt(peer ?? [])
   if (status instanceof Refusal) return false
-  const only = await askAboutFindings(steps.terminal, status, version)
+  const [first] = listHalting(status, version)
+  if (first === undefined) return false
+  const isWatched = steps.terminal.screen?.() !== undefined
+  const quoted = isWatched ? await quoteRehearsal(steps, first.peer.peer, version) : []
+  const only = await askAboutFindings(steps.terminal, status, version, quoted)
   if (only.length === 0) return false
   // The keys that `deploy` takes from the context file are those of the release role.
   const listed = steps.context?.keysOf('operator') ?? []

@@ -11,10 +11,14 @@ import { peerArgument } from '../../../operator/remedies/peer-remedies.ts'
 import { isGone, nameOf } from '../../../operator/status/peer-status.ts'
 import {
   countUnlisted,
+  isAboutRollback,
   isIncomplete,
   listHalting,
+  listOpenFindings,
   listRehearsals,
-  type PeerRehearsal
+  type PeerRehearsal,
+  RANK_NAMES,
+  sortFindings
 } from '../../../operator/status/rehearsal-status.ts'
 import type { Status } from '../../../operator/status/status.ts'
 
@@ -66,25 +70,60 @@ export function listGaps({ result: { scope, totals, skipped, notCompared = skipp
   ]
 }
 
-/** Names each finding that halts a version once. The commands that accept findings cover all peers, so no peer is left out. */
+/** One fault often causes many findings. Beyond this number, they are counted. */
+const MAX_CAUSES = 3
+
+/** A failure usually explains the other failures and the changed values, but it never stands for lost data or a missing rollback. */
+function chooseCauses(described: readonly RankedFinding[]): RankedFinding[] {
+  const isSeparate = (one: RankedFinding): boolean => one.rank === 'unknown' || isAboutRollback(one)
+  const lost = described.filter(({ rank }) => rank === 'data').slice(0, MAX_CAUSES)
+  const first = described.find((one) => one.rank !== 'data' && !isSeparate(one))
+  return described.filter((one) => one === first || lost.includes(one) || isSeparate(one))
+}
+
+/** Returns the sentences of the findings that say most, and a line that counts the others if there are any. */
+export function condenseFindings(
+  status: Status,
+  version: number,
+  findings: readonly RankedFinding[]
+): { causes: string[]; rest: string[] } {
+  const halting = listHalting(status, version)
+  const described = findings.filter(({ text }) => text !== undefined)
+  const shown = findings.length <= MAX_CAUSES ? described : chooseCauses(described)
+  const causes = shown.map(({ text }) => text!)
+  const others = findings.filter((one) => !shown.includes(one))
+  const unlisted = Math.max(...halting.map(countUnlisted))
+  if (others.length + unlisted === 0) return { causes, rest: [] }
+  const counts = [...Map.groupBy(others, ({ rank }) => rank)].map(
+    ([rank, some]) => `${RANK_NAMES[rank]}: ${some.length}`
+  )
+  const kinds = counts.length === 0 ? '' : ` (${counts.join(', ')}${unlisted > 0 ? `, others: ${unlisted}` : ''})`
+  const [fullest] = halting.toSorted((a, b) => (b.result.totals?.open ?? 0) - (a.result.totals?.open ?? 0))
+  const list = formatCommand(upstart`findings ${peerArgument(status, fullest!.peer.peer)}`)
+  return { causes, rest: [`and ${formatCount(others.length + unlisted, 'more finding')}${kinds}; list them: ${list}`] }
+}
+
+/** Describes what halts a version. The commands that accept findings cover all peers, so no peer is left out. */
 export function describeHalts(status: Status, version: number): string[] {
   const halting = listHalting(status, version)
   if (halting.length === 0) return []
-  const causes = halting.flatMap((one) => {
-    const open = listFindings(one).filter(({ halts }) => halts)
-    const unlisted = countUnlisted(one)
-    const list = formatCommand(upstart`findings ${peerArgument(status, one.peer.peer)}`)
-    return [
-      // After a failed step, it goes without saying that the comparison is incomplete.
-      ...open.flatMap(({ text, rank }) =>
-        rank === 'unknown' && open.some((each) => each.rank === 'failures') ? [] : text
-      ),
-      ...(isIncomplete(one.result) ? listGaps(one).slice(0, 1) : []),
-      ...(unlisted > 0 ? [`${formatCount(unlisted, 'more finding')}; list them: ${list}`] : [])
-    ]
+  const open = halting.flatMap((one) => {
+    const own = listOpenFindings([one])
+    // After a failed step, it goes without saying that the comparison is incomplete.
+    return own.some(({ rank }) => rank === 'failures') ? own.filter(({ rank }) => rank !== 'unknown') : own
   })
+  const { causes, rest } = condenseFindings(status, version, sortFindings(open))
+  for (const one of halting) {
+    // Release 0.3.0 reports only these texts, and the lists of any release may be cut.
+    if (listOpenFindings([one]).every(({ text }) => text === undefined)) causes.push(...one.result.findings)
+    if (isIncomplete(one.result)) causes.push(...listGaps(one).slice(0, 1))
+  }
   const names = formatSome([...new Set(halting.map(({ peer }) => peerArgument(status, peer.peer)))])
-  return [...[...new Set(causes)].map((one) => `cause: ${one}`), `  found by the rehearsal on ${names}`]
+  return [
+    ...[...new Set(causes)].map((one) => `cause: ${one}`),
+    ...rest.map((one) => `  ${one}`),
+    `  found by the rehearsal on ${names}`
+  ]
 }
 
 /** Describes every rehearsal of a version in full, for `--verbose`. */

@@ -56,6 +56,33 @@ describe('the advice after a finding', () => {
     assert.deepEqual(commands(), [all])
   })
 
+  function statusReporting(ids: readonly string[], more = {}): Status {
+    const status = haltedStatus(true)
+    const ranked = ids.map((id) => ({ id, rank: 'failures', ...more }))
+    Object.assign(status.peers[0]!.rehearsals!['IntSet']!, { ranked, totals: { open: ids.length } })
+    return status
+  }
+
+  it('L24: has one short name for many findings, which covers no other finding', () => {
+    const ids = Array.from({ length: 19 }, (_, at) => `IntSet:stored:table:part${at}`)
+    const name = /accept 2 --only (19-findings@\w{8}) --wait$/.exec(adviceFor(statusReporting(ids)))![1]!
+    const expand = (status: Status): string[] => narrowIds(status, 2, [name])
+    assert.deepEqual(expand(statusReporting(ids)), ids)
+    assert.deepEqual(expand(statusReporting(ids, { accepted: true })), ids)
+    assert.deepEqual(expand(statusReporting(['IntSet:lost:a', ...ids])), ids)
+    assert.deepEqual(expand(statusReporting(ids.with(3, 'IntSet:lost:a'))), [name])
+  })
+
+  it('names no earlier version for a failed start', () => {
+    const status = statusReporting(['IntSet:failure:start:of:versions:1_:2_:3@11111111'])
+    assert.match(adviceFor(status), /--only 1-finding@\w{8} --wait$/)
+  })
+
+  it('says how to go back after a release without a rollback', () => {
+    assert.match(adviceFor(statusReporting(['IntSet:no-rollback'])), /--restore-data/)
+    assert.doesNotMatch(adviceFor(statusReporting(['IntSet:fails:get'])), /--restore-data/)
+  })
+
   it('L24: says when failures that nobody intends may be accepted', () => {
     const conditionFor = (...ranks: ('failures' | 'data')[]) =>
       acceptFindings(

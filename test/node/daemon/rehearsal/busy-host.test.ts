@@ -1,12 +1,17 @@
 import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { existsSync } from 'node:fs'
+import { getPriority } from 'node:os'
 import { pauseLimitAfter } from '../../../../node/daemon/objects/snapshot.ts'
+import { lowerPriority, NICENESS, restorePriority } from '../../../../node/daemon/rehearsal/rehearsal-priority.ts'
 import { type CpuTimes, readCpuTimes, StarvationWatch } from '../../../../node/daemon/rehearsal/starvation.ts'
 
 describe('a rehearsal on a busy host', () => {
-  function isStarved(...notes: [pid: number, times: CpuTimes][]): boolean {
-    const watch = new StarvationWatch(15_000)
-    for (const [pid, times] of notes) watch.note(pid, times)
+  /** @param polls the total times of each thread at each poll */
+  function isStarved(...polls: CpuTimes[][]): boolean {
+    const watch = new StarvationWatch(10_000)
+    for (const threads of polls) watch.note(new Map(threads.entries()))
     return watch.isStarved
   }
 
@@ -17,21 +22,43 @@ describe('a rehearsal on a busy host', () => {
 
   it('is starved if its processes together have waited long, and much longer than they have run', () => {
     const times = { ranMs: 500, waitedMs: 8_000 }
-    assert.equal(isStarved([1, times], [2, times]), true)
+    assert.equal(isStarved([times, times]), true)
   })
 
   it('is not starved by a short wait, however often that wait is seen', () => {
     const times = { ranMs: 500, waitedMs: 8_000 }
-    assert.equal(isStarved([1, times], [1, times]), false)
+    assert.equal(isStarved([times], [times]), false)
   })
 
   it('is not starved if it is slow because it has much to do', () => {
-    assert.equal(isStarved([1, { ranMs: 60_000, waitedMs: 60_000 }]), false)
+    assert.equal(isStarved([{ ranMs: 60_000, waitedMs: 60_000 }]), false)
   })
 
-  it('reads the times of a process from the kernel', function () {
+  it('is starved if the host becomes busy after much work', () => {
+    assert.equal(isStarved([{ ranMs: 60_000, waitedMs: 0 }], [{ ranMs: 61_000, waitedMs: 20_000 }]), true)
+  })
+
+  it('reads the times of all threads from the kernel', function () {
     if (!existsSync('/proc/self/schedstat')) this.skip() // lacks: the statistics of the Linux scheduler
-    assert.ok(readCpuTimes(process.pid)!.ranMs > 0)
-    assert.equal(readCpuTimes(2 ** 30), undefined)
+    const times = readCpuTimes(process.pid)
+    assert.ok(times.size > 1 && times.get(process.pid)!.ranMs > 0)
+    assert.equal(readCpuTimes(2 ** 30).size, 0)
+  })
+
+  it('gets a priority at which it can starve only if its running processes can get the normal one back', async () => {
+    const shell = spawn('sh', ['-c', "read go; sh -c 'echo $$; read end'; true"], { detached: true })
+    try {
+      await lowerPriority(shell.pid!)
+      shell.stdin.write('\n')
+      const child = Number(String(await once(shell.stdout, 'data')))
+      const lowered = getPriority(child)
+      await restorePriority(shell.pid!)
+      const own = getPriority()
+      const expected = lowered === NICENESS ? own : Math.max(own, 3)
+      assert.deepEqual([getPriority(shell.pid), getPriority(child)], [expected, expected])
+    } finally {
+      shell.stdin.end()
+      await once(shell, 'close')
+    }
   })
 })

@@ -1,6 +1,6 @@
 /** The ranks and ids of findings, and what remains of a rehearsal that was interrupted. */
 import assert from 'node:assert/strict'
-import { describeInterrupted, describeReport, withEarlierFindings } from '../../../../node/daemon/rehearsal/results.ts'
+import { describeInterrupted, describeReport } from '../../../../node/daemon/rehearsal/results.ts'
 import { applyDeclarations, type Finding, findingId, mergeFindings } from '../../../../node/rehearsal/findings.ts'
 import { emptyLeg, type RehearsalReport } from '../../../../node/rehearsal/report.ts'
 import { findingIdSchema, isFindingAccepted } from '../../../../src/upgrade/peer-rehearsal.ts'
@@ -135,15 +135,6 @@ describe('the result of a rehearsal on a peer', () => {
       ).result.findings.join()
     assert.match(explain(true), /limit: '4m' } in upgrade.ts$/)
     assert.doesNotMatch(explain(false), /limit/)
-  })
-
-  it('keeps the findings of a starved run, unless the second run is complete', () => {
-    const first = reportOf([LOST])
-    const second = reportOf([])
-    assert.deepEqual(withEarlierFindings(second, first).findings, [])
-    second.coverage.notCompared.push({ kind: 'data', name: '', cause: 'time', reason: 'the time was over' })
-    assert.deepEqual(withEarlierFindings(second, first).findings, [LOST])
-    assert.deepEqual(withEarlierFindings({ ...second, findings: [LOST] }, first).findings, [LOST])
   })
 
   it('describes the first reported changes, and names the places of the others', () => {

@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { describeReport } from '../../../../node/daemon/rehearsal/results.ts'
 import { Encoded } from '../../../../node/encoding/encoded-value.ts'
-import type { ObjectPlan, TransformPlan } from '../../../../node/host-protocol/host.ts'
+import type { ObjectPlan, Outward, TransformPlan } from '../../../../node/host-protocol/host.ts'
 import type { RehearsalPlan } from '../../../../node/rehearsal/plan.ts'
 import { rehearseObject } from '../../../../node/rehearsal/rehearsal.ts'
 import { CURRENT_RULES, type ReleaseRules } from '../../../../node/rehearsal/settings.ts'
@@ -43,6 +43,8 @@ interface Release extends Partial<typeof OLD>, Partial<ReleaseRules> {
   /** The shipped files that the service has rewritten. */
   replaced?: string[]
   isNumbered?: boolean
+  /** Whether a failed call returns a value. */
+  catchesErrors?: boolean
   /** What `migrate` writes to the WAL of an encrypted database. */
   encrypted?: string
 }
@@ -69,7 +71,7 @@ function writeFile(path: string, text: string): void {
 /** Version 2 is the release, and version 3 is its rollback. */
 function createHost(release: Release, stop: () => void) {
   let starts = 0
-  const warm = async ({ links, attemptDirectory: state }: ObjectPlan) => {
+  const warm = async ({ links, attemptDirectory: state }: ObjectPlan, { log }: Outward) => {
     const { version } = links[0]!
     const code = version === 2 ? { ...OLD, ...release } : OLD
     const start = async (): Promise<void> => {
@@ -77,12 +79,23 @@ function createHost(release: Release, stop: () => void) {
       run(state, `${release.everyStart ?? ''}; ${code.start}`)
       writeFile(join(objectFiles(state), `generated/${version}.json`), '1')
     }
-    const call = async ({ method }: { method: string }) => {
+    const respond = (method: string): Encoded => {
       using database = open(state)
       if (method === 'list') return Encoded.of(JSON.parse(JSON.stringify(database.prepare(code.read).all())) as Value)
       database.exec(code.write)
       writeFile(join(objectFiles(state), 'media/upload'), code.upload)
       return Encoded.of(null)
+    }
+    const call = async ({ method }: { method: string }): Promise<Encoded> => {
+      try {
+        return respond(method)
+      } catch (error) {
+        log(String(error), {})
+        if (release.catchesErrors !== true) throw error
+        return Encoded.of('sorry')
+      } finally {
+        log(`TimeoutError: no mail server after ${starts} tries`, {})
+      }
     }
     return { start, call, health: nothing, serve: nothing, stop: nothing, kill: nothing, ended: new Promise(nothing) }
   }
@@ -121,8 +134,10 @@ async function rehearse(release: Release) {
     migration: { module: migration }
   })
   const stopped = new AbortController()
-  const rules = isNumbered ? {} : { release: { data, strict, hasAdapter } }
+  const rules = isNumbered ? {} : { release: { data, strict, hasAdapter, scratchTables: release.scratchTables } }
+  const activities = new Set<string>()
   const plan = {
+    activity: (text: string) => activities.add(text),
     ...{ host: createHost(release, () => stopped.abort()), object: 'Shop', snapshot, work, signal: stopped.signal },
     ...{ old: version(1, ''), next: version(2, 'migrate'), rollback: version(3, 'revert') },
     ...{ reads: [callOf('list')], writes: [callOf('order')], scope: 'all', isIsolated: true },
@@ -137,7 +152,13 @@ async function rehearse(release: Release) {
   const report = await rehearseObject(plan as unknown as RehearsalPlan).finally(() => removeDirectory(work))
   const subject = { object: 'Shop', version: 2, scope: 'all', mustCompareData: true, isRelease: !isNumbered } as const
   const { result, lists, details, isDataUnchanged } = describeReport({ ...subject, limitMs: 300_000 }, report, [])
-  return { result, details, isDataUnchanged, halts: lists.findings.map(({ id }) => id.replace('Shop:', '')) }
+  return {
+    result,
+    details,
+    activities,
+    isDataUnchanged,
+    halts: lists.findings.map(({ id }) => id.replace('Shop:', ''))
+  }
 }
 
 /** Each release, with the ids of the findings that halt it, and the number of changes that are reported. */
@@ -173,6 +194,30 @@ const CASES: [what: string, release: Release, halts: string[], reported?: number
   ['filled blanks', { migrate: "UPDATE orders SET note = 'none' WHERE note IS NULL" }, []],
   ['a dropped constraint', { migrate: 'DROP INDEX tokens' }, [], 1],
   ['overwritten values', { migrate: "UPDATE orders SET note = 'none'" }, ['rollback-changed:table:orders:note']],
+  ['an emptied scratch table', { migrate: 'DELETE FROM stock', scratchTables: ['Sto*'] }, []],
+  [
+    'changed values after such a migration',
+    { migrate: 'DELETE FROM stock', read: DOUBLED, scratchTables: ['stock'] },
+    [],
+    1
+  ],
+  ['another stored value in a scratch table', { write: ORDER, scratchTables: ['stock'] }, []],
+  [
+    'deleted rows next to a scratch table',
+    { migrate: 'DELETE FROM stock', scratchTables: ['sto', 'orders'] },
+    ['lost:table:stock']
+  ],
+  [
+    'a dropped scratch table that the old code uses',
+    { migrate: 'DROP TABLE stock', write: ORDER, scratchTables: ['stock'] },
+    ['no-rollback']
+  ],
+  [
+    'a write that fails with the status of a success',
+    { write: 'wrong', catchesErrors: true },
+    ['stored:table:orders:_:details.size:note:price', 'stored:table:stock:count', 'stored:media/:_:size'],
+    2
+  ],
   ['deleted rows', { migrate: "DELETE FROM stock WHERE name = 'milk'" }, ['lost:table:stock']],
   [
     'a column that is dropped and added under another name',
@@ -251,6 +296,7 @@ describe('Q40 the verdict on a release from a service file', function () {
   it('marks only a release whose old code fails as irreversible', () => {
     const marked = CASES.filter(([what]) => verdicts.get(what)!.result.isIrreversible).map(([what]) => what)
     assert.deepEqual(marked, [
+      'a dropped scratch table that the old code uses',
       'a renamed table that the old code uses',
       'a required column that the old code does not fill',
       'the same with strict',
@@ -266,6 +312,44 @@ describe('Q40 the verdict on a release from a service file', function () {
     assert.doesNotMatch(changed.result.compared!, /file/)
     assert.match(changed.details.skipped.join(), /media\/ content, because .* encrypted/)
     assert.match(verdicts.get('changed values next to an unchanged encrypted database')!.result.compared!, /1 file/)
+  })
+
+  it('says that a scratch table was not compared, counts its change as one of the data, and never proposes the key', () => {
+    const { details, isDataUnchanged } = verdicts.get('an emptied scratch table')!
+    assert.match(details.skipped.join(), /table stock, because .*scratchTables/)
+    assert.equal(isDataUnchanged, false)
+    assert.doesNotMatch(JSON.stringify(verdicts.get('deleted rows')), /scratchTables|loses/)
+  })
+
+  it('tells only the operator the first failing request, with an error that the old version does not print', () => {
+    for (const [what, ...expected] of [
+      ['a request that fails', 'upgrade', 'list', 'Error: near "wrong": syntax error'],
+      ['a write that fails with the status of a success', 'upgrade', 'order', 'Error: near "wrong": syntax error'],
+      ['a required column that the old code does not fill', 'rollback', 'order', 'Error: gift is required']
+    ]) {
+      const { details, result } = verdicts.get(what!)!
+      const { after, request, output } = details.firstFailure!
+      assert.deepEqual([after, request, ...output], expected)
+      assert.doesNotMatch(JSON.stringify(result), /Error:/)
+    }
+    for (const what of ['changed values', 'a write that stores another value'])
+      assert.equal(verdicts.get(what)!.details.firstFailure, undefined)
+  })
+
+  it('reports each of its steps', () => {
+    assert.deepEqual(
+      [...verdicts.get('the same behaviour')!.activities],
+      [
+        'starting the old version',
+        'migrating and starting the new version',
+        'rolling back',
+        'comparing the data',
+        'replaying requests on the old version',
+        'replaying requests on the new version',
+        'repeating requests to confirm a difference',
+        'replaying requests after the rollback'
+      ]
+    )
   })
 
   it('notes the shipped files that it replaces', () => {

@@ -83,6 +83,11 @@ describe('the output of deploy', () => {
     const trace = ['Traceback (most recent call last):', '  File "migrate.py", line 8', '1']
     const repeated = ['sqlite3.OperationalError: no such column: "bdy"', 'the migration failed', `  Error: ${error}`]
     assert.deepEqual(omitQuoted([...trace, ...repeated], ['cause: the migration failed', `  error: ${error}`]), trace)
+    const ofPhp = 'PHP Parse error:  unexpected end of file'
+    assert.deepEqual(
+      omitQuoted([`[05-Jan-2026 10:00:00 UTC] ${ofPhp}`], [`cause: php exited with code 255: ${ofPhp}`]),
+      []
+    )
   })
 })
 

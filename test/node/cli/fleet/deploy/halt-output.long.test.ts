@@ -1,6 +1,6 @@
 /** The output that `deploy` shows for each way in which a release can fail. Each test depends on those before it. */
 import assert from 'node:assert/strict'
-import { mkdtempSync } from 'node:fs'
+import { mkdtempSync, readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -82,7 +82,22 @@ describe('the output in a halt', function () {
 
   it('has the error of the requests that fail in the rehearsal', async () => {
     const printed = await deployFaulty({ request: FAILED_REQUEST })
-    assert.match(printed, /found by the rehearsal.*\| TypeError: titel is not a function/s)
+    assert.match(
+      printed,
+      /found by the rehearsal.*\n {2}first failing request: GET \/notes \(500\)\n {2}\| TypeError: titel is not a/
+    )
+    assert.ok(printed.slice(printed.indexOf('cause: ')).split('\n').length <= 12, printed)
+    assert.match(await upstart('findings practice-1'), /GET \/notes returns 500, but returned 200/)
+  })
+
+  it('has the step of a slow rehearsal, and a short command that accepts its failed start', async () => {
+    const printed = await deployFaulty({ start: 'await new Promise((done) => setTimeout(done, 15_000)); null.titel' })
+    assert.match(printed, /rehearsing: migrating and starting the new version/)
+    assert.doesNotMatch(printed, /of.versions/)
+    const [command] = /accept \d+ --only \d-findings?@\w+/.exec(printed)!
+    assert.match(await upstart(`${command}0`, false), /nothing was sent/)
+    await upstart(`${command} --out .git/acceptance.json`)
+    assert.match(readFileSync(app.path('.git/acceptance.json'), 'utf8'), /Desk:failure:start/)
   })
 
   it('says so if failed requests have left no error', async () => {

@@ -83,8 +83,25 @@ describe('the rehearsals in the verdict of deploy', () => {
     })
     assert.deepEqual(describeHalts(statusWith([halt(41), halt(1)]), 2), [
       'cause: size fails',
-      'cause: 40 more findings; list them: upstart findings web-0',
+      '  and 40 more findings; list them: upstart findings web-0',
       '  found by the rehearsal on web-0, web-1'
+    ])
+  })
+
+  it('Q40: counts the findings after the first failure, but states lost data and a missing rollback', () => {
+    const ranked = [
+      { id: 'IntSet:lost:a', rank: 'data', text: 'a is lost' },
+      { id: 'IntSet:no-rollback', rank: 'failures', text: 'no rollback' },
+      { id: 'IntSet:fails:put', rank: 'failures', text: 'put fails' },
+      { id: 'IntSet:fails:get', rank: 'failures', text: 'get fails' },
+      ...Array.from({ length: 15 }, (_, at) => ({ id: `IntSet:stored:${at}`, rank: 'values' }))
+    ]
+    assert.deepEqual(describeHalts(statusWith([{ level: 'data', ranked, totals: { open: 19 } }]), 2), [
+      'cause: a is lost',
+      'cause: no rollback',
+      'cause: put fails',
+      '  and 16 more findings (failing requests: 1, changed values: 15); list them: upstart findings web-0',
+      '  found by the rehearsal on web-0'
     ])
   })
 

@@ -34,6 +34,13 @@ describe('Q40 the questions about the findings of a rehearsal', () => {
     assert.match(questions.join(), /halted version 2:\n {2}size fails\nInstall it anyway/)
   })
 
+  it('count many findings, and say what a missing rollback means', async () => {
+    const many = Array.from({ length: 18 }, (_, at) => ({ id: `IntSet:stored:${at}`, rank: 'values' }))
+    const { ids, questions } = await answer([{ ...FAILS, id: 'IntSet:no-rollback' }, ...many], ['yes'])
+    assert.equal(ids.length, 19)
+    assert.match(questions.join(), /size fails\n {2}and 18 more findings.*\n.*--restore-data.*\nInstall/)
+  })
+
   it('accept nothing by default, or without a terminal', async () => {
     for (const given of ['no', 'yes, but', undefined]) assert.deepEqual((await answer([FAILS], [given])).ids, [])
   })

@@ -1,0 +1,40 @@
+/**
+ * Short names for sets of findings, such as `19-findings@5d1c08e2` (SPEC L24). A name has a hash of the ids, so it never covers a
+ * finding that turns up later. `accept` replaces it with those ids before it signs, so peers never see such a name.
+ */
+import { sha256 } from '../../../src/canonical-json.ts'
+import { listOpenFindings, listRehearsals, sortFindings } from '../status/rehearsal-status.ts'
+import type { Status } from '../status/status.ts'
+
+const MAX_LISTED_LENGTH = 100
+const HASH_LENGTH = 8
+const NAME = /^(\d+)-findings?@\w*$/
+/** The released id of a failed start lists all versions that are served, which reads as if those had failed. */
+const MISLEADING = ':start:of:versions:'
+
+function nameSet(ids: readonly string[]): string {
+  const hash = sha256(JSON.stringify(ids.toSorted())).slice(0, HASH_LENGTH)
+  return `${ids.length}-finding${ids.length === 1 ? '' : 's'}@${hash}`
+}
+
+export const isSetName = (argument: string): boolean => NAME.test(argument)
+
+/** Returns the arguments of `--only` for findings that follow each other in a status. */
+export function abbreviateIds(ids: readonly string[]): readonly string[] {
+  const listed = ids.join(' ')
+  return listed.length > MAX_LISTED_LENGTH || listed.includes(MISLEADING) ? [nameSet(ids)] : ids
+}
+
+/** Returns the ids that a name stands for, or undefined if the peers do not report that set. They may have been accepted since. */
+export function expandSetName(status: Pick<Status, 'peers'>, version: number, name: string): string[] | undefined {
+  const count = Number(NAME.exec(name)?.[1])
+  const rehearsals = listRehearsals(status, version)
+  const ofPeers = rehearsals.map(({ result }) => result.ranked ?? [])
+  const accepted = sortFindings(ofPeers.flat().filter((one) => one.accepted))
+  for (const findings of [listOpenFindings(rehearsals), accepted, ...ofPeers])
+    for (let at = 0; count > 0 && at + count <= findings.length; at++) {
+      const ids = findings.slice(at, at + count).map(({ id }) => id)
+      if (nameSet(ids) === name) return ids
+    }
+  return undefined
+}
