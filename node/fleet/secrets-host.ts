@@ -41,6 +41,10 @@ export interface SecretsState {
   hasPrevious: boolean
   /** Whether the file has changed, and the service may still run with the earlier one. */
   isPending: boolean
+  /** Whether the file is pending, and the service worked until it got that file. */
+  isOnTrial: boolean
+  /** Whether the file equals the previous one, because the last change has been taken back. */
+  isRestored: boolean
 }
 
 const toState = (facts: Facts): SecretsState => ({
@@ -48,7 +52,9 @@ const toState = (facts: Facts): SecretsState => ({
   owner: facts.text('owner'),
   checksum: facts.text('checksum'),
   hasPrevious: facts.has('previous'),
-  isPending: facts.has('pending')
+  isPending: facts.has('pending'),
+  isOnTrial: facts.has('trial'),
+  isRestored: facts.has('restored')
 })
 
 /** Returns the names to which an environment file gives no value that a peer can use. */
@@ -94,8 +100,25 @@ export abstract class SecretsHost {
     return toState(await this.call(`examining ${file}`, ['inspect_secrets', this.locate(file)]))
   }
 
-  async write(file: string, service: string, contents: Uint8Array): Promise<SecretsState> {
+  /** Returns the numbers, from 1, of the lines that the host's file has too. The host compares them, so no value leaves it. */
+  async findLines(file: string, lines: readonly string[]): Promise<Set<number>> {
+    const facts = await this.call(
+      `comparing ${file}`,
+      ['find_lines', this.locate(file)],
+      Buffer.from(`${lines.join('\n')}\n`)
+    )
+    return new Set(facts.text('lines')?.match(/\d+/g)?.map(Number))
+  }
+
+  /** Keeps the file from becoming the previous one. */
+  async distrust(file: string): Promise<void> {
+    await this.call(`marking ${file}`, ['distrust_secrets', this.locate(file)])
+  }
+
+  /** @param isWorking whether the service has just been seen to work */
+  async write(file: string, service: string, contents: Uint8Array, isWorking = false): Promise<SecretsState> {
     const words = ['write_secrets', this.locate(file), this.#group, service, String(contents.length)]
+    if (isWorking) words.push('trial')
     return toState(await this.call(`writing ${file}`, words, contents))
   }
 

@@ -24,7 +24,7 @@ export interface IpcChannelInit {
   maxQueuedBytes: number
   /** The longest time that a message waits to be batched with others from the same event loop turn, in milliseconds. @default Infinity */
   longestTurnMs?: number
-  /** Rewrites the messages of the other side's errors. The error of a call is a response to its caller, and stays as it is. */
+  /** Rewrites the messages of the other side's errors. Among those of calls, only a fault of the code is published, and rewritten. */
   mask?(message: string): string
   /** Called whenever a batch of messages is written. */
   writes?(): void
@@ -310,7 +310,8 @@ export class IpcChannel {
 
   #errorOf({ kind }: PendingRequest, [family, name, sent, retryAfterMs, serves]: unknown[]): Error {
     const { mask } = this.#init
-    const message = mask === undefined || CALLS.has(kind) ? sent : mask(String(sent).slice(0, MAX_ERROR_LENGTH))
+    const isResponse = CALLS.has(kind) && name !== 'ApplicationError'
+    const message = mask === undefined || isResponse ? sent : mask(String(sent).slice(0, MAX_ERROR_LENGTH))
     return decodeError({ family, name, message, retryAfterMs, serves }, MAX_ERROR_LENGTH)
   }
 

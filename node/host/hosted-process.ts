@@ -87,7 +87,7 @@ export class HostedProcess {
   readonly conversation: IpcChannel
   /** Resolves with the reason once the process has exited and its output has been read. */
   readonly ended: Promise<string>
-  /** Hides the service's secrets. It has been applied to `ended`, and to the errors of all requests other than calls (Y46). */
+  /** Hides the service's secrets. It has been applied to `ended`, and to the errors of requests (Y46). */
   readonly mask: Mask
   readonly #process: ChildProcess
   readonly #launched: Launched

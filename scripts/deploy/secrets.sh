@@ -5,7 +5,8 @@
 # These files are next to a secrets file:
 #   FILE.previous  the file before the last change
 #   FILE.owner     the name of the service
-#   FILE.pending   the checksums of the files that have been installed since the service was last known to have its file
+#   FILE.pending   the checksums of the files that have been installed since the service was last known to have its file, and
+#                  the line "trial" if the service worked with the previous file until then
 #   FILE.order     the run and the sequence number of the restart order that may pass offline members
 
 # find_unsafe FILE: prints why writing the file could change another one. Nobody else may be able to plant a symlink after this test.
@@ -44,6 +45,26 @@ checksum_of() {
 report_change() {
   fact_if previous test -f "$1.previous"
   fact_if pending test -f "$1.pending"
+  fact_if trial is_on_trial "$1"
+  fact_if restored cmp -s "$1" "$1.previous"
+}
+
+is_on_trial() {
+  [ -f "$1.pending" ] && grep -qx trial "$1.pending"
+}
+
+# find_lines FILE: reports the numbers of the lines on stdin that the file has too.
+find_lines() {
+  # shellcheck disable=SC2016 # The program is for awk.
+  fact_of_command lines env LC_ALL=C FILE="$1" awk '
+    BEGIN { while ((getline line <ENVIRON["FILE"]) > 0) for (at = split(line, parts, "\r"); at > 0; at--) known[parts[at]] = 1 }
+    $0 == "" || ($0 in known) { print NR }'
+}
+
+# mark_pending FILE CONTENTS [trial]
+mark_pending() {
+  printf '%s\n' "$(checksum_of "$2")" ${3:+"$3"} >>"$1.pending"
+  sync "$1.pending" "$(dirname "$1")"
 }
 
 # begin_draft FILE: creates $draft, which only its owner can read.
@@ -69,34 +90,40 @@ protect() {
   fi
 }
 
-# install_draft FILE GROUP: the mark comes first, so that the restart still happens when an interrupted command is run again.
+# install_draft FILE GROUP [trial]: the mark comes first, so that the restart still happens when an interrupted command is run again.
 install_draft() {
   protect "$draft" "$2"
-  if ! cmp -s "$draft" "$1"; then
-    checksum_of "$draft" >>"$1.pending"
-    sync "$1.pending" "$(dirname "$1")"
-  fi
+  cmp -s "$draft" "$1" || mark_pending "$1" "$draft" "${3:-}"
   move_file "$draft" "$1"
   report_change "$1"
 }
 
-# Whether the file has been installed, but the service has never been seen to work with it.
+# is_unproven FILE [trial]: whether the file has been installed, but the service has never been seen to work with it. A service that
+# was stopped or failing when it got the file, and that works now, has proven it.
 is_unproven() {
+  if [ -n "$2" ] && ! is_on_trial "$1"; then return 1; fi
   [ -f "$1.pending" ] && grep -qxF "$(checksum_of "$1")" "$1.pending"
 }
 
-# write_secrets FILE GROUP SERVICE BYTES: replaces the file with stdin. A series of faulty files does not displace the last good one.
+# write_secrets FILE GROUP SERVICE BYTES [trial]: replaces the file with stdin. A series of faulty files does not displace the last
+# good one. "trial" says that the service works at the moment.
 write_secrets() {
   begin_draft "$1"
   receive_file "$draft" "$4"
   printf %s "$3" | write_file "$1.owner" ${#3}
-  if [ -f "$1" ] && ! cmp -s "$draft" "$1" && ! is_unproven "$1"; then
+  if [ -f "$1" ] && ! cmp -s "$draft" "$1" && ! is_unproven "$1" "${5:-}"; then
     cat "$1" >"$draft.old"
     protect "$draft.old" "$2"
     sync "$draft.old"
     move_file "$draft.old" "$1.previous"
   fi
-  install_draft "$1" "$2"
+  install_draft "$1" "$2" "${5:-}"
+}
+
+# distrust_secrets FILE: keeps a file that another host has rejected from becoming the previous one.
+distrust_secrets() {
+  begin_draft "$1"
+  mark_pending "$1" "$1" trial
 }
 
 # restore_secrets FILE GROUP: the previous file stays, so a repeated step changes nothing.

@@ -7,7 +7,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander'
 import { Refusal } from '../../../src/errors.ts'
 import type { FleetContext } from '../../fleet/context-file.ts'
 import type { Architecture } from '../../fleet/host-archive.ts'
-import type { SecretsOptions } from '../applications/secrets/secrets.ts'
+import type { SecretsOptions } from '../applications/secrets/secrets-plan.ts'
 import { defineCommand, type Invocation } from '../command.ts'
 import { CONTEXT_FILE } from '../fleet-selection.ts'
 import {
@@ -207,7 +207,7 @@ export const secretsCommand = defineCommand<SecretsOptions>({
   name: 'secrets',
   summary: "send a service's secrets to its hosts",
   description:
-    'send an environment file over ssh to the hosts of a service file, and restart the service where the file has changed, one host at a time. Exit codes: 0 done, 1 failed, 5 a host was not updated, 6 time is over',
+    'send an environment file over ssh to the hosts of a service file, and restart the service where the file has changed, one host at a time. A host that gets worse returns to its previous file. Exit codes: 0 done, 1 failed, 5 a host was not updated or still fails, 6 time is over',
   examples: {
     'secrets production.env': 'send the file to all hosts that run the service, or will run it',
     'secrets --previous --host web-1': 'return to the file that this host had before'
@@ -217,7 +217,8 @@ export const secretsCommand = defineCommand<SecretsOptions>({
     service: 'name of the service',
     file: 'the path on the hosts',
     hosts:
-      '`name`, `reason`, and `outcome`: `unchanged`, `written`, `restarted`, `not updated`, `failed` or `not begun`',
+      '`name`, `reason`, and `outcome`: `unchanged`, `written`, `restarted`, `not updated`, `failed` or `not begun`. A judged host has a `verdict`: `passed`, `untested`, `failing`, `worse` or `unobserved`. One that has returned to its previous file has `restored`',
+    warnings: 'the variables that are empty, or set twice',
     remedy: ''
   },
   role: 'operator',
@@ -228,6 +229,13 @@ export const secretsCommand = defineCommand<SecretsOptions>({
       .option('--service <path>', 'the service file, or its directory (default: the nearest one)')
       .option('--host <name>', 'only this host, even if it does not run the service yet (repeatable)', collect)
       .option('--previous', "return to each host's previous file instead")
+      .addOption(
+        new Option('--format <format>', 'how to read the lines on which the two formats differ').choices([
+          'dotenv',
+          'systemd'
+        ])
+      )
+      .option('--no-canary', 'keep the file and go on, even if more requests fail with it')
       .addOption(waitOption('30m', 'maximum time to wait for one host')),
   run: async (options, paths, invocation) =>
     (await import('../applications/secrets/secrets.ts')).sendSecrets(invocation, paths, options)

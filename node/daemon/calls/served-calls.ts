@@ -114,6 +114,8 @@ export class ServedCalls {
         if (isCancellation(error)) return
         if (latest.attempt === attempt) latest.streak.count(isFault(error), totals.lastCallMs)
         totals.calls += 1
+        if (kind === 'probe') totals.probes = (totals.probes ?? 0) + 1
+        if (kind === 'rejected') totals.rejected = (totals.rejected ?? 0) + 1
         if (isFault(error)) totals.failed += 1
         if (durationMs === undefined) return
         let bucket = 0

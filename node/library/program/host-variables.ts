@@ -38,17 +38,31 @@ export function locateSecrets(path: string, directory = process.env[PRACTICE_SEC
  */
 export function parseVariables(text: string, reader: 'peer' | 'systemd' = 'peer'): Record<string, string> {
   const found: Record<string, string> = {}
+  for (const { variable } of listAssignments(text, reader)) if (variable !== undefined) found[variable[0]] = variable[1]
+  return found
+}
+
+/** A part of an environment file other than a comment. It has no `variable` if it is malformed, and is then ignored. */
+interface Assignment {
+  start: number
+  end: number
+  variable?: [name: string, value: string]
+}
+
+export function listAssignments(text: string, reader: 'peer' | 'systemd' = 'peer'): Assignment[] {
   // For systemd, the mark is a part of the first name, which makes that name invalid.
   const read = reader === 'peer' ? text : text.replace(/^\u{feff}/u, '?')
-  for (const [, key = '', quoted, rest = ''] of read.matchAll(ENTRY)) {
+  return [...read.matchAll(ENTRY)].flatMap((match): Assignment[] => {
+    const [written, key = '', quoted, rest = ''] = match
+    if (/^[#;]/.test(written)) return []
+    const place = { start: match.index, end: match.index + written.length }
     const name = reader === 'peer' ? key.trim().replace(/^export[ \t]+/, '') : key.trim()
-    if (quoted === undefined || !NAME.test(name)) continue
+    if (quoted === undefined || !NAME.test(name)) return [place]
     const parts = [...quoted.matchAll(QUOTED)].map(
       ([, plain, escaped = '']) => plain ?? escaped.replace(/\\([\\"$`])|\\\n/g, '$1')
     )
-    found[name] = parts.join('') + rest.replace(/\\[\r\n]|\\([\s\S])|[ \t]+$/g, '$1')
-  }
-  return found
+    return [{ ...place, variable: [name, parts.join('') + rest.replace(/\\[\r\n]|\\([\s\S])|[ \t]+$/g, '$1')] }]
+  })
 }
 
 /** Returns the names of the variables in an environment file whose values are not valid UTF-8. */

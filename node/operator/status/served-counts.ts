@@ -15,6 +15,9 @@ export interface ServedCount {
   /** The number of calls, excluding calls that the client cancelled early. */
   calls: number
   failed: number
+  /** The requests for the health path, and the other ones with a 4xx status. They are omitted if 0, and by releases up to 0.6.0. */
+  probes?: number
+  rejected?: number
   /** The number of connections to `ports` that their clients closed while the peer was holding them. It is omitted if it is 0. */
   abandoned?: number
   /** The number of calls in each bucket of `DURATION_BOUNDS_MS`. Connections to `ports` have no duration. */

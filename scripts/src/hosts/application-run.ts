@@ -117,9 +117,16 @@ export class ApplicationRun {
   }
 
   async #changeSecrets(): Promise<void> {
-    await this.#step('A new secret', [setKey('2'), send(0), said('web-1, web-2: written and restarted')], ['2', '2'])
-    const back = 'upstart secrets --previous --host web-1'
-    const faulty = [setKey('faulty'), send(1), said('web-2: left as it was'), said(back), exitsWith(0, back)]
+    await this.#step('A new secret', [setKey('2'), send(0), said('web-2: written and restarted')], ['2', '2'])
+    const back = 'upstart secrets --previous'
+    const faulty = [
+      setKey('faulty'),
+      send(1),
+      said('web-2: left as it was'),
+      said('has returned to its previous file'),
+      exitsWith(0, back),
+      said('web-1, web-2: unchanged')
+    ]
     await this.#step('A faulty secret', [...faulty, lacks('cat ../all', MARK)], ['2', '2'])
     for (const machine of this.#hosts.machines) {
       const modes = await machine.run(`stat --format '%U:%G %a' ${FILE} ${FILE}.previous | uniq`)

@@ -89,6 +89,16 @@ describe('the secrets file of a host (SPEC C68)', function () {
     assert.equal(read('.previous'), 'KEY=repaired\n')
   })
 
+  it('C68: a file that a stopped service got becomes the previous one once it works, but a rejected file never does', async () => {
+    const replaceWorking = (text: string) => host.write(FILE, 'Shop', Buffer.from(text), true)
+    await write('KEY=good\n')
+    assert.equal((await replaceWorking('KEY=bad\n')).isOnTrial, true)
+    await host.confirm(FILE)
+    await host.distrust(FILE)
+    await replaceWorking('KEY=next\n')
+    assert.deepEqual([(await host.restorePrevious(FILE)).isRestored, read()], [true, 'KEY=good\n'])
+  })
+
   it('C68: a cut connection leaves the file as it was, and no draft', async () => {
     writeFileSync(path(), 'KEY=1\n')
     const script = scriptOf(['write_secrets', FILE, 'upstart-peer', 'Shop', '100'], 'secrets.sh')

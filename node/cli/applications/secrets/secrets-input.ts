@@ -1,7 +1,9 @@
 /** Reads and checks what `upstart secrets` is to send, before any host is changed (SPEC C68). No message quotes the file. */
+
 import { createReadStream, existsSync, realpathSync } from 'node:fs'
 import { relative } from 'node:path'
 import { Refusal, UsageRefusal } from '../../../../src/errors.ts'
+import { formatSome } from '../../../../src/format.ts'
 import { advise, upstart } from '../../../../src/remedy.ts'
 import { askGit, findTop } from '../../../authoring/application/git.ts'
 import type { ReleaseHistory } from '../../../authoring/application/release-history.ts'
@@ -9,13 +11,20 @@ import { findServiceFile, readServiceFile, type ServiceFile } from '../../../aut
 import { isEnvironmentFile } from '../../../authoring/pack/checks/secrets.ts'
 import { isFile, isInside } from '../../../authoring/pack/programs/file-trees.ts'
 import { listUnset, type WantedSecrets } from '../../../fleet/secrets-host.ts'
-import { isManagedSecrets, listInvalidVariables, parseVariables } from '../../../library/program/host-variables.ts'
+import {
+  formatVariables,
+  isManagedSecrets,
+  listAssignments,
+  listInvalidVariables,
+  parseVariables
+} from '../../../library/program/host-variables.ts'
 import { findMembers } from '../../../operator/remedies/server-rollback.ts'
 import { findRemovedName } from '../../../operator/rollout/upgrade-end.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import { unreadable } from '../../../os/system-errors.ts'
 import { listOwn } from '../service-files.ts'
 import { objectOfService } from '../service-targets.ts'
+import { type Doubt, listDoubts, parseDotenv, type SecretsFormat, splitLines } from './secrets-format.ts'
 
 /** Linux starts no program that has a longer variable. */
 const MAX_BYTES = 128 * 1024
@@ -118,25 +127,84 @@ async function refuseShippedFile({ directory }: ServiceFile, path: string): Prom
   )
 }
 
+export interface SecretsSource {
+  /** The argument of the command. */
+  path: string
+  /** What the hosts get, which is in the format of systemd. */
+  contents: Buffer
+  /** The entries that may be sent only to hosts that already have them. */
+  doubts: Doubt[]
+  warnings: string[]
+}
+
+/** Only the first variable is named. After a malformed line, what looks like a name may be a part of a value. */
+export function refuseDoubts(path: string, doubts: readonly Doubt[], format?: SecretsFormat): void {
+  const [doubt, ...others] = doubts
+  if (doubt === undefined) return
+  const { name, first, reason } = doubt
+  const line = `line ${first} of ${labelOf(path)}`
+  const lines = `${others.length === 1 ? 'line' : 'lines'} ${formatSome(others.map((one) => String(one.first)))}`
+  const problem = `${name === undefined ? line : `${name} in ${line}`} ${reason}${others.length === 0 ? '' : ` (see also ${lines})`}`
+  const edit = name === undefined ? 'correct that line' : 'write the exact value between single quotes'
+  const otherwise = format === undefined ? ', or pass --format systemd if the file was written for systemd' : ''
+  const fix = doubt.isValidDotenv
+    ? 'say how the file is meant, with --format dotenv or --format systemd'
+    : edit + otherwise
+  throw new Refusal('WrongSecrets', `nothing was changed, because ${problem}`, { fix })
+}
+
+/** A file that means the same in both formats is sent as it is, so that the flag alone restarts nothing. */
+function convert(contents: Buffer, format: SecretsFormat | undefined): Pick<SecretsSource, 'contents' | 'doubts'> {
+  const doubts = format === 'systemd' ? [] : listDoubts(contents.toString())
+  if (format !== 'dotenv' || doubts.length === 0) return { contents, doubts }
+  const parsed = parseDotenv(contents.toString())
+  if (Array.isArray(parsed)) return { contents: Buffer.from(formatVariables(parsed)), doubts: [] }
+  return { contents, doubts: [parsed] }
+}
+
+/** Returns the doubts whose lines have one of these names, as after a quote that is not closed. */
+function listSwallowing(
+  { contents, doubts }: Pick<SecretsSource, 'contents' | 'doubts'>,
+  names: readonly string[]
+): Doubt[] {
+  const lines = splitLines(contents.toString())
+  const hasName = (line: string): boolean => names.some((name) => line.includes(name))
+  return doubts.filter(({ first, last }) => lines.slice(first - 1, last).some(hasName))
+}
+
+function listWarnings(label: string, contents: Buffer, listed: readonly string[]): string[] {
+  const variables = listAssignments(contents.toString()).flatMap(({ variable }) => (variable ? [variable] : []))
+  return [...Map.groupBy(variables, ([name]) => name)].flatMap(([name, all]) => {
+    const values = all.map(([, value]) => value)
+    if (values.at(-1) === '' && listed.includes(name)) return `${name} is empty in ${label}`
+    return new Set(values).size > 1 ? `${name} has several values in ${label}, and the last one counts` : []
+  })
+}
+
 /** Reads an environment file, or stdin for `-`. @throws Refusal if the service could not start with it */
 export async function readSecrets(
   service: ServiceFile,
   path: string,
-  deployedNames: readonly string[]
-): Promise<Buffer> {
+  deployedNames: readonly string[],
+  format?: SecretsFormat
+): Promise<SecretsSource> {
   // Similar tools take NAME=VALUE, and the usual message would repeat it.
   if (path.includes('=') && !existsSync(path))
     throw new Refusal('Usage', 'the argument is not a file', {
       fix: 'write the variables into a file, and pass its path'
     })
-  const contents = await readBounded(path).catch((error: unknown) => {
+  const written = await readBounded(path).catch((error: unknown) => {
     if (error instanceof Refusal) throw error
     return unreadable(path, 'pass a file with lines like NAME=value')(error)
   })
   await refuseShippedFile(service, path)
   const label = labelOf(path)
-  if (contents.includes(0) || listInvalidVariables(contents).length > 0)
+  if (written.includes(0) || listInvalidVariables(written).length > 0)
     throw wrong(`${label} is not UTF-8 text`, 'save it as UTF-8')
+  const source = convert(written, format)
+  const { contents, doubts } = source
+  const listed = [...service.settings.secrets!.names, ...deployedNames]
+  refuseDoubts(path, format === 'dotenv' ? doubts : listSwallowing(source, listUnset(contents, listed)), format)
   const unset = listUnset(contents, service.settings.secrets!.names)
   if (unset.length > 0)
     throw wrong(`${label} does not set ${unset.join(', ')}, which ${service.path} lists`, 'add the missing variables')
@@ -149,5 +217,5 @@ export async function readSecrets(
   // A command that fails in a pipe leaves an empty input.
   if (Object.keys(parseVariables(contents.toString())).length === 0)
     throw wrong(`${label} sets no variable`, 'write lines like NAME=value')
-  return contents
+  return { path, contents, doubts, warnings: listWarnings(label, contents, listed) }
 }

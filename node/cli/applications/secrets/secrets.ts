@@ -1,121 +1,90 @@
 /**
- * Implements `upstart secrets` (SPEC C68). All hosts are examined before any is changed. Then each host gets the file and its restart
- * before the next host gets the file, so a faulty file reaches only one of them. The hosts keep all the state, so an interrupted
- * command can be run again.
+ * Implements `upstart secrets` (SPEC C68). All hosts are examined before any is changed. Then each host gets the file, restarts and is
+ * judged before the next host gets the file. A host that has got worse returns to its previous file. The hosts keep all the state, so
+ * an interrupted command can be run again.
  */
 
+import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal, toRefusal, UsageRefusal } from '../../../../src/errors.ts'
 import { formatSome } from '../../../../src/format.ts'
 import { advise, formatOption, option, type Remedy, step, upstart } from '../../../../src/remedy.ts'
-import type { Signer } from '../../../../src/trust/keys.ts'
+import { defaultSchedule } from '../../../../src/schedule/dsl.ts'
 import { ReleaseHistory } from '../../../authoring/application/release-history.ts'
-import { isAtLeast } from '../../../authoring/application/release-hosts.ts'
-import type { ServiceFile } from '../../../authoring/application/service-file.ts'
 import { type FleetContext, peerOfHost } from '../../../fleet/context-file.ts'
-import type { SecretsHost, SecretsState, WantedSecrets } from '../../../fleet/secrets-host.ts'
+import type { SecretsHost } from '../../../fleet/secrets-host.ts'
 import { forEachConcurrently } from '../../../fleet/ticket-survey.ts'
 import { listAwaitedRuns } from '../../../operator/applications/migration-runs.ts'
 import { findRemovedName } from '../../../operator/rollout/upgrade-end.ts'
-import { isFormerMember } from '../../../operator/status/absent-hosts.ts'
-import { findFailure, isGone, isSwitching } from '../../../operator/status/peer-status.ts'
-import type { PeerStatus, Status } from '../../../operator/status/status.ts'
+import { findFailure } from '../../../operator/status/peer-status.ts'
 import { oneLine } from '../../../os/text-layout.ts'
 import type { Invocation } from '../../command.ts'
 import { type Answer, EXIT_CODES } from '../../command-output.ts'
 import { FleetReader } from '../../fleet/deploy/release/fleet-reader.ts'
 import { PracticeFleet } from '../../fleet/practice/practice-fleet.ts'
 import { Steps } from '../../fleet/steps.ts'
-import type { FleetOptions } from '../../fleet-selection.ts'
-import { conflict, readSigners } from '../../options.ts'
-import { restart } from '../../rollout/restart.ts'
-import type { PlannedOrder } from '../../rollout/restart-plan.ts'
+import { conflict } from '../../options.ts'
 import { listTargets, type Target, toTarget } from '../service-targets.ts'
+import { splitLines } from './secrets-format.ts'
 import {
   CHOOSE_ANOTHER,
   listDeployedNames,
   readSecrets,
-  readsFile,
   readWanted,
+  refuseDoubts,
   refuseSharedFile,
   selectService
 } from './secrets-input.ts'
+import {
+  type Examined,
+  type HostOutcome,
+  type HostResult,
+  notUpdated,
+  type SecretsOptions,
+  type SecretsPlan
+} from './secrets-plan.ts'
+import { type RestartEnding, SecretsRestarts } from './secrets-restart.ts'
+import { ENOUGH_REQUESTS, isWorking, type Reading, readService, type Verdict } from './secrets-verdict.ts'
+import { type Depth, HostWatch } from './secrets-watch.ts'
 
-export interface SecretsOptions extends FleetOptions {
-  service?: string
-  host?: string[]
-  previous?: boolean
-  /** The timeout for each host, in milliseconds. */
-  for: number
-}
-
-/** How often the status is read during a restart. */
-const POLL_MS = 500
-/** A peer that has not applied a permission after this long takes its permissions from a flag or a variable. */
-const RELOAD_MS = 30_000
-/** The first release whose peers can restart a service while a member of their group is offline. */
-const PASSES_OFFLINE = '0.6.0'
-
-/** A host that has responded. */
-interface Examined extends Target {
-  host: SecretsHost
-  isRunning: boolean
-  state: SecretsState
-}
-
-/**
- * - `written`: The file has changed, and the service reads it when it starts.
- * - `not updated`: The host, or its peer, could not be reached or changed.
- * - `failed`: The service has not restarted, which ends the command.
- * - `not begun`: The command has ended before it was the turn of this host.
- */
-type HostOutcome = 'unchanged' | 'written' | 'restarted' | 'not updated' | 'failed' | 'not begun'
-
-interface HostResult {
-  outcome: HostOutcome
-  reason?: string
-}
-
-interface SecretsPlan {
-  service: ServiceFile
-  history: ReleaseHistory
-  /** The path on the hosts, and the names that the deployed releases require. */
-  wanted: WantedSecrets
-  /** The argument of the command, and its contents. It is undefined with `--previous`. */
-  source: { path: string; contents: Buffer } | undefined
-}
+/** How often the status is read while a host is watched. */
+const WATCH_POLL_MS = 1_000
 
 const NOT_BEGUN: HostResult = { outcome: 'not begun' }
-const notUpdated = (reason: string): HostResult => ({ outcome: 'not updated', reason: oneLine(reason) })
 
 class SecretsChange {
   readonly #steps: Steps<SecretsOptions>
   readonly #context: FleetContext
   readonly #plan: SecretsPlan
-  readonly #results = new Map<Target, HostResult>()
-  /** The hosts whose file this command has replaced, or found replaced, and that can return to the previous one. */
-  readonly #returnable: string[] = []
-  /** The exit code of a restart that has not succeeded. */
+  readonly #results = new Map<Target['host'], HostResult>()
+  readonly #restarts: SecretsRestarts
+  /** The hosts that have the new file and can return to the previous one, each with whether its service worked before. */
+  readonly #returnable = new Map<Examined, boolean>()
+  /** The exit code, once a host has failed. */
   #failure: number | undefined
-  #signers: readonly Signer[] | undefined
+  #depth: Depth = 'soak'
 
   constructor(steps: Steps<SecretsOptions>, context: FleetContext, plan: SecretsPlan) {
     this.#steps = steps
     this.#context = context
     this.#plan = plan
+    this.#restarts = new SecretsRestarts(steps, plan)
   }
 
   async run(): Promise<Answer> {
     const targets = this.#selectTargets()
-    const hosts = await this.#examine(targets)
-    for (const one of hosts) this.#refuseWrongFile(one)
-    if (this.#plan.source === undefined) await this.#checkPrevious(hosts)
+    const examined = await this.#examine(targets)
+    for (const one of examined) this.#refuseWrongFile(one)
+    await this.#refuseNewDoubts(examined)
+    const hosts = this.#plan.source === undefined ? await this.#selectReturning(examined) : examined
     // A missing key must not leave a file behind that waits for its restart.
-    if (hosts.some(({ peer }) => this.#readsFile(peer))) await this.#readSigners()
+    if (hosts.some(({ peer }) => this.#restarts.readsFile(peer))) await this.#restarts.readSigners()
+    // A soak is for the sake of the hosts that follow.
+    if (hosts.length === 1) this.#depth = 'requests'
     for (const one of hosts.toSorted((a, b) => this.#rankOf(a) - this.#rankOf(b))) {
-      const result = this.#failure === undefined ? await this.#update(one).catch(toRefusal) : undefined
-      const target = targets.find(({ name }) => name === one.name)!
-      if (result !== undefined)
-        this.#results.set(target, result instanceof Refusal ? notUpdated(result.problem) : result)
+      const result = await this.#update(one).catch((error: unknown) => notUpdated(toRefusal(error).problem))
+      this.#results.set(one.host, result)
+      if (result.verdict === 'worse') await this.#withdraw(one)
+      if (this.#failure !== undefined) break
     }
     return this.#report(targets)
   }
@@ -149,7 +118,7 @@ class SecretsChange {
     await forEachConcurrently(targets, async (target) => {
       const { host } = target
       const refusal = host instanceof Refusal ? host : await examine(target, host).catch(toRefusal)
-      if (refusal !== undefined) this.#results.set(target, notUpdated(refusal.problem))
+      if (refusal !== undefined) this.#results.set(host, notUpdated(refusal.problem))
     })
     return targets.flatMap((target) => found.get(target) ?? [])
   }
@@ -166,12 +135,32 @@ class SecretsChange {
     })
   }
 
-  async #checkPrevious(hosts: readonly Examined[]): Promise<void> {
+  /** A line that the hosts already have keeps its meaning, also for a host that gets its first file. */
+  async #refuseNewDoubts(hosts: readonly Examined[]): Promise<void> {
+    const { source, wanted } = this.#plan
+    if (source === undefined || source.doubts.length === 0) return
+    const lines = splitLines(source.contents.toString())
+    const known: Set<number>[] = []
+    const holders = hosts.filter(({ state }) => state.checksum !== undefined)
+    await forEachConcurrently(holders, async ({ host }) => void known.push(await host.findLines(wanted.file, lines)))
+    const isKnown = lines.map((_, at) => known.length > 0 && known.every((numbers) => numbers.has(at + 1)))
+    refuseDoubts(
+      source.path,
+      source.doubts.filter(({ first, last }) => isKnown.slice(first - 1, last).includes(false))
+    )
+  }
+
+  async #selectReturning(all: readonly Examined[]): Promise<readonly Examined[]> {
+    const isForAll = this.#steps.options.host === undefined
     // After a change that has stopped halfway, the hosts that it has not reached would go back one change too far.
-    if (this.#steps.options.host === undefined && new Set(hosts.map(({ state }) => state.checksum)).size > 1)
+    if (isForAll && new Set(all.map(({ state }) => state.checksum)).size > 1)
       throw new UsageRefusal('SecretsDiffer', 'nothing was changed, because the hosts do not all have the same file', {
         fix: 'name each host that should return to its previous file with --host NAME'
       })
+    // That also holds if the change has been taken back. Only the restart of a restored host may still be due then.
+    const restored = all.filter(({ state }) => state.isRestored)
+    const hosts = isForAll && restored.length > 0 ? restored : all
+    for (const one of all) if (!hosts.includes(one)) this.#results.set(one.host, { outcome: 'unchanged' })
     for (const { name, host } of hosts) {
       const fault = await host.findPreviousFault(this.#plan.wanted)
       if (fault === undefined) continue
@@ -179,48 +168,112 @@ class SecretsChange {
         fix: [option('repair', null, step('send a correct file', upstart`secrets FILE`))]
       })
     }
+    return hosts
   }
 
   /**
    * A file that has already failed on one host must not take down a second one, and a service that is down has nothing to lose. A
-   * host that cannot try the file gets it last.
+   * host with clients is the better canary. A host that cannot try the file gets it last.
    */
   #rankOf({ state, peer, isRunning }: Examined): number {
-    if (!isRunning || peer?.missed === true || !this.#readsFile(peer)) return 3
+    if (!isRunning || peer?.missed === true || !this.#restarts.readsFile(peer)) return 4
     if (state.isPending) return 0
-    return peer!.objects[this.#plan.history.object]!.serving ? 2 : 1
-  }
-
-  #readsFile(peer: PeerStatus | undefined): boolean {
-    const { history, wanted } = this.#plan
-    const version = peer?.objects[history.object]?.version ?? 0
-    // A version that was deployed during this command may read the file too.
-    return version >= history.nextVersion || readsFile(history, version, wanted.file)
-  }
-
-  async #readSigners(): Promise<readonly Signer[]> {
-    this.#signers ??= await readSigners(this.#steps.signingFor('operator'))
-    return this.#signers
+    const { object } = this.#plan.history
+    if (!peer!.objects[object]!.serving) return 1
+    return (peer!.traffic?.[object]?.served ?? 0) >= ENOUGH_REQUESTS ? 2 : 3
   }
 
   async #update(one: Examined): Promise<HostResult> {
     const { name, host } = one
     const { service, wanted, source } = this.#plan
     const { file } = wanted
+    const watch = this.#openWatch(one)
+    const isServed = one.isRunning && this.#restarts.readsFile(one.peer)
+    const before = isServed ? await watch.readBaseline(one.state) : undefined
+    const hasWorked = before !== undefined && isWorking(before)
     this.#steps.begin(`${name}: writing ${file}`)
-    const { isPending, hasPrevious } = await (source === undefined
+    const { isPending, hasPrevious, isRestored } = await (source === undefined
       ? host.restorePrevious(file)
-      : host.write(file, service.settings.name, source.contents))
-    if (isPending && hasPrevious) this.#returnable.push(name)
+      : host.write(file, service.settings.name, source.contents, hasWorked))
+    const canReturn = hasPrevious && !isRestored
+    if (isPending && canReturn) this.#returnable.set(one, hasWorked)
     // A peer that waits for the permission goes on at once, so the file has to be there first.
     await host.allow(file)
     await this.#renewPracticePeer(one)
     if (!isPending) return { outcome: 'unchanged' }
     // The file stays pending, so that it does not count as the last good one before the service has worked with it.
     if (!one.isRunning) return { outcome: 'written', reason: 'its peer is not running' }
-    const result = await this.#restart(host)
-    if (result.outcome === 'written' || result.outcome === 'restarted') await host.confirm(file)
+    const ending = await this.#restarts.restart(host, 'new secrets')
+    const verdict = await this.#judge(watch, before, ending).catch(
+      (error: unknown): Verdict => ({ kind: 'unobserved', reason: toRefusal(error).problem })
+    )
+    const result = toResult(ending, verdict)
+    // A service that keeps crashing needs the operator too, but exit code 5 means that the other hosts have gone on.
+    if (result.outcome === 'failed') this.#failure = ending.isLate === true ? EXIT_CODES['time is over'] : 1
+    else if (result.outcome !== 'not updated' && result.verdict !== 'failing') await host.confirm(file)
     return result
+  }
+
+  /** Only the host's own peer counts its requests. If this machine cannot reach that peer, the watch relies on gossip. */
+  #openWatch({ name, host: { listed } }: Examined): HostWatch {
+    const steps = this.#steps
+    const { service, history } = this.#plan
+    const { object } = history
+    let isDirect: boolean | undefined
+    const read = async (): Promise<Reading | undefined> => {
+      const own = isDirect === false ? undefined : await steps.statusAt([listed.address])
+      isDirect ??= !(own instanceof Refusal)
+      const status = isDirect ? own! : await steps.statusAt(steps.options.peer ?? [])
+      return status instanceof Refusal ? undefined : readService(status, peerOfHost(listed), object)
+    }
+    const pause = async (activity: string): Promise<void> => {
+      steps.report(`${name}: ${activity}`)
+      await delay(WATCH_POLL_MS)
+    }
+    const schedule = service.settings.schedule ?? defaultSchedule()
+    return new HostWatch({ object, schedule, read, pause, now: () => performance.now() })
+  }
+
+  async #judge(watch: HostWatch, before: Reading | undefined, ending: RestartEnding): Promise<Verdict | undefined> {
+    if (this.#steps.options.canary === false) return undefined
+    if (ending.outcome === 'failed') return before && (await watch.judgeFailedRestart(before, ending))
+    if (ending.outcome !== 'restarted') return undefined
+    const depth = this.#depth
+    const verdict = await watch.judge(before, depth)
+    if (depth === 'glance') return verdict.kind === 'untested' ? undefined : verdict
+    if (verdict.kind === 'passed') this.#depth = 'glance'
+    else if (verdict.kind === 'untested') this.#depth = 'requests'
+    return verdict
+  }
+
+  /** Takes the file back from the host that has got worse, and from earlier ones on which nothing speaks for that file. */
+  async #withdraw(worse: Examined): Promise<void> {
+    for (const [one, hasWorked] of [...this.#returnable].toReversed()) {
+      const result = this.#results.get(one.host)!
+      const returns = one === worse || (hasWorked && result.verdict === 'untested')
+      try {
+        await one.host.distrust(this.#plan.wanted.file)
+        if (!returns) continue
+        await this.#restore(one)
+        this.#results.set(one.host, { ...result, restored: true })
+        this.#returnable.delete(one)
+      } catch (error) {
+        const failure = `it has NOT returned to its previous file: ${oneLine(toRefusal(error).problem)}`
+        this.#results.set(one.host, { ...result, reason: result.reason ? `${result.reason}; ${failure}` : failure })
+      }
+    }
+  }
+
+  /** @throws Refusal unless the service has restarted with its previous file */
+  async #restore({ name, host }: Examined): Promise<void> {
+    const { wanted } = this.#plan
+    this.#steps.say(`${name}: returning to its previous file`)
+    const fault = await host.findPreviousFault(wanted)
+    if (fault !== undefined) throw new Refusal('WrongSecrets', fault)
+    await host.restorePrevious(wanted.file)
+    const { reason } = await this.#restarts.restart(host, 'previous secrets')
+    if (reason !== undefined) throw new Refusal('HostFailed', reason)
+    await host.confirm(wanted.file)
   }
 
   /** A practice peer that an earlier release has started does not know its directory for secrets. */
@@ -233,120 +286,52 @@ class SecretsChange {
     this.#steps.addFallbacks(this.#context.addresses)
   }
 
-  async #restart(host: SecretsHost): Promise<HostResult> {
-    const id = peerOfHost(host.listed)
-    const postpone = (why: string): HostResult => notUpdated(`it has the file, but was not restarted, because ${why}`)
-    const status = await this.#awaitSettled(id)
-    if (typeof status === 'string') return postpone(status)
-    const peer = status.peers.find((one) => one.peer === id && !one.missed)
-    if (peer === undefined) return postpone('its peer cannot be reached')
-    if (!this.#readsFile(peer)) return { outcome: 'written' }
-    const waitsBecause = this.#findReasonToWait(peer)
-    if (waitsBecause !== undefined && this.#needsOfflineMember(status, peer))
-      return postpone(`a host is offline, and ${waitsBecause}`)
-    const { connect, options, terminal } = this.#steps
-    const member = { peer: id, signers: await this.#readSigners() }
-    let ordersSent = 0
-    const beforeOrder = async (planned: PlannedOrder): Promise<void> => {
-      if (waitsBecause === undefined) await host.markOrder(this.#plan.wanted.file, planned)
-      ordersSent += 1
-    }
-    const order = { ...options, member, beforeOrder, again: true, note: 'new secrets', interval: POLL_MS }
-    const answer = await restart(connect, this.#plan.history.object, order, terminal).catch(toRefusal)
-    if (!(answer instanceof Refusal) && answer.json['outcome'] === 'done') return { outcome: 'restarted' }
-    // A host that was lost before its first order has stopped nothing, so the others go on.
-    const isLost = answer instanceof Refusal && ['Unreachable', 'HostFailed'].includes(answer.code)
-    if (isLost && ordersSent === 0) return postpone(answer.problem)
-    // A service that keeps crashing needs the operator too, but exit code 5 means that the other hosts have gone on.
-    const isLate = !(answer instanceof Refusal) && answer.json['outcome'] === 'time is over'
-    this.#failure = isLate ? EXIT_CODES['time is over'] : 1
-    return {
-      outcome: 'failed',
-      reason: oneLine(answer instanceof Refusal ? answer.message : `${answer.json['reason']}`)
-    }
-  }
-
-  /** Says why a restart on this peer has to wait for offline members, if it has to (S53). */
-  #findReasonToWait(peer: PeerStatus): string | undefined {
-    const { service, history } = this.#plan
-    // A first version has no constraints in its schedule, and the service file may not have been deployed yet.
-    const schedules = [service.settings.schedule, history.newest?.upgrade.schedule]
-    const constraints = schedules.flatMap((schedule) => schedule?.constraints ?? [])
-    if (constraints.some(({ kind }) => kind === 'rolling')) return 'the schedule has "rolling"'
-    return isAtLeast(peer, PASSES_OFFLINE) ? undefined : `its peer is older than upstart-peer ${PASSES_OFFLINE}`
-  }
-
-  /** A service that is down needs no permit. */
-  #needsOfflineMember(status: Status, { group, objects }: PeerStatus): boolean {
-    if (group === null || objects[this.#plan.history.object]?.serving !== true) return false
-    const members = status.peers.filter((one) => one.group === group && !isFormerMember(status, one))
-    return members.some((one) => one.missed && !isGone(one))
-  }
-
-  /**
-   * Waits while a peer installs a version, which may have read the earlier file, and until it has reloaded its permissions.
-   * @returns the status, or the obstacle
-   */
-  async #awaitSettled(id: string): Promise<Status | string> {
-    const { history, wanted } = this.#plan
-    const findInstallation = ({ objects: { [history.object]: record } }: PeerStatus): string | undefined =>
-      record !== undefined && isSwitching(record) ? `it is installing version ${record.target}` : undefined
-    const findRefusal = ({ faults = [] }: PeerStatus): string | undefined =>
-      faults.some(({ kind, fields }) => kind === 'permission' && fields?.['need'] === wanted.file)
-        ? `its peer does not allow ${wanted.file}`
-        : undefined
-    const allowed = await this.#awaitPeer(id, RELOAD_MS, findRefusal)
-    return typeof allowed === 'string' ? allowed : await this.#awaitPeer(id, this.#steps.options.for, findInstallation)
-  }
-
-  /** An unreachable peer is not waited for. */
-  async #awaitPeer(
-    id: string,
-    boundMs: number,
-    findObstacle: (peer: PeerStatus) => string | undefined
-  ): Promise<Status | string> {
-    let found: Status | string = ''
-    const obstacle = await this.#steps.waitUntilClear(boundMs, async () => {
-      const status = await this.#steps.statusAt(this.#steps.options.peer ?? [])
-      found = status instanceof Refusal ? 'no peer responds' : status
-      const peer = status instanceof Refusal ? undefined : status.peers.find((one) => one.peer === id && !one.missed)
-      return peer && findObstacle(peer)
-    })
-    return obstacle ?? found
-  }
-
   #report(targets: readonly Target[]): Answer {
-    const { service, wanted } = this.#plan
-    const hosts = targets.map((one) => ({ name: one.name, ...(this.#results.get(one) ?? NOT_BEGUN) }))
-    const isComplete = hosts.every(({ outcome }) => outcome !== 'not updated')
+    const { service, wanted, source } = this.#plan
+    const hosts = targets.map((one) => ({ name: one.name, ...(this.#results.get(one.host) ?? NOT_BEGUN) }))
+    const isComplete = hosts.every(({ outcome, verdict }) => outcome !== 'not updated' && verdict !== 'failing')
     const code = this.#failure ?? (isComplete ? 0 : EXIT_CODES['waits for you'])
     const outcome = Object.entries(EXIT_CODES).find(([, one]) => one === code)?.[0] ?? 'failed'
     const lines = [...Map.groupBy(hosts, describeResult)].map(
       ([text, all]) => `${all.map(({ name }) => name).join(', ')}: ${text}`
     )
-    const remedy = this.#advise(hosts)
+    const remedy = this.#advise(hosts, targets)
     const title = `${code === 0 ? '' : `${outcome}: `}the secrets of ${service.settings.name} in ${wanted.file}`
-    const json = { outcome, service: service.settings.name, file: wanted.file, hosts, remedy }
+    const json = {
+      outcome,
+      service: service.settings.name,
+      file: wanted.file,
+      hosts,
+      warnings: source?.warnings ?? [],
+      remedy
+    }
     return { json, text: [title, ...lines].join('\n'), next: remedy.map(formatOption), code }
   }
 
-  #advise(hosts: readonly ({ name: string } & HostResult)[]): Remedy {
+  #advise(hosts: readonly ({ name: string } & HostResult)[], targets: readonly Target[]): Remedy {
     const { service, source } = this.#plan
-    const { service: path, host: named = [] } = this.#steps.options
+    const { service: path, host: named = [], format, canary } = this.#steps.options
     const selection = (names: readonly string[]): string[] => [
       ...(path === undefined ? [] : ['--service', path]),
       ...names.flatMap((name) => ['--host', name])
     ]
-    const again = upstart`secrets ${source?.path ?? '--previous'} ${selection(named)}`
+    const words = [
+      source?.path ?? '--previous',
+      ...(format === undefined ? [] : ['--format', format]),
+      ...selection(named)
+    ]
+    const forced = upstart`secrets ${words} --no-canary`
+    const again = canary === false ? forced : upstart`secrets ${words}`
     const namesOf = (wanted: HostOutcome): string[] => hosts.flatMap((one) => (one.outcome === wanted ? one.name : []))
-    const [failed] = namesOf('failed')
+    const failed = namesOf('failed')[0] ?? hosts.find(({ verdict }) => verdict === 'failing')?.name
     if (failed === undefined) {
       const left = namesOf('not updated')
       if (left.length > 0) return [option('retry', `once ${formatSome(left)} can be updated`, step('run', again))]
-      return this.#adviseOnRelease()
+      return this.#adviseOnRelease(targets)
     }
-    const back = upstart`secrets --previous ${selection(this.#returnable)}`
-    const canReturn = source !== undefined && this.#returnable.length > 0
+    const back = upstart`secrets --previous ${selection([...this.#returnable.keys()].map(({ name }) => name))}`
+    const isRejected = hosts.some(({ verdict }) => verdict === 'worse')
+    const canReturn = this.#returnable.size > 0
     return [
       option(
         'inspect',
@@ -354,12 +339,13 @@ class SecretsChange {
         step('see its output', upstart`logs ${service.settings.name} --host ${failed} --no-follow`)
       ),
       ...(canReturn ? [option('roll-back', 'to return to the previous file', step('run', back))] : []),
-      option('retry', 'once the cause is corrected', step('run', again))
+      option('retry', 'once the cause is corrected', step('run', again)),
+      ...(isRejected ? [option('proceed', 'if the failures are expected', step('run', forced))] : [])
     ]
   }
 
   /** A host does not try a version again by itself once it has failed there, as it does if a listed name is missing. */
-  #adviseOnRelease(): Remedy {
+  #adviseOnRelease(targets: readonly Target[]): Remedy {
     const { newest, object, fleet } = this.#plan.history
     if (newest === undefined) return advise('proceed', '', upstart`deploy ${this.#steps.options.service ?? []}`)
     const failedRun = listAwaitedRuns(fleet.status).find(({ run }) => run.object === object && run.state === 'failed')
@@ -369,7 +355,7 @@ class SecretsChange {
       return [option('retry', when, step('run it again', upstart`migrate-again ${version}`))]
     }
     const hasFailed = ({ peer }: Target): boolean => findFailure(peer?.objects[object], newest.version) !== undefined
-    if (![...this.#results.keys()].some(hasFailed)) return []
+    if (!targets.some(hasFailed)) return []
     const when = `if version ${newest.version} has failed because of its secrets`
     return [option('retry', when, step('try it again', upstart`retry ${newest.version}`))]
   }
@@ -384,8 +370,23 @@ const TEXTS: Readonly<Record<HostOutcome, string>> = {
   'not begun': 'left as it was'
 }
 
-const describeResult = ({ outcome, reason }: HostResult): string =>
-  reason === undefined ? TEXTS[outcome] : `${TEXTS[outcome]} (${reason})`
+const VERDICT_TEXTS: Readonly<Partial<Record<Verdict['kind'], string>>> = {
+  worse: 'got worse with the file',
+  failing: 'written and restarted, but it still fails',
+  unobserved: 'written and restarted, but the effect is unknown'
+}
+
+function describeResult({ outcome, reason, verdict, restored }: HostResult): string {
+  const text = (verdict && VERDICT_TEXTS[verdict]) ?? TEXTS[outcome]
+  const whole = restored === true ? `${text}, and has returned to its previous file` : text
+  return reason === undefined ? whole : `${whole} (${reason})`
+}
+
+function toResult({ outcome, reason }: RestartEnding, verdict: Verdict | undefined): HostResult {
+  if (verdict === undefined) return reason === undefined ? { outcome } : { outcome, reason }
+  const endsCommand = verdict.kind === 'worse' || verdict.kind === 'unobserved'
+  return { outcome: endsCommand ? 'failed' : outcome, verdict: verdict.kind, reason: oneLine(verdict.reason) }
+}
 
 export async function sendSecrets(invocation: Invocation, paths: string[], options: SecretsOptions): Promise<Answer> {
   const [path, ...others] = paths
@@ -393,6 +394,8 @@ export async function sendSecrets(invocation: Invocation, paths: string[], optio
   if (others.length > 0 || (path === undefined && options.previous !== true))
     throw new Refusal('Usage', 'the command takes one file', { fix: 'pass a file with lines like NAME=value' })
   if (path !== undefined && options.previous === true) throw conflict('--previous sends no file')
+  if (path === undefined && options.format !== undefined)
+    throw conflict('--previous reads no file, so it takes no --format')
   const { context } = invocation
   if (context === undefined)
     throw new Refusal('Usage', `no context file lists the hosts of the fleet of ${options.root}`, {
@@ -405,6 +408,7 @@ export async function sendSecrets(invocation: Invocation, paths: string[], optio
   const history = new ReleaseHistory(await reader.read(service.settings.name), service.settings.name)
   refuseSharedFile(history, wanted)
   const names = await listDeployedNames(history, wanted.file)
-  const source = path === undefined ? undefined : { path, contents: await readSecrets(service, path, names) }
+  const source = path === undefined ? undefined : await readSecrets(service, path, names, options.format)
+  for (const warning of source?.warnings ?? []) steps.say(`warning: ${warning}`)
   return await new SecretsChange(steps, context, { service, history, wanted: { ...wanted, names }, source }).run()
 }

@@ -1,10 +1,12 @@
 /** The command line of `scripts/apps shop`. */
+
 import { execFileSync } from 'node:child_process'
 import { networkInterfaces } from 'node:os'
 import { Command, Option } from 'commander'
 import { errorMessage } from '../../../../src/error-codes.ts'
 import { Workspace, withWorkspaceOptions } from '../workspace.ts'
 import { cutOffMigratingHost, killMigratingHost } from './interruptions.ts'
+import { changePassword } from './passwords.ts'
 import { releaseBrokenPages, releaseSlowStart, releaseTenTimes, renameColumn } from './releases.ts'
 import { type Observation, Shop } from './shop.ts'
 import { keepTabsOpen } from './tabs.ts'
@@ -16,6 +18,7 @@ const PARTS: Record<string, (shop: Shop, victim: Victim) => AsyncIterable<Observ
   broken: releaseBrokenPages,
   rename: renameColumn,
   tabs: keepTabsOpen,
+  password: changePassword,
   kill: killMigratingHost,
   partition: cutOffMigratingHost
 }

@@ -12,6 +12,8 @@ import type { Project } from '../project.ts'
 
 const run = promisify(execFile)
 const START_MS = 60_000
+/** Every role other than the first one needs its password. */
+const ACCESS_RULES = 'host all shop 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n'
 
 /** Starts a server that SIGINT stops at once. */
 function startServer(stack: AsyncDisposableStack, log: string, command: string[], options: SpawnOptions = {}): void {
@@ -47,6 +49,7 @@ export class Database {
     const options = { ...chooseAccount(), cwd: directory }
     chownSync(directory, options.uid, options.gid)
     await run(join(programs, 'initdb'), ['--no-sync', '--auth=trust', '--username=shop', 'data'], options)
+    writeFileSync(join(directory, 'data/pg_hba.conf'), ACCESS_RULES)
     const port = await freePort()
     const command = [join(programs, 'postgres'), '-D', 'data', '-h', '127.0.0.1', '-p', String(port), '-k', '']
     startServer(stack, project.path('../postgres.log'), command, options)

@@ -15,7 +15,7 @@ import { type Change, OBSERVING_TABLES, Source } from './source.ts'
 export const HOSTS = [0, 1, 2] as const
 export const START_FLEET = ['fleet', 'new', 'shop', '--local', String(HOSTS.length)]
 const EXPECTED_KEYS = ['hosts', 'secrets', 'needs', 'migrateOnce', 'overlap', 'assets', 'workers']
-const SECRETS = 'production.env'
+export const SECRETS = 'production.env'
 const PATIENCE_MS = 300_000
 const POLL_MS = 200
 

@@ -24,6 +24,7 @@ DATABASES = {
         'ENGINE': 'django.db.backends.postgresql',
         'NAME': urlparse(os.environ['DATABASE_URL']).path[1:],
         'USER': urlparse(os.environ['DATABASE_URL']).username,
+        'PASSWORD': urlparse(os.environ['DATABASE_URL']).password,
         'HOST': urlparse(os.environ['DATABASE_URL']).hostname,
         'PORT': urlparse(os.environ['DATABASE_URL']).port,
         'CONN_MAX_AGE': 60,

@@ -107,6 +107,28 @@ describe('upstart secrets over ssh (SPEC C68)', function () {
     assert.match(await send(SECRET, 0, '--host a'), /^a: unchanged\nnext: upstart deploy$/m)
   })
 
+  it('C68: a line that dotenv reads differently needs --format, unless the hosts already have it', async () => {
+    const commented = 'A=1\r\nKEY=hunter2 # May\r\n'
+    assert.match(await send(commented, 1), /KEY in line 2 of ..\/sent .* --format dotenv or --format systemd/)
+    assert.match(await send('A="hunter2\nKEY=1\n', 1), /A in line 1 .* quote that is not closed/)
+    assert.match(await send('KEY=hunter2#1\n', 1, '--format dotenv'), /KEY in line 1 .* single quotes/)
+    assert.equal(hosts.read('a', 'shop.env'), SECRET)
+    await send(commented, 0, '--host a --format dotenv')
+    assert.equal(hosts.read('a', 'shop.env'), 'A="1"\nKEY="hunter2"\n')
+    await send(commented, 0, '--host a --format systemd')
+    await send(`B=2\n${commented}`, 0, '--host a')
+    assert.equal(hosts.read('a', 'shop.env'), `B=2\n${commented}`)
+    assert.match(await send(`${commented}C=a\\b\n`, 1, '--host a'), /C in line 3 /)
+    assert.match(await send(commented, 1), /KEY in line 2 /)
+    assert.doesNotMatch(hosts.commands, /hunter2/)
+  })
+
+  it('C68: an empty value of a listed name gets a warning, and so does a repeated name', async () => {
+    const warnings = (await send('KEY=\nA=\nB=1\nB=2\n', 0, '--host a')).match(/^warning: \w+ \w+ \w+/gm)
+    assert.deepEqual(warnings, ['warning: KEY is empty', 'warning: B has several'])
+    await send(SECRET, 0, '--host a')
+  })
+
   it('C68: a host that has another peer gets no secrets', async () => {
     hosts.add('down', 'stranger')
     assert.match(await send(SECRET, 5, '--host down'), /no longer has the peer down/)

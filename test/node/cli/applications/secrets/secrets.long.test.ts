@@ -1,10 +1,13 @@
 /** `secrets` on a practice fleet, whose last peer has no sandbox. Each test depends on those before it. */
+
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { LocalPeer } from '../../../../../node/fleet/local-peer.ts'
+import type { Status } from '../../../../../node/operator/status/status.ts'
 import { until } from '../../../../harness/fleet.ts'
 import { removeDirectory } from '../../../../harness/removal.ts'
 import { Repository } from '../../../../harness/repository.ts'
@@ -12,10 +15,13 @@ import { inProcess } from '../../in-process.ts'
 
 const PEERS = ['practice-1', 'practice-2', 'practice-3']
 const SERVER = `const { KEY, PORT } = process.env
-if (KEY === 'hunter-faulty') process.exit(1)
+if (KEY === 'hunter-faulty') throw new Error('refused: ' + KEY)
 console.log('listening')
 const started = Date.now()
-require('node:http').createServer((_, response) => response.end(JSON.stringify({ KEY, started }))).listen(PORT)`
+require('node:http').createServer(({ url }, response) => {
+  if (url === '/page' && KEY === 'hunter-wrong') response.statusCode = 500
+  response.end(JSON.stringify({ KEY, started }))
+}).listen(PORT)`
 
 const serviceFile = (name: string, hosts: string, more: string): Record<string, string> => ({
   'upstart-service.yaml': `name: ${name}\ncommand: node server.cjs\nhosts: ${hosts}\nschedule: { when: immediately, constraints: [] }\n${more}\n`,
@@ -27,8 +33,9 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
   this.timeout(600_000)
   const settle = process.env['UPSTART_SETTLE']
   let directory: string
+  let offlineUrl: string
   let shop: Repository
-  let urls: string[]
+  let urls: string[] = []
 
   async function upstart(line: string, expected = 0, where = shop.directory): Promise<string> {
     const { code, out, error } = await inProcess(where, line.split(' '), 'upstart')
@@ -37,9 +44,20 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
     return out || error
   }
 
-  function send(contents: string, expected = 0, flags = ''): Promise<string> {
+  /** The hosts have clients while the command runs, so that it does not have to wait for requests. */
+  async function send(contents: string, expected = 0, flags = '', visited = urls): Promise<string> {
     writeFileSync(join(directory, 'sent.env'), contents)
-    return upstart(`secrets ../sent.env ${flags}`.trim(), expected)
+    let isOver = false
+    const clients = visited.map(async (url) => {
+      // A host may be restarting.
+      while (!isOver) await Promise.allSettled([fetch(new URL('/page', url)).then((one) => one.text()), delay(100)])
+    })
+    try {
+      return await upstart(`secrets ../sent.env ${flags}`.trim(), expected)
+    } finally {
+      isOver = true
+      await Promise.all(clients)
+    }
   }
   const outcomesOf = (json: string): string[] => JSON.parse(json).hosts.map(({ outcome }: any) => outcome)
   const ask = async (at: number) => (await (await fetch(urls[at]!)).json()) as { KEY: string; started: number }
@@ -72,20 +90,42 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
   })
 
   it('C68: the service restarts only where the file has changed, in the order of the hosts', async () => {
-    await send('KEY=hunter-2\n', 0, '--host practice-2')
+    await send('KEY=hunter-2\n', 0, '--host practice-2', [urls[1]!])
     const before = await ask(1)
     assert.deepEqual(outcomesOf(await send('KEY=hunter-2\n', 0, '--json')), ['restarted', 'unchanged', 'restarted'])
     assert.deepEqual([await keys(), await ask(1)], [['hunter-2', 'hunter-2', 'hunter-2'], before])
     assert.ok((await ask(0)).started < statSync(fileOf('practice-3')).mtimeMs)
   })
 
-  it('C68: a faulty file reaches one host, also when it is sent again, and the printed command returns from it', async () => {
-    assert.deepEqual(outcomesOf(await send('KEY=hunter-faulty\n', 1, '--host practice-2 --json')), ['failed'])
-    const said = await send('KEY=hunter-faulty\n', 1)
-    assert.match(said, /^practice-1, practice-3: left as it was$/m)
-    assert.equal(readFileSync(fileOf('practice-1'), 'utf8'), 'KEY=hunter-2\n')
+  for (const [value, effect] of [
+    ['faulty', /refused: \[secret KEY\]/],
+    ['wrong', /requests failed/]
+  ] as const)
+    it(`C68: the first host returns from a ${value} file, and "--previous" then changes nothing`, async () => {
+      const before = await askAll()
+      const said = await send(`KEY=hunter-${value}\n`, 1)
+      assert.match(said, /^practice-\d: got worse with the file, and has returned to its previous file/m)
+      assert.match(said, effect)
+      assert.deepEqual(outcomesOf(await upstart('secrets --previous --json')), Array(3).fill('unchanged'))
+      assert.equal((await askAll()).filter(({ started }, at) => started !== before[at]!.started).length, 1)
+      assert.deepEqual(await keys(), ['hunter-2', 'hunter-2', 'hunter-2'])
+    })
+
+  it('C68: a host without requests vouches for nothing, and returns together with the next one', async () => {
+    const { hosts } = JSON.parse(await send('KEY=hunter-wrong\n', 1, '--json', urls.slice(1)))
+    assert.partialDeepStrictEqual(hosts, [
+      { verdict: 'untested', restored: true },
+      { verdict: 'worse', restored: true },
+      { outcome: 'not begun' }
+    ])
+    assert.deepEqual(await keys(), ['hunter-2', 'hunter-2', 'hunter-2'])
+  })
+
+  it('C68: a faulty file that was left on a host goes no further when it is sent again', async () => {
+    const left = await send('KEY=hunter-faulty\n', 1, '--host practice-2 --no-canary', [])
+    assert.match(left, /previous file, run: upstart secrets --previous --host practice-2/)
     assert.match(await upstart('secrets --previous', 2), /do not all have the same file/)
-    await upstart(/previous file, run: upstart (.*)/.exec(said)?.[1] ?? assert.fail(said))
+    assert.match(await send('KEY=hunter-faulty\n', 1, '', []), /^practice-1, practice-3: left as it was$/m)
     assert.deepEqual(await keys(), ['hunter-2', 'hunter-2', 'hunter-2'])
   })
 
@@ -106,7 +146,7 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
 
   it('C68: an offline host holds back neither a restart nor a release that adds a name', async () => {
     await new LocalPeer(join(directory, '.upstart/practice-3')).stop()
-    urls.pop()
+    offlineUrl = urls.pop()!
     const isMissed = async () => JSON.parse(await upstart('status --json')).peers.some(({ missed }: any) => missed)
     await until('it is offline', isMissed, 120_000)
     assert.match(await upstart('deploy', 1), /practice-1, practice-2 \(\S+ does not set URL\)/)
@@ -140,6 +180,35 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
     assert.deepEqual(
       found.trim().split('\n').sort(),
       PEERS.slice(1).map((peer) => `.upstart/${peer}.secrets/shop.env.previous`)
+    )
+  })
+
+  it('C68: a host that is only remembered gets no untested file, holds nobody back, and starts with the good one', async () => {
+    for (const name of PEERS.slice(0, 2)) await new LocalPeer(join(directory, '.upstart', name)).stop()
+    for (const name of PEERS.slice(0, 2)) await upstart(`host add ${name}`)
+    const isRemembered = async (): Promise<boolean> => {
+      const { peers }: Status = JSON.parse(await upstart('status --json'))
+      return peers.every((one) =>
+        one.name === 'practice-3' ? one.remembered : !one.missed && one.objects['Shop']?.serving
+      )
+    }
+    await until('the others serve, and only remember it', isRemembered, 120_000)
+    assert.equal(outcomesOf(await send('KEY=hunter-wrong\nURL=hunter-url\n', 1, '--json'))[2], 'not begun')
+    assert.deepEqual(outcomesOf(await send('KEY=hunter-7\nURL=hunter-url\n', 0, '--json')), [
+      'restarted',
+      'restarted',
+      'written'
+    ])
+    await upstart('host add practice-3')
+    urls.push(offlineUrl)
+    await until(
+      'it has the new key',
+      () =>
+        ask(2).then(
+          ({ KEY }) => KEY === 'hunter-7',
+          () => false
+        ),
+      120_000
     )
   })
 })

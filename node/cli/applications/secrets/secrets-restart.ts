@@ -1,0 +1,135 @@
+/** Restarts a service on one host, so that it reads its secrets again (SPEC C68, S53). */
+import { Refusal, toRefusal } from '../../../../src/errors.ts'
+import type { Signer } from '../../../../src/trust/keys.ts'
+import { isAtLeast } from '../../../authoring/application/release-hosts.ts'
+import { peerOfHost } from '../../../fleet/context-file.ts'
+import type { SecretsHost } from '../../../fleet/secrets-host.ts'
+import { isFormerMember } from '../../../operator/status/absent-hosts.ts'
+import { isGone, isSwitching } from '../../../operator/status/peer-status.ts'
+import type { PeerStatus, Status } from '../../../operator/status/status.ts'
+import { oneLine } from '../../../os/text-layout.ts'
+import type { Steps } from '../../fleet/steps.ts'
+import { readSigners } from '../../options.ts'
+import { restart } from '../../rollout/restart.ts'
+import type { PlannedOrder } from '../../rollout/restart-plan.ts'
+import { readsFile } from './secrets-input.ts'
+
+import { type HostResult, notUpdated, type SecretsOptions, type SecretsPlan } from './secrets-plan.ts'
+
+/** How often the status is read during a restart. */
+const POLL_MS = 500
+/** A peer that has not applied a permission after this long takes its permissions from a flag or a variable. */
+const RELOAD_MS = 30_000
+/** The first release whose peers can restart a service while a member of their group is offline. */
+const PASSES_OFFLINE = '0.6.0'
+
+export interface RestartEnding extends HostResult {
+  /** The run of the order, if one was sent and has not succeeded. */
+  run?: number | undefined
+  isLate?: boolean
+}
+
+export class SecretsRestarts {
+  readonly #steps: Steps<SecretsOptions>
+  readonly #plan: SecretsPlan
+  #signers: readonly Signer[] | undefined
+
+  constructor(steps: Steps<SecretsOptions>, plan: SecretsPlan) {
+    this.#steps = steps
+    this.#plan = plan
+  }
+
+  readsFile(peer: PeerStatus | undefined): boolean {
+    const { history, wanted } = this.#plan
+    const version = peer?.objects[history.object]?.version ?? 0
+    // A version that was deployed during this command may read the file too.
+    return version >= history.nextVersion || readsFile(history, version, wanted.file)
+  }
+
+  async readSigners(): Promise<readonly Signer[]> {
+    this.#signers ??= await readSigners(this.#steps.signingFor('operator'))
+    return this.#signers
+  }
+
+  async restart(host: SecretsHost, note: string): Promise<RestartEnding> {
+    const id = peerOfHost(host.listed)
+    const postpone = (why: string): HostResult => notUpdated(`it has the file, but was not restarted, because ${why}`)
+    const status = await this.#awaitSettled(id)
+    if (typeof status === 'string') return postpone(status)
+    const peer = status.peers.find((one) => one.peer === id && !one.missed)
+    if (peer === undefined) return postpone('its peer cannot be reached')
+    if (!this.readsFile(peer)) return { outcome: 'written' }
+    const waitsBecause = this.#findReasonToWait(peer)
+    if (waitsBecause !== undefined && this.#needsOfflineMember(status, peer))
+      return postpone(`a host is offline, and ${waitsBecause}`)
+    const { connect, options, terminal } = this.#steps
+    const member = { peer: id, signers: await this.readSigners() }
+    let run: number | undefined
+    const beforeOrder = async (planned: PlannedOrder): Promise<void> => {
+      if (waitsBecause === undefined) await host.markOrder(this.#plan.wanted.file, planned)
+      run = planned.run
+    }
+    const order = { ...options, member, beforeOrder, again: true, note, interval: POLL_MS }
+    const answer = await restart(connect, this.#plan.history.object, order, terminal).catch(toRefusal)
+    if (!(answer instanceof Refusal) && answer.json['outcome'] === 'done') return { outcome: 'restarted' }
+    // A host that was lost before its first order has stopped nothing, so the others go on.
+    const isLost = answer instanceof Refusal && ['Unreachable', 'HostFailed'].includes(answer.code)
+    if (isLost && run === undefined) return postpone(answer.problem)
+    const isLate = !(answer instanceof Refusal) && answer.json['outcome'] === 'time is over'
+    return {
+      outcome: 'failed',
+      run,
+      isLate,
+      reason: oneLine(answer instanceof Refusal ? answer.message : `${answer.json['reason']}`)
+    }
+  }
+
+  /** Says why a restart on this peer has to wait for offline members, if it has to (S53). */
+  #findReasonToWait(peer: PeerStatus): string | undefined {
+    const { service, history } = this.#plan
+    // A first version has no constraints in its schedule, and the service file may not have been deployed yet.
+    const schedules = [service.settings.schedule, history.newest?.upgrade.schedule]
+    const constraints = schedules.flatMap((schedule) => schedule?.constraints ?? [])
+    if (constraints.some(({ kind }) => kind === 'rolling')) return 'the schedule has "rolling"'
+    return isAtLeast(peer, PASSES_OFFLINE) ? undefined : `its peer is older than upstart-peer ${PASSES_OFFLINE}`
+  }
+
+  /** A service that is down needs no permit. */
+  #needsOfflineMember(status: Status, { group, objects }: PeerStatus): boolean {
+    if (group === null || objects[this.#plan.history.object]?.serving !== true) return false
+    const members = status.peers.filter((one) => one.group === group && !isFormerMember(status, one))
+    return members.some((one) => one.missed && !isGone(one))
+  }
+
+  /**
+   * Waits while a peer installs a version, which may have read the earlier file, and until it has reloaded its permissions.
+   * @returns the status, or the obstacle
+   */
+  async #awaitSettled(id: string): Promise<Status | string> {
+    const { history, wanted } = this.#plan
+    const findInstallation = ({ objects: { [history.object]: record } }: PeerStatus): string | undefined =>
+      record !== undefined && isSwitching(record) ? `it is installing version ${record.target}` : undefined
+    const findRefusal = ({ faults = [] }: PeerStatus): string | undefined =>
+      faults.some(({ kind, fields }) => kind === 'permission' && fields?.['need'] === wanted.file)
+        ? `its peer does not allow ${wanted.file}`
+        : undefined
+    const allowed = await this.#awaitPeer(id, RELOAD_MS, findRefusal)
+    return typeof allowed === 'string' ? allowed : await this.#awaitPeer(id, this.#steps.options.for, findInstallation)
+  }
+
+  /** An unreachable peer is not waited for. */
+  async #awaitPeer(
+    id: string,
+    boundMs: number,
+    findObstacle: (peer: PeerStatus) => string | undefined
+  ): Promise<Status | string> {
+    let found: Status | string = ''
+    const obstacle = await this.#steps.waitUntilClear(boundMs, async () => {
+      const status = await this.#steps.statusAt(this.#steps.options.peer ?? [])
+      found = status instanceof Refusal ? 'no peer responds' : status
+      const peer = status instanceof Refusal ? undefined : status.peers.find((one) => one.peer === id && !one.missed)
+      return peer && findObstacle(peer)
+    })
+    return obstacle ?? found
+  }
+}
