@@ -4,13 +4,23 @@ import { type Findings, guessed, noteIf } from './findings.ts'
 import type { Project } from './project.ts'
 import { renamePrograms, withPortVariable } from './shell-edits.ts'
 
+/** A command that was copied from a web page may have these, and a shell takes them for a part of a word. */
+const INVISIBLE = /(?![ \t])[\p{Cc}\s\u200b]/u
+
 /** Returns the line of each process type. */
 export function readProcesses(project: Project): Map<string, string> {
   const processes = new Map<string, string>()
   for (const [at, line] of project.read('Procfile').split('\n').entries()) {
     const [, type, command] = /^([\w-]+)\s*:\s*(\S.*)$/.exec(line.trim()) ?? []
-    if (type !== undefined) processes.set(type, command!)
-    else if (!/^\s*(#|$)/.test(line)) project.noteUnread(`line ${at + 1} of the Procfile`, 'it is not "type: command"')
+    const place = `line ${at + 1} of the Procfile`
+    if (type === undefined) {
+      if (!/^\s*(#|$)/.test(line)) project.noteUnread(place, 'it is not "type: command"')
+      continue
+    }
+    if (processes.has(type)) project.notes.add(`${place} replaces an earlier line for ${type}`)
+    if (INVISIBLE.test(command!))
+      project.notes.add(`${place} has an invisible character, such as a no-break space. Retype the command of ${type}`)
+    processes.set(type, command!)
   }
   return processes
 }

@@ -72,6 +72,11 @@ describe('the files that init --app reads', () => {
     assert.deepEqual(guess({ ...SHOP, 'package.json': commented }), guess(SHOP))
   })
 
+  it('a note names a line of the Procfile that does not mean what it shows', () => {
+    assert.match(guess({ Procfile: 'web: ./shop\u{a0}serve' }).notes, /line 1 of the Procfile has an invisible/)
+    assert.match(guess({ Procfile: 'web: ./a\nweb: ./b' }).notes, /line 2 of the Procfile replaces/)
+  })
+
   it('a note names each file or line that cannot be read', () => {
     assert.match(guess({ 'package.json': '{ "name": "shop", }' }).notes, /package.json could not be read.*JSON/)
     assert.match(guess({ 'package.json': '[]' }).notes, /package.json could not be read/)
