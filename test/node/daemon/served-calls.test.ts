@@ -46,6 +46,12 @@ describe('counts of served calls (SPEC Y25)', () => {
     assert.equal(probes, 1)
   })
 
+  it('counts health checks and other 4xx responses separately', () => {
+    const counter = served.counterOf('A', { attempt: 1, version: 1 }, 1)
+    for (const target of ['/health', '/a', '/b']) counter.count(undefined, 1, { target, status: 404 })
+    assert.partialDeepStrictEqual(served.counts(), [{ calls: 3, probes: 1, rejected: 2 }])
+  })
+
   it('the cause of a failure names the running version, also if its process was kept', () => {
     const running = { attempt: 1, version: 1 }
     const counter = served.counterOf('A', running, 1)
