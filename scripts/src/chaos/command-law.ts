@@ -1,4 +1,4 @@
-/** Judges law 5: no command prints a stack trace, hangs, or has an exit code that contradicts its text. */
+/** Judges law 5: no command prints a stack trace or a secret, hangs, or has an exit code that contradicts its text. */
 import type { Breach } from './breach.ts'
 
 export interface CommandResult {
@@ -16,6 +16,8 @@ const CODES: Readonly<Record<string, number>> = {
   ...{ done: 0, failed: 1, 'rolled back': 3, undone: 3, aborted: 4 },
   ...{ 'waits for you': 5, undoing: 5, 'needs signatures': 5, 'time is over': 6, continues: 6 }
 }
+/** The applications have this secret, and print it when they fail. */
+export const SECRET = 'correct-horse-battery'
 const STACK_FRAME = /^\s+at .*:\d+:\d+\)?$/m
 const FAILURE = /^upstart: ([A-Z]\w+): /m
 /** The command line prints the errors of its own code in one line, like a refusal. */
@@ -28,6 +30,7 @@ function findFault({ args, code, output, json }: CommandResult): string | undefi
   if (code === 'hangs') return 'hangs'
   // These two commands show the output of a service, whose stack traces are wanted.
   if (STACK_FRAME.test(output) && args[0] !== 'logs' && args[0] !== 'findings') return 'prints a stack trace'
+  if (output.includes(SECRET) && args[0] !== 'logs') return 'prints a secret'
   if (code === 'killed') return undefined
   const failure = refusalOf(output)
   if (failure !== undefined && DEFECT.test(failure)) return `fails with an internal ${failure}`

@@ -3,7 +3,7 @@ import { cpSync, rmSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { Repository } from '../../../../test/harness/repository.ts'
 import type { Application, Change, Defect, Habits } from './episode.ts'
-import { hostName } from './hosts.ts'
+import { hostName, SECRETS_FILE } from './hosts.ts'
 
 /** The schema and the `data` of one commit. */
 export interface Edition {
@@ -89,6 +89,7 @@ export class Author {
       command: run('serve'),
       ...(hasWorker && { workers: { jobs: run('work') } }),
       hosts: this.#application === 'Mail' ? 'one' : 'each',
+      secrets: { file: resolve(this.directory, '..', SECRETS_FILE), names: ['TOKEN'] },
       data: databases,
       ...(this.#habits.hasScratchTable && { scratchTables: ['table1'] }),
       // Without the companion files of a database, a late host would halt before it had to decide anything.

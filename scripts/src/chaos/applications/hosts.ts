@@ -1,9 +1,11 @@
 /** The hosts of an episode with applications. The first host has the label for `Mail`. */
+
 import { writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { familyOf, readProcessFile, signal as sendSignal } from '../../../../node/os/processes.ts'
 import { type Daemon, Daemons, freePort } from '../../../../test/harness/daemons.ts'
 import { CHECKOUT } from '../checkout.ts'
+import { SECRET } from '../command-law.ts'
 import { NODE_FLAGS } from '../episode.ts'
 import type { Trace } from '../trace.ts'
 import type { Application } from './episode.ts'
@@ -20,6 +22,8 @@ export interface Host {
 }
 
 export const GROUP = 'shop'
+/** All hosts share this file in the directory of the episode. */
+export const SECRETS_FILE = 'secrets.env'
 
 export const hostName = (index: number): string => `p${index + 1}`
 
@@ -31,6 +35,7 @@ export class Hosts {
 
   constructor(trace: Trace) {
     this.#trace = trace
+    writeFileSync(SECRETS_FILE, `TOKEN=${SECRET}\n`, { mode: 0o600 })
   }
 
   get running(): Host[] {
@@ -45,6 +50,7 @@ export class Hosts {
       ...{ name, listen: `/ip4/127.0.0.1/tcp/${await freePort()}`, reportIntervalMs: '2s' },
       // Only a peer with a sandbox rehearses migrations.
       sandbox: 'bwrap',
+      allow: [resolve(SECRETS_FILE)],
       proxy: Object.entries(ports).map(([application, port]) => `${application}=127.0.0.1:${port}`)
     }
     const configuration = resolve(`${name}.yaml`)

@@ -14,7 +14,7 @@ const hasWrongFiles = () =>
 /** A write adds its key to each table that this commit knows. The list of rows works whatever the format of the data is. */
 function respond(database, { method, url }) {
   if (url === '/health') return 'ok'
-  if (url === '/page' && edition.hasErrors) throw new Error('this page is broken')
+  if (url === '/page' && edition.hasErrors) throw new Error(`this page is broken with ${process.env.TOKEN}`)
   if (url === '/page') return 'a page'
   const isWritable = readFormat(database) <= edition.format
   if (method === 'GET') {
@@ -53,7 +53,7 @@ function serve() {
 
 /** A job writes its row at its end, so a worker that is not waited for loses that row. `../job-law.ts` reads the output. */
 async function work() {
-  if (edition.hasBrokenWorker) throw new Error('this worker is broken')
+  if (edition.hasBrokenWorker) throw new Error(`this worker is broken with ${process.env.TOKEN}`)
   let isStopping = false
   process.on('SIGTERM', () => (isStopping = true))
   const database = open()
