@@ -24,6 +24,7 @@ const command = withWorkspaceOptions(new Command('scripts/apps'))
   .argument('[applications...]', `any of ${NAMES.join(', ')} (default: all)`)
   .addOption(new Option('--steps <names...>', 'take only these steps after the first release').choices(SINGLE_STEPS))
   .addHelpText('after', '\n"scripts/apps shop" runs an application with a shared database on three hosts.')
+  .addHelpText('after', '"scripts/apps queues" stops Celery, RQ and Huey in the middle of their jobs.')
   .parse()
 
 function observe(workspace: Workspace, driver: Driver): Promise<Report> {

@@ -16,7 +16,12 @@ const START_MS = 60_000
 const ACCESS_RULES = 'host all shop 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n'
 
 /** Starts a server that SIGINT stops at once. */
-function startServer(stack: AsyncDisposableStack, log: string, command: string[], options: SpawnOptions = {}): void {
+export function startServer(
+  stack: AsyncDisposableStack,
+  log: string,
+  command: string[],
+  options: SpawnOptions = {}
+): void {
   const output = openSync(log, 'a')
   const server: ChildProcess = spawn(command[0]!, command.slice(1), { ...options, stdio: ['ignore', output, output] })
   const exited = once(server, 'exit')
