@@ -23,6 +23,8 @@ export interface ProcessStatus {
   flags: number
   /** The CPU time of the process and its exited children, in clock ticks. */
   ticks: number
+  /** The minor page faults of its exited children. */
+  childFaults: number
   /** The start time of the process, in clock ticks since boot. */
   started: string
 }
@@ -37,7 +39,8 @@ export function statusOf(task: number | string): ProcessStatus | null {
   const [parent, group, flags] = [fields[1], fields[2], fields[6]].map(Number) as [number, number, number]
   const session = Number(fields[3])
   const hasTerminal = fields[4] !== '0'
-  return { state: fields[0]!, parent, group, session, hasTerminal, flags, ticks, started: fields[19]! }
+  const childFaults = Number(fields[8])
+  return { state: fields[0]!, parent, group, session, hasTerminal, flags, ticks, childFaults, started: fields[19]! }
 }
 
 /** Returns the PIDs of all processes. Linux only. */
@@ -50,15 +53,17 @@ export const processIds = (): number[] =>
 export const tasksOf = (pid: number): string[] =>
   (unlessGone(() => readdirSync(`/proc/${pid}/task`)) ?? []).map((task) => `${pid}/task/${task}`)
 
+/** Returns the children of a process. Those of one thread are in the order of their starts. Linux only. */
+export const childrenOf = (pid: number): number[] =>
+  tasksOf(pid).flatMap((task) => {
+    const children = unlessGone(() => readFileSync(`/proc/${task}/children`, 'utf8'))
+    return (children ?? '').split(' ').filter(Boolean).map(Number)
+  })
+
 /** Returns a process followed by its descendants. Linux only. */
 export function familyOf(pid: number): number[] {
   const family = [pid]
-  for (const member of family) {
-    for (const task of tasksOf(member)) {
-      const children = unlessGone(() => readFileSync(`/proc/${task}/children`, 'utf8'))
-      family.push(...(children ?? '').split(' ').filter(Boolean).map(Number))
-    }
-  }
+  for (const member of family) family.push(...childrenOf(member))
   return family
 }
 

@@ -12,7 +12,7 @@ import {
   type OutputName,
   type WindowSize
 } from '../host-protocol/command.ts'
-import { LeftBehind } from '../library/program/left-behind.ts'
+import { ProcessStop } from '../library/program/process-stop.ts'
 import { classifyExit } from '../os/exit.ts'
 import { familyOf, killGroup, signal } from '../os/processes.ts'
 import { type OwnEnds, openStreams } from './command-streams.ts'
@@ -72,7 +72,7 @@ export class AttachedProcess implements CommandControls {
     const exited = once(child, 'exit') as Promise<[number | null, NodeJS.Signals | null]>
     const [code, killer] = await Promise.race([exited, forwarded.then(() => exited)])
     this.#isOver = true
-    await new LeftBehind(this.#init.findOrphans).stop('SIGTERM', performance.now() + LEFT_BEHIND_MS)
+    await new ProcessStop('SIGTERM', LEFT_BEHIND_MS, this.#init.findOrphans).finish()
     this.#killAll()
     await Promise.race([forwarded, this.#untilQuiet()])
     const { how, cause } = classifyExit(code, killer, this.#isStopping)

@@ -1,4 +1,5 @@
 /** The recipe in which an author describes how to run a server (SPEC X1), and the markers that `pack` derives from it. */
+
 import { z } from 'zod'
 import { DURATION_FORM, parseDuration } from '../schedule/duration.ts'
 import { MAX_PORT, MAX_PORTS, type Marker, RECIPE_FIELDS, type ServerConstraint } from '../schedule/markers.ts'
@@ -9,6 +10,7 @@ import {
   transformProgramSchema,
   variableNameSchema
 } from './program-fields.ts'
+import { STOP_SIGNALS } from './stop-signals.ts'
 
 /** A program with its arguments, or a single `/bin/sh` command line, which can use pipes and variables. */
 export type ServerCommand = string[] | string
@@ -99,7 +101,6 @@ export interface ServerRecipe {
   halfClose?: boolean
 }
 
-const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGQUIT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const
 export type StopSignal = (typeof STOP_SIGNALS)[number]
 
 const RELOAD_SIGNALS = ['SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const

@@ -13,8 +13,8 @@ import { eachLine } from '../../host-protocol/log-throttle.ts'
 import { classifyExit, classifyFailedStart, type Exit } from '../../os/exit.ts'
 import { killGroup } from '../../os/processes.ts'
 import { explainUnrunnable } from '../../os/program-lookup.ts'
-import { LeftBehind } from './left-behind.ts'
 import { openOutputPipes } from './output-pipes.ts'
+import { ProcessStop } from './process-stop.ts'
 
 export interface CommandInit {
   /** The program and its arguments. */
@@ -35,7 +35,7 @@ export interface CommandInit {
 export interface Stop {
   /** How the main process exited. The cause is `timeout` if it had to be killed. */
   exit: Exit
-  /** The names of the processes that the main process left behind and that had to be killed. */
+  /** The names of the other processes that had to be killed. */
   killed: string[]
 }
 
@@ -137,9 +137,8 @@ export class Command {
   }
 
   /**
-   * Sends the signal to the main process only, so that it can stop its children in its own order. The processes that it leaves
-   * behind get the signal once it has exited. Whatever is still running after `graceMs` is killed. Repeated calls return the
-   * same result.
+   * Sends the signal to the topmost programs, so that they can stop their children in their own order. Whatever is still running
+   * after `graceMs` is killed. Repeated calls return the same result.
    */
   stop(signal: NodeJS.Signals, graceMs: number): Promise<Stop> {
     this.#stopped ??= this.#stop(signal, Math.max(0, Math.round(graceMs)))
@@ -147,15 +146,18 @@ export class Command {
   }
 
   async #stop(signal: NodeJS.Signals, graceMs: number): Promise<Stop> {
-    const deadline = performance.now() + graceMs
-    const others = new LeftBehind(this.#init.findOrphans)
-    if (!this.isOver) others.remember(this.pid)
+    const processes = new ProcessStop(signal, graceMs, this.#init.findOrphans)
+    const isShell = !this.isOver && processes.remember(this.pid).isShell
     this.#isStopping = true
-    this.#child.kill(signal)
     const timer = this.#killAfter(graceMs)
+    // Nothing else is due while a program is the main process. This also works where /proc cannot be read.
+    if (!isShell) {
+      this.#child.kill(signal)
+      await this.#exited
+    }
+    const killed = await processes.finish()
     const exit = await this.#exited
     clearTimeout(timer)
-    const killed = await others.stop(signal, deadline)
     await this.#drain()
     return { exit, killed }
   }
