@@ -14,7 +14,7 @@ import { type ApplicationRuntime, PEER_RUNTIME } from './runtime-offer.ts'
  * @param onKilled is called if the application, or a process that it left behind, has not exited in time
  */
 export function offerRuntime(
-  { startMs, stopMs }: ApplicationDescription,
+  { startMs, stopMs, stopSignal }: ApplicationDescription,
   described: ApplicationProgram | undefined,
   onKilled: () => void,
   seals?: Seals
@@ -22,6 +22,7 @@ export function offerRuntime(
   const supervision: Supervision = {
     startMs,
     stopMs,
+    stopSignal,
     onKilled,
     slowStartFix: 'if it needs longer, raise "startsWithin" in upstart-service.yaml'
   }

@@ -218,7 +218,7 @@ function reportForcedStops(log: Logger, loop: Below['loop']): ObjectSupervisorIn
     if (calls !== undefined)
       log.warn({ object, calls }, 'calls that exceeded the drain timeout were aborted (OutcomeUnknown)')
     if (killedAfterMs !== undefined)
-      log.warn({ object, killedAfterMs }, 'the application did not exit after SIGTERM, and was killed')
+      log.warn({ object, killedAfterMs }, 'the application did not exit after its stop signal, and was killed')
     forcedStops = { ...forcedStops, [object]: { ...stop, at: Date.now() } }
     loop.post({ type: 'annex', fields: { forcedStops } })
   }

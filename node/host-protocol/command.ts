@@ -5,6 +5,8 @@ import type { Needs } from '../../src/upgrade/permissions.ts'
 export interface CommandPlan {
   /** The purpose of the process, as `ps` shows it. */
   role: 'task' | 'worker' | 'once'
+  /** The name of a worker, which becomes part of its host name. @default the role */
+  name?: string
   /** The name under which the command appears in the object's log. */
   title: string
   object: string
@@ -35,6 +37,8 @@ export interface CommandExit {
   reason: string
   /** Whether another program killed the command, so that the code is not at fault (SPEC L20). */
   isInterrupted: boolean
+  /** How long the command itself has run, if that is known. On a busy host, its sandbox takes seconds more to exit. */
+  ranMs?: number | undefined
 }
 
 export interface HostedCommand {

@@ -194,7 +194,7 @@ export interface Stopped {
    * sentence for the operator that says what was killed and why.
    */
   killed?: string
-  /** Set if an application had to be killed, to the time that it had after SIGTERM, in milliseconds. */
+  /** Set if an application had to be killed, to the time that it had after its stop signal, in milliseconds. */
   killedAfterMs?: number
 }
 

@@ -3,6 +3,7 @@
  * a single file keeps showing the old contents after the file has been replaced by a rename, and a mount of /etc would expose
  * keys and environment files. Sandboxes therefore mount a directory of copies, and the daemon keeps the copies up to date.
  */
+
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { hostname, userInfo } from 'node:os'
 import { join } from 'node:path'
@@ -11,6 +12,7 @@ import { makeDirectories } from '../files/directories.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { writeAtomically } from '../files/whole-file.ts'
 import { repeat } from '../os/repeating.ts'
+import { listHostNames, withHostNames } from './host-names.ts'
 
 /** The names of the copied files, by the subdirectory that holds them. None of these files contains secrets. */
 export const ETC_FILES = {
@@ -38,6 +40,8 @@ export class EtcCopies {
   readonly #source: string
   /** The identity and change time that the source of each copy had when it was last copied. */
   readonly #copied = new Map<string, string>()
+  /** The host names of sandboxes that the hosts files do not have yet. */
+  readonly #newNames = new Set<string>()
   #endPolls: (() => void) | undefined
 
   constructor(directory: string, source = '/etc') {
@@ -52,6 +56,12 @@ export class EtcCopies {
     this.#endPolls ??= repeat(POLL_MS, () => this.#poll())
   }
 
+  /** Makes the host name of a sandbox resolve. Call `update` first. */
+  addHostName(name: string): void {
+    this.#newNames.add(name)
+    this.#poll()
+  }
+
   close(): void {
     this.#endPolls?.()
   }
@@ -59,6 +69,9 @@ export class EtcCopies {
   #poll(): void {
     try {
       this.#copyChanged(SETTLE_MS)
+      if (this.#newNames.size === 0) return
+      for (const group of ['network', 'offline']) this.#copy(group, 'hosts', this.#newNames)
+      this.#newNames.clear()
     } catch (error) {
       // On a full disk or at the open file limit, the old copy stays in place, and the next poll tries again.
       if (!isSystemError(error)) throw error
@@ -73,10 +86,19 @@ export class EtcCopies {
         const status = unlessCode(() => statSync(source, { throwIfNoEntry: false }), undefined, ...UNREADABLE)
         const stamp = `${status?.dev}:${status?.ino}:${status?.size}:${status?.ctimeMs}`
         if (this.#copied.get(copy) === stamp || Math.abs(Date.now() - (status?.ctimeMs ?? 0)) < settleMs) continue
-        makeDirectories(join(this.directory, group))
-        replace(copy, complete(name, group === 'offline' ? undefined : read(source)))
+        this.#copy(group, name)
         this.#copied.set(copy, stamp)
       }
+  }
+
+  #copy(group: string, name: string, newNames: Iterable<string> = []): void {
+    const copy = join(this.directory, group, name)
+    const contents = complete(name, group === 'offline' ? undefined : read(join(this.#source, name)))
+    makeDirectories(join(this.directory, group))
+    if (name !== 'hosts') return replace(copy, contents)
+    // The names of an earlier daemon stay, so that a restart on a full disk has nothing to write.
+    const names = new Set([...listHostNames(read(copy)?.toString('latin1') ?? ''), ...newNames])
+    replace(copy, Buffer.from(withHostNames(contents!.toString('latin1'), [...names]), 'latin1'))
   }
 }
 

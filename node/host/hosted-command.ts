@@ -13,7 +13,8 @@ const exitSchema = z.object({
   code: z.int().min(0).max(255).nullable(),
   signal: z.enum(Object.keys(constants.signals) as NodeJS.Signals[]).nullable(),
   reason: z.string().transform((text) => text.slice(0, MAX_ERROR_LENGTH)),
-  isInterrupted: z.boolean()
+  isInterrupted: z.boolean(),
+  ranMs: z.number().min(0).optional()
 })
 const outputSchema = z.tuple([z.enum(['stdout', 'stderr']), z.instanceof(Uint8Array)])
 

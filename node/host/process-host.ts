@@ -46,6 +46,7 @@ import { PACKAGE_DIRECTORY, RELEASE } from '../startup/package.ts'
 import { ChildObject, encodedSchema } from './child-object.ts'
 import { EtcCopies } from './etc-copies.ts'
 import { HealthCheckLines } from './health-check-lines.ts'
+import { HostNames, type NameHolder } from './host-names.ts'
 import { HostedProcess, type ProcessLog, type Settings } from './hosted-process.ts'
 import { HOST_DEFAULTS, type HostOptions } from './options.ts'
 import { endSurvivors, ProcessRecords } from './orphans.ts'
@@ -140,6 +141,8 @@ interface Places {
   /** The server whose temporary directories the process uses. @default the process has its own */
   temporaryOf?: [object: string, version: number]
   seesHardware?: boolean
+  /** It is set if the process may run concurrently with another one of its service. @default it has the machine's host name */
+  namedFor?: NameHolder | undefined
 }
 
 /** The rate limits on the output that is stored for `upstart logs`. */
@@ -156,10 +159,12 @@ const NOTHING: Reach = { writable: [], readable: [], network: false }
 
 /** Starts and tracks all hosted processes of one peer. After `close`, every process has been killed and no new process can start. */
 export class ProcessHost implements ServerHost {
+  lacksHostNames = false
   #settings: Settings
   readonly #records: ProcessRecords
   readonly #running = new Set<HostedProcess>()
   readonly #etc: EtcCopies
+  readonly #hostNames = new HostNames()
   readonly #temporaries: ServerTemporaries
   readonly #watches = new Set<RootWatch>()
   #closed = false
@@ -197,7 +202,8 @@ export class ProcessHost implements ServerHost {
       readable: modulesOf(links),
       needs,
       modules,
-      watchedAs: plan.object
+      watchedAs: plan.object,
+      namedFor: setting.application?.overlap && { peer: plan.peer, object: plan.object, purpose: 'web' }
     }
     if (plan.ahead === true && current?.module != null) await this.#tidyCompiled(current.module, log)
     const hosted = await this.#start(role, places, log, {
@@ -358,7 +364,8 @@ export class ProcessHost implements ServerHost {
       attemptDirectory: setting.hasStablePaths ? attemptDirectory : undefined,
       readable: [dirname(module)],
       needs,
-      modules: [module]
+      modules: [module],
+      namedFor: { peer: plan.peer, object, purpose: plan.name ?? role }
     }
     const hosted = await this.#start([role, object, String(version)], places, said, {
       ...outputHandlers(attachment),
@@ -523,8 +530,8 @@ export class ProcessHost implements ServerHost {
   }
 
   async #start(role: string[], places: Places, log: ProcessLog, handlers: Handlers, settings = this.#settings) {
-    if ((await resolveSandbox(settings.sandbox)).bwrap === null)
-      return await this.#track(role, settings, NOTHING, log, handlers)
+    const sandbox = await resolveSandbox(settings.sandbox)
+    if (sandbox.bwrap === null) return await this.#track(role, settings, NOTHING, log, handlers)
     // The first word of the role selects the entry point of the process.
     const program = role[0] === 'server' ? 'server' : 'compile'
     // After a restart, objects do not wait for a cache that an earlier daemon has filled. Other processes still refresh it, because
@@ -536,15 +543,20 @@ export class ProcessHost implements ServerHost {
       if (!isSystemError(cause)) throw cause
       throw new NotStarted(`the sandbox could not be prepared: ${obstacle(cause)}`, { cause })
     })
-    // The next daemon removes a directory that cannot be removed now.
-    const release = () =>
-      temporary
+    const hostName = places.namedFor && this.#acquireHostName(places.namedFor, sandbox)
+    const release = async (): Promise<void> => {
+      if (hostName !== undefined) this.#hostNames.release(hostName)
+      // The next daemon removes a directory that cannot be removed now.
+      await temporary
         ?.release()
         .catch((error) => log('a temporary directory could not be removed', { reason: obstacle(error) }))
-    const hosted = await this.#track(role, settings, reach, log, handlers).catch(async (error: unknown) => {
-      await release()
-      throw error
-    })
+    }
+    const hosted = await this.#track(role, settings, { ...reach, hostName }, log, handlers).catch(
+      async (error: unknown) => {
+        await release()
+        throw error
+      }
+    )
     void hosted.ended.then(release)
     if (places.watchedAs !== undefined && reach.hasReadOnlyRoot !== true) {
       const watch = new RootWatch(places.watchedAs, hosted.pid)
@@ -552,6 +564,14 @@ export class ProcessHost implements ServerHost {
       void hosted.ended.then(() => this.#watches.delete(watch))
     }
     return hosted
+  }
+
+  #acquireHostName(holder: NameHolder, { keepsHostName }: { keepsHostName?: true }): string | undefined {
+    this.lacksHostNames = keepsHostName === true
+    if (this.lacksHostNames) return undefined
+    const name = this.#hostNames.acquire(holder)
+    this.#etc.addHostName(name)
+    return name
   }
 
   async #prepareSandbox(places: Places, settings: Settings): Promise<{ reach: Reach; temporary?: HeldTemporary }> {

@@ -17,6 +17,8 @@ export interface Reach {
   /** The writable directory that is also mounted at `STABLE_ATTEMPT`. @default none of the stable paths exists */
   attemptDirectory?: string | undefined
   network: NetworkAccess
+  /** @default the name of the machine */
+  hostName?: string | undefined
   /** Whether writes outside of the writable and the temporary directories fail. @default they succeed, and are kept in memory */
   hasReadOnlyRoot?: boolean
   /** The directory of `EtcCopies`. @default the files of /etc are mounted one by one */

@@ -28,7 +28,9 @@ export interface CommandLine {
 }
 
 /** The sandbox available on this host: either the path of bubblewrap, or the reason why it cannot be used and how to fix that. */
-export type Sandbox = { bwrap: string } | { bwrap: null; isInstalled: boolean; reason: string; fix: string }
+export type Sandbox =
+  | { bwrap: string; keepsHostName?: true }
+  | { bwrap: null; isInstalled: boolean; reason: string; fix: string }
 
 /** Without this flag, SIGUSR1 opens a debugger port on loopback, which exposes all data in the process to every local user. */
 const NO_DEBUGGER = '--disable-sigusr1'
@@ -94,19 +96,27 @@ export function trySandbox(): Promise<Sandbox> {
  * no sandbox.
  */
 async function tryWithAndWithoutPorts(file: string): Promise<Sandbox> {
-  const full = await tried(file, true)
+  const full = await tryWithAndWithoutName(file, true)
   if (full.bwrap !== null) return full
-  const reduced = await tried(file, false)
+  const reduced = await tryWithAndWithoutName(file, false)
   if (reduced.bwrap !== null) withoutCapabilities.add(file)
   return reduced
+}
+
+/** The systemd units of releases up to 0.6.0 forbid the system call that sets a host name. */
+async function tryWithAndWithoutName(file: string, addsCapabilities: boolean): Promise<Sandbox> {
+  const named = await tried(file, addsCapabilities, 'trial')
+  if (named.bwrap !== null) return named
+  const unnamed = await tried(file, addsCapabilities)
+  return unnamed.bwrap === null ? unnamed : { ...unnamed, keepsHostName: true }
 }
 
 /**
  * Runs Node in bubblewrap once.
  * @throws Error at a process or file limit, because a temporary failure must not cause code to run unsandboxed
  */
-function tried(file: string, addsCapabilities: boolean): Promise<Sandbox> {
-  const flags = bubblewrapFlags({ readable: [], writable: [], network: false }, addsCapabilities)
+function tried(file: string, addsCapabilities: boolean, hostName?: string): Promise<Sandbox> {
+  const flags = bubblewrapFlags({ readable: [], writable: [], network: false, hostName }, addsCapabilities)
   return new Promise((resolve, reject) => {
     execFile(
       file,
@@ -178,10 +188,11 @@ export function confinedModule(bwrap: string | null, module: string, directory: 
 }
 
 function bubblewrapFlags(reach: Reach, addsCapabilities: boolean, last: readonly string[] = []): string[] {
-  const { network, readable } = reach
+  const { network, readable, hostName } = reach
   const own = [process.execPath, realpathSync(process.execPath), ...programDirectories()]
   return [
     ...['--unshare-all', ...(network === false ? [] : ['--share-net']), '--die-with-parent'],
+    ...(hostName === undefined ? [] : ['--hostname', hostName]),
     ...[...NO_CAPABILITIES, ...(network === false && addsCapabilities ? OWN_PORTS : [])],
     ...mountFlags({ ...reach, readable: [...own, ...readable] }, last)
   ]

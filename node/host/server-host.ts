@@ -30,4 +30,6 @@ export interface ServerHost extends Host {
   openLog?(object: string, title: string, log: Log): Log
   /** Returns the files that running objects will lose when they exit (SPEC H9). Hosts without a sandbox omit this method. */
   volatileFiles?(): VolatileFiles[]
+  /** Whether a sandbox has needed a host name of its own, and could not get one (SPEC Y45). */
+  readonly lacksHostNames?: boolean
 }

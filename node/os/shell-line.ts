@@ -27,6 +27,9 @@ export interface SimpleCommand {
   /** The operator in front of the command. */
   after: ';' | '&&' | '||' | '|'
   words: Word[]
+  /** The position of the command in the line, including its redirections. */
+  start: number
+  end: number
 }
 
 const SHELLS: ReadonlySet<string> = new Set(['sh', 'bash', 'dash'])
@@ -59,7 +62,7 @@ export function withoutAssignments({ words }: SimpleCommand): Word[] {
 /**
  * Returns the program and the arguments that run a shell line. Where it makes no other difference, the last program replaces the
  * shell, so that it alone gets the stop signal and can stop its children in its own order. Otherwise the signal terminates the
- * shell, and `LeftBehind` passes it on.
+ * shell, and `ProcessStop` passes it on.
  */
 export function toCommandWords(line: string): string[] {
   const program = findLastProgram(line)
@@ -73,6 +76,27 @@ export function leavesShell([program, flag, line = '']: readonly string[]): bool
   if (program !== 'sh' || flag !== '-c') return false
   const last = parseShellLine(line)?.at(-1)
   return last === undefined || withoutAssignments(last)[0]?.text !== 'exec'
+}
+
+/** This follows a writer of a pipe. The code 141 only says that its reader has exited first. */
+const REPORT_FAILURE = '|| [ $? = 141 ] || kill -s ALRM $$'
+
+/**
+ * Makes a command from `toCommandWords` fail if any program of its last pipeline does. Otherwise, a crash in `worker | logger` would
+ * look like an exit with 0. Not every `sh` has the option `pipefail`.
+ */
+export function withPipeFailures(words: readonly string[]): readonly string[] {
+  const [program, flag, line = '', ...rest] = words
+  const commands = (program === 'sh' && flag === '-c' ? parseShellLine(line) : undefined) ?? []
+  const writers = commands.slice(
+    commands.findLastIndex(({ after }) => after !== '|'),
+    -1
+  )
+  const isCompound = writers.some((one) => UNKNOWN.has(one.words[0]?.text ?? ''))
+  if (writers.length === 0 || isCompound) return words
+  const wrap = (text: string, { start, end }: SimpleCommand): string =>
+    `${text.slice(0, start)}{ (${text.slice(start, end)}) ${REPORT_FAILURE}; }${text.slice(end)}`
+  return ['sh', '-c', `trap 'exit 1' ALRM; ${writers.reduceRight(wrap, line)}`, ...rest]
 }
 
 /** Returns the name of the last command, if that is certainly a program and the shell has nothing left to do after it. */
@@ -139,12 +163,13 @@ export function parseShellLine(line: string): SimpleCommand[] | undefined {
     if (operator === '&&' || operator === '||' || operator === '|') after = operator
     else if (operator !== undefined) after ??= ';'
     // A background job does not decide the exit code, so an empty list follows it.
-    if (operator === '&') commands.push({ after: ';', words: [] })
+    if (operator === '&') commands.push({ after: ';', words: [], start: at, end: at })
     if (blank !== undefined || operator !== undefined) continue
     const [redirection = ''] = REDIRECTION.exec(rest) ?? []
     const word = readWord(line, at + redirection.length)
     if (word === undefined) return undefined
-    if (after !== undefined) commands.push({ after, words: [] })
+    if (after !== undefined) commands.push({ after, words: [], start: at, end: at })
+    commands.at(-1)!.end = word.end
     if (redirection === '') commands.at(-1)!.words.push(word)
     after = undefined
     at = word.end

@@ -100,7 +100,7 @@ async function startLogged(
   const running = await ProgramProcess.start({ command, files: [], bundle: '', service: directory, environment, said })
   const wait = async (): Promise<CommandExit> => {
     const { code, killer, reason } = await running.ended
-    return { code, signal: code === null ? killer : null, reason, isInterrupted: killer !== null }
+    return { code, signal: code === null ? killer : null, reason, isInterrupted: killer !== null, ranMs: running.ranMs }
   }
-  return { wait, stop: (graceMs) => running.stop(graceMs) }
+  return { wait, stop: (graceMs, signal) => running.stop(graceMs, signal) }
 }

@@ -226,7 +226,7 @@ async function offerRuntime({ application, program, sealDirectory: directory }: 
   const runtime = await import('../application/peer-runtime.ts')
   const onKilled = (): void => {
     isApplicationKilled = true
-    outward.log('the application did not exit within "stopsWithin" after SIGTERM, and was killed', {})
+    outward.log('the application did not exit within "stopsWithin" after its stop signal, and was killed', {})
   }
   const report = (seal: unknown): void => conversation.notify('sealed', seal)
   runtime.offerRuntime(application, program, onKilled, directory === undefined ? undefined : { directory, report })

@@ -84,7 +84,8 @@ describe('the deployment files', () => {
     })
 
     it('permits the system calls without which some databases do not start', () => {
-      for (const call of ['mincore', 'seccomp']) assert.ok(only('SystemCallFilter').split(' ').includes(call), call)
+      for (const call of ['mincore', 'seccomp', 'sethostname'])
+        assert.ok(only('SystemCallFilter').split(' ').includes(call), call)
       assert.equal(only('SystemCallErrorNumber'), 'ENOSYS', 'programs fall back to older calls on this error')
     })
 

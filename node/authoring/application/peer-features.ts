@@ -34,7 +34,9 @@ const MEMORY = '0.7.0'
 const REMEMBERED = [
   'halts that outlast a restart',
   'the current release for a new or late host',
-  'a "migrateOnce" that waits for hosts that are behind'
+  'a "migrateOnce" that waits for hosts that are behind',
+  'a stop signal that spares the jobs of a worker below a script or a pipe',
+  'a host name for each worker'
 ]
 
 const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(nameOf).sort())
@@ -48,8 +50,8 @@ export function checkPeerFeatures({ settings, placeOf }: ServiceFile, hosts: Rel
     const { since, keys } = FEATURES[feature]
     const earlier = listEarlierHosts(hosts, since)
     if (earlier.length === 0) continue
-    const key = keys.find((one) => settings[one] !== undefined)!
-    const problem = `${placeOf(key)}: nothing was signed, because "${key}" needs upstart-peer ${since} or newer on ${namesOf(earlier)}`
+    const key = keys.find((one) => settings[one] !== undefined)
+    const problem = `${placeOf(key ?? 'workers')}: nothing was signed, because "${key ?? keys[0]}" needs upstart-peer ${since} or newer on ${namesOf(earlier)}`
     throw new Refusal('PeerTooOld', problem, {
       fix: advise('repair', 'remove the key, or update the peers', upstart`host update`)
     })

@@ -20,7 +20,8 @@ import {
   hostLabelSchema,
   SETTABLE_KEYS,
   shapeOf,
-  tablePatternSchema
+  tablePatternSchema,
+  workerFields
 } from '../../../src/upgrade/application/application.ts'
 import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application/application-paths.ts'
 import { filePathSchema, needsSchema } from '../../../src/upgrade/permissions.ts'
@@ -60,6 +61,8 @@ const SYNONYMS: Readonly<Record<string, string>> = {
   startTimeout: 'startsWithin',
   stopTimeout: 'stopsWithin',
   stop_grace_period: 'stopsWithin',
+  signal: 'stopSignal',
+  KillSignal: 'stopSignal',
   permissions: 'needs',
   processes: 'workers',
   jobs: 'workers',
@@ -147,7 +150,8 @@ const hostLabel = z
   .pipe(hostLabelSchema)
 
 const workerLine = line('celery -A shop worker')
-const worker = z.union([workerLine, mapping({ command: workerLine, label: hostLabel.optional() })], {
+const longWorker = mapping({ ...workerFields, command: workerLine, label: hostLabel.optional() })
+const worker = z.union([workerLine, longWorker], {
   error: orMissing('write a shell line, or its "command" and a "label" in braces')
 })
 
@@ -176,7 +180,9 @@ const orderedKeys = {
     // Without a worker, the release must not need a newer peer.
     .transform((all) => (Object.keys(all).length === 0 ? undefined : all))
     .optional()
-    .describe('Background processes by name. Each is a shell line, or a `command` with the `label` of its hosts.'),
+    .describe(
+      'Background processes by name. Each is a shell line, or a `command` with the `label` of its hosts or a `stopSignal`.'
+    ),
   hosts: z
     .union([z.enum(['one', 'each']), mapping({ label: hostLabel })], {
       error: orMissing('write "hosts: one" for a single instance, or "hosts: each" to give every host its own data')
@@ -307,9 +313,7 @@ export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
 export type ServiceSettings = z.infer<typeof serviceSchema>
 
 /** Returns the workers in their long form. */
-export const listWorkers = ({
-  workers = {}
-}: ServiceSettings): { name: string; command: string; label?: string | undefined }[] =>
+export const listWorkers = ({ workers = {} }: ServiceSettings): ({ name: string } & z.infer<typeof longWorker>)[] =>
   Object.entries(workers).map(([name, one]) => ({ name, ...(typeof one === 'string' ? { command: one } : one) }))
 
 export interface ServiceFile {

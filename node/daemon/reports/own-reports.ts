@@ -157,6 +157,9 @@ function watchDisk({ options, snapshot, store, core, upcalls, annex, stateGuard 
 
 function watchObjects({ snapshot, host, core, upcalls, now, annex, problems, objects, listeners }: Below): void {
   problems.add(() =>
+    host.lacksHostNames === true ? [{ kind: 'shared-host-name', subject: {}, severity: 'poor', facts: {} }] : []
+  )
+  problems.add(() =>
     (host.volatileFiles?.() ?? []).map(({ object, pid, paths }) => ({
       kind: 'volatile',
       subject: { object },

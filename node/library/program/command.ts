@@ -53,6 +53,8 @@ export class Command {
   readonly ended: Promise<Exit>
   /** Whether the main process has exited. */
   isOver = false
+  /** How long the main process has run, once it has exited. */
+  ranMs: number | undefined
   readonly #child: ChildProcess
   readonly #init: CommandInit
   readonly #exited: Promise<Exit>
@@ -104,6 +106,7 @@ export class Command {
 
   async #watch(): Promise<Exit> {
     const { timeoutMs } = this.#init
+    const began = performance.now()
     const timer = timeoutMs === undefined ? undefined : this.#killAfter(timeoutMs)
     const kill = (): void => this.#kill()
     process.once('exit', kill)
@@ -111,6 +114,7 @@ export class Command {
       this.#child.once('exit', (...how) => resolve(how))
     )
     this.isOver = true
+    this.ranMs = performance.now() - began
     clearTimeout(timer)
     process.off('exit', kill)
     if (timeoutMs !== undefined) killGroup(this.pid)

@@ -55,8 +55,10 @@ const IDLE_MS = 1_000
 export interface Supervision {
   /** The time that the program has to become healthy, in milliseconds. */
   startMs: number
-  /** The delay between SIGTERM and SIGKILL, in milliseconds. */
+  /** The delay between the stop signal and SIGKILL, in milliseconds. */
   stopMs: number
+  /** @default SIGTERM */
+  stopSignal?: NodeJS.Signals | undefined
   /** What the author can do if the program needs longer to start. */
   slowStartFix?: string
   /** Called if the program, or a process that it left behind, had to be killed. */
@@ -215,10 +217,10 @@ class ProgramObject implements HostedObject {
           'the program is still busy but has to be stopped; data that it has not written yet will be lost'
         )
     }
-    const { stopMs, onKilled } = this.#supervision
+    const { stopMs, stopSignal, onKilled } = this.#supervision
     // A host that has chosen the time allows for it. Otherwise the wait for the writes has to fit into the host's timeout too.
     const graceMs = this.#supervision === USUAL ? Math.min(stopMs, end - performance.now()) : stopMs
-    if ((await this.#process?.stop(graceMs))?.isKilled === true) onKilled?.()
+    if ((await this.#process?.stop(graceMs, stopSignal))?.isKilled === true) onKilled?.()
     this.#outgoing.close()
   }
 

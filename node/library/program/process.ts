@@ -118,6 +118,10 @@ export class ProgramProcess {
     })
   }
 
+  get ranMs(): number | undefined {
+    return this.#command.ranMs
+  }
+
   get isOver(): boolean {
     return this.#command.isOver
   }
@@ -145,9 +149,9 @@ export class ProgramProcess {
     return this.isOver || (await untilIdle(this.#command.pid, boundMs))
   }
 
-  /** Sends SIGTERM, and kills the program and the processes that it leaves behind if they are still running after `graceMs`. */
-  async stop(graceMs: number): Promise<{ isKilled: boolean }> {
-    const { exit, killed } = await this.#command.stop('SIGTERM', graceMs)
+  /** Sends the signal, and kills the program and the processes that it leaves behind if they are still running after `graceMs`. */
+  async stop(graceMs: number, signal: NodeJS.Signals = 'SIGTERM'): Promise<{ isKilled: boolean }> {
+    const { exit, killed } = await this.#command.stop(signal, graceMs)
     await this.ended
     return { isKilled: exit.cause === 'timeout' || killed.length > 0 }
   }

@@ -48,7 +48,7 @@ const hostsOf = (stops: readonly Pick<PeerStop, 'peer'>[]): string =>
 function describeKills(killed: string, kills: readonly Pick<PeerStop, 'peer' | 'killedAfterMs'>[]): string {
   const { killedAfterMs } = kills[0]!
   const what = `${killed} was killed on ${hostsOf(kills)}`
-  const why = `because it was still running ${exactDuration(killedAfterMs!)} after SIGTERM`
+  const why = `because it was still running ${exactDuration(killedAfterMs!)} after its stop signal`
   return `${what}, ${why}; let it exit sooner, or raise "stopsWithin" in upstart-service.yaml`
 }
 

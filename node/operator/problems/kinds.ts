@@ -13,6 +13,7 @@ import { MIGRATION_KINDS } from './migration-kinds.ts'
 import { OPERATION_KINDS } from './operation-kinds.ts'
 import { PATCH_KINDS } from './patch-kinds.ts'
 import type { Observation } from './problem.ts'
+import { PROCESS_KINDS } from './process-kinds.ts'
 import { REHEARSAL_KINDS } from './rehearsal-kinds.ts'
 import { STATE_KINDS } from './state-kinds.ts'
 import { TASK_KINDS } from './task-kinds.ts'
@@ -32,6 +33,7 @@ const KINDS = {
   ...STATE_KINDS,
   ...TASK_KINDS,
   ...UNIT_KINDS,
+  ...PROCESS_KINDS,
   ...PATCH_KINDS,
   ...CLIENT_KINDS,
   ...DECISION_KINDS

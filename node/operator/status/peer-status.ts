@@ -217,8 +217,9 @@ export const hasWorker = (peer: PeerStatus, object: string, wanted: WorkerReport
   listWorkers(peer, object).some(({ state }) => state === wanted)
 
 /** Describes a worker in a few words, for `status` and the dashboard. */
-export function describeWorker({ state, restarts, awaitsEarlier }: WorkerReport): string {
+export function describeWorker({ state, restarts, awaitsEarlier, exitsAtOnce }: WorkerReport): string {
   if (awaitsEarlier === true) return 'waits for the old workers'
+  if (exitsAtOnce === true && state === 'running') return 'keeps exiting at once'
   const text = state === 'crashing' ? 'keeps crashing' : state
   return restarts === undefined ? text : `${text}, ${formatCount(restarts, 'restart')}`
 }

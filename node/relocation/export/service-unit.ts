@@ -74,7 +74,12 @@ export function buildProgramUnit(init: UnitInit): ServiceUnit {
     defaults: program.application?.variables ?? {},
     variables: listens === null ? { UPSTART_SOCKET: `/run/${unit}/http.sock` } : { PORT: String(listens) },
     ofUnit: [],
-    ofService: [...(listens === null ? [`RuntimeDirectory=${unit}`] : []), 'Restart=on-failure', ...stopLimit]
+    ofService: [
+      ...(listens === null ? [`RuntimeDirectory=${unit}`] : []),
+      'Restart=on-failure',
+      ...stopLimit,
+      ...killSignal(program.application?.stopSignal)
+    ]
   })
   return {
     ...written,
@@ -90,7 +95,7 @@ function buildWorkerUnits(init: UnitInit, webUnit: string): NonNullable<ServiceU
   const { workers = {}, variables = {}, stopsWithin = `${DEFAULT_STOP_MS}ms` } = program.application ?? {}
   return Object.entries(workers)
     .filter(([, worker]) => runsWorker(labels, worker))
-    .map(([worker, { command }]) =>
+    .map(([worker, { command, stopSignal }]) =>
       formatUnit(init, {
         worker,
         command,
@@ -98,10 +103,18 @@ function buildWorkerUnits(init: UnitInit, webUnit: string): NonNullable<ServiceU
         defaults: variables,
         variables: {},
         ofUnit: [`After=${webUnit}`, `PartOf=${webUnit}`, 'StartLimitIntervalSec=0'],
-        ofService: [...killMode(command), stopTimeoutLine(stopsWithin), 'Restart=always', 'RestartSec=5s']
+        ofService: [
+          ...killMode(command),
+          ...killSignal(stopSignal),
+          stopTimeoutLine(stopsWithin),
+          'Restart=always',
+          'RestartSec=5s'
+        ]
       })
     )
 }
+
+const killSignal = (signal: string | undefined): string[] => (signal === undefined ? [] : [`KillSignal=${signal}`])
 
 /** A worker stops its own children after their jobs. A shell would exit at once, and systemd would then kill them. */
 const killMode = (command: readonly string[]): string[] => (leavesShell(command) ? [] : ['KillMode=mixed'])

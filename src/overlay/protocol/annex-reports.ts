@@ -141,7 +141,7 @@ const forcedStopSchema = z.object({
   /** The time that running requests had to finish, and the number of requests that did not. */
   drainMs: count,
   cut: count.optional(),
-  /** The time that the application had after SIGTERM. It is present only if the application was killed. */
+  /** The time that the application had after its stop signal. It is present only if the application was killed. */
   killedAfterMs: count.optional(),
   /** It is present if the stop has made requests wait although the application has `overlap`. */
   cameFirst: z.literal(true).optional()
@@ -159,6 +159,8 @@ const workerSchema = z.object({
   version: versionSchema,
   /** How often it has exited by itself since that version or its peer started. The count is published in steps. */
   restarts: count.optional(),
+  /** Set while it keeps exiting with 0 right after its start, so that its restarts are delayed. */
+  exitsAtOnce: z.literal(true).optional(),
   /** The reason for its last exit. It is present if the worker keeps crashing, until it has run for a minute. */
   fault: z.string().max(MAX_FAULT_TEXT).optional()
 })

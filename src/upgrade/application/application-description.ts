@@ -42,7 +42,9 @@ function collectFeatures(): Features {
 
 /** @param fields the keys of an application or of its service file, which differ in the form of some values */
 export function listFeatures(fields: { readonly [Key in FeatureKey]?: unknown }): Feature[] {
-  const used = FEATURE_KEYS.filter((key) => isSet(key, fields[key]))
+  // A worker's key needs the same feature as the application's key of that name.
+  const holders: (typeof fields)[] = [fields, ...Object.values(fields.workers ?? {})]
+  const used = FEATURE_KEYS.filter((key) => holders.some((holder) => isSet(key, holder[key])))
   return [...new Set(used.map((key) => featureOf(key).name))]
 }
 
@@ -82,7 +84,7 @@ const descriptionSchema = z.object({
   assets: assetsSchema.optional(),
   /** How long the application may take to become healthy, in milliseconds. */
   startMs: limitSchema.default(DEFAULT_START_MS),
-  /** The time between SIGTERM and SIGKILL, in milliseconds. */
+  /** The time between the stop signal and SIGKILL, in milliseconds. */
   stopMs: limitSchema.default(DEFAULT_STOP_MS)
 })
 

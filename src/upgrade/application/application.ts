@@ -7,6 +7,7 @@ import { z } from 'zod'
 import { MAX_WORKERS, workerNameSchema } from '../../names.ts'
 import { parseDuration } from '../../schedule/duration.ts'
 import { commandSchema, MAX_VARIABLES, variableNameSchema } from '../program-fields.ts'
+import { STOP_SIGNALS } from '../stop-signals.ts'
 
 const MAX_PATHS = 64
 
@@ -74,7 +75,13 @@ export const hostLabelSchema = z
   .string()
   .regex(/^[^=\s,]{1,64}=[^=\s,]{1,64}$/, 'this is not a label; write one name and one value, such as role=till')
 
-export const workerFields = { command: commandSchema, label: hostLabelSchema.optional() }
+const stopSignalSchema = z.enum(STOP_SIGNALS, `this is not a stop signal; write one of ${STOP_SIGNALS.join(', ')}`)
+
+export const workerFields = {
+  command: commandSchema,
+  label: hostLabelSchema.optional(),
+  stopSignal: stopSignalSchema.optional()
+}
 
 export const byWorkerSchema = <Worker extends z.ZodType>(worker: Worker) =>
   z
@@ -160,11 +167,11 @@ const APPLICATION_KEYS = {
       .describe('How long the service may take to become healthy. The default is 1m.'),
     feature: TIME_LIMITS
   },
-  /** How long the program may take to exit after SIGTERM. It needs peers of release 0.6.0. The default is '30s'. */
+  /** How long the program may take to exit after its stop signal. It needs peers of release 0.6.0. The default is '30s'. */
   stopsWithin: {
     schema: timeLimitSchema('1h')
       .optional()
-      .describe('How long the service may take to exit after SIGTERM. The default is 30s.'),
+      .describe('How long the service may take to exit after its stop signal. The default is 30s.'),
     feature: TIME_LIMITS
   },
   /**
@@ -199,6 +206,13 @@ const APPLICATION_KEYS = {
   scratchTables: {
     schema: z.array(tablePatternSchema).max(MAX_PATHS).optional(),
     feature: { name: 'scratch-tables', since: '0.7.0' }
+  },
+  /** The signal that stops the program. Each worker has its own. Both need peers of release 0.7.0. The default is 'SIGTERM'. */
+  stopSignal: {
+    schema: stopSignalSchema
+      .optional()
+      .describe('The signal that stops `command`. Each worker has its own. The default is SIGTERM.'),
+    feature: { name: 'stop-signal', since: '0.7.0' }
   }
 } as const satisfies Record<string, KeyDeclaration>
 

@@ -84,7 +84,7 @@ describe('the environment of an application', function () {
     assert.match(await ask('/paths'), paths)
   })
 
-  it('Y36: it has time to finish its work after SIGTERM', async () => {
+  it('Y36: it has time to finish its work after its stop signal', async () => {
     await ask('/job', 'POST')
     assert.doesNotMatch(await deploy('c', 'rehearse: none\nstopsWithin: 1s\n'), /killed/)
     assert.equal(await ask('/stopped'), 'true')
@@ -94,7 +94,7 @@ describe('the environment of an application', function () {
     await ask('/job', 'POST')
     const endless = await request('/forever', 'POST')
     const [said] = await Promise.all([deploy('d', 'rehearse: none\n'), assert.rejects(endless.text())])
-    assert.match(said, /version 3 of Desk was killed on a\b.* 1s after SIGTERM.*"stopsWithin"/)
+    assert.match(said, /version 3 of Desk was killed on a\b.* 1s after its stop signal.*"stopsWithin"/)
     assert.match(said, /1 request to Desk was cut off on a\b.*"drain"/)
   })
 
@@ -103,7 +103,10 @@ describe('the environment of an application', function () {
     await site.untilRuns('Desk', 5)
     assert.equal(await ask('/'), 'c')
     await ask('/job', 'POST')
-    assert.match(await site.upstart('restart Desk'), /warning: version 5 of Desk was killed .* 1s after SIGTERM/)
+    assert.match(
+      await site.upstart('restart Desk'),
+      /warning: version 5 of Desk was killed .* 1s after its stop signal/
+    )
   })
 
   it('Y36: a start that takes too long fails, and names the key', async () => {

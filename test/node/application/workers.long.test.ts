@@ -170,7 +170,10 @@ describe('the workers of an application', function () {
   it('Y39: a worker that outlasts "stopsWithin" is killed, and deploy says so', async () => {
     await deploy({ stopsWithin: '1s' })
     await post('/hold')
-    assert.match(await deploy(), /the worker jobs of Desk was killed on .*\bb\b.* 1s after SIGTERM.*"stopsWithin"/)
+    assert.match(
+      await deploy(),
+      /the worker jobs of Desk was killed on .*\bb\b.* 1s after its stop signal.*"stopsWithin"/
+    )
     await untilEvents('jobs 5 stopping', 'migrated 6', 'jobs 6 started')
     await post('/free')
   })

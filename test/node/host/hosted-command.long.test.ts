@@ -83,6 +83,31 @@ for (const sandbox of ['bwrap', 'none'] as const)
       assert.deepEqual([await stop('exit', 60_000), await stop('', 100)], [{ isKilled: false }, { isKilled: true }])
     })
 
+    it('Y45: two tasks differ in their host name or their process id, and a new name resolves', async () => {
+      const lookUp = sandbox === 'bwrap' ? 'getent hosts $(uname -n)' : 'true'
+      const script = `echo $(uname -n) $$; cat; ${lookUp} >&2`
+      const tasks = [await attach(script), await attach(script)]
+      for (const { command } of tasks) command.endInput()
+      for (const { command } of tasks) assert.equal((await command.ended).code, 0)
+      assert.notEqual(`${tasks[0]!.bytes()}`, `${tasks[1]!.bytes()}`)
+    })
+
+    if (sandbox === 'bwrap')
+      it('Y45: a host that may not name its sandboxes still runs the command, and says so', async () => {
+        const path = process.env['PATH']
+        mkdirSync(at('bin'))
+        writeFileSync(at('bin/bwrap'), `#!/bin/sh\ncase "$*" in *--hostname*) exit 1; esac\nexec ${bwrap} "$@"\n`, {
+          mode: 0o755
+        })
+        process.env['PATH'] = `${at('bin')}:${path}`
+        try {
+          const { command } = await attach('test -d /application')
+          assert.deepEqual([(await command.ended).code, host.lacksHostNames], [0, true])
+        } finally {
+          process.env['PATH'] = path
+        }
+      })
+
     it('a missing program is refused', async () => {
       const attachment = { isMerged: false, output: async () => true }
       const starting = host.attachCommand(planOf('no-such-program'), () => undefined, attachment)

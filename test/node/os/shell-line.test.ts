@@ -5,13 +5,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command } from '../../../node/library/program/command.ts'
 import { checkEarly } from '../../../node/library/program/early-check.ts'
-import { toCommandWords } from '../../../node/os/shell-line.ts'
+import { toCommandWords, withPipeFailures } from '../../../node/os/shell-line.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { Repository } from '../../harness/repository.ts'
 
-/** The last line goes to stderr, because the signal also stops the other programs of a pipeline. */
 const SERVER = `#!/bin/sh
-trap 'echo stopped >&2; exit' TERM
+trap 'echo stopped; exit' TERM
 echo "ready $$ $NAME"
 for i in $(seq 600); do sleep 0.1; done
 `
@@ -83,6 +82,21 @@ describe('the command words of a shell line', () => {
     it(`Y3 the stop signal reaches the server of ${JSON.stringify(line)}`, async () => {
       assert.equal((await startAndStop(line!)).name, name)
     })
+
+  it('Y39: a failure in front of the last pipe becomes the failure of the line', async () => {
+    for (const [line, code] of [
+      ['true | cat', 0],
+      ['cd bin && A=1 ls absent 2>&1 | cat # a comment', 1],
+      ['set -e\ntrue |\n exec false|cat\n', 1],
+      ['yes | head -1', 0],
+      ['false | cat; true', 0],
+      ['for one in 1; do true; done | cat', 0],
+      ['! true | false', 0]
+    ] as const) {
+      const init = { cwd: app.directory, env: { PATH: '/usr/bin:/bin' }, timeoutMs: 30_000, said: () => undefined }
+      assert.equal((await Command.run({ ...init, words: withPipeFailures(toCommandWords(line)) })).code, code, line)
+    }
+  })
 
   it('a line that ends with a built-in command, or has a trap, runs as it is written', async () => {
     for (const [line, code, output] of [

@@ -3,6 +3,7 @@
 export interface Values {
   name?: string | undefined
   command?: string | undefined
+  stopSignal?: string | undefined
   workers?: Record<string, string> | undefined
   variables?: Record<string, string> | undefined
   secrets?: { file: string; names: string[] } | undefined
@@ -70,6 +71,7 @@ export interface Framework {
 export const KEYS: readonly Key[] = [
   'name',
   'command',
+  'stopSignal',
   'workers',
   'variables',
   'secrets',

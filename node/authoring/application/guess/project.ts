@@ -44,6 +44,13 @@ export class Project {
     return (text instanceof Refusal ? bytes.toString('latin1') : text).replaceAll(/\r\n?/g, '\n')
   }
 
+  /** Reads a file that a command names. It may as well be a large or compiled program, which needs no note and counts as empty. */
+  readScript(path: string): string {
+    if (!this.has(path) || statSync(join(this.directory, path)).size > MAX_BYTES) return ''
+    const text = this.#readBytes(path)?.toString('latin1') ?? ''
+    return text.includes('\0') ? '' : text
+  }
+
   #readBytes(path: string): Buffer | undefined {
     const file = join(this.directory, path)
     try {

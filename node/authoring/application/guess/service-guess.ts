@@ -2,6 +2,7 @@
  * Guesses a service file from the files that common frameworks have, for `init --app`. It reads source code and never runs it, so
  * each value comes with its origin, which the user is asked to check. What cannot be known, or is left out, gets a note.
  */
+
 import { basename } from 'node:path'
 import { nameSchema } from '../../../../src/names.ts'
 import { applicationSchema } from '../../../../src/upgrade/application/application.ts'
@@ -28,12 +29,13 @@ import { findRequirements, forPythonHosts, readPython } from './python.ts'
 import { isRails, readRails } from './rails.ts'
 import { formatServiceFile, listMissing } from './service-text.ts'
 import { findMigrated, findSharedKeys, noteOtherServers } from './shared-database.ts'
+import { type WrittenGuess, withStopSignals } from './stop-signals.ts'
 import { findVendorProgram } from './vendor-program.ts'
 
 export interface GuessedService {
   text: string
   name: string | undefined
-  guesses: Guess[]
+  guesses: WrittenGuess[]
   /** The required keys that the user has to fill in. */
   missing: Key[]
   notes: string[]
@@ -177,10 +179,11 @@ export function guessService(directory: string, given: Values): GuessedService {
       '"revert" is only a comment, because a reverse migration drops what was written to new tables and columns'
     )
   ]
+  const written = withStopSignals(project, guesses)
   return {
-    text: formatServiceFile(guesses, revert),
+    text: formatServiceFile(written, revert),
     name: values.name,
-    guesses: guesses.filter(({ source }) => source !== ''),
+    guesses: written.filter(({ source }) => source !== ''),
     missing: listMissing(guesses),
     notes: [...new Set([...project.notes, ...notes])]
   }

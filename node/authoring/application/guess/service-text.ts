@@ -1,6 +1,8 @@
 /** Formats guesses as a service file, with one line for each key and each worker. */
+
 import { Document, isCollection, isMap, visit } from 'yaml'
 import { type Guess, KEYS, type Key } from './findings.ts'
+import type { WrittenGuess } from './stop-signals.ts'
 
 /** The required keys, each with the comment that stands in for a missing value. */
 const HINTS: Partial<Record<Key, string>> = {
@@ -23,7 +25,7 @@ function formatEntry(key: string, value: unknown): string {
 }
 
 /** @param revert a line that is written as a comment after `migrate` */
-export function formatServiceFile(guesses: readonly Guess[], revert: string | undefined): string {
+export function formatServiceFile(guesses: readonly WrittenGuess[], revert: string | undefined): string {
   const lines = KEYS.flatMap((key) => {
     const found = guesses.find((one) => one.key === key)
     if (found === undefined) return HINTS[key] === undefined ? [] : [`${key}: # ${HINTS[key]}\n`]

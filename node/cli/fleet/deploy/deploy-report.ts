@@ -15,6 +15,7 @@ import type { UpgradeDefinition } from '../../../../src/upgrade/define.ts'
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
 import { describeRoutine } from '../../../authoring/pack/checks/interfaces.ts'
 import { countdown } from '../../../host-protocol/deadlines.ts'
+import { describeEarlyExits } from '../../../operator/applications/early-exits.ts'
 import { describeForcedStops } from '../../../operator/applications/forced-stops.ts'
 import { unobservedIn } from '../../../operator/health/unobserved.ts'
 import type { Obstacle } from '../../../operator/rollout/peer-obstacles.ts'
@@ -283,6 +284,7 @@ export class DeployReport {
       .map(({ text }) => text)
     const objects = status.log.find((one) => one.version === version)?.classes.map(({ object }) => object) ?? []
     warnings.push(...objects.flatMap((object) => describeForcedStops(this.#before, status, object)))
+    warnings.push(...objects.flatMap((object) => describeEarlyExits(status, object)))
     this.#warn(warnings)
     const answer = { ...outcome, json: { ...outcome.json, rehearsals, ...(warnings.length > 0 && { warnings }) } }
     if (waited.outcome === 'done') return await this.#succeed(answer, waited, manifest, status)

@@ -1,7 +1,9 @@
 /** Starts the process of a worker in the directory of the version that serves (SPEC Y39). */
+
 import { commandVersion } from '../../../host/chain-plan.ts'
 import type { HostedCommand } from '../../../host-protocol/command.ts'
 import { NotStarted } from '../../../host-protocol/host.ts'
+import { withPipeFailures } from '../../../os/shell-line.ts'
 import type { AttemptDirectories } from '../../objects/attempt-directories.ts'
 import type { ProcessPlansInit } from '../../objects/process-plans.ts'
 import type { WorkerLaunch } from './workers.ts'
@@ -23,7 +25,17 @@ export async function launchWorker(
   const plan = await commandVersion(known, object, version, bundlePath)
   const attemptDirectory = directories.pathOf(object, attempt)
   return await host.startCommand(
-    { ...plan, ...command, role: 'worker', title, peer, group, attemptDirectory },
+    {
+      ...plan,
+      ...command,
+      words: withPipeFailures(command.words),
+      role: 'worker',
+      name,
+      title,
+      peer,
+      group,
+      attemptDirectory
+    },
     (message, fields) => outward(object).log(message, { ...fields, worker: name })
   )
 }

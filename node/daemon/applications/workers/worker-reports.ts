@@ -34,7 +34,7 @@ export function reportWorkers(
         post({ type: 'workers', object, version, crashing })
       },
       killed: (kill) => {
-        log.warn({ object, ...kill }, 'workers did not exit after SIGTERM, and were killed')
+        log.warn({ object, ...kill }, 'workers did not exit after their stop signal, and were killed')
         kills.set(object, { ...kill, at: Date.now() })
         post({ type: 'annex', fields: { workerKills: Object.fromEntries(kills) } })
       }

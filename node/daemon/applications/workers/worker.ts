@@ -9,8 +9,15 @@ import { isTransient } from '../../objects/upgrade-attempt.ts'
 /** The delay before a restart doubles between these limits. */
 const FIRST_DELAY_MS = 500
 const LONGEST_DELAY_MS = 30_000
-/** A worker may exit on purpose, for example after a number of jobs. An earlier exit is a crash even if its code is 0. */
-const SHORTEST_RUN_MS = 5_000
+/** A worker may exit with 0 on purpose, for example after a number of jobs. Such runs prove it sound once they add up to this time. */
+const PROVING_MS = 5_000
+/** An exit with 0 before this time is early. The worker may have had a few fast jobs, or it may be unable to wait for any. */
+const EARLY_MS = 1_000
+/** After this many early exits in a row, a worker is slowed down. One that has run for longer before probably has a backlog. */
+const MANY_EARLY_EXITS = 10
+const MANY_LATER_EARLY_EXITS = 100
+/** This limit is low, because jobs may be waiting. */
+const LONGEST_EARLY_DELAY_MS = 5_000
 /** Most faults of a new version show within this time, so `deploy` waits for it. */
 const STARTING_MS = 10_000
 /** After a run of this length, the earlier exits are forgotten. */
@@ -24,8 +31,9 @@ export const findRestartDelay = (exits: number): number => Math.min(LONGEST_DELA
 
 export interface WorkerInit {
   name: string
-  /** The time between SIGTERM and SIGKILL, in milliseconds. */
+  /** The time between the stop signal and SIGKILL, in milliseconds. */
   stopMs: number
+  stopSignal: NodeJS.Signals | undefined
   /** Why the worker kept crashing when its peer stopped, if it did. */
   earlierFault: string | undefined
   /** @param lastStart the Unix time in milliseconds at which the previous process was launched, if there was one */
@@ -44,12 +52,17 @@ export class Worker {
   readonly name: string
   /** The process that is running, if any. */
   process: HostedCommand | undefined
-  /** The number of exits that no stop has caused, in all and in a row. */
+  /** The number of exits that no stop has caused, and of those in a row whose code was not 0. */
   restarts = 0
   exits = 0
   readonly #init: WorkerInit
   #run: Run | undefined
   #crashes = 0
+  /** The total time of the runs that have ended with 0, since the last other exit or planned start. */
+  #cleanMs = 0
+  #earlyExits = 0
+  /** Whether any process has run for longer than `EARLY_MS`. */
+  #hasLasted = false
   #lastReason = ''
   #lastStart: number | undefined
   /** What has happened since the last planned start, which may have cured or caused a fault. */
@@ -73,12 +86,21 @@ export class Worker {
     return this.#crashes >= MANY_CRASHES || this.exits >= MANY_EXITS ? this.#lastReason : undefined
   }
 
+  /** Whether the worker keeps exiting with 0 right after its start. */
+  get exitsAtOnce(): boolean {
+    return this.#earlyExits >= this.#earlyExitLimit
+  }
+
+  get #earlyExitLimit(): number {
+    return this.#hasLasted ? MANY_LATER_EARLY_EXITS : MANY_EARLY_EXITS
+  }
+
   get state(): WorkerReport['state'] {
     if (this.#isStopping) return 'stopping'
     if (this.#run === undefined) return this.#isAlive ? 'stopping' : 'stopped'
     if (this.fault !== undefined && this.#hasExited) return 'crashing'
     if (!this.#hasStayedUp) return 'starting'
-    return this.process === undefined ? 'restarting' : 'running'
+    return this.process === undefined && this.exits > 0 ? 'restarting' : 'running'
   }
 
   /** Does nothing if the worker has been started. @param after resolves when all earlier processes have exited */
@@ -86,6 +108,7 @@ export class Worker {
     if (this.#run !== undefined) return
     this.#hasStayedUp = false
     this.#hasExited = false
+    this.#cleanMs = 0
     const stopping = new AbortController()
     this.#run = { stopping, stopped: after.then(() => this.#supervise(stopping.signal)) }
   }
@@ -125,7 +148,8 @@ export class Worker {
     this.#init.changed()
     const exit = await unlessAborted(this.process.ended, signal)
     for (const timer of timers) clearTimeout(timer)
-    const ending = exit ? { ...exit, ranMs: performance.now() - began } : await this.#stopProcess(this.process)
+    const ranMs = exit?.ranMs ?? performance.now() - began
+    const ending = exit ? { ...exit, ranMs } : await this.#stopProcess(this.process)
     this.process = undefined
     return ending
   }
@@ -133,7 +157,7 @@ export class Worker {
   async #stopProcess(process: HostedCommand): Promise<{ isKilled: boolean }> {
     this.#isStopping = true
     this.#init.changed()
-    const stopped = await process.stop(this.#init.stopMs)
+    const stopped = await process.stop(this.#init.stopMs, this.#init.stopSignal)
     this.#isStopping = false
     return stopped
   }
@@ -146,7 +170,13 @@ export class Worker {
     this.#init.changed()
   }
 
+  #onLasted(): void {
+    this.#earlyExits = 0
+    this.#hasLasted = true
+  }
+
   #onStayedUp(): void {
+    this.#onLasted()
     this.#hasStayedUp = true
     this.#init.changed()
   }
@@ -165,15 +195,25 @@ export class Worker {
   /** Returns the delay before the restart. */
   #countExit({ code, reason, isInterrupted, ranMs }: Ending): number {
     this.restarts += 1
-    if (code === 0 && ranMs >= shortened(SHORTEST_RUN_MS)) {
-      this.#forgetExits()
-      return 0
-    }
+    if (code === 0) return this.#countCleanExit(ranMs)
+    this.#cleanMs = 0
+    this.#earlyExits = 0
     this.#lastReason = reason
     this.#hasExited = true
     this.exits += 1
     if (!isInterrupted) this.#crashes += 1
     return shortened(findRestartDelay(this.exits))
+  }
+
+  #countCleanExit(ranMs: number): number {
+    this.#cleanMs += ranMs
+    if (ranMs < shortened(EARLY_MS)) this.#earlyExits += 1
+    else this.#onLasted()
+    // A worker that has only ever exited early is still starting, so that `deploy` waits for the report.
+    const isProven = this.#hasLasted && this.#cleanMs >= shortened(PROVING_MS)
+    if (isProven || this.exitsAtOnce) this.#forgetExits()
+    if (!this.exitsAtOnce) return 0
+    return shortened(Math.min(LONGEST_EARLY_DELAY_MS, findRestartDelay(this.#earlyExits - this.#earlyExitLimit + 1)))
   }
 
   async #pause(ms: number, signal: AbortSignal): Promise<void> {

@@ -108,6 +108,7 @@ export class Workers {
       const worker = new Worker({
         name,
         stopMs,
+        stopSignal: definition.stopSignal,
         earlierFault: crashing?.names.includes(name) === true ? 'it kept crashing before its peer started' : undefined,
         launch: (lastStart) => {
           const staleSince = lastStart && Math.max(lastStart, installed.servingSince)
@@ -123,7 +124,7 @@ export class Workers {
     return installed
   }
 
-  /** Sends SIGTERM to the workers, and kills those that outlast their time. Resolves when no worker has a process. */
+  /** Sends each worker its stop signal, and kills those that outlast their time. Resolves when no worker has a process. */
   stop(): Promise<void> {
     const installed = this.#installed
     if (installed !== undefined && installed.workers.length > 0)
@@ -181,12 +182,13 @@ export class Workers {
     const { committed, workers } = this.#installed
     const { version } = committed
     const hasEarlier = this.#active.some((one) => one !== this.#installed)
-    const reports = workers.map(({ name, state, restarts, fault }) => ({
+    const reports = workers.map(({ name, state, restarts, fault, exitsAtOnce }) => ({
       name,
       state,
       ...(hasEarlier && state === 'starting' && { awaitsEarlier: true as const }),
       version,
       ...(restarts > 0 && { restarts: roundToStep(restarts) }),
+      ...(exitsAtOnce && { exitsAtOnce }),
       ...(fault !== undefined && { fault: truncateText(fault) })
     }))
     this.#init.reports?.changed(version, reports, describeCrashing(workers))

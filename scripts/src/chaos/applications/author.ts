@@ -21,6 +21,10 @@ const FIRST: Edition = { number: 1, tables: ['table1'], format: 0, databases: ['
 /** With a file of this size, an application counts as large (SPEC Y43). */
 const BALLAST_BYTES = 8 * 2 ** 20
 
+/** The editions take turns to start their worker directly, through a pipe and below a shell, and alternate between two signals. */
+const WORKER_ENDINGS = ['', ' | cat', '; exit $?']
+const stopSignalOf = (edition: number): string => (edition % 2 === 0 ? 'SIGTERM' : 'SIGINT')
+
 function applyChange(last: Edition, change: Change): Edition {
   const number = last.number + 1
   const [older, newer] = last.databases
@@ -68,6 +72,7 @@ export class Author {
       database: edition.databases.at(-1),
       ballastBytes: this.#habits.isLarge === true ? BALLAST_BYTES : undefined,
       migratesAtStart: this.#habits.migrates === 'start',
+      stopSignal: stopSignalOf(edition.number),
       hasBrokenWorker: defect?.kind === 'worker',
       hasErrors: defect?.kind === 'errors',
       // Each key begins with the name of its host.
@@ -81,13 +86,20 @@ export class Author {
     })
   }
 
-  #describe({ databases, dropped }: Edition): object {
+  #describe({ number, databases, dropped }: Edition): object {
     const { migrates, isRehearsed, hasWorker, skipsNoopMigrate } = this.#habits
     const run = (command: string): string => `node --no-warnings main.mjs ${command}`
     return {
       name: this.#application,
       command: run('serve'),
-      ...(hasWorker && { workers: { jobs: run('work') } }),
+      ...(hasWorker && {
+        workers: {
+          jobs: {
+            command: run('work') + WORKER_ENDINGS[number % WORKER_ENDINGS.length],
+            stopSignal: stopSignalOf(number)
+          }
+        }
+      }),
       hosts: this.#application === 'Mail' ? 'one' : 'each',
       secrets: { file: resolve(this.directory, '..', SECRETS_FILE), names: ['TOKEN'] },
       data: databases,

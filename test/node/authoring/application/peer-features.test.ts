@@ -31,6 +31,14 @@ describe('the features of the hosts of a release', () => {
     })
   })
 
+  it('a stop signal needs release 0.7.0, also if only a worker has one', () => {
+    for (const line of ['stopSignal: SIGINT', 'workers: { jobs: { command: work, stopSignal: SIGINT } }']) {
+      checkPeerFeatures(service(line), hosts(peer('new', '0.7.0')))
+      const refusal = { name: 'PeerTooOld', message: /"stopSignal" needs/ }
+      assert.throws(() => checkPeerFeatures(service(line), hosts(peer('old', '0.6.0'))), refusal)
+    }
+  })
+
   it('S53: an offline host whose release is not known holds no new key back, and is not said to run 0.5.0', () => {
     const withOffline = (release: string | null) =>
       hosts(peer('new', '0.7.0'), peer('off', '', { release, missed: true }))

@@ -75,6 +75,16 @@ describe('the units of an export', () => {
     assert.match(unit.notes.join(), /the worker clock has no unit, because this host lacks the label clock=here/)
   })
 
+  it('each unit has the stop signal of its process', () => {
+    const workers = { jobs: { command: ['true'], stopSignal: 'SIGINT' as const }, mail: { command: ['true'] } }
+    const unit = exportWith('TOKEN=1\n', {
+      directory: './app',
+      application: { data: [], stopSignal: 'SIGQUIT', workers }
+    })
+    const signals = [unit, ...unit.workers!].map(({ text }) => /^KillSignal=(.*)/m.exec(text)?.[1])
+    assert.deepEqual(signals, ['SIGQUIT', 'SIGINT', undefined])
+  })
+
   it("an application's packages are exported from its own directory", async () => {
     write('app/node_modules/a/index.js', '')
     const object = {

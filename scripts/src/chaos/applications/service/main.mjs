@@ -55,10 +55,12 @@ function serve() {
 async function work() {
   if (edition.hasBrokenWorker) throw new Error(`this worker is broken with ${process.env.TOKEN}`)
   let isStopping = false
-  process.on('SIGTERM', () => (isStopping = true))
+  // Any other signal cuts the job off, and so does a second one.
+  process.once(edition.stopSignal, () => (isStopping = true))
   const database = open()
   database.exec('PRAGMA synchronous = OFF')
-  while (!isStopping) {
+  // Like many workers, it exits with 0 after a number of jobs.
+  for (let jobs = 0; jobs < 6 && !isStopping; jobs++) {
     const key = `job-${randomUUID()}`
     const report = (step) => console.log(JSON.stringify({ step, key, edition: edition.number, atMs: Date.now() }))
     report('begun')

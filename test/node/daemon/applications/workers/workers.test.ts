@@ -105,7 +105,7 @@ describe('the workers of one application', () => {
 
   for (const [what, given, count] of [
     ['crashes', [1, 1], 2],
-    ['early exits with 0', [0, 0], 2],
+    ['exits, of which only an early one had the code 0', [1, 0, 1], 3],
     ['failed starts', [new Error('no program'), new Error('no program')], 2],
     ['kills', [null, null, null, null, null], 5]
   ] as const)
@@ -128,6 +128,26 @@ describe('the workers of one application', () => {
     }
     await untilLaunched(4)
     assert.equal(crashingAt, undefined)
+  })
+
+  it('Y39: a worker that only ever exits with 0 at once is slowed down and reported, but does not crash', async () => {
+    shortenWaitingTimes(1)
+    exits = Array(10).fill(0)
+    workers.start(committed(1))
+    await new Promise(setImmediate)
+    assert.deepEqual([launched.length, reports[0]!.state, reports[0]!.exitsAtOnce], [10, 'running', true])
+    shortenWaitingTimes(100)
+    await until('it has stayed up', () => reports[0]!.exitsAtOnce === undefined)
+    assert.equal(crashingAt, undefined)
+  })
+
+  it('Y39: a worker that has waited for jobs before works through a backlog without a delay', async () => {
+    workers.start(committed(1))
+    await until('it runs', () => reports[0]!.state === 'running')
+    exits = Array(50).fill(0)
+    launched[0]!.command.exit(0)
+    await new Promise(setImmediate)
+    assert.deepEqual([launched.length, reports[0]!.exitsAtOnce, crashingAt], [52, undefined, undefined])
   })
 
   it('Y39: a new worker starts only after the old one has exited, which has the time of its own version', async () => {

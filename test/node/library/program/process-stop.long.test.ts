@@ -1,0 +1,93 @@
+/** Which processes the stop signal reaches, for the ways in which people start a forking worker (SPEC Y44). */
+import assert from 'node:assert/strict'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { Command } from '../../../../node/library/program/command.ts'
+import { toCommandWords, withPipeFailures } from '../../../../node/os/shell-line.ts'
+import { until } from '../../../harness/fleet.ts'
+import { Place } from '../../host/fixture.ts'
+
+const BOUND_MS = 30_000
+
+/** It records each signal. Its child runs a job, which ends a moment after the first signal, and dies of any signal of its own. */
+const WORKER = `#!/usr/bin/perl
+sub note { open my $file, '>>', 'journal'; print $file "@_ " }
+pipe my $asked, my $ask;
+if (!fork) { close $ask; <$asked>; select undef, undef, undef, 0.3; note 'finished'; exit }
+$SIG{$_} = sub { note $_[0]; close $ask } for qw(TERM INT QUIT);
+note 'ready';
+wait;
+print "last words\\n";
+`
+
+describe('the stop of a command', function () {
+  this.timeout(3 * BOUND_MS)
+  let place: Place
+  beforeEach(function () {
+    place = new Place()
+    if (process.platform !== 'linux') this.skip() // lacks: proc, by which the processes are found
+  })
+  afterEach(() => place.remove())
+
+  /** Returns what the processes have recorded after they were ready. */
+  async function stop(line: string, script: string, signal: NodeJS.Signals = 'SIGTERM', graceMs = BOUND_MS) {
+    const cwd = place.directory
+    const files = { worker: WORKER, 'start.sh': `${script}\n`, 'inner.sh': './worker\ntrue\n', journal: '' }
+    for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text, { mode: 0o755 })
+    const read = (): string => readFileSync(join(cwd, 'journal'), 'utf8')
+    const words = withPipeFailures(toCommandWords(line))
+    const command = await Command.start({ words, cwd, env: { PATH: '/usr/bin:/bin' }, said: () => undefined })
+    await until('the worker is ready', () => read().includes('ready'), BOUND_MS)
+    const { exit, killed } = await command.stop(signal, graceMs)
+    assert.deepEqual([exit.cause, killed], ['stopped', []], read())
+    return read().replace('ready', '').trim()
+  }
+
+  for (const name of ['TERM', 'INT', 'QUIT'] as const)
+    it(`Y44: SIG${name} reaches the writer of a pipe, and its reader gets the time to finish`, async () => {
+      const journal = await stop(
+        './worker 2>&1 | sh start.sh',
+        'all=$(cat); sleep 0.2; echo $all >> journal',
+        `SIG${name}`
+      )
+      assert.equal(journal, `${name} finished last words`)
+    })
+
+  for (const shell of ['sh', 'bash']) {
+    const line = `${shell} start.sh`
+    for (const script of [
+      './worker; true',
+      './worker | cat | cat',
+      './worker & wait',
+      'while true; do ./worker; done',
+      `${shell} inner.sh; true`,
+      'trap true EXIT; ./worker',
+      'trap exit TERM INT QUIT; ./worker | cat',
+      'trap exit TERM INT QUIT; sh inner.sh',
+      'trap exit TERM INT QUIT; ./worker & wait',
+      `trap '' TERM INT QUIT; ./worker; true`
+    ])
+      it(`Y44: only the worker of ${shell}'s "${script}" gets the signal, once`, async () => {
+        for (const name of ['TERM', 'INT', 'QUIT'] as const)
+          assert.equal(await stop(line, script, `SIG${name}`), `${name} finished`)
+      })
+
+    for (const trap of ['kill -INT $!', 'kill -INT $!; wait', 'sleep 0.5; kill -INT $!; wait'])
+      it(`Y44: the worker gets no second signal after ${shell}'s trap "${trap}"`, async () => {
+        assert.equal(await stop(line, `trap '${trap}' TERM; ./worker & wait`), 'INT finished')
+      })
+
+    it(`Y44: a worker that is written for ${shell} finishes its command`, async () => {
+      const job = `sh -c 'echo ready >> journal; sleep 0.5 && echo finished >> journal'`
+      assert.match(await stop(line, `trap exit TERM; while true; do ${job}; done`), /finished$/)
+    })
+  }
+
+  it('Y44: a worker whose launcher dies of the signal gets it next', async () => {
+    assert.equal(await stop(`perl -e 'system "sh inner.sh"'`, ''), 'TERM finished')
+  })
+
+  it('Y44: a reader that ignores the end of its input gets the signal before it would be killed', async () => {
+    assert.equal(await stop('sleep 60 | ./worker', '', 'SIGTERM', 10_000), 'TERM finished')
+  })
+})
