@@ -12,7 +12,7 @@ import { Broker } from './broker.ts'
 import { createSource, WORKERS } from './source.ts'
 
 const SERVICE = 'Queues'
-const POLL_MS = 1_000
+const POLL_MS = 3_000
 
 const command = withWorkspaceOptions(new Command('scripts/apps queues'))
   .description('stop Celery, RQ and Huey in the middle of their jobs, and exit with 1 unless each job finishes once')
@@ -58,7 +58,8 @@ async function takeSteps(project: Project, fleet: Fleet, broker: Broker, faults:
   await fleet.run(...deploy('1'))
   await take(['run', '--', 'python3', 'seed.py', ...WORKERS], '1 first-token')
   await take(deploy('2'), '2 first-token')
-  await take(['undo', SERVICE], '1 first-token')
+  await fleet.run('undo', SERVICE)
+  await take(['wait', '3', '--for', '10m'], '1 first-token')
   await take(['restart', SERVICE], '1 first-token')
   await take(sendSecrets('second-token'), '1 second-token')
   await broker.send('SET', 'closing', '1')
