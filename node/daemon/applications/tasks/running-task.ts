@@ -21,6 +21,8 @@ export interface RunningTaskInit {
 
 export class RunningTask {
   readonly facts: Omit<RunningTaskInit, 'start'>
+  /** The start, as a `performance.now` time. */
+  readonly admittedAt = performance.now()
   readonly started: Promise<AttachedCommand>
   /** Rejects if the command could not be started. */
   readonly result: Promise<RunResult>

@@ -7,6 +7,7 @@
  */
 
 import { basename } from 'node:path'
+import { getOrInsert } from '../../../../src/caches.ts'
 import { didYouMean } from '../../../../src/did-you-mean.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import type { ObjectState } from '../../../../src/overlay/protocol/lifecycle.ts'
@@ -18,6 +19,7 @@ import type { Monitors } from '../../monitors.ts'
 import type { AttemptDirectories } from '../../objects/attempt-directories.ts'
 import type { Resources } from '../../resources.ts'
 import type { RunningCore } from '../../running-core.ts'
+import { ReleaseTurn } from './release-turn.ts'
 import { RunningTask } from './running-task.ts'
 import { TaskHistory } from './task-history.ts'
 import type { RunRequest } from './task-protocol.ts'
@@ -26,6 +28,16 @@ import type { RunRequest } from './task-protocol.ts'
 const MAX_TASKS = 32
 /** In these phases, the current directory is about to be left, and what is written to it may be lost. */
 const SWITCHING: ReadonlySet<PhaseName> = new Set(['warming', 'draining', 'transforming', 'proving'])
+/** The waits that come after the one for tasks. A task that began during one of them would send the release back. */
+const LAST_WAITS: ReadonlySet<string | undefined> = new Set([
+  'task',
+  'migrateOnce',
+  'pace',
+  'permit',
+  'rolling',
+  'turn',
+  undefined
+])
 
 export interface TasksInit
   extends Pick<Resources, 'options' | 'host' | 'release' | 'snapshot'>,
@@ -51,15 +63,21 @@ export class Tasks {
   readonly #running = new Set<RunningTask>()
   /** The state of each object after the last stored batch. While the disk is full, the core is ahead of it. */
   readonly #durable = new Map<string, ObjectState>()
-  /** The callers that wait for the next batch. */
+  /** The callers that wait for the next batch, or for the end of a task. */
   readonly #waiting = new Set<() => void>()
+  /** The objects whose next version has had to wait for a task. */
+  readonly #turns = new Map<string, ReleaseTurn>()
   #isClosed = false
 
   constructor(init: TasksInit) {
     this.#init = init
     this.#history = new TaskHistory(init.snapshot, init.annex, init.now)
     init.upcalls.on('settled', () => {
-      for (const [object, { state }] of init.core.objects) this.#durable.set(object, state)
+      for (const [object, { state, why }] of init.core.objects) {
+        this.#durable.set(object, state)
+        if (state.phase.name !== 'waiting' || !LAST_WAITS.has(why?.kind)) this.#turns.delete(object)
+        else if (why?.kind === 'task') getOrInsert(this.#turns, object, () => new ReleaseTurn(performance.now()))
+      }
       this.#wakeAll()
     })
   }
@@ -97,20 +115,33 @@ export class Tasks {
     throw new Refusal('UnknownClass', `this host runs no application from a service file${named}`, { fix })
   }
 
-  /** Waits until no switch is in progress, and starts the task in the version that serves then. @throws Refusal */
+  /** Lets a switch or a waiting release go first, and starts the task in the version that serves then. @throws Refusal */
   async start(request: RunRequest, caller: TaskCaller): Promise<RunningTask> {
     const object = this.resolve(request.service)
+    if (this.#running.size >= MAX_TASKS)
+      throw new Refusal('TaskRefused', `this host already runs ${MAX_TASKS} tasks`, { fix: 'see "upstart tasks"' })
+    const arrivedAt = performance.now()
     for (let isFirst = true; ; isFirst = false) {
       caller.closed.throwIfAborted()
       this.#checkOpen(object)
-      const { phase, current = null } = this.#durable.get(object) ?? {}
-      if (phase === undefined || !SWITCHING.has(phase.name)) {
-        if (current !== null) return this.#begin(object, current, request, caller)
-        throw new Refusal('TaskRefused', `${object} is not installed on this host yet`, { fix: 'see "upstart status"' })
-      }
-      if (isFirst) caller.onWaiting(`${object} is switching to another version`)
-      await this.#nextBatch(caller.closed)
+      const wait = this.#findWait(object, arrivedAt)
+      if (wait === undefined) break
+      if (isFirst) caller.onWaiting(wait.reason)
+      await this.#nextChange(caller.closed, wait.boundMs)
     }
+    const current = this.#durable.get(object)?.current
+    if (current != null) return this.#begin(object, current, request, caller)
+    throw new Refusal('TaskRefused', `${object} is not installed on this host yet`, { fix: 'see "upstart status"' })
+  }
+
+  #findWait(object: string, arrivedAt: number): { reason: string; boundMs?: number } | undefined {
+    const phase = this.#durable.get(object)?.phase
+    if (phase !== undefined && SWITCHING.has(phase.name)) return { reason: `${object} is switching to another version` }
+    const starts = this.of(object).map(({ admittedAt }) => admittedAt)
+    const boundMs = this.#turns.get(object)?.measureHold(starts, arrivedAt, performance.now()) ?? 0
+    if (boundMs > 0) return { reason: `the next version of ${object} goes first`, boundMs }
+    // The tasks that have piled up behind a release must not fail because of it.
+    return this.#running.size >= MAX_TASKS ? { reason: `this host runs ${MAX_TASKS} tasks` } : undefined
   }
 
   #checkOpen(object: string): void {
@@ -121,17 +152,17 @@ export class Tasks {
       throw new Refusal('UnknownClass', `${object} has been removed`)
     const obstacle = hosted.host.adopted.obstacle(object) ?? release.replaced()
     if (obstacle !== undefined) throw new Refusal('TaskRefused', `${object} cannot run a task now: ${obstacle}`)
-    if (this.#running.size >= MAX_TASKS)
-      throw new Refusal('TaskRefused', `this host already runs ${MAX_TASKS} tasks`, { fix: 'see "upstart tasks"' })
   }
 
-  #nextBatch(closed: AbortSignal): Promise<void> {
+  #nextChange(closed: AbortSignal, boundMs: number | undefined): Promise<void> {
     return new Promise((resolve) => {
       const wake = (): void => {
+        clearTimeout(timer)
         this.#waiting.delete(wake)
         closed.removeEventListener('abort', wake)
         resolve()
       }
+      const timer = boundMs === undefined ? undefined : setTimeout(wake, boundMs)
       this.#waiting.add(wake)
       closed.addEventListener('abort', wake)
     })
@@ -163,9 +194,11 @@ export class Tasks {
     changed(object)
     const onEnded = (exitCode: number | undefined): void => {
       this.#running.delete(task)
+      this.#turns.get(object)?.onTaskEnded(task.admittedAt, performance.now())
       this.#history.end(number, exitCode, now())
       if (exitCode !== undefined) logs.objects.info({ object, version, task: number, exitCode }, 'a task has ended')
       changed(object)
+      this.#wakeAll()
     }
     // The caller gets the reason why the task could not be started.
     task.result.then(
