@@ -183,7 +183,7 @@ export const returnCommand = defineCommand<ReturnOptions>({
 export const logsCommand = defineCommand<LogsOptions>({
   name: 'logs',
   summary: 'show the output of a service',
-  description: 'print the recent output of a service on this host or another host, and follow new output',
+  description: 'print the recent output of a service on this host or on its hosts, and follow new output',
   examples: {
     'logs Cart --host shop-2': 'follow the output on another host, over ssh',
     'logs Cart --data /var/lib/upstart-peer/data':
@@ -193,7 +193,7 @@ export const logsCommand = defineCommand<LogsOptions>({
   answer: {
     object: '',
     lines:
-      '`at`, `by` (the code that printed it, or `peer`), `text`, `fields`, `isHealthCheck`; one JSON object per line unless `--no-follow` is given'
+      '`at`, `by` (the code that printed it, or `peer`), `text`, `fields`, `isHealthCheck`, and `host` if there are several; one JSON object per line unless `--no-follow` is given'
   },
   isLocal: true,
   options: (command) =>
@@ -202,18 +202,18 @@ export const logsCommand = defineCommand<LogsOptions>({
       .addOption(dataOption())
       .option(
         '--host <name>',
-        'read the log of this host from the context file, over ssh (default: the only host that runs the service)'
+        'read the log of this host from the context file, over ssh (default: the hosts that run the service, up to 16)'
       )
-      .option('--last <n>', 'number of earlier lines', wholeNumber, 40)
+      .option('--last <n>', 'number of earlier lines of each host', wholeNumber, 40)
       .option('--all', "include the lines that log the peer's own health checks, as --json does")
       .option('--follow', 'keep printing new lines (the default)')
       .option('--no-follow', 'exit after the last line'),
   run: async (options, [object], { connect, terminal }, command) => {
-    const { logs, selectHost } = await import('../watching/logs.ts')
+    const { logs, selectHosts } = await import('../watching/logs.ts')
     // UPSTART_DATA names a directory on this machine, which means nothing on another host.
     const isForeign = options.host !== undefined && command.getOptionValueSource('data') !== 'cli'
     const given = isForeign ? { ...options, data: undefined } : options
-    return await logs(await selectHost(connect, given, object!), object!, terminal)
+    return await logs(await selectHosts(connect, given, object!, terminal), object!, terminal)
   }
 })
 

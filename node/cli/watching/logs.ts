@@ -1,9 +1,11 @@
 /** Implements `upstart logs`, which reads an object's output from a peer's data directory. */
+
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { stripVTControlCharacters } from 'node:util'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
+import { formatSome } from '../../../src/format.ts'
 import {
   followLines,
   HIDE_CHECKS,
@@ -16,14 +18,17 @@ import {
 } from '../../host/output-log.ts'
 import { escaped } from '../../os/control-characters.ts'
 import { unreadable } from '../../os/system-errors.ts'
-import { type Answer, jsonLine, printable, type Terminal } from '../command-output.ts'
+import { type Answer, jsonLine, printable, printMessage, type Terminal } from '../command-output.ts'
 import type { Connect } from '../connection.ts'
 import { findContext } from '../fleet-selection.ts'
+import { type Batches, followLogs, type HostLine, mergeLogs } from './merged-logs.ts'
 
 export interface LogsOptions {
   data?: string | undefined
   /** The name of a host in the context file. */
   host?: string
+  /** The hosts whose logs are merged, if the service has several and the command names none. */
+  hosts?: string[]
   /** The value of `--context`. */
   context?: string
   last: number
@@ -33,10 +38,11 @@ export interface LogsOptions {
 }
 
 /** Formats one log entry. Continuation lines are indented, so that an object's output cannot pass for the peer's own log entries. */
-export function lineText({ at, by, text, fields = {} }: OutputLine): string {
+export function lineText({ at, host, by, text, fields = {} }: HostLine): string {
   const { stack, stream: _, link: __, ...others } = fields
   const named = Object.entries(others).map(([name, value]) => `${name}=${String(value)}`)
-  const first = `${at.slice(0, 19).replace('T', ' ')}  ${by}  ${[text, ...named].join('  ')}`
+  const source = host === undefined ? by : `${host}  ${by}`
+  const first = `${at.slice(0, 19).replace('T', ' ')}  ${source}  ${[text, ...named].join('  ')}`
   const plain = stripVTControlCharacters(typeof stack === 'string' ? `${first}\n${stack}` : first)
   return escaped(plain.replace(/\r+$/gm, '').trimEnd()).replaceAll('\n', '\n  ')
 }
@@ -55,9 +61,6 @@ async function findObject(directory: string, name: string): Promise<string> {
     `${name}: there is no output from this service in ${directory}; ${known}${didYouMean(name, objects)}`
   )
 }
-
-/** The lines of a log as they arrive. A log that is not followed has exactly one batch, which names the object. */
-type Batches = AsyncIterable<{ object?: string; lines: OutputLine[] }>
 
 /** Scripts that read the JSON get every line, as they did from earlier releases. */
 const selectLines = ({ last, all, json }: LogsOptions): LineSelection => ({
@@ -99,20 +102,38 @@ export async function readLastLines(options: LogsOptions, name: string): Promise
   return []
 }
 
-/** Adds the only host that runs the service, unless the options say whose log to read. */
-export async function selectHost(connect: Connect, options: LogsOptions, name: string): Promise<LogsOptions> {
+/** Adds the hosts that run the service, unless the options say whose log to read. */
+export async function selectHosts(
+  connect: Connect,
+  options: LogsOptions,
+  name: string,
+  terminal: Terminal
+): Promise<LogsOptions> {
   if (options.host !== undefined || options.data !== undefined) return options
   const context = await findContext(options.context)
   if (context === undefined || context.hosts.length === 0) return options
-  const { findOnlyHost } = await import('./service-hosts.ts')
-  return { ...options, host: (await findOnlyHost(connect, context, name)).name }
+  const { chooseLogs } = await import('./service-hosts.ts')
+  const { chosen, omitted } = await chooseLogs(connect, context, name)
+  if (omitted.length > 0)
+    printMessage(terminal, `note: this leaves out ${formatSome(omitted)}; to read one host's log, pass --host NAME`)
+  return chosen.length + omitted.length === 1 ? { ...options, host: chosen[0]! } : { ...options, hosts: chosen }
+}
+
+async function openLogs(options: LogsOptions, name: string, terminal: Terminal): Promise<Batches> {
+  const { hosts, follow } = options
+  if (hosts === undefined) return await openLog(options, name, terminal.closed)
+  return (follow === false ? mergeLogs : followLogs)({
+    hosts,
+    open: (host) => openLog({ ...options, host }, name, terminal.closed),
+    warn: (text) => printMessage(terminal, `warning: ${text}`)
+  })
 }
 
 export async function logs(options: LogsOptions, name: string, terminal: Terminal): Promise<Answer> {
   const { follow, json } = options
   // A script that reads the output to its end would wait forever, so a hint is printed if stdout is not a terminal.
   let needsHint = follow === undefined && terminal.columns?.() === undefined
-  for await (const { object, lines } of await openLog(options, name, terminal.closed)) {
+  for await (const { object, lines } of await openLogs(options, name, terminal)) {
     if (follow === false)
       return { json: { object, lines }, text: lines.map(lineText).join('\n') || 'the service has printed nothing' }
     if (needsHint) terminal.error('upstart: following new output; to exit after the last line, add --no-follow\n')

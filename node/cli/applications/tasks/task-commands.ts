@@ -8,10 +8,8 @@ import type { TasksOptions } from './tasks.ts'
 
 const APPLICATION = 'name of the application (default: the one in upstart-service.yaml, or the only one)'
 
-const withApplicationHost = (command: Command): Command =>
-  command
-    .option('--host <name>', 'host from the context file; it is needed only if the hosts have separate data')
-    .addOption(dataOption())
+const withApplicationHost = (command: Command, about: string): Command =>
+  command.option('--host <name>', `host from the context file; ${about}`).addOption(dataOption())
 
 export const runCommand = defineCommand<HostOptions>({
   name: 'run',
@@ -30,7 +28,9 @@ export const runCommand = defineCommand<HostOptions>({
     'endedBecause?': 'why the peer has ended the task'
   },
   options: (command) =>
-    withApplicationHost(command).argument('[service]', APPLICATION).argument('[command...]', 'the command, after "--"'),
+    withApplicationHost(command, 'it is needed only if the hosts have separate data')
+      .argument('[service]', APPLICATION)
+      .argument('[command...]', 'the command, after "--"'),
   run: async (options, args, invocation, command) =>
     (await import('./run.ts')).run(args, options, invocation, command.getOptionValueSource('data'))
 })
@@ -38,17 +38,17 @@ export const runCommand = defineCommand<HostOptions>({
 export const tasksCommand = defineCommand<TasksOptions>({
   name: 'tasks',
   summary: 'list or end what a release waits for',
-  description:
-    'list the tasks of "upstart run" on a host, and the other processes whose open databases hold a release back',
+  description: 'list the tasks of "upstart run", and the other processes whose open databases hold a release back',
   examples: { 'tasks Desk --host web-1 --end 7': 'end a console that somebody has left open' },
   answer: {
     service: '',
-    tasks: '`number`, `version`, `program`, `since`',
-    holders: '`database`, and `pid` and `name` if the peer can see the process',
-    'hasEnded?': 'whether the task of `--end` was still running'
+    tasks: '`number`, `version`, `program`, `since`, and `host` if there are several',
+    holders: '`database`, `host` likewise, and `pid` and `name` if the peer can see the process',
+    'hasEnded?': 'whether the task of `--end` was still running',
+    'notes?': 'the hosts that could not be asked'
   },
   options: (command) =>
-    withApplicationHost(command)
+    withApplicationHost(command, 'without it, all hosts of the application are asked')
       .argument('[service]', APPLICATION)
       .option('--end <number>', 'end this task, with SIGTERM and then SIGKILL', wholeNumber)
       .addOption(

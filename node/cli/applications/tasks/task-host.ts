@@ -7,12 +7,11 @@ import { nameSchema } from '../../../../src/names.ts'
 import { findServiceFile, hasServiceFile, readServiceFile } from '../../../authoring/application/service-file.ts'
 import { type FleetContext, type FleetHost, peerOfHost } from '../../../fleet/context-file.ts'
 import { LocalPeer } from '../../../fleet/local-peer.ts'
-import { nameOf } from '../../../operator/status/peer-status.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import type { Connect } from '../../connection.ts'
 import { CONTEXT_FILE, findContext } from '../../fleet-selection.ts'
 import { conflict } from '../../options.ts'
-import { listRunners, readStatus } from '../../watching/service-hosts.ts'
+import { listServiceHosts, readStatus, type ServiceHost } from '../../watching/service-hosts.ts'
 import { linkLocally, linkOverSsh, type PeerLink } from './peer-link.ts'
 
 /** A remedy names a peer by this many of the last characters of its id if its name is ambiguous. */
@@ -29,8 +28,13 @@ export interface HostOptions {
 export interface Target {
   /** Undefined if the peer is to choose its only application. */
   service: string | undefined
-  /** The names of all hosts that run the service, if one of several was chosen without `--host`. */
-  rivals: string[] | undefined
+  /** All hosts that run the service, if one of several was chosen without `--host`. */
+  rivals: Rival[] | undefined
+  open(): Promise<PeerLink>
+}
+
+export interface Rival {
+  name: string
   open(): Promise<PeerLink>
 }
 
@@ -41,8 +45,8 @@ export interface TargetWish extends HostOptions {
   connect: Connect
 }
 
-export const refuseChoice = (service: string, hosts: readonly string[], why = ''): Refusal =>
-  new UsageRefusal('SeveralHosts', `${service} runs on ${hosts.join(', ')}${why}`, {
+export const refuseChoice = (service: string, hosts: readonly Rival[], why = ''): Refusal =>
+  new UsageRefusal('SeveralHosts', `${service} runs on ${hosts.map(({ name }) => name).join(', ')}${why}`, {
     fix: 'choose a host with --host NAME'
   })
 
@@ -85,19 +89,24 @@ async function openLink(context: FleetContext, { name, ssh }: FleetHost): Promis
   })
 }
 
+const toRival = (context: FleetContext, { name, host, obstacle }: ServiceHost): Rival => ({
+  name,
+  open: async () => {
+    if (obstacle !== undefined) throw new Refusal('Unreachable', obstacle, { fix: 'see "upstart status"' })
+    return await openLink(context, host!)
+  }
+})
+
 /** Among several hosts, it prefers one that is reachable and runs the newest version. */
 async function askFleet(context: FleetContext, named: string | undefined, connect: Connect): Promise<Target> {
   const status = await readStatus(connect, context, named ?? 'the application')
   const service = named ?? findOnlyApplication(status)
-  const runners = listRunners(status, service).map((peer) => ({
-    host: context.hosts.find((one) => peerOfHost(one) === peer.peer),
-    rank: peer.missed ? -1 : (peer.objects[service]?.version ?? 0),
-    peer
-  }))
-  const names = runners.map(({ host, peer }) => host?.name ?? nameOf(peer)).sort()
-  const host = runners.toSorted((a, b) => b.rank - a.rank).find((one) => one.host !== undefined)?.host
-  if (host !== undefined)
-    return { service, rivals: names.length > 1 ? names : undefined, open: () => openLink(context, host) }
+  const runners = listServiceHosts(context, status, service)
+  const rankOf = ({ peer }: ServiceHost): number => (peer.missed ? -1 : (peer.objects[service]?.version ?? 0))
+  const host = runners.toSorted((a, b) => rankOf(b) - rankOf(a)).find((one) => one.host !== undefined)?.host
+  const rivals = runners.length > 1 ? runners.map((one) => toRival(context, one)) : undefined
+  if (host !== undefined) return { service, rivals, open: () => openLink(context, host) }
+  const names = runners.map(({ name }) => name)
   throw new UsageRefusal('NoHost', `no host in the context file runs ${service}`, {
     fix: names.length === 0 ? 'see "upstart status"' : `run the command on ${names.join(' or ')}`
   })

@@ -1,14 +1,14 @@
-/** Implements `upstart tasks`, which shows and ends what a release waits for on one host (SPEC Y40, Y41). */
+/** Implements `upstart tasks`, which shows and ends what a release waits for (SPEC Y40, Y41). */
 
 import { join } from 'node:path'
-import { Refusal } from '../../../../src/errors.ts'
+import { Refusal, toRefusal, UsageRefusal } from '../../../../src/errors.ts'
 import { formatCommand, system } from '../../../../src/remedy.ts'
 import { describeHolder, type Listing, listingSchema } from '../../../daemon/applications/tasks/task-protocol.ts'
 import type { Invocation } from '../../command.ts'
-import { type Answer, Exit } from '../../command-output.ts'
+import { type Answer, Exit, withNotes } from '../../command-output.ts'
 import { relay } from './peer-link.ts'
 import { PeerSession } from './peer-session.ts'
-import type { HostOptions } from './task-host.ts'
+import type { HostOptions, Rival, Target } from './task-host.ts'
 
 export interface TasksOptions extends HostOptions {
   end?: number
@@ -16,7 +16,7 @@ export interface TasksOptions extends HostOptions {
   relay?: boolean
 }
 
-function describeListing({ service, directory = '', tasks, holders }: Listing): string {
+function describeListing({ service, directory = '', tasks, holders }: Listing): string[] {
   const lines = tasks.map(
     ({ number, program, version, since }) =>
       `task ${number} runs ${program} in version ${version}, since ${since.slice(0, 19)}Z`
@@ -27,7 +27,73 @@ function describeListing({ service, directory = '', tasks, holders }: Listing): 
     const search = formatCommand(system`sudo fuser -v ${join(directory, holder.database)}`)
     lines.push(`${describeHolder(holder)}${isUnseen ? `; to find it, run on the host: ${search}` : ''}`)
   }
-  return lines.join('\n')
+  return lines
+}
+
+async function ask(
+  { open }: Pick<Target, 'open'>,
+  service: string | undefined,
+  kind = 'list',
+  number?: number
+): Promise<Listing> {
+  using session = new PeerSession(await open())
+  return await session.ask(kind, { service, number }, listingSchema)
+}
+
+/** A host that cannot be asked gets a note. @throws Refusal if that is true of all hosts */
+async function listAll(
+  hosts: readonly Rival[],
+  service: string
+): Promise<{ listings: Map<Rival, Listing>; notes: string[] }> {
+  const { forEachConcurrently } = await import('../../../fleet/ticket-survey.ts')
+  const results = new Map<Rival, Listing | Refusal>()
+  await forEachConcurrently(hosts, async (host) => void results.set(host, await ask(host, service).catch(toRefusal)))
+  const listings = new Map<Rival, Listing>()
+  const notes: string[] = []
+  for (const host of hosts) {
+    const result = results.get(host)!
+    if (result instanceof Refusal) notes.push(`the tasks on ${host.name} are not known: ${result.problem}`)
+    else listings.set(host, result)
+  }
+  if (listings.size === 0) throw new Refusal('Unreachable', notes[0]!, { fix: 'see "upstart status"' })
+  return { listings, notes }
+}
+
+/** Each host numbers its own tasks, so a task is ended only if its number is unambiguous. It updates the listing of that host. */
+async function endAnywhere(
+  listings: Map<Rival, Listing>,
+  service: string,
+  number: number
+): Promise<{ hasEnded: boolean; text: string }> {
+  const namesOf = (hosts: readonly Rival[]): string => hosts.map(({ name }) => name).join(', ')
+  const asked = [...listings.keys()]
+  const running = asked.filter((host) => listings.get(host)!.tasks.some((one) => one.number === number))
+  const [host, another] = running
+  if (another !== undefined)
+    throw new UsageRefusal('SeveralHosts', `${namesOf(running)} each have a task ${number}`, {
+      fix: 'choose a host with --host NAME'
+    })
+  const notRunning = { hasEnded: false, text: `task ${number} is not running on ${namesOf(asked)}` }
+  if (host === undefined) return notRunning
+  const listing = await ask(host, service, 'end', number)
+  listings.set(host, listing)
+  return listing.hasEnded === true
+    ? { hasEnded: true, text: `task ${number} on ${host.name} has been ended` }
+    : notRunning
+}
+
+async function onAllHosts(hosts: readonly Rival[], service: string, end: number | undefined): Promise<Answer> {
+  const { listings, notes } = await listAll(hosts, service)
+  const ending = end === undefined ? undefined : await endAnywhere(listings, service, end)
+  const all = [...listings].map(([{ name }, listing]) => ({ host: name, listing }))
+  const json = {
+    service,
+    tasks: all.flatMap(({ host, listing }) => listing.tasks.map((one) => ({ ...one, host }))),
+    holders: all.flatMap(({ host, listing }) => listing.holders.map((one) => ({ ...one, host }))),
+    ...(ending && { hasEnded: ending.hasEnded })
+  }
+  const lines = all.flatMap(({ host, listing }) => describeListing(listing).map((line) => `${host}: ${line}`))
+  return withNotes({ json, text: ending?.text ?? lines.join('\n') }, notes)
 }
 
 export async function tasks(
@@ -45,15 +111,18 @@ export async function tasks(
   // The relay needs none of these modules, and every task over ssh waits for its start.
   const { findTarget, refuseChoice } = await import('./task-host.ts')
   const target = await findTarget({ ...options, service, dataSource, connect })
-  if (target.rivals !== undefined) throw refuseChoice(target.service!, target.rivals)
-  using session = new PeerSession(await target.open())
+  if (target.rivals !== undefined) {
+    if (ignoreOpen === true)
+      throw refuseChoice(target.service!, target.rivals, ', and --ignore-open is for the data of one host')
+    return await onAllHosts(target.rivals, target.service!, end)
+  }
   const kind = end !== undefined ? 'end' : ignoreOpen === true ? 'ignore-open' : 'list'
-  const listing = await session.ask(kind, { service: target.service, number: end }, listingSchema)
+  const listing = await ask(target, target.service, kind, end)
   const { hasData: _, directory: __, ...json } = listing
   const texts = {
     end: listing.hasEnded === true ? `task ${end} has been ended` : `task ${end} is not running`,
     'ignore-open': `the next version of ${listing.service} no longer waits for open databases on this host`,
-    list: describeListing(listing)
+    list: describeListing(listing).join('\n')
   }
   return { json, text: texts[kind] }
 }

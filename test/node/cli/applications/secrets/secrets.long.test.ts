@@ -141,7 +141,7 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
     mail.commit('Do without secrets', serviceFile('Mail', 'one', ''))
     await upstart('deploy ../mail')
     assert.match(await upstart('logs Mail --no-follow'), /Mail@2 +listening/)
-    assert.match(await upstart('logs Shop --no-follow', 2), /Shop runs on practice-1, practice-2, practice-3; .*--host/)
+    assert.match(await upstart('logs Shop --no-follow'), /practice-3 +Shop@\d+ +listening/)
   })
 
   it('C68: an offline host holds back neither a restart nor a release that adds a name', async () => {
