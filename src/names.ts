@@ -77,3 +77,8 @@ export function shortHash(hash: string): string {
 
 /** The name of a state that a peer keeps after a migration. It contains the version that wrote the state, and a time. */
 export const KEPT_COPY = /^version-(\d+)-until-(\d+)$/
+
+/** One label with its value, by which a service file selects hosts. */
+export const hostLabelSchema = z
+  .string()
+  .regex(/^[^=\s,]{1,64}=[^=\s,]{1,64}$/, 'this is not a label; write one name and one value, such as role=till')

@@ -1,4 +1,4 @@
-/** Reloads the configuration when its file changes. A running peer applies only the changes to its client listeners. */
+/** Reloads the configuration when its file changes. A running peer applies only some settings, such as its listeners and labels. */
 import { stat } from 'node:fs/promises'
 import { Refusal } from '../../src/errors.ts'
 import { stampOf } from '../files/copied-files.ts'
@@ -37,7 +37,7 @@ export class ConfigurationWatch {
   problems(): Problem[] {
     if (this.#refusal === undefined) return []
     const { problem, fix = '' } = this.#refusal
-    const cause = `${problem}; the peer keeps its current listeners`
+    const cause = `${problem}; the peer keeps its current listeners and labels`
     return [{ source: '--config', value: this.#source.file, grade: 'bad', cause, fix }]
   }
 

@@ -48,9 +48,9 @@ function buildContent(peer: Components): RecordContent {
   // Only a daemon publishes its waits, because an annex for each of a million simulated peers would cost too much memory.
   if (context.annex.publishesWaits === true) context.annex = withWaits(context.annex, peer.objects.all)
   context.annex = withLastFailures(context)
-  const { log, addresses, annex, hosted } = context
+  const { log, labels, addresses, annex, hosted } = context
   const objects: Record<string, ObjectRecord> = {}
   for (const object of hosted) objects[object.state.object] = object.record()
   const { isGone: left, obeyed } = host.departure
-  return { head: log.head, addresses, annex, objects, permit: host.permit.record, left, obeyed }
+  return { head: log.head, labels, addresses, annex, objects, permit: host.permit.record, left, obeyed }
 }

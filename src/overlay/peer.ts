@@ -102,7 +102,7 @@ export class Peer {
     return this.#context.self
   }
   get labels(): Readonly<Record<string, string>> {
-    return this.#context.init.labels
+    return this.#context.labels
   }
   get log(): UpgradeLog {
     return this.#context.log
@@ -407,11 +407,10 @@ export class Peer {
       case 'load':
         return this.#host.conditions.on(event, this.now)
       case 'ticket':
-        return this.admission.renew(event.ticket)
+      case 'labels':
       case 'addresses':
-        return this.#onAddresses(event)
       case 'annex':
-        return this.#onAnnex(event.fields)
+        return this.#onOwnChange(event)
       default:
         event satisfies never
     }
@@ -483,6 +482,25 @@ export class Peer {
   #onAddresses({ addresses }: EventOf<'addresses'>): void {
     this.#context.addresses = addresses
     this.#context.report('identity')
+  }
+
+  #onOwnChange(event: EventOf<'ticket' | 'labels' | 'addresses' | 'annex'>): void {
+    switch (event.type) {
+      case 'ticket':
+        return this.admission.renew(event.ticket)
+      case 'labels':
+        return this.#onLabels(event)
+      case 'addresses':
+        return this.#onAddresses(event)
+      case 'annex':
+        return this.#onAnnex(event.fields)
+    }
+  }
+
+  #onLabels({ labels }: EventOf<'labels'>): void {
+    this.#context.labels = labels
+    this.#context.report('identity')
+    this.#context.report('conditions')
   }
 
   #onAdopt(event: EventOf<'adopt'>): void {

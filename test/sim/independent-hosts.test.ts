@@ -1,8 +1,10 @@
 /** Releases from a service file on simulated hosts that are switched off and on (SPEC S53 to S55). All times are virtual. */
+
 import assert from 'node:assert/strict'
 import { calmHost } from '../../sim/environment.ts'
 import { Generator } from '../../src/prng.ts'
 import { all, canary, defaultSchedule, domains, immediately, where } from '../../src/schedule/dsl.ts'
+import { SETTLE_MS } from '../../src/schedule/peer-sample.ts'
 import { independentSchedule } from '../../src/upgrade/application/independent-hosts.ts'
 import { MINUTE_MS, releasedAt, Tills } from './tills.ts'
 
@@ -65,6 +67,31 @@ describe('independent hosts', () => {
       )
     })
   }
+
+  it('S7: the canary begins as soon as every remembered host has answered, and the others still wait for its soak', () => {
+    const tills = new Tills(5, undefined, { remembersHosts: true })
+    tills.untilCurrent(2, SOON)
+    const [first, atMs] = tills.listTries(2)[0]!
+    assert.deepEqual([first.id, atMs < RELEASED + SETTLE_MS], [tills.rank(2)[0]!.id, true])
+    assertSoaked(tills)
+  })
+
+  it('S7: the canary waits while a host is silent, also one that it knows only from before a restart', () => {
+    const tills = new Tills(5, undefined, { remembersHosts: true })
+    switchOff(tills.hosts)
+    for (const host of tills.hosts.slice(0, -1)) host.boot()
+    tills.untilCurrent(2, SOON)
+    assert.ok(tills.listTries(2)[0]![1] >= RELEASED + SETTLE_MS)
+  })
+
+  it('J9: a host that gets the label of a release takes it without a restart', () => {
+    const tills = new Tills(3, scheduled(where({ ring: 'early' })))
+    tills.advance(RELEASED + MINUTE_MS)
+    const [host] = tills.hosts
+    host!.step({ type: 'labels', labels: { ring: 'early' } })
+    tills.untilCurrent(2, SOON, [host!])
+    assert.equal(tills.listTries(2).length, 1)
+  })
 
   for (const size of [3, 6])
     it(`S54: among ${size} hosts, the replacement of a canary that goes offline during its soak soaks for the whole time`, () => {

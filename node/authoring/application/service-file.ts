@@ -2,6 +2,7 @@
  * Reads the service file, which describes an application in its own repository (SPEC U30).
  * The JSON Schema for editors is generated from the schema here.
  */
+
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { basename, dirname, isAbsolute, join, normalize, resolve } from 'node:path'
@@ -10,14 +11,13 @@ import { z } from 'zod'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { attempt, partsOfIssue, Refusal } from '../../../src/errors.ts'
 import { deepest, describeIssue, show } from '../../../src/field-issues.ts'
-import { nameSchema } from '../../../src/names.ts'
+import { hostLabelSchema, nameSchema } from '../../../src/names.ts'
 import { DURATION_FORM, parseDuration } from '../../../src/schedule/duration.ts'
 import { MAX_PORT } from '../../../src/schedule/markers.ts'
 import {
   assetDirectorySchema,
   assetsSchemaOf,
   byWorkerSchema,
-  hostLabelSchema,
   SETTABLE_KEYS,
   shapeOf,
   tablePatternSchema,

@@ -1,7 +1,9 @@
 /** Implements `leave`, which removes a peer from its fleet. */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { warnOfLastHost } from '../../operator/applications/unplaced-workers.ts'
 import { predictLostMajority } from '../../operator/health/lost-majority.ts'
 import { hostOf } from '../../operator/remedies/peer-remedies.ts'
 import { nameOf, namesIn } from '../../operator/status/peer-status.ts'
@@ -118,6 +120,7 @@ export async function sendLeave(
   // Several statements may have the same warning.
   const lines = new Set([...answers, left].flatMap((one) => one.text.split('\n')))
   if (caution !== undefined) lines.add(caution)
+  for (const warning of warnOfLastHost(status, peer)) lines.add(`warning: ${warning}`)
   if (!isExport) lines.add(remedy.length === 0 ? text : `${text}; ${formatRemedy(remedy)}`)
   return { json: { ...left.json, roster: answers.at(-1)?.json ?? null, remedy }, text: [...lines].join('\n'), caution }
 }

@@ -14,11 +14,12 @@ import { ticketBodySchema } from '../../../src/trust/ticket.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import { writeWhole } from '../../files/whole-file.ts'
 import { readPublicKey } from '../../keys/operator-keys.ts'
+import { warnOfLastHost } from '../../operator/applications/unplaced-workers.ts'
 import { isFormerMember } from '../../operator/status/absent-hosts.ts'
 import { isGone, nameOf } from '../../operator/status/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status/status.ts'
 import { defineCommand } from '../command.ts'
-import { type Answer, EXIT_CODES, type Terminal, withNotes } from '../command-output.ts'
+import { type Answer, EXIT_CODES, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, type ConnectionOptions, fetchStatus, withConnection } from '../connection.ts'
 import { findNamed, findPeer } from '../named-peer.ts'
 import {
@@ -111,7 +112,24 @@ const UNKNOWN = { connected: false, left: false, excluded: false }
 export const excludeMember = (connect: Connect, name: string, options: ExcludeOptions): Promise<Answer> =>
   makeStatement(connect, options, (status) => buildExclusion(name, options, status))
 
-async function buildExclusion(name: string, { group, roster }: ExcludeOptions, status: AskStatus): Promise<Content> {
+/** Says before it signs which workers will lose their last host. */
+function excludeWithWarning(
+  connect: Connect,
+  name: string,
+  options: ExcludeOptions,
+  terminal: Terminal
+): Promise<Answer> {
+  return makeStatement(connect, options, async (status) => {
+    const exclusion = await buildExclusion(name, options, status)
+    const warnings = options.peer === undefined ? [] : warnOfLastHost(await status(), exclusion.peer)
+    for (const warning of warnings) printMessage(terminal, `warning: ${warning}`)
+    return exclusion
+  })
+}
+
+type Exclusion = Extract<Content, { what: 'exclude' }>
+
+async function buildExclusion(name: string, { group, roster }: ExcludeOptions, status: AskStatus): Promise<Exclusion> {
   if (roster !== undefined) return { what: 'exclude', group, peer: await findPeer(name, status), roster }
   const { peers, rosters } = await status()
   const newest = rosters.find((one) => one.group === group)
@@ -297,7 +315,7 @@ export const excludeCommand = defineStatement<ExcludeOptions>({
         'exclude the member from rosters up to this number (default: the newest roster known to the peer)',
         wholeNumber
       ),
-  run: (options, [member], { connect }) => excludeMember(connect, member!, options)
+  run: (options, [member], { connect, terminal }) => excludeWithWarning(connect, member!, options, terminal)
 })
 
 export const leaveCommand = defineStatement<LeaveOptions>({

@@ -25,7 +25,7 @@ import { launchWorker } from './workers/worker-launch.ts'
 import { type WorkerReports, Workers } from './workers/workers.ts'
 
 export interface ApplicationExtensionInit extends ApplicationAttemptInit {
-  /** The labels of this peer, which select its workers. */
+  /** The labels of this peer at its start, which select its workers. */
   labels: Readonly<Record<string, string>>
   workerReports(object: string): WorkerReports | undefined
   stateUsers: Pick<StateUsers, 'isInUse' | 'checkStopped' | 'checkUnchanged' | 'untilUnused' | 'endTasks' | 'close'>
@@ -44,23 +44,31 @@ export class ApplicationExtension implements ObjectExtension {
   readonly #lastRehearsals = new Map<string, RehearsedStart>()
   readonly #overlapped: OverlappedDirectories
   readonly #overlaps: Overlaps
+  #labels: ApplicationExtensionInit['labels']
   #removalsEnded: Promise<void> | undefined
 
   constructor(init: ApplicationExtensionInit) {
     this.#init = init
+    this.#labels = init.labels
     this.#overlapped = new OverlappedDirectories(init, init.directories)
     this.#overlaps = new Overlaps(init, this.#overlapped)
   }
 
   workersOf(object: string): Workers {
-    const { labels, workerReports } = this.#init
+    const { workerReports } = this.#init
     const create = (): Workers =>
       new Workers({
-        labels,
+        labels: this.#labels,
         launch: (launch) => launchWorker(this.#init, object, launch),
         reports: workerReports(object)
       })
     return getOrInsert(this.#workers, object, create)
+  }
+
+  setLabels(labels: ApplicationExtensionInit['labels']): void {
+    if (labels === this.#labels) return
+    this.#labels = labels
+    for (const workers of this.#workers.values()) workers.setLabels(labels)
   }
 
   /** Whether the service file asks that no request waits for an attempt, whether that attempt succeeds or fails. */

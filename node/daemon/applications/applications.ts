@@ -72,6 +72,7 @@ export class Applications {
       orderedCopy: (object, version) => findOrderedCopy(core, object, version),
       isRevertNeedless: (object, from, to) => isRevertNeedless(core, object, from, to)
     })
+    upcalls.on('settled', () => this.#extension.setLabels(core.labels))
   }
 
   get extension(): ObjectExtension {

@@ -2,10 +2,12 @@
  * Monitors a running peer's settings. It reports settings that do not work, and applies changes to the configuration and ticket
  * files (SPEC J9).
  */
+import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
 import type { PeerRecord } from '../../../src/overlay/protocol/record.ts'
+import { checkTicket } from '../../../src/trust/ticket.ts'
 import type { ConfigurationSource, ConfigurationWatch } from '../../config/configuration-watch.ts'
 import { type Check, type Problem, type SettingProblem, SettingProblems } from '../../config/setting-problems.ts'
 import { type Configuration, FIELDS, type FieldName, type Sources } from '../../config/settings.ts'
@@ -52,7 +54,7 @@ export function sourceOf(sources: Sources | undefined, field: FieldName): string
   return sources.get(field) ?? `--${FIELDS.find(({ name }) => name === field)!.flag}`
 }
 
-type FollowedSettings = Pick<Configuration, 'gateway' | 'proxy' | 'allow' | 'ignoreOpenBy' | 'mayBeOffMs'>
+type FollowedSettings = Pick<Configuration, 'gateway' | 'proxy' | 'allow' | 'ignoreOpenBy' | 'mayBeOffMs' | 'labels'>
 
 export class SettingsMonitor {
   readonly #init: SettingsMonitorInit
@@ -106,6 +108,7 @@ export class SettingsMonitor {
   ): Promise<void> {
     const { ConfigurationWatch } = await import('../../config/configuration-watch.ts')
     this.#file = new ConfigurationWatch(source, async (configuration) => {
+      this.#applyLabels(configuration)
       this.#followed = configuration
       // Update the host first, because the core may immediately start work that was waiting for this permission.
       this.#init.host.allow?.(configuration.allow)
@@ -115,6 +118,15 @@ export class SettingsMonitor {
       this.problems()
     })
     this.#problems.add(() => this.#file?.problems() ?? [])
+  }
+
+  /** @throws Refusal if the ticket forbids a label, because the other peers would then refuse this peer's record */
+  #applyLabels({ labels }: Configuration): void {
+    if (isDeepStrictEqual(labels, this.#followed.labels)) return
+    const { core, post } = this.#init
+    const ticket = core.admission.own
+    if (ticket != null) checkTicket(ticket, { peer: core.id, labels, objects: [] })
+    post({ type: 'labels', labels: { ...ticket?.labels, ...labels } })
   }
 
   /** Adds a check from another component. Its problems are reported together with the settings problems. */

@@ -12,6 +12,7 @@ import type { DerivedRow, ReportedRow } from './kind-definition.ts'
 import { MIGRATION_KINDS } from './migration-kinds.ts'
 import { OPERATION_KINDS } from './operation-kinds.ts'
 import { PATCH_KINDS } from './patch-kinds.ts'
+import { PLACEMENT_KINDS } from './placement-kinds.ts'
 import type { Observation } from './problem.ts'
 import { PROCESS_KINDS } from './process-kinds.ts'
 import { REHEARSAL_KINDS } from './rehearsal-kinds.ts'
@@ -35,6 +36,7 @@ const KINDS = {
   ...UNIT_KINDS,
   ...PROCESS_KINDS,
   ...PATCH_KINDS,
+  ...PLACEMENT_KINDS,
   ...CLIENT_KINDS,
   ...DECISION_KINDS
 }

@@ -209,6 +209,12 @@ export function readableObjects(
   )
 }
 
+export const workersIn = (annex: AnnexFields): Pick<PeerStatus, 'workers' | 'workerLabels' | 'workerKills'> => ({
+  ...(annex.workers && { workers: annex.workers }),
+  ...(annex.workerLabels && { workerLabels: annex.workerLabels }),
+  ...(annex.workerKills && { workerKills: annex.workerKills })
+})
+
 /** Returns the workers of the version that an object runs. The annex may still describe an earlier version. */
 export const listWorkers = (peer: Pick<PeerStatus, 'workers' | 'objects'>, object: string): WorkerReport[] =>
   peer.workers?.[object]?.filter(({ version }) => version === peer.objects[object]?.version) ?? []

@@ -38,7 +38,7 @@ import { withAllowedAbsences } from './absent-hosts.ts'
 import { accessPathOf } from './access-paths.ts'
 import { signedIn } from './history.ts'
 import { readLastCalls } from './last-calls.ts'
-import { isHalted, isStayingReady, namer, readableObjects, waitOf, waitsIn } from './peer-status.ts'
+import { isHalted, isStayingReady, namer, readableObjects, waitOf, waitsIn, workersIn } from './peer-status.ts'
 import { readRehearsals } from './rehearsal-status.ts'
 import { listDirectives, withoutRemoved } from './removed-services.ts'
 import { listRosters } from './roster-status.ts'
@@ -422,8 +422,7 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: Readonly<Record<s
     ...(architecture === undefined ? {} : { architecture }),
     ...(rebootNeed === undefined ? {} : { rebootNeed }),
     ...(annex.forcedStops && { forcedStops: annex.forcedStops }),
-    ...(annex.workers && { workers: annex.workers }),
-    ...(annex.workerKills && { workerKills: annex.workerKills }),
+    ...workersIn(annex),
     ...(annex.isUnconfined && { isUnconfined: true }),
     ...readRehearsals(annex),
     ...(annex.migrations && { migrations: annex.migrations }),

@@ -216,6 +216,8 @@ export interface PeerStatus {
   forcedStops?: Record<string, ForcedStop>
   /** For each application, the workers that run on this peer. Omitted if there are none. */
   workers?: Record<string, WorkerReport[]>
+  /** For each application, the label that each of its workers needs. Omitted if no worker has one. */
+  workerLabels?: Record<string, { version: number; labels: Record<string, string> }>
   /** For each application, the last stop that has killed workers. Omitted if there is none. */
   workerKills?: Record<string, WorkerKill>
   /** Present if the peer runs code without a sandbox. Releases up to 0.5.0 omit this field. */

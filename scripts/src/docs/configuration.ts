@@ -55,6 +55,7 @@ Most settings take effect only after a restart. A running peer applies only the 
 
 - If you change \`proxy\` or \`gateway\` in the file, the peer opens the new listeners within seconds. It closes a removed listener once the requests in progress have finished.
 - If you add a value to \`allow\`, the value applies to processes that start afterwards.
+- If you change \`labels\`, schedules use them within seconds, and only the workers that they select start or stop.
 - If you change \`mayBeOffMs\`, the peer tells its fleet within seconds.
 - If you replace the ticket file, the peer reads the new ticket within 30 seconds.
 

@@ -9,6 +9,7 @@ import { type Filter, filterKey, MAX_PANELS, type ReadinessScope } from '../../s
 import { selectsPeer } from '../../schedule/selected-peers.ts'
 import { SmallMap } from '../../small-map.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
+import { decodeVersion, isApplication } from '../../upgrade/version-facts.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isLeaving, type PeerRecord } from '../protocol/record.ts'
 import { isReadyFor, statusIn } from '../protocol/version-status.ts'
@@ -25,6 +26,11 @@ interface Reach {
   readonly isAlone: boolean
   /** Whether a peer has stopped responding to dials. */
   isSilent(peer: string): boolean
+}
+
+/** @see KnownHosts */
+interface Hosts {
+  haveAllSeen(version: number): boolean
 }
 
 /** The maximum number of peers that are pinned because they run old versions. */
@@ -190,7 +196,14 @@ export class JudgedPeers implements PanelListener {
   // ---- what schedules read
 
   /** Returns the view of other peers that an upgrade's schedule evaluates. Settling time only passes while there is a neighbour (S8). */
-  others(entry: Entry, object: string, now: number, reach: Reach, reported?: ReportedRecords): PeerSample {
+  others(
+    entry: Entry,
+    object: string,
+    now: number,
+    reach: Reach,
+    reported?: ReportedRecords,
+    hosts?: Hosts
+  ): PeerSample {
     const { self, authority, log } = this.#context
     const { isAlone } = reach
     const areIndependent = findIndependent(log, { entry, object }) !== undefined
@@ -220,7 +233,8 @@ export class JudgedPeers implements PanelListener {
           reported
         )
         const wasKnown = judged.length > 0 || this.named.has(entry, object, filterKey(filter))
-        return { judged, settledMs: settledMs(panel.settledSince), wasKnown }
+        const isComplete = !reach.isCutOff && this.#haveAllAnswered({ entry, object }, hosts)
+        return { judged, settledMs: isComplete ? Number.POSITIVE_INFINITY : settledMs(panel.settledSince), wasKnown }
       },
       countBetween: (from, to, except = NONE) => this.#countBetween({ entry, object }, from, to, except),
       countReady: (of) => {
@@ -228,6 +242,18 @@ export class JudgedPeers implements PanelListener {
         return { ...this.#countReady(entry, object, of), settledMs: settledMs(this.#connectedSince) }
       }
     }
+  }
+
+  /**
+   * Whether no further candidate is expected for the release of an application, so that its panels need no time to settle (S7). A host
+   * that does not run the application yet may have joined just now, and knows only a part of its fleet.
+   */
+  #haveAllAnswered({ entry, object }: Judged, hosts: Hosts | undefined): boolean {
+    const { log, objects } = this.#context
+    if (hosts === undefined || objects.get(object)?.state.current == null) return false
+    const { kind } = decodeVersion(log.schemaOf(entry.hash).at(object, entry.version)!.upgrade)
+    if (kind === 'first' || !isApplication(kind)) return false
+    return hosts.haveAllSeen(entry.version)
   }
 
   /** Returns the peers of a panel for display. Unlike `others`, this does not start the panel's settling time. */

@@ -69,6 +69,20 @@ export class KnownHosts {
       .map(([, { sighting }]) => sighting.signed.record)
   }
 
+  /**
+   * Whether every host that this peer knows of has signed a record that shows a version of the upgrade log (SPEC S7). A peer that
+   * knows no other host, or lacks a member of its roster, may not have met its fleet yet.
+   */
+  haveAllSeen(version: number): boolean {
+    if (this.#view.isFull || this.#hosts.size === 0) return false
+    const { self, group, statements } = this.#context
+    const hasSeen = (peer: string): boolean => (this.#view.get(peer)?.head.version ?? 0) >= version
+    for (const [peer, { sighting }] of this.#hosts)
+      if (!hasSeen(peer) && !isOfRemovedPeer(sighting, this.#context)) return false
+    const others = statements.currentRoster(group)?.members.filter((peer) => peer !== self) ?? []
+    return others.every((peer) => hasSeen(peer) || statements.excludedAnywhere(peer))
+  }
+
   /** Returns the time of a host's last sign of life, in Unix milliseconds. */
   lastSeenAt(peer: string): number {
     const latest = Math.max(this.#hosts.get(peer)?.seenAt ?? 0, this.#view.lastSeenTime(peer))

@@ -31,7 +31,7 @@ const MIN_REFUTE_MS = 1_000
 const MAX_REFUTE_MS = 5 * 60_000
 
 /** The parts of a record that can change while the peer runs. */
-export type RecordContent = Pick<PeerRecord, 'head'> & {
+export type RecordContent = Pick<PeerRecord, 'head' | 'labels'> & {
   addresses: readonly string[]
   /** These fields are sent separately, as the annex (SPEC O29). */
   annex: AnnexFields
@@ -173,7 +173,7 @@ export class SelfRecord {
     this.#pending = undefined
     this.#signed = content
     this.#counter += 1
-    const { head, addresses, objects, permit, left, obeyed } = content
+    const { head, labels, addresses, objects, permit, left, obeyed } = content
     const record: PeerRecord = {
       format: 1,
       peer: this.#context.self,
@@ -181,7 +181,7 @@ export class SelfRecord {
       counter: this.#counter,
       head,
       group: this.#context.group,
-      labels: this.#context.init.labels,
+      labels,
       // The list is not copied, so that all records of this peer share it.
       addresses: addresses.length > 8 ? addresses.slice(0, 8) : (addresses as string[]),
       objects: boundedObjects(objects),
@@ -232,7 +232,8 @@ export interface RecordChange {
   forAll: boolean
   /**
    * The neighbours have to learn of the change at once. Either the peer's turn or its `may-be-off` has changed, and its host may be about
-   * to go down as planned, or a run of `migrateOnce` has advanced, which must be known even if this peer is lost.
+   * to go down as planned, or a run of `migrateOnce` has advanced, which must be known even if this peer is lost. New labels are urgent too,
+   * because the operator's next command may rely on them.
    */
   isUrgent?: true
   /** Only the traffic figures have changed, and no schedule is waiting for them. */
@@ -256,6 +257,7 @@ function changeBetween(last: RecordContent, next: RecordContent): RecordChange |
     hasChanged ||= before === undefined || !isEquivalent(before, now)
   }
   for (const name in last.objects) if (next.objects[name] === undefined) forGroup = forAll = true
+  if (last.labels !== next.labels) return { forGroup, forAll: true, isUrgent: true }
   const mayGoDown = last.annex.turn?.stage !== next.annex.turn?.stage || last.annex.mayBeOffMs !== next.annex.mayBeOffMs
   const isUrgent = mayGoDown || !same(last.annex.runs, next.annex.runs)
   if (isUrgent) return { forGroup, forAll, isUrgent: true }

@@ -165,7 +165,7 @@ export class TicketAdmission implements Admission {
   }
 
   #openOwn(text: string | undefined): Ticket {
-    const { init } = this.#context
+    const { init, labels } = this.#context
     const objects = Object.keys(this.#gossip.ownRecord.objects)
     if (text === undefined) {
       const fix = [
@@ -173,7 +173,7 @@ export class TicketAdmission implements Admission {
       ]
       throw new Refusal('NotAdmitted', `this fleet is private, and peer ${init.peer} has no ticket`, { fix })
     }
-    const ticket = this.#open(text, { peer: init.peer, labels: init.labels, objects })
+    const ticket = this.#open(text, { peer: init.peer, labels, objects })
     if (ticket instanceof Refusal) throw ticket
     return ticket
   }

@@ -5,6 +5,7 @@
 import { z } from 'zod'
 import {
   countSchema as count,
+  hostLabelSchema,
   MAX_WORKERS,
   nameSchema,
   peerIdSchema,
@@ -166,6 +167,13 @@ const workerSchema = z.object({
 })
 export type WorkerReport = Readonly<z.infer<typeof workerSchema>>
 
+/** The label of each worker of a version that has one, whether or not this peer runs the worker. */
+const workerLabelsSchema = z.object({
+  version: versionSchema,
+  labels: z.record(workerNameSchema, hostLabelSchema).refine((all) => Object.keys(all).length <= MAX_WORKERS)
+})
+export type WorkerLabels = Readonly<z.infer<typeof workerLabelsSchema>>
+
 /** The last stop of an object's workers that had to kill some of them. */
 const workerKillSchema = forcedStopSchema
   .pick({ at: true, version: true })
@@ -308,6 +316,7 @@ export const reportFields = {
   rehearsals: lenient(byObjectSchema(rehearsalResultSchema)),
   health: lenient(byObjectSchema(objectHealthSchema)),
   workers: lenient(byObjectSchema(z.array(workerSchema).max(MAX_WORKERS))),
+  workerLabels: lenient(byObjectSchema(workerLabelsSchema)),
   forcedStops: lenient(byObjectSchema(forcedStopSchema)),
   workerKills: lenient(byObjectSchema(workerKillSchema)),
   migrations: lenient(byObjectSchema(migrationReportSchema)),

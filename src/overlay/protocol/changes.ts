@@ -12,7 +12,7 @@ export type Change =
   | 'identity'
   /** Another process has started or stopped signing records with this peer's key. */
   | 'foreignRecord'
-  /** The clock, the load, a lock, the annex, or the permissions that the operator grants have changed. */
+  /** The clock, the load, a lock, the annex, the labels, or the permissions that the operator grants have changed. */
   | 'conditions'
   /** The host, an operator or a custom schedule has reported an event for an object. */
   | 'objectEvent'

@@ -425,6 +425,8 @@ export type Event =
   | { type: 'clock'; aheadMs: number }
   /** The operator has changed the permissions of confined code (SPEC H11). */
   | { type: 'allow'; allowed: string[] }
+  /** The operator has changed this peer's labels. The driver has checked that its ticket allows them (SPEC J9). */
+  | { type: 'labels'; labels: Record<string, string> }
   /** This peer has been given a new ticket. */
   | { type: 'ticket'; ticket: string }
   /** The addresses at which this peer can be dialled have changed. */

@@ -59,6 +59,8 @@ export class PeerContext {
   admission: Admission = OPEN_FLEET
   /** The addresses at which this peer can be dialled. */
   addresses: readonly string[]
+  /** Each change creates a new object. */
+  labels: Readonly<Record<string, string>>
   /** The permissions that the operator grants to confined code, or undefined if code is not confined (H11). */
   allowed: readonly string[] | undefined
   /** The fields of this peer's annex. */
@@ -84,6 +86,7 @@ export class PeerContext {
     this.statements = new StatementSet((text) => authority.hash53(text), authority.statements)
     this.objects = objects
     this.addresses = init.addresses
+    this.labels = init.labels
     this.allowed = init.allowed
     this.annex = init.annex ?? NO_FIELDS
   }

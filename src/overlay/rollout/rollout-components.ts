@@ -134,7 +134,7 @@ export class ObjectHost {
     return this.#gossip.ownRecord.incarnation
   }
   get labels(): Readonly<Record<string, string>> {
-    return this.context.init.labels
+    return this.context.labels
   }
   get log(): UpgradeLog {
     return this.context.log
@@ -321,7 +321,7 @@ export class ObjectHost {
       approved: statements.approved(entry.hash),
       now: this.context.unixTime(),
       peer: init.peer,
-      labels: init.labels,
+      labels: this.labels,
       place: (salt) => this.context.hash53(`${entry.hash} ${init.peer} ${salt}`) / 2 ** 53,
       random: () => generator.fraction(),
       classes: () =>
@@ -340,7 +340,8 @@ export class ObjectHost {
           object,
           time,
           this.#membership,
-          this.halts?.listReported(entry, object)
+          this.halts?.listReported(entry, object),
+          this.#gossip.hosts
         ),
       served: (peer) => this.guards.served(peer, entry, object),
       probes: (peer) => this.guards.probes(peer, object),

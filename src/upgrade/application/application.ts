@@ -4,7 +4,7 @@
  */
 
 import { z } from 'zod'
-import { MAX_WORKERS, workerNameSchema } from '../../names.ts'
+import { hostLabelSchema, MAX_WORKERS, workerNameSchema } from '../../names.ts'
 import { parseDuration } from '../../schedule/duration.ts'
 import { commandSchema, MAX_VARIABLES, variableNameSchema } from '../program-fields.ts'
 import { STOP_SIGNALS } from '../stop-signals.ts'
@@ -70,10 +70,6 @@ function timeLimitSchema(most: string): z.ZodString {
   const isAllowed = (ms = 0): boolean => ms >= 1_000 && ms <= parseDuration(most)!
   return z.string(advice).refine((text) => isAllowed(parseDuration(text) ?? undefined), advice)
 }
-
-export const hostLabelSchema = z
-  .string()
-  .regex(/^[^=\s,]{1,64}=[^=\s,]{1,64}$/, 'this is not a label; write one name and one value, such as role=till')
 
 const stopSignalSchema = z.enum(STOP_SIGNALS, `this is not a stop signal; write one of ${STOP_SIGNALS.join(', ')}`)
 

@@ -6,6 +6,7 @@
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
 import { option, step, upstart } from '../../../../src/remedy.ts'
 import { type FleetHost, peerOfHost } from '../../../fleet/context-file.ts'
+import { warnOfLastHost } from '../../../operator/applications/unplaced-workers.ts'
 import {
   describeLostMajority,
   predictLostMajority,
@@ -54,6 +55,10 @@ export async function removeHost(invocation: Invocation, name: string, options: 
   const record = status.peers.find((one) => one.peer === id)
   if (options.failed === true && options.force !== true)
     requireMajority(status, id, host.name, await findSilent(setup, host))
+  for (const warning of warnOfLastHost(status, id)) {
+    steps.say(`warning: ${warning}`)
+    notes.push(warning)
+  }
   const isRunning = record?.left !== true && !((await setup.statusOf(host).catch(toRefusal)) instanceof Refusal)
   if (isRunning && options.failed !== true) await letLeave(setup, host, status, options.force === true)
   else await exclude(setup, host, status, options.failed === true)

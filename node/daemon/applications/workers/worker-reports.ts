@@ -1,7 +1,7 @@
 /** Publishes the workers of this peer's applications in its annex, and tells the core which of them keep crashing (SPEC Y39). */
 import type { Logger } from 'pino'
 import type { Peer } from '../../../../src/overlay/peer.ts'
-import type { WorkerKill, WorkerReport } from '../../../../src/overlay/protocol/annex-reports.ts'
+import type { WorkerKill, WorkerLabels, WorkerReport } from '../../../../src/overlay/protocol/annex-reports.ts'
 import type { Event } from '../../../../src/overlay/protocol/events.ts'
 import { findCrashingWorkers } from '../../../../src/overlay/rollout/applications/worker-crashes.ts'
 import type { WorkerReports } from './workers.ts'
@@ -13,6 +13,7 @@ export function reportWorkers(
   log: Logger
 ): (object: string) => WorkerReports {
   const workers = new Map<string, WorkerReport[]>()
+  const labels = new Map<string, WorkerLabels>()
   const kills = new Map<string, WorkerKill>()
   return (object) => {
     const findCrashing = () => {
@@ -32,6 +33,11 @@ export function reportWorkers(
         else workers.set(object, reports)
         post({ type: 'annex', fields: { workers: workers.size === 0 ? undefined : Object.fromEntries(workers) } })
         post({ type: 'workers', object, version, crashing })
+      },
+      declared: (declared) => {
+        if (Object.keys(declared.labels).length > 0) labels.set(object, declared)
+        else if (!labels.delete(object)) return
+        post({ type: 'annex', fields: { workerLabels: labels.size === 0 ? undefined : Object.fromEntries(labels) } })
       },
       killed: (kill) => {
         log.warn({ object, ...kill }, 'workers did not exit after their stop signal, and were killed')

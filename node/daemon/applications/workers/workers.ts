@@ -1,5 +1,5 @@
 /** Runs the workers of one application on this peer (SPEC Y39). `ApplicationExtension` decides when, and `worker.ts` keeps each one running. */
-import type { WorkerKill, WorkerReport } from '../../../../src/overlay/protocol/annex-reports.ts'
+import type { WorkerKill, WorkerLabels, WorkerReport } from '../../../../src/overlay/protocol/annex-reports.ts'
 import type { CrashingWorkers } from '../../../../src/overlay/protocol/lifecycle.ts'
 import { runsWorker } from '../../../../src/upgrade/application/application.ts'
 import type { HostedCommand } from '../../../host-protocol/command.ts'
@@ -27,6 +27,8 @@ export interface WorkerReports {
   /** Returns the workers of the current version that kept crashing when the peer stopped. */
   findCrashing(): CrashingWorkers | undefined
   changed(version: number, workers: WorkerReport[], crashing: CrashingWorkers | undefined): void
+  /** Reports the labels that the workers of the serving version need. */
+  declared(labels: WorkerLabels): void
   killed(kill: Omit<WorkerKill, 'at'>): void
 }
 
@@ -42,6 +44,7 @@ interface Installed {
   /** When the web process began to serve, in Unix milliseconds. Its start has removed all older pid files, and written its own. */
   servingSince: number
   readonly stopMs: number
+  /** All workers of the version. Those whose label this host lacks are not started. */
   readonly workers: Worker[]
 }
 
@@ -58,10 +61,14 @@ export class Workers {
   /** The workers that have been told to stop, and may still have a process. */
   readonly #stopping = new Set<Installed>()
   #wait: { attempt: number; end(): void } | undefined
+  #labels: WorkersInit['labels']
+  /** Whether the workers are meant to run, which is from `start` until `stop`. */
+  #isStarted = false
   #isClosed = false
 
   constructor(init: WorkersInit) {
     this.#init = init
+    this.#labels = init.labels
   }
 
   get isActive(): boolean {
@@ -94,17 +101,35 @@ export class Workers {
       this.#installed = this.#install(committed)
     }
     if (this.#installed.committed !== committed) Object.assign(this.#installed, { committed, servingSince: Date.now() })
-    for (const worker of this.#installed.workers) worker.start(this.#stopped)
+    this.#isStarted = true
+    for (const worker of this.#listPlaced(this.#installed)) worker.start(this.#stopped)
+    this.#init.reports?.declared(listLabels(committed))
     this.#report()
   }
 
+  /** Stops the workers that have lost their label, and then starts those that have got theirs. All others keep running. */
+  setLabels(labels: WorkersInit['labels']): void {
+    this.#labels = labels
+    const installed = this.#installed
+    if (installed !== undefined && this.#isStarted) {
+      const placed = this.#listPlaced(installed)
+      const others = installed.workers.filter((one) => !placed.includes(one))
+      this.#stopped = Promise.all([this.#stopped, this.#stopEach(installed, others)]).then(() => undefined)
+      for (const worker of placed) worker.start(this.#stopped)
+    }
+    this.#report()
+  }
+
+  #listPlaced({ workers, committed }: Installed): Worker[] {
+    return workers.filter(({ name }) => runsWorker(this.#labels, committed.process.application!.workers![name]!))
+  }
+
   #install(committed: Committed): Installed {
-    const { labels, launch, reports } = this.#init
+    const { launch, reports } = this.#init
     const { workers = {}, stopMs = 0 } = committed.process.application ?? {}
     const installed: Installed = { committed, servingSince: Date.now(), stopMs, workers: [] }
     const crashing = reports?.findCrashing()
     for (const [name, definition] of Object.entries(workers)) {
-      if (!runsWorker(labels, definition)) continue
       const worker = new Worker({
         name,
         stopMs,
@@ -127,11 +152,13 @@ export class Workers {
   /** Sends each worker its stop signal, and kills those that outlast their time. Resolves when no worker has a process. */
   stop(): Promise<void> {
     const installed = this.#installed
-    if (installed !== undefined && installed.workers.length > 0)
-      this.#stopped = Promise.all([this.#stopped, this.#stopAll(installed)]).then(() => {
-        this.#stopping.delete(installed)
-        this.#report()
-      })
+    this.#isStarted = false
+    if (installed === undefined || installed.workers.length === 0) return this.#stopped
+    this.#stopping.add(installed)
+    this.#stopped = Promise.all([this.#stopped, this.#stopEach(installed, installed.workers)]).then(() => {
+      this.#stopping.delete(installed)
+      this.#report()
+    })
     return this.#stopped
   }
 
@@ -154,9 +181,7 @@ export class Workers {
     if (this.#wait?.attempt === abandoned) this.#wait.end()
   }
 
-  async #stopAll(installed: Installed): Promise<void> {
-    const { workers, committed, stopMs } = installed
-    this.#stopping.add(installed)
+  async #stopEach({ committed, stopMs }: Installed, workers: readonly Worker[]): Promise<void> {
     const stops = workers.map(async (worker) => {
       const { isKilled } = await worker.stop()
       this.#report()
@@ -179,8 +204,9 @@ export class Workers {
 
   #report(): void {
     if (this.#installed === undefined) return
-    const { committed, workers } = this.#installed
-    const { version } = committed
+    const { version } = this.#installed.committed
+    const placed = this.#listPlaced(this.#installed)
+    const workers = this.#installed.workers.filter((one) => placed.includes(one) || one.state !== 'stopped')
     const hasEarlier = this.#active.some((one) => one !== this.#installed)
     const reports = workers.map(({ name, state, restarts, fault, exitsAtOnce }) => ({
       name,
@@ -191,8 +217,14 @@ export class Workers {
       ...(exitsAtOnce && { exitsAtOnce }),
       ...(fault !== undefined && { fault: truncateText(fault) })
     }))
-    this.#init.reports?.changed(version, reports, describeCrashing(workers))
+    this.#init.reports?.changed(version, reports, describeCrashing(placed))
   }
+}
+
+function listLabels({ version, process }: Committed): WorkerLabels {
+  const workers = Object.entries(process.application?.workers ?? {})
+  const labelled = workers.flatMap(([name, { label }]) => (label === undefined ? [] : [[name, label] as const]))
+  return { version, labels: Object.fromEntries(labelled) }
 }
 
 function describeCrashing(workers: readonly Worker[]): CrashingWorkers | undefined {

@@ -96,6 +96,7 @@ export class Author {
         workers: {
           jobs: {
             command: run('work') + WORKER_ENDINGS[number % WORKER_ENDINGS.length],
+            label: 'jobs=here',
             stopSignal: stopSignalOf(number)
           }
         }

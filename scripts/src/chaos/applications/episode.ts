@@ -57,7 +57,7 @@ export type Deed =
   | { what: 'undo'; application: Application; isNamed: boolean; restoresData: boolean; aborts: boolean }
   /** The host stays down until the next `return`, or until the end of the episode. */
   | { what: 'stop'; host: number; signal: 'SIGTERM' | 'SIGKILL' }
-  | { what: 'backup' | 'restore' | 'kill-workers'; host: number }
+  | { what: 'backup' | 'restore' | 'kill-workers' | 'relabel'; host: number }
   | { what: 'restart'; application: Application }
   | { what: 'return' | 'join' }
 
@@ -71,7 +71,7 @@ export interface ApplicationEpisode {
 }
 
 /** The kinds of steps that every episode may have. */
-type DrawnKind = Exclude<Deed['what'], 'kill-workers' | 'restart'>
+type DrawnKind = Exclude<Deed['what'], 'kill-workers' | 'relabel' | 'restart'>
 
 type Weights<Key extends string> = Readonly<Partial<Record<Key, number>>>
 
@@ -184,7 +184,7 @@ export function drawApplicationEpisode(seed: number): ApplicationEpisode {
   const steps: Step[] = []
   for (let left = random.between(4, 6); left > 0; left--)
     steps.push({ ...drawDeed(random, mix, steps), isAwaited: random.chance(0.85) })
-  const episode = withWorkers({ seed, habits, steps })
+  const episode = withRelabelling(withWorkers({ seed, habits, steps }))
   const varied = withHabit(withHabit(episode, 'skipsNoopMigrate', 66), 'isLarge', 67)
   return withHabit(varied, 'hasScratchTable', 76)
 }
@@ -216,4 +216,14 @@ function withWorkers(episode: ApplicationEpisode): ApplicationEpisode {
   })
   const { Shelf, Mail } = habits
   return { seed, habits: { Shelf: { ...Shelf, hasWorker: true }, Mail: { ...Mail, hasWorker: true } }, steps }
+}
+
+/** Lets hosts lose and regain the label of their workers just before other steps. */
+function withRelabelling(episode: ApplicationEpisode): ApplicationEpisode {
+  if (episode.habits.Shelf.hasWorker !== true) return episode
+  const random = new Generator(episode.seed, 81)
+  const steps = episode.steps.flatMap((step): Step[] =>
+    random.chance(0.2) ? [{ what: 'relabel', host: random.below(MAX_HOSTS), isAwaited: false }, step] : [step]
+  )
+  return { ...episode, steps }
 }

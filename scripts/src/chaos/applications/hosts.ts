@@ -1,7 +1,8 @@
 /** The hosts of an episode with applications. The first host has the label for `Mail`. */
 
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { familyOf, readProcessFile, signal as sendSignal } from '../../../../node/os/processes.ts'
 import { type Daemon, Daemons, freePort } from '../../../../test/harness/daemons.ts'
 import { CHECKOUT } from '../checkout.ts'
@@ -24,6 +25,8 @@ export interface Host {
 export const GROUP = 'shop'
 /** All hosts share this file in the directory of the episode. */
 export const SECRETS_FILE = 'secrets.env'
+/** A peer normally reads its changed configuration within this time. */
+const RELOAD_MS = 5_000
 
 export const hostName = (index: number): string => `p${index + 1}`
 
@@ -51,11 +54,12 @@ export class Hosts {
       // Only a peer with a sandbox rehearses migrations.
       sandbox: 'bwrap',
       allow: [resolve(SECRETS_FILE)],
+      labels: { jobs: 'here', ...(hasMail && { mail: 'here' }) },
       proxy: Object.entries(ports).map(([application, port]) => `${application}=127.0.0.1:${port}`)
     }
     const configuration = resolve(`${name}.yaml`)
     writeFileSync(configuration, JSON.stringify(settings))
-    const flags = ['--config', configuration, ...(hasMail ? ['--label', 'mail=here'] : [])]
+    const flags = ['--config', configuration]
     const program = join(CHECKOUT, 'node/bin/upstart-peer.js')
     const bootstrap = this.all.map(({ daemon }) => daemon.addresses[0]!)
     const daemon = await this.daemons.spawn({ name, group: GROUP, bootstrap, program, nodeFlags: NODE_FLAGS, flags })
@@ -87,6 +91,15 @@ export class Hosts {
     for (const pid of workers) sendSignal(pid, 'SIGKILL')
     host.kills.push(Date.now())
     this.#trace.note(`${workers.length} workers of ${host.name} get SIGKILL`)
+  }
+
+  /** Takes the label of the workers away for a moment. The peer notices its return during the next step. */
+  async relabel({ name }: Host): Promise<void> {
+    const file = resolve(`${name}.yaml`)
+    const settings = readFileSync(file, 'utf8')
+    writeFileSync(file, settings.replace('"jobs":"here"', '"jobs":"no"'))
+    await delay(RELOAD_MS)
+    writeFileSync(file, settings)
   }
 
   #onChange(event: string): void {

@@ -54,6 +54,8 @@ export class Operator {
         return hosts.all.length < MAX_HOSTS ? await this.#site.addHost() : undefined
       case 'kill-workers':
         return hosts.killWorkers(host)
+      case 'relabel':
+        return await hosts.relabel(host)
       case 'restart':
         return await this.#restart(step.application)
       case 'backup':

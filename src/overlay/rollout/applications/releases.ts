@@ -60,14 +60,14 @@ export class Releases {
 
   /** Lists the peers that have the object. This peer's part is current, although its signed record may not be. */
   listHosts(object: string): KnownHost[] {
-    const { self, objects, init, log, statements } = this.#host.context
+    const { self, objects, labels, log, statements } = this.#host.context
     const hosts: KnownHost[] = []
     for (const { record } of this.#view.all()) {
       if (record.peer === self || record.objects[object] === undefined) continue
       if (!isWrittenOff(record, statements)) hosts.push(record)
     }
     const own = objects.get(object)?.record()
-    if (own !== undefined) hosts.push({ peer: self, labels: init.labels, head: log.head, objects: { [object]: own } })
+    if (own !== undefined) hosts.push({ peer: self, labels, head: log.head, objects: { [object]: own } })
     return hosts
   }
 

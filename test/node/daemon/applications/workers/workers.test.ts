@@ -63,6 +63,7 @@ describe('the workers of one application', () => {
       },
       reports: {
         findCrashing: () => earlier,
+        declared: () => undefined,
         changed: (_, all, found) => {
           reports = all
           crashing = found
@@ -162,6 +163,33 @@ describe('the workers of one application', () => {
     await untilLaunched(2)
     assert.equal(reports[0]!.awaitsEarlier, undefined)
     assert.deepEqual([launched[1]!.version, kills], [2, [{ version: 1, names: ['jobs'], killedAfterMs: 1000 }]])
+  })
+
+  it('Y39: a label starts and stops only its own worker, which never has two processes', async () => {
+    workers.start(committed(1))
+    workers.setLabels({ clock: 'here' })
+    await untilLaunched(2)
+    const [jobs, clock] = launched
+    workers.setLabels({})
+    await until('the clock is told to stop', () => clock!.command.graceMs !== undefined)
+    workers.setLabels({ clock: 'here' })
+    await new Promise(setImmediate)
+    assert.deepEqual([launched.length, reports[1]!.state], [2, 'stopping'])
+    clock!.command.exit(0)
+    await untilLaunched(3)
+    workers.setLabels({})
+    launched[2]!.command.exit(0)
+    await workers.untilStopped()
+    assert.deepEqual([reports.map(({ name }) => name), jobs!.command.graceMs], [['jobs'], undefined])
+  })
+
+  it('Y39: a label starts no worker during a switch', async () => {
+    workers.start(committed(1))
+    await workers.stop()
+    workers.setLabels({ clock: 'here' })
+    assert.equal(workers.isActive, false)
+    workers.start(committed(2))
+    await untilLaunched(2)
   })
 
   it('Y39: a stop waits for a process that is just being launched, and nothing starts after the close', async () => {
