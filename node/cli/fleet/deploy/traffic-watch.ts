@@ -125,6 +125,10 @@ export class TrafficWatch {
     this.#results.set(object, { peer: watched.peer.peer, report, evidence: describeCalls(report, name, watchedMs) })
     // A few failures may be chance, so it takes more calls to tell.
     const isSuspect = exceedsLimits(recent, baseline)
+    if (!isSuspect && this.#hasSoakedElsewhere(status, watched)) {
+      if (served === 0) this.#results.delete(object)
+      return forecast
+    }
     const needed = Math.max(ENOUGH_CALLS, minimumCalls, isSuspect ? DEFAULT_WORSE.calls : 0)
     const hasMovedOn = (peer?.objects[object]?.version ?? 0) > this.#version
     const isOver = isLast || hasMovedOn || watchedMs >= limitMs || this.#isQuiet(watched)
@@ -143,6 +147,22 @@ export class TrafficWatch {
       peers: [watched.peer.peer],
       remedy: [seeOutput(status, object, watched.peer.peer), ...leaveVersion(status, this.#version, IF_FAULTY)]
     }
+  }
+
+  /** Whether a canary has served the clients of an application for its whole soak. One that had no request has shown nothing. */
+  #hasSoakedElsewhere(status: Status, { peer: last, object }: Watched): boolean {
+    const version = this.#version
+    if (status.log.find((one) => one.version === version)?.application === undefined) return false
+    const { limitMs } = this.#readDemands(status, object)
+    const { peers: canaries = [] } =
+      status.canaries?.find((one) => one.object === object && one.version === version) ?? {}
+    return status.peers.some((peer) => {
+      if (peer.peer === last.peer || !canaries.includes(peer.peer)) return false
+      const report = peer.traffic?.[object]
+      if (report?.version !== version || report.served === 0) return false
+      if (exceedsLimits(report.recent, report.baseline ?? NO_FAILURES)) return false
+      return Date.parse(status.at) - upgradedAt({ peer, object }) >= limitMs
+    })
   }
 
   /** A peer that has not reported on the version yet has shown no call. */

@@ -60,6 +60,26 @@ describe('the watch of the last peer (SPEC C61)', () => {
     assert.equal(follow(slowly(900), slowly).seconds, 60)
   })
 
+  it('does not last once a canary has served the clients of an application for its whole soak', () => {
+    const isDone = (soakedS: number, ofCanary: Calls, own: Calls = {}): boolean => {
+      const watch = watchFrom(statusAt(0, 1, BUSY), canary({ count: 1, soak: '1m' }))
+      const status = statusAt(UPGRADED_S, 2, own)
+      const first = { ...statusAt(0, 2, ofCanary).peers[0]!, peer: 'canary', self: false }
+      first.objects['IntSet']!.since! -= soakedS
+      status.peers.push(first)
+      Object.assign(status.log[1]!, { application: 'release' })
+      status.canaries = [{ object: 'IntSet', version: 2, peers: ['canary'] } as never]
+      watch.observe(status)
+      return watch.review(status, watch.listWatched(status)[0]!, DONE, false).outcome === 'done'
+    }
+    const failing = { served: 3, failed: 2 }
+    assert.ok(isDone(60, { served: 3 }))
+    assert.deepEqual(
+      [isDone(20, BUSY), isDone(60, {}), isDone(60, failing), isDone(60, BUSY, failing)],
+      [false, false, false, false]
+    )
+  })
+
   it('waits for the calls that the schedule requires', () => {
     const demanding = canary({ count: 1, soak: '5m', minimumCalls: 400 })
     assert.equal(follow(BUSY, (seconds) => ({ served: 4 * seconds }), demanding).seconds, 100)
