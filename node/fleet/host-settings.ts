@@ -149,6 +149,11 @@ function checkListeners(host: string, settings: Changes): void {
       })
 }
 
+export const withDefaults = (changes: Changes): Partial<Configuration> =>
+  Object.fromEntries(
+    FIELDS.filter(({ name }) => name in changes).map((field) => [field.name, changes[field.name] ?? field.default])
+  )
+
 /** Returns the settings whose values differ from the present ones. */
 export const listChanged = (changes: Changes, present: Configuration): Field[] =>
   (Object.keys(changes) as FieldName[])
@@ -165,6 +170,7 @@ export function needsRestart(changes: Changes, present: Configuration, release: 
     if (name === 'bootstrap') return true
     // A process that is running keeps its permissions, so only a restart takes one away.
     if (name === 'allow') return release !== '0.1.0' && present.allow.every((one) => changes.allow?.includes(one))
+    if (name === 'labels') return !/^0\.[0-6]\./.test(release ?? '')
     return ['proxy', 'gateway', 'ignoreOpenBy', 'mayBeOffMs'].includes(name)
   }
   // Only root can bind a privileged port, which the unit does before it starts the peer.

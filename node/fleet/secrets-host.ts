@@ -185,7 +185,7 @@ class SshSecrets extends SecretsHost {
   }
 }
 
-async function readOverSsh(ssh: Ssh, secrets: WantedSecrets | undefined): Promise<Provisions> {
+export async function readOverSsh(ssh: Ssh, secrets: WantedSecrets | undefined): Promise<Provisions> {
   const words = ['inspect_needs', ...(secrets === undefined ? [] : [secrets.file, ...secrets.names])]
   const facts = new Facts(await ssh.run('reading its permissions', scriptOf(words, 'secrets.sh')))
   return { settings: facts.configuration!, fault: secrets && findFault(facts, secrets.file) }

@@ -338,7 +338,8 @@ export const hostReplaceCommand = defineCommand<ReplaceOptions>({
       .option(
         '--backup <dir>',
         'restore this backup, given as DIR or DESTINATION:/DIR (default: stop the old peer and back it up)'
-      ),
+      )
+      .option('--no-host-check', 'move the peer even if the new host seems to lack something that it needs'),
   run: async (options, [name, destination], invocation) =>
     (await import('./host/host-replace.ts')).replaceHost(invocation, name!, destination!, options)
 })

@@ -25,7 +25,8 @@ import { CONTEXT_FILE } from '../fleet-selection.ts'
 import { newRoot } from '../keys/root.ts'
 import { admit, signRoster } from '../members/membership.ts'
 import { readTrust } from '../options.ts'
-import { describeListeners, type OpenListener, PracticeFleet } from './practice/practice-fleet.ts'
+import { PracticeFleet } from './practice/practice-fleet.ts'
+import { describeListeners, type OpenListener } from './service-urls.ts'
 import { Steps } from './steps.ts'
 
 export interface NewFleetOptions {

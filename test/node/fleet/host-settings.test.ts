@@ -60,6 +60,7 @@ describe('the --set option of the host commands', () => {
     for (const text of ['proxy+=Web@1=0.0.0.0:443', 'allow=/a', 'allow=', 'drain=20s', 'label='])
       assert.equal(await restarts(text), true, text)
     assert.equal(await restarts('allow+=/a', '0.1.0'), true)
+    assert.deepEqual([await restarts('label+=a=b', '0.6.0'), await restarts('label+=a=b', '0.7.0')], [true, false])
   })
 
   it('an edit keeps comments and other settings, and repeating it changes nothing', async () => {

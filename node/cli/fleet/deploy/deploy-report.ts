@@ -44,7 +44,7 @@ import {
   withoutOffline
 } from '../../watching/wait.ts'
 import { listDataWaits, listRunWaits } from '../../watching/wait-progress.ts'
-import type { OpenListener } from '../practice/practice-fleet.ts'
+import { describeSomeListeners, listServiceUrls, type OpenListener } from '../service-urls.ts'
 import type { Steps } from '../steps.ts'
 import { describeHalt } from './deploy-halt.ts'
 import type { PlanInput } from './deploy-plan.ts'
@@ -56,7 +56,7 @@ import {
   summarizeForecast,
   summarizeRollout
 } from './deploy-summary.ts'
-import { adviseOnListeners, hostKindOf, type ListenerAdvice } from './missing-listeners.ts'
+import { adviseOnListeners, hostKindOf, type ListenerAdvice, listNewServices } from './missing-listeners.ts'
 import { describeRehearsals, warnOfMissingGuards, warnOfMissingSpace } from './rehearsal-verdict.ts'
 import { TrafficWatch } from './traffic-watch.ts'
 
@@ -294,12 +294,17 @@ export class DeployReport {
     return { ...answer, text: await describeHalt(steps, status, waited) }
   }
 
-  /** A practice fleet gets the listeners that it lacks. Any other fleet gets the advice on how to open them. */
+  /** A practice fleet gets the listeners that it lacks. Any other fleet gets the advice on how to open them, or a new service's URLs. */
   async #provideListeners(manifest: Manifest, status: Status): Promise<{ listeners: OpenListener[]; lines: string[] }> {
     const hosts = hostKindOf(this.#steps)
     if (hosts !== 'practice') {
       this.closeWith(adviseOnListeners(manifest, status, hosts, this.#earlier))
-      return { listeners: [], lines: [] }
+      const listeners = listServiceUrls(
+        status,
+        this.#steps.context?.hosts ?? [],
+        listNewServices(manifest, this.#before)
+      )
+      return { listeners, lines: foldLines(describeSomeListeners(listeners), 1) }
     }
     const { reachServices } = await import('../practice/practice-listeners.ts')
     const { listeners, lines, notes } = await reachServices(this.#steps, manifest, status, this.#earlier)

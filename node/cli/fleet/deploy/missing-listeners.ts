@@ -28,6 +28,16 @@ export function hostKindOf({ context }: { context: FleetContext | undefined }): 
 export const objectOf = ({ log }: Pick<Status, 'log'>, name: string): string =>
   log.flatMap((one) => one.classes).findLast((one) => one.name === name)?.object ?? name
 
+/** Returns the services of an upgrade that had no earlier version, or only versions that no peer could install. */
+export function listNewServices(
+  { classes }: Pick<Manifest, 'classes'>,
+  before: Pick<Status, 'peers' | 'log'>
+): string[] {
+  const hasRun = (name: string): boolean =>
+    before.peers.some(({ objects }) => (objects[objectOf(before, name)]?.version ?? 0) > 0)
+  return classes.filter(({ from }) => from === null || !hasRun(from)).map(({ to }) => to)
+}
+
 const listPorts = (listeners: readonly { address: string }[]): Set<number> =>
   new Set(listeners.map(({ address }) => Number(address.split(':').at(-1))))
 

@@ -15,18 +15,24 @@ import { placeOf } from '../../../config/http-address.ts'
 import { type Configuration, FIELDS } from '../../../config/settings.ts'
 import { addressOf } from '../../../daemon/reports/listener-use.ts'
 import { type FleetHost, peerOfHost } from '../../../fleet/context-file.ts'
+import { copySecrets, probe } from '../../../fleet/host-probes.ts'
+import { withDefaults } from '../../../fleet/host-settings.ts'
 import { type HostState, RemoteHost } from '../../../fleet/remote-host.ts'
 import { awaitProgram, type Source, toSource } from '../../../fleet/ssh.ts'
 import { readAbout } from '../../../relocation/backup/contents.ts'
 import type { Invocation } from '../../command.ts'
 import { type Answer, withNotes } from '../../command-output.ts'
 import { readTrust } from '../../options.ts'
+import { listLacks, planSecrets } from './host-comparison.ts'
+import { planLabels } from './host-labels.ts'
 import { awaitListeners } from './host-set.ts'
 import { type HostOptions, HostSetup, isElsewhere, remoteOf, type SshHost } from './host-setup.ts'
 import { disablePeer, restartPeer } from './host-turns.ts'
+import { readServiceNeeds, type ServiceNeeds } from './service-needs.ts'
 
 export interface ReplaceOptions extends HostOptions {
   backup?: string
+  hostCheck?: boolean
 }
 
 /** The tar flags that preserve the extended attributes, ACLs and sparse files in a backup. */
@@ -76,7 +82,7 @@ export async function replaceHost(
       fix: `stop the peer on ${destination}, and move ${state.configuration!.data} aside on that host`
     })
   if (!hasMoved) {
-    await transfer(setup, old, { name: newName, remote, state }, options.backup)
+    await transfer(setup, old, { name: newName, remote, state }, options)
   } else if (options.backup !== undefined && !state.isActive && state.isEnabled)
     setup.steps.say(
       `note: ${destination} already has the data of the peer, so the backup was not used; to use it, first move ${state.configuration!.data} aside on that host`
@@ -110,15 +116,11 @@ async function startMoved(setup: HostSetup, old: FleetHost, target: SshHost, isC
   const host = { name, address, group: old.group, ssh: destination }
   await setup.provideRoot(remote, state)
   checkSettings(setup, name, state.configuration!, isSameHost)
-  const paths = state.configuration!.allow.filter((one) => one.startsWith('/'))
-  if (paths.length > 0)
-    setup.notes.push(
-      `a backup does not contain ${paths.join(', ')}; copy what your services need to ${name}, and send an application's secrets with "upstart secrets"`
-    )
+  await warnOfMissingFiles(setup, target, state.configuration!)
   if (address !== old.address) setup.formerAddresses.add(old.address)
   await setup.context.saveHosts({ ...old, removed: true }, host)
   await setup.configure(host, remote, state, !state.isEnabled)
-  await checkTicket(setup, host, state)
+  await checkTicket(setup, host, state, 'the data is restored, but the backup')
   if (state.isActive && state.needsRestart) await restartPeer(setup, host, state, { reason: 'host replace' })
   else {
     setup.say(host, 'starting the peer')
@@ -130,7 +132,12 @@ async function startMoved(setup: HostSetup, old: FleetHost, target: SshHost, isC
 }
 
 /** Transfers the peer's data to the new host, and ensures that the peer never serves on the old host again. */
-async function transfer(setup: HostSetup, old: FleetHost, target: SshHost, backup: string | undefined): Promise<void> {
+async function transfer(
+  setup: HostSetup,
+  old: FleetHost,
+  target: SshHost,
+  { backup, hostCheck = true }: ReplaceOptions
+): Promise<void> {
   const source = remoteOf(old)
   const { destination } = target.remote.ssh
   const found = old.ssh === destination ? undefined : await source.inspect().catch(toRefusal)
@@ -156,7 +163,10 @@ async function transfer(setup: HostSetup, old: FleetHost, target: SshHost, backu
     })
   // Everything that can be checked or copied in advance is done while the old peer still serves.
   checkSettings(setup, target.name, state.configuration!, false)
+  await planLabels(setup, old.name, state)
+  if (state.isActive) await checkTicket(setup, old, state, `nothing was stopped, because ${old.name}`)
   await setup.install(target)
+  await prepareHost(setup, old, { name: old.name, remote: source, state }, target, hostCheck)
   // Backups from earlier releases contain neither the ticket nor the configuration, so both are copied separately.
   const ticket = await setup.findTicket(state)
   await target.remote.writeConfiguration(await source.readConfiguration(), false)
@@ -178,6 +188,66 @@ async function transfer(setup: HostSetup, old: FleetHost, target: SshHost, backu
   await source
     .retireKey(data)
     .catch(explain(`the data has been restored on ${destination}, but the peer has not been started there`))
+}
+
+const MOVE_ANYWAY = option('force', 'to move the peer anyway', step('pass --no-host-check'))
+
+/** A peer that is down already may have been the only one that knew its services, so that is no reason to refuse its move. */
+async function findNeeds(setup: HostSetup, old: FleetHost, isRequired: boolean): Promise<ServiceNeeds[]> {
+  const id = peerOfHost(old)
+  const needs = await readServiceNeeds(setup.steps, id, [old.address, ...setup.addressesWithout(id)]).catch(toRefusal)
+  if (Array.isArray(needs)) return needs
+  const doubt = `it is not known what the services of ${old.name} need${needs ? `: ${needs.problem}` : ''}`
+  if (isRequired)
+    throw new Refusal('HostNotPrepared', `nothing was stopped, because ${doubt}`, {
+      fix: [...advise('inspect', 'find the cause', upstart`status`), MOVE_ANYWAY]
+    })
+  setup.steps.say(`warning: ${doubt}`)
+  return []
+}
+
+/** Gives the new host the secrets, which no backup contains. @throws Refusal HostNotPrepared if it lacks anything else */
+async function prepareHost(
+  setup: HostSetup,
+  old: FleetHost,
+  from: SshHost,
+  to: SshHost,
+  isChecked: boolean
+): Promise<void> {
+  setup.say(to, `comparing it with ${from.name}`)
+  const present = from.state.configuration!
+  const settings = { ...present, ...withDefaults(setup.settings.changesFor(to.name, present)) }
+  const move = { from, to, settings, services: await findNeeds(setup, old, isChecked && from.state.isActive) }
+  const secrets = await planSecrets(move)
+  const lacks = isChecked ? await listLacks(move, secrets) : []
+  if (lacks.length > 0)
+    throw new Refusal('HostNotPrepared', `nothing was stopped, because ${to.name} is not ready: ${lacks.join('; ')}`, {
+      fix: [option('repair', null, step('correct that, and run this command again')), MOVE_ANYWAY]
+    })
+  for (const file of secrets.differing)
+    setup.steps.say(`warning: ${to.name} keeps its own ${file}, which differs from the one on ${from.name}`)
+  for (const file of secrets.copied) {
+    setup.say(to, `copying ${file}`)
+    await copySecrets(from.remote.ssh, to.remote.ssh, file)
+  }
+}
+
+/** After the loss of a host, there was nothing to compare with. This is said at once, because the services may wait for the files. */
+async function warnOfMissingFiles(
+  setup: HostSetup,
+  { name, remote }: SshHost,
+  { allow }: Configuration
+): Promise<void> {
+  const paths = allow.filter((one) => one.startsWith('/'))
+  const found = await probe(
+    remote.ssh,
+    paths.map((path) => ['readable', path])
+  )
+  const missing = paths.filter((_, at) => found[at] === undefined)
+  if (missing.length === 0) return
+  const text = `a backup does not contain ${missing.join(', ')}; copy what your services need to ${name}, and send an application's secrets with "upstart secrets"`
+  setup.steps.say(`warning: ${text}`)
+  setup.notes.push(text)
 }
 
 /** Restores a backup on the new host. @param backup Undefined for the final backup on the old host. */
@@ -288,10 +358,11 @@ function checkSettings(setup: HostSetup, name: string, present: Configuration, i
   }
 }
 
-async function checkTicket(setup: HostSetup, host: FleetHost, state: HostState): Promise<void> {
+/** @param subject the beginning of the message */
+async function checkTicket(setup: HostSetup, host: FleetHost, state: HostState, subject: string): Promise<void> {
   const ticket = await setup.findTicket(state)
   if ((ticket !== undefined && ticket.expires > Date.now()) || !(await readTrust(setup.options.root)).isPrivate) return
-  throw new Refusal('NotAdmitted', 'the data is restored, but the backup has no valid ticket', {
+  throw new Refusal('NotAdmitted', `${subject} has no valid ticket`, {
     fix:
       ticket === undefined
         ? advise('repair', 'admit the peer again', upstart`host add ${host.ssh!}`)

@@ -10,6 +10,8 @@ import type { HostState } from '../../../fleet/remote-host.ts'
 import { findRemovedName } from '../../../operator/rollout/upgrade-end.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import { type Answer, withNotes } from '../../command-output.ts'
+import { describeSomeListeners, locateListener } from '../service-urls.ts'
+import { awaitLabels, planLabels } from './host-labels.ts'
 import { type HostSetup, remoteOf } from './host-setup.ts'
 import { restartPeer, visitInOrder } from './host-turns.ts'
 
@@ -43,7 +45,18 @@ export async function setOnAllHosts(setup: HostSetup): Promise<Answer> {
   notes.push(...stopped.map(({ name }) => `the peer on ${name} is not running, and gets the settings when it starts`))
   const restarts = restarted.length === 0 ? 'no peer was restarted' : `restarted ${restarted.join(', ')}`
   const text = `fleet ${context.name}: configured ${hosts.map(({ name }) => name).join(', ')}; ${restarts}`
-  return withNotes({ json: { hosts, waiting: [], restarted, notes }, text }, notes)
+  const urls = describeNewUrls(
+    setup,
+    hosts.filter((host) => !stopped.includes(host))
+  )
+  return withNotes({ json: { hosts, waiting: [], restarted, notes }, text: [text, ...urls].join('\n') }, notes)
+}
+
+/** The first `deploy` of a service without a listener advises this command, so the URL has to come from here. */
+function describeNewUrls({ settings }: HostSetup, hosts: readonly FleetHost[]): string[] {
+  const locate = (text: string) =>
+    hosts.flatMap((host) => locateListener(host, text.split('=')[0]!, addressOf(text)) ?? [])
+  return describeSomeListeners((settings.given.proxy ?? []).flatMap(locate))
 }
 
 /**
@@ -53,6 +66,8 @@ export async function setOnAllHosts(setup: HostSetup): Promise<Answer> {
  */
 export async function applySettings(setup: HostSetup, states: ReadonlyMap<FleetHost, HostState>): Promise<string[]> {
   for (const [{ name }, { release }] of states) setup.settings.checkRelease(name, release)
+  const labels = new Map<FleetHost, Record<string, string> | undefined>()
+  for (const [host, state] of states) labels.set(host, await planLabels(setup, host.name, state))
   const isForced = setup.options.force === true
   const restarted: FleetHost[] = []
   const hosts = [...states.keys()]
@@ -73,7 +88,11 @@ export async function applySettings(setup: HostSetup, states: ReadonlyMap<FleetH
     await setup.awaitPeer(host, !isForced && outcome !== 'down')
     return true
   })
-  for (const host of hosts) if (states.get(host)!.isActive) await awaitListeners(setup, host)
+  for (const host of hosts.filter((one) => states.get(one)!.isActive)) {
+    await awaitListeners(setup, host)
+    const wanted = labels.get(host)
+    if (wanted !== undefined) await awaitLabels(setup.steps, host, wanted, setup.options.for)
+  }
   return restarted.map(({ name }) => name)
 }
 

@@ -1,18 +1,20 @@
 /** Starts and configures the peers of a practice fleet, for `fleet new --local`, `host add --set` and `deploy` (SPEC C62). */
+
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import { errorCode } from '../../../../src/error-codes.ts'
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
 import { pinnedOf } from '../../../config/http-address.ts'
-import { type Configuration, FIELDS } from '../../../config/settings.ts'
+import type { Configuration } from '../../../config/settings.ts'
 import { writeWhole } from '../../../files/whole-file.ts'
 import { type FleetContext, peerOfHost } from '../../../fleet/context-file.ts'
 import {
-  type Changes,
   editConfiguration,
   listenersOf,
   needsRestart,
-  type RequestedSettings
+  type RequestedSettings,
+  withDefaults
 } from '../../../fleet/host-settings.ts'
 import { LocalPeer } from '../../../fleet/local-peer.ts'
 import { adaptSettings, listPorts, PORT_STEP, urlOf } from '../../../fleet/practice-settings.ts'
@@ -22,18 +24,12 @@ import type { Status } from '../../../operator/status/status.ts'
 import { probePort } from '../../../os/listening-ports.ts'
 import { ownDirectory } from '../../../store/data-directory.ts'
 import { admit } from '../../members/membership.ts'
+import { awaitLabels } from '../host/host-labels.ts'
 import { findUnopened, isOfRemoved, judgeListeners } from '../host/host-set.ts'
+import type { OpenListener } from '../service-urls.ts'
 import type { Steps } from '../steps.ts'
 
 const WAIT_MS = 120_000
-
-/** A listener that clients on this machine can use. */
-export interface OpenListener {
-  host: string
-  /** The service, with its version if the setting names one, such as `Notes@1`. */
-  service: string
-  url: string
-}
 
 /** The change of one peer's configuration file. */
 interface PlannedChange {
@@ -44,13 +40,8 @@ interface PlannedChange {
   contents: string | undefined
   /** The listeners that the command names. */
   listeners: string[]
+  setsLabels: boolean
 }
-
-/** Groups listeners into one line for each service. */
-export const describeListeners = (listeners: readonly OpenListener[]): string[] =>
-  [...Map.groupBy(listeners, ({ service }) => service)].map(
-    ([service, all]) => `${service} is at ${all.map(({ host, url }) => `${url} (${host})`).join(', ')}`
-  )
 
 /** The peers of one practice fleet. A change is checked for all peers before it reaches any, and a repeated change does nothing. */
 export class PracticeFleet {
@@ -168,7 +159,7 @@ export class PracticeFleet {
       const after = { ...before, ...withDefaults(changes) }
       await checkPorts(name, before, after, taken)
       const contents = editConfiguration(peer.readFile(), changes)
-      planned.push({ name, before, after, contents, listeners: listenersOf(own.given) })
+      planned.push({ name, before, after, contents, listeners: listenersOf(own.given), setsLabels: own.has('labels') })
     }
     return planned
   }
@@ -207,20 +198,22 @@ export class PracticeFleet {
     await this.#awaitKnown(name, await this.listRunning(all))
   }
 
-  /** Waits until all peers know the new process of one of them, so that the next command sees its settings at any peer. */
+  /** Waits until all peers know the process and the labels of one of them, so that the next command sees its settings at any peer. */
   async #awaitKnown(name: string, running: readonly string[]): Promise<void> {
     const hosts = this.#context.hosts.filter((one) => running.includes(one.name))
     const id = peerOfHost(this.#context.hosts.find((one) => one.name === name)!)
     await this.#awaitClear(async () => {
-      const incarnations = new Set<number | undefined>()
+      const sightings: unknown[] = []
       for (const { address } of hosts) {
         const status = await this.#steps.statusAt([address])
         if (status instanceof Refusal) return status.problem
-        incarnations.add(status.peers.find(({ peer, missed }) => peer === id && !missed)?.incarnation)
+        const seen = status.peers.find(({ peer, missed }) => peer === id && !missed)
+        if (seen === undefined) return `${name} has not joined the fleet again`
+        sightings.push([seen.incarnation, seen.labels])
       }
-      return incarnations.size === 1 && !incarnations.has(undefined)
+      return sightings.every((one) => isDeepStrictEqual(one, sightings[0]))
         ? undefined
-        : `${name} has not joined the fleet again`
+        : `not all peers know the settings of ${name} yet`
     })
   }
 
@@ -252,18 +245,22 @@ export class PracticeFleet {
     })
   }
 
+  async #awaitLabels({ name, after }: PlannedChange): Promise<void> {
+    const { hosts } = this.#context
+    const running = await this.listRunning(hosts.map((one) => one.name))
+    if (!running.includes(name)) return
+    await awaitLabels(this.#steps, hosts.find((one) => one.name === name)!, after.labels, this.#waitMs)
+    await this.#awaitKnown(name, running)
+  }
+
   async awaitPlanned(planned: readonly PlannedChange[]): Promise<OpenListener[]> {
     const open: OpenListener[] = []
     for (const change of planned) await this.#awaitMayBeOff(change)
+    for (const change of planned) if (change.setsLabels) await this.#awaitLabels(change)
     for (const { name, listeners } of planned) open.push(...(await this.awaitListeners(name, listeners)))
     return open
   }
 }
-
-const withDefaults = (changes: Changes): Partial<Configuration> =>
-  Object.fromEntries(
-    FIELDS.filter(({ name }) => name in changes).map((field) => [field.name, changes[field.name] ?? field.default])
-  )
 
 /** @param taken the peer of each port, to which the new ports are added */
 async function checkPorts(name: string, before: Configuration, after: Configuration, taken: Map<number, string>) {

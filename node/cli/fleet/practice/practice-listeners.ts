@@ -10,8 +10,9 @@ import { LOOPBACK, PORT_STEP } from '../../../fleet/practice-settings.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import { probePort } from '../../../os/listening-ports.ts'
 import { FIRST_PORT, objectOf, pinListener } from '../deploy/missing-listeners.ts'
+import { describeListeners, type OpenListener } from '../service-urls.ts'
 import type { Steps } from '../steps.ts'
-import { describeListeners, type OpenListener, PracticeFleet } from './practice-fleet.ts'
+import { PracticeFleet } from './practice-fleet.ts'
 
 /** Returns the lowest port that is free together with those of the further peers. */
 async function findFreePort(fleet: PracticeFleet, peers: number): Promise<number> {

@@ -4,7 +4,8 @@ import { Refusal } from '../../../../src/errors.ts'
 import { refuseManaged } from '../../../fleet/practice-settings.ts'
 import { type Answer, withNotes } from '../../command-output.ts'
 import type { HostOptions, HostSetup } from '../host/host-setup.ts'
-import { describeListeners, PracticeFleet } from './practice-fleet.ts'
+import { describeListeners } from '../service-urls.ts'
+import { PracticeFleet } from './practice-fleet.ts'
 
 /** The options that concern the installation on a host. */
 const OF_HOSTS = ['address', 'archive', 'group', 'manage'] as const

@@ -80,8 +80,10 @@ describe('a practice fleet', function () {
     assert.deepEqual((await upstart(line)).listeners, listeners)
   })
 
-  it('restarts only the named peer for a label, and returns to its settings if it does not start', async () => {
-    assert.deepEqual((await upstart('host add admin@practice-2 --set label+=ring=early')).restarted, ['practice-2'])
+  it('restarts only the named peer for a setting, and returns to its settings if it does not start', async () => {
+    assert.deepEqual((await upstart('host add admin@practice-2 --set label+=ring=early --set drain=11s')).restarted, [
+      'practice-2'
+    ])
     const { peers } = await upstart('status')
     assert.deepEqual(
       peers.filter((one: any) => one.labels.ring === 'early').map((one: any) => one.name),
