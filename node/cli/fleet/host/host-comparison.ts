@@ -103,12 +103,12 @@ async function requirePrograms({ from, settings, services }: Move): Promise<Requ
   ]
 }
 
-/** systemd creates the peer's own directories when it starts the unit. */
+/** systemd creates the peer's own directory when it starts the unit. */
 function requireDirectories({ settings }: Move): Requirement[] {
   const places = [placeOf(settings.http), ...listenersOf(settings).map((text) => pinnedOf(text)!.place)]
   const sockets = places.flatMap((place) => (place != null && 'path' in place ? [place.path] : []))
   return [...sockets, settings.recordRequests ?? '']
-    .filter((path) => isAbsolute(path) && !/^\/(run|var\/lib)\/upstart-peer\//.test(path))
+    .filter((path) => isAbsolute(path) && !/^\/var\/lib\/upstart-peer\//.test(path))
     .map((path) => [['writable', dirname(path)], `the peer cannot create ${path}`])
 }
 

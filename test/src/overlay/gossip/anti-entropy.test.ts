@@ -74,7 +74,7 @@ class End {
     if (ownRecord.incarnation === 0) ownRecord.startIncarnation(0)
     const { head } = this.log
     const content = { head, addresses: [], annex: NO_FIELDS, objects: { Set: object }, permit: null }
-    ownRecord.update({ ...content, left: false, obeyed: 0 }, this.context.time)
+    ownRecord.update({ ...content, labels: this.context.labels, left: false, obeyed: 0 }, this.context.time)
   }
 
   /**
