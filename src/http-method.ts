@@ -38,3 +38,5 @@ export const FAILURE_STATUSES = Symbol.for('upstart-peer.failure-statuses')
 /** The name of the object property that holds the path of health checks, if the author has specified one. */
 export const HEALTH_PATH = Symbol.for('upstart-peer.health-path')
 export const DEFAULT_HEALTH_PATH = '/health'
+/** The name of the object property that is true if the author has named no health check, and the default path gives a 404. */
+export const HAS_WEAK_CHECK = Symbol.for('upstart-peer.has-weak-check')

@@ -9,6 +9,8 @@ export const ABANDONED_MS = 500
 
 /** What is known about an HTTP request when it is counted. The status is undefined if there was no response. */
 export interface HttpFacts {
+  /** @default GET */
+  method?: string
   target: string
   status: number | undefined
 }

@@ -38,13 +38,15 @@ export interface WatchedResponse {
 export class RequestWatch {
   readonly #counter: CallCounter
   readonly #target: string
+  readonly #method: string
   #progressAt: number
   #response: WatchedResponse | undefined
   #durationMs: number | undefined
   #isCounted = false
 
   /** @param target the path and query of the request */
-  constructor(counter: CallCounter, now: number, target = '') {
+  constructor(counter: CallCounter, now: number, target = '', method = 'GET') {
+    this.#method = method
     this.#target = target
     this.#counter = counter
     this.#progressAt = now
@@ -90,6 +92,10 @@ export class RequestWatch {
   #count(error: unknown, durationMs: number): void {
     if (this.#isCounted) return
     this.#isCounted = true
-    this.#counter.count(error, durationMs, { target: this.#target, status: this.#response?.status })
+    this.#counter.count(error, durationMs, {
+      method: this.#method,
+      target: this.#target,
+      status: this.#response?.status
+    })
   }
 }

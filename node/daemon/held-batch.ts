@@ -6,10 +6,12 @@
  * replaces the previous report on the same subject, and call statistics are added up. Events that complete an effect are always
  * kept.
  */
+
 import type { Batch } from '../../src/overlay/batch.ts'
 import type { AnnexFields } from '../../src/overlay/protocol/annex.ts'
 import { addSamples } from '../../src/overlay/protocol/call-sample.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
+import { RouteWindow } from '../../src/overlay/protocol/route-window.ts'
 
 const DROPPED: ReadonlySet<Event['type']> = new Set(['message', 'published', 'found', 'head-seen', 'unreached', 'wake'])
 const REPLACED: ReadonlySet<Event['type']> = new Set(['called', 'wanted', 'readiness', 'addresses', 'data-use'])
@@ -54,9 +56,12 @@ type Measured = Extract<Event, { type: 'measured' }>
 function addWindows(earlier: Measured, later: Measured): Measured {
   const sum = (field: 'probes' | 'rejected') =>
     (earlier[field] ?? later[field]) === undefined ? {} : { [field]: (earlier[field] ?? 0) + (later[field] ?? 0) }
+  const routes = new RouteWindow()
+  for (const one of [...(earlier.routes ?? []), ...(later.routes ?? [])]) routes.add(one)
   return {
     ...earlier,
     ...later,
+    ...(later.routes && { routes: routes.list() }),
     ...sum('probes'),
     ...sum('rejected'),
     ...addSamples({ durations: [], ...earlier }, { durations: [], ...later })

@@ -21,7 +21,7 @@ import { CallerSideCalls } from './calls/caller-side-calls.ts'
 import { CallerAuthorization, IncomingCalls } from './calls/incoming-calls.ts'
 import { Locality } from './calls/locality.ts'
 import { OperatorCalls } from './calls/operator-calls.ts'
-import { type IsFailure, ServedCalls } from './calls/served-calls.ts'
+import { type IsFailure, ServedCalls, type ServedCallsInit } from './calls/served-calls.ts'
 import {
   absenceOf,
   candidates,
@@ -75,12 +75,10 @@ export interface ObjectsAndCalls {
 
 export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   const { core, upcalls, changes, logs, post, conflict, annex } = below
-  const metrics = new CallMetrics({ post })
-  upcalls.on('watchLoad', (thresholds) => metrics.watchLoad(thresholds))
-  const isFailure: IsFailure = (object, status) =>
-    isFailureStatus(status, objects.serving(object)?.process.failureStatuses)
-  const published = (object: string) => core.objects.get(object)?.publishedTraffic?.recent
-  const served = new ServedCalls({ metrics, isFailure, published, now: Date.now })
+  const { metrics, served, isFailure } = createCounting(below, {
+    serving: (object) => objects.serving(object),
+    onFrontPage: (...response) => applications.frontPages.onServed(...response)
+  })
 
   const progress = new Map<string, number>()
   const counters = new LazyClassCounters(logs.objects)
@@ -151,6 +149,23 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
       return stopped
     }
   }
+}
+
+function createCounting(
+  { core, upcalls, post }: Below,
+  { serving, onFrontPage }: Pick<ObjectSupervisor, 'serving'> & Required<Pick<ServedCallsInit, 'onFrontPage'>>
+): { metrics: CallMetrics; served: ServedCalls; isFailure: IsFailure } {
+  const metrics = new CallMetrics({
+    post,
+    quoteError: (object, attempt, since) => {
+      const running = serving(object)
+      return running?.attempt === attempt ? running.process.quoteError?.(since) : undefined
+    }
+  })
+  upcalls.on('watchLoad', (thresholds) => metrics.watchLoad(thresholds))
+  const isFailure: IsFailure = (object, status) => isFailureStatus(status, serving(object)?.process.failureStatuses)
+  const published = (object: string) => core.objects.get(object)?.publishedTraffic?.recent
+  return { metrics, isFailure, served: new ServedCalls({ metrics, isFailure, published, onFrontPage, now: Date.now }) }
 }
 
 function createLocality(

@@ -238,6 +238,10 @@ export interface ObjectProcess {
   readonly failureStatuses?: readonly FailureStatus[] | undefined
   /** The path of health checks, if the author has specified one. This is known after `start`. */
   readonly healthPath?: string | undefined
+  /** Whether it is an application that names no health check, and whose default path gives a 404. This is known after `start`. */
+  readonly hasWeakCheck?: boolean
+  /** Returns the latest error that an application has printed since a time of `performance.now`, with its secrets masked. */
+  quoteError?(since: number): string | undefined
   /** Called after a client has requested the path of health checks, so that its line in the output is not taken for the peer's. */
   onClientProbe?(): void
   /**

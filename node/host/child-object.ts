@@ -1,4 +1,5 @@
 /** The daemon's side of an object that runs in a hosted process (SPEC H1). */
+
 import type { Socket } from 'node:net'
 import { z } from 'zod'
 import { CallError } from '../../src/errors.ts'
@@ -20,6 +21,7 @@ import type {
 import { CallLane } from './call-lane.ts'
 import type { HealthCheckLines } from './health-check-lines.ts'
 import type { HostedProcess, Settings } from './hosted-process.ts'
+import type { RecentOutput } from './recent-output.ts'
 
 const RETRY_AFTER_MS = 500
 
@@ -32,7 +34,8 @@ const startedSchema = z.strictObject({
     .array(z.union([z.int(), z.enum(['4xx', '5xx'])]))
     .max(200)
     .optional(),
-  healthPath: z.string().max(200).optional()
+  healthPath: z.string().max(200).optional(),
+  hasWeakCheck: z.boolean().optional()
 })
 
 const stoppedSchema = z.strictObject({ cut: z.int().min(0), isKilled: z.boolean() })
@@ -53,6 +56,7 @@ export class ChildObject implements ObjectProcess {
   readonly #probe: (module: string) => Promise<void>
   readonly application: ObjectProcess['application']
   readonly #checks: HealthCheckLines
+  readonly #recent: RecentOutput | undefined
   readonly #locking: CallLane
   readonly #concurrent: CallLane
   /** The links in ascending order of version. */
@@ -61,6 +65,7 @@ export class ChildObject implements ObjectProcess {
   acceptsConnections = false
   failureStatuses: readonly FailureStatus[] | undefined
   healthPath: string | undefined
+  hasWeakCheck = false
   #serving = false
   #stopping = false
 
@@ -71,7 +76,7 @@ export class ChildObject implements ObjectProcess {
     settings: Settings,
     probe: (module: string) => Promise<void>,
     application: ObjectProcess['application'],
-    checks: HealthCheckLines
+    output: { checks: HealthCheckLines; recent: RecentOutput | undefined }
   ) {
     this.application = application
     this.#hosted = hosted
@@ -79,7 +84,8 @@ export class ChildObject implements ObjectProcess {
     this.#outward = outward
     this.#settings = settings
     this.#probe = probe
-    this.#checks = checks
+    this.#checks = output.checks
+    this.#recent = output.recent
     this.ended = hosted.ended
     this.#links = plan.links
     this.#locking = new CallLane(plan.object)
@@ -114,6 +120,7 @@ export class ChildObject implements ObjectProcess {
     this.acceptsConnections = answer.acceptsConnections
     this.failureStatuses = answer.failureStatuses
     this.healthPath = answer.healthPath
+    this.hasWeakCheck = this.application !== undefined && answer.hasWeakCheck === true
     return { stale: answer.stale }
   }
 
@@ -129,6 +136,10 @@ export class ChildObject implements ObjectProcess {
   async holdsData(): Promise<boolean> {
     if (this.application === undefined) return true
     return z.boolean().parse(await this.#ask(this.#settings.healthTimeoutMs, 'holds-data'))
+  }
+
+  quoteError(since: number): string | undefined {
+    return this.#recent?.quoteError(since)
   }
 
   onClientProbe(): void {

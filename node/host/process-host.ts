@@ -52,6 +52,7 @@ import { HOST_DEFAULTS, type HostOptions } from './options.ts'
 import { endSurvivors, ProcessRecords } from './orphans.ts'
 import type { OutputLine, OutputLog } from './output-log.ts'
 import { maskLine, openMask, UNMASKED } from './process-secrets.ts'
+import { RecentOutput } from './recent-output.ts'
 import { type Reach, resolveSandbox } from './sandbox.ts'
 import type { Mask } from './secret-mask.ts'
 import type { ServerHost, ServerLaunch } from './server-host.ts'
@@ -192,6 +193,7 @@ export class ProcessHost implements ServerHost {
     const checks = new HealthCheckLines((line) => this.#keep(plan.object, line))
     const mask = maskOf(plan, setting)
     const log = this.#logOf(plan.object, titleOf(current), (...line) => outward.log(...line), mask, checks)
+    const recent = setting.application && new RecentOutput(mask)
     const role = ['object', plan.object, String(current?.version)]
     const gone = new AbortController()
     const { links, needs } = plan
@@ -210,7 +212,10 @@ export class ProcessHost implements ServerHost {
       ...this.#sealHandlers(setting),
       outward: ([request, args]) =>
         outward.call({ ...outwardCallSchema.parse(request), args: encodedSchema.parse(args), signal: gone.signal }),
-      log: ([message, fields]) => log(String(message), fields),
+      log: ([message, fields]) => {
+        recent?.add(String(message))
+        log(String(message), fields)
+      },
       begun: ([ids]) => hosted.conversation.begun(ids),
       faulty: ([version, reason]) => outward.faulty?.(Number(version), mask(brief(reason))),
       counted: ([className, version, counts]) =>
@@ -222,7 +227,8 @@ export class ProcessHost implements ServerHost {
     void hosted.ended.then((reason) => this.#note(plan.object, `${titleOf(current)} has ended: ${reason}`))
     const hasInstallation = (await this.#ready(hosted, 'warm', { ...plan, ...setting })) === true
     const application = setting.application ?? (hasInstallation ? COMPILED_APPLICATION : undefined)
-    return new ChildObject(hosted, plan, outward, this.#settings, (module) => this.probe(module), application, checks)
+    const output = { checks, recent }
+    return new ChildObject(hosted, plan, outward, this.#settings, (module) => this.probe(module), application, output)
   }
 
   /** @throws Error if the module belongs to an application that needs a later release */

@@ -87,10 +87,11 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
     install: () => reported('the installation failed', runtime().install()).catch(rethrowHostFailure),
     start: async () => {
       const started = await reported('start failed', runtime().start()).catch(rethrowHostFailure)
-      const { acceptsConnections, failureStatuses, healthPath } = runtime()
+      const { acceptsConnections, failureStatuses, healthPath, hasWeakCheck } = runtime()
       return {
         ...started,
         acceptsConnections,
+        ...(hasWeakCheck && { hasWeakCheck }),
         ...(failureStatuses === undefined ? {} : { failureStatuses }),
         ...(healthPath === undefined ? {} : { healthPath })
       }

@@ -14,6 +14,7 @@ import {
   FAILURE_STATUSES,
   type FailureStatus,
   FIRST_INSTALLATION,
+  HAS_WEAK_CHECK,
   HEALTH_PATH,
   HTTP_METHOD,
   PROGRAM_ADDRESS,
@@ -259,6 +260,10 @@ export class ObjectRuntime {
 
   get healthPath(): string | undefined {
     return (this.#object as { [HEALTH_PATH]?: string } | undefined)?.[HEALTH_PATH]
+  }
+
+  get hasWeakCheck(): boolean {
+    return (this.#object as { [HAS_WEAK_CHECK]?: boolean } | undefined)?.[HAS_WEAK_CHECK] === true
   }
 
   get #address(): ServiceAddress | undefined {

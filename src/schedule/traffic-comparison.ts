@@ -67,6 +67,10 @@ export const mostlyFails = ({ calls, failed }: CallCounts): boolean => failed >=
 export const isConclusive = ({ calls, failed }: CallCounts): boolean =>
   calls >= DEFAULT_WORSE.calls || failed >= DECISIVE_FAILURES
 
+/** From this failure rate on, an object is unhealthy whatever its baseline is. */
+export const MANY_FAILED = 0.1
+export const manyFail = (counts: CallCounts): boolean => isConclusive(counts) && failureRate(counts) >= MANY_FAILED
+
 /** Whether the p99 exceeds both limits, by more than chance would explain. */
 export function isSlower(now: Figures, before: Figures, limits = DEFAULT_SLOWER): boolean {
   if (now.p99FloorMs === undefined || before.p99Ms === undefined) return false

@@ -347,6 +347,34 @@ describe('migrateOnce on simulated hosts', function () {
     }
   })
 
+  it('L45: the old code is not broken if a canary that had served well fails together with it', () => {
+    for (const [canaryFailures, broken] of [
+      [[20, 20, 20, 20, 20, 20], {}],
+      [[0, 0, 0, 0, 0, 0], { Thingv1: 1 }]
+    ] as const) {
+      const shop = new Shop(release(RELEASED, {}, { schedule: independentSchedule() })).at(RELEASED + 30_000)
+      const [old, canary] = [1, 2].map((version) => shop.hosts[shop.versions.indexOf(version)]!)
+      const serve = (host: typeof old, failed: number): void => {
+        const { attempt } = (host!.peer as Peer).objects.get('Thingv1')!.state.current!
+        const routes = [{ route: 'GET /', calls: 20, failed, leading: 20 - failed }]
+        host!.step({ type: 'measured', object: 'Thingv1', attempt, calls: 20, failed, routes })
+        shop.pass(2500)
+      }
+      serve(canary, 0)
+      old!.step({
+        type: 'workers',
+        object: 'Thingv1',
+        version: 1,
+        crashing: { names: ['jobs'], crashes: 3, reason: '' }
+      })
+      for (const failed of canaryFailures) {
+        serve(old, 20)
+        serve(canary, failed)
+      }
+      assert.deepEqual(old!.peer!.runs!.broken, broken)
+    }
+  })
+
   describe('with a planted defect', () => {
     function findBrokenRules({ simulator }: Shop): string[] {
       simulator.advance(5 * MINUTE_MS)

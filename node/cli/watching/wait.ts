@@ -12,6 +12,7 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { countdown } from '../../host-protocol/deadlines.ts'
 import { formatForecast } from '../../operator/health/headline.ts'
+import { findSharedOutage } from '../../operator/health/shared-outage.ts'
 import { unobservedIn } from '../../operator/health/unobserved.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { forecast } from '../../operator/rollout/forecast.ts'
@@ -117,7 +118,9 @@ export function readOutcome(told: Status, name: string, review?: Review, isLast 
   const guard = status.halts?.find((one) => one.version === version) ?? null
   // Guards count an incomplete rehearsal as a failed attempt, but it is no reason to roll the version back.
   const isUntested = guard?.cause === 'rolled-back' && outcome === 'waits for you' && isOnlyIncomplete(status, version!)
-  const halt = isUntested ? { ...guard, blamesVersion: false } : guard
+  // Workers that crash during an outage of the database halt a release too.
+  const isOutage = guard?.cause === 'unhealthy' && findSharedOutage(status.peers, guard.object) === 'requests'
+  const halt = isUntested || isOutage ? { ...guard, blamesVersion: false } : guard
   const hasRestarted = status.peers
     .flatMap(({ health = {} }) => Object.values(health))
     .some((one) => one.version === version && (one.restarts ?? 0) > 0 && one.recovered !== true)

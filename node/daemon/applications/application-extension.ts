@@ -1,4 +1,5 @@
 /** Says what each part of an application does at each moment of the supervisor (`../objects/extension.ts`). */
+
 import { getOrInsert } from '../../../src/caches.ts'
 import type { ForcedStop } from '../../../src/overlay/protocol/annex-reports.ts'
 import type { ObjectProcess } from '../../host-protocol/host.ts'
@@ -17,6 +18,7 @@ import type {
 import { ApplicationAttempt, type ApplicationAttemptInit } from './application-attempt.ts'
 import type { FindAsset } from './assets/release-assets.ts'
 import { TunnelledAssets } from './assets/tunnelled-assets.ts'
+import type { FrontPages } from './front-pages.ts'
 import { OverlappedDirectories } from './overlapped-directories.ts'
 import { Overlaps } from './overlaps.ts'
 import type { StateUsers } from './tasks/state-users.ts'
@@ -30,6 +32,7 @@ export interface ApplicationExtensionInit extends ApplicationAttemptInit {
   workerReports(object: string): WorkerReports | undefined
   stateUsers: Pick<StateUsers, 'isInUse' | 'checkStopped' | 'checkUnchanged' | 'untilUnused' | 'endTasks' | 'close'>
   findAsset: FindAsset
+  frontPages: FrontPages
 }
 
 /**
@@ -85,6 +88,10 @@ export class ApplicationExtension implements ObjectExtension {
     }
   }
 
+  afterStart(object: string, process: ObjectProcess): Promise<void> {
+    return this.#init.frontPages.afterStart(object, process)
+  }
+
   onServing(object: string, running: Running): void {
     this.workersOf(object).start(running)
   }
@@ -115,9 +122,10 @@ export class ApplicationExtension implements ObjectExtension {
 
   async windDown({ object, attempt }: AttemptId, old: Running | undefined): Promise<boolean> {
     const workers = this.workersOf(object)
-    if (!workers.isActive) return false
-    await workers.stopFor(attempt, old?.process.ended)
-    return true
+    const hasWorkers = workers.isActive
+    if (hasWorkers) await workers.stopFor(attempt, old?.process.ended)
+    await this.#init.frontPages.beforeUpgrade(object, attempt, old)
+    return hasWorkers
   }
 
   stopWriters(object: string): Promise<void> {
@@ -128,8 +136,9 @@ export class ApplicationExtension implements ObjectExtension {
     return this.#init.stateUsers.checkStopped(object)
   }
 
-  beforeCommit({ object }: AttemptId): Promise<void> {
-    return this.#init.stateUsers.checkUnchanged(object)
+  async beforeCommit({ object, attempt, version }: AttemptId, process: ObjectProcess | undefined): Promise<void> {
+    if (process !== undefined) await this.#init.frontPages.beforeCommit(object, attempt, { version, process })
+    await this.#init.stateUsers.checkUnchanged(object)
   }
 
   overlap(
@@ -153,13 +162,13 @@ export class ApplicationExtension implements ObjectExtension {
     this.#overlaps.onAbandoned(object, attempt)
   }
 
-  async beforeStop(object: string, cause: StopCause): Promise<void> {
+  async beforeStop(object: string, cause: StopCause, old?: Running): Promise<void> {
     const workers = this.workersOf(object)
     switch (cause) {
       case 'restart':
         // A restart copies nothing, so its requests need not wait for the jobs.
         void workers.stop()
-        return
+        return await this.#init.frontPages.beforeRestart(object, old)
       case 'upgrade':
       case 'return':
         if (workers.isActive) await workers.stop()
@@ -207,6 +216,7 @@ export class ApplicationExtension implements ObjectExtension {
   }
 
   afterRemoval(object: string): Promise<void> {
+    this.#init.frontPages.onRemoved(object)
     return this.#overlapped.settle(object)
   }
 }

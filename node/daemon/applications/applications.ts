@@ -1,4 +1,6 @@
 /** Assembles everything that the daemon does only for applications. The rest of the daemon imports no other file of this folder. */
+
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { StrayFiles, StrayRules } from '../../host-protocol/stray-files.ts'
 import type { KeptData } from '../../operator/applications/kept-copies.ts'
 import type { Monitors } from '../monitors.ts'
@@ -11,6 +13,7 @@ import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
 import { ApplicationExtension } from './application-extension.ts'
 import { type FindAsset, ReleaseAssets } from './assets/release-assets.ts'
+import { FRONT_PAGES, type FrontPageReports, FrontPages } from './front-pages.ts'
 import type { KeptCopyReader } from './kept-copy-reader.ts'
 import { isRevertNeedless, watchMigrations } from './migration-reports.ts'
 import { MigrationRunner } from './migration-runner.ts'
@@ -29,6 +32,7 @@ type Below = Resources & RunningCore & Monitors
  */
 export class Applications {
   readonly findAsset: FindAsset
+  readonly frontPages: FrontPages
   readonly #below: Below & { directories: AttemptDirectories }
   readonly #stateUsers: StateUsers
   readonly #taskServer: TaskServer
@@ -61,6 +65,7 @@ export class Applications {
       })
     )
 
+    this.frontPages = createFrontPages(below, site)
     this.#extension = new ApplicationExtension({
       ...site,
       directories,
@@ -68,6 +73,7 @@ export class Applications {
       workerReports: reportWorkers(core, (event) => loop.post(event), logs.objects),
       stateUsers: this.#stateUsers,
       findAsset: this.findAsset,
+      frontPages: this.frontPages,
       countTasks: (object) => this.#stateUsers.tasks.countIfIdle(object),
       orderedCopy: (object, version) => findOrderedCopy(core, object, version),
       isRevertNeedless: (object, from, to) => isRevertNeedless(core, object, from, to)
@@ -116,4 +122,25 @@ export class Applications {
   async close(objectsClosed: Promise<void>): Promise<void> {
     await Promise.all([objectsClosed.finally(() => this.#taskServer.close()), this.#assets.close()])
   }
+}
+
+function createFrontPages({ core, loop, annex, snapshot }: Below, { schema }: ObjectSite): FrontPages {
+  const stored = (snapshot.get(FRONT_PAGES) ?? {}) as FrontPageReports
+  const toFields = (reports: FrontPageReports) => ({
+    frontPages: Object.keys(reports).length > 0 ? reports : undefined
+  })
+  let fields = toFields(stored)
+  annex.addFields(() => fields)
+  return new FrontPages({
+    stored,
+    changed: (reports) => {
+      annex.remember(FRONT_PAGES, reports, {})
+      fields = toFields(reports)
+      // A report has to spread no later than the version that it belongs to.
+      loop.post({ type: 'annex', fields })
+    },
+    versionOf: (object) => core.objects.get(object)?.state.current?.version,
+    isRollback: (object, version) =>
+      decodeVersion(schema(object, version).at(object, version)?.upgrade)?.kind === 'rollback'
+  })
 }

@@ -11,6 +11,7 @@ import type { Running } from '../calls/object-service.ts'
 import type { Declined, OverlappingAttempt, Versions } from '../objects/extension.ts'
 import type { ProcessPlansInit } from '../objects/process-plans.ts'
 import { asError } from '../objects/upgrade-attempt.ts'
+import type { FrontPages } from './front-pages.ts'
 import type { OverlappedDirectories } from './overlapped-directories.ts'
 
 const EXITED = 'the running version has exited'
@@ -18,6 +19,7 @@ const EXITED = 'the running version has exited'
 export interface OverlapsInit extends Pick<ProcessPlansInit, 'schema' | 'bundlePath' | 'outward'> {
   /** Returns the name of the kept state on which an object has to take a version, or undefined if it uses its current state. */
   orderedCopy(object: string, version: number): string | undefined
+  frontPages: Pick<FrontPages, 'beforeTakeOver'>
 }
 
 /** An attempt for which the service file asks for an overlap. */
@@ -110,6 +112,7 @@ export class Overlaps {
     const from = { attempt: old.attempt, version: old.version, future }
     const versions = { past, current, future: future.filter((one) => one > current) }
     await attempt.overlap(from, versions, () => this.#directories.mark(object, old, scratch))
+    await this.#init.frontPages.beforeTakeOver(object, { version: current, process: attempt.process! }, serving)
     const still = serving()
     if (still === undefined) return decline(EXITED)
     const late = await this.#findData(object, still)

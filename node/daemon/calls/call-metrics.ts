@@ -2,9 +2,11 @@
  * Reports call statistics to the core. The calls of each object are reported in windows of a few seconds. The
  * load is measured only while a schedule depends on it, and is reported when it crosses a threshold.
  */
+
 import { CallError } from '../../../src/errors.ts'
 import { CallWindow, WINDOW_MS } from '../../../src/overlay/protocol/call-sample.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
+import { RouteWindow } from '../../../src/overlay/protocol/route-window.ts'
 import { staysQuiet } from '../../../src/overlay/rollout/scheduling/load-thresholds.ts'
 import { isFault, type RequestKind } from './served-calls.ts'
 
@@ -15,6 +17,8 @@ type MetricEvent = Extract<Event, { type: 'measured' | 'load' }>
 
 export interface CallMetricsInit {
   post(event: MetricEvent): void
+  /** Returns the latest error that the process of an attempt has printed since a time of `now`. */
+  quoteError?(object: string, attempt: number, since: number): string | undefined
   /** A monotonic clock in milliseconds. @default performance.now */
   now?(): number
 }
@@ -24,6 +28,7 @@ interface AttemptCalls {
   window: CallWindow
   /** The HTTP requests in the window that the core treats specially. */
   requests: { probes?: number; rejected?: number }
+  routes?: RouteWindow | undefined
   /** The error of the last failed call in the window. */
   error: unknown
   /** The timer that flushes the window. It is set only while the window contains calls. */
@@ -51,6 +56,7 @@ const faultText = (error: unknown): string => {
 export class CallMetrics {
   readonly #post: (event: MetricEvent) => void
   readonly #now: () => number
+  readonly #quoteError: CallMetricsInit['quoteError']
   readonly #objects = new Map<string, AttemptCalls>()
   /** The number of calls in each recent second, oldest first. */
   #seconds: number[] = []
@@ -58,7 +64,8 @@ export class CallMetrics {
   #watched = new Map<number, boolean | undefined>()
   #timer: NodeJS.Timeout | undefined
 
-  constructor({ post, now }: CallMetricsInit) {
+  constructor({ post, now, quoteError }: CallMetricsInit) {
+    this.#quoteError = quoteError
     this.#post = post
     this.#now = now ?? (() => performance.now())
   }
@@ -81,6 +88,12 @@ export class CallMetrics {
     counted.timer ??= setTimeout(() => this.#flush(object, counted), WINDOW_MS).unref()
   }
 
+  onRouteEnded(object: string, attempt: number, route: string, hasFailed: boolean): void {
+    const counted = this.#callsOf(object, attempt)
+    counted.routes ??= new RouteWindow()
+    counted.routes.count(route, hasFailed)
+  }
+
   /**
    * Flushes the window when a process stops for an upgrade, because its last calls belong to the baseline against which the
    * next version is compared.
@@ -91,8 +104,9 @@ export class CallMetrics {
   }
 
   #flush(object: string, counted: AttemptCalls): void {
-    const { attempt, window, requests, error, timer } = counted
+    const { attempt, window, requests, routes, error, timer } = counted
     clearTimeout(timer)
+    counted.routes = undefined
     Object.assign(counted, { window: new CallWindow(), requests: {}, error: undefined, timer: undefined })
     if (window.calls === 0) return
     const { calls, failed, durations } = window
@@ -104,8 +118,14 @@ export class CallMetrics {
       failed,
       durations,
       ...requests,
-      ...(failed === 0 ? {} : { fault: faultText(error) })
+      ...(routes && { routes: routes.list() }),
+      ...(failed === 0 ? {} : { fault: this.#describeFault(object, attempt, error) })
     })
+  }
+
+  /** The application's own error says more than its status. It may have been printed just before the window began. */
+  #describeFault(object: string, attempt: number, error: unknown): string {
+    return faultText(this.#quoteError?.(object, attempt, this.#now() - 2 * WINDOW_MS) ?? error)
   }
 
   watchLoad(thresholds: readonly number[]): void {

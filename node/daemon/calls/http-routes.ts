@@ -268,9 +268,9 @@ class ConnectedObject implements Service {
     return this.running.process.connect(this.#version)
   }
 
-  begin(request: PassedRequest, now: number, target: string): RequestWatch {
+  begin(request: PassedRequest, now: number, target: string, method: string): RequestWatch {
     this.running.requests.add(request)
-    return new RequestWatch(this.#counter, now, target)
+    return new RequestWatch(this.#counter, now, target, method)
   }
 
   end(request: PassedRequest): void {

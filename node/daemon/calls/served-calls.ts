@@ -3,9 +3,11 @@
  * (SPEC Y25). Each is counted once, under the version that the client requested and the version that was running. The guards,
  * `status` and the metrics all use these counts, so they always agree on what is a failure.
  */
+
 import { CallError, type CallErrorName } from '../../../src/errors.ts'
 import { DEFAULT_HEALTH_PATH } from '../../../src/http-method.ts'
 import { NO_CALLS } from '../../../src/overlay/protocol/call-sample.ts'
+import { routeOf } from '../../../src/overlay/protocol/route-window.ts'
 import { type CallCounts, mostlyFails } from '../../../src/schedule/traffic-comparison.ts'
 import { ABANDONED_CONNECTION, type CallCounter, type HttpFacts, isCancellation } from '../../calls/call-counter.ts'
 import type { ObjectProcess } from '../../host-protocol/host.ts'
@@ -16,7 +18,7 @@ import { FailureStreak } from './failure-streak.ts'
 interface Served {
   readonly attempt: number
   readonly version: number
-  readonly process?: Pick<ObjectProcess, 'failureStatuses' | 'healthPath' | 'onClientProbe'>
+  readonly process?: Pick<ObjectProcess, 'failureStatuses' | 'healthPath' | 'onClientProbe' | 'application'>
 }
 
 /** An HTTP request is a `probe` of the health path, or was `rejected` with a 4xx status, or was `accepted`. */
@@ -36,7 +38,11 @@ export type IsFailure = (object: string, status: number) => boolean
 export interface ServedCallsInit {
   metrics: {
     onCallEnded(object: string, attempt: number, error: unknown, durationMs?: number, kind?: RequestKind): void
+    /** Follows `onCallEnded` for a request to an application. */
+    onRouteEnded?(object: string, attempt: number, route: string, hasFailed: boolean): void
   }
+  /** Called when an application has responded to a client's request of `/` without a failure. */
+  onFrontPage?(object: string, version: number, status: number): void
   isFailure: IsFailure
   /** Returns the recent calls of an object as this peer has published them. @default none */
   published?(object: string): CallCounts | undefined
@@ -113,6 +119,7 @@ export class ServedCalls {
         if (error === ABANDONED_CONNECTION) totals.abandoned = (totals.abandoned ?? 0) + 1
         if (isCancellation(error)) return
         if (latest.attempt === attempt) latest.streak.count(isFault(error), totals.lastCallMs)
+        if (latest.attempt === attempt && http !== undefined) this.#countRoute(object, served, http, error)
         totals.calls += 1
         if (kind === 'probe') totals.probes = (totals.probes ?? 0) + 1
         if (kind === 'rejected') totals.rejected = (totals.rejected ?? 0) + 1
@@ -137,6 +144,16 @@ export class ServedCalls {
     }
   }
 
+  #countRoute(object: string, { attempt, version, process }: Served, http: HttpFacts, error: unknown): void {
+    if (process?.application === undefined) return
+    const { method = 'GET', target, status } = http
+    const hasWorked = error === undefined && status !== undefined && !isTurnedAway(status)
+    if (!hasWorked && !isFault(error)) return
+    const route = routeOf(method, target)
+    this.#init.metrics.onRouteEnded?.(object, attempt, route, !hasWorked)
+    if (hasWorked && route === 'GET /') this.#init.onFrontPage?.(object, version, status)
+  }
+
   #totalsOf(object: string, version: number, running: number): Totals {
     const key = `${object} ${version} ${running}`
     let totals = this.#totals.get(key)
@@ -156,6 +173,9 @@ function kindOf({ target, status }: HttpFacts, error: unknown, process: Served['
   if (error !== undefined || status === undefined || process?.failureStatuses !== undefined) return undefined
   return status >= 400 && status < 500 ? 'rejected' : 'accepted'
 }
+
+/** Such a request has usually not reached the code of its route. A 404 may well be what the database has said. */
+const isTurnedAway = (status: number): boolean => status >= 400 && status !== 404
 
 export const isFault = (error: unknown): boolean =>
   error instanceof CallError ? FAULTS.has(error.name) : error !== undefined

@@ -19,6 +19,7 @@ const IDLE_MS = 60_000
 interface Fields {
   step?: unknown
   id?: unknown
+  method?: unknown
   path?: unknown
   client?: unknown
   more?: unknown
@@ -63,12 +64,12 @@ export class TunnelledRequests {
 
   /** Called before each call to `http`. Returns a callback for its outcome, or undefined if no uncounted request matches the call. */
   onCall(args: Encoded, counter: CallCounter, owner: object): OnEnded | undefined {
-    const { step, id, path, more } = fieldsOf((args.value as unknown[])[0])
+    const { step, id, method, path, more } = fieldsOf((args.value as unknown[])[0])
     const now = performance.now()
     if (step === 'begin') return this.#onBegin(id, counter, owner)
     this.#begun.delete(id)
     if (step === 'open' && !this.#requests.has(id))
-      this.#add(id, new RequestWatch(counter, now, typeof path === 'string' ? path : ''), owner, now)
+      this.#add(id, new RequestWatch(counter, now, asText(path), asText(method)), owner, now)
     const request = this.#requests.get(id)
     if (request === undefined) return undefined
     request.calledAt = now
@@ -148,3 +149,5 @@ export const fieldsOf = (value: unknown): Fields => (typeof value === 'object' &
 
 export const isHeaders = (value: unknown): value is Headers =>
   Array.isArray(value) && value.every((pair) => Array.isArray(pair) && pair.every((part) => typeof part === 'string'))
+
+const asText = (field: unknown): string | undefined => (typeof field === 'string' ? field : undefined)

@@ -140,8 +140,11 @@ interface UpgradeMoments {
 }
 
 interface StopMoments {
-  /** An object that is serving goes on until this resolves. A shutdown calls it twice, first while the peer's listeners are still open. */
-  beforeStop(object: string, cause: StopCause): Promise<void>
+  /**
+   * An object that is serving goes on until this resolves. A shutdown calls it twice, first while the peer's listeners are still open.
+   * @param old the process that a drain is about to stop
+   */
+  beforeStop(object: string, cause: StopCause, old?: Running): Promise<void>
   /** The time that `beforeStop` may take for any object, in milliseconds. */
   readonly stopMs: number
   /** Called once after each stop by a drain or a removal. Returns what the operator should learn about it. */

@@ -510,7 +510,7 @@ export class ObjectSupervisor {
     const { stateGuard } = this.#init
     if (stateGuard !== undefined) await stateGuard.look(name)
     const cause = findStopCause(next, restarts)
-    await this.#extension?.beforeStop(name, cause)
+    await this.#extension?.beforeStop(name, cause, service.running)
     const attempt = service.running?.attempt
     if (restarts === true && server?.unit !== undefined)
       server.unit.restartDueUntil = performance.now() + RESTART_DUE_MS

@@ -40,7 +40,7 @@ export interface Service {
    * Registers a request, so that a drain waits for it to finish before stopping the process.
    * @returns the `RequestWatch` that counts the request, or undefined if the request is not counted
    */
-  begin(request: PassedRequest, now: number, target: string): RequestWatch | undefined
+  begin(request: PassedRequest, now: number, target: string, method: string): RequestWatch | undefined
   end(request: PassedRequest): void
   /** Returns a tap if the request is sampled for rehearsals. */
   tap?(head: RequestHead): Tap | undefined
@@ -449,7 +449,7 @@ export class ProxyConnection implements PassedRequest {
       service,
       head,
       tap,
-      watch: service.begin(this, now, head.target),
+      watch: service.begin(this, now, head.target, head.method),
       socket: null,
       partial: EMPTY,
       response: null,

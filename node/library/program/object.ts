@@ -10,6 +10,7 @@ import { CallError, Refusal } from '../../../src/errors.ts'
 import {
   DEFAULT_HEALTH_PATH,
   FAILURE_STATUSES,
+  HAS_WEAK_CHECK,
   HEALTH_PATH,
   PROGRAM_ADDRESS,
   START_EARLY
@@ -124,6 +125,7 @@ class ProgramObject implements HostedObject {
   #connections: ReusedConnections | undefined
   #address: ServiceAddress = { port: 0 }
   #stopping = false
+  #healthStatus: number | undefined
 
   constructor(
     context: ObjectContext,
@@ -234,8 +236,13 @@ class ProgramObject implements HostedObject {
         throw LIMITS.has(code) ? new NotStarted(error.message) : error
       }
     )
+    this.#healthStatus = status
     if (status >= 500)
       throw new Error(`the program responded to GET ${path} with status ${status}: ${new TextDecoder().decode(body)}`)
+  }
+
+  get [HAS_WEAK_CHECK](): boolean {
+    return this.#program.healthPath === undefined && this.#healthStatus === 404
   }
 
   http(step: Step): Promise<Value> {

@@ -6,7 +6,7 @@
 
 import type { ObjectHealth } from '../../../src/overlay/protocol/annex.ts'
 import { reportsTrouble } from '../../../src/overlay/protocol/recorded-kill.ts'
-import type { TrafficReport } from '../../../src/overlay/protocol/traffic-report.ts'
+import { CALLS_FAIL, describeFailures, type TrafficReport } from '../../../src/overlay/protocol/traffic-report.ts'
 import {
   type CallCounts,
   type Figures,
@@ -15,6 +15,7 @@ import {
   isConclusive,
   isMuchSlower
 } from '../../../src/schedule/traffic-comparison.ts'
+import { findFrontPageFault } from '../applications/front-pages.ts'
 import type { ObjectTally } from '../rollout/rollout-timeline.ts'
 import { findFailure, isDown, isGone, listWorkers } from '../status/peer-status.ts'
 import type { Case, LineageHealth, Origin, PeerStatus, Symptom, VersionHealth } from '../status/status.ts'
@@ -33,23 +34,17 @@ const ENOUGH_CALLS = 100
 
 /** Returns the most severe symptom of an object on one peer, or undefined if the object is healthy. */
 export function findCase(
-  {
-    peer,
-    health,
-    traffic,
-    conditions,
-    workers
-  }: Pick<PeerStatus, 'peer' | 'health' | 'traffic' | 'conditions' | 'workers'>,
+  host: Pick<PeerStatus, 'peer' | 'health' | 'traffic' | 'conditions' | 'workers' | 'frontPages'>,
   object: string,
   record: PeerStatus['objects'][string]
 ): Case | undefined {
+  const { peer, health, traffic, conditions, workers } = host
   const { version, crashes, calls, reason } = record
   const known = healthAt(health?.[object], version)
   // Fall back to the annex, because the record has no reason while the object is serving between crashes.
-  const why = reason !== '' ? reason : (known?.reason ?? '')
+  const why = reason !== '' && !isAboutUpgrade(record) ? reason : (known?.reason ?? '')
   const because = why === '' ? '' : `: ${why}`
-  // If the object is serving, the reason describes its failing calls, unless `why` shows that an upgrade is waiting.
-  const failures = reason === '' || record.why !== undefined ? '' : `: ${reason}`
+  const failures = explainFailures(reason, traffic?.[object])
   if (isDown(record) && reportsTrouble(record)) return { peer, symptom: 'down', reason: `does not serve${because}` }
   const worker = listWorkers({ workers, objects: { [object]: record } }, object).find(
     ({ fault }) => fault !== undefined
@@ -68,11 +63,9 @@ export function findCase(
   if (recent !== undefined && baseline !== undefined && failsMore(recent, baseline)) {
     const now = formatFailureRate(recent)
     const before = formatFailureRate(baseline)
-    return {
-      peer,
-      symptom: 'worse',
-      reason: `${now} of its calls fail, compared with ${before} before the upgrade${failures}`
-    }
+    // The upgrade is not when such failures began.
+    const comparison = traffic?.[object]?.hadWorked === true ? '' : `, compared with ${before} before the upgrade`
+    return { peer, symptom: 'worse', reason: `${now} of its calls fail${comparison}${failures}` }
   }
   if (worker !== undefined)
     return { peer, symptom: 'worker', reason: `has the worker ${worker.name}, which keeps crashing: ${worker.fault}` }
@@ -89,7 +82,21 @@ export function findCase(
     }
   const percent = traffic?.[object] === undefined ? failing : failingPercent(traffic[object].recent)
   if (percent >= MANY_FAILED) return { peer, symptom: 'failing', reason: `${percent} % of its calls fail${failures}` }
+  const page = findFrontPageFault({ ...host, objects: { [object]: record } }, object)
+  if (page !== undefined) return { peer, symptom: 'failing', reason: `has started, but ${page}` }
   return findSlowness(peer, traffic?.[object])
+}
+
+/** Whether the reason in a record says why a later version waits or has failed, and so explains no fault of the running one. */
+function isAboutUpgrade({ serving, version, target, failed }: PeerStatus['objects'][string]): boolean {
+  return serving && (target > version || failed.some((one) => one.version > version))
+}
+
+/** Returns the end of a clause about failing calls, with their route and their latest error. */
+function explainFailures(reason: string, report: TrafficReport | undefined): string {
+  const route = report?.route === undefined ? '' : `, such as ${report.route}`
+  const error = describeFailures(reason, report).slice(CALLS_FAIL.length)
+  return error === '' ? route : `${route}: ${error}`
 }
 
 /** Returns the percentage of failed calls, rounded down, or 0 if there were too few calls to tell. */
@@ -158,11 +165,12 @@ function versionHealth(
     })),
     ...failed.map((peer) => ({ peer, isAtStart: true }))
   ].filter(({ peer }) => !isExplained(peer.peer))
+  const isRollingOut = peers.some(({ objects, missed }) => !missed && (objects[object]?.version || version) < version)
   return {
     version,
     run: running.length,
     unreachable: installed.length - running.length,
-    ...(cases.length + failed.length === 0 ? {} : { origin: estimateOrigin(affected, healthy, object) }),
+    ...(cases.length + failed.length === 0 ? {} : { origin: estimateOrigin(affected, healthy, object, isRollingOut) }),
     well: running.length - cases.length,
     failed: failed.length,
     restarts: running.reduce((sum, { health }) => sum + (healthAt(health?.[object], version)?.restarts ?? 0), 0),
@@ -207,15 +215,24 @@ export function listCases(peers: readonly PeerStatus[], object: string, version:
  * Estimates where a fault lies. A healthy peer is evidence that the version works only if it has successfully done
  * what the unhealthy peer fails to do. Every healthy peer has started the version, but an idle peer proves nothing about how
  * the version handles calls.
+ * @param isRollingOut whether other peers run an earlier version, in which case a few good requests are no excuse
  */
-function estimateOrigin(affected: readonly Affected[], healthy: readonly PeerStatus[], object: string): Origin {
+function estimateOrigin(
+  affected: readonly Affected[],
+  healthy: readonly PeerStatus[],
+  object: string,
+  isRollingOut: boolean
+): Origin {
   const [first, second] = affected
   if (first === undefined) return 'host'
   if (second === undefined && healthy.length > 0) {
     const isBusy = ({ traffic }: PeerStatus): boolean => (traffic?.[object]?.served ?? 0) >= ENOUGH_CALLS
     return first.isAtStart || healthy.some(isBusy) ? 'host' : 'unclear'
   }
-  const workedBefore = ({ peer }: Affected): boolean => (peer.traffic?.[object]?.usual?.calls ?? 0) >= ENOUGH_CALLS
+  const workedBefore = ({ peer }: Affected): boolean => {
+    const { usual, hadWorked } = peer.traffic?.[object] ?? {}
+    return (usual?.calls ?? 0) >= ENOUGH_CALLS || (hadWorked === true && !isRollingOut)
+  }
   return affected.every(workedBefore) ? 'changed' : 'version'
 }
 

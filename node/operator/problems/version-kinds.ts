@@ -5,11 +5,13 @@
 
 import { formatCount } from '../../../src/format.ts'
 import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
-import { option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { option, type Remedy, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
+import { findFrontPageFault } from '../applications/front-pages.ts'
 import { mayBeApplication } from '../applications/logged-kind.ts'
 import { isOldCodeCrashing } from '../applications/migration-runs.ts'
 import { readTimeoutSetting } from '../earlier-releases.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../health/fleet-health.ts'
+import { findSharedOutage } from '../health/shared-outage.ts'
 import { suspectPatch } from '../remedies/patch-remedies.ts'
 import { hostOf, placeOn, removePeer, searchHost, seeOutput } from '../remedies/peer-remedies.ts'
 import { IF_FAULTY, remedyForKill } from '../remedies/remedies.ts'
@@ -104,6 +106,7 @@ function withRestore(remedy: Remedy, fault: Fault, status: Known): Remedy {
 /** Such failures are a problem of their own, whose fix is to go forward. */
 function failsOnNewSchema(status: Known, object: string, { peer, symptom }: Pick<Case, 'peer' | 'symptom'>): boolean {
   if (status.migrationRuns?.broken[object] === undefined) return false
+  if (findSharedOutage(status.peers, object) === 'requests') return false
   const host = status.peers.find((one) => one.peer === peer)!
   return (
     isOldCodeCrashing(status, host, object) || (OF_CALLS.has(symptom) && host.oldCodeFailures?.[object] !== undefined)
@@ -129,7 +132,9 @@ const listAbsent = (status: Known, peers: readonly string[]): string[] =>
 
 /** Whether another problem reports the cause of a halt. The crashes of a host that is off, or was restored, show in no other problem. */
 function isExplained(status: Known, halt: HaltStatus, cases: number, failed: number): boolean {
-  if (isAboutCalls(halt)) return halt.blamesVersion && cases > 0
+  if (cases > 0 && isAboutCalls(halt))
+    return halt.blamesVersion || findSharedOutage(status.peers, halt.object) !== undefined
+  if (isAboutCalls(halt)) return false
   if (halt.cause === 'rolled-back') return failed > 0 || status.tally.by !== 'records'
   const isRestored = ({ objects }: PeerStatus): boolean => (objects[halt.object]?.version ?? 0) < halt.version
   const isLost = (one: PeerStatus): boolean => (one.missed ? !isAwayAsPlanned(one, status.at) : isRestored(one))
@@ -161,9 +166,11 @@ export const VERSION_KINDS = {
           .filter((one) => !failsOnNewSchema(status, object, one))
           .map(({ peer, symptom, reason }) => {
             const host = status.peers.find((one) => one.peer === peer)!
+            const isOutage =
+              failingShare(host, object) >= OUTAGE_SHARE || findFrontPageFault(host, object) !== undefined
             return {
               subject: { peer, object, version },
-              severity: MILD.has(symptom) && failingShare(host, object) < OUTAGE_SHARE ? 'poor' : 'bad',
+              severity: MILD.has(symptom) && !isOutage ? 'poor' : 'bad',
               facts: { className, symptom, run, well },
               detail: reason
             }
@@ -175,7 +182,9 @@ export const VERSION_KINDS = {
       const everywhere = run === 1 ? 'the only peer that runs it' : `all ${run} peers that run it`
       const where = well === 0 ? everywhere : `${run - well} of the ${run} peers that run it`
       const halted = haltOf(status, versionIn(problem)) === undefined ? '' : ', and its roll-out is halted'
-      return `${className} ${problem.subject.version} has a fault on ${where}${halted}`
+      const hasChanged = findSharedOutage(status.peers, problem.subject.object!) !== undefined
+      const verdict = hasChanged ? 'worked, but has begun to fail' : 'has a fault'
+      return `${className} ${problem.subject.version} ${verdict} on ${where}${halted}`
     },
     cause: (_, { status, alike }) =>
       [...Map.groupBy(alike, ({ facts }) => facts.symptom).values()]
@@ -364,7 +373,12 @@ const listRollbacks = ({ peers }: Known, { object, version }: OfVersion): { peer
  */
 function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string[], hasExited = false): Remedy {
   const { object, version } = subject
-  const search = (evidence: string | null): Remedy => searchHost(status, object, peer, evidence)
+  const isApplication = mayBeApplication(status.log, version)
+  const search = (evidence: string | null): Remedy => searchHost(status, object, peer, evidence, isApplication)
+  if (findSharedOutage(status.peers, object) !== undefined) return remedyForSharedOutage(status, subject, peer)
+  const host = status.peers.find((one) => one.peer === peer)
+  if (host !== undefined && findFrontPageFault(host, object) !== undefined)
+    return remedyForFrontPage(status, subject, host.peer)
   if (isShared(status, subject)) {
     const check = step('check the dependencies that both versions share, such as a database')
     return [
@@ -386,9 +400,33 @@ function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string
       return [
         ...leaveVersion(status, version, null),
         ...restartIfHung(status, object, peer),
+        ...(isApplication && !hasExited ? [restartIfDead(object)] : []),
         ...(hasExited ? [seeOutput(status, object, peer)] : [])
       ]
   }
+}
+
+/** The peer sees only the process that it has started, and not one behind it, such as php-fpm behind nginx. */
+const restartIfDead = (object: string): RemedyOption =>
+  option('repair', 'if one of its own processes has died', step('restart it', upstart`restart ${object}`))
+
+function remedyForSharedOutage(status: Known, { object, version }: OfVersion, peer: string | undefined): Remedy {
+  const check = step('check what its hosts share, such as a database; the problem ends by itself once that works')
+  return [
+    option('repair', null, check),
+    restartIfDead(object),
+    ...leaveVersion(status, version, 'if the version is at fault').filter(({ action }) => action !== 'wait'),
+    seeOutput(status, object, peer)
+  ]
+}
+
+function remedyForFrontPage(status: Known, { object, version }: OfVersion, peer: string): Remedy {
+  return [
+    replaceVersion(status, version, 'if the version is at fault'),
+    option('repair', 'if you have fixed another cause', step('check again', upstart`restart ${object}`)),
+    option('replace', 'if / is not meant to work', step('set "healthPath" in the service file')),
+    seeOutput(status, object, peer)
+  ]
 }
 
 /** A release may have inherited its bug from the one before it. No repair of a dependency ends that, and neither does a rollback. */

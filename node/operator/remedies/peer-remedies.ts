@@ -91,7 +91,13 @@ export const seeExplanation = (peer: string, text: string): RemedyOption =>
  * Returns the options for an object that fails on one host when the peer there does not know the cause.
  * @param evidence why the host is suspected, as a clause
  */
-export function searchHost(status: Peers, object: string, peer: string | undefined, evidence: string | null): Remedy {
+export function searchHost(
+  status: Peers,
+  object: string,
+  peer: string | undefined,
+  evidence: string | null,
+  isApplication: boolean
+): Remedy {
   const place = peer === undefined ? ITS_HOST : hostOf(status, peer)
   return [
     option(
@@ -103,7 +109,9 @@ export function searchHost(status: Peers, object: string, peer: string | undefin
     option(
       'repair',
       'if it does not recover once the cause is fixed',
-      step("restart the peer, or the server's own systemd unit if it has one", null, place)
+      isApplication
+        ? step('restart it', upstart`restart ${object}`)
+        : step("restart the peer, or the server's own systemd unit if it has one", null, place)
     )
   ]
 }

@@ -21,7 +21,7 @@ const BY_OBJECT = [
     'forcedStops',
     'oldCodeFailures'
   ] as const),
-  ...(['workers', 'workerLabels', 'workerKills', 'untriedPatches'] as const)
+  ...(['workers', 'workerLabels', 'workerKills', 'untriedPatches', 'frontPages'] as const)
 ] satisfies (keyof PeerStatus)[]
 
 export function withoutRemoved(status: Status, { removed, log }: Peer): Status {

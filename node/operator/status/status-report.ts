@@ -423,6 +423,7 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: Readonly<Record<s
     ...(rebootNeed === undefined ? {} : { rebootNeed }),
     ...(annex.forcedStops && { forcedStops: annex.forcedStops }),
     ...workersIn(annex),
+    ...(annex.frontPages && { frontPages: annex.frontPages }),
     ...(annex.isUnconfined && { isUnconfined: true }),
     ...readRehearsals(annex),
     ...(annex.migrations && { migrations: annex.migrations }),

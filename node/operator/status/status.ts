@@ -9,6 +9,7 @@ import type {
 } from '../../../src/overlay/protocol/annex.ts'
 import type {
   ForcedStop,
+  FrontPage,
   MigrationReport,
   PatchReport,
   ReportedPort,
@@ -214,6 +215,8 @@ export interface PeerStatus {
   rehearsalSteps?: Record<string, string>
   /** For each object, the last stop that has cut off requests or killed an application. Releases up to 0.5.0 omit this field. */
   forcedStops?: Record<string, ForcedStop>
+  /** For each application whose health check gets only a 404, the result of requesting `/`. Releases up to 0.6.0 omit this field. */
+  frontPages?: Record<string, FrontPage>
   /** For each application, the workers that run on this peer. Omitted if there are none. */
   workers?: Record<string, WorkerReport[]>
   /** For each application, the label that each of its workers needs. Omitted if no worker has one. */
@@ -415,7 +418,7 @@ export interface RootStatus {
  * - `worse`: more of its calls fail than before the upgrade.
  * - `worker`: one of its workers keeps crashing.
  * - `restarting`: its process has exited several times within a day.
- * - `failing`: many of its calls fail, or more than usual.
+ * - `failing`: many of its calls fail, or more than usual, or the peer's own request of `/` has failed.
  * - `slow`: its latency is several times higher than before.
  */
 export type Symptom = 'down' | 'crashing' | 'worse' | 'worker' | 'restarting' | 'failing' | 'slow'

@@ -149,6 +149,22 @@ const forcedStopSchema = z.object({
 })
 export type ForcedStop = Readonly<z.infer<typeof forcedStopSchema>>
 
+/** The request of `/` that an application gets at its start if its health check gives only a 404 (SPEC Y52). */
+const frontPageSchema = z.object({
+  version: versionSchema,
+  /** It is missing if there was no response. */
+  status: count.max(999).optional(),
+  failure: z
+    .object({
+      text: z.string().max(MAX_FAULT_TEXT),
+      /** These say whether the page has worked or failed in the process before. A first installation has neither. */
+      isWorse: z.literal(true).optional(),
+      isInherited: z.literal(true).optional()
+    })
+    .optional()
+})
+export type FrontPage = Readonly<z.infer<typeof frontPageSchema>>
+
 /** A worker of an application (SPEC Y39). */
 const workerSchema = z.object({
   name: workerNameSchema,
@@ -162,6 +178,8 @@ const workerSchema = z.object({
   restarts: count.optional(),
   /** Set while it keeps exiting with 0 right after its start, so that its restarts are delayed. */
   exitsAtOnce: z.literal(true).optional(),
+  /** Set if it keeps crashing, but had run for a minute since its last planned start. */
+  wasSteady: z.literal(true).optional(),
   /** The reason for its last exit. It is present if the worker keeps crashing, until it has run for a minute. */
   fault: z.string().max(MAX_FAULT_TEXT).optional()
 })
@@ -310,6 +328,7 @@ export const reportFields = {
   forgotten: lenient(z.array(z.object({ peer: peerIdSchema, mark: markSchema })).max(MAX_FORGOTTEN)),
   /** For each object whose requests fail on the schema of a later release, the calls that showed it (SPEC L45). */
   oldCodeFailures: lenient(byObjectSchema(z.object({ version: versionSchema, calls: count, failed: count }))),
+  frontPages: lenient(byObjectSchema(frontPageSchema)),
   /** A wait that has none of these facts is left out. */
   waits: lenient(byObjectSchema(waitSchema)),
   /** For each object, the result of its last rehearsal. */

@@ -32,6 +32,7 @@ import type { CrashCause } from './annex-reports.ts'
 import type { CrashingWorkers } from './lifecycle.ts'
 import type { Message } from './messages.ts'
 import type { PeerRecord, SignedRecord } from './record.ts'
+import type { RouteCalls } from './route-window.ts'
 import type { RunOutcome } from './run-facts.ts'
 import type { LocalRequest, OrderMark, RescueWish } from './turn.ts'
 
@@ -405,6 +406,8 @@ export type Event =
       probes?: number
       /** How many of the other calls got a 4xx status. It is omitted if there were no HTTP responses to judge. */
       rejected?: number
+      /** The requests of an application, by route. */
+      routes?: readonly RouteCalls[]
     }
   /** A write to a bundle does not fit. The core responds with an `answer`, which is a refusal unless it has removed another bundle. */
   | { type: 'make-room'; request: number; bundle: string; isUploaded: boolean }

@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { countSchema as count, versionSchema } from '../../names.ts'
 import type { CallCounts, Figures } from '../../schedule/traffic-comparison.ts'
-import { byObjectSchema } from './record.ts'
+import { byObjectSchema, lenient } from './record.ts'
 
 /** The calls of the same peer before its upgrade. A baseline that an earlier release stored has only the two counts. */
 export interface Baseline extends Figures {
@@ -25,6 +25,26 @@ export interface TrafficReport {
   /** The usual figures of this version on the peer. They are present only while the recent calls are slower or fail more often. */
   readonly usual?: Figures | undefined
   readonly baseline?: Baseline | undefined
+  /** The latest error, while the figures show failures. Releases up to 0.6.0 omit this field and the following ones. */
+  readonly fault?: string | undefined
+  /** The route of an application that has failed most, among those that have not worked again. */
+  readonly route?: string | undefined
+  /** Set if the failing routes had served well at this version. */
+  readonly hadWorked?: true | undefined
+  /** Set just after the routes that failed have worked again. */
+  readonly hasRecovered?: true | undefined
+}
+
+/** In a record, a reason with this prefix describes the failed calls of the running version. */
+export const CALLS_FAIL = 'calls fail: '
+
+/**
+ * Describes the failed calls of the running version for people, or returns an empty string. A record has room for one reason, which
+ * may be about a later version instead.
+ */
+export function describeFailures(reason: string, report: TrafficReport | undefined): string {
+  if (report?.fault !== undefined) return CALLS_FAIL + report.fault
+  return reason.startsWith(CALLS_FAIL) ? reason : ''
 }
 
 const amount = z.number().min(0).max(1e12)
@@ -48,7 +68,11 @@ const reportSchema = z.object({
   baseline: figuresSchema
     .extend({ version: versionSchema.optional(), perSecond: amount.optional() })
     .refine(isPossible)
-    .optional()
+    .optional(),
+  fault: lenient(z.string().max(300)),
+  route: lenient(z.string().max(200)),
+  hadWorked: lenient(z.literal(true)),
+  hasRecovered: lenient(z.literal(true))
 })
 
 export const trafficSchema = byObjectSchema(reportSchema)

@@ -3,6 +3,7 @@ import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { ApplicationExtension } from '../../../node/daemon/applications/application-extension.ts'
+import { FrontPages } from '../../../node/daemon/applications/front-pages.ts'
 import { AttemptDirectories } from '../../../node/daemon/objects/attempt-directories.ts'
 import type { ObjectExtension } from '../../../node/daemon/objects/extension.ts'
 import { ObjectSupervisor } from '../../../node/daemon/objects/object-supervisor.ts'
@@ -87,6 +88,7 @@ function createExtension(site: ObjectSite): ObjectExtension {
       close: resolve
     },
     findAsset: () => undefined,
+    frontPages: new FrontPages({ stored: {}, changed: () => undefined, versionOf: () => 1, isRollback: () => false }),
     countTasks: () => 0,
     orderedCopy: () => undefined,
     isRevertNeedless: () => false

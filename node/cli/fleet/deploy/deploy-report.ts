@@ -59,6 +59,7 @@ import {
 import { adviseOnListeners, hostKindOf, type ListenerAdvice, listNewServices } from './missing-listeners.ts'
 import { describeRehearsals, warnOfMissingGuards, warnOfMissingSpace } from './rehearsal-verdict.ts'
 import { TrafficWatch } from './traffic-watch.ts'
+import { summarizeWeakCheck } from './weak-check.ts'
 
 const POLL_MS = 1_000
 const MAX_LINES = 10
@@ -332,7 +333,8 @@ export class DeployReport {
       ({ object, peers }) => !peers.every((peer) => this.#watch?.covers(object, peer))
     )
     const rollout = summarizeRollout({ ...status, canaries }, this.#definition)
-    const evidence = [...this.#evidence, rollout, ...(this.#watch?.summarize(status) ?? []), { urgent }]
+    const weakCheck = summarizeWeakCheck(this.#before, status, manifest.version)
+    const evidence = [...this.#evidence, rollout, weakCheck, ...(this.#watch?.summarize(status) ?? []), { urgent }]
     const room = MAX_LINES - FIXED_LINES - this.#remarkLines - urls.length - notes.length - next.length
     const lines = formatEvidence(evidence, steps.options.verbose === true ? Number.POSITIVE_INFINITY : room)
     const text = [...lines, ...urls, waited.forecast.text].join('\n')

@@ -55,6 +55,8 @@ export class Worker {
   /** The number of exits that no stop has caused, and of those in a row whose code was not 0. */
   restarts = 0
   exits = 0
+  /** Whether a process has run steadily since the last planned start. */
+  wasSteady = false
   readonly #init: WorkerInit
   #run: Run | undefined
   #crashes = 0
@@ -109,6 +111,7 @@ export class Worker {
     this.#hasStayedUp = false
     this.#hasExited = false
     this.#cleanMs = 0
+    this.wasSteady = false
     const stopping = new AbortController()
     this.#run = { stopping, stopped: after.then(() => this.#supervise(stopping.signal)) }
   }
@@ -182,6 +185,7 @@ export class Worker {
   }
 
   #onSteady(): void {
+    this.wasSteady = true
     this.#forgetExits()
     this.#init.changed()
   }

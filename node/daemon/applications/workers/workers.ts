@@ -208,13 +208,14 @@ export class Workers {
     const placed = this.#listPlaced(this.#installed)
     const workers = this.#installed.workers.filter((one) => placed.includes(one) || one.state !== 'stopped')
     const hasEarlier = this.#active.some((one) => one !== this.#installed)
-    const reports = workers.map(({ name, state, restarts, fault, exitsAtOnce }) => ({
+    const reports = workers.map(({ name, state, restarts, fault, exitsAtOnce, wasSteady }) => ({
       name,
       state,
       ...(hasEarlier && state === 'starting' && { awaitsEarlier: true as const }),
       version,
       ...(restarts > 0 && { restarts: roundToStep(restarts) }),
       ...(exitsAtOnce && { exitsAtOnce }),
+      ...(fault !== undefined && wasSteady && { wasSteady }),
       ...(fault !== undefined && { fault: truncateText(fault) })
     }))
     this.#init.reports?.changed(version, reports, describeCrashing(placed))

@@ -29,6 +29,7 @@ import { crashesOf } from '../../protocol/recorded-kill.ts'
 import { MAX_HAND_OVERS, MAX_RUN_REASON, type RunFacts, type RunState } from '../../protocol/run-facts.ts'
 import type { Directives } from '../documents/directives.ts'
 import { findPause, forbidden } from '../objects/target.ts'
+import { OldCodeSuspects } from './old-code-suspects.ts'
 import type { Releases } from './releases.ts'
 import { compareRuns, isUnbegun, type Run, RunLedger } from './run-ledger.ts'
 import { RUN_WILL, Succession } from './succession.ts'
@@ -55,6 +56,7 @@ interface RunsHost extends Pick<PeerContext, 'self' | 'log' | 'statements' | 're
 }
 
 export class MigrationRuns {
+  readonly suspects: OldCodeSuspects
   readonly #host: RunsHost
   readonly #view: View
   readonly #membership: Membership
@@ -82,6 +84,7 @@ export class MigrationRuns {
     this.#view = view
     this.#membership = membership
     this.#ledger = new RunLedger(host.log, snapshot.get(RUN_FACTS) as RunFacts | undefined)
+    this.suspects = new OldCodeSuspects(host.context, view, this.#ledger)
     this.#succession = new Succession(host.context, view, membership, snapshot.get(RUN_WILL))
   }
 
@@ -127,12 +130,12 @@ export class MigrationRuns {
     const { ledger } = this
     if (ledger.isEmpty) return NEVER
     const { revision } = ledger
-    this.#watchCrashes()
+    this.#watchCrashes(now)
+    let next = this.suspects.judge(now)
     this.#stopIfOrdered()
     const awaited = JSON.stringify(this.#handOvers)
     this.#handOvers = []
     this.#host.context.runCode = [...this.#live.values()].flatMap(({ run }) => this.#listCode(run))
-    let next = NEVER
     for (const run of this.#listOwn()) if (ledger.isOpen(run)) next = Math.min(next, this.#advanceOwn(run, now))
     if (JSON.stringify(this.#handOvers) !== awaited) this.#publishedRevision = -1
     next = Math.min(next, this.#succession.advance(now))
@@ -159,13 +162,13 @@ export class MigrationRuns {
   }
 
   /** Old code that begins to crash on the new schema counts like old code whose requests fail. A worker may be all that fails. */
-  #watchCrashes(): void {
+  #watchCrashes(now: number): void {
     for (const hosted of this.#host.context.hosted) {
       const { object, current } = hosted.state
       if (current === null || this.#ledger.findNewestBegun(object) <= current.version) continue
       if (crashesOf(hosted.record()) === undefined) this.#sound.set(object, current.version)
       else if (this.#ledger.hasNewestFailed(object)) this.#sound.delete(object)
-      else if (this.#sound.get(object) === current.version) this.#ledger.learnBroken(object, current.version)
+      else if (this.#sound.get(object) === current.version) this.suspects.add(object, current.version, now, 'crashes')
     }
   }
 

@@ -101,7 +101,7 @@ function tellsAboutCalls(later: Sighting, fault: ReleaseFault, reported: Sightin
   if (later.annex === undefined) return false
   const now = countRecent(later, fault)
   const isDecisive = now.calls >= DEFAULT_WORSE.calls || mostlyFails(now)
-  const hasImproved = failsMore(countRecent(reported, fault), now)
+  const hasImproved = trafficIn(later, fault)?.hasRecovered === true || failsMore(countRecent(reported, fault), now)
   if (areCallsBad(later, fault) && !hasImproved) return isDecisive
   return hasNewCalls(trafficIn(later, fault), trafficIn(reported, fault)) && (isDecisive || hasImproved)
 }

@@ -26,7 +26,7 @@ import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isWrittenOff, type ObjectRecord, type PeerRecord } from '../../protocol/record.ts'
 import { findKill } from '../../protocol/recorded-kill.ts'
 import { showsCleared } from '../../protocol/release-facts.ts'
-import { type TrafficReport, trafficAt } from '../../protocol/traffic-report.ts'
+import { describeFailures, type TrafficReport, trafficAt } from '../../protocol/traffic-report.ts'
 import { callsGotWorse, statusIn } from '../../protocol/version-status.ts'
 import type { HaltReports, ReportedHost } from '../applications/halt-reports.ts'
 
@@ -250,7 +250,9 @@ export class Guards {
       }
       counts.tried += 1
       if (runs) counts.run += 1
-      const worse = own.version === entry.version && compare(own, calls)
+      const worse =
+        own.version === entry.version &&
+        compare(own, traffic[0]?.reason ?? describeFailures(own.reason, undefined), calls)
       if (worse) blame(record.peer, 'worse', worse)
       if (state === 'runs') continue
       const what = state === 'failed' ? 'failed' : 'unhealthy'
@@ -268,15 +270,16 @@ function withReported(view: View, reported: Map<string, ReportedHost> | undefine
 }
 
 /** Returns the peer's traffic as a list of one element, or an empty list if it has had no calls. */
-function withCalls(peer: string, { reason, why }: ObjectRecord, report: TrafficReport | undefined): PeerTraffic[] {
+function withCalls(peer: string, { reason }: ObjectRecord, report: TrafficReport | undefined): PeerTraffic[] {
   if (report === undefined || report.recent.calls === 0) return []
   const { recent, usual, baseline } = report
-  return [{ peer, recent, usual, baseline, reason: why === undefined ? reason : '' }]
+  return [{ peer, recent, usual, baseline, reason: describeFailures(reason, report) }]
 }
 
 /** Adds one peer's calls to `all`. Returns a description if the peer's calls have got worse, and false otherwise. */
 function compare(
-  { calls, reason }: ObjectRecord,
+  { calls }: ObjectRecord,
+  reason: string,
   all: { calls: number; failed: number; expected: number; before: number }
 ): string | false {
   if (calls === undefined) return false

@@ -8,6 +8,7 @@
  *
  * The last two are rate-limited. Steady traffic, or no traffic, causes no publication.
  */
+
 import { conditionsOf, type Slower, type Worse } from '../../../schedule/schedule.ts'
 import {
   DEFAULT_SLOWER,
@@ -17,12 +18,12 @@ import {
   type Figures,
   failsMore,
   failureRate,
-  isConclusive,
   isMuchSlower,
   isSlower,
   LEAST_BASELINE_CALLS,
   latencyLimitMs,
   MOST_WEIGHT,
+  manyFail,
   mostlyFails
 } from '../../../schedule/traffic-comparison.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
@@ -35,9 +36,11 @@ import type { ObjectState } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { ObjectRecord } from '../../protocol/record.ts'
 import { entriesUnder, TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
-import type { Baseline, TrafficReport } from '../../protocol/traffic-report.ts'
-import type { RunLedger } from '../applications/run-ledger.ts'
+import { type Baseline, CALLS_FAIL, type TrafficReport } from '../../protocol/traffic-report.ts'
+import type { MigrationRuns } from '../applications/migration-runs.ts'
 import { addResponses, describeJump } from './client-errors.ts'
+import { followRoutes, showsFailures } from './incident.ts'
+import { findOpenRoute, hadWorked } from './route-history.ts'
 import {
   addOldCodeWindow,
   addWindow,
@@ -68,8 +71,11 @@ const CALM_MS = 30_000
  * recover from a shared outage, and would be blamed for it.
  */
 const CALM_BEHIND_MS = 2 * MINUTE_MS
-/** If at least this fraction of calls fails, the record includes the error. */
-const MANY_FAILED = 0.1
+/** These times apply instead once the routes that failed have been seen to work. */
+const RECOVERED_MS = 20_000
+const RECOVERED_BEHIND_MS = 30_000
+/** A changed error is published at most this often, because each error may have a text of its own. */
+const CAUSE_MS = 30_000
 
 /** Allows a burst of publications, and then one in each interval. */
 class Budget {
@@ -133,7 +139,7 @@ export class ObjectTraffic {
   readonly #owner: { readonly state: ObjectState }
   readonly #context: PeerContext
   readonly #judged: JudgedPeers
-  readonly #runs: { readonly ledger: RunLedger } | undefined
+  readonly #runs: Pick<MigrationRuns, 'ledger' | 'suspects'> | undefined
   readonly #withdrawals = new Budget(8, 5 * MINUTE_MS)
   readonly #moves = new Budget(6, 10 * MINUTE_MS)
   #rate = new RequestRate()
@@ -145,6 +151,7 @@ export class ObjectTraffic {
   /** The time of the next check of the figures. Only a new window, a commit or the passage of time can change them. */
   #dueAt = 0
   #countsFrom = 0
+  #publishedAt = 0
 
   /** @param stored the history that an earlier process stored, which may be for another version */
   constructor(
@@ -152,7 +159,7 @@ export class ObjectTraffic {
     context: PeerContext,
     judged: JudgedPeers,
     stored?: TrafficHistory,
-    runs?: { readonly ledger: RunLedger }
+    runs?: Pick<MigrationRuns, 'ledger' | 'suspects'>
   ) {
     this.#runs = runs
     this.#owner = owner
@@ -193,6 +200,7 @@ export class ObjectTraffic {
     const { object, current } = this.#owner.state
     const isOldCode = this.#runs !== undefined && this.#runs.ledger.findNewestBegun(object) > current!.version
     this.#history = (isOldCode ? addOldCodeWindow : addWindow)(this.#history, { calls, failed, durations }, ms, fault)
+    this.#followRoutes(measured, ms)
     if (isOldCode) this.#publishOldCode(now)
     if (probes > 0) this.#history = { ...this.#history, probes: (this.#history.probes ?? 0) + probes }
     this.#dueAt = now
@@ -201,14 +209,26 @@ export class ObjectTraffic {
     if (hasDoubled || now - this.#stored.at >= STORE_MS) this.#store(now)
   }
 
+  #followRoutes({ calls, failed, durations = [], routes }: EventOf<'measured'>, ms: number): void {
+    if (this.#history.clientErrors?.hasJumped === true) {
+      // The routes do not count 4xx responses as failures.
+      const { incident: _, ...plain } = this.#history
+      this.#history = plain
+    } else if (routes !== undefined) {
+      const window = { calls, failed, durations, routes, ms, at: this.#context.unixTime() }
+      const isPublished = this.#published !== undefined && showsFailures(this.#published)
+      this.#history = followRoutes(this.#history, window, this.#baseline, isPublished)
+    }
+  }
+
   /** Tells the fleet when the calls begin or cease to fail on the schema of a later release. */
   #publishOldCode(now: number): void {
     const { object, current } = this.#owner.state
     const { annex } = this.#context
     const { failing, windows = [] } = this.#history.oldCode ?? {}
-    const ledger = this.#runs?.ledger
+    const runs = this.#runs
     const isFailingNow = failing !== undefined && windows[0]!.failed > 0
-    if (isFailingNow && ledger?.hasNewestFailed(object) === false) ledger.learnBroken(object, current!.version)
+    if (isFailingNow && runs?.ledger.hasNewestFailed(object) === false) runs.suspects.add(object, current!.version, now)
     const { [object]: published, ...others } = annex.oldCodeFailures ?? {}
     if ((failing === undefined) === (published === undefined)) return
     const all = failing === undefined ? others : { ...others, [object]: { version: current!.version, ...failing } }
@@ -257,13 +277,16 @@ export class ObjectTraffic {
     const { current } = this.#owner.state
     if (current === null) return undefined
     const baseline = this.#baseline
-    const { served, probes = 0 } = this.#history
+    const { served, probes = 0, incident } = this.#history
+    const figures = figuresIn(this.#history, baseline)
     return {
       version: current.version,
       served: served - probes,
       ...(probes === 0 ? {} : { probes }),
       perSecond: this.#rate.at(now),
-      ...figuresIn(this.#history, baseline),
+      ...figures,
+      ...(showsFailures({ ...figures, baseline }) && causeIn(this.#history)),
+      ...(incident?.state === 'recovered' && { hasRecovered: true }),
       ...(baseline === undefined ? {} : { baseline })
     }
   }
@@ -288,10 +311,10 @@ export class ObjectTraffic {
 
   /** A description of the failures if many calls fail, or if more fail than before the upgrade. */
   get failures(): string | undefined {
-    const { recent, baseline } = this.#published ?? {}
-    if (recent === undefined || this.#history.fault === undefined) return undefined
+    const { recent, baseline, fault } = this.#published ?? {}
+    if (recent === undefined || fault === undefined) return undefined
     const isBad = manyFail(recent) || (baseline !== undefined && failsMore(recent, baseline))
-    return isBad ? `calls fail: ${this.#history.fault}` : undefined
+    return isBad ? CALLS_FAIL + fault : undefined
   }
 
   /** Publishes the figures if that is due. Returns the time of the next run. */
@@ -330,7 +353,10 @@ export class ObjectTraffic {
       this.#stepBetween(last.probes ?? 0, report.probes ?? 0, { ...demands, minimumCalls: 0 })
     ]
     const step = steps.includes('awaited') ? 'awaited' : (steps[0] ?? steps[1])
-    if (step === undefined) {
+    const hasOtherCause = JSON.stringify(pickCause(report)) !== JSON.stringify(pickCause(last))
+    if (step === undefined && hasOtherCause) {
+      if (now < this.#publishedAt + CAUSE_MS) return Math.min(nextAt, this.#publishedAt + CAUSE_MS)
+    } else if (step === undefined) {
       if (!hasMoved(last, report)) return nextAt
       if (this.#moves.availableAt > now) return Math.min(nextAt, this.#moves.availableAt)
       this.#moves.spend(now)
@@ -355,7 +381,8 @@ export class ObjectTraffic {
     }
     const since = this.#calm === undefined || (isLifting && !this.#calm.isLifting) ? now : this.#calm.since
     this.#calm = { since, isLifting }
-    const calmAt = since + (this.#owner.state.phase.name === 'idle' ? shortened(CALM_MS) : shortened(CALM_BEHIND_MS))
+    const [idleMs, behindMs] = measured.hasRecovered ? [RECOVERED_MS, RECOVERED_BEHIND_MS] : [CALM_MS, CALM_BEHIND_MS]
+    const calmAt = since + shortened(this.#owner.state.phase.name === 'idle' ? idleMs : behindMs)
     if (now >= calmAt && this.#withdrawals.availableAt <= now) {
       this.#withdrawals.spend(now)
       this.#calm = undefined
@@ -382,6 +409,7 @@ export class ObjectTraffic {
 
   #publish(report: TrafficReport | undefined, isUrgent: boolean): void {
     this.#published = report
+    this.#publishedAt = this.#context.time
     const { annex, hosted } = this.#context
     const reports = hosted.flatMap(({ state, publishedTraffic: one }): [string, TrafficReport][] =>
       one === undefined || (one.served === 0 && one.probes === undefined && one.baseline === undefined)
@@ -415,7 +443,18 @@ const pickCounts = ({ calls, failed }: Figures) => ({ calls, failed })
 export const storedBaseline = (baseline: Baseline | undefined): Pick<ObjectState, 'before' | 'baseline'> =>
   baseline === undefined ? { before: null } : { before: pickCounts(baseline), baseline }
 
-const manyFail = (recent: Figures): boolean => isConclusive(recent) && failureRate(recent) >= MANY_FAILED
+type Cause = Pick<TrafficReport, 'fault' | 'route' | 'hadWorked'>
+
+const pickCause = ({ fault, route, hadWorked }: Cause): Cause => ({
+  ...(fault && { fault }),
+  ...(route && { route }),
+  ...(hadWorked && { hadWorked })
+})
+
+function causeIn({ fault, routes, incident }: TrafficHistory): Cause {
+  if (routes === undefined || incident === undefined) return pickCause({ fault })
+  return pickCause({ fault, route: findOpenRoute(routes), hadWorked: hadWorked(routes) || undefined })
+}
 
 /** Whether this report from a single canary would trigger a guard with these limits. */
 function halts({ recent, baseline }: TrafficReport, { worse, slower }: Demands): boolean {
@@ -453,7 +492,8 @@ function alarmsOf(report: TrafficReport, demands: Demands): number {
 function withAlarmsOf(last: TrafficReport, measured: TrafficReport): TrafficReport {
   const isWorse = mostlyFails(measured.recent) && !mostlyFails(last.recent)
   const usual = last.usual ?? measured.usual
-  return { ...measured, recent: isWorse ? measured.recent : last.recent, ...(usual === undefined ? {} : { usual }) }
+  const { hasRecovered: _, ...held } = { ...pickCause(last), ...measured }
+  return { ...held, recent: isWorse ? measured.recent : last.recent, ...(usual === undefined ? {} : { usual }) }
 }
 
 function hasMoved(last: TrafficReport, next: TrafficReport): boolean {

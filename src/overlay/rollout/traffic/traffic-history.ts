@@ -5,6 +5,7 @@
  * - The recent calls are reset whenever new calls differ from them significantly, so hours of good calls never hide a fault.
  * - The usual calls exclude an ongoing incident, so that a peer can tell that its error rate has risen.
  */
+
 import {
   type CallCounts,
   deviation,
@@ -14,6 +15,7 @@ import {
   isMuchSlower,
   isSlower,
   LEAST_BASELINE_CALLS,
+  MANY_FAILED,
   MOST_WEIGHT,
   mostlyFails
 } from '../../../schedule/traffic-comparison.ts'
@@ -21,6 +23,7 @@ import { addSamples, type CallSample, countTail, figuresOf, NO_CALLS, scaleSampl
 import type { Baseline } from '../../protocol/traffic-report.ts'
 import { type OldCodeWatch, watchOldCode } from '../applications/old-code.ts'
 import { type ClientErrors, usualClientErrors } from './client-errors.ts'
+import type { RouteHistory } from './route-history.ts'
 
 const MINUTE_MS = 60_000
 /** New calls are kept separate until there are this many, so that earlier calls do not dilute a change. */
@@ -67,6 +70,19 @@ export interface TrafficHistory {
   readonly rise: Period
   /** Present once the `migrateOnce` of a later release has begun. `before` and `last` are the usual and the recent calls of that moment. */
   readonly oldCode?: OldCodeWatch & { readonly before: Period; readonly last: CallCounts; readonly hasFailed: boolean }
+  /** Only applications have these two. */
+  readonly routes?: RouteHistory
+  readonly incident?: Incident
+}
+
+/** An alarm about the failed requests of an application (`incident.ts`). */
+interface Incident {
+  /** It is `open` while routes that failed have not worked again. */
+  readonly state: 'open' | 'uncertain' | 'recovered'
+  /** The figures that stand for the recent calls while it is open. */
+  readonly figures: { recent: Figures; usual?: Figures }
+  /** The calls since the last failure. */
+  readonly calm: Period
 }
 
 const NONE: Period = { ...NO_CALLS, ms: 0 }
@@ -130,6 +146,14 @@ export function addOldCodeWindow(
   return { ...next, usual: hasFailed ? before : next.usual, oldCode: { ...watch, before, last, hasFailed } }
 }
 
+/** Replaces the recent calls with those since a recovery. The failures before it become no part of the next baseline. */
+export function restartRecent(history: TrafficHistory, calm: Period): TrafficHistory {
+  const { oldCode } = history
+  const usual = failureRate(history.usual) >= MANY_FAILED ? calm : history.usual
+  const restarted = { ...history, chunk: NONE, level: calm, isMixed: false, usual, rise: NONE }
+  return oldCode === undefined ? restarted : { ...restarted, oldCode: { ...oldCode, windows: [], failing: undefined } }
+}
+
 /**
  * Whether the failure rates of two periods differ in either direction, or the calls of one period are slower than the calls of
  * the other.
@@ -164,6 +188,7 @@ export function figuresIn(
   history: TrafficHistory,
   baseline: Baseline | undefined
 ): { recent: Figures; usual?: Figures } {
+  if (history.incident?.state === 'open') return history.incident.figures
   const recent = figuresOf(recentOf(history), baseline?.calls)
   return hasRisen(history) ? { recent, usual: figuresOf(history.usual) } : { recent }
 }

@@ -1,0 +1,199 @@
+/** Follows the requests of an application from the place where they are counted to the status of both of its hosts. */
+import assert from 'node:assert/strict'
+import { RequestWatch } from '../../../../node/calls/request-watch.ts'
+import { readOutcome } from '../../../../node/cli/watching/wait.ts'
+import { CallMetrics } from '../../../../node/daemon/calls/call-metrics.ts'
+import { ServedCalls } from '../../../../node/daemon/calls/served-calls.ts'
+import { WINDOW_MS } from '../../../../src/overlay/protocol/call-sample.ts'
+import { routeOf } from '../../../../src/overlay/protocol/route-window.ts'
+import { canary, guard } from '../../../../src/schedule/dsl.ts'
+import { HOSTS, ServiceHosts } from '../../../src/overlay/rollout/service-hosts.ts'
+
+type Host = (typeof HOSTS)[number]
+/** The number of requests in a window and their status, by method and path. */
+type Requests = Record<string, readonly [count: number, status: number]>
+
+const MINUTE = 60_000 / WINDOW_MS
+const GOOD: Requests = { 'GET /orders/7': [10, 200] }
+const BAD: Requests = { 'GET /orders/8': [10, 500] }
+const FEW: Requests = { 'GET /orders/9': [1, 200] }
+const PROCESS = { application: { startMs: 1, stopMs: 1 } }
+const CANARY = canary({ where: { role: 'peer-a' }, soak: '2m' })
+
+class Shop extends ServiceHosts {
+  error = 'OperationalError: connection refused'
+
+  /** Version 1 serves well, and then version 2 reaches both hosts, or only its canary. */
+  constructor(isRollingOut = false) {
+    super()
+    for (const host of HOSTS) this.network.driver(host).restart({ remembersHosts: true })
+    for (const host of HOSTS) this.network.restart(host)
+    this.network.join(...HOSTS)
+    this.settle()
+    this.ship('Shop')
+    this.serve(MINUTE, GOOD)
+    const constraints = [guard({ unhealthyAbove: 0, worseThanBaseline: true })]
+    this.ship('Shop', { constraints, ...(isRollingOut && { when: CANARY }) })
+    assert.deepEqual(this.versions('Shop'), [2, isRollingOut ? 1 : 2])
+  }
+
+  serve(windows: number, onFirst: Requests, onSecond = onFirst): this {
+    for (let window = 0; window < windows; window++) {
+      this.#count('peer-a', onFirst)
+      this.#count('peer-b', onSecond)
+      this.network.run(WINDOW_MS)
+    }
+    return this
+  }
+
+  #count(host: Host, requests: Requests): void {
+    const current = this.network.peer(host).objects.get('Shop')!.state.current!
+    const metrics = new CallMetrics({ post: (event) => this.network.step(host, event), quoteError: () => this.error })
+    const served = new ServedCalls({ metrics, isFailure: (_, status) => status >= 500, now: Date.now })
+    const counter = served.counterOf('Shop', { ...current, process: PROCESS }, 1)
+    for (const [line, [count, status]] of Object.entries(requests))
+      for (let sent = 0; sent < count; sent++) {
+        const [method, target] = line.split(' ')
+        const watch = new RequestWatch(counter, 0, target, method)
+        watch.onResponse({ status, hasLength: true, isEndless: false }, 1)
+        watch.end(undefined, 1)
+      }
+    metrics.onStopped('Shop', current.attempt)
+  }
+
+  alarms(host: Host = 'peer-a') {
+    return this.status(host).fleetProblems!.filter(({ kind }) => kind === 'unhealthy' || kind === 'halted')
+  }
+
+  /** The number of alarms that each host shows. */
+  get counts(): number[] {
+    return HOSTS.map((host) => this.alarms(host).length)
+  }
+
+  crashWorkers(): void {
+    for (const host of HOSTS) {
+      const { version } = this.record(host, 'Shop')
+      const worker = { name: 'jobs', state: 'crashing', version, fault: this.error, wasSteady: true } as const
+      this.network.step(host, { type: 'annex', fields: { workers: { Shop: [worker] } } })
+      const crashing = { names: ['jobs'], crashes: 3, reason: this.error }
+      this.network.step(host, { type: 'workers', object: 'Shop', version, crashing })
+    }
+  }
+}
+
+describe('the alarms of an application', function () {
+  this.timeout(60_000)
+  const inOutage = (isRollingOut = false): Shop => new Shop(isRollingOut).serve(2, GOOD).serve(2 * MINUTE, BAD)
+
+  it('S63: if a version has served well and then fails everywhere, the first suspect is what the hosts share', () => {
+    const shop = inOutage()
+    shop.error = 'OperationalError: too many clients'
+    shop.serve(MINUTE, BAD)
+    assert.deepEqual(shop.counts, [2, 2])
+    for (const { text, cause, fix } of shop.alarms()) {
+      assert.match(text, /worked, but has begun to fail on all 2 peers/)
+      assert.match(cause!, /GET \/orders\/\*: OperationalError: too many clients/)
+      assert.match(fix, /^check what its hosts share/)
+    }
+  })
+
+  it('S63: a route that has never worked, or one that fails only on the canary, is a fault of the version', () => {
+    const unproven = new Shop().serve(2, { 'GET /about': [10, 200] }).serve(4, BAD)
+    const alone = new Shop(true).serve(2, GOOD).serve(4, BAD, GOOD)
+    for (const shop of [unproven, alone]) assert.match(shop.alarms()[0]!.text, /has a fault/)
+    assert.equal(readOutcome(alone.status(), '2').halt?.blamesVersion, true)
+  })
+
+  it('S63: workers that crash in the outage do not make it a fault of the canary', () => {
+    const shop = new Shop(true).serve(2, GOOD)
+    shop.crashWorkers()
+    assert.match(shop.serve(4, GOOD).alarms()[0]!.fix, /^check what its hosts share/)
+    assert.equal(readOutcome(shop.serve(4, BAD).status(), '2').halt?.blamesVersion, false)
+  })
+
+  it('S63: the cause belongs to the running version, and not to a later one that has failed', () => {
+    const shop = new Shop().serve(2, GOOD)
+    shop.ship('Shop', { failsOn: HOSTS })
+    for (const onSecond of [GOOD, BAD]) {
+      const [{ cause, fix } = assert.fail()] = shop.serve(4, BAD, onSecond).alarms('peer-b')
+      assert.match(cause!, /connection refused/)
+      assert.doesNotMatch(cause! + fix, /version 3|restart the peer/)
+      assert.match(fix, /upstart restart Shop/)
+    }
+  })
+
+  it('S62: three good requests end the alarm on every peer within a minute, and a second outage raises it again', () => {
+    const shop = inOutage()
+    assert.deepEqual(shop.serve(3, FEW).serve(MINUTE - 3, {}).counts, [0, 0])
+    assert.match(shop.serve(3, BAD).alarms()[0]!.text, /begun to fail/)
+  })
+
+  it('S62: neither silence nor other routes end it, even across a restart of the peer', () => {
+    const shop = inOutage()
+    const others: Requests = { 'GET /health': [50, 200], 'POST /orders/1': [50, 200], 'GET /orders/1': [5, 401] }
+    assert.deepEqual(shop.serve(3 * MINUTE, {}).counts, [2, 2])
+    assert.deepEqual(shop.serve(2 * MINUTE, others).counts, [2, 2])
+    shop.network.restart('peer-a')
+    shop.network.join(...HOSTS)
+    assert.deepEqual(shop.serve(2 * MINUTE, others).counts, [2, 2])
+    assert.deepEqual(shop.serve(MINUTE, FEW).counts, [0, 0])
+  })
+
+  it('S62: a roll-out waits while its canary fails, and goes on after the recovery, which ends the stored halt', () => {
+    const shop = inOutage(true)
+    const countStored = (): number => shop.status('peer-b').halts!.length
+    shop.serve(2 * MINUTE, { ...BAD, 'GET /about': [200, 200] }, GOOD)
+    assert.deepEqual([shop.versions('Shop'), countStored()], [[2, 1], 1])
+    for (const host of HOSTS) shop.network.restart(host)
+    shop.network.join(...HOSTS)
+    assert.deepEqual(shop.serve(MINUTE, {}).versions('Shop'), [2, 1])
+    assert.deepEqual([shop.serve(3, FEW).serve(MINUTE - 3, {}).counts, countStored()], [[0, 0], 0])
+    assert.deepEqual(shop.serve(3 * MINUTE, {}).versions('Shop'), [2, 2])
+  })
+
+  it('S62: a host that waits for the release is calm within a minute too', () => {
+    const shop = new Shop(true).serve(2, GOOD).serve(3, BAD).serve(MINUTE, FEW)
+    assert.deepEqual(
+      [shop.counts, shop.versions('Shop')],
+      [
+        [0, 0],
+        [2, 1]
+      ]
+    )
+  })
+
+  it('S62: a few successes are no recovery of a route that fails only at times', () => {
+    const shop = new Shop(true).serve(MINUTE, { ...GOOD, 'GET /orders/8': [3, 500] }, GOOD)
+    assert.deepEqual(
+      shop
+        .serve(8, FEW)
+        .serve(3 * MINUTE, {})
+        .versions('Shop'),
+      [2, 1]
+    )
+  })
+
+  it('S62: a route has recovered when it is back at its usual error rate', () => {
+    const failing = (percent: number): Requests => ({ 'GET /a': [100 - percent, 200], 'GET /a?b': [percent, 500] })
+    const shop = new Shop().serve(MINUTE, failing(8))
+    shop.ship('Shop')
+    assert.deepEqual(shop.serve(MINUTE, failing(8)).serve(MINUTE, failing(30)).counts, [2, 2])
+    assert.deepEqual(shop.serve(2 * MINUTE, failing(8)).counts, [0, 0])
+  })
+
+  it('S62: pages that are each requested once count as one route', () => {
+    const pages = (names: string, status: number): Requests =>
+      Object.fromEntries([...names].map((name) => [`GET /wiki/${name}`, [1, status]]))
+    const shop = new Shop().serve(1, pages('abcdefghijkl', 500))
+    assert.deepEqual(shop.serve(MINUTE, GOOD).counts, [2, 2])
+    assert.deepEqual(shop.serve(1, pages('xyz', 200)).serve(MINUTE - 1, {}).counts, [0, 0])
+  })
+
+  it('S62: the name of a route has no query, id or token', () => {
+    const targets = ['/', '/api/v2/orders/17?key=a', '/reset/xKqPzTbW/', '/users/a@b.org', '/a/b/c/d/e']
+    assert.deepEqual(
+      targets.map((target) => routeOf('HEAD', target)),
+      ['GET /', 'GET /api/v2/orders/*', 'GET /reset/*', 'GET /users/*', 'GET /a/b/c/d']
+    )
+  })
+})
