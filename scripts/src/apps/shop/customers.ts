@@ -13,6 +13,8 @@ export interface Visit {
   /** The address of the listener that nginx chose. */
   host: string | null
   release: string | null
+  /** Identifies the web process that has responded. */
+  process?: string | null
   failure?: string
 }
 
@@ -24,7 +26,12 @@ export async function visit(url: string, method = 'GET'): Promise<Visit> {
     await response.arrayBuffer()
     const { ok, status, headers } = response
     const failure = ok ? {} : { failure: `${method} responded with ${status}` }
-    return { ...timed(), host: headers.get('x-upstream'), release: headers.get('x-release'), ...failure }
+    const sender = {
+      host: headers.get('x-upstream'),
+      release: headers.get('x-release'),
+      process: headers.get('x-process')
+    }
+    return { ...timed(), ...sender, ...failure }
   } catch (error) {
     return { ...timed(), host: null, release: null, failure: errorMessage(error) }
   }

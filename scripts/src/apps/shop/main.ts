@@ -7,6 +7,7 @@ import { errorMessage } from '../../../../src/error-codes.ts'
 import { Workspace, withWorkspaceOptions } from '../workspace.ts'
 import { cutOffMigratingHost, killMigratingHost } from './interruptions.ts'
 import { changePassword } from './passwords.ts'
+import { loseDatabase } from './outage.ts'
 import { releaseBrokenPages, releaseSlowStart, releaseTenTimes, renameColumn } from './releases.ts'
 import { type Observation, Shop } from './shop.ts'
 import { keepTabsOpen } from './tabs.ts'
@@ -17,6 +18,7 @@ const PARTS: Record<string, (shop: Shop, victim: Victim) => AsyncIterable<Observ
   start: releaseSlowStart,
   broken: releaseBrokenPages,
   rename: renameColumn,
+  outage: loseDatabase,
   tabs: keepTabsOpen,
   password: changePassword,
   kill: killMigratingHost,

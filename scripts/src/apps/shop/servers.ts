@@ -15,20 +15,24 @@ const START_MS = 60_000
 /** Every role other than the first one needs its password. */
 const ACCESS_RULES = 'host all shop 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n'
 
+type Stop = () => Promise<void>
+
 /** Starts a server that SIGINT stops at once. */
 export function startServer(
   stack: AsyncDisposableStack,
   log: string,
   command: string[],
   options: SpawnOptions = {}
-): void {
+): Stop {
   const output = openSync(log, 'a')
   const server: ChildProcess = spawn(command[0]!, command.slice(1), { ...options, stdio: ['ignore', output, output] })
   const exited = once(server, 'exit')
-  stack.defer(async () => {
+  const stop: Stop = async () => {
     server.kill('SIGINT')
     await exited
-  })
+  }
+  stack.defer(stop)
+  return stop
 }
 
 /** PostgreSQL refuses to run as root. */
@@ -41,8 +45,11 @@ function chooseAccount(): { uid: number; gid: number } {
 export class Database {
   readonly url: string
   readonly #psql: string
+  readonly #launch: () => Stop
+  #stop: Stop | undefined
 
-  private constructor(url: string, psql: string) {
+  private constructor(url: string, psql: string, launch: () => Stop) {
+    this.#launch = launch
     this.url = url
     this.#psql = psql
   }
@@ -57,15 +64,24 @@ export class Database {
     writeFileSync(join(directory, 'data/pg_hba.conf'), ACCESS_RULES)
     const port = await freePort()
     const command = [join(programs, 'postgres'), '-D', 'data', '-h', '127.0.0.1', '-p', String(port), '-k', '']
-    startServer(stack, project.path('../postgres.log'), command, options)
-    const database = new Database(`postgres://shop@127.0.0.1:${port}/postgres`, join(programs, 'psql'))
+    const launch = (): Stop => startServer(stack, project.path('../postgres.log'), command, options)
+    const database = new Database(`postgres://shop@127.0.0.1:${port}/postgres`, join(programs, 'psql'), launch)
+    await database.resume()
+    return database
+  }
+
+  async stop(): Promise<void> {
+    await this.#stop?.()
+  }
+
+  async resume(): Promise<void> {
+    this.#stop = this.#launch()
     const isUp = () =>
-      database.query('SELECT 1').then(
+      this.query('SELECT 1').then(
         () => true,
         () => false
       )
     await until('PostgreSQL accepts connections', isUp, START_MS)
-    return database
   }
 
   /** Returns the rows, each as a list of strings. */

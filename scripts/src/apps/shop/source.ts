@@ -30,16 +30,25 @@ DATABASES = {
         'CONN_MAX_AGE': 60,
     }
 }
+LOGGING = {
+    'version': 1,
+    'disable_existing_loggers': False,
+    'handlers': {'stderr': {'class': 'logging.StreamHandler'}},
+    'root': {'handlers': ['stderr'], 'level': 'ERROR'},
+}
 STATIC_URL = '/static/'
 STATIC_ROOT = BASE_DIR / 'staticfiles'
 STATICFILES_STORAGE = 'django.contrib.staticfiles.storage.ManifestStaticFilesStorage'
 `
 
-const VIEWS = `from django.http import HttpResponse
+const VIEWS = `import uuid
+from django.http import HttpResponse
 from django.templatetags.static import static
 from django.urls import path
 from orders.models import Order
 from shop import release
+
+PROCESS = uuid.uuid4().hex
 
 
 def mark_release(get_response):
@@ -47,6 +56,7 @@ def mark_release(get_response):
         is_failing = release.IS_BROKEN and request.path != '/health'
         response = HttpResponse(status=500) if is_failing else get_response(request)
         response['X-Release'] = release.NAME
+        response['X-Process'] = PROCESS
         return response
     return respond
 

@@ -205,7 +205,8 @@ export class ApplicationSite implements Witness {
         const window = new CallWindow()
         const fails = this.chronicle.faultOf(version) === 'errors'
         while (window.calls < BURST_REQUESTS) window.count(fails)
-        return window
+        const { calls, failed } = window
+        return { ...window, routes: [{ route: 'GET /', calls, failed, leading: calls - failed }] }
       })
     }
   }
