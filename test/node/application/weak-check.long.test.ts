@@ -29,7 +29,7 @@ describe('a health check that gets only a 404', function () {
     fleet = await ContextFleet.create()
     Object.assign(process.env, { UPSTART_SETTLE: '100ms', XDG_CACHE_HOME: fleet.path('cache') })
     port = await freePort()
-    await fleet.start('a', [], { proxy: [`Site=127.0.0.1:${port}`] })
+    await fleet.start('a', [], { hasProcesses: true, proxy: [`Site=127.0.0.1:${port}`] })
     await fleet.upstart('roster --group shop')
     app = new Repository(fleet.path('site'))
   })
@@ -43,7 +43,6 @@ describe('a health check that gets only a 404', function () {
   async function upstart(line: string, expected: number): Promise<string> {
     const { code, out, error } = await inProcess(app.directory, line.split(' '), 'upstart')
     assert.equal(code, expected, `upstart ${line}: ${error}${out}`)
-    if (process.env['SHOW']) console.log(error + out)
     return (error + out).replace(/\s+/g, ' ')
   }
   function deploy(files: Record<string, string>, expected: number): Promise<string> {

@@ -40,6 +40,8 @@ export async function visit(url: string, method = 'GET'): Promise<Visit> {
 export class Customers implements AsyncDisposable {
   /** The keys of the orders that were acknowledged. */
   readonly orders: string[] = []
+  /** How long each client waits between two orders. */
+  pauseMs = PAUSE_MS
   readonly #visits: Visit[] = []
   readonly #loops: Promise<void>[]
   #isStopped = false
@@ -60,7 +62,7 @@ export class Customers implements AsyncDisposable {
       if (order.failure === undefined) this.orders.push(key)
       this.#visits.push(order)
       this.#visits.push(await visit(origin))
-      await delay(PAUSE_MS)
+      await delay(this.pauseMs)
     }
   }
 

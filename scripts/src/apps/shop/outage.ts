@@ -5,7 +5,9 @@ import { checkExit, HOSTS, type Observation, type Shop, waitFor } from './shop.t
 
 const OUTAGE_MS = 120_000
 const MAX_RECOVERY_MS = 60_000
-const GOOD_REQUESTS = 50
+const GOOD_REQUESTS = 20
+/** Each host then gets about one request in a second. Heavy traffic would end an alarm by its numbers alone. */
+const QUIET_PAUSE_MS = 1_500
 const POLL_MS = 5_000
 const TARGET =
   'no web process restarts, nothing is rolled back or rolled on; status names the database, and is calm again by itself'
@@ -13,11 +15,11 @@ const TARGET =
 const listAlarms = ({ fleetProblems = [] }: Status) => fleetProblems.filter(({ severity }) => severity === 'bad')
 const hasFailingRequests = ({ peers }: Status): boolean => peers.some(({ traffic }) => traffic?.['Shop']?.fault)
 
-function awaitGoodRequests(shop: Shop, release: string): Promise<void> {
+function awaitGoodRequests(shop: Shop, release: string, hosts = 1): Promise<void> {
   const began = Date.now()
   const count = (): number =>
     shop.customers.since(began).filter((one) => one.release === release && !one.failure).length
-  return waitFor(`${release} has served well`, () => count() >= GOOD_REQUESTS)
+  return waitFor(`${release} has served well`, () => count() >= hosts * GOOD_REQUESTS)
 }
 
 async function observeOutage(shop: Shop, subject: string): Promise<Observation> {
@@ -51,6 +53,8 @@ async function observeOutage(shop: Shop, subject: string): Promise<Observation> 
 }
 
 export async function* loseDatabase(shop: Shop): AsyncGenerator<Observation> {
+  const { pauseMs } = shop.customers
+  shop.customers.pauseMs = QUIET_PAUSE_MS
   const release = shop.change({ migration: 'add a column' })
   const broken = (await shop.fleet.readStatus()).migrationRuns?.broken['Shop']
   const deployed = shop.deploy('--undo-on-failure')
@@ -60,8 +64,9 @@ export async function* loseDatabase(shop: Shop): AsyncGenerator<Observation> {
   await shop.awaitRelease(release)
   if ((await shop.fleet.readStatus()).migrationRuns?.broken['Shop'] !== broken)
     throw new Error('the outage was taken for a failure of the old code on the new schema')
-  await awaitGoodRequests(shop, release)
+  await awaitGoodRequests(shop, release, HOSTS.length)
   yield await observeOutage(shop, 'no database after a roll-out')
+  shop.customers.pauseMs = pauseMs
   const { lost } = await shop.countLost()
   if (lost > 0) throw new Error(`${lost} acknowledged orders were lost`)
 }
