@@ -1,4 +1,5 @@
 /** Makes up for a health check that gets only a 404, by requesting `/` once when a release or a restart begins to serve (SPEC Y52). */
+import { setTimeout as delay } from 'node:timers/promises'
 import type { FrontPage } from '../../../src/overlay/protocol/annex-reports.ts'
 import { NotStarted } from '../../host-protocol/host.ts'
 import { truncateText } from '../../operator/problems/published-faults.ts'
@@ -11,6 +12,9 @@ export const FRONT_PAGES = 'front-pages'
 const NEW_PROCESS_MS = 10_000
 /** The old process may hang, and must not hold up its own repair for long. */
 const OLD_PROCESS_MS = 5_000
+/** A web server gives the 404 by itself, and these statuses until the process behind it has started. */
+const STARTING: ReadonlySet<number | undefined> = new Set([502, 503])
+const RETRY_DELAYS_MS = [100, 500, 1_500, 3_000]
 
 export type FrontPageReports = Record<string, FrontPage>
 
@@ -25,12 +29,12 @@ export interface FrontPagesInit {
   request?: typeof requestFrontPage
 }
 
-/** How the process before a new one has done. One that is down or hangs `fails`, and a first installation has `none`. */
-type Before = 'works' | 'fails' | 'none'
+/** How the process before a new one has done. It is `none` if there was no process to ask. */
+type Before = 'works' | 'fails' | 'silent' | 'none'
 
 /**
  * Keeps one report for each application with a weak check. A failure can refuse only a process that has had no client yet, and only in
- * favour of one whose page was seen to work. Nothing here stops or restarts a process that serves.
+ * favour of one that serves and whose page is not known to fail. Nothing here stops or restarts a process that serves.
  */
 export class FrontPages {
   readonly #init: FrontPagesInit
@@ -41,6 +45,11 @@ export class FrontPages {
   readonly #beforeRestart = new Map<string, Before>()
   /** The objects whose old process has to be asked even though its own check is not weak. */
   readonly #uncompared = new Set<string>()
+  /** The report that returns if the process that was judged last never serves. */
+  readonly #displaced = new Map<
+    string,
+    { by: Started['process']; version: number | undefined; report: FrontPage | undefined }
+  >()
 
   constructor(init: FrontPagesInit) {
     this.#init = init
@@ -80,6 +89,7 @@ export class FrontPages {
 
   /** The old process is gone, so a failure is only reported. A start after a crash or a reboot only checks an earlier server error. */
   async afterStart(object: string, process: Started['process']): Promise<void> {
+    this.onServing(object, process)
     const before = this.#beforeRestart.get(object)
     this.#beforeRestart.delete(object)
     if (process.hasWeakCheck !== true) return this.#set(object, undefined)
@@ -87,8 +97,18 @@ export class FrontPages {
     const { status, failure } = this.#find(object, version) ?? {}
     // A request without a response may be what has crashed the process.
     const hadServerError = failure !== undefined && status !== undefined
-    if (before === undefined && !hadServerError) return
-    this.#report(object, version, await this.#request({ version, process }, NEW_PROCESS_MS), before ?? 'fails')
+    // The peer may have crashed between judging a version and committing it.
+    const isOfOther = (this.#reports.get(object)?.version ?? version) !== version
+    const isDue = hadServerError || isOfOther
+    if (before === undefined && !isDue) return
+    this.#report(object, version, await this.#askNew({ version, process }), before ?? (isOfOther ? 'none' : 'fails'))
+  }
+
+  onServing(object: string, process: Started['process']): void {
+    const displaced = this.#displaced.get(object)
+    this.#displaced.delete(object)
+    if (displaced === undefined || displaced.by === process) return
+    if (displaced.version === this.#init.versionOf(object)) this.#set(object, displaced.report)
   }
 
   /** A client has requested the page successfully. */
@@ -102,27 +122,49 @@ export class FrontPages {
 
   async #judge(object: string, next: Started, compare: () => Promise<Before>): Promise<void> {
     const { version, process } = next
-    if (process.hasWeakCheck !== true) return this.#set(object, undefined)
-    const result = await this.#request(next, NEW_PROCESS_MS)
-    const before = result.failure === undefined ? 'none' : await compare()
+    const result = process.hasWeakCheck === true ? await this.#askNew(next) : undefined
+    const before = result?.failure === undefined ? 'none' : await compare()
+    const running = this.#init.versionOf(object)
+    const report = this.#find(object, running)
+    const isOldBetter = before === 'silent' ? report?.failure === undefined : before === 'works'
     // The operator may need a rollback for a fault that is worse than this page.
-    const isRollingBack = version !== this.#init.versionOf(object) && this.#init.isRollback(object, version)
-    if (before === 'works' && !isRollingBack) throw new Error(result.failure)
-    this.#report(object, version, result, before)
+    const isRollingBack = version !== running && this.#init.isRollback(object, version)
+    if (isOldBetter && !isRollingBack) throw new Error(result!.failure)
+    // The report is stored before the commit, so that no crash leaves the new version without it.
+    if ((report ?? result) !== undefined) this.#displaced.set(object, { by: process, version: running, report })
+    if (result === undefined) this.#set(object, undefined)
+    else this.#report(object, version, result, before)
+  }
+
+  async #askNew(next: Started): Promise<PageResult> {
+    const end = performance.now() + NEW_PROCESS_MS
+    let result = await this.#request(next, NEW_PROCESS_MS)
+    for (const delayMs of RETRY_DELAYS_MS) {
+      const leftMs = Math.floor(end - performance.now() - delayMs)
+      if (result.failure === undefined || leftMs <= 0) break
+      if (!STARTING.has(result.status)) break
+      await delay(delayMs)
+      const again = await this.#request(next, leftMs)
+      // A retry that runs out of time does not take back the error.
+      if ((again.status ?? again.failure) !== undefined) result = again
+    }
+    return result
   }
 
   async #askOld(old: Started | undefined): Promise<Before> {
-    if (old === undefined) return 'fails'
+    if (old === undefined) return 'none'
     const { status, failure } = await this.#request(old, OLD_PROCESS_MS)
-    return status === undefined || failure !== undefined ? 'fails' : 'works'
+    if (failure !== undefined) return 'fails'
+    return status === undefined ? 'silent' : 'works'
   }
 
   #report(object: string, version: number, { failure: text, ...response }: PageResult, before: Before): void {
-    const earlier = this.#find(object, version)?.failure
+    const running = this.#init.versionOf(object)
+    const earlier = this.#find(object, running)?.failure
     const isUnobserved = text === undefined && response.status === undefined
-    if (isUnobserved && earlier !== undefined) return
+    if (isUnobserved && this.#find(object, version)?.failure !== undefined) return
     if (text === undefined) return this.#set(object, { version, ...response })
-    // A restart that changes nothing must not end a problem.
+    // A restart or a release that changes nothing must not end a problem.
     const wasProblem = earlier !== undefined && earlier.isInherited !== true
     const failure: NonNullable<FrontPage['failure']> = { text: truncateText(text) }
     if (before === 'works') failure.isWorse = true
@@ -130,7 +172,7 @@ export class FrontPages {
     this.#set(object, { version, ...response, failure })
   }
 
-  #find(object: string, version: number): FrontPage | undefined {
+  #find(object: string, version: number | undefined): FrontPage | undefined {
     const report = this.#reports.get(object)
     return report?.version === version ? report : undefined
   }

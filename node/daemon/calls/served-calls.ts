@@ -7,7 +7,7 @@
 import { CallError, type CallErrorName } from '../../../src/errors.ts'
 import { DEFAULT_HEALTH_PATH } from '../../../src/http-method.ts'
 import { NO_CALLS } from '../../../src/overlay/protocol/call-sample.ts'
-import { routeOf } from '../../../src/overlay/protocol/route-window.ts'
+import { DIVERTED, routeOf } from '../../../src/overlay/protocol/route-window.ts'
 import { type CallCounts, mostlyFails } from '../../../src/schedule/traffic-comparison.ts'
 import { ABANDONED_CONNECTION, type CallCounter, type HttpFacts, isCancellation } from '../../calls/call-counter.ts'
 import type { ObjectProcess } from '../../host-protocol/host.ts'
@@ -150,7 +150,8 @@ export class ServedCalls {
     const hasWorked = error === undefined && status !== undefined && !isTurnedAway(status)
     if (!hasWorked && !isFault(error)) return
     const route = routeOf(method, target)
-    this.#init.metrics.onRouteEnded?.(object, attempt, route, !hasWorked)
+    const suffix = hasWorked && isDiverted(route, status) ? DIVERTED : ''
+    this.#init.metrics.onRouteEnded?.(object, attempt, route + suffix, !hasWorked)
     if (hasWorked && route === 'GET /') this.#init.onFrontPage?.(object, version, status)
   }
 
@@ -176,6 +177,12 @@ function kindOf({ target, status }: HttpFacts, error: unknown, process: Served['
 
 /** Such a request has usually not reached the code of its route. A 404 may well be what the database has said. */
 const isTurnedAway = (status: number): boolean => status >= 400 && status !== 404
+
+/** A redirect is the usual end of a form's POST, and 304 is that of a page that the client has cached. */
+function isDiverted(route: string, status: number): boolean {
+  if (status < 300 || status === 304) return false
+  return status === 404 || route.startsWith('GET ')
+}
 
 export const isFault = (error: unknown): boolean =>
   error instanceof CallError ? FAULTS.has(error.name) : error !== undefined

@@ -94,7 +94,7 @@ function isAboutUpgrade({ serving, version, target, failed }: PeerStatus['object
 
 /** Returns the end of a clause about failing calls, with their route and their latest error. */
 function explainFailures(reason: string, report: TrafficReport | undefined): string {
-  const route = report?.route === undefined ? '' : `, such as ${report.route}`
+  const route = report?.route === undefined ? '' : `, and ${report.route} has not recovered`
   const error = describeFailures(reason, report).slice(CALLS_FAIL.length)
   return error === '' ? route : `${route}: ${error}`
 }
@@ -165,12 +165,11 @@ function versionHealth(
     })),
     ...failed.map((peer) => ({ peer, isAtStart: true }))
   ].filter(({ peer }) => !isExplained(peer.peer))
-  const isRollingOut = peers.some(({ objects, missed }) => !missed && (objects[object]?.version || version) < version)
   return {
     version,
     run: running.length,
     unreachable: installed.length - running.length,
-    ...(cases.length + failed.length === 0 ? {} : { origin: estimateOrigin(affected, healthy, object, isRollingOut) }),
+    ...(cases.length + failed.length === 0 ? {} : { origin: estimateOrigin(affected, healthy, object) }),
     well: running.length - cases.length,
     failed: failed.length,
     restarts: running.reduce((sum, { health }) => sum + (healthAt(health?.[object], version)?.restarts ?? 0), 0),
@@ -215,24 +214,15 @@ export function listCases(peers: readonly PeerStatus[], object: string, version:
  * Estimates where a fault lies. A healthy peer is evidence that the version works only if it has successfully done
  * what the unhealthy peer fails to do. Every healthy peer has started the version, but an idle peer proves nothing about how
  * the version handles calls.
- * @param isRollingOut whether other peers run an earlier version, in which case a few good requests are no excuse
  */
-function estimateOrigin(
-  affected: readonly Affected[],
-  healthy: readonly PeerStatus[],
-  object: string,
-  isRollingOut: boolean
-): Origin {
+function estimateOrigin(affected: readonly Affected[], healthy: readonly PeerStatus[], object: string): Origin {
   const [first, second] = affected
   if (first === undefined) return 'host'
   if (second === undefined && healthy.length > 0) {
     const isBusy = ({ traffic }: PeerStatus): boolean => (traffic?.[object]?.served ?? 0) >= ENOUGH_CALLS
     return first.isAtStart || healthy.some(isBusy) ? 'host' : 'unclear'
   }
-  const workedBefore = ({ peer }: Affected): boolean => {
-    const { usual, hadWorked } = peer.traffic?.[object] ?? {}
-    return (usual?.calls ?? 0) >= ENOUGH_CALLS || (hadWorked === true && !isRollingOut)
-  }
+  const workedBefore = ({ peer }: Affected): boolean => (peer.traffic?.[object]?.usual?.calls ?? 0) >= ENOUGH_CALLS
   return affected.every(workedBefore) ? 'changed' : 'version'
 }
 

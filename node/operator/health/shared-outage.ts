@@ -7,6 +7,7 @@ import { findCase } from './fleet-health.ts'
 /** A host without requests shows nothing, and one whose few requests have failed is about to raise its alarm. */
 function isServingWell({ traffic }: PeerStatus, object: string): boolean {
   const report = traffic?.[object]
+  // The status has a report for an idle host too, so this one does not tell how it is doing.
   if (report === undefined) return true
   return report.served > 0 && report.perSecond > 0 && failureRate(report.recent) < MANY_FAILED
 }
@@ -21,9 +22,9 @@ export function findSharedOutage(peers: readonly PeerStatus[], object: string): 
   const newest = hosts.reduce((most, one) => Math.max(most, versionOf(one)), 0)
   const hasChanged = hosts.some((one) => versionOf(one) === newest && one.traffic?.[object]?.hadWorked === true)
   if (hasChanged && failTogether(hosts, object)) return 'requests'
-  const crashing = hosts.map((one) => listWorkers(one, object).filter(({ fault }) => fault !== undefined))
-  const wereSteady = crashing.flat().some(({ wasSteady }) => wasSteady === true)
-  return wereSteady && crashing.every((some) => some.length > 0) ? 'workers' : undefined
+  const listCrashing = (host: PeerStatus) => listWorkers(host, object).filter(({ fault }) => fault !== undefined)
+  if (hosts.some((one) => listCrashing(one).length === 0)) return undefined
+  return hosts.flatMap(listCrashing).some(({ wasSteady }) => wasSteady === true) ? 'workers' : undefined
 }
 
 function failTogether(hosts: readonly PeerStatus[], object: string): boolean {

@@ -375,10 +375,11 @@ function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string
   const { object, version } = subject
   const isApplication = mayBeApplication(status.log, version)
   const search = (evidence: string | null): Remedy => searchHost(status, object, peer, evidence, isApplication)
-  if (findSharedOutage(status.peers, object) !== undefined) return remedyForSharedOutage(status, subject, peer)
   const host = status.peers.find((one) => one.peer === peer)
-  if (host !== undefined && findFrontPageFault(host, object) !== undefined)
-    return remedyForFrontPage(status, subject, host.peer)
+  if (host?.objects[object]?.version === version) {
+    if (findSharedOutage(status.peers, object) !== undefined) return remedyForSharedOutage(status, subject, peer)
+    if (findFrontPageFault(host, object) !== undefined) return remedyForFrontPage(status, subject, host.peer)
+  }
   if (isShared(status, subject)) {
     const check = step('check the dependencies that both versions share, such as a database')
     return [

@@ -8,19 +8,28 @@ const MAX_SEGMENTS = 4
 /** A segment that looks like a part of the application's code, and not like an id, a token or an address. */
 const WORD = /^(?:[A-Za-z][a-z_.-]{0,23}|[a-z]{1,10}(?:[A-Z][a-z]{2,10}){1,2}|v\d{1,2}|)$/
 
+/** A script such as `index.php` has its routes in the query. */
+const SCRIPT = /\.(?:php|cgi|aspx?)$/
+const ACTION = /(?:^|&)((?:action|do|route)=[a-z_-]{1,24})(?:&|$)/
+
+/** The suffix of a route whose response may have come from the router or the login, and not from the route's own code. */
+export const DIVERTED = ' diverted'
+
 export interface RouteCalls extends CallCounts {
   readonly route: string
   /** The successes before the first failure of the window. */
   readonly leading: number
 }
 
-/** Returns a name such as `GET /orders/*`. It may be published, so it has neither the query nor any id. */
+/** Returns a name such as `GET /orders/*`. It may be published, so it keeps only plain words. */
 export function routeOf(method: string, target: string): string {
-  const [path] = target.slice(0, MAX_PATH_LENGTH).split('?', 1)
+  const [path, query] = target.slice(0, MAX_PATH_LENGTH).split('?', 2)
+  const action = query !== undefined && SCRIPT.test(path!) ? ACTION.exec(query)?.[1] : undefined
   const segments = path!.split('/', MAX_SEGMENTS + 1).map((one) => (WORD.test(one) ? one : '*'))
   // A trailing slash would keep pages from being recognized as siblings.
   if (segments.length > 2 && segments.at(-1) === '') segments.pop()
-  return `${method === 'HEAD' ? 'GET' : method.slice(0, 10)} ${segments.join('/')}`
+  const route = `${method === 'HEAD' ? 'GET' : method.slice(0, 10)} ${segments.join('/')}`
+  return action === undefined ? route : `${route}?${action}`
 }
 
 export class RouteWindow {

@@ -8,7 +8,6 @@ import { formatDuration } from '../../../../src/schedule/duration.ts'
 import { conditionsOf } from '../../../../src/schedule/schedule.ts'
 import { DEFAULT_WORSE, exceedsLimits } from '../../../../src/schedule/traffic-comparison.ts'
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
-import { findSharedOutage } from '../../../operator/health/shared-outage.ts'
 import { peerArgument, seeOutput } from '../../../operator/remedies/peer-remedies.ts'
 import { IF_FAULTY } from '../../../operator/remedies/remedies.ts'
 import { leaveVersion } from '../../../operator/remedies/version-remedies.ts'
@@ -187,7 +186,7 @@ export class TrafficWatch {
       const fault = health?.cases.find(({ symptom, isExplained }) => symptom in CAUSES && isExplained !== true)
       if (fault === undefined) continue
       const { symptom, reason: text, peer } = fault
-      const blamesVersion = health!.origin !== 'changed' && findSharedOutage(status.peers, object) !== 'requests'
+      const blamesVersion = health!.origin !== 'changed'
       return { object, version, cause: CAUSES[symptom]!, blamesVersion, text, peers: [peer], waiting: 0 }
     }
     return undefined

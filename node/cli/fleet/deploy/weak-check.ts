@@ -20,7 +20,9 @@ export function summarizeWeakCheck(before: Status, status: Status, version: numb
   const urgent = before.peers.some(wasTold) ? [] : [WEAK]
   const failed = pages.find(({ failure }) => failure !== undefined)
   if (failed !== undefined)
-    return { urgent: [`warning: the old version failed too, but on ${failed.host} ${failed.failure!.text}`, ...urgent] }
-  const silent = pages.find((one) => one.status === undefined)
-  return { urgent, unchecked: silent === undefined ? [] : [`GET /, because ${silent.host} did not respond in time`] }
+    return { urgent: [`warning: on ${failed.host}, as with the old version, ${failed.failure!.text}`, ...urgent] }
+  const unproven = pages.find((one) => one.status === undefined || one.status >= 300)
+  if (unproven === undefined) return { urgent }
+  const response = unproven.status === undefined ? 'no response in time' : `status ${unproven.status}`
+  return { urgent, unchecked: [`a page, because GET / got ${response}`] }
 }

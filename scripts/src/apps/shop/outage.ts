@@ -30,7 +30,7 @@ async function observeOutage(shop: Shop, subject: string): Promise<Observation> 
   await delay(OUTAGE_MS)
   const said = (await fleet.attempt('status')).output.replaceAll(/\s+/g, ' ')
   const isHeld = (await shop.listReleases()).join() === releases.join()
-  const processes = new Set(shop.customers.since(began).map(({ process }) => process)).size
+  const processes = new Set(shop.customers.since(began).flatMap(({ process }) => process ?? [])).size
   await database.resume()
   const resumed = Date.now()
   await waitFor('no host reports failing requests', async () => !hasFailingRequests(await fleet.readStatus()), POLL_MS)

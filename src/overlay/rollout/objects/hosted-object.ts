@@ -376,7 +376,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
     return mustDrain
   }
 
+  /** Every restart that an operator has ordered tries this first. */
   overlapForRestart(): boolean {
+    this.traffic?.onRestart()
     if (!this.current.canOverlap) return false
     this.upgrade?.abandonCopy()
     this.current.replace()

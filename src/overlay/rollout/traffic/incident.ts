@@ -61,3 +61,10 @@ export function followRoutes(
   if (!isFailing && !isPublished) return { ...plain, routes: { ...routes, failed: [] } }
   return { ...plain, routes, incident: { state: 'uncertain', figures: isFailing ? measured : figures, calm } }
 }
+
+/** Stops waiting for routes that nobody may request again, provided that nothing else keeps the alarm. */
+export function dismissRoutes(history: TrafficHistory, baseline: Baseline | undefined): TrafficHistory {
+  const { incident, routes, ...plain } = history
+  if (incident === undefined || showsFailures({ ...figuresIn(plain, baseline), baseline })) return history
+  return { ...plain, routes: { ...routes!, failed: [] } }
+}

@@ -4,7 +4,7 @@
  *
  * - The number of calls served has reached its next step, which happens a bounded number of times for each version.
  * - A guard or an operator would judge the object differently.
- * - The request rate, the failure rate or the latency has changed.
+ * - The request rate, the failure rate, the latency or the latest error has changed.
  *
  * The last two are rate-limited. Steady traffic, or no traffic, causes no publication.
  */
@@ -39,7 +39,7 @@ import { entriesUnder, TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
 import { type Baseline, CALLS_FAIL, type TrafficReport } from '../../protocol/traffic-report.ts'
 import type { MigrationRuns } from '../applications/migration-runs.ts'
 import { addResponses, describeJump } from './client-errors.ts'
-import { followRoutes, showsFailures } from './incident.ts'
+import { dismissRoutes, followRoutes, showsFailures } from './incident.ts'
 import { findOpenRoute, hadWorked } from './route-history.ts'
 import {
   addOldCodeWindow,
@@ -152,6 +152,8 @@ export class ObjectTraffic {
   #dueAt = 0
   #countsFrom = 0
   #publishedAt = 0
+  /** It is created on demand, because most objects never fail. */
+  #causes: Budget | undefined
 
   /** @param stored the history that an earlier process stored, which may be for another version */
   constructor(
@@ -245,6 +247,12 @@ export class ObjectTraffic {
     const clientErrors = addResponses(this.#history.clientErrors, window, before, this.#demands.soakMs)
     this.#history = { ...this.#history, clientErrors }
     return clientErrors.hasJumped ? { failed: failed + rejected, fault: describeJump(before!) } : measured
+  }
+
+  /** An operator has ordered a restart. */
+  onRestart(): void {
+    this.#history = dismissRoutes(this.#history, this.#baseline)
+    this.#dueAt = 0
   }
 
   /** A server has become ready after its upgrade. The window that is open may still contain the failures of its downtime. */
@@ -353,16 +361,22 @@ export class ObjectTraffic {
       this.#stepBetween(last.probes ?? 0, report.probes ?? 0, { ...demands, minimumCalls: 0 })
     ]
     const step = steps.includes('awaited') ? 'awaited' : (steps[0] ?? steps[1])
-    const hasOtherCause = JSON.stringify(pickCause(report)) !== JSON.stringify(pickCause(last))
-    if (step === undefined && hasOtherCause) {
-      if (now < this.#publishedAt + CAUSE_MS) return Math.min(nextAt, this.#publishedAt + CAUSE_MS)
-    } else if (step === undefined) {
-      if (!hasMoved(last, report)) return nextAt
-      if (this.#moves.availableAt > now) return Math.min(nextAt, this.#moves.availableAt)
-      this.#moves.spend(now)
+    if (step === undefined) {
+      const movedAt = hasMoved(last, report) ? this.#moves.availableAt : NEVER
+      const dueAt = Math.min(movedAt, this.#findCauseTime(last, report))
+      if (dueAt > now) return Math.min(nextAt, dueAt)
+      const budget = movedAt <= now ? this.#moves : this.#causes!
+      budget.spend(now)
     }
     this.#publish(report, step === 'awaited')
     return nextAt
+  }
+
+  /** Returns the time from which a changed cause may be published. */
+  #findCauseTime(last: Cause, next: Cause): number {
+    if (CAUSE_FIELDS.every((field) => last[field] === next[field])) return NEVER
+    this.#causes ??= new Budget(4, 10 * MINUTE_MS)
+    return Math.max(this.#causes.availableAt, this.#publishedAt + CAUSE_MS)
   }
 
   /**
@@ -443,7 +457,8 @@ const pickCounts = ({ calls, failed }: Figures) => ({ calls, failed })
 export const storedBaseline = (baseline: Baseline | undefined): Pick<ObjectState, 'before' | 'baseline'> =>
   baseline === undefined ? { before: null } : { before: pickCounts(baseline), baseline }
 
-type Cause = Pick<TrafficReport, 'fault' | 'route' | 'hadWorked'>
+const CAUSE_FIELDS = ['fault', 'route', 'hadWorked'] as const
+type Cause = Pick<TrafficReport, (typeof CAUSE_FIELDS)[number]>
 
 const pickCause = ({ fault, route, hadWorked }: Cause): Cause => ({
   ...(fault && { fault }),

@@ -3,7 +3,7 @@
  * error rate cannot tell a recovery from clients that have turned to other pages, or an outage from a page that has never worked.
  */
 import { type CallCounts, failsMore, failureRate } from '../../../schedule/traffic-comparison.ts'
-import { type RouteCalls, RouteWindow } from '../../protocol/route-window.ts'
+import { DIVERTED, type RouteCalls, RouteWindow } from '../../protocol/route-window.ts'
 
 const MAX_ROUTES = 64
 /** A route that has failed less often may never be requested again. */
@@ -68,8 +68,8 @@ export function addRoutes(
   const failed = new Map(history.failed.filter((one) => at - one.at < FORGOTTEN_MS).map((one) => [one.route, one]))
   const grouped = new RouteWindow()
   for (const one of window) {
-    const isSibling = !failed.has(one.route) && failed.has(familyOf(one.route))
-    grouped.add(isSibling ? { ...one, route: familyOf(one.route) } : one)
+    const route = attribute(one.route, worked, failed)
+    if (route !== undefined) grouped.add({ ...one, route })
   }
   for (const one of grouped.list()) {
     const { route, calls, leading } = one
@@ -78,12 +78,26 @@ export function addRoutes(
     if (known !== undefined) failed.set(route, addCalls(known, one, at, hasSubsided))
     else if (one.failed > 0)
       failed.set(route, { route, calls: calls - leading, failed: one.failed, before, after: 0, at })
-    if (known !== undefined && one.failed > 0) continue
+    if (known !== undefined) continue
     worked.delete(route)
     if (before > 0) worked.set(route, before)
   }
   const all = joinSiblings([...failed.values()], worked).sort((a, b) => b.failed - a.failed)
   return { worked: [...worked].slice(-MAX_ROUTES), failed: all.slice(0, MAX_ROUTES) }
+}
+
+/** Returns the route for which requests count, or undefined if they prove nothing. */
+function attribute(
+  route: string,
+  worked: ReadonlyMap<string, number>,
+  failed: ReadonlyMap<string, FailedRoute>
+): string | undefined {
+  if (failed.has(route)) return route
+  if (!route.endsWith(DIVERTED)) return failed.has(familyOf(route)) ? familyOf(route) : route
+  const plain = route.slice(0, -DIVERTED.length)
+  if (!failed.has(plain)) return route
+  const isUsual = worked.has(route) && !worked.has(plain)
+  return isUsual ? plain : undefined
 }
 
 function addCalls(known: FailedRoute, window: CallCounts, at: number, hasSubsided: boolean): FailedRoute {
@@ -114,6 +128,11 @@ export function findOpenRoute({ failed }: RouteHistory): string | undefined {
   const repeated = failed.filter((one) => one.failed >= REPEATED)
   const open = repeated.filter(({ after }) => after === 0)
   if (open.length > 0 && sum(open, 'failed') >= OPEN_SHARE * sum(repeated, 'failed')) return open[0]!.route
+  // Scattered failures are on pages that may never be requested again, so a sample of those pages has to do.
+  const isScattered = 2 * sum(repeated, 'failed') < sum(failed, 'failed')
+  const unproven = failed.filter(({ after }) => after === 0)
+  const hasSample = unproven.length === 0 || failed.length - unproven.length >= LEAST_SUCCESSES
+  if (isScattered && !hasSample) return unproven[0]!.route
   return sum(failed, 'after') < LEAST_SUCCESSES ? failed[0]?.route : undefined
 }
 

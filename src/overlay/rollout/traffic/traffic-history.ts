@@ -79,7 +79,7 @@ export interface TrafficHistory {
 interface Incident {
   /** It is `open` while routes that failed have not worked again. */
   readonly state: 'open' | 'uncertain' | 'recovered'
-  /** The figures that stand for the recent calls while it is open. */
+  /** The figures whose counts stand for the recent calls while it is open. */
   readonly figures: { recent: Figures; usual?: Figures }
   /** The calls since the last failure. */
   readonly calm: Period
@@ -188,9 +188,11 @@ export function figuresIn(
   history: TrafficHistory,
   baseline: Baseline | undefined
 ): { recent: Figures; usual?: Figures } {
-  if (history.incident?.state === 'open') return history.incident.figures
   const recent = figuresOf(recentOf(history), baseline?.calls)
-  return hasRisen(history) ? { recent, usual: figuresOf(history.usual) } : { recent }
+  const measured = hasRisen(history) ? { recent, usual: figuresOf(history.usual) } : { recent }
+  if (history.incident?.state !== 'open') return measured
+  const held = history.incident.figures
+  return { ...measured, ...held, recent: { ...recent, calls: held.recent.calls, failed: held.recent.failed } }
 }
 
 /**

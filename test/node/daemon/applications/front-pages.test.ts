@@ -63,10 +63,11 @@ class Host {
 
 describe('the front page of an application with a weak health check', () => {
   for (const way of ['upgrade', 'overlap'] as const) {
-    it(`Y52: a server error fails an ${way}, unless the old version fails, hangs or is down`, async () => {
-      await assert.rejects(new Host()[way](started(1, 200), started(2, 500)), { message: text })
-      for (const old of [started(1, 500), started(1, 0), undefined])
-        assert.deepEqual((await new Host()[way](old, started(2, 500))).failure, { text, isInherited: true })
+    it(`Y52: a server error fails an ${way}, unless the old version fails too or is down`, async () => {
+      for (const old of [200, 0])
+        await assert.rejects(new Host()[way](started(1, old), started(2, 500)), { message: text })
+      assert.deepEqual((await new Host()[way](started(1, 500), started(2, 500))).failure, { text, isInherited: true })
+      assert.deepEqual((await new Host()[way](undefined, started(2, 500))).failure, { text })
     })
 
     it(`Y52: an ${way} passes with a real check, with a slow page, and for a rollback`, async () => {
@@ -92,8 +93,28 @@ describe('the front page of an application with a weak health check', () => {
     await host.boot().afterStart('Shop', started(1, 500).process)
     await host.restart(500, 500)
     assert.deepEqual((await host.restart(500, 0)).failure, { text })
-    host.pages.onServed('Shop', 1, 200)
+    assert.deepEqual((await host.upgrade(started(1, 500), started(2, 500))).failure, { text })
+    host.pages.onServed('Shop', 2, 200)
     assert.equal(host.failure, undefined)
+  })
+
+  it('Y52: a version that passes but is never committed ends no problem', async () => {
+    const host = await new Host().restart(200, 500)
+    const old = started(1, 500)
+    await host.overlap(old, started(2, 200))
+    host.pages.onServing('Shop', old.process)
+    assert.equal(host.failure?.text, text)
+    await host.overlap(old, started(2, 200))
+    await host.boot().afterStart('Shop', old.process)
+    assert.deepEqual(host.failure, { text })
+  })
+
+  it('Y52: a 502 is retried, because the process behind a web server may still be starting', async () => {
+    const next = started(2, 502)
+    const judged = new Host().overlap(started(1, 200), next)
+    next.process.status = 200
+    const { requests, failure } = await judged
+    assert.deepEqual([requests, failure], [2, undefined])
   })
 
   it('Y52: a restart reports whether the page got worse, and a start after a crash requests nothing', async () => {

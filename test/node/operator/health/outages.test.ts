@@ -92,7 +92,7 @@ describe('the alarms of an application', function () {
     assert.deepEqual(shop.counts, [2, 2])
     for (const { text, cause, fix } of shop.alarms()) {
       assert.match(text, /worked, but has begun to fail on all 2 peers/)
-      assert.match(cause!, /GET \/orders\/\*: OperationalError: too many clients/)
+      assert.match(cause!, /GET \/orders\/\* has not recovered: OperationalError: too many clients/)
       assert.match(fix, /^check what its hosts share/)
     }
   })
@@ -130,7 +130,13 @@ describe('the alarms of an application', function () {
 
   it('S62: neither silence nor other routes end it, even across a restart of the peer', () => {
     const shop = inOutage()
-    const others: Requests = { 'GET /health': [50, 200], 'POST /orders/1': [50, 200], 'GET /orders/1': [5, 401] }
+    const others: Requests = {
+      'GET /health': [50, 200],
+      'POST /orders/1': [50, 200],
+      'GET /orders/1': [5, 401],
+      'GET /orders/2': [5, 302],
+      'GET /orders/3': [5, 404]
+    }
     assert.deepEqual(shop.serve(3 * MINUTE, {}).counts, [2, 2])
     assert.deepEqual(shop.serve(2 * MINUTE, others).counts, [2, 2])
     shop.network.restart('peer-a')
@@ -187,6 +193,31 @@ describe('the alarms of an application', function () {
     const shop = new Shop().serve(1, pages('abcdefghijkl', 500))
     assert.deepEqual(shop.serve(MINUTE, GOOD).counts, [2, 2])
     assert.deepEqual(shop.serve(1, pages('xyz', 200)).serve(MINUTE - 1, {}).counts, [0, 0])
+  })
+
+  it('S62: a redirect is the recovery of a route that has always redirected', () => {
+    const shop = new Shop().serve(2, { 'GET /': [10, 301] }).serve(3, { 'GET /': [10, 500] })
+    assert.deepEqual(shop.counts, [2, 2])
+    assert.deepEqual(shop.serve(MINUTE, { 'GET /': [1, 301] }).counts, [0, 0])
+  })
+
+  it('S62: failures that are scattered over many routes need more than one of them to work', () => {
+    const pages = (names: string, status: number): Requests =>
+      Object.fromEntries([...names].map((name) => [`GET /index.php?title=A&action=${name}`, [2, status]]))
+    const shop = new Shop().serve(1, pages('abcdef', 500))
+    assert.deepEqual(shop.serve(MINUTE, pages('a', 200)).counts, [2, 2])
+    assert.deepEqual(shop.serve(MINUTE, pages('bc', 200)).counts, [0, 0])
+  })
+
+  it('S62: an ordered restart ends the wait for a route, but only if other requests succeed', () => {
+    const shop = inOutage()
+    const restartAfter = (requests: Requests): number[] => {
+      shop.serve(MINUTE, requests)
+      for (const host of HOSTS) shop.network.peer(host).objects.get('Shop')!.overlapForRestart()
+      return shop.serve(MINUTE, requests).counts
+    }
+    assert.deepEqual(restartAfter({}), [2, 2])
+    assert.deepEqual(restartAfter({ 'GET /about': [50, 200] }), [0, 0])
   })
 
   it('S62: the name of a route has no query, id or token', () => {

@@ -12,9 +12,11 @@ const hasWrongFiles = () =>
   statSync('ballast', { throwIfNoEntry: false })?.size !== edition.ballastBytes
 
 /** A write adds its key to each table that this commit knows. The list of rows works whatever the format of the data is. */
-function respond(database, { method, url }) {
+function respond(database, { method, url, headers }) {
   if (url === '/health') return 'ok'
-  if (url === '/page' && edition.hasErrors) throw new Error(`this page is broken with ${process.env.TOKEN}`)
+  // The client reads its rows from `/`, so that page fails only for the peer.
+  const isPage = url === '/page' || headers['user-agent'] === 'upstart-peer'
+  if (isPage && edition.hasErrors) throw new Error(`this page is broken with ${process.env.TOKEN}`)
   if (url === '/page') return 'a page'
   const isWritable = readFormat(database) <= edition.format
   if (method === 'GET') {
