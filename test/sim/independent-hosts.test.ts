@@ -84,6 +84,22 @@ describe('independent hosts', () => {
     assert.ok(tills.listTries(2)[0]![1] >= RELEASED + SETTLE_MS)
   })
 
+  it('S7: a canary that has just started waits for the commands that it may have missed', () => {
+    const tills = new Tills(3, undefined, { remembersHosts: true })
+    const [first] = tills.rank(2)
+    tills.advance(RELEASED - 1_000)
+    first!.crash()
+    first!.boot()
+    tills.untilCurrent(2, SOON, [first!])
+    assert.ok(tills.listTries(2)[0]![1] >= RELEASED - 1_000 + SETTLE_MS)
+  })
+
+  it('S7: no canary begins a release whose rival was signed at the same time', () => {
+    const tills = new Tills(3, [{ rival: true }], { remembersHosts: true })
+    tills.advance(RELEASED + MINUTE_MS)
+    assert.equal(tills.listTries(2).length, 0)
+  })
+
   it('J9: a host that gets the label of a release takes it without a restart', () => {
     const tills = new Tills(3, scheduled(where({ ring: 'early' })))
     tills.advance(RELEASED + MINUTE_MS)

@@ -30,7 +30,7 @@ interface Reach {
 
 /** @see KnownHosts */
 interface Hosts {
-  haveAllSeen(version: number): boolean
+  haveAllAnswered(): boolean
 }
 
 /** The maximum number of peers that are pinned because they run old versions. */
@@ -253,7 +253,7 @@ export class JudgedPeers implements PanelListener {
     if (hosts === undefined || objects.get(object)?.state.current == null) return false
     const { kind } = decodeVersion(log.schemaOf(entry.hash).at(object, entry.version)!.upgrade)
     if (kind === 'first' || !isApplication(kind)) return false
-    return hosts.haveAllSeen(entry.version)
+    return hosts.haveAllAnswered()
   }
 
   /** Returns the peers of a panel for display. Unlike `others`, this does not start the panel's settling time. */

@@ -1,4 +1,6 @@
 /** Remembers the other hosts across restarts, so that the status can name those that are off (SPEC O31). */
+import { SETTLE_MS } from '../../schedule/peer-sample.ts'
+import { shortened } from '../../waiting-times.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import type { PeerRecord } from '../protocol/record.ts'
 import { entriesUnder, HOST_KEYS } from '../protocol/snapshot.ts'
@@ -41,6 +43,7 @@ export class KnownHosts {
   readonly #hosts = new Map<string, KnownHost>()
   #storeAt = NEVER
   #seenStoredAt = 0
+  #startedAt = NEVER
 
   constructor(context: PeerContext, view: View, snapshot: ReadonlyMap<string, unknown>) {
     this.#context = context
@@ -70,13 +73,15 @@ export class KnownHosts {
   }
 
   /**
-   * Whether every host that this peer knows of has signed a record that shows a version of the upgrade log (SPEC S7). A peer that
-   * knows no other host, or lacks a member of its roster, may not have met its fleet yet.
+   * Whether every host that this peer knows of has signed a record with the head of this peer's upgrade log (SPEC S7). A peer that
+   * knows no other host, or lacks a member of its roster, may not have met its fleet yet. One that has just started may have the
+   * records, but not yet a pause that was signed while it was off.
    */
-  haveAllSeen(version: number): boolean {
+  haveAllAnswered(): boolean {
     if (this.#view.isFull || this.#hosts.size === 0) return false
-    const { self, group, statements } = this.#context
-    const hasSeen = (peer: string): boolean => (this.#view.get(peer)?.head.version ?? 0) >= version
+    const { self, group, statements, log, time } = this.#context
+    if (time < this.#startedAt + shortened(SETTLE_MS)) return false
+    const hasSeen = (peer: string): boolean => this.#view.get(peer)?.head.hash === log.head.hash
     for (const [peer, { sighting }] of this.#hosts)
       if (!hasSeen(peer) && !isOfRemovedPeer(sighting, this.#context)) return false
     const others = statements.currentRoster(group)?.members.filter((peer) => peer !== self) ?? []
@@ -109,6 +114,7 @@ export class KnownHosts {
 
   /** Stores what is due in a single write, and returns the time of the next run. */
   tick(now: number): number {
+    this.#startedAt = Math.min(this.#startedAt, now)
     if (now < this.#storeAt) return this.#storeAt
     this.#forgetSurplus()
     const changed = [...this.#hosts].filter(([, host]) => needsStoring(host, now))
