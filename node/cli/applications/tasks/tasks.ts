@@ -2,7 +2,7 @@
 
 import { join } from 'node:path'
 import { Refusal, toRefusal, UsageRefusal } from '../../../../src/errors.ts'
-import { formatCommand, system } from '../../../../src/remedy.ts'
+import { advise, formatCommand, system, upstart } from '../../../../src/remedy.ts'
 import { describeHolder, type Listing, listingSchema } from '../../../daemon/applications/tasks/task-protocol.ts'
 import type { Invocation } from '../../command.ts'
 import { type Answer, Exit, withNotes } from '../../command-output.ts'
@@ -59,41 +59,29 @@ async function listAll(
   return { listings, notes }
 }
 
-/** Each host numbers its own tasks, so a task is ended only if its number is unambiguous. It updates the listing of that host. */
-async function endAnywhere(
-  listings: Map<Rival, Listing>,
-  service: string,
-  number: number
-): Promise<{ hasEnded: boolean; text: string }> {
-  const namesOf = (hosts: readonly Rival[]): string => hosts.map(({ name }) => name).join(', ')
-  const asked = [...listings.keys()]
-  const running = asked.filter((host) => listings.get(host)!.tasks.some((one) => one.number === number))
-  const [host, another] = running
-  if (another !== undefined)
-    throw new UsageRefusal('SeveralHosts', `${namesOf(running)} each have a task ${number}`, {
-      fix: 'choose a host with --host NAME'
-    })
-  const notRunning = { hasEnded: false, text: `task ${number} is not running on ${namesOf(asked)}` }
-  if (host === undefined) return notRunning
-  const listing = await ask(host, service, 'end', number)
-  listings.set(host, listing)
-  return listing.hasEnded === true
-    ? { hasEnded: true, text: `task ${number} on ${host.name} has been ended` }
-    : notRunning
+/** Each host numbers its own tasks. If the command guessed the host, a retry could end another host's task with the same number. */
+function refuseEnd(listings: ReadonlyMap<Rival, Listing>, service: string, number: number): Refusal {
+  const fix = [...listings].flatMap(([{ name }, listing]) => {
+    const task = listing.tasks.find((one) => one.number === number)
+    const command = upstart`tasks ${service} --end ${number} --host ${name}`
+    return task === undefined ? [] : advise('force', `end ${task.program} on ${name}`, command)
+  })
+  return new UsageRefusal('SeveralHosts', 'each host numbers its own tasks, so --end needs --host', {
+    fix: fix.length > 0 ? fix : advise('inspect', 'list the tasks', upstart`tasks ${service}`)
+  })
 }
 
 async function onAllHosts(hosts: readonly Rival[], service: string, end: number | undefined): Promise<Answer> {
   const { listings, notes } = await listAll(hosts, service)
-  const ending = end === undefined ? undefined : await endAnywhere(listings, service, end)
+  if (end !== undefined) throw refuseEnd(listings, service, end)
   const all = [...listings].map(([{ name }, listing]) => ({ host: name, listing }))
   const json = {
     service,
     tasks: all.flatMap(({ host, listing }) => listing.tasks.map((one) => ({ ...one, host }))),
-    holders: all.flatMap(({ host, listing }) => listing.holders.map((one) => ({ ...one, host }))),
-    ...(ending && { hasEnded: ending.hasEnded })
+    holders: all.flatMap(({ host, listing }) => listing.holders.map((one) => ({ ...one, host })))
   }
   const lines = all.flatMap(({ host, listing }) => describeListing(listing).map((line) => `${host}: ${line}`))
-  return withNotes({ json, text: ending?.text ?? lines.join('\n') }, notes)
+  return withNotes({ json, text: lines.join('\n') }, notes)
 }
 
 export async function tasks(

@@ -31,6 +31,10 @@ export class ReleaseTurn {
     if (tookMs <= mostMs) this.#patienceMs = Math.min(mostMs, Math.max(this.#patienceMs, 2 * tookMs))
   }
 
+  expectsExit(startedAt: number, now: number): boolean {
+    return now < startedAt + this.#patienceMs
+  }
+
   /** Returns for how much longer a new task waits if nothing changes. @param starts when each running task has started */
   measureHold(starts: readonly number[], arrivedAt: number, now: number): number {
     if (arrivedAt <= this.#openedAt) return 0

@@ -107,6 +107,7 @@ export class StateUsers {
       if (hosted === undefined || performance.now() - since < shortened(PATIENCE_MS)) return []
       const about = { subject: { object, version: targetOf(hosted.state.phase) }, severity: 'poor' } as const
       const [task] = this.tasks.of(object)
+      if (task !== undefined && this.tasks.isExpectedToExit(task)) return []
       if (task !== undefined) return [{ kind: 'task', ...about, facts: { task: task.facts.number } }]
       const [holder] = this.#holdersOf(object)
       if (holder === undefined) return []

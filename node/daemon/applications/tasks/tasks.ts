@@ -26,6 +26,8 @@ import type { RunRequest } from './task-protocol.ts'
 
 /** Each task has a hosted process, so a cron job that never exits must not use up the host. */
 const MAX_TASKS = 32
+/** The tasks that have piled up behind a release start this many at a time, so that they leave CPU time to the new version. */
+const MAX_STARTING = 2
 /** In these phases, the current directory is about to be left, and what is written to it may be lost. */
 const SWITCHING: ReadonlySet<PhaseName> = new Set(['warming', 'draining', 'transforming', 'proving'])
 /** The waits that come after the one for tasks. A task that began during one of them would send the release back. */
@@ -63,10 +65,12 @@ export class Tasks {
   readonly #running = new Set<RunningTask>()
   /** The state of each object after the last stored batch. While the disk is full, the core is ahead of it. */
   readonly #durable = new Map<string, ObjectState>()
-  /** The callers that wait for the next batch, or for the end of a task. */
+  /** The callers that wait for the next batch, or for the start or the end of a task. */
   readonly #waiting = new Set<() => void>()
   /** The objects whose next version has had to wait for a task. */
   readonly #turns = new Map<string, ReleaseTurn>()
+  /** The number of tasks whose processes are being launched. */
+  #starting = 0
   #isClosed = false
 
   constructor(init: TasksInit) {
@@ -84,6 +88,11 @@ export class Tasks {
 
   of(object: string): RunningTask[] {
     return [...this.#running].filter(({ facts }) => facts.object === object)
+  }
+
+  /** Whether a version waits for this task, but the task is young enough to be expected to exit by itself. */
+  isExpectedToExit({ facts, admittedAt }: RunningTask): boolean {
+    return this.#turns.get(facts.object)?.expectsExit(admittedAt, performance.now()) === true
   }
 
   /** Returns `launches`, unless a task of the object is running. */
@@ -118,16 +127,17 @@ export class Tasks {
   /** Lets a switch or a waiting release go first, and starts the task in the version that serves then. @throws Refusal */
   async start(request: RunRequest, caller: TaskCaller): Promise<RunningTask> {
     const object = this.resolve(request.service)
-    if (this.#running.size >= MAX_TASKS)
-      throw new Refusal('TaskRefused', `this host already runs ${MAX_TASKS} tasks`, { fix: 'see "upstart tasks"' })
+    if (this.#running.size + this.#waiting.size >= MAX_TASKS)
+      throw new Refusal('TaskRefused', `this host already has ${MAX_TASKS} tasks`, { fix: 'see "upstart tasks"' })
     const arrivedAt = performance.now()
     for (let isFirst = true; ; isFirst = false) {
       caller.closed.throwIfAborted()
       this.#checkOpen(object)
       const wait = this.#findWait(object, arrivedAt)
-      if (wait === undefined) break
-      if (isFirst) caller.onWaiting(wait.reason)
-      await this.#nextChange(caller.closed, wait.boundMs)
+      const isQueued = !isFirst && this.#starting >= MAX_STARTING
+      if (wait === undefined && !isQueued) break
+      if (isFirst) caller.onWaiting(wait!.reason)
+      await this.#nextChange(caller.closed, wait?.boundMs)
     }
     const current = this.#durable.get(object)?.current
     if (current != null) return this.#begin(object, current, request, caller)
@@ -139,9 +149,7 @@ export class Tasks {
     if (phase !== undefined && SWITCHING.has(phase.name)) return { reason: `${object} is switching to another version` }
     const starts = this.of(object).map(({ admittedAt }) => admittedAt)
     const boundMs = this.#turns.get(object)?.measureHold(starts, arrivedAt, performance.now()) ?? 0
-    if (boundMs > 0) return { reason: `the next version of ${object} goes first`, boundMs }
-    // The tasks that have piled up behind a release must not fail because of it.
-    return this.#running.size >= MAX_TASKS ? { reason: `this host runs ${MAX_TASKS} tasks` } : undefined
+    return boundMs > 0 ? { reason: `the next version of ${object} goes first`, boundMs } : undefined
   }
 
   #checkOpen(object: string): void {
@@ -191,6 +199,11 @@ export class Tasks {
       start
     })
     this.#running.add(task)
+    this.#starting += 1
+    void Promise.allSettled([task.started]).then(() => {
+      this.#starting -= 1
+      this.#wakeAll()
+    })
     changed(object)
     const onEnded = (exitCode: number | undefined): void => {
       this.#running.delete(task)

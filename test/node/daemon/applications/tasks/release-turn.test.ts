@@ -53,6 +53,12 @@ describe('the turn of a release among tasks', () => {
     assert.ok(play({ ...SHORT, needsMs: Infinity }).delayMs <= MINUTE_MS + SHORT.takesMs)
   })
 
+  it('Y40: a task is no problem while it is about as old as those before it became', () => {
+    const turn = new ReleaseTurn(0)
+    turn.onTaskEnded(-90 * SECOND_MS, 0)
+    assert.deepEqual([turn.expectsExit(0, 2 * MINUTE_MS), turn.expectsExit(0, 3 * MINUTE_MS)], [true, false])
+  })
+
   it('Y40: a console that was open for hours says nothing about the next one', () => {
     const turn = new ReleaseTurn(0)
     turn.onTaskEnded(-120 * MINUTE_MS, 0)
