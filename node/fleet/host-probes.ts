@@ -11,6 +11,7 @@ type ProbeKind =
   | 'processes'
   | 'size'
   | 'space'
+  | 'native'
   | 'listeners'
 
 export type Probe = readonly [kind: ProbeKind, value: string]

@@ -4,6 +4,8 @@
 
 # probe [KIND VALUE]...: reports the output of each probe that succeeds, under its position.
 probe() {
+  # The peer's account may have no access to the directory of the login.
+  cd / || exit
   position=0
   while [ $# -gt 0 ]; do
     if found=$("probe_$1" "$2"); then printf %s "$found" | fact "at$position"; fi
@@ -50,16 +52,35 @@ probe_processes() {
   done
 }
 
-# probe_size DIRECTORY: prints its size in KiB. du fails if a running service removes a file, but still prints the sum.
-probe_size() {
-  du -sk "$1" 2>/dev/null | cut -f 1
+# Prints the size of each path in KiB. du fails if a running service removes a file, but still prints the sum.
+list_sizes() {
+  for path; do
+    if [ -e "$path" ]; then du -sk "$path" 2>/dev/null | cut -f 1; else echo 0; fi
+  done
 }
 
-# probe_space PATH: prints the free KiB and the device of the file system on which the path would be created.
+# probe_size DATA: prints the KiB that a backup takes at least. An object may have several states, of which a backup has one.
+probe_size() {
+  sum=0
+  for object in "$1"/objects/*; do
+    largest=$(list_sizes "$object"/* | sort -n | tail -n 1)
+    [ -n "$largest" ] || return 1
+    sum=$((sum + largest))
+  done
+  echo $sum
+}
+
+# probe_space PATH: prints the device and the free KiB of the path's file system, and the KiB that an earlier attempt has left there.
 probe_space() {
-  path=$1
-  while [ ! -e "$path" ]; do path=$(dirname "$path"); done
-  echo "$(df -Pk "$path" | awk 'NR == 2 { print $4 }') $(stat -L -c %d "$path")"
+  parent=$1
+  while [ ! -e "$parent" ]; do parent=$(dirname "$parent"); done
+  echo "$(stat -L -c %d "$parent") $(df -Pk "$parent" | awk 'NR == 2 { print $4 }') $(list_sizes "$1")"
+}
+
+# probe_native DATA: whether a service has shipped or installed an ELF file.
+probe_native() {
+  as_peer find "$1/objects" "$1/bundles" -type f \( -name '*.so*' -o -name '*.node' -o -perm -100 \) -exec head -q -c 4 {} + 2>/dev/null |
+    grep -aq "$(printf '\177')ELF"
 }
 
 # probe_listeners ACCOUNT: prints the TCP addresses on which other accounts listen, in the kernel's notation.

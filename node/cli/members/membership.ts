@@ -113,18 +113,20 @@ export const excludeMember = (connect: Connect, name: string, options: ExcludeOp
   makeStatement(connect, options, (status) => buildExclusion(name, options, status))
 
 /** Says before it signs which workers will lose their last host. */
-function excludeWithWarning(
+async function excludeWithWarning(
   connect: Connect,
   name: string,
   options: ExcludeOptions,
   terminal: Terminal
 ): Promise<Answer> {
-  return makeStatement(connect, options, async (status) => {
+  const warnings: string[] = []
+  const answer = await makeStatement(connect, options, async (status) => {
     const exclusion = await buildExclusion(name, options, status)
-    const warnings = options.peer === undefined ? [] : warnOfLastHost(await status(), exclusion.peer)
+    if (options.peer !== undefined) warnings.push(...warnOfLastHost(await status(), exclusion.peer))
     for (const warning of warnings) printMessage(terminal, `warning: ${warning}`)
     return exclusion
   })
+  return { ...answer, json: withNotes(answer, warnings).json }
 }
 
 type Exclusion = Extract<Content, { what: 'exclude' }>

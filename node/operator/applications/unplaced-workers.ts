@@ -12,13 +12,18 @@ export interface UnplacedWorker {
   label: string
 }
 
-/** A host that is merely offline keeps its workers, and is a problem of its own. */
+/** A host of which the queried peer has no record may have any label. */
+const knowsAllHosts = (fleet: Fleet): boolean => fleet.tally.by === 'records' && listUnseenMembers(fleet).length === 0
+
 export function listUnplacedWorkers(fleet: Fleet): UnplacedWorker[] {
-  const present = fleet.peers.filter((one) => !isGone(one))
+  const unplaced = listUnplacedAmong(fleet.peers)
+  return unplaced.length > 0 && knowsAllHosts(fleet) ? unplaced : []
+}
+
+/** A host that is merely offline keeps its workers, and is a problem of its own. */
+function listUnplacedAmong(peers: readonly PeerStatus[]): UnplacedWorker[] {
+  const present = peers.filter((one) => !isGone(one))
   const objects = new Set(present.flatMap(({ workerLabels = {} }) => Object.keys(workerLabels)))
-  if (objects.size === 0) return []
-  // A host of which this peer has no record may have any label.
-  if (fleet.tally.by !== 'records' || listUnseenMembers(fleet).length > 0) return []
   return [...objects].flatMap((object) => listUnplacedOf(object, present))
 }
 
@@ -33,18 +38,23 @@ function listUnplacedOf(object: string, present: readonly PeerStatus[]): Unplace
     .filter((worker) => !running.includes(worker.name) && !hosts.some(({ labels }) => runsWorker(labels, worker)))
 }
 
-export const adviseOnLabel = (label: string): Remedy =>
-  advise('repair', 'give the label to a host of the service', upstart`host add HOST --set label+=${label}`)
+/** A label has one value on each host, and the present value may select something else. */
+export function adviseOnLabel({ peers }: Pick<Fleet, 'peers'>, label: string): Remedy {
+  const [name, value] = label.split('=') as [string, string]
+  const isInUse = peers.some(({ labels }) => Object.hasOwn(labels, name) && labels[name] !== value)
+  const text = `give the label to a host of the service${isInUse ? `, in place of its value for ${name}` : ''}`
+  return advise('repair', text, upstart`host add HOST --set label+=${label}`)
+}
 
 /** Returns a warning for each worker that would lose its last host with this peer. */
 export function warnOfLastHost(fleet: Fleet, id: string): string[] {
   const leaving = fleet.peers.find(({ peer }) => peer === id)
   if (leaving === undefined) return []
-  const peers = fleet.peers.map((one) => (one === leaving ? { ...one, gone: true } : one))
-  return listUnplacedWorkers({ ...fleet, peers })
+  const place = knowsAllHosts(fleet) ? 'nowhere' : 'on no known host'
+  return listUnplacedAmong(fleet.peers.filter((one) => one !== leaving))
     .filter((worker) => runsWorker(leaving.labels, worker))
     .map(({ object, name, label }) => {
-      const effect = `without ${nameIn(fleet, id)}, the worker ${name} of ${object} runs nowhere`
-      return `${effect}; ${formatRemedy(adviseOnLabel(label))}`
+      const effect = `without ${nameIn(fleet, id)}, the worker ${name} of ${object} runs ${place}`
+      return `${effect}; ${formatRemedy(adviseOnLabel(fleet, label))}`
     })
 }

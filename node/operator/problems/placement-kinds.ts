@@ -10,7 +10,7 @@ export const PLACEMENT_KINDS = {
       listUnplacedWorkers(status).map(({ label, ...subject }) => ({ subject, severity: 'poor', facts: { label } })),
     text: ({ subject, facts }) =>
       `the worker ${subject.name} runs nowhere, because no host of ${subject.object} has the label ${facts.label}`,
-    remedy: ({ facts }) => adviseOnLabel(facts.label),
+    remedy: ({ facts }, { status }) => adviseOnLabel(status, facts.label),
     example: { subject: { object: 'Cart', name: 'clock' }, severity: 'poor', facts: { label: 'clock=here' } }
   })
 }

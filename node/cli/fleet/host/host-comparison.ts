@@ -17,7 +17,8 @@ import type { ServiceNeeds } from './service-needs.ts'
 
 const SERVICE_PATH = '/opt/upstart-peer/current/bin:/usr/local/bin:/usr/bin:/bin'
 const SYSTEM_PATH = `${SERVICE_PATH}:/usr/local/sbin:/usr/sbin:/sbin`
-const BACKUPS = '/var/backups/upstart-peer'
+const TRANSFER = '/var/backups/upstart-peer/transfer'
+const IP6_LOOPBACK = '00000000000000000000000001000000'
 
 export interface Move {
   from: SshHost
@@ -25,12 +26,14 @@ export interface Move {
   /** The settings that the peer will have on the new host. */
   settings: Configuration
   services: readonly ServiceNeeds[]
+  /** Whether the operator has named a backup, so that the old host makes none. */
+  hasBackup: boolean
 }
 
 export interface SecretsPlan {
   /** The files of `upstart secrets` that only the old host has. */
   copied: string[]
-  /** The files of which the new host has other contents. The operator may have meant that, so they stay. */
+  /** The files of which the new host has other contents. They are never replaced. */
   differing: string[]
 }
 
@@ -124,8 +127,11 @@ async function findMissing(move: Move, { copied }: SecretsPlan): Promise<string[
   return required.flatMap(([, lack], at) => (before[at] !== undefined && after[at] === undefined ? [lack] : []))
 }
 
-async function findUnsetSecrets({ to, services }: Move, { differing }: SecretsPlan): Promise<string[]> {
-  const faults: (string | undefined)[] = []
+/** A file of `upstart secrets` that differs may be the outdated copy of an earlier attempt. Any other file may be specific to its host. */
+async function findWrongSecrets({ from, to, services }: Move, { differing }: SecretsPlan): Promise<string[]> {
+  const faults: (string | undefined)[] = differing
+    .filter(isManagedSecrets)
+    .map((file) => `${file} differs from the one on ${from.name}, which is copied if you remove it`)
   for (const { secrets } of services)
     if (secrets !== undefined && differing.includes(secrets.file))
       faults.push((await readOverSsh(to.remote.ssh, secrets)).fault)
@@ -137,6 +143,7 @@ function collides(listener: string, { host, port }: { host: string; port: number
   const [address = '', number = ''] = listener.split(':')
   if (Number.parseInt(number, 16) !== port) return false
   if (isWildcard(host) || /^0+$/.test(address)) return true
+  if (address === IP6_LOOPBACK) return host === '::1'
   return Buffer.from(address, 'hex').reverse().join('.') === host
 }
 
@@ -150,38 +157,44 @@ async function findTakenPorts({ to, settings }: Move): Promise<string[]> {
     .map(({ port }) => `another program listens on port ${port}`)
 }
 
-/** The old host holds the final backup, and the new host holds both that backup and the restored data. */
-async function findMissingSpace({ from, to, settings: { data } }: Move): Promise<string[]> {
-  const [size, ...ofOld] = await probe(from.remote.ssh, [
-    ['size', join(data, 'objects')],
-    ['space', BACKUPS]
-  ])
-  const ofNew = await probe(to.remote.ssh, [
-    ['space', data],
-    ['space', BACKUPS]
-  ])
-  const inMib = (kib: number): string => `${Math.ceil(kib / 1024)} MiB`
-  const judge = (host: string, paths: readonly string[], results: readonly (string | undefined)[]): string[] => {
-    const disks = results.map((result = '', at) => ({ path: paths[at], fields: result.split(' ') }))
-    return [...Map.groupBy(disks, ({ fields: [, device] }) => device).values()].flatMap((copies) => {
-      const { path, fields } = copies[0]!
-      const freeKib = Number(fields[0])
-      const neededKib = copies.length * Number(size)
-      return freeKib >= neededKib
-        ? []
-        : `${path} on ${host} has ${inMib(freeKib)} free, but needs about ${inMib(neededKib)}`
-    })
-  }
-  return [...judge(from.name, [BACKUPS], ofOld), ...judge(to.name, [data, BACKUPS], ofNew)]
+/** @param paths each of them gets a copy of this size, in place of what it holds */
+async function judgeSpace({ name, remote }: SshHost, paths: readonly string[], sizeKib: number): Promise<string[]> {
+  const results = await probe(
+    remote.ssh,
+    paths.map((path) => ['space', path])
+  )
+  const copies = results.map((result = '', at) => {
+    const [device, freeKib = Number.NaN, heldKib = Number.NaN] = result.split(/ +/).map(Number)
+    return { path: paths[at], device, freeKib, neededKib: sizeKib - heldKib }
+  })
+  return [...Map.groupBy(copies, ({ device }) => device).values()].flatMap((onDisk) => {
+    const { path, freeKib } = onDisk[0]!
+    const missingKib = onDisk.reduce((sum, { neededKib }) => sum + neededKib, 0) - freeKib
+    if (Number.isNaN(missingKib)) return `it is not known whether ${path} on ${name} has enough space`
+    return missingKib > 0 ? `${path} on ${name} needs about ${Math.ceil(missingKib / 1024)} MiB more space` : []
+  })
 }
 
-function findMismatches({ from: { state: before }, to: { state: after }, services }: Move): string[] {
+/** The old host holds the final backup, and the new host holds both that backup and the restored data. */
+async function findMissingSpace({ from, to, settings: { data }, hasBackup }: Move): Promise<string[]> {
+  // The old host's data says nothing about the size of an earlier backup.
+  if (hasBackup) return []
+  const [size] = await probe(from.remote.ssh, [['size', data]])
+  return [
+    ...(await judgeSpace(from, [TRANSFER], Number(size))),
+    ...(await judgeSpace(to, [data, TRANSFER], Number(size)))
+  ]
+}
+
+async function findMismatches({ from, to: { state: after }, settings }: Move): Promise<string[]> {
+  const before = from.state
   const mismatches: string[] = []
   if (after.release !== undefined && after.release.localeCompare(before.release ?? '', 'en', { numeric: true }) < 0)
     mismatches.push(`the archive has upstart-peer ${after.release}, which may not read the data of ${before.release}`)
-  const built = services.filter(({ programs }) => programs.length > 0).map(({ object }) => object)
-  if (before.machine !== after.machine && built.length > 0)
-    mismatches.push(`its CPU is ${after.machine}, but any native code of ${built.join(', ')} is for ${before.machine}`)
+  if (before.machine === after.machine) return mismatches
+  const [native] = await probe(from.remote.ssh, [['native', settings.data]])
+  if (native !== undefined)
+    mismatches.push(`its CPU is ${after.machine}, but the services have native code and run on ${before.machine}`)
   return mismatches
 }
 
@@ -189,10 +202,10 @@ function findMismatches({ from: { state: before }, to: { state: after }, service
 export async function listLacks(move: Move, secrets: SecretsPlan): Promise<string[]> {
   const lacks = [
     ...(await findMissing(move, secrets)),
-    ...(await findUnsetSecrets(move, secrets)),
+    ...(await findWrongSecrets(move, secrets)),
     ...(await findTakenPorts(move)),
     ...(await findMissingSpace(move)),
-    ...findMismatches(move)
+    ...(await findMismatches(move))
   ]
   return [...new Set(lacks)]
 }

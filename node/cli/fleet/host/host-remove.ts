@@ -55,10 +55,8 @@ export async function removeHost(invocation: Invocation, name: string, options: 
   const record = status.peers.find((one) => one.peer === id)
   if (options.failed === true && options.force !== true)
     requireMajority(status, id, host.name, await findSilent(setup, host))
-  for (const warning of warnOfLastHost(status, id)) {
-    steps.say(`warning: ${warning}`)
-    notes.push(warning)
-  }
+  const warnings = warnOfLastHost(status, id)
+  for (const warning of warnings) steps.say(`warning: ${warning}`)
   const isRunning = record?.left !== true && !((await setup.statusOf(host).catch(toRefusal)) instanceof Refusal)
   if (isRunning && options.failed !== true) await letLeave(setup, host, status, options.force === true)
   else await exclude(setup, host, status, options.failed === true)
@@ -74,7 +72,7 @@ export async function removeHost(invocation: Invocation, name: string, options: 
   await context.saveHosts({ ...host, removed: true })
   await setup.updateBootstrap([])
   const text = `${host.name} was removed from the fleet ${context.name}; its data and backups stay on the host`
-  return withNotes({ json, text }, notes)
+  return withNotes({ json: { ...json, notes: warnings }, text }, notes)
 }
 
 /** The connections of a host that has lost its power stay open for a while, so each other member has to respond by itself. */

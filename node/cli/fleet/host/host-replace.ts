@@ -132,12 +132,8 @@ async function startMoved(setup: HostSetup, old: FleetHost, target: SshHost, isC
 }
 
 /** Transfers the peer's data to the new host, and ensures that the peer never serves on the old host again. */
-async function transfer(
-  setup: HostSetup,
-  old: FleetHost,
-  target: SshHost,
-  { backup, hostCheck = true }: ReplaceOptions
-): Promise<void> {
+async function transfer(setup: HostSetup, old: FleetHost, target: SshHost, options: ReplaceOptions): Promise<void> {
+  const { backup } = options
   const source = remoteOf(old)
   const { destination } = target.remote.ssh
   const found = old.ssh === destination ? undefined : await source.inspect().catch(toRefusal)
@@ -166,7 +162,7 @@ async function transfer(
   await planLabels(setup, old.name, state)
   if (state.isActive) await checkTicket(setup, old, state, `nothing was stopped, because ${old.name}`)
   await setup.install(target)
-  await prepareHost(setup, old, { name: old.name, remote: source, state }, target, hostCheck)
+  await prepareHost(setup, old, { name: old.name, remote: source, state }, target, options)
   // Backups from earlier releases contain neither the ticket nor the configuration, so both are copied separately.
   const ticket = await setup.findTicket(state)
   await target.remote.writeConfiguration(await source.readConfiguration(), false)
@@ -212,20 +208,24 @@ async function prepareHost(
   old: FleetHost,
   from: SshHost,
   to: SshHost,
-  isChecked: boolean
+  { backup, hostCheck: isChecked = true }: ReplaceOptions
 ): Promise<void> {
   setup.say(to, `comparing it with ${from.name}`)
   const present = from.state.configuration!
   const settings = { ...present, ...withDefaults(setup.settings.changesFor(to.name, present)) }
-  const move = { from, to, settings, services: await findNeeds(setup, old, isChecked && from.state.isActive) }
+  const services = await findNeeds(setup, old, isChecked && from.state.isActive)
+  const move = { from, to, settings, services, hasBackup: backup !== undefined }
   const secrets = await planSecrets(move)
-  const lacks = isChecked ? await listLacks(move, secrets) : []
-  if (lacks.length > 0)
-    throw new Refusal('HostNotPrepared', `nothing was stopped, because ${to.name} is not ready: ${lacks.join('; ')}`, {
-      fix: [option('repair', null, step('correct that, and run this command again')), MOVE_ANYWAY]
-    })
-  for (const file of secrets.differing)
-    setup.steps.say(`warning: ${to.name} keeps its own ${file}, which differs from the one on ${from.name}`)
+  const lacks = await listLacks(move, secrets)
+  if (isChecked && lacks.length > 0)
+    throw new Refusal(
+      'HostNotPrepared',
+      `nothing was stopped, because the peer cannot move to ${to.name}: ${lacks.join('; ')}`,
+      {
+        fix: [option('repair', null, step('correct that, and run this command again')), MOVE_ANYWAY]
+      }
+    )
+  for (const lack of lacks) setup.steps.say(`warning: ${lack}`)
   for (const file of secrets.copied) {
     setup.say(to, `copying ${file}`)
     await copySecrets(from.remote.ssh, to.remote.ssh, file)

@@ -54,6 +54,9 @@ describe('a worker that runs nowhere', () => {
   it('Y39: is predicted only for the removal of its last host', () => {
     assert.match(warnOfLastHost(status, holder.peer).join(), /the worker clock of IntSet runs nowhere; .*label\+=/)
     assert.deepEqual(warnOfLastHost(status, other.peer), [])
+    status.tally = { ...status.tally, by: 'census' }
+    other.labels = { clock: 'there' }
+    assert.match(warnOfLastHost(status, holder.peer).join(), /on no known host; .*in place of its value for clock/)
     other.labels = holder.labels
     assert.deepEqual(warnOfLastHost(status, holder.peer), [])
   })

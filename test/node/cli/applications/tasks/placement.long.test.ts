@@ -1,7 +1,7 @@
 /** Labels, overlapping tasks and the commands that take a host away, on a practice fleet. Each test depends on those before it. */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { mock } from 'node:test'
 import { linkLocally } from '../../../../../node/cli/applications/tasks/peer-link.ts'
@@ -102,9 +102,9 @@ describe('the places of workers and tasks, on a practice fleet', function () {
     const [, number] = /shop-1: task (\d+) runs cat .*\nshop-2: Desk has no running task/.exec(
       await fleet.upstart('tasks')
     )!
-    assert.match(await fleet.upstart('tasks --end 999'), /task 999 is not running on shop-1, shop-2/)
     await fleet.upstart('tasks --ignore-open', 2)
-    assert.match(await fleet.upstart(`tasks --end ${number}`), /on shop-1 has been ended/)
+    const [advised] = /tasks Desk --end \d+ --host \S+/.exec(await fleet.upstart(`tasks --end ${number}`, 2))!
+    assert.match(await fleet.upstart(advised), /has been ended/)
     assert.notEqual((await task.end()).endedBecause, undefined)
   })
 
@@ -125,20 +125,26 @@ describe('the places of workers and tasks, on a practice fleet', function () {
     await using pretended = await pretendHosts()
     const peer = peerOfHost(pretended.listed[0]!)
     for (const name of [fleet.host, 'new']) pretended.hosts.add(name, peer)
+    const withoutSleep = '#!/bin/sh\nshift 3; case "$HOST $*" in */new\\ */sleep) exit 1 ;; esac; exec "$@"\n'
+    writeFileSync(join(fleet.directory, 'hosts/bin/runuser'), withoutSleep)
     const configuration = await new LocalPeer(fleet.data).readSettings()
     mock.method(RemoteHost.prototype, 'inspect', async function (this: RemoteHost) {
-      const own = this.ssh.alias === 'new' ? { machine: 'aarch64' } : { peer, hasStore: true, isActive: true }
+      const own = this.ssh.alias === 'new' ? {} : { peer, hasStore: true, isActive: true }
       return { hasSystemd: true, machine: 'x86_64', bootId: this.ssh.alias, configuration, ...own }
     })
     const ticket = { expires: Infinity, labels: {} }
     mock.method(HostSetup.prototype, 'findTicket', async () => ticket)
     mock.method(HostSetup.prototype, 'install', async () => false)
+    const stops = (['maintain', 'disable'] as const).map((name) => mock.method(RemoteHost.prototype, name, assert.fail))
     const line = `host replace ${fleet.host} new --json`
-    assert.match(await fleet.upstart(line, 1), /HostNotPrepared.*native code of Desk/s)
+    assert.match(await fleet.upstart(line, 1), /HostNotPrepared.*the program sleep is not installed/s)
     assert.match(await fleet.upstart(`${line} --set label=zone=b`, 1), /NotAdmitted.*zone=b/s)
     ticket.expires = 0
     assert.match(await fleet.upstart(line, 1), /NotAdmitted.*nothing was stopped/s)
-    assert.doesNotMatch(pretended.hosts.commands, /^(systemctl )?'?disable\S* '?--/m)
+    assert.deepEqual(
+      stops.map((one) => one.mock.callCount()),
+      [0, 0]
+    )
   })
 
   it('Y39: `exclude` and `host remove` say beforehand that a worker loses its last host', async () => {

@@ -34,7 +34,7 @@ describe('the comparison of a new host with the old one', function () {
       return { name, remote: new RemoteHost(name), state: { machine: 'x86_64', release: '0.10.0' } as HostState }
     }
     const settings = { data: join(directory, 'old'), allow: [SECRETS], http: 'off', sandbox: 'none' } as never
-    move = { from: add('old'), to: add('new'), settings, services: [SHOP] }
+    move = { from: add('old'), to: add('new'), settings, services: [SHOP], hasBackup: false }
     write('old/etc/shop.env', 'PASSWORD=hunter2\n')
   })
   afterEach(() => {
@@ -55,10 +55,10 @@ describe('the comparison of a new host with the old one', function () {
     assert.deepEqual(await planSecrets(move), { copied: [], differing: [] })
   })
 
-  it('C67: other secrets on the new host stay, but must have every name', async () => {
+  it('C67: other secrets on the new host are in the way, and are not replaced', async () => {
     write('new/etc/shop.env', 'PASWORD=own\n')
     assert.deepEqual(await planSecrets(move), { copied: [], differing: [SECRETS] })
-    assert.deepEqual(await compare(), [`${SECRETS} does not set PASSWORD`])
+    assert.match((await compare()).join(), /differs from the one on old.*does not set PASSWORD/)
   })
 
   it('C67: files, programs and interpreters are missed only if the old host has them', async () => {
@@ -87,9 +87,20 @@ describe('the comparison of a new host with the old one', function () {
     }
   })
 
-  it('C67: full disks, an earlier release and another CPU are in the way', async () => {
-    write('bin/du', '#!/bin/sh\necho 1000000000000\n')
+  it('C67: a full disk on either host is in the way, and so is one that cannot be measured', async () => {
+    write('old/objects/Shop/3/state')
+    write('bin/du', '#!/bin/sh\ncase $2 in */Shop/3) echo 1000000000000 ;; *) echo 0 ;; esac\n')
+    assert.match((await compare()).join(), /on old needs about .*on new needs about/)
+    write('bin/du', '#!/bin/sh\nexit 1\n')
+    assert.match((await compare()).join(), /^it is not known/)
+    move.hasBackup = true
+    assert.deepEqual(await compare(), [])
+  })
+
+  it('C67: an earlier release is in the way, and another CPU only with native code', async () => {
     Object.assign(move.to.state, { machine: 'aarch64', release: '0.9.0' })
-    assert.match((await compare()).join(), /on old has .* free.*on new has .* free.*upstart-peer 0\.9\.0.*aarch64/)
+    assert.match((await compare()).join(), /^the archive has upstart-peer 0\.9\.0, .* 0\.10\.0$/)
+    write('old/objects/Shop/3/files/object/server', '\x7fELF')
+    assert.match((await compare()).join(), /its CPU is aarch64/)
   })
 })
