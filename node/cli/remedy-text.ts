@@ -1,6 +1,8 @@
 /** Renders a remedy for a terminal. */
+
 import { describeSteps, formatCommand, type Remedy } from '../../src/remedy.ts'
 import { wrapped } from '../os/text-layout.ts'
+import { abbreviateAcceptance } from './finding-sets.ts'
 
 /**
  * Gives each step a line of its own. A command is never wrapped, because it could then not be copied.
@@ -13,8 +15,9 @@ export function remedyLines(remedy: Remedy, columns: number, label: string): str
       const indent = at === 0 ? '' : '  '
       const text = wrapped(indent + words.trimEnd(), room).split('\n')
       if (command === null) return text
-      const joined = `${text.at(-1)}${words === '' ? '' : ' '}${formatCommand(command)}`
-      return joined.length <= room ? text.with(-1, joined) : [...text, `${indent}  ${formatCommand(command)}`]
+      const line = formatCommand(abbreviateAcceptance(command))
+      const joined = `${text.at(-1)}${words === '' ? '' : ' '}${line}`
+      return joined.length <= room ? text.with(-1, joined) : [...text, `${indent}  ${line}`]
     })
   )
   return lines.map((line, at) => `${at === 0 ? label : ' '.repeat(label.length)}${line}`)

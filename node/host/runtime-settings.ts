@@ -31,13 +31,21 @@ const READABLE_BY_ALL = 0o004
 const isPublic = (path: string): boolean =>
   unlessCode(() => (statSync(path).mode & READABLE_BY_ALL) !== 0, false, ...UNREADABLE)
 
+const listNames = (directory: string): string[] => unlessCode(() => readdirSync(directory), [], ...UNREADABLE)
+
+/** A directory takes one mount, unless it has an entry that must stay hidden. */
+function withoutProtected(path: string): string[] {
+  const entries = listNames(path).map((name) => join(path, name))
+  return entries.every(isPublic) ? [path] : entries.filter(isPublic)
+}
+
 function listMatches(directory: string, patterns: readonly RegExp[][]): string[] {
-  return unlessCode(() => readdirSync(directory), [], ...UNREADABLE).flatMap((name) => {
+  return listNames(directory).flatMap((name) => {
     const rests = patterns.filter(([first]) => first!.test(name)).map((segments) => segments.slice(1))
     if (rests.length === 0) return []
     const path = join(directory, name)
     if (!isPublic(path)) return []
-    return rests.some(({ length }) => length === 0) ? [path] : listMatches(path, rests)
+    return rests.some(({ length }) => length === 0) ? withoutProtected(path) : listMatches(path, rests)
   })
 }
 

@@ -65,9 +65,9 @@ export interface FirstFailure {
   /** The route or the method. */
   request: string
   status: string
-  /** It is false for a write whose response is different, but has the status of a success. */
+  /** It is false for a write that has the status of a success. */
   isRefused: boolean
-  /** The first new error that the version printed from then on, in a few lines. */
+  /** The new error that the version printed at that time, in a few lines. */
   output: string[]
 }
 

@@ -45,7 +45,7 @@ const WRITTEN_MS = 60_000
 /** The share of the time limit after which the comparison stops, so that its report arrives within the limit. */
 const COMPARING_SHARE = 0.95
 /** How long a rehearsal may starve at its low priority. */
-const STARVING_MS = 3_000
+const STARVING_MS = 8_000
 /** A process at a low priority may be slow on a busy host. That must not look like a fault of the version. */
 const PATIENT = { warmTimeoutMs: 240_000, startTimeoutMs: 240_000, healthTimeoutMs: 60_000, stopGraceMs: 60_000 }
 

@@ -38,10 +38,12 @@ export class StarvationWatch {
   }
 
   /** @param times the total times of each thread */
-  note(times: ReadonlyMap<number, CpuTimes>): void {
-    for (const [thread, now] of times) this.#excessMs += excessOf(now) - excessOf(this.#times.get(thread) ?? NO_TIME)
+  note(times: ReadonlyMap<number, CpuTimes>, elapsedMs = POLL_MS): void {
+    let addedMs = 0
+    for (const [thread, now] of times) addedMs += excessOf(now) - excessOf(this.#times.get(thread) ?? NO_TIME)
     this.#times = times
-    this.#excessMs = Math.max(0, this.#excessMs)
+    // Many threads that wait at once lose no more time than one does.
+    this.#excessMs = Math.max(0, this.#excessMs + Math.min(addedMs, elapsedMs))
     this.#isStarved ||= this.#excessMs > this.#toleratedMs
   }
 

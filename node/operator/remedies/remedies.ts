@@ -17,7 +17,6 @@ import {
   ONLY_RESTORE
 } from '../status/rehearsal-status.ts'
 import type { PauseStatus, PeerStatus, Status } from '../status/status.ts'
-import { abbreviateIds } from './finding-sets.ts'
 import { peerArgument } from './peer-remedies.ts'
 import { leaveVersion, replaceVersion } from './version-remedies.ts'
 
@@ -55,20 +54,14 @@ function describeAcceptance(findings: readonly RankedFinding[]): string {
  * Returns one option that accepts all the findings, since the roll-out does not continue with only some of them. It has more than
  * one command only if the ids do not fit into one acceptance.
  * @param isAll whether nothing else halts the version, in which case the last command also waits for the roll-out
- * @param toArguments @default the command lists every id
  */
-export function acceptFindings(
-  version: number,
-  findings: readonly RankedFinding[],
-  isAll: boolean,
-  toArguments = (ids: readonly string[]) => ids
-): Remedy {
+export function acceptFindings(version: number, findings: readonly RankedFinding[], isAll: boolean): Remedy {
   if (findings.length === 0) return []
   const groups = splitBySize(findings)
   const warning = findings.some(isAboutRollback) ? ` (${ONLY_RESTORE})` : ''
   const first = `accept ${findings.length === 1 ? 'it' : 'them'}${warning}`
   const steps = groups.map((group, at) => {
-    const ids = toArguments(group.map(({ id }) => id))
+    const ids = group.map(({ id }) => id)
     const flags = isAll && at === groups.length - 1 ? ['--wait'] : []
     return step(at === 0 ? first : 'accept the next ones', upstart`accept ${version} --only ${ids} ${flags}`)
   })
@@ -93,7 +86,7 @@ export function offerAcceptance(status: Status, version: number, accepted: reado
   const open = listOpenFindings(halting).filter(({ id }) => !accepted.includes(id))
   const earlier = halting.find(({ result }) => result.totals === undefined)
   const cut = halting.find((one) => countUnlisted(one) > 0)
-  const options = acceptFindings(version, open, earlier === undefined && cut === undefined, abbreviateIds)
+  const options = acceptFindings(version, open, earlier === undefined && cut === undefined)
   if (cut !== undefined) {
     const list = upstart`findings ${peerArgument(status, cut.peer.peer)}`
     return [...options, ...advise('inspect', 'list the other findings', list)]

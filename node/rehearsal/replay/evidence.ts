@@ -189,7 +189,7 @@ export class Evidence {
     const elsewhere = phase === 'writes' || (this.#isLegacy && !followsWrites) ? [] : otherReads
     const rules = { after, subtypes, noise, comparesForms, followsWrites, isLegacy: this.#isLegacy }
     // The clients of an application usually name no version and so use the first one, which reads as if that release had responded.
-    const omitsVersions = this.#plan.declared.release !== undefined
+    const omitsVersions = this.#plan.declared.release?.hasAdapter === false
     const comparison = compareRounds({ old, now, elsewhere, omitsVersions, ...rules })
     const compared = new Set(comparison.compared)
     const missed = [...round.keys()]

@@ -11,6 +11,7 @@ import { routeOf, type Sample } from './samples.ts'
 
 const MAX_LINES_PER_REQUEST = 300
 const MAX_LINES = 20_000
+const LATE_REQUESTS = 2
 
 export interface SentRequest {
   after: Moment
@@ -50,11 +51,13 @@ export class RequestOutput {
   /** @param storesOtherValues whether the same writes have stored other values in the new version */
   findFirstFailure(responses: Judgement['responses'], storesOtherValues: boolean): FirstFailure | undefined {
     const [failed] = this.#select(responses.filter(({ finding }) => finding.halts && finding.kind === 'fails'))
-    // Many APIs report an error with the status 200.
-    const differing = responses.filter(({ finding, phase }) => phase === 'writes' && finding.after === 'upgrade')
-    const writes = storesOtherValues ? this.#select(differing) : []
+    // A write may fail behind the status of a success, or after its response.
+    const writes = this.#requests.filter(
+      ({ after, phase }) => storesOtherValues && after === 'upgrade' && phase === 'writes'
+    )
     const broken = writes.find(({ lines }) => hasError(lines))
-    const first = this.#requests.find((one) => one === failed || one === broken) ?? writes[0]
+    const differing = this.#select(responses).find((one) => writes.includes(one))
+    const first = this.#requests.find((one) => one === failed || one === broken) ?? differing
     if (first === undefined) return undefined
     const { after, sample, round } = first
     const { status } = round.get(sample)!
@@ -68,9 +71,10 @@ export class RequestOutput {
     )
   }
 
-  /** Output takes another way than the response, so it may arrive during a later request. */
+  /** Output takes another way than the response, so it may arrive during the next requests. */
   #findError(request: Printed): string[] {
-    const later = this.#requests.slice(this.#requests.indexOf(request)).filter(({ after }) => after === request.after)
+    const at = this.#requests.indexOf(request)
+    const later = this.#requests.slice(at, at + 1 + LATE_REQUESTS).filter(({ after }) => after === request.after)
     return excerptError(later.find(({ lines }) => hasError(lines))?.lines ?? [])
   }
 }

@@ -11,7 +11,7 @@ import { listLaterWrites } from '../applications/later-writes.ts'
 import type { Outcome } from '../coverage.ts'
 import { type FormResult, REHEARSED } from '../form-trial.ts'
 import type { CollectionCounts } from '../report.ts'
-import { type Inventory, takeInventory } from './inventory.ts'
+import { type Inventory, listUnmatched, takeInventory } from './inventory.ts'
 import { compareCounts, compareStates, countCollections, type StoredUnit } from './losses.ts'
 import { type Converted, listWritten, type Written } from './written-values.ts'
 
@@ -59,6 +59,7 @@ const INSPECTIONS = {
     const collections = countCollections(before, after).filter(
       (one) => one.unit !== 'row' || !gaps.some(({ kind, name }) => kind === 'table' && name === one.name)
     )
+    gaps.push(...listUnmatched(reading.scratchTables ?? [], [before, after]))
     return { findings, gaps, collections }
   },
   compare: (snapshot: string, restored: string, unit: StoredUnit, reading: Reading, onlyLosses: boolean): Outcome =>

@@ -61,6 +61,7 @@ const MAX_PREFIXES = 1000
 
 const TRANSIENT: Why = { cause: 'scope', reason: 'logs, caches and temporary files are left out' }
 const SCRATCH: Why = { cause: 'scope', reason: 'the service file says so in "scratchTables"' }
+const UNMATCHED: Why = { cause: 'scope', reason: 'no such table was found; check its spelling in "scratchTables"' }
 const IRREGULAR: Why = { cause: 'format', reason: 'only regular files with UTF-8 names are read' }
 const NO_CONTENT: Why = { cause: 'format', reason: 'such a virtual table is only an index, or needs an extension' }
 const DEFINITION: Why = { cause: 'scope', reason: 'only the tables of a database are compared' }
@@ -154,6 +155,14 @@ function countRows(database: DatabaseSync, name: string): CountedTable {
 function isScratch(patterns: readonly string[], table: string): boolean {
   const lowered = patterns.map((one) => one.toLowerCase())
   return isDeclared(lowered, table.toLowerCase())
+}
+
+/** Returns a gap for each pattern that matches no table, because it is probably mistyped. */
+export function listUnmatched(scratchTables: readonly string[], states: readonly Inventory[]): Gap[] {
+  const tables = states.flatMap(({ gaps }) => gaps).filter(({ kind }) => kind === 'table')
+  return scratchTables
+    .filter((pattern) => !tables.some(({ name }) => isScratch([pattern], name)))
+    .map((pattern) => ({ ...placeOf('row', pattern), ...UNMATCHED }))
 }
 
 /** @param gaps receives the views, the triggers, and the tables that are not counted */

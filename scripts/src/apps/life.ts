@@ -143,7 +143,17 @@ const STEPS: readonly Step[] = [
 ]
 
 /** The steps that need no other step than the first release. */
-export const SINGLE_STEPS = ['code', 'kill', 'kill worker', 'restart', 'console', 'task', 'broken write', 'migration']
+export const SINGLE_STEPS = [
+  'code',
+  'kill',
+  'kill worker',
+  'restart',
+  'console',
+  'task',
+  'broken write',
+  'further releases',
+  'migration'
+]
 
 /**
  * Fills the operator's report. After each step, the expected release must serve, and must have the acknowledged writes.

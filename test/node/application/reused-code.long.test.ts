@@ -68,10 +68,8 @@ for (const [name, flags] of [
       await settle(release)
       const present = find(`{objects/Till/*/files/object,host/spare-code/Till}/${BALLAST}`)
       for (const path of present) copies.add(`${lstatSync(path).ino} ${lstatSync(path).birthtimeMs}`)
-      // A busy host kills a rehearsal and starts it again. The spare directory is lost if it is being updated just then.
-      const restarts = till().daemon.stderr.filter((line) => line.includes('too busy for a rehearsal'))
       assert.equal(present.length, directories)
-      assert.ok(copies.size <= 2 + restarts.length, `${copies.size} copies after release ${release}`)
+      assert.ok(copies.size <= 2, `${copies.size} copies after release ${release}`)
       assert.equal(await (await fetch(`http://127.0.0.1:${till().port}/code`)).text(), 'shipped')
       assert.deepEqual(await fleet.listLost(till()), [])
       await fleet.sell(till())

@@ -12,7 +12,7 @@ const NEEDED = [
   'nginx/fastcgi_params',
   'php.d',
   'php/8.2/cli/php.ini',
-  'php/8.2/fpm/conf.d'
+  'php/8.2/fpm/conf.d/pdo.ini'
 ]
 const OF_OTHERS = [
   'php/8.2/fpm/pool.d/www.conf',
@@ -21,18 +21,18 @@ const OF_OTHERS = [
   'nginx/conf.d',
   'maven/settings.xml'
 ]
-const PROTECTED = 'php/8.2/fpm/php.ini'
+const PROTECTED = ['php/8.2/fpm/php.ini', 'php/8.2/fpm/conf.d/licence.ini']
 
 describe('the settings of runtimes in a sandbox', () => {
   it('H9 include neither the settings of other services nor files that the host protects', () => {
     using stack = new DisposableStack()
     const etc = stack.adopt(mkdtempSync(join(tmpdir(), 'upstart-etc-')), removeDirectory)
-    for (const path of [...NEEDED, ...OF_OTHERS, PROTECTED]) {
+    for (const path of [...NEEDED, ...OF_OTHERS, ...PROTECTED]) {
       mkdirSync(dirname(join(etc, path)), { recursive: true })
       writeFileSync(join(etc, path), '')
     }
     execFileSync('chmod', ['-R', 'a+rX', etc])
-    chmodSync(join(etc, PROTECTED), 0o640)
+    for (const path of PROTECTED) chmodSync(join(etc, path), 0o640)
     symlinkSync('missing', join(etc, 'fonts'))
     const listed = listRuntimeSettings(etc).map((path) => relative(etc, path))
     assert.deepEqual(listed.sort(), NEEDED)

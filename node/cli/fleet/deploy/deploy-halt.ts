@@ -69,7 +69,8 @@ export async function describeHalt(steps: Steps, status: Status, waited: WaitRes
   const ownError = firstFailure?.output ?? []
   const lastLines = ownError.length > 0 ? [] : omitQuoted(excerptCause(printed, SHOWN_LINES), stated)
   const lines = [...ownError, ...lastLines]
-  const isSilent = isAboutRequests === true && ownError.length === 0 && !hasError(printed)
+  const expectsError = isAboutRequests === true || firstFailure?.after === 'upgrade'
+  const isSilent = expectsError && ownError.length === 0 && !hasError(printed)
   if (output instanceof Refusal) steps.detail(`the program's output could not be read: ${output.problem}`)
   // If the output is shown, the operator no longer has to be sent to it first.
   const decisions = remedy.filter(({ action }) => action !== 'inspect')

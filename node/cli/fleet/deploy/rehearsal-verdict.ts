@@ -81,6 +81,9 @@ function chooseCauses(described: readonly RankedFinding[]): RankedFinding[] {
   return described.filter((one) => one === first || lost.includes(one) || isSeparate(one))
 }
 
+/** An id has the service, the kind and the place. Unlike the text, it is always published. */
+const namePlace = ({ id }: RankedFinding): string => id.replace(/@\w+$/, '').split(':').slice(2).join(' ')
+
 /** Returns the sentences of the findings that say most, and a line that counts the others if there are any. */
 export function condenseFindings(
   status: Status,
@@ -91,7 +94,10 @@ export function condenseFindings(
   const described = findings.filter(({ text }) => text !== undefined)
   const shown = findings.length <= MAX_CAUSES ? described : chooseCauses(described)
   const causes = shown.map(({ text }) => text!)
-  const others = findings.filter((one) => !shown.includes(one))
+  const hidden = findings.filter((one) => !shown.includes(one))
+  const { lost = [], others = [] } = Object.groupBy(hidden, ({ rank }) => (rank === 'data' ? 'lost' : 'others'))
+  // The printed command accepts these too, and cannot be withdrawn.
+  if (lost.length > 0) causes.push(`data is also lost or changed in ${[...new Set(lost.map(namePlace))].join(', ')}`)
   const unlisted = Math.max(...halting.map(countUnlisted))
   if (others.length + unlisted === 0) return { causes, rest: [] }
   const counts = [...Map.groupBy(others, ({ rank }) => rank)].map(

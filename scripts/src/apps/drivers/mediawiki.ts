@@ -10,10 +10,11 @@ const PACKAGES = 'mediawiki php-fpm php-cli php-sqlite3 php-intl nginx'
 const HOME = '/usr/share/mediawiki'
 const API = '/api.php?format=json&formatversion=2'
 
+/** Each start compiles MediaWiki again, which is faster without the optimizer. */
 const START = `set -e
 sed "s/PORT/$PORT/" nginx.conf > /tmp/nginx.conf
 export MW_CONFIG_FILE=$PWD/LocalSettings.php
-/usr/sbin/php-fpm[0-9]* --nodaemonize --allow-to-run-as-root --fpm-config "$PWD/php-fpm.conf" &
+/usr/sbin/php-fpm[0-9]* --nodaemonize -d opcache.optimization_level=0 --allow-to-run-as-root --fpm-config "$PWD/php-fpm.conf" &
 until [ -S /tmp/php.sock ]; do sleep 0.05; done
 exec /usr/sbin/nginx -e stderr -c /tmp/nginx.conf
 `
@@ -78,6 +79,7 @@ wfLoadSkin( 'MonoBook' );
 require __DIR__ . '/hooks.php';
 `
 
+/** MediaWiki catches errors, and Debian logs them below /var/log. The first hook sends them to stderr, as the manual asks. */
 const HOOKS = `<?php
 $wgHooks['LogException'][] = static function ( $error, $isSuppressed ) {
   if ( !$isSuppressed ) error_log( $error );
@@ -161,9 +163,6 @@ export const mediawiki: Driver = {
     file.set('command', 'sh start.sh')
     file.set('migrate', 'sh migrate.sh')
     file.set('data', ['data/'])
-    file.set('healthPath', '/load.php')
-    // The updater runs several times in a rehearsal, and is slow on a busy machine.
-    file.set('rehearse', { limit: '12m' })
     file.set('scratchTables', ['objectcache', 'l10n_cache', 'module_deps'])
   },
 

@@ -2,9 +2,10 @@
 
 import assert from 'node:assert/strict'
 import { failureNotes } from '../../../../node/cli/authoring/init-history.ts'
+import { remedyLines } from '../../../../node/cli/remedy-text.ts'
 import { narrowIds } from '../../../../node/cli/rollout/accept.ts'
 import { REHEARSAL_KINDS } from '../../../../node/operator/problems/rehearsal-kinds.ts'
-import { acceptFindings } from '../../../../node/operator/remedies/remedies.ts'
+import { acceptFindings, offerAcceptance } from '../../../../node/operator/remedies/remedies.ts'
 import type { Status } from '../../../../node/operator/status/status.ts'
 import { formatRemedy, type RemedyOption } from '../../../../src/remedy.ts'
 import { FakeFleet } from '../fake-fleet.ts'
@@ -63,9 +64,12 @@ describe('the advice after a finding', () => {
     return status
   }
 
+  const printAcceptance = (status: Status): string => remedyLines(offerAcceptance(status, 2), 200, '').join()
+
   it('L24: has one short name for many findings, which covers no other finding', () => {
     const ids = Array.from({ length: 19 }, (_, at) => `IntSet:stored:table:part${at}`)
-    const name = /accept 2 --only (19-findings@\w{8}) --wait$/.exec(adviceFor(statusReporting(ids)))![1]!
+    const name = /accept 2 --only (19-findings@\w{8}) --wait$/.exec(printAcceptance(statusReporting(ids)))![1]!
+    assert.ok(adviceFor(statusReporting(ids)).includes(ids.join(' ')), 'programs still get the ids')
     const expand = (status: Status): string[] => narrowIds(status, 2, [name])
     assert.deepEqual(expand(statusReporting(ids)), ids)
     assert.deepEqual(expand(statusReporting(ids, { accepted: true })), ids)
@@ -75,7 +79,7 @@ describe('the advice after a finding', () => {
 
   it('names no earlier version for a failed start', () => {
     const status = statusReporting(['IntSet:failure:start:of:versions:1_:2_:3@11111111'])
-    assert.match(adviceFor(status), /--only 1-finding@\w{8} --wait$/)
+    assert.match(printAcceptance(status), /--only 1-finding@\w{8} --wait$/)
   })
 
   it('says how to go back after a release without a rollback', () => {

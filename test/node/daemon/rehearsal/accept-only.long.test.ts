@@ -4,7 +4,6 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { trySandbox } from '../../../../node/host/sandbox.ts'
-import { abbreviateIds } from '../../../../node/operator/remedies/finding-sets.ts'
 import { listHalting, listOpenFindings } from '../../../../node/operator/status/rehearsal-status.ts'
 import { unlessCode } from '../../../../src/error-codes.ts'
 import { until } from '../../../harness/fleet.ts'
@@ -92,8 +91,7 @@ describe('upstart accept --only, with a migration that truncates amounts', funct
 
   it('still halts for the lost data once the changed values are accepted', async () => {
     const open = listOpenFindings(listHalting(await site.client.status(), 2))
-    const acceptAll = (some: typeof open): string =>
-      `accept 2 --only ${abbreviateIds(some.map(({ id }) => id)).join(' ')} --wait`
+    const acceptAll = (some: typeof open): string => `accept 2 --only ${some.map(({ id }) => id).join(' ')} --wait`
     assert.deepEqual(await listCommands(), [acceptAll(open)])
     const values = acceptAll(open.filter(({ rank }) => rank === 'values'))
     assert.match(await site.upstart(values, 3), /cause: table entries/)

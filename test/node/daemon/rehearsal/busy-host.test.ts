@@ -11,7 +11,7 @@ describe('a rehearsal on a busy host', () => {
   /** @param polls the total times of each thread at each poll */
   function isStarved(...polls: CpuTimes[][]): boolean {
     const watch = new StarvationWatch(10_000)
-    for (const threads of polls) watch.note(new Map(threads.entries()))
+    for (const threads of polls) watch.note(new Map(threads.entries()), 20_000)
     return watch.isStarved
   }
 
@@ -32,6 +32,12 @@ describe('a rehearsal on a busy host', () => {
 
   it('is not starved if it is slow because it has much to do', () => {
     assert.equal(isStarved([{ ranMs: 60_000, waitedMs: 60_000 }]), false)
+  })
+
+  it('is not starved by a moment in which many threads wait', () => {
+    const watch = new StarvationWatch(8_000)
+    watch.note(new Map(Array.from({ length: 50 }, (_, thread) => [thread, { ranMs: 20, waitedMs: 980 }])), 1_000)
+    assert.equal(watch.isStarved, false)
   })
 
   it('is starved if the host becomes busy after much work', () => {

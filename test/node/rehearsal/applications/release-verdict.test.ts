@@ -92,7 +92,7 @@ function createHost(release: Release, stop: () => void) {
       } catch (error) {
         log(String(error), {})
         if (release.catchesErrors !== true) throw error
-        return Encoded.of('sorry')
+        return Encoded.of(null)
       } finally {
         log(`TimeoutError: no mail server after ${starts} tries`, {})
       }
@@ -216,7 +216,7 @@ const CASES: [what: string, release: Release, halts: string[], reported?: number
     'a write that fails with the status of a success',
     { write: 'wrong', catchesErrors: true },
     ['stored:table:orders:_:details.size:note:price', 'stored:table:stock:count', 'stored:media/:_:size'],
-    2
+    1
   ],
   ['deleted rows', { migrate: "DELETE FROM stock WHERE name = 'milk'" }, ['lost:table:stock']],
   [
@@ -318,6 +318,7 @@ describe('Q40 the verdict on a release from a service file', function () {
     const { details, isDataUnchanged } = verdicts.get('an emptied scratch table')!
     assert.match(details.skipped.join(), /table stock, because .*scratchTables/)
     assert.equal(isDataUnchanged, false)
+    assert.match(verdicts.get('deleted rows next to a scratch table')!.details.skipped.join(), /no such table/)
     assert.doesNotMatch(JSON.stringify(verdicts.get('deleted rows')), /scratchTables|loses/)
   })
 

@@ -41,9 +41,9 @@ describe('the output in a halt', function () {
     assert.equal(code === 0, succeeds, `upstart ${line}: ${error}${out}`)
     return `${error}${out}`
   }
-  async function deployFaulty(faults: Parameters<typeof release>[0]): Promise<string> {
+  async function deployFaulty(faults: Parameters<typeof release>[0], flags = ''): Promise<string> {
     app.commit('Add a fault', release(faults))
-    return await upstart('deploy', false)
+    return await upstart(`deploy${flags}`, false)
   }
   async function sendRequests(port: number): Promise<void> {
     for (; !isOver; await delay(100)) await (await fetch(`http://127.0.0.1:${port}/notes`)).text()
@@ -91,7 +91,10 @@ describe('the output in a halt', function () {
   })
 
   it('has the step of a slow rehearsal, and a short command that accepts its failed start', async () => {
-    const printed = await deployFaulty({ start: 'await new Promise((done) => setTimeout(done, 15_000)); null.titel' })
+    const printed = await deployFaulty(
+      { start: 'await new Promise((done) => setTimeout(done, 15_000)); null.titel' },
+      ' --verbose'
+    )
     assert.match(printed, /rehearsing: migrating and starting the new version/)
     assert.doesNotMatch(printed, /of.versions/)
     const [command] = /accept \d+ --only \d-findings?@\w+/.exec(printed)!

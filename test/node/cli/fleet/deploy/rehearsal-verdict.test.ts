@@ -91,15 +91,17 @@ describe('the rehearsals in the verdict of deploy', () => {
   it('Q40: counts the findings after the first failure, but states lost data and a missing rollback', () => {
     const ranked = [
       { id: 'IntSet:lost:a', rank: 'data', text: 'a is lost' },
+      { id: 'IntSet:lost:table:users', rank: 'data' },
       { id: 'IntSet:no-rollback', rank: 'failures', text: 'no rollback' },
       { id: 'IntSet:fails:put', rank: 'failures', text: 'put fails' },
       { id: 'IntSet:fails:get', rank: 'failures', text: 'get fails' },
       ...Array.from({ length: 15 }, (_, at) => ({ id: `IntSet:stored:${at}`, rank: 'values' }))
     ]
-    assert.deepEqual(describeHalts(statusWith([{ level: 'data', ranked, totals: { open: 19 } }]), 2), [
+    assert.deepEqual(describeHalts(statusWith([{ level: 'data', ranked, totals: { open: 20 } }]), 2), [
       'cause: a is lost',
       'cause: no rollback',
       'cause: put fails',
+      'cause: data is also lost or changed in table users',
       '  and 16 more findings (failing requests: 1, changed values: 15); list them: upstart findings web-0',
       '  found by the rehearsal on web-0'
     ])

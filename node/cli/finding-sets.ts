@@ -1,10 +1,13 @@
 /**
  * Short names for sets of findings, such as `19-findings@5d1c08e2` (SPEC L24). A name has a hash of the ids, so it never covers a
- * finding that turns up later. `accept` replaces it with those ids before it signs, so peers never see such a name.
+ * finding that turns up later. `accept` replaces it with those ids before it signs. Only text for people has such names,
+ * because programs and earlier releases read the ids from the status.
  */
-import { sha256 } from '../../../src/canonical-json.ts'
-import { listOpenFindings, listRehearsals, sortFindings } from '../status/rehearsal-status.ts'
-import type { Status } from '../status/status.ts'
+
+import { sha256 } from '../../src/canonical-json.ts'
+import type { RemedyCommand } from '../../src/remedy.ts'
+import { listOpenFindings, listRehearsals, sortFindings } from '../operator/status/rehearsal-status.ts'
+import type { Status } from '../operator/status/status.ts'
 
 const MAX_LISTED_LENGTH = 100
 const HASH_LENGTH = 8
@@ -19,10 +22,16 @@ function nameSet(ids: readonly string[]): string {
 
 export const isSetName = (argument: string): boolean => NAME.test(argument)
 
-/** Returns the arguments of `--only` for findings that follow each other in a status. */
-export function abbreviateIds(ids: readonly string[]): readonly string[] {
+/** Shortens a command that accepts the findings of a status. Any other command stays as it is. */
+export function abbreviateAcceptance(command: RemedyCommand): RemedyCommand {
+  const { argv } = command
+  const first = argv.indexOf('--only') + 1
+  if (argv[1] !== 'accept' || first === 0) return command
+  const end = argv.findIndex((word, at) => at >= first && word.startsWith('-'))
+  const ids = argv.slice(first, end === -1 ? undefined : end)
   const listed = ids.join(' ')
-  return listed.length > MAX_LISTED_LENGTH || listed.includes(MISLEADING) ? [nameSet(ids)] : ids
+  if (listed.length <= MAX_LISTED_LENGTH && !listed.includes(MISLEADING)) return command
+  return { ...command, argv: argv.toSpliced(first, ids.length, nameSet(ids)) }
 }
 
 /** Returns the ids that a name stands for, or undefined if the peers do not report that set. They may have been accepted since. */
