@@ -11,19 +11,18 @@ import { type ApplicationRuntime, PEER_RUNTIME } from './runtime-offer.ts'
 /**
  * Makes the modules that are imported from now on use this code instead of their compiled copy.
  * @param described the application as its description has it, which takes precedence over the copy in the module
- * @param onKilled is called if the application, or a process that it left behind, has not exited in time
  */
 export function offerRuntime(
   { startMs, stopMs, stopSignal }: ApplicationDescription,
   described: ApplicationProgram | undefined,
-  onKilled: () => void,
+  hooks: Pick<Supervision, 'onKilled' | 'findOrphans'>,
   seals?: Seals
 ): void {
   const supervision: Supervision = {
     startMs,
     stopMs,
     stopSignal,
-    onKilled,
+    ...hooks,
     slowStartFix: 'if it needs longer, raise "startsWithin" in upstart-service.yaml'
   }
   const runtime: ApplicationRuntime = {

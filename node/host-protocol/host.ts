@@ -52,6 +52,8 @@ export interface LinkPlan {
 
 /** The fields that a host adds to a plan before it sends the plan to a hosted process. */
 export interface ApplicationSetting {
+  /** The mark of the hosted process and its descendants, if the host can set one (SPEC H5). */
+  mark?: string | undefined
   /** The description of the module, if it belongs to an application. A bundle of release 0.5.0 has none. */
   application?: ApplicationDescription | undefined
   /** The application as its description has it. For a bundle of release 0.6.0, only the compiled copy has that. */

@@ -225,7 +225,7 @@ export class ProcessHost implements ServerHost {
     void hosted.ended.then(() => gone.abort())
     this.#note(plan.object, `${titleOf(current)} starts`)
     void hosted.ended.then((reason) => this.#note(plan.object, `${titleOf(current)} has ended: ${reason}`))
-    const hasInstallation = (await this.#ready(hosted, 'warm', { ...plan, ...setting })) === true
+    const hasInstallation = (await this.#ready(hosted, 'warm', { ...plan, ...setting, mark: hosted.mark })) === true
     const application = setting.application ?? (hasInstallation ? COMPILED_APPLICATION : undefined)
     const output = { checks, recent }
     return new ChildObject(hosted, plan, outward, this.#settings, (module) => this.probe(module), application, output)

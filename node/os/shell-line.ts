@@ -82,21 +82,18 @@ export function leavesShell([program, flag, line = '']: readonly string[]): bool
 const REPORT_FAILURE = '|| [ $? = 141 ] || kill -s ALRM $$'
 
 /**
- * Makes a command from `toCommandWords` fail if any program of its last pipeline does. Otherwise, a crash in `worker | logger` would
+ * Makes a command from `toCommandWords` fail if the first program of its last pipeline does. Otherwise, a crash in `worker | logger` would
  * look like an exit with 0. Not every `sh` has the option `pipefail`.
  */
 export function withPipeFailures(words: readonly string[]): readonly string[] {
   const [program, flag, line = '', ...rest] = words
   const commands = (program === 'sh' && flag === '-c' ? parseShellLine(line) : undefined) ?? []
-  const writers = commands.slice(
-    commands.findLastIndex(({ after }) => after !== '|'),
-    -1
-  )
-  const isCompound = writers.some((one) => UNKNOWN.has(one.words[0]?.text ?? ''))
-  if (writers.length === 0 || isCompound) return words
-  const wrap = (text: string, { start, end }: SimpleCommand): string =>
-    `${text.slice(0, start)}{ (${text.slice(start, end)}) ${REPORT_FAILURE}; }${text.slice(end)}`
-  return ['sh', '-c', `trap 'exit 1' ALRM; ${writers.reduceRight(wrap, line)}`, ...rest]
+  const writer = commands.findLast(({ after }) => after !== '|')
+  if (writer === undefined || writer === commands.at(-1)) return words
+  if (UNKNOWN.has(writer.words[0]?.text ?? '')) return words
+  const { start, end } = writer
+  const wrapped = `${line.slice(0, start)}{ (${line.slice(start, end)}) ${REPORT_FAILURE}; }${line.slice(end)}`
+  return ['sh', '-c', `trap 'exit 1' ALRM; ${wrapped}`, ...rest]
 }
 
 /** Returns the name of the last command, if that is certainly a program and the shell has nothing left to do after it. */

@@ -20,8 +20,6 @@ import { importDefault } from './object-runtime.ts'
 export interface CommandRequest extends CommandPlan, ApplicationSetting {
   /** If this is undefined, the command has no input, and its output goes to the log. */
   streams?: StreamSetting | undefined
-  /** The mark of this process and its descendants, if the host can set one (SPEC H5). */
-  mark?: string | undefined
 }
 
 /** The daemon calls these methods by name. */
@@ -39,7 +37,7 @@ export async function startCommand(request: CommandRequest, daemon: IpcChannel):
   const environment = commandEnvironment(code, { ...request, directory })
   if (request.staleSince !== undefined)
     await removeStaleFiles(directory, (message) => daemon.log(message, {}), request.staleSince)
-  const start = (): Promise<RunningCommand> => startLogged(words, directory, environment, daemon)
+  const start = (): Promise<RunningCommand> => startLogged(request, directory, environment, daemon)
   if (request.installs === true) return startAfter(installCode(code, directory), start)
   if (streams === undefined) return await start()
 
@@ -52,7 +50,7 @@ export async function startCommand(request: CommandRequest, daemon: IpcChannel):
     cwd: directory,
     env,
     attachment: { ...streams, output: (name, bytes) => daemon.request('output', name, bytes) },
-    findOrphans: () => (mark === undefined ? [] : findOrphans(mark))
+    findOrphans: () => findOrphans(mark)
   })
   return {
     wait: () => running.ended,
@@ -91,13 +89,21 @@ function startAfter(installation: Promise<unknown>, start: () => Promise<Running
 }
 
 async function startLogged(
-  command: readonly string[],
+  { words: command, mark }: CommandRequest,
   directory: string,
   environment: Record<string, string>,
   daemon: IpcChannel
 ): Promise<RunningCommand> {
   const said = (line: string, stream: string): void => daemon.log(line, { stream })
-  const running = await ProgramProcess.start({ command, files: [], bundle: '', service: directory, environment, said })
+  const running = await ProgramProcess.start({
+    command,
+    files: [],
+    bundle: '',
+    service: directory,
+    environment,
+    said,
+    findOrphans: () => findOrphans(mark)
+  })
   const wait = async (): Promise<CommandExit> => {
     const { code, killer, reason } = await running.ended
     return { code, signal: code === null ? killer : null, reason, isInterrupted: killer !== null, ranMs: running.ranMs }

@@ -222,15 +222,22 @@ logChangedValues(outward.log)
 process.on('exit', () => conversation.finish())
 
 /** Lets the modules of an application run the peer's code, which other objects need not load. */
-async function offerRuntime({ application, program, sealDirectory: directory }: ApplicationSetting): Promise<void> {
+async function offerRuntime({
+  application,
+  program,
+  mark,
+  sealDirectory: directory
+}: ApplicationSetting): Promise<void> {
   if (application === undefined) return
   const runtime = await import('../application/peer-runtime.ts')
+  const { findOrphans } = await import('./marked-orphans.ts')
   const onKilled = (): void => {
     isApplicationKilled = true
     outward.log('the application did not exit within "stopsWithin" after its stop signal, and was killed', {})
   }
   const report = (seal: unknown): void => conversation.notify('sealed', seal)
-  runtime.offerRuntime(application, program, onKilled, directory === undefined ? undefined : { directory, report })
+  const hooks = { onKilled, findOrphans: () => findOrphans(mark) }
+  runtime.offerRuntime(application, program, hooks, directory === undefined ? undefined : { directory, report })
 }
 
 /** Logs an error from hosted code with its stack trace. The module that formats errors is loaded when the first error occurs. */

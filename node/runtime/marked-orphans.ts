@@ -2,7 +2,8 @@
 import { familyOf, lockLimitOf, processIds, statusOf } from '../os/processes.ts'
 
 /** @param mark the limit on file locks that only this hosted process and its descendants have (SPEC H5) */
-export function findOrphans(mark: string): number[] {
+export function findOrphans(mark: string | undefined): number[] {
+  if (mark === undefined) return []
   const startOf = (pid: number): number => Number(statusOf(pid)?.started ?? 0)
   const since = startOf(process.pid)
   // The sandbox's own processes have the mark too, but they are older than this process.

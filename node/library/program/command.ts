@@ -29,7 +29,7 @@ export interface CommandInit {
    */
   timeoutMs?: number
   /** Returns the command's processes whose parents have exited. @default `stop` finds only the descendants of the main process */
-  findOrphans?(): number[]
+  findOrphans?: (() => number[]) | undefined
 }
 
 export interface Stop {

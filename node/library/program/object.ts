@@ -64,6 +64,8 @@ export interface Supervision {
   slowStartFix?: string
   /** Called if the program, or a process that it left behind, had to be killed. */
   onKilled?(): void
+  /** Returns the program's processes whose parents have exited, so that they get the stop signal too. */
+  findOrphans?(): number[]
 }
 
 /** These times are slightly shorter than the timeouts of the hosts of all releases. */
@@ -179,6 +181,7 @@ class ProgramObject implements HostedObject {
       ...(early ? {} : { unpackedIn: `${state}${PACKAGES}` }),
       service: directory === undefined ? undefined : state,
       environment: this.#environment(port),
+      findOrphans: this.#supervision.findOrphans,
       said: (line, stream) => this.#context.log(line, { stream })
     })
     this.#process = program

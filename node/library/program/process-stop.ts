@@ -4,13 +4,25 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { catches, ignores, isShell, signalIfPermitted } from '../../os/process-signals.ts'
-import { childrenOf, familyOf, isEnding, nameOf, readProcessLink, statusOf } from '../../os/processes.ts'
+import {
+  childrenOf,
+  familyOf,
+  isEnding,
+  nameOf,
+  readProcessFile,
+  readProcessLink,
+  statusOf
+} from '../../os/processes.ts'
 import { isAtLimit } from '../../os/system-errors.ts'
 import { observeTrap } from './shell-trap.ts'
 
 /** The pause between two looks is this share of the time so far, because a web process exits at once and a job may take an hour. */
 const PAUSE_SHARE = 0.05
 const LONGEST_PAUSE_MS = 200
+/** How long the reader of a pipe may need for the rest of its input. */
+const READER_MS = 5_000
+/** The unit of the start times in /proc. */
+const TICK_MS = 10
 
 /** A process is identified by its id and its start time, since the system reuses ids. */
 interface Member {
@@ -20,8 +32,10 @@ interface Member {
   parent?: Member | undefined
   /** The processes whose output this one reads through a pipe. */
   writers: Member[]
-  /** Whether a shell postpones its trap until this process has exited. */
-  delaysTrap: boolean
+  /** From this `performance.now` time on, the process is no longer left to its shell or to the end of its input. */
+  overdueAt?: number
+  /** The command line of the child that was signalled although this shell kept running. */
+  stoppedLine?: string
   isSignalled: boolean
   isGone: boolean
 }
@@ -76,6 +90,7 @@ export class ProcessStop {
   /** Returns the number of running processes. */
   async #signalDue(): Promise<number> {
     this.#refresh()
+    for (const member of this.#running.values()) this.#endLoop(member)
     for (const member of this.#running.values()) if (this.#isDue(member)) await this.#send(member)
     return this.#running.size
   }
@@ -99,7 +114,7 @@ export class ProcessStop {
       const status = this.#running.has(pid) ? null : statusOf(pid)
       if (status === null || isEnding(pid)) return []
       const { started, parent } = status
-      const member: Member = { pid, started, writers: [], delaysTrap: false, isSignalled: false, isGone: false }
+      const member: Member = { pid, started, writers: [], isSignalled: false, isGone: false }
       return [{ member, parent }]
     })
     for (const { member } of found) this.#running.set(member.pid, member)
@@ -118,52 +133,68 @@ export class ProcessStop {
 
   #isDue(member: Member): boolean {
     if (member.isSignalled) return false
-    // If the shell is the worker, this command is its job, which a signal without a handler would cut off.
-    if (member.delaysTrap && this.#hasHandler(member)) return true
+    // A process without a handler would lose its work, so it may as well use the rest of the time.
+    const isOverdue = performance.now() >= (member.overdueAt ?? Number.POSITIVE_INFINITY)
+    if (isOverdue && this.#hasHandler(member)) return true
     for (let above = member.parent; above !== undefined; above = above.parent) if (!above.isGone) return false
     if (member.writers.length === 0) return true
-    // A reader exits at the end of its input. The server in `tail -f commands | server` does not, and is asked before it is killed.
-    const lingers = member.writers.every(({ isGone }) => isGone) && this.#elapsedMs >= this.#graceMs / 2
-    return lingers && catches(member.pid, this.#signal)
+    // A reader exits at the end of its input, but the server in `tail -f commands | server` does not.
+    if (member.writers.every(({ isGone }) => isGone))
+      member.overdueAt ??= performance.now() + Math.min(READER_MS, this.#graceMs / 2)
+    return false
   }
 
   #hasHandler({ pid }: Member): boolean {
     if (catches(pid, this.#signal)) return true
-    const command = isShell(pid) ? this.#findLastCommand(pid) : undefined
+    const command = isShell(pid) ? this.#listCommands(pid).at(-1) : undefined
     return command !== undefined && this.#hasHandler(command)
   }
 
-  /** Returns the children in the order of their starts. */
-  #listChildren(pid: number): Member[] {
-    return childrenOf(pid).flatMap((child) => this.#running.get(child) ?? [])
-  }
-
-  #findLastCommand(shell: number): Member | undefined {
-    return this.#listChildren(shell).findLast(({ writers }) => writers.length === 0)
+  /** Returns the children of a shell in the order of their starts, without the readers of pipes. */
+  #listCommands(shell: number): Member[] {
+    const children = childrenOf(shell).flatMap((child) => this.#running.get(child) ?? [])
+    return children.filter(({ writers }) => writers.length === 0)
   }
 
   async #send(member: Member): Promise<void> {
     const { pid } = member
     const name = chooseSignal(pid, this.#signal)
     const send = (): void => {
-      this.#endLauncherOf(member)
+      if (member.parent?.isGone === false) member.parent.stoppedLine = readProcessFile(pid, 'cmdline')
       signalIfPermitted(pid, name)
       member.isSignalled = true
       member.parent = undefined
     }
     if (!isShell(pid)) return send()
-    if (ignores(pid, name)) for (const child of this.#listChildren(pid)) child.parent = undefined
+    if (ignores(pid, name)) for (const command of this.#listCommands(pid)) command.overdueAt = 0
     if (!catches(pid, name)) return send()
     const { signalled, isIdle } = await observeTrap(pid, send, this.#began + this.#graceMs)
     for (const one of this.#running.values()) one.isSignalled ||= signalled.includes(one.pid)
-    const command = isIdle ? this.#findLastCommand(pid) : undefined
-    if (command !== undefined) command.delaysTrap = true
+    const command = isIdle ? this.#listCommands(pid).at(-1) : undefined
+    if (command !== undefined) command.overdueAt = this.#findEndOfJob(member, command)
   }
 
-  /** bash catches SIGINT even without a trap, and carries on with its script if the command has handled that signal. */
-  #endLauncherOf({ parent }: Member): void {
-    if (parent?.isGone !== false || this.#signal !== 'SIGINT') return
-    if (!catches(parent.pid, 'SIGTERM')) signalIfPermitted(parent.pid, 'SIGTERM')
+  /**
+   * A shell runs its trap only after its foreground command. That command is the worker, or else one job of a worker that is written
+   * for the shell. It counts as a job until it has run for longer than its shell had before it, or than the time limit.
+   * @returns a `performance.now` time
+   */
+  #findEndOfJob(shell: Member, command: Member): number {
+    // Shells catch SIGINT even without a trap.
+    if (this.#signal === 'SIGINT' && !catches(shell.pid, 'SIGTERM')) return 0
+    const startAfter = (other: string): number => TICK_MS * (Number(command.started) - Number(other))
+    return startAfter(statusOf(process.pid)!.started) + Math.min(this.#graceMs, startAfter(shell.started))
+  }
+
+  /** Terminates a shell that has survived the signal, and starts the stopped command again. bash does that after SIGINT. */
+  #endLoop(shell: Member): void {
+    const { pid, stoppedLine = '' } = shell
+    const hasLine = (one: number): boolean => readProcessFile(one, 'cmdline') === stoppedLine
+    // Every child has the command line of its shell at first.
+    if (stoppedLine === '' || hasLine(pid)) return
+    if (!this.#listCommands(pid).some((one) => !one.isSignalled && hasLine(one.pid))) return
+    signalIfPermitted(pid, ignores(pid, 'SIGTERM') ? 'SIGKILL' : 'SIGTERM')
+    delete shell.stoppedLine
   }
 }
 

@@ -25,7 +25,7 @@ export function basicEnvironment(home: string, temporary: string): Record<string
   return { PATH, HOME: home, TMPDIR: temporary, LANG: 'C.UTF-8' }
 }
 
-export interface Launch {
+export interface Launch extends Pick<CommandInit, 'findOrphans'> {
   command: readonly string[]
   /** The files to copy for the program, as paths relative to `bundle`. */
   files: readonly string[]
@@ -92,7 +92,7 @@ export class ProgramProcess {
         lastLine.add(line, stream)
         launch.said(line, stream)
       }
-      const command = await Command.start({ words, cwd, env, said })
+      const command = await Command.start({ words, cwd, env, said, findOrphans: launch.findOrphans })
       return new ProgramProcess(directory, command, { cwd, env }, (exit) => lastLine.describe(words, exit))
     } catch (cause) {
       await removeTree(directory)

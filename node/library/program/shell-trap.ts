@@ -5,7 +5,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { STOP_SIGNALS } from '../../../src/upgrade/stop-signals.ts'
-import { isPending, signalIfPermitted } from '../../os/process-signals.ts'
+import { isPending, isShell, signalIfPermitted } from '../../os/process-signals.ts'
 import { childrenOf, isEnding, isStopped, statusOf } from '../../os/processes.ts'
 
 const POLL_MS = 2
@@ -15,7 +15,7 @@ const REACTION_MS = 2_000
 const COMMAND_MS = 300
 
 export interface TrapEffect {
-  /** The children to which the shell has sent a signal. */
+  /** The processes to which the shell has sent a signal. */
   signalled: number[]
   /** Whether the shell is waiting again, and has neither signalled a child nor run a command. */
   isIdle: boolean
@@ -29,7 +29,7 @@ export async function observeTrap(shell: number, trigger: () => void, deadline: 
   const children = childrenOf(shell)
   // A shell with job control would take a paused child for one that has finished.
   const hasJobControl = children.some((pid) => leadsGroupOf(pid, shell))
-  const paused = hasJobControl ? [] : children
+  const paused = hasJobControl ? [] : children.flatMap(withLaunched)
   const until = async (holds: () => boolean, limitMs: number): Promise<boolean> => {
     for (const end = Math.min(deadline, performance.now() + limitMs); !holds(); await delay(POLL_MS))
       if (performance.now() >= end) return false
@@ -58,6 +58,9 @@ export async function observeTrap(shell: number, trigger: () => void, deadline: 
     for (const pid of paused) signalIfPermitted(pid, 'SIGCONT')
   }
 }
+
+/** Returns a process and, if it is a shell, all processes down to the topmost programs. */
+const withLaunched = (pid: number): number[] => [pid, ...(isShell(pid) ? childrenOf(pid).flatMap(withLaunched) : [])]
 
 /** Whether a process leads a process group in the session of a shell. */
 function leadsGroupOf(pid: number, shell: number): boolean {

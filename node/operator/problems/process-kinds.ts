@@ -1,6 +1,6 @@
 /** The kinds of problems in how the processes of an application run (SPEC Y39, Y45). */
 import { formatSome } from '../../../src/format.ts'
-import { ITS_HOST, option, step } from '../../../src/remedy.ts'
+import { ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
 import { EARLY_EXIT_FIX, listEarlyExits } from '../applications/early-exits.ts'
 import { seeOutput } from '../remedies/peer-remedies.ts'
 import { nameIn } from '../status/peer-status.ts'
@@ -29,10 +29,14 @@ export const PROCESS_KINDS = {
     title: 'sandboxes cannot get host names of their own',
     text: () =>
       'sandboxes cannot get host names of their own, so a queue may take two workers for one and run jobs twice',
-    remedy: () => {
-      const text = 'allow the system call sethostname, as the systemd unit of this release does, and restart the peer'
-      return [option('repair', null, step(text, null, ITS_HOST))]
-    },
+    remedy: () => [
+      option('repair', null, step('install the systemd unit of this release', upstart`host update`)),
+      option(
+        'repair',
+        'if you maintain the unit or the container',
+        step('allow the system call sethostname, and restart the peer', null, ITS_HOST)
+      )
+    ],
     example: { subject: {}, severity: 'poor', facts: {} }
   })
 }

@@ -36,7 +36,7 @@ for (const sandbox of ['bwrap', 'none'])
       const files = {
         'upstart-service.yaml': SETTINGS + lines,
         'main.cjs': PROGRAM,
-        'start.sh': 'node main.cjs $1\ntrue\n'
+        'start.sh': '(node main.cjs daemon &)\nnode main.cjs $1\ntrue\n'
       }
       app.commit('Release', files)
       return site.upstart('deploy desk', code)
@@ -57,7 +57,7 @@ for (const sandbox of ['bwrap', 'none'])
       const workers =
         '{ plain: bash start.sh plain, piped: { command: node main.cjs piped | cat, stopSignal: SIGINT } }'
       await deploy(`stopSignal: SIGQUIT\nworkers: ${workers}`)
-      await untilLogged('identity', 3)
+      await untilLogged('identity', 5)
       await deploy('')
     })
     after(async () => {
@@ -68,11 +68,17 @@ for (const sandbox of ['bwrap', 'none'])
     })
 
     it('Y44: each gets the signal that its own version has chosen for it, and its child gets none', async () => {
-      assert.deepEqual(await untilLogged('stopped', 3), ['piped SIGINT 0', 'plain SIGTERM 0', 'web SIGQUIT 0'])
+      assert.deepEqual(await untilLogged('stopped', 5), [
+        'daemon SIGQUIT 0',
+        'daemon SIGTERM 0',
+        'piped SIGINT 0',
+        'plain SIGTERM 0',
+        'web SIGQUIT 0'
+      ])
     })
 
     it('Y45: the workers and the two web processes differ in their host name or their process id', async () => {
-      assert.equal(new Set(await untilLogged('identity', 4)).size, 4)
+      assert.equal(new Set(await untilLogged('identity', 7)).size, 7)
     })
 
     if (sandbox === 'none') return

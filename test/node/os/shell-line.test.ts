@@ -83,11 +83,12 @@ describe('the command words of a shell line', () => {
       assert.equal((await startAndStop(line!)).name, name)
     })
 
-  it('Y39: a failure in front of the last pipe becomes the failure of the line', async () => {
+  it('Y39: a failure at the start of the last pipeline becomes the failure of the line', async () => {
     for (const [line, code] of [
       ['true | cat', 0],
       ['cd bin && A=1 ls absent 2>&1 | cat # a comment', 1],
-      ['set -e\ntrue |\n exec false|cat\n', 1],
+      ['set -e\nexec false|\n cat\n', 1],
+      ['true | grep absent | cat', 0],
       ['yes | head -1', 0],
       ['false | cat; true', 0],
       ['for one in 1; do true; done | cat', 0],

@@ -9,15 +9,17 @@ import { isTransient } from '../../objects/upgrade-attempt.ts'
 /** The delay before a restart doubles between these limits. */
 const FIRST_DELAY_MS = 500
 const LONGEST_DELAY_MS = 30_000
-/** A worker may exit with 0 on purpose, for example after a number of jobs. Such runs prove it sound once they add up to this time. */
-const PROVING_MS = 5_000
-/** An exit with 0 before this time is early. The worker may have had a few fast jobs, or it may be unable to wait for any. */
-const EARLY_MS = 1_000
+/**
+ * A worker may exit with 0 on purpose, for example after a number of jobs. An exit before this time is early. The worker may have had
+ * a few fast jobs, or it may have loaded its framework and be unable to wait for any.
+ */
+const EARLY_MS = 5_000
 /** After this many early exits in a row, a worker is slowed down. One that has run for longer before probably has a backlog. */
 const MANY_EARLY_EXITS = 10
 const MANY_LATER_EARLY_EXITS = 100
-/** This limit is low, because jobs may be waiting. */
+/** Jobs may be waiting, so the delay has a low limit, and it grows only after runs that are too short for much work. */
 const LONGEST_EARLY_DELAY_MS = 5_000
+const INSTANT_MS = 1_000
 /** Most faults of a new version show within this time, so `deploy` waits for it. */
 const STARTING_MS = 10_000
 /** After a run of this length, the earlier exits are forgotten. */
@@ -214,9 +216,10 @@ export class Worker {
     if (ranMs < shortened(EARLY_MS)) this.#earlyExits += 1
     else this.#onLasted()
     // A worker that has only ever exited early is still starting, so that `deploy` waits for the report.
-    const isProven = this.#hasLasted && this.#cleanMs >= shortened(PROVING_MS)
+    const isProven = this.#hasLasted && this.#cleanMs >= shortened(EARLY_MS)
     if (isProven || this.exitsAtOnce) this.#forgetExits()
     if (!this.exitsAtOnce) return 0
+    if (ranMs >= shortened(INSTANT_MS)) return shortened(FIRST_DELAY_MS)
     return shortened(Math.min(LONGEST_EARLY_DELAY_MS, findRestartDelay(this.#earlyExits - this.#earlyExitLimit + 1)))
   }
 

@@ -1,6 +1,6 @@
 /** Which processes the stop signal reaches, for the ways in which people start a forking worker (SPEC Y44). */
 import assert from 'node:assert/strict'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Command } from '../../../../node/library/program/command.ts'
 import { toCommandWords, withPipeFailures } from '../../../../node/os/shell-line.ts'
@@ -15,6 +15,7 @@ sub note { open my $file, '>>', 'journal'; print $file "@_ " }
 pipe my $asked, my $ask;
 if (!fork) { close $ask; <$asked>; select undef, undef, undef, 0.3; note 'finished'; exit }
 $SIG{$_} = sub { note $_[0]; close $ask } for qw(TERM INT QUIT);
+open my $file, '>', 'pid'; print $file $$; close $file;
 note 'ready';
 wait;
 print "last words\\n";
@@ -26,11 +27,12 @@ describe('the stop of a command', function () {
   beforeEach(function () {
     place = new Place()
     if (process.platform !== 'linux') this.skip() // lacks: proc, by which the processes are found
+    if (!existsSync('/usr/bin/perl')) this.skip() // lacks: perl, which can fork
   })
   afterEach(() => place.remove())
 
   /** Returns what the processes have recorded after they were ready. */
-  async function stop(line: string, script: string, signal: NodeJS.Signals = 'SIGTERM', graceMs = BOUND_MS) {
+  async function stop(line: string, script: string, signal: NodeJS.Signals = 'SIGTERM') {
     const cwd = place.directory
     const files = { worker: WORKER, 'start.sh': `${script}\n`, 'inner.sh': './worker\ntrue\n', journal: '' }
     for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text, { mode: 0o755 })
@@ -38,8 +40,8 @@ describe('the stop of a command', function () {
     const words = withPipeFailures(toCommandWords(line))
     const command = await Command.start({ words, cwd, env: { PATH: '/usr/bin:/bin' }, said: () => undefined })
     await until('the worker is ready', () => read().includes('ready'), BOUND_MS)
-    const { exit, killed } = await command.stop(signal, graceMs)
-    assert.deepEqual([exit.cause, killed], ['stopped', []], read())
+    const { exit, killed } = await command.stop(signal, BOUND_MS)
+    assert.deepEqual([exit.cause === 'timeout', killed], [false, []], read())
     return read().replace('ready', '').trim()
   }
 
@@ -59,7 +61,6 @@ describe('the stop of a command', function () {
       './worker; true',
       './worker | cat | cat',
       './worker & wait',
-      'while true; do ./worker; done',
       `${shell} inner.sh; true`,
       'trap true EXIT; ./worker',
       'trap exit TERM INT QUIT; ./worker | cat',
@@ -72,6 +73,22 @@ describe('the stop of a command', function () {
           assert.equal(await stop(line, script, `SIG${name}`), `${name} finished`)
       })
 
+    for (const trap of ['true', 'trap true EXIT', `trap '' TERM`])
+      it(`Y44: ${shell}'s loop after "${trap}" does not keep the worker running`, async () => {
+        for (const name of ['TERM', 'INT'] as const)
+          assert.ok(
+            (await stop(line, `${trap}; while true; do ./worker; done`, `SIG${name}`)).startsWith(`${name} finished`)
+          )
+      })
+
+    it(`Y44: ${shell} runs its trap after the worker has finished`, async () => {
+      assert.equal(await stop(line, `trap 'echo saved >> journal; exit' INT; ./worker`, 'SIGINT'), 'INT finished saved')
+    })
+
+    it(`Y44: a worker below another script gets no second signal after ${shell}'s trap`, async () => {
+      assert.equal(await stop(line, `trap 'read pid < pid; kill -INT $pid' TERM; sh inner.sh & wait`), 'INT finished')
+    })
+
     for (const trap of ['kill -INT $!', 'kill -INT $!; wait', 'sleep 0.5; kill -INT $!; wait'])
       it(`Y44: the worker gets no second signal after ${shell}'s trap "${trap}"`, async () => {
         assert.equal(await stop(line, `trap '${trap}' TERM; ./worker & wait`), 'INT finished')
@@ -83,11 +100,16 @@ describe('the stop of a command', function () {
     })
   }
 
+  it('Y44: a later job of a shell is not interrupted, although it has a handler', async () => {
+    const job = `perl -e '$| = 1; $SIG{TERM} = sub { exit }; print "ready"; sleep 1; print "finished"' >> journal`
+    assert.match(await stop('sh start.sh', `trap exit TERM; sleep 8; while true; do ${job}; done`), /finished$/)
+  })
+
   it('Y44: a worker whose launcher dies of the signal gets it next', async () => {
     assert.equal(await stop(`perl -e 'system "sh inner.sh"'`, ''), 'TERM finished')
   })
 
   it('Y44: a reader that ignores the end of its input gets the signal before it would be killed', async () => {
-    assert.equal(await stop('sleep 60 | ./worker', '', 'SIGTERM', 10_000), 'TERM finished')
+    assert.equal(await stop('sleep 60 | ./worker', ''), 'TERM finished')
   })
 })

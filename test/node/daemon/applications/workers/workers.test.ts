@@ -13,8 +13,8 @@ class FakeCommand implements HostedCommand {
   readonly ended = this.#end.promise
   graceMs: number | undefined
 
-  exit(code: number | null): void {
-    this.#end.resolve({ code, signal: null, reason: `it exited with ${code}`, isInterrupted: code === null })
+  exit(code: number | null, ranMs?: number): void {
+    this.#end.resolve({ code, signal: null, reason: `it exited with ${code}`, isInterrupted: code === null, ranMs })
   }
   async stop(graceMs: number) {
     this.graceMs = graceMs
@@ -140,6 +140,18 @@ describe('the workers of one application', () => {
     shortenWaitingTimes(100)
     await until('it has stayed up', () => reports[0]!.exitsAtOnce === undefined)
     assert.equal(crashingAt, undefined)
+  })
+
+  it('Y39: so is a worker that needs some seconds to load before each exit', async () => {
+    shortenWaitingTimes(1)
+    workers.start(committed(1))
+    for (let count = 0; count < 10; count++) {
+      await new Promise(setImmediate)
+      assert.equal(reports[0]!.state, 'starting')
+      launched[count]!.command.exit(0, 3_000)
+    }
+    await new Promise(setImmediate)
+    assert.deepEqual([launched.length, reports[0]!.exitsAtOnce, crashingAt], [10, true, undefined])
   })
 
   it('Y39: a worker that has waited for jobs before works through a backlog without a delay', async () => {
