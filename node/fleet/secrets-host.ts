@@ -43,6 +43,8 @@ export interface SecretsState {
   isPending: boolean
   /** Whether the file is pending, and the service worked until it got that file. */
   isOnTrial: boolean
+  /** Whether the file is pending, and its restart has been ordered and is not known to have failed. */
+  isOrdered: boolean
   /** Whether the file equals the previous one, because the last change has been taken back. */
   isRestored: boolean
 }
@@ -54,6 +56,7 @@ const toState = (facts: Facts): SecretsState => ({
   hasPrevious: facts.has('previous'),
   isPending: facts.has('pending'),
   isOnTrial: facts.has('trial'),
+  isOrdered: facts.has('ordered'),
   isRestored: facts.has('restored')
 })
 
@@ -110,20 +113,31 @@ export abstract class SecretsHost {
     return new Set(facts.text('lines')?.match(/\d+/g)?.map(Number))
   }
 
-  /** Keeps the file from becoming the previous one. */
-  async distrust(file: string): Promise<void> {
-    await this.call(`marking ${file}`, ['distrust_secrets', this.locate(file)])
+  /** Keeps the file from becoming the previous one. @param hasWorked whether the service worked until it got the file */
+  async distrust(file: string, hasWorked: boolean): Promise<void> {
+    await this.call(`marking ${file}`, ['distrust_secrets', this.locate(file), hasWorked ? 'trial' : ''])
   }
 
-  /** @param isWorking whether the service has just been seen to work */
+  /** @param isWorking whether the service has just been seen to work with its present file */
   async write(file: string, service: string, contents: Uint8Array, isWorking = false): Promise<SecretsState> {
     const words = ['write_secrets', this.locate(file), this.#group, service, String(contents.length)]
-    if (isWorking) words.push('trial')
+    if (isWorking) words.push('works')
     return toState(await this.call(`writing ${file}`, words, contents))
   }
 
   async restorePrevious(file: string): Promise<SecretsState> {
-    return toState(await this.call(`restoring ${file}`, ['restore_secrets', this.locate(file), this.#group]))
+    return toState(
+      await this.call(`restoring ${file}`, ['restore_secrets', this.locate(file), this.#group, 'previous'])
+    )
+  }
+
+  /** Reverses `restorePrevious`, unless that has been confirmed. */
+  async restoreDisplaced(file: string): Promise<void> {
+    await this.call(`restoring ${file}`, ['restore_secrets', this.locate(file), this.#group, 'displaced'])
+  }
+
+  async noteRestart(file: string): Promise<void> {
+    await this.call('preparing the restart', ['note_restart', this.locate(file)])
   }
 
   /** Lets one restart order pass offline members (S53). The peer reads the mark when that order arrives. */

@@ -5,9 +5,9 @@ import { isDeepStrictEqual } from 'node:util'
 import { isSystemError, unlessCode } from '../../src/error-codes.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import type { Value } from '../../src/versions/author-api.ts'
-import { locateSecrets, parseVariables } from '../library/program/host-variables.ts'
+import { isManagedSecrets, locateSecrets, parseVariables } from '../library/program/host-variables.ts'
 import { obstacle } from '../os/system-errors.ts'
-import { createMask, type Mask } from './secret-mask.ts'
+import { createMask, looksConfidential, type Mask } from './secret-mask.ts'
 
 /** Linux starts no program with a larger environment. */
 const MAX_BYTES = 2 * 1024 * 1024
@@ -19,13 +19,15 @@ export const UNMASKED: Mask = (text) => text
 /** A process reads its file at some moment after its start, and keeps those values. So a value is never forgotten once it was seen. */
 class SeenSecrets {
   readonly #files: readonly string[]
+  readonly #described: string | undefined
   readonly #stamps = new Map<string, string>()
   readonly #variables = new Map<string, [name: string, value: string]>()
   #mask = createMask([])
   #isFresh = false
   #obstacle: string | undefined
 
-  constructor(files: readonly string[]) {
+  constructor(files: readonly string[], described: string | undefined) {
+    this.#described = described
     this.#files = files
     this.#refresh()
   }
@@ -43,7 +45,7 @@ class SeenSecrets {
       this.#isFresh = false
     })
     try {
-      for (const file of this.#files) unlessCode(() => this.#read(locateSecrets(file)), undefined, ...INACCESSIBLE)
+      for (const file of this.#files) unlessCode(() => this.#read(file), undefined, ...INACCESSIBLE)
       this.#obstacle = undefined
     } catch (error) {
       if (!isSystemError(error)) throw error
@@ -51,13 +53,16 @@ class SeenSecrets {
     }
   }
 
-  #read(path: string): void {
+  #read(file: string): void {
+    const path = locateSecrets(file)
     const status = statSync(path)
     if (!status.isFile() || status.size > MAX_BYTES) return
     const stamp = `${status.ino} ${status.size} ${status.ctimeMs}`
     if (this.#stamps.get(path) === stamp) return
+    // The environment file of a server mostly has names and addresses, which an operator needs to see.
+    const isAllSecret = file === this.#described || isManagedSecrets(file)
     for (const [name, value] of Object.entries(parseVariables(readFileSync(path, 'utf8'))))
-      this.#variables.set(`${name}=${value}`, [name, value])
+      if (isAllSecret || looksConfidential(name, value)) this.#variables.set(`${name}=${value}`, [name, value])
     this.#stamps.set(path, stamp)
     this.#mask = createMask(this.#variables.values())
   }
@@ -67,7 +72,7 @@ class SeenSecrets {
 export function openMask(needs: Needs | undefined, described?: string): Mask {
   const files = (needs?.files ?? []).filter((path) => path === described || path.endsWith('.env'))
   if (files.length === 0) return UNMASKED
-  const seen = new SeenSecrets(files)
+  const seen = new SeenSecrets(files, described)
   return (text) => seen.hide(text)
 }
 

@@ -30,11 +30,15 @@ interface Range {
   name: string
 }
 
+const listPasswords = (value: string): string[] =>
+  [...PASSWORDS, URL_PASSWORD].flatMap((one) => [...value.matchAll(one)].map((match) => match.at(-1)!))
+
+export const looksConfidential = (name: string, value: string): boolean =>
+  CONFIDENTIAL_NAME.test(name) || listPasswords(value).length > 0
+
 /** Returns a value, and the parts of it that a program may print alone. Output is masked line by line. */
 function listParts(value: string): string[] {
-  const passwords = [...PASSWORDS, URL_PASSWORD].flatMap((one) =>
-    [...value.matchAll(one)].map((match) => match.at(-1)!)
-  )
+  const passwords = listPasswords(value)
   const lines = value.split(/\n|\\n/).map((line) => line.trim())
   const distinctLines = lines.filter((line) => line.length >= DISTINCT_LENGTH)
   return [value.trim(), ...distinctLines, ...passwords, ...passwords.map((one) => decodePercents(one))]

@@ -6,7 +6,9 @@
 #   FILE.previous  the file before the last change
 #   FILE.owner     the name of the service
 #   FILE.pending   the checksums of the files that have been installed since the service was last known to have its file, and
-#                  the line "trial" if the service worked with the previous file until then
+#                  the line "trial" if the service worked with the previous file until then. The last line is "ordered" if a
+#                  restart with the present file has been ordered, and is not known to have failed
+#   FILE.displaced the file that the previous one has replaced, until that change is confirmed
 #   FILE.order     the run and the sequence number of the restart order that may pass offline members
 
 # find_unsafe FILE: prints why writing the file could change another one. Nobody else may be able to plant a symlink after this test.
@@ -17,7 +19,7 @@ find_unsafe() {
   elif [ -e "$directory" ] && [ -z "$(find "$directory" -prune -type d -user "$(id -u)" ! -perm -020 ! -perm -002)" ]; then
     echo "$directory is not a directory that only $(id -un) can write to"
   fi
-  for path in "$1" "$1.previous" "$1.owner" "$1.owner.partial" "$1.pending" "$1.order"; do
+  for path in "$1" "$1.previous" "$1.owner" "$1.owner.partial" "$1.pending" "$1.order" "$1.displaced"; do
     if [ -L "$path" ]; then
       echo "$path is a symlink"
     elif [ -e "$path" ] && [ ! -f "$path" ]; then
@@ -34,7 +36,6 @@ inspect_secrets() {
     return
   fi
   fact_of_file owner "$1.owner"
-  if [ -f "$1" ]; then fact_of_command checksum checksum_of "$1"; fi
   report_change "$1"
 }
 
@@ -43,9 +44,11 @@ checksum_of() {
 }
 
 report_change() {
+  if [ -f "$1" ]; then fact_of_command checksum checksum_of "$1"; fi
   fact_if previous test -f "$1.previous"
   fact_if pending test -f "$1.pending"
   fact_if trial is_on_trial "$1"
+  if [ -f "$1.pending" ]; then fact_if ordered test "$(tail -n 1 "$1.pending")" = ordered; fi
   fact_if restored cmp -s "$1" "$1.previous"
 }
 
@@ -61,7 +64,7 @@ find_lines() {
     $0 == "" || ($0 in known) { print NR }'
 }
 
-# mark_pending FILE CONTENTS [trial]
+# mark_pending FILE CONTENTS [LINE]
 mark_pending() {
   printf '%s\n' "$(checksum_of "$2")" ${3:+"$3"} >>"$1.pending"
   sync "$1.pending" "$(dirname "$1")"
@@ -98,39 +101,49 @@ install_draft() {
   report_change "$1"
 }
 
-# is_unproven FILE [trial]: whether the file has been installed, but the service has never been seen to work with it. A service that
-# was stopped or failing when it got the file, and that works now, has proven it.
+# Whether the file has been installed, but the service has never been seen to work with it.
 is_unproven() {
-  if [ -n "$2" ] && ! is_on_trial "$1"; then return 1; fi
   [ -f "$1.pending" ] && grep -qxF "$(checksum_of "$1")" "$1.pending"
 }
 
-# write_secrets FILE GROUP SERVICE BYTES [trial]: replaces the file with stdin. A series of faulty files does not displace the last
-# good one. "trial" says that the service works at the moment.
+# keep_copy FILE GROUP SUFFIX
+keep_copy() {
+  cat "$1" >"$draft.old"
+  protect "$draft.old" "$2"
+  sync "$draft.old"
+  move_file "$draft.old" "$1.$3"
+}
+
+# write_secrets FILE GROUP SERVICE BYTES [works]: replaces the file with stdin. A series of faulty files does not displace the last
+# good one. "works" says that the service has just been seen to work with its present file.
 write_secrets() {
   begin_draft "$1"
   receive_file "$draft" "$4"
   printf %s "$3" | write_file "$1.owner" ${#3}
-  if [ -f "$1" ] && ! cmp -s "$draft" "$1" && ! is_unproven "$1" "${5:-}"; then
-    cat "$1" >"$draft.old"
-    protect "$draft.old" "$2"
-    sync "$draft.old"
-    move_file "$draft.old" "$1.previous"
+  if [ -f "$1" ] && ! cmp -s "$draft" "$1"; then
+    if [ -n "${5:-}" ] || ! is_unproven "$1"; then keep_copy "$1" "$2" previous; fi
   fi
-  install_draft "$1" "$2" "${5:-}"
+  install_draft "$1" "$2" "${5:+trial}"
 }
 
-# distrust_secrets FILE: keeps a file that another host has rejected from becoming the previous one.
+# note_restart FILE
+note_restart() {
+  begin_draft "$1"
+  mark_pending "$1" "$1" ordered
+}
+
+# distrust_secrets FILE [trial]: keeps a file that has failed on a host from becoming the previous one.
 distrust_secrets() {
   begin_draft "$1"
-  mark_pending "$1" "$1" trial
+  mark_pending "$1" "$1" "${2:-}"
 }
 
-# restore_secrets FILE GROUP: the previous file stays, so a repeated step changes nothing.
+# restore_secrets FILE GROUP SUFFIX: installs the previous or the displaced file. That file stays, so a repeated step changes nothing.
 restore_secrets() {
   begin_draft "$1"
-  cat "$1.previous" >"$draft"
+  cat "$1.$3" >"$draft"
   sync "$draft"
+  if [ "$3" = previous ] && [ -f "$1" ] && ! cmp -s "$draft" "$1"; then keep_copy "$1" "$2" displaced; fi
   install_draft "$1" "$2"
 }
 
@@ -144,7 +157,7 @@ mark_order() {
 
 # confirm_secrets FILE: records that no process of the service has older secrets.
 confirm_secrets() {
-  rm -f "$1.pending" "$1.order"
+  rm -f "$1.displaced" "$1.pending" "$1.order"
 }
 
 # inspect_needs [FILE NAME...]: reports the configuration, and the names that the file does not set. The host's own release reads

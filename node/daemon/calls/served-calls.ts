@@ -122,6 +122,7 @@ export class ServedCalls {
         if (latest.attempt === attempt && http !== undefined) this.#countRoute(object, served, http, error)
         totals.calls += 1
         if (kind === 'probe') totals.probes = (totals.probes ?? 0) + 1
+        if (kind === 'probe' && isFault(error)) totals.failedProbes = (totals.failedProbes ?? 0) + 1
         if (kind === 'rejected') totals.rejected = (totals.rejected ?? 0) + 1
         if (isFault(error)) totals.failed += 1
         if (durationMs === undefined) return

@@ -6,6 +6,7 @@
 import { flushCompileCache } from 'node:module'
 import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
+import { readDescription } from '../../bundles/description-file.ts'
 import type { HostOptions } from '../../host/options.ts'
 import { ProcessHost } from '../../host/process-host.ts'
 import { openMask } from '../../host/process-secrets.ts'
@@ -15,6 +16,7 @@ import { excused, type Finding } from '../../rehearsal/findings.ts'
 import type { RehearsalPlan } from '../../rehearsal/plan.ts'
 import { rehearseObject } from '../../rehearsal/rehearsal.ts'
 import type { RehearsalReport } from '../../rehearsal/report.ts'
+import { currentOf } from '../../rehearsal/stage.ts'
 import { type Isolation, prepareIsolation } from './isolation.ts'
 import { NICENESS } from './rehearsal-priority.ts'
 
@@ -56,7 +58,8 @@ async function rehearse({ host: options, plan }: RehearsalJob, signal: AbortSign
   const isolation = prepareIsolation(needs, options.allowed ?? [], join(options.directory, 'needs'))
   const host = new IsolatedHost({ ...options, sessionNiceness: () => sessionNiceness }, isolation)
   // The host masks what the code prints, but an example quotes a response, which may be a debug page.
-  const mask = openMask({ files: needs.flatMap((one) => one?.files ?? []) })
+  const described = readDescription(currentOf(plan.next).module!)?.program?.environment?.file
+  const mask = openMask({ files: needs.flatMap((one) => one?.files ?? []) }, described)
   const maskExamples = (one: Finding): Finding => ({ ...one, examples: one.examples.map(mask) })
   // If the version itself is at fault, the upgrade fails in the same step, which is still before the commit.
   const withExcuses = (report: RehearsalReport): RehearsalReport => ({

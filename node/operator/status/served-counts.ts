@@ -17,6 +17,7 @@ export interface ServedCount {
   failed: number
   /** The requests for the health path, and the other ones with a 4xx status. They are omitted if 0, and by releases up to 0.6.0. */
   probes?: number
+  failedProbes?: number
   rejected?: number
   /** The number of connections to `ports` that their clients closed while the peer was holding them. It is omitted if it is 0. */
   abandoned?: number

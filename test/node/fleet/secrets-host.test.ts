@@ -93,10 +93,14 @@ describe('the secrets file of a host (SPEC C68)', function () {
     const replaceWorking = (text: string) => host.write(FILE, 'Shop', Buffer.from(text), true)
     await write('KEY=good\n')
     assert.equal((await replaceWorking('KEY=bad\n')).isOnTrial, true)
-    await host.confirm(FILE)
-    await host.distrust(FILE)
-    await replaceWorking('KEY=next\n')
+    await host.noteRestart(FILE)
+    assert.equal((await host.inspect(FILE)).isOrdered, true)
+    await host.distrust(FILE, true)
+    assert.equal((await host.inspect(FILE)).isOrdered, false)
+    await write('KEY=next\n')
     assert.deepEqual([(await host.restorePrevious(FILE)).isRestored, read()], [true, 'KEY=good\n'])
+    await host.restoreDisplaced(FILE)
+    assert.equal(read(), 'KEY=next\n')
   })
 
   it('C68: a cut connection leaves the file as it was, and no draft', async () => {

@@ -29,7 +29,6 @@ const SKIPPED = /\s+|[#;][^\r\n]*/y
 const HEAD = /(?:export[ \t]+)?([A-Za-z_]\w*)[^\S\r\n]*=/y
 const QUOTED = /[^\S\r\n]*(?:'([^']*)'|"((?:\\[\s\S]|[^"\\])*)")[^\S\r\n]*(?:#[^\r\n]*)?(?![^\r\n])/y
 const REST = /[^\r\n]*/y
-const ESCAPES: Readonly<Record<string, string>> = { n: '\n', r: '\r', '"': '"', '\\': '\\', $: '$', '`': '`' }
 
 export const splitLines = (text: string): string[] => text.split(LINE_END)
 
@@ -76,10 +75,9 @@ class DotenvText {
   }
 
   #readEscaped(written: string): { value: string } | { fault: string } {
-    const unescaped = written.replace(/\\[\\$]/g, '')
-    if (/\\[abftv']/.test(unescaped)) return { fault: 'has an escape sequence that only some dotenv libraries know' }
-    const joined = splitLines(written).join('\n')
-    return this.#findReference(unescaped) ?? { value: joined.replace(/\\(.)/g, (all, one) => ESCAPES[one] ?? all) }
+    if (/\\[abftv'"\\$`]/.test(written)) return { fault: 'has an escape sequence that only some dotenv libraries know' }
+    const value = splitLines(written).join('\n').replaceAll('\\n', '\n').replaceAll('\\r', '\r')
+    return this.#findReference(value) ?? { value }
   }
 
   /** A generated password may have a "$" too, so a name without braces counts only if the file sets it. */

@@ -67,6 +67,7 @@ export class SecretsRestarts {
     let run: number | undefined
     const beforeOrder = async (planned: PlannedOrder): Promise<void> => {
       if (waitsBecause === undefined) await host.markOrder(this.#plan.wanted.file, planned)
+      await host.noteRestart(this.#plan.wanted.file)
       run = planned.run
     }
     const order = { ...options, member, beforeOrder, again: true, note, interval: POLL_MS }

@@ -1,23 +1,40 @@
 /** Decides whether a host has got worse with its new secrets, by the tests that a guard applies to a canary (SPEC C68). */
+
 import { formatCount } from '../../../../src/format.ts'
 import { addResponses } from '../../../../src/overlay/rollout/traffic/client-errors.ts'
 import type { Worse } from '../../../../src/schedule/schedule.ts'
-import { type CallCounts, exceedsLimits, failsMore, mostlyFails } from '../../../../src/schedule/traffic-comparison.ts'
+import {
+  type CallCounts,
+  DEFAULT_WORSE,
+  deviation,
+  exceedsLimits,
+  failsMore,
+  mostlyFails
+} from '../../../../src/schedule/traffic-comparison.ts'
+import { isAtLeast } from '../../../authoring/application/release-hosts.ts'
+import { findFrontPageFault } from '../../../operator/applications/front-pages.ts'
 import { findCase } from '../../../operator/health/fleet-health.ts'
 import { listWorkers } from '../../../operator/status/peer-status.ts'
 import type { PeerStatus, Status } from '../../../operator/status/status.ts'
 
 /** With fewer real requests, a host does not vouch for the file. */
 export const ENOUGH_REQUESTS = 16
+/** It stands for the figures of a service that worked, if the real ones are too few, or a faulty file has spoiled them. */
+export const FLAWLESS: CallCounts = { calls: DEFAULT_WORSE.calls, failed: 0 }
+/** A guard can wait for stronger evidence, but a watch has to end. Chance alone exceeds this deviation in one of 160 watches. */
+const LIKELY = { deviation: 2.5, failed: 3 }
+/** The first release whose peers count health checks separately. */
+const COUNTS_PROBES = '0.7.0'
 
 /** `calls` includes the `probes` of the health path, as the figures of a guard do. */
 export interface Requests extends CallCounts {
   probes: number
+  failedProbes: number
   /** The responses with a 4xx status. */
   rejected: number
 }
 
-export const NO_REQUESTS: Requests = { calls: 0, failed: 0, probes: 0, rejected: 0 }
+export const NO_REQUESTS: Requests = { calls: 0, failed: 0, probes: 0, failedProbes: 0, rejected: 0 }
 
 /** A service on one host at one moment. */
 export interface Reading {
@@ -40,21 +57,27 @@ export interface Verdict {
   reason: string
 }
 
+export const isHarmless = ({ kind }: Verdict): boolean => kind === 'passed' || kind === 'untested'
+
 export const countReal = ({ calls, probes }: Requests): number => calls - probes
 
 export const addRequests = (a: Requests, b: Partial<Requests>, factor = 1): Requests => ({
   calls: a.calls + factor * (b.calls ?? 0),
   failed: a.failed + factor * (b.failed ?? 0),
   probes: a.probes + factor * (b.probes ?? 0),
+  failedProbes: a.failedProbes + factor * (b.failedProbes ?? 0),
   rejected: a.rejected + factor * (b.rejected ?? 0)
 })
 
 export const PROCESS = 'process'
+const FRONT_PAGE = 'front page'
 
 function listFaults(peer: PeerStatus, object: string): Map<string, string> {
   const faults = new Map<string, string>()
   const found = findCase(peer, object, peer.objects[object]!)
   if (found?.symptom === 'down') faults.set(PROCESS, `it ${found.reason}`)
+  const page = findFrontPageFault(peer, object)
+  if (page !== undefined) faults.set(FRONT_PAGE, page)
   // The field `fault` outlasts a repair by a minute.
   for (const { name, state, fault } of listWorkers(peer, object))
     if (state === 'crashing') faults.set(`worker ${name}`, `the worker ${name} keeps crashing: ${fault}`)
@@ -106,6 +129,12 @@ export function findWorsening({ before, now, requests, limits }: Comparison): st
   return `${requests.rejected} of ${formatCount(countReal(requests), 'request')} got a 4xx status`
 }
 
+function isLikelyWorse({ before: { faults, recent }, requests = NO_REQUESTS, limits }: Comparison): boolean {
+  if (faults.has(PROCESS) || requests.failed < LIKELY.failed) return false
+  const baseline = recent.failed === 0 && recent.calls < FLAWLESS.calls ? FLAWLESS : recent
+  return exceedsLimits(requests, baseline, limits) && deviation(requests, baseline) > LIKELY.deviation
+}
+
 /** Judges a host at the end of its watch. */
 export function conclude(comparison: Comparison): Verdict {
   const worsening = findWorsening(comparison)
@@ -113,17 +142,20 @@ export function conclude(comparison: Comparison): Verdict {
   const { before, now, requests, limits } = comparison
   const real = countReal(requests ?? NO_REQUESTS)
   // A guard would wait for more requests, but these are no success, and a return can be reversed.
-  if (requests !== undefined && 2 * requests.failed > real) {
+  if (requests !== undefined && 2 * (requests.failed - requests.failedProbes) > real) {
     const isNew = !before.faults.has(PROCESS) && exceedsLimits(requests, before.recent, limits)
     return { kind: isNew ? 'worse' : 'failing', reason: describeFailures(requests) }
   }
-  const outage = now.faults.get(PROCESS)
+  if (isLikelyWorse(comparison)) return { kind: 'worse', reason: describeFailures(requests!) }
+  const outage = now.faults.get(PROCESS) ?? now.faults.get(FRONT_PAGE)
   if (outage !== undefined) return { kind: 'failing', reason: outage }
   const [fault] = now.faults.values()
   if (fault !== undefined) return { kind: 'untested', reason: `as before, ${fault}` }
   if (requests === undefined) return { kind: 'untested', reason: 'its requests could not be counted from this machine' }
   if (real === 0) return { kind: 'untested', reason: 'no real request has tested it' }
   if (exceedsLimits(requests, NO_REQUESTS, limits)) return { kind: 'untested', reason: describeFailures(requests) }
+  if (!isAtLeast(now.peer, COUNTS_PROBES))
+    return { kind: 'untested', reason: 'its peer is too old to tell real requests from health checks' }
   return {
     kind: real < ENOUGH_REQUESTS ? 'untested' : 'passed',
     reason: `tested by ${formatCount(real, 'real request')}`

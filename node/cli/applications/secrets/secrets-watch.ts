@@ -11,8 +11,10 @@ import {
   conclude,
   countReal,
   ENOUGH_REQUESTS,
+  FLAWLESS,
   findNewFault,
   findWorsening,
+  isHarmless,
   NO_REQUESTS,
   PROCESS,
   type Reading,
@@ -24,8 +26,6 @@ import {
 const LONGEST_MS = 60_000
 /** After this long without a real request, no more are expected. */
 const SILENCE_MS = 15_000
-/** It stands for the figures of a service that worked, if a faulty file has spoiled the real ones. */
-const FLAWLESS = { calls: DEFAULT_WORSE.calls, failed: 0 }
 
 /** `soak` is for the canary, `requests` for a host that no other one has vouched for, and `glance` for the rest. */
 export type Depth = 'soak' | 'requests' | 'glance'
@@ -76,6 +76,16 @@ export class HostWatch {
     return { ...reading, recent: stillFails ? sample : usual }
   }
 
+  /** Whether a working service runs with the file that its host has. An interrupted command may have left that file without a verdict. */
+  async provesPresentFile(
+    before: Reading,
+    { isOnTrial, isOrdered }: Pick<SecretsState, 'isOnTrial' | 'isOrdered'>
+  ): Promise<boolean> {
+    if (!isOnTrial) return true
+    if (!isOrdered || before.peer.turn !== undefined) return false
+    return isHarmless(await this.judge(before, 'requests'))
+  }
+
   async #sample(first: Reading): Promise<Requests> {
     const { now, pause } = this.#init
     let sample = NO_REQUESTS
@@ -101,15 +111,17 @@ export class HostWatch {
     const { object, now: clock, pause } = this.#init
     const began = clock()
     let first: Reading | undefined
+    let seenAt = began
     let heard = { real: 0, at: began }
     for (; ; await pause(`watching it for up to a minute (${heard.real} real requests so far)`)) {
       const now = await this.#init.read()
       const watchedMs = clock() - began
       if (now === undefined) {
-        if (watchedMs < LONGEST_MS) continue
+        if (clock() - seenAt < LONGEST_MS) continue
         return { kind: 'unobserved', reason: 'its peer cannot be reached any more' }
       }
       first ??= now
+      seenAt = clock()
       const before = baseline ?? { ...first, faults: new Map(), recent: NO_REQUESTS }
       const record = now.peer.objects[object]!
       if (isSwitching(record) || record.version !== first.peer.objects[object]!.version)

@@ -15,7 +15,7 @@ import type { SecretsHost } from '../../../fleet/secrets-host.ts'
 import { forEachConcurrently } from '../../../fleet/ticket-survey.ts'
 import { listAwaitedRuns } from '../../../operator/applications/migration-runs.ts'
 import { findRemovedName } from '../../../operator/rollout/upgrade-end.ts'
-import { findFailure } from '../../../operator/status/peer-status.ts'
+import { findFailure, listWorkers } from '../../../operator/status/peer-status.ts'
 import { oneLine } from '../../../os/text-layout.ts'
 import type { Invocation } from '../../command.ts'
 import { type Answer, EXIT_CODES } from '../../command-output.ts'
@@ -43,7 +43,7 @@ import {
   type SecretsPlan
 } from './secrets-plan.ts'
 import { type RestartEnding, SecretsRestarts } from './secrets-restart.ts'
-import { ENOUGH_REQUESTS, isWorking, type Reading, readService, type Verdict } from './secrets-verdict.ts'
+import { ENOUGH_REQUESTS, isHarmless, isWorking, type Reading, readService, type Verdict } from './secrets-verdict.ts'
 import { type Depth, HostWatch } from './secrets-watch.ts'
 
 /** How often the status is read while a host is watched. */
@@ -62,6 +62,11 @@ class SecretsChange {
   /** The exit code, once a host has failed. */
   #failure: number | undefined
   #depth: Depth = 'soak'
+  readonly #soakedWorkers = new Set<string>()
+  /** The hosts that stay pending until the end, so that an interrupted command can still take the file back from them. */
+  readonly #untested: Examined[] = []
+  /** The checksum of the file that was installed last. */
+  #checksum: string | undefined
 
   constructor(steps: Steps<SecretsOptions>, context: FleetContext, plan: SecretsPlan) {
     this.#steps = steps
@@ -83,8 +88,12 @@ class SecretsChange {
     for (const one of hosts.toSorted((a, b) => this.#rankOf(a) - this.#rankOf(b))) {
       const result = await this.#update(one).catch((error: unknown) => notUpdated(toRefusal(error).problem))
       this.#results.set(one.host, result)
-      if (result.verdict === 'worse') await this.#withdraw(one)
-      if (this.#failure !== undefined) break
+      if (result.verdict === 'worse') await this.#withdraw(one, hosts)
+      if (this.#failure !== undefined) return this.#report(targets)
+    }
+    for (const { host } of this.#untested) {
+      const refusal = await host.confirm(this.#plan.wanted.file).catch(toRefusal)
+      if (refusal instanceof Refusal) this.#results.set(host, notUpdated(refusal.problem))
     }
     return this.#report(targets)
   }
@@ -191,11 +200,13 @@ class SecretsChange {
     const isServed = one.isRunning && this.#restarts.readsFile(one.peer)
     const before = isServed ? await watch.readBaseline(one.state) : undefined
     const hasWorked = before !== undefined && isWorking(before)
+    const isProven = hasWorked && (await watch.provesPresentFile(before, one.state))
     this.#steps.begin(`${name}: writing ${file}`)
-    const { isPending, hasPrevious, isRestored } = await (source === undefined
+    const { isPending, hasPrevious, isRestored, checksum } = await (source === undefined
       ? host.restorePrevious(file)
-      : host.write(file, service.settings.name, source.contents, hasWorked))
-    const canReturn = hasPrevious && !isRestored
+      : host.write(file, service.settings.name, source.contents, isProven))
+    this.#checksum = checksum
+    const canReturn = source === undefined ? !one.state.isRestored : hasPrevious && !isRestored
     if (isPending && canReturn) this.#returnable.set(one, hasWorked)
     // A peer that waits for the permission goes on at once, so the file has to be there first.
     await host.allow(file)
@@ -210,7 +221,11 @@ class SecretsChange {
     const result = toResult(ending, verdict)
     // A service that keeps crashing needs the operator too, but exit code 5 means that the other hosts have gone on.
     if (result.outcome === 'failed') this.#failure = ending.isLate === true ? EXIT_CODES['time is over'] : 1
-    else if (result.outcome !== 'not updated' && result.verdict !== 'failing') await host.confirm(file)
+    const hasFailedUnjudged = ending.outcome === 'failed' && verdict === undefined
+    if (hasFailedUnjudged && ending.isLate !== true) await host.distrust(file, hasWorked)
+    if (result.outcome === 'failed' || result.outcome === 'not updated') return result
+    if (result.verdict === 'untested') this.#untested.push(one)
+    else if (result.verdict !== 'failing') await host.confirm(file)
     return result
   }
 
@@ -238,42 +253,57 @@ class SecretsChange {
     if (this.#steps.options.canary === false) return undefined
     if (ending.outcome === 'failed') return before && (await watch.judgeFailedRestart(before, ending))
     if (ending.outcome !== 'restarted') return undefined
-    const depth = this.#depth
-    const verdict = await watch.judge(before, depth)
-    if (depth === 'glance') return verdict.kind === 'untested' ? undefined : verdict
-    if (verdict.kind === 'passed') this.#depth = 'glance'
-    else if (verdict.kind === 'untested') this.#depth = 'requests'
+    // A worker with a label may not have run on the canary.
+    const workers = before === undefined ? [] : listWorkers(before.peer, this.#plan.history.object)
+    const hasNewWorker = workers.some(({ name }) => !this.#soakedWorkers.has(name))
+    const verdict = await watch.judge(before, hasNewWorker ? 'soak' : this.#depth)
+    if (verdict.kind === 'failing') return verdict
+    for (const { name } of workers) this.#soakedWorkers.add(name)
+    if (this.#depth === 'glance') return verdict.kind === 'untested' ? undefined : verdict
+    this.#depth = verdict.kind === 'passed' ? 'glance' : 'requests'
     return verdict
   }
 
-  /** Takes the file back from the host that has got worse, and from earlier ones on which nothing speaks for that file. */
-  async #withdraw(worse: Examined): Promise<void> {
-    for (const [one, hasWorked] of [...this.#returnable].toReversed()) {
-      const result = this.#results.get(one.host)!
-      const returns = one === worse || (hasWorked && result.verdict === 'untested')
-      try {
-        await one.host.distrust(this.#plan.wanted.file)
-        if (!returns) continue
-        await this.#restore(one)
-        this.#results.set(one.host, { ...result, restored: true })
-        this.#returnable.delete(one)
-      } catch (error) {
-        const failure = `it has NOT returned to its previous file: ${oneLine(toRefusal(error).problem)}`
-        this.#results.set(one.host, { ...result, reason: result.reason ? `${result.reason}; ${failure}` : failure })
-      }
-    }
+  /** Takes the file back from the host that has got worse, and from the others on which nothing speaks for that file. */
+  async #withdraw(worse: Examined, hosts: readonly Examined[]): Promise<void> {
+    // An interrupted command may have left the file on hosts that this one has not reached.
+    const leftOver = hosts
+      .filter(({ host, state }) => !this.#results.has(host) && state.checksum === this.#checksum)
+      .filter(({ state }) => state.isOnTrial && !state.isRestored)
+    for (const one of leftOver) this.#returnable.set(one, true)
+    for (const [one, hasWorked] of this.#returnable)
+      await this.#amend(one, () => one.host.distrust(this.#plan.wanted.file, hasWorked))
+    const others = [...this.#untested, ...leftOver].filter((one) => this.#returnable.get(one) === true)
+    for (const { host } of others)
+      this.#results.set(host, { outcome: 'restarted', verdict: 'untested', reason: `${worse.name} got worse` })
+    for (const one of [worse, ...others])
+      if (this.#returnable.has(one)) await this.#amend(one, () => this.#restore(one))
   }
 
-  /** @throws Refusal unless the service has restarted with its previous file */
-  async #restore({ name, host }: Examined): Promise<void> {
-    const { wanted } = this.#plan
+  /** Adds the failure of a step to the result of its host, so that the other hosts can still return. */
+  async #amend({ host }: Examined, action: () => Promise<void>): Promise<void> {
+    const refusal = await action().catch(toRefusal)
+    if (!(refusal instanceof Refusal)) return
+    const result = this.#results.get(host) ?? NOT_BEGUN
+    const failure = `the return has NOT succeeded: ${oneLine(refusal.problem)}`
+    this.#results.set(host, { ...result, reason: result.reason ? `${result.reason}; ${failure}` : failure })
+  }
+
+  /** @throws Refusal unless the service works with the file that it had before this change */
+  async #restore(one: Examined): Promise<void> {
+    const { name, host } = one
+    const { wanted, source } = this.#plan
     this.#steps.say(`${name}: returning to its previous file`)
-    const fault = await host.findPreviousFault(wanted)
+    const fault = source && (await host.findPreviousFault(wanted))
     if (fault !== undefined) throw new Refusal('WrongSecrets', fault)
-    await host.restorePrevious(wanted.file)
+    await (source === undefined ? host.restoreDisplaced(wanted.file) : host.restorePrevious(wanted.file))
     const { reason } = await this.#restarts.restart(host, 'previous secrets')
     if (reason !== undefined) throw new Refusal('HostFailed', reason)
     await host.confirm(wanted.file)
+    this.#returnable.delete(one)
+    this.#results.set(host, { ...this.#results.get(host)!, restored: true })
+    const verdict = await this.#openWatch(one).judge(undefined, 'requests')
+    if (!isHarmless(verdict)) throw new Refusal('HostFailed', verdict.reason)
   }
 
   /** A practice peer that an earlier release has started does not know its directory for secrets. */
@@ -331,7 +361,7 @@ class SecretsChange {
     }
     const back = upstart`secrets --previous ${selection([...this.#returnable.keys()].map(({ name }) => name))}`
     const isRejected = hosts.some(({ verdict }) => verdict === 'worse')
-    const canReturn = this.#returnable.size > 0
+    const canReturn = source !== undefined && this.#returnable.size > 0
     return [
       option(
         'inspect',

@@ -6,8 +6,7 @@ import { formatVariables, parseVariables } from '../../../../../node/library/pro
 const ALIKE = [
   '\u{feff}export A = b c \r\n\r\n# D="\r\n; note\r\nE=\r\n',
   "A='x # \\n $B \"'\nB=pa$word=",
-  'A="first\nsecond #"\rB=it\'s',
-  formatVariables([['A', '\\t "$A" `']])
+  'A="first\nsecond #"\rB=it\'s'
 ]
 const DIFFERENT: [written: string, dotenv: string][] = [
   ['abc # renewed in May', 'abc'],
@@ -19,7 +18,20 @@ const DIFFERENT: [written: string, dotenv: string][] = [
   ['"a\r\nb"', 'a\nb'],
   ['abc\u{a0}', 'abc']
 ]
-const UNCERTAIN = ['"open', "'open", '"a"b', 'a#b', `\${HOME}/x`, '"$FIRST"', '"a\\tb"', '`a`', '“a”']
+const UNCERTAIN = [
+  '"open',
+  "'open",
+  '"a"b',
+  '"a\\"b"',
+  '"a\\\\b"',
+  '"a\\$b"',
+  'a#b',
+  `\${HOME}/x`,
+  '"$FIRST"',
+  '"a\\tb"',
+  '`a`',
+  '“a”'
+]
 
 const fileWith = (written: string): string => `FIRST=1\nKEY=${written}\nLAST="2"\n`
 const placesIn = (text: string) =>

@@ -21,6 +21,7 @@ interface Story {
   after: Second | ((second: number) => Second)
   depth?: Depth
   isOnTrial?: boolean
+  isOrdered?: boolean
   isRestored?: boolean
 }
 
@@ -34,6 +35,9 @@ const recordWith = (fields: object) => ({
   objects: { Shop: { version: 1, phase: 'idle', serving: true, reason: '', ...fields } }
 })
 const gossiped = (failed: number) => ({ peer: { self: false, traffic: { Shop: { recent: { calls: 50, failed } } } } })
+const pageWith = (flags: object) => ({
+  peer: { frontPages: { Shop: { version: 1, failure: { text: '500', ...flags } } } }
+})
 const from = (start: number, later: Second) => (second: number) => (second < start ? GOOD : later)
 
 async function judge({
@@ -42,6 +46,7 @@ async function judge({
   after,
   depth = 'soak',
   isOnTrial = false,
+  isOrdered = false,
   isRestored = false
 }: Story) {
   const recent = addRequests(NO_REQUESTS, past, 60)
@@ -50,7 +55,7 @@ async function judge({
   let seconds = 0
   let current = (): Second => present
   const read = async () => {
-    const peer = { peer: 'a', self: true, traffic, ...recordWith({}), ...current().peer }
+    const peer = { peer: 'a', self: true, release: '0.7.0', traffic, ...recordWith({}), ...current().peer }
     return readService({ peers: [peer], served: [{ object: 'Shop', ...totals }] } as unknown as Status, 'a', 'Shop')
   }
   const pause = async (): Promise<void> => {
@@ -59,9 +64,10 @@ async function judge({
   }
   const watch = new HostWatch({ object: 'Shop', schedule: defaultSchedule(), read, pause, now: () => 1000 * seconds })
   const before = await watch.readBaseline({ isOnTrial, isRestored })
+  const isProven = await watch.provesPresentFile(before!, { isOnTrial, isOrdered })
   seconds = 0
   current = () => (typeof after === 'function' ? after(seconds) : after)
-  return { ...(await watch.judge(before, depth)), seconds }
+  return { ...(await watch.judge(before, depth)), seconds, isProven }
 }
 
 const STORIES: [what: string, verdict: string, story: Story][] = [
@@ -76,6 +82,20 @@ const STORIES: [what: string, verdict: string, story: Story][] = [
   ['has a worker that crashes at a later job', 'worse', { after: from(40, CRASHING) }],
   ['has a worker that crashed before', 'untested', { past: CRASHING, after: CRASHING }],
   ['crashes between the readings', 'worse', { after: from(9, { peer: recordWith({ crashes: 2 }) }) }],
+  [
+    'fails a third of its first requests',
+    'worse',
+    { past: { calls: 0.05 }, after: (second) => (second < 5 ? { calls: 3, failed: 1 } : {}) }
+  ],
+  [
+    'fails one health check',
+    'untested',
+    { after: (second) => ({ calls: 1, probes: 1, ...(second === 1 && { failed: 1, failedProbes: 1 }) }) }
+  ],
+  ['has a peer of 0.6.0', 'untested', { after: { ...GOOD, peer: { release: '0.6.0' } } }],
+  ['misses the last reading', 'passed', { after: (second) => (second === 60 ? { peer: { missed: true } } : GOOD) }],
+  ['has no clients, but fails its front page', 'worse', { past: {}, after: pageWith({ isWorse: true }) }],
+  ['has a front page that never worked', 'passed', { after: { ...GOOD, ...pageWith({ isInherited: true }) } }],
   ['is cured', 'passed', { past: BAD, after: GOOD }],
   ['fails as before', 'failing', { past: BAD, after: BAD }],
   ['fails since an interrupted command', 'worse', { past: BAD, after: BAD, isOnTrial: true }],
@@ -90,6 +110,15 @@ const STORIES: [what: string, verdict: string, story: Story][] = [
 describe('the watch of a host with new secrets', () => {
   for (const [what, verdict, story] of STORIES)
     it(`C68: a host that ${what} is "${verdict}"`, async () => assert.equal((await judge(story)).kind, verdict))
+
+  it('C68: the file of an interrupted command counts as good only if the service has restarted with it, and works', async () => {
+    const proves = async (past: Second, isOrdered: boolean) =>
+      (await judge({ past, after: GOOD, isOnTrial: true, isOrdered })).isProven
+    assert.deepEqual(
+      [await proves(GOOD, true), await proves(BAD, true), await proves(GOOD, false)],
+      [true, false, false]
+    )
+  })
 
   it('C68: a service without clients or workers is not waited for', async () => {
     assert.partialDeepStrictEqual(await judge({ past: {}, after: {} }), { kind: 'untested', seconds: 0 })
