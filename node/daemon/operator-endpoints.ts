@@ -18,7 +18,8 @@ import { Onsets } from '../operator/problems/problem.ts'
 import { RolloutProgress } from '../operator/rollout/rollout-progress.ts'
 import { historyOf, signedIn } from '../operator/status/history.ts'
 import type { Status, StatusRequest } from '../operator/status/status.ts'
-import { type StatusInit, statusOf } from '../operator/status/status-report.ts'
+import { describePage, type StatusInit, statusOf } from '../operator/status/status-report.ts'
+import type { PageReader } from '../operator/status/whole-log.ts'
 import { RELEASE } from '../startup/package.ts'
 import type { LocalListeners } from './calls/local-listeners.ts'
 import { heldEntry } from './calls/service-directory.ts'
@@ -127,7 +128,7 @@ export class OperatorEndpoints {
         quotaBytes: options.bundleQuotaMib * 2 ** 20,
         sentBytes: loop.bundles.uploads.sentBytes
       },
-      recordIn: ({ bundle }) => bundles.textIn(bundle.sha256, RECORD_FILE),
+      recordIn: this.#recordIn,
       rollbackIn: ({ content }) => bundles.textIn(content.bundle.sha256, ROLLBACK_MANIFEST),
       upMs: performance.now() - this.#startedAt,
       calls: router.counts(),
@@ -145,6 +146,12 @@ export class OperatorEndpoints {
     return { ...statusOf(init, request), separateData }
   }
 
+  readonly #recordIn: NonNullable<StatusInit['recordIn']> = ({ bundle }) =>
+    this.#below.bundles.textIn(bundle.sha256, RECORD_FILE)
+
+  readonly #readPage: PageReader = (head, from) =>
+    describePage({ peer: this.#below.core, recordIn: this.#recordIn }, head, from)
+
   /** @param ownHost the identity of the programs that can read this peer's key, which need no ticket */
   #controlHandlers(ownHost: string): ControlHandlers {
     const { options, bundles, core, loop, authorization, rehearsals, applications } = this.#below
@@ -157,6 +164,7 @@ export class OperatorEndpoints {
         this.#seen.set(client, this.#markProgress())
         return this.status(request)
       },
+      logPage: this.#readPage,
       untilChanged: async (ms, client) => {
         const findChange = () => this.#markProgress() !== this.#seen.get(client) || undefined
         if (findChange() === undefined) await this.#below.changes.until(findChange, ms)
@@ -242,6 +250,7 @@ export class OperatorEndpoints {
       metering,
       counters: () => counters.loaded,
       status: (request) => this.status(request),
+      logPage: this.#readPage,
       injectRoot: (bytes) => loop.inject('root', bytes)
     }
   }

@@ -1,4 +1,5 @@
 /** Defines the interface through which the HTTP server observes its peer, and implements the readiness checks (SPEC W7). */
+
 import { didYouMean } from '../../src/did-you-mean.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { ObjectRecord, PeerRecord } from '../../src/overlay/protocol/record.ts'
@@ -11,6 +12,7 @@ import type { PendingSubmissions } from '../operator/pending-submissions.ts'
 import type { RolloutTimeline } from '../operator/rollout/rollout-timeline.ts'
 import type { FleetEvent } from '../operator/status/history.ts'
 import type { Status, StatusRequest } from '../operator/status/status.ts'
+import type { PageReader } from '../operator/status/whole-log.ts'
 import type { ClassCounters } from './class-counters.ts'
 
 export interface ObservedPeer {
@@ -28,6 +30,7 @@ export interface ObservedPeer {
   isFailing(object: string): boolean
   isUnreachable(peer: string): boolean
   status(request?: StatusRequest): Status
+  readonly logPage: PageReader
   /** Returns the problems, crashes and ends of roll-outs that the peer has seen. */
   events(): FleetEvent[]
   injectRoot(bytes: Uint8Array): Promise<string>

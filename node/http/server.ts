@@ -1,10 +1,12 @@
 /** A peer's HTTP server, with the dashboard, the JSON API, metrics and health probes (SPEC W). It is loaded on the first connection. */
+
 import type { Socket } from 'node:net'
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'
 import type { Place } from '../config/http-address.ts'
 import { HttpError } from '../http1/problem.ts'
 import { historyOf } from '../operator/status/history.ts'
+import { withWholeLog } from '../operator/status/whole-log.ts'
 import { createApplication, route } from './base-server.ts'
 import { matrices } from './matrix-endpoint.ts'
 import type { Metrics } from './metrics.ts'
@@ -98,7 +100,7 @@ function addRoutes(app: FastifyInstance, peer: ObservedPeer): void {
     if (isReady) return reason === undefined ? 'ready\n' : `ready, because no other peer is doing better: ${reason}\n`
     throw new HttpError({ status: 503, title: 'Unavailable', detail: reason, retryAfterMs: 1000 })
   })
-  get('/api/status', () => peer.status())
+  get('/api/status', async () => (await withWholeLog(peer.status({ abridged: true }), peer.logPage)) ?? peer.status())
   get('/api/history', () => ({ ...historyOf(core), events: peer.events() }))
   get('/api/matrix', () => matrices(core.log))
   get('/api/schedule', () => peer.status({ abridged: true }).rollouts ?? [])

@@ -39,6 +39,7 @@ export interface ControlHandlers {
   /** Throws Refusal if the client may not read the state of this peer (SPEC A7). */
   admit(client: ControlClient): void
   status(client: ControlClient, request: { abridged: boolean }): unknown
+  logPage(head: string, from: number): Promise<{ version: number }[]>
   history(): unknown
   /**
    * Accepts an entry, or returns the pieces of its bundle that are missing. The client then uploads each piece with
@@ -127,6 +128,7 @@ const requestSchema = z.discriminatedUnion('op', [
   z.strictObject({ op: z.literal('ticket'), ticket: z.string().max(MAX_TICKET_BYTES) }),
   z.strictObject({ op: z.literal('status') }),
   z.strictObject({ op: z.literal('abridged-status') }),
+  z.strictObject({ op: z.literal('log-page'), head: hashSchema, from: z.int().min(1) }),
   z.strictObject({ op: z.literal('history') }),
   z.strictObject({ op: z.literal('test-notification'), token: hashSchema.nullable() }),
   z.strictObject({ op: z.literal('findings'), proof: bytesSchema(MAX_STATEMENT_BYTES) }),
@@ -160,6 +162,7 @@ const requestSchema = z.discriminatedUnion('op', [
 ])
 const replySchema = z.discriminatedUnion('answer', [
   z.strictObject({ answer: z.literal('status'), status: z.unknown() }),
+  z.strictObject({ answer: z.literal('log-page'), versions: z.array(z.looseObject({ version: versionSchema })) }),
   z.strictObject({ answer: z.literal('history'), history: z.unknown() }),
   z.strictObject({ answer: z.literal('findings'), findings: z.array(z.unknown()) }),
   z.strictObject({ answer: z.literal('kept-data'), kept: z.unknown() }),
@@ -289,6 +292,9 @@ async function answerTo(request: ControlRequest, handlers: ControlHandlers, clie
     case 'abridged-status':
       handlers.admit(client)
       return { answer: 'status', status: handlers.status(client, { abridged: request.op === 'abridged-status' }) }
+    case 'log-page':
+      handlers.admit(client)
+      return { answer: 'log-page', versions: await handlers.logPage(request.head, request.from) }
     case 'history':
       handlers.admit(client)
       return { answer: 'history', history: await handlers.history() }
@@ -381,6 +387,10 @@ export class Control extends RequestWire<Reply> {
     if (reply.code !== 'Malformed' || !this.open) throw reply
     this.#canAbridge = false
     return await this.status()
+  }
+
+  async logPage(head: string, from: number): Promise<unknown[]> {
+    return expected(await this.#request({ op: 'log-page', head, from }), 'log-page').versions
   }
 
   async history(): Promise<unknown> {

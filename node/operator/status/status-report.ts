@@ -1,5 +1,6 @@
 /** Builds a peer's status from the state of its core and its daemon. */
 
+import { setImmediate } from 'node:timers/promises'
 import { getOrInsert, memoize } from '../../../src/caches.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
 import { isAllRemoved } from '../../../src/overlay/bundles/needed-bundles.ts'
@@ -55,6 +56,7 @@ import type {
   VersionUsage
 } from './status.ts'
 import { peerTraffic, trafficStatusOf } from './traffic-status.ts'
+import { PAGE_VERSIONS } from './whole-log.ts'
 
 export interface StatusInit
   extends Pick<
@@ -109,19 +111,35 @@ export function statusOf(init: StatusInit, request: StatusRequest = {}): Status 
   return { headline: headlineOf(complete), rollouts, unobserved: findUnobserved(status), ...complete }
 }
 
+type LogSource = Pick<StatusInit, 'peer' | 'recordIn'>
+
+function describeVersion({ peer, recordIn }: LogSource, entry: Entry, usage: Usage): LoggedUpgrade {
+  const record = recordIn?.(entry.manifest)
+  return { ...loggedUpgrade(peer, entry, usage), ...describeKind(entry.manifest, record), ...readRollbackFacts(record) }
+}
+
+/** Describes a page of the upgrade log for `withWholeLog`, and lets the peer serve requests between its versions. */
+export async function describePage(source: LogSource, head: string, from: number): Promise<LoggedUpgrade[]> {
+  const { log } = source.peer
+  const last = log.get(head)?.version ?? 0
+  const usage = new Usage(source.peer)
+  const page: LoggedUpgrade[] = []
+  for (const entry of log.chain.slice(from - 1, Math.min(last, from - 1 + PAGE_VERSIONS))) {
+    await setImmediate()
+    if (log.at(last)?.hash !== head) return []
+    page.push(describeVersion(source, entry, usage))
+  }
+  return page
+}
+
 function withLog(status: Status, init: StatusInit, { abridged = false }: StatusRequest): Status {
   const { peer } = init
   const { chain, head } = peer.log
   const usage = new Usage(peer)
-  const log = (abridged ? abridgeChain(peer, status) : chain).map((entry) => {
-    const record = init.recordIn?.(entry.manifest)
-    return {
-      ...loggedUpgrade(peer, entry, usage),
-      ...describeKind(entry.manifest, record),
-      ...readRollbackFacts(record),
-      ...(entry.hash === head.hash ? rollbackOf(entry, init) : {})
-    }
-  })
+  const log = (abridged ? abridgeChain(peer, status) : chain).map((entry) => ({
+    ...describeVersion(init, entry, usage),
+    ...(entry.hash === head.hash ? rollbackOf(entry, init) : {})
+  }))
   const omittedVersions = chain.length - log.length
   return { ...status, log, ...(omittedVersions > 0 && { omittedVersions }) }
 }

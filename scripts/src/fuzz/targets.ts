@@ -226,6 +226,7 @@ const RESULT = Buffer.concat([encode([1]), encode({ a: new Uint8Array(9) })])
 const REQUESTS = [
   { op: 'status' },
   { op: 'abridged-status' },
+  { op: 'log-page', head: 'a'.repeat(64), from: 1 },
   { op: 'ticket', ticket: 'x' },
   { op: 'inject-entry', bytes: entry },
   { op: 'inject-piece', bundle, index: 0, bytes: new Uint8Array(99) },

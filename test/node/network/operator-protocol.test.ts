@@ -35,6 +35,7 @@ for (const [name, create] of forms) {
     const handlers: ControlHandlers = {
       admit: () => undefined,
       injectAcceptance: () => assert.fail('nothing was accepted'),
+      logPage: () => assert.fail('nothing was accepted'),
       injectDirective: () => assert.fail('no directive was sent'),
       testNotification: () => assert.fail('no test was requested'),
       forceRestart: () => assert.fail('no restart was ordered'),

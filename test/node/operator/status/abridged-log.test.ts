@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { statusText } from '../../../../node/cli/watching/status-text.ts'
 import { forecast } from '../../../../node/operator/rollout/forecast.ts'
 import { EARLIER_VERSIONS } from '../../../../node/operator/status/abridged-log.ts'
+import { describePage } from '../../../../node/operator/status/status-report.ts'
+import { PAGE_VERSIONS, withWholeLog } from '../../../../node/operator/status/whole-log.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
 import { ServiceHosts } from '../../../src/overlay/rollout/service-hosts.ts'
 
@@ -30,6 +32,25 @@ describe('status: the abridged upgrade log', () => {
     }
     return abridged.log.map(({ version }) => version)
   }
+
+  it('C75: pages complete it, even if a release arrives between them', async () => {
+    shipMany(PAGE_VERSIONS + 2)
+    const whole = hosts.status()
+    const starts: number[] = []
+    const completed = await withWholeLog(hosts.status('peer-a', { abridged: true }), (head, from) => {
+      if (starts.push(from) > 1) hosts.ship('Shop')
+      return describePage({ peer: hosts.network.peer('peer-a') }, head, from)
+    })
+    assert.deepEqual(starts, [1, PAGE_VERSIONS + 1])
+    assert.deepEqual(completed, whole)
+  })
+
+  it('C75: no page comes from another chain', async () => {
+    shipMany()
+    const readPage = (_: string, from: number) =>
+      describePage({ peer: hosts.network.peer('peer-a') }, 'f'.repeat(64), from)
+    assert.equal(await withWholeLog(hosts.status('peer-a', { abridged: true }), readPage), undefined)
+  })
 
   it('C75: it does not grow with the releases, nor with corrected aborts', () => {
     shipMany(3)
