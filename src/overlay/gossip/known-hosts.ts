@@ -130,6 +130,7 @@ export class KnownHosts {
   /** Stores the pending changes at once, because the peer is about to stop. */
   flush(now: number): void {
     this.#storeAt = now
+    if (this.#hosts.size > 0) this.#seenStoredAt = now - SEEN_MS
     this.tick(now)
   }
 
@@ -143,8 +144,18 @@ export class KnownHosts {
     }
   }
 
+  /** An idle host signs no records, so only its neighbours know for how long it was still running. */
+  #readLosses(): void {
+    const losses = [...this.#hosts.values()].flatMap(({ sighting }) => sighting.annex?.annex.lost ?? [])
+    for (const { peer, at = 0 } of losses) {
+      const host = this.#hosts.get(peer)
+      if (host !== undefined && 1000 * at <= this.#context.unixTime()) host.seenAt = Math.max(host.seenAt, 1000 * at)
+    }
+  }
+
   #storeTimes(now: number): void {
     this.#seenStoredAt = now
+    this.#readLosses()
     // A host without a hardware clock may start in the past, so a stored time never goes back.
     for (const [peer, host] of this.#hosts) host.seenAt = Math.max(host.seenAt, this.lastSeenAt(peer))
     const times = [...this.#hosts].map(([peer, { seenAt }]) => [peer, seenAt])

@@ -49,6 +49,20 @@ describe('known hosts', () => {
     assert.equal(lone.peer.lastSeenAt('till'), lone.now - DAY_MS)
   })
 
+  it('O31: the time at which a neighbour lost a distant host outlasts a restart, unless it is in the future', () => {
+    const lone = meet(['till', 'near'])
+    lone.passes(DAY_MS)
+    const at = Math.floor(lone.now / 1000)
+    const lost = [at, 2 * at].map((one) => ({ peer: 'till', incarnation: 1, alive: 0, at: one }))
+    const annex = lone.world.authorityOf().sealAnnex({ peer: 'near', incarnation: 1, counter: 1, lost })
+    const record = lone.peer.view.signed('near')!.bytes
+    lone.step({ type: 'message', from: 'near', message: { kind: 'halt', record, annex, ageMs: 0 } })
+    lone.passes(MINUTE_MS)
+    lone.step({ type: 'stopping' })
+    lone.restart()
+    assert.equal(lone.peer.lastSeenAt('till'), 1000 * at)
+  })
+
   it('O31: a host stays listed after days of silence', () => {
     const lone = meet(['till'])
     for (let day = 0; day < 10; day++) lone.passes(DAY_MS)
