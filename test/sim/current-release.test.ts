@@ -64,6 +64,14 @@ describe('the current release on simulated hosts', () => {
     assert.deepEqual(switchOn(shop, minute(10)), [2])
   })
 
+  it('L46: hasten does not make a halted release current', () => {
+    const hasten = { atMs: minute(3), what: 'hasten', upgrade: 1 } as const
+    const shop = withAbsent('new', plain(minute(1), { schedule: independentSchedule() }), hasten).at(minute(1.75))
+    const crashing = { names: ['jobs'], crashes: 3, reason: 'no such column' }
+    shop.hosts[shop.versions.indexOf(2)]!.step({ type: 'workers', object: OBJECT, version: 2, crashing })
+    assert.deepEqual(switchOn(shop, minute(4)), [1])
+  })
+
   for (const [reason, newest] of [
     ['its window', plain(minute(3), { schedule: from(minute(600)) })],
     ['an approval', plain(minute(3), { schedule: MANUAL })],

@@ -27,6 +27,7 @@ export function hasNeverRun({ peers }: Known, upgrade: LoggedUpgrade): boolean {
   const { version, classes, application } = upgrade
   if (application !== 'release' || isServed(upgrade)) return false
   const { object } = classes[0]!
+  if (peers.every(({ objects }) => !objects[object]?.version)) return true
   const findEarlierVersion = ({ objects, migrations }: PeerStatus): number | undefined => {
     const runs = objects[object]?.version ?? 0
     if (runs < version) return runs

@@ -4,7 +4,7 @@ import type { VersionState } from '../../schedule/peer-sample.ts'
 import { failsMore } from '../../schedule/traffic-comparison.ts'
 import type { Head } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
-import { decodeVersion } from '../../upgrade/version-facts.ts'
+import { decodeVersion, isApplication } from '../../upgrade/version-facts.ts'
 import { BEGUN } from './lifecycle.ts'
 import type { ObjectRecord, PeerRecord } from './record.ts'
 import { crashesOf, reportsTrouble } from './recorded-kill.ts'
@@ -35,8 +35,13 @@ export function statusIn(
     return { state: 'sick', reason: `crashed ${found.crashes} times in a row${found.reason && `: ${found.reason}`}` }
   const goesOn = BEGUN.has(found.phase) && found.target > found.version
   if (found.serving || goesOn) return { state: 'runs', reason: '' }
-  const isStarting = !reportsTrouble(found) || found.why?.kind === 'ready'
+  const isStarting = !reportsTrouble(found) || found.why?.kind === 'ready' || awaitsNextRelease(found, entry)
   return { state: isStarting ? heard : 'sick', reason: found.reason }
+}
+
+/** The reason of such a host is about the next release, even during a boot. Only its crashes show a fault of the present one. */
+function awaitsNextRelease({ target, version }: ObjectRecord, { manifest }: Entry): boolean {
+  return target > version && manifest.classes.some((one) => isApplication(decodeVersion(one).kind))
 }
 
 /** A cohort also waits for a member's workers. A guard does not, because that member already serves requests. */

@@ -75,7 +75,9 @@ export function chooseRelease(
   const step = isBetween && !host.isBarred(current) ? host.stepTo(current) : undefined
   if (step === undefined || host.isBarred(step) || releases.isHalted(object, step)) return { next }
   if (host.isBarred(next)) return { next: step }
-  const nextInMs = host.hasCode(next) ? host.delayOf(next, releases.scheduleFor(object, next, held)) : Infinity
+  // A guard spares a host whose replaced release fails too, but the current release is the better repair.
+  const mayGo = host.hasCode(next) && !releases.isHalted(object, next)
+  const nextInMs = mayGo ? host.delayOf(next, releases.scheduleFor(object, next, held)) : Infinity
   if (nextInMs === 0) return { next }
   // The window of the current release must not hold up an urgent release that only waits for its turn.
   const stepInMs = host.delayOf(step, withoutPace(releases.scheduleFor(object, step, held)))

@@ -1,5 +1,5 @@
 /** Reads from a host's signed record and annex whether a release has a fault there, and whether that fault has ended (SPEC S58). */
-import { memoize } from '../../../caches.ts'
+
 import {
   type CallCounts,
   DEFAULT_WORSE,
@@ -7,6 +7,7 @@ import {
   isSlower,
   mostlyFails
 } from '../../../schedule/traffic-comparison.ts'
+import { listApplications } from '../../../upgrade/application/standing-releases.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import { type Accepted, isAccepted } from '../../../upgrade/peer-rehearsal.ts'
 import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
@@ -26,12 +27,6 @@ export interface ReleaseFault {
   readonly object: string
   readonly release: LineageVersion
 }
-
-const listApplications = memoize((schema: Schema) =>
-  [...schema.lineages.values()].filter((versions) =>
-    versions.some(({ upgrade }) => isApplication(decodeVersion(upgrade).kind))
-  )
-)
 
 export const hasApplication = (schema: Schema): boolean => listApplications(schema).length > 0
 

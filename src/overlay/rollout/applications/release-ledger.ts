@@ -46,6 +46,11 @@ export class ReleaseLedger {
     return this.#facts.get(object)?.at(-1)?.[0] ?? 0
   }
 
+  /** Returns the newest version about which a fact is kept, or 0 if there is none. */
+  newestOf(object: string): number {
+    return this.#facts.get(object)?.[0]?.[0] ?? 0
+  }
+
   /** Whether a release is served, or is so old that its fact may have been dropped. */
   mayBeServed(object: string, release: LineageVersion): boolean {
     const [oldest = 0] = this.#facts.get(object)?.slice(0, KEPT_SERVED).at(-1) ?? []

@@ -135,18 +135,21 @@ export class ReleaseMemory {
 
   /** Returns `now` if a served release is cleared, when to look again if it is soaking here, and otherwise undefined. */
   #judge(object: string, release: LineageVersion, hosts: readonly KnownHost[], now: number): number | undefined {
-    const { statements } = this.#host
+    const { statements, guards } = this.#host
     const { entry, upgrade, version } = release
     const { schedule, kind } = decodeVersion(upgrade)
     const gates = gatesOf(schedule)
     // Right after an update from upstart-peer 0.6.0, the release of a host that is far behind must not become the current one.
     const further = hosts.filter((one) => one.objects[object]!.version > version)
     if (2 * further.length > hosts.length && this.releases.findCurrent(object) === undefined) return undefined
-    if (kind === 'first' || statements.hastened(entry.hash)) return now
+    if (kind === 'first') return now
+    const isHastened = statements.hastened(entry.hash)
     const isApproved = statements.approved(entry.hash)
-    if (gates.hasApproval && !isApproved) return undefined
-    const needsSoak = isApproved ? gates.hasCohortsIfApproved : gates.cohorts.length > 0
-    if (!needsSoak) return now
+    if (gates.hasApproval && !isApproved && !isHastened) return undefined
+    if (gates.cohorts.length === 0) return now
+    // A command skips the soak, but not the guard.
+    const skipsSoak = isHastened || (isApproved && !gates.hasCohortsIfApproved)
+    if (skipsSoak) return guards.findHalt(entry, object, decodeVersion(upgrade)) === undefined ? now : undefined
     const witnesses = hosts.filter((one) => one.objects[object]!.version === version && this.#isWatched(one))
     if (witnesses.length === 0) return undefined
     if (abortOf(this.#host, entry) !== undefined || this.releases.isHalted(object, release)) return undefined
@@ -158,7 +161,7 @@ export class ReleaseMemory {
     const soakMs = Math.min(gates.soakMs, isEverywhere ? SOAK_ON_ALL_HOSTS_MS : NEVER)
     const soakedAt = this.#countSoak(object, entry, soakMs, isServing, now)
     if (soakedAt > now) return soakedAt
-    const calls = running.reduce((sum, { peer }) => sum + this.#host.guards.served(peer, entry, object), 0)
+    const calls = running.reduce((sum, { peer }) => sum + guards.served(peer, entry, object), 0)
     // A deadline may have let the other hosts go on without those calls.
     return calls >= gates.minimumCalls || running.length > needed ? now : NEVER
   }

@@ -131,7 +131,13 @@ export class Releases {
     const lacksApproval = hasApproval && !statements.approved(entry.hash)
     const isWaiting = !hasBegun && (hasWindow || lacksApproval)
     if (isWaiting && !statements.hastened(entry.hash)) return false
-    return !this.#hasFault(object, release)
+    return !this.#hasFault(object, release) && !this.#isPassed(object, release)
+  }
+
+  /** A host that has gone on no longer reports its failure, and the later releases may have been replaced since. */
+  #isPassed(object: string, { version }: LineageVersion): boolean {
+    if (this.ledger.newestOf(object) > version) return true
+    return this.listHosts(object).some(({ objects }) => objects[object]!.version > version)
   }
 
   /** Returns the release that has taken the place of one that no host is known to have served (L49). */

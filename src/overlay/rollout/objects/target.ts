@@ -19,7 +19,7 @@ import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from 
 import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { refusedPermission } from '../../bundles/needed-bundles.ts'
-import type { Failure, ObjectState } from '../../protocol/lifecycle.ts'
+import { type Failure, type ObjectState, targetOf } from '../../protocol/lifecycle.ts'
 import { MAX_DELTA_ENTRIES } from '../../protocol/messages.ts'
 import { chooseRelease, listForNewHost, type RunningHost } from '../applications/release-choice.ts'
 import type { Prerequisites } from '../applications/releases.ts'
@@ -68,6 +68,16 @@ export function forbidden(knowledge: Knowledge, entry: string): string | undefin
   if (replacement !== undefined) return `it is replaced by version ${replacement.version}`
   const abort = abortOf(knowledge, known)
   return abort === undefined ? undefined : `aborted by statement ${abort.hash.slice(0, 12)}`
+}
+
+/** Returns why a first installation must not continue. Its host may have been off for weeks since it began (L47). */
+export function findOvertaking(
+  { releases, adopted }: Pick<ScheduleContext, 'releases' | 'adopted'>,
+  { object, current, phase }: ObjectState
+): string | undefined {
+  if (current !== null || adopted.all.has(object)) return undefined
+  const version = releases?.findCurrent(object)?.version ?? 0
+  return version > targetOf(phase) ? `version ${version} has become the current release` : undefined
 }
 
 /** Whether an operator has accepted all that the rehearsal of an entry found, either as a whole or one finding at a time. */

@@ -17,7 +17,7 @@ import {
 import { OverlapSwitch } from '../applications/overlap.ts'
 import { type CurrentObject, NO_VERSIONS } from '../objects/current-object.ts'
 import type { FutureSos, FutureSosOwner } from '../objects/future-sos.ts'
-import { chooseTarget, countRetries, forbidden } from '../objects/target.ts'
+import { chooseTarget, countRetries, findOvertaking, forbidden } from '../objects/target.ts'
 import type { Claim, ImmediateWork, OutageObject, Work } from '../outages/outage-work.ts'
 import type { Decision } from '../scheduling/decision.ts'
 import type { ServerMember } from '../servers/server-member.ts'
@@ -228,10 +228,15 @@ export class Upgrade implements SwitchControls {
     // A drain is never interrupted, because it is short and the old object cannot start again until it ends.
     const isInterruptible = isConverting || name === 'transforming' || name === 'proving'
     // An abort takes effect at once, because a transform function may run for hours (T6, L11, R1).
-    const abort = isInterruptible ? forbidden(this.#owner.host, attemptOf(this.state).entry) : undefined
+    const abort = isInterruptible ? this.#findAbort() : undefined
     if (abort !== undefined) this.rollBack(abort)
     else if (isConverting) return this.#considerYield(now)
     return this.#switch?.advance?.(now) ?? NEVER
+  }
+
+  #findAbort(): string | undefined {
+    const { host, state } = this.#owner
+    return forbidden(host, attemptOf(state).entry) ?? findOvertaking(host, state)
   }
 
   /** Abandons the attempt if a call needs a future simulation object, which cannot start during the minutes that `warming` may take (L8). */
