@@ -14,6 +14,9 @@ export const SIDE_OBJECT = objectName(SIDE_LINEAGE)
 export const WINDOW_EVERY_MINUTES = 10
 export const WINDOW_OPEN_MS = 120_000
 
+/** The minute of the default schedule, less the error of looking only once a second. */
+const SOAK_MS = 58_000
+
 export interface ShippedRelease extends ReleasePlan {
   readonly version: number
   readonly entry: Entry
@@ -27,6 +30,8 @@ export interface ShippedRelease extends ReleasePlan {
   wasStarted?: true
   wasServed?: true
   isMended?: true
+  /** For how long some host has served it without showing a fault. */
+  soakedMs?: number
 }
 
 export interface ObservedRun {
@@ -85,6 +90,12 @@ export class Chronicle {
   /** Whether a release has been neither undone, corrected nor superseded. */
   isStanding({ withdrawnBy, supersededBy }: ShippedRelease): boolean {
     return withdrawnBy === undefined && supersededBy === undefined
+  }
+
+  /** Whether some host has had the right to call a release cleared, which the others then learn sooner or later. */
+  mayBeCleared(release: ShippedRelease): boolean {
+    if (release.wasServed !== true) return false
+    return release.schedule !== 'default' || this.isOrdered('hasten', release) || (release.soakedMs ?? 0) >= SOAK_MS
   }
 
   /** Whether nobody has ever had a reason to call a release faulty. */

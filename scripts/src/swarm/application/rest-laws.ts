@@ -20,17 +20,22 @@ const listReached = ({ running, told }: Observations, { index }: Machine): Machi
 const describeWait = ({ objects }: Machine): string => objects[OBJECT]?.reason || 'it gives no reason'
 
 function judgeCatchingUp(seen: Observations, machine: Machine): void {
-  const own = seen.chronicle.installed.get(machine.index) ?? 0
+  const { chronicle } = seen
+  const own = chronicle.installed.get(machine.index) ?? 0
   const current = findCurrent(seen, machine)
-  if (current === undefined || own >= current.origin || !isFree(seen, machine, current)) return
+  if (current === undefined || own >= current.origin) return
+  // The host may know that a later release is cleared. A halt or a pause of that one makes no older release current.
+  const later = chronicle.releases.filter(({ version }) => version > current.version)
+  const possible = [current, ...later.filter((one) => chronicle.isStanding(one) && chronicle.mayBeCleared(one))]
+  if (!possible.every((one) => isFree(seen, machine, one))) return
   // A rollback makes the release that it restores current again, and a host that lacks this release takes it by its own schedule.
-  const { schedule } = seen.chronicle.get(current.origin)!
+  const hasWindow = possible.some(({ origin }) => chronicle.get(origin)!.schedule === 'window')
   const report = (law: number, text: string): void => {
     const finding = `${machine.id} does not take the current version ${current.version} ${text}`
     seen.journal.report(`law ${law}`, `${finding}: ${describeWait(machine)}`, finding)
   }
   if (own === 0) report(3, 'as a new host')
-  else if (schedule !== 'window') report(4, `in place of version ${own}`)
+  else if (!hasWindow) report(4, `in place of version ${own}`)
   else if (isOutdated(seen, machine)) report(7, 'before its window, although the database has moved on')
 }
 

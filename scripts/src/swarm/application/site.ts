@@ -192,8 +192,20 @@ export class ApplicationSite implements Witness {
 
   #look(): void {
     for (const knowledge of this.told) knowledge.look(this.fleet.machines)
+    this.#countSoaks()
     const restMs = this.now - this.activeAtMs
     if (restMs >= REST_MS && restMs % REST_MS < LOOK_MS) judgeRest(this)
+  }
+
+  #countSoaks(): void {
+    const { chronicle } = this
+    const isQuiet = this.now < this.quietUntilMs + BURST_MS
+    for (const version of new Set(this.running.map(({ host }) => host.servedVersion(OBJECT)))) {
+      const release = chronicle.get(version)
+      const fault = chronicle.faultOf(version)
+      const showsFault = fault === 'crashes' || (fault === 'errors' && !isQuiet)
+      if (release !== undefined && !showsFault) release.soakedMs = (release.soakedMs ?? 0) + LOOK_MS
+    }
   }
 
   #serveClients(): void {

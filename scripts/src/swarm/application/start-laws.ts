@@ -18,6 +18,7 @@ export function judgeStart(seen: Observations, machine: Machine, release: Shippe
     journal.report(`law ${law}`, `${machine.id} starts version ${release.version}${text}`)
   for (const halt of told.halts.values()) {
     if (halt.version !== release.version || !isInForce(chronicle, halt, release)) continue
+    if (isOnlyRepair(seen, machine, release)) continue
     if (halt.process < machine.process) report(1, ', whose halt it knew before its restart')
     else report(2, `, although ${peerName(halt.reporter)} has not recovered from it`)
   }
@@ -46,6 +47,15 @@ function overtakesRun(seen: Observations, { index }: Machine, release: ShippedRe
     if (host?.process !== process) return false
     return now - beganMs > SPREADING_MS && told[index]!.reaches(host)
   })
+}
+
+/** Failing requests do not keep a host on a withdrawn release that crashes, unless the current release could repair it now. */
+function isOnlyRepair(seen: Observations, machine: Machine, release: ShippedRelease): boolean {
+  const own = seen.chronicle.get(seen.chronicle.installed.get(machine.index) ?? 0)
+  if (release.fault !== 'errors' || own?.fault !== 'crashes' || own.withdrawnBy === undefined) return false
+  const current = findCurrent(seen, machine)
+  if (current === undefined || current.version < own.version) return true
+  return current.fault !== undefined || findObstacle(seen, machine, current) !== undefined
 }
 
 /** A halt may end once its reporter has really recovered, or the operator has given a command for it. */
