@@ -14,7 +14,7 @@ import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { View } from '../../gossip/view.ts'
 import type { Membership } from '../../membership/membership.ts'
 import { changedFields } from '../../protocol/annex.ts'
-import { CLEARED, type ReleaseFact, SERVED } from '../../protocol/release-facts.ts'
+import { CLEARED, type ReleaseFact, SERVED, showsCleared } from '../../protocol/release-facts.ts'
 import { statusIn } from '../../protocol/version-status.ts'
 import { abortOf } from '../objects/aborts.ts'
 import { SoakTimer } from '../scheduling/soak-timer.ts'
@@ -51,7 +51,7 @@ interface Soak {
  */
 export class ReleaseMemory {
   readonly releases: Releases
-  /** Whether some application has a version that is not cleared, so that news from other peers can matter. */
+  /** Whether some application has a version that is not confirmed, so that news from other peers can matter. */
   isListening = true
   readonly #host: MemoryHost
   readonly #view: View
@@ -59,6 +59,8 @@ export class ReleaseMemory {
   readonly #soaks: Map<string, Soak>
   /** The facts of other peers that have been merged since the upgrade log had this size. */
   #merged = { logSize: 0, facts: new WeakSet<readonly ReleaseFact[]>() }
+  /** The cleared releases for which this peer has merged the facts of a host that runs them. */
+  readonly #confirmed = new WeakSet<LineageVersion>()
   /** When this peer first saw a neighbour ahead of this head. */
   #behind: { head: number; since: number } | undefined
   #storedRevision = 0
@@ -77,12 +79,13 @@ export class ReleaseMemory {
   tick(now: number): number {
     const { log, removed } = this.#host
     const isOpen = (object: string): boolean =>
-      !removed.has(object) && !this.#ledger.isCleared(object, log.schema.versions(object).at(-1)!)
+      !removed.has(object) && !this.#confirmed.has(log.schema.versions(object).at(-1)!)
     const open = listApplications(log.schema).filter(isOpen)
     if (open.length > 0) this.#merge()
     const soaking = new Set<string>()
     const next = Math.min(...open.map((object) => this.#observe(object, soaking, now)))
     for (const hash of this.#soaks.keys()) if (!soaking.has(hash)) this.#endSoak(hash)
+    for (const object of open) this.#confirm(object)
     this.isListening = open.some(isOpen)
     this.#commit()
     return next
@@ -109,6 +112,16 @@ export class ReleaseMemory {
       this.#merged.facts.add(facts)
       for (const fact of facts) this.#ledger.learn(...fact)
     }
+  }
+
+  /** A returning peer may clear the newest release from a record alone, and has yet to learn what became of those before it. */
+  #confirm(object: string): void {
+    const newest = this.#host.log.schema.versions(object).at(-1)!
+    if (!this.#ledger.isCleared(object, newest)) return
+    const others = this.#view.all().filter(({ record }) => record.peer !== this.#host.context.self)
+    const serving = others.filter(({ record }) => record.objects[object]?.version === newest.version)
+    const facts = serving.map(({ record }) => this.#view.annexes.get(record.peer)?.annex.releases)
+    if (facts.some((one) => showsCleared(one, newest.entry))) this.#confirmed.add(newest)
   }
 
   /** @param soaking receives the hashes of the releases whose soak goes on */

@@ -134,10 +134,12 @@ export class Releases {
     return !this.#hasFault(object, release) && !this.#isPassed(object, release)
   }
 
-  /** A host that has gone on no longer reports its failure, and the later releases may have been replaced since. */
+  /** Whether a host has gone on to a release that was then replaced. That host no longer reports its failure of this one. */
   #isPassed(object: string, { version }: LineageVersion): boolean {
-    if (this.ledger.newestOf(object) > version) return true
-    return this.listHosts(object).some(({ objects }) => objects[object]!.version > version)
+    const { log } = this.#host
+    const installed = this.listHosts(object).map(({ objects }) => objects[object]!.version)
+    const later = [this.ledger.newestOf(object), ...installed].filter((one) => one > version)
+    return later.some((one) => log.schema.replaced.has(log.at(one)?.hash ?? ''))
   }
 
   /** Returns the release that has taken the place of one that no host is known to have served (L49). */
