@@ -19,15 +19,23 @@ const listEarlier = ({ log }: Pick<Known, 'log'>, { version, classes }: LoggedUp
 export const findRestoredBy = (status: Pick<Known, 'log'>, upgrade: LoggedUpgrade): LoggedUpgrade | undefined =>
   listEarlier(status, upgrade).findLast(({ version }) => version < firstTakenBack(upgrade))
 
+/** Whether hosts are waiting for a service of which the fleet remembers that it has not served yet. */
+function awaitsFirstStart({ log, peers }: Known, object: string): boolean {
+  const hosts = peers.flatMap(({ objects }) => objects[object] ?? [])
+  if (hosts.length === 0 || hosts.some(({ version }) => version > 0)) return false
+  const remembered = log.filter(({ classes, release }) => release !== undefined && classes[0]!.object === object)
+  return remembered.length > 0 && !remembered.some(isServed)
+}
+
 /**
  * Whether every known host is either still before a release, or has gone past it in one step. The fleet's memory alone cannot tell,
  * because it begins only with upstart-peer 0.7.0.
  */
-export function hasNeverRun({ peers }: Known, upgrade: LoggedUpgrade): boolean {
+export function hasNeverRun({ log, peers }: Known, upgrade: LoggedUpgrade): boolean {
   const { version, classes, application } = upgrade
   if (application !== 'release' || isServed(upgrade)) return false
   const { object } = classes[0]!
-  if (peers.every(({ objects }) => !objects[object]?.version)) return true
+  if (awaitsFirstStart({ log, peers }, object)) return true
   const findEarlierVersion = ({ objects, migrations }: PeerStatus): number | undefined => {
     const runs = objects[object]?.version ?? 0
     if (runs < version) return runs

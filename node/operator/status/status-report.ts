@@ -111,6 +111,9 @@ export function statusOf(init: StatusInit, request: StatusRequest = {}): Status 
   return { headline: headlineOf(complete), rollouts, unobserved: findUnobserved(status), ...complete }
 }
 
+/** This many versions take about a millisecond. */
+const VERSIONS_PER_TURN = 32
+
 type LogSource = Pick<StatusInit, 'peer' | 'recordIn'>
 
 function describeVersion({ peer, recordIn }: LogSource, entry: Entry, usage: Usage): LoggedUpgrade {
@@ -125,7 +128,7 @@ export async function describePage(source: LogSource, head: string, from: number
   const usage = new Usage(source.peer)
   const page: LoggedUpgrade[] = []
   for (const entry of log.chain.slice(from - 1, Math.min(last, from - 1 + PAGE_VERSIONS))) {
-    await setImmediate()
+    if (page.length % VERSIONS_PER_TURN === 0) await setImmediate()
     if (log.at(last)?.hash !== head) return []
     page.push(describeVersion(source, entry, usage))
   }

@@ -35,7 +35,7 @@ for (const [name, create] of forms) {
     const handlers: ControlHandlers = {
       admit: () => undefined,
       injectAcceptance: () => assert.fail('nothing was accepted'),
-      logPage: () => assert.fail('nothing was accepted'),
+      logPage: () => assert.fail('no version is omitted'),
       injectDirective: () => assert.fail('no directive was sent'),
       testNotification: () => assert.fail('no test was requested'),
       forceRestart: () => assert.fail('no restart was ordered'),
