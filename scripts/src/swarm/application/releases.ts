@@ -71,6 +71,8 @@ export class Releases {
   resend(): void {
     const site = this.#site
     const contacted = site.contacted!
+    // A host that has met nobody gets version 1 before all others, and cannot know what has become of it.
+    if (contacted.knownVersion === 0) site.clearedAtDeploy.clear()
     for (const { manifest, bytes } of site.fleet.world.entries.slice(contacted.knownVersion)) {
       contacted.storePiece(manifest.bundle.sha256, 0)
       contacted.step({ type: 'inject', request: -1, topic: 'entry', bytes })

@@ -25,7 +25,7 @@ function judgeCatchingUp(seen: Observations, machine: Machine): void {
   const current = findCurrent(seen, machine)
   if (current === undefined || own >= current.origin) return
   // The host may know that a later release is cleared. A halt or a pause of that one makes no older release current.
-  const later = chronicle.releases.filter(({ version }) => version > current.version)
+  const later = chronicle.releases.filter(({ version }) => current.version < version && version <= machine.knownVersion)
   const possible = [current, ...later.filter((one) => chronicle.isStanding(one) && chronicle.mayBeCleared(one))]
   if (!possible.every((one) => isFree(seen, machine, one))) return
   // A rollback makes the release that it restores current again, and a host that lacks this release takes it by its own schedule.

@@ -86,10 +86,11 @@ export class ApplicationSite implements Witness {
   get running(): Machine[] {
     return this.fleet.machines.filter(({ up }) => up)
   }
-  /** The peer that commands connect to. */
+  /** The peer that commands connect to. `host add` does not finish before its host has joined, so a host without versions is not used. */
   get contacted(): Machine | undefined {
-    const { running } = this
-    return running[this.fleet.scenario.seed % running.length]
+    const hasVersions = ({ index, knownVersion }: Machine): boolean => knownVersion > 0 || this.told[index]!.head > 0
+    const usable = this.hosts.some(hasVersions) ? this.running.filter(hasVersions) : this.running
+    return usable[this.fleet.scenario.seed % usable.length]
   }
 
   status(machine = this.contacted!): Status {
