@@ -353,13 +353,10 @@ export class Peer {
       case 'message':
         return this.#onMessage(event.from, event.message)
       case 'connected':
-        return this.#onConnected(event.peer)
       case 'disconnected':
-        return this.#onDisconnected(event.peer)
       case 'connect-failed':
-        return this.membership.onConnectFailed(event.peer, this.now)
       case 'unreached':
-        return this.membership.onUnreached(event.peer, this.now)
+        return this.#onConnectionEvent(event)
       case 'found':
         return this.membership.onFound(event, this.now)
       case 'published':
@@ -391,6 +388,7 @@ export class Peer {
         return this.#onObjectEvent(event)
       case 'schedule-answer':
       case 'migrated':
+      case 'corrected':
       case 'stopping':
       case 'adopt':
         return this.#onHostEvent(event)
@@ -414,6 +412,13 @@ export class Peer {
       default:
         event satisfies never
     }
+  }
+
+  #onConnectionEvent({ type, peer }: EventOf<'connected' | 'disconnected' | 'connect-failed' | 'unreached'>): void {
+    if (type === 'connected') this.#onConnected(peer)
+    else if (type === 'disconnected') this.#onDisconnected(peer)
+    else if (type === 'connect-failed') this.membership.onConnectFailed(peer, this.now)
+    else this.membership.onUnreached(peer, this.now)
   }
 
   #onObjectEvent(event: ObjectEvent): void {
@@ -454,10 +459,11 @@ export class Peer {
     }
   }
 
-  #onHostEvent(event: EventOf<'schedule-answer' | 'migrated' | 'stopping' | 'adopt'>): void {
+  #onHostEvent(event: EventOf<'schedule-answer' | 'migrated' | 'corrected' | 'stopping' | 'adopt'>): void {
     this.#context.report('objectEvent')
     if (event.type === 'schedule-answer') this.#host.customSchedules.onAnswer(event, this.now)
     else if (event.type === 'migrated') this.#host.runs?.onEnded(event)
+    else if (event.type === 'corrected') this.#host.releaseMemory?.onCorrected(event)
     else if (event.type === 'adopt') this.#onAdopt(event)
     else this.#onStopping()
   }

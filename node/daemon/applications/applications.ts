@@ -13,6 +13,7 @@ import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
 import { ApplicationExtension } from './application-extension.ts'
 import { type FindAsset, ReleaseAssets } from './assets/release-assets.ts'
+import { watchCorrections } from './corrected-releases.ts'
 import { FRONT_PAGES, type FrontPageReports, FrontPages } from './front-pages.ts'
 import type { KeptCopyReader } from './kept-copy-reader.ts'
 import { isRevertNeedless, watchMigrations } from './migration-reports.ts'
@@ -53,7 +54,11 @@ export class Applications {
     this.#assets = new ReleaseAssets(below)
     this.findAsset = this.#assets.find
     upcalls.on('settled', () => this.#assets.onSettled())
-    loop.bundles.afterUnpacking = (bundle) => this.#assets.onUnpacked(bundle)
+    const readCorrections = watchCorrections(below)
+    loop.bundles.afterUnpacking = (bundle) => {
+      readCorrections()
+      return this.#assets.onUnpacked(bundle)
+    }
 
     this.#migrations = new MigrationRunner(below)
     upcalls.on('migrateOnce', (effect) => this.#migrations.perform(effect))

@@ -4,6 +4,7 @@
  */
 
 import { pino } from 'pino'
+import { listCorrected } from '../../../node/daemon/applications/corrected-releases.ts'
 import { OwnAnnex, RESTARTS } from '../../../node/daemon/reports/own-annex.ts'
 import { OwnProblems } from '../../../node/daemon/reports/own-problems.ts'
 import { findLostBundles, findPostponed } from '../../../node/daemon/reports/own-reports.ts'
@@ -112,6 +113,7 @@ export class SimulatedDaemon extends RecordedPeer {
 
   publishReports(): void {
     this.#annex.publishChanges()
+    for (const event of listCorrected(this, (manifest) => this.#host.recordIn?.(manifest))) this.#post(0, event)
   }
 
   status(): Status {

@@ -335,6 +335,8 @@ export type Event =
     }
   /** The command of a `migrate-once` effect and all of its descendants have exited, or the command could not start. */
   | { type: 'migrated'; run: string; outcome: RunOutcome; reason: string }
+  /** The bundle of a later release says that it corrects this served release (L46). */
+  | { type: 'corrected'; version: number; entry: string }
   /** The process has begun a clean shutdown. */
   | { type: 'stopping' }
   /** A future SO of the running object broke a rule and no longer serves (V10). */

@@ -7,9 +7,15 @@ export const RELEASE_HASH_LENGTH = 8
 
 export const SERVED = 0
 export const CLEARED = 1
+/** A later release corrects it, but could not replace its entry. */
+export const CORRECTED = 2
 
 /** A version, a prefix of its entry's hash, and how far the release has come. */
-const releaseFactSchema = z.tuple([versionSchema, z.string().length(RELEASE_HASH_LENGTH), z.literal([SERVED, CLEARED])])
+const releaseFactSchema = z.tuple([
+  versionSchema,
+  z.string().length(RELEASE_HASH_LENGTH),
+  z.literal([SERVED, CLEARED, CORRECTED])
+])
 
 export const releaseFactsSchema = z.array(releaseFactSchema).max(MAX_RELEASE_FACTS)
 

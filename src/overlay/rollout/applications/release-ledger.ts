@@ -3,7 +3,13 @@
 import { listApplications } from '../../../upgrade/application/standing-releases.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
-import { CLEARED, MAX_RELEASE_FACTS, RELEASE_HASH_LENGTH, type ReleaseFact } from '../../protocol/release-facts.ts'
+import {
+  CLEARED,
+  CORRECTED,
+  MAX_RELEASE_FACTS,
+  RELEASE_HASH_LENGTH,
+  type ReleaseFact
+} from '../../protocol/release-facts.ts'
 
 /** How many facts each application keeps. The earlier ones decide when the newest releases are undone or corrected. */
 const KEPT_SERVED = 4
@@ -39,6 +45,10 @@ export class ReleaseLedger {
 
   isCleared(object: string, release: LineageVersion): boolean {
     return this.#find(object, release)?.[2] === CLEARED
+  }
+
+  isCorrected(object: string, release: LineageVersion): boolean {
+    return this.#find(object, release)?.[2] === CORRECTED
   }
 
   /** Returns the oldest version about which a fact is kept, or 0 if there is none. */

@@ -14,7 +14,8 @@ import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { View } from '../../gossip/view.ts'
 import type { Membership } from '../../membership/membership.ts'
 import { changedFields } from '../../protocol/annex.ts'
-import { CLEARED, type ReleaseFact, SERVED, showsCleared } from '../../protocol/release-facts.ts'
+import type { EventOf } from '../../protocol/events.ts'
+import { CLEARED, CORRECTED, type ReleaseFact, SERVED, showsCleared } from '../../protocol/release-facts.ts'
 import { statusIn } from '../../protocol/version-status.ts'
 import { abortOf } from '../objects/aborts.ts'
 import { SoakTimer } from '../scheduling/soak-timer.ts'
@@ -91,6 +92,10 @@ export class ReleaseMemory {
     return next
   }
 
+  onCorrected({ version, entry }: EventOf<'corrected'>): void {
+    this.#ledger.learn(version, entry, CORRECTED)
+  }
+
   /** A long upgrade log arrives in parts, and the last release of a part may be years old (L47). */
   awaitLog(now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
     const { log, context } = this.#host
@@ -134,6 +139,7 @@ export class ReleaseMemory {
     let next = NEVER
     for (const release of walkStanding(this.#host.log.schema, object)) {
       if (release.version < horizon || ledger.isCleared(object, release)) break
+      if (ledger.isCorrected(object, release)) continue
       const clearedAt = ledger.isServed(object, release) ? this.#judge(object, release, hosts, now) : undefined
       if (clearedAt === undefined) continue
       if (clearedAt <= now) {

@@ -120,8 +120,11 @@ export class Releases {
     return this.#listStates(object, release.entry).includes('failed') || this.isHalted(object, release, false)
   }
 
-  /** Whether a release that no host has served needs nothing but time. A release with a window counts as waiting until its run begins. */
-  isUnderWay(object: string, release: LineageVersion): boolean {
+  /**
+   * Whether a release that no host has served needs nothing but time. A release with a window counts as waiting until its run begins.
+   * @param below hosts that have passed the release count only if they run a version below this one
+   */
+  isUnderWay(object: string, release: LineageVersion, below = Number.POSITIVE_INFINITY): boolean {
     const { statements } = this.#host
     const { entry, upgrade } = release
     const stage = this.#stageOfRun(release)
@@ -131,24 +134,22 @@ export class Releases {
     const lacksApproval = hasApproval && !statements.approved(entry.hash)
     const isWaiting = !hasBegun && (hasWindow || lacksApproval)
     if (isWaiting && !statements.hastened(entry.hash)) return false
-    return !this.#hasFault(object, release) && !this.#isPassed(object, release)
+    return !this.#hasFault(object, release) && !this.#isPassed(object, release, below)
   }
 
-  /** Whether a host has gone on to a release that was then replaced. That host no longer reports its failure of this one. */
-  #isPassed(object: string, { version }: LineageVersion): boolean {
-    const { log } = this.#host
+  /** A host that has gone on to a later release no longer reports its failure of this one. */
+  #isPassed(object: string, { version }: LineageVersion, below: number): boolean {
     const installed = this.listHosts(object).map(({ objects }) => objects[object]!.version)
-    const later = [this.ledger.newestOf(object), ...installed].filter((one) => one > version)
-    return later.some((one) => log.schema.replaced.has(log.at(one)?.hash ?? ''))
+    return [this.ledger.newestOf(object), ...installed].some((one) => version < one && one < below)
   }
 
   /** Returns the release that has taken the place of one that no host is known to have served (L49). */
-  findSuperseding(object: string, release: LineageVersion): LineageVersion | undefined {
+  findSuperseding(object: string, release: LineageVersion, below?: number): LineageVersion | undefined {
     const next = this.#host.log.schema.next(object, release.version)
     const areReleases = [release, next].every((one) => decodeVersion(one?.upgrade)?.kind === 'release')
     if (!areReleases || this.ledger.mayBeServed(object, release)) return undefined
     const sharesDatabase = hasRun(release) || hasRun(next!)
-    return sharesDatabase && this.isUnderWay(object, release) ? undefined : next
+    return sharesDatabase && this.isUnderWay(object, release, below) ? undefined : next
   }
 
   // ---- the releases of one application
@@ -166,9 +167,9 @@ export class Releases {
   #findPreceding(object: string, { version }: LineageVersion): LineageVersion | undefined {
     const { schema } = this.#host.log
     return findStandingBefore(schema, object, version, (one) => {
-      if (abortOf(this.#host, one.entry) !== undefined) return false
+      if (abortOf(this.#host, one.entry) !== undefined || this.ledger.isCorrected(object, one)) return false
       if (!this.ledger.mayBeServed(object, one))
-        return this.findSuperseding(object, one) === undefined && this.isUnderWay(object, one)
+        return this.findSuperseding(object, one, version) === undefined && this.isUnderWay(object, one, version)
       // If the next entry belongs to this service and has not replaced the release, it is no correction. A fault on a late host must
       // then not start its migration.
       const isBuiltOn = this.ledger.isCleared(object, one) && schema.at(object, one.version + 1) !== undefined
