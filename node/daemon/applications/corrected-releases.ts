@@ -1,10 +1,10 @@
 /**
- * Tells the core which served releases have been corrected (SPEC L46). A correction cannot replace a release that a version of another
+ * Tells the core which releases have been corrected (SPEC L46). A correction cannot replace a release that a version of another
  * service follows, and then only the record in its bundle says what it corrects.
  */
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { EventOf } from '../../../src/overlay/protocol/events.ts'
-import { CORRECTED } from '../../../src/overlay/protocol/release-facts.ts'
+import { listApplications } from '../../../src/upgrade/application/standing-releases.ts'
 import { MAX_WAYS, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { RECORD_FILE, readRollbackFacts } from '../../bundles/release-record.ts'
 import type { Resources } from '../resources.ts'
@@ -15,30 +15,29 @@ export function listCorrected(
   { log, releases }: Pick<Peer, 'log' | 'releases'>,
   recordIn: (manifest: Manifest) => string | null | undefined
 ): EventOf<'corrected'>[] {
-  return Object.entries(releases?.ledger.stored ?? {}).flatMap(([object, facts]) => {
-    const recent = log.schema.lineages.get(object)?.slice(-MAX_WAYS) ?? []
-    const corrections = recent.flatMap(({ version, entry }) => {
-      const first = readRollbackFacts(recordIn(entry.manifest))?.corrects
-      return first === undefined ? [] : [{ first, by: version }]
+  const { schema } = log
+  return listApplications(schema).flatMap((object) => {
+    const recent = schema.versions(object).slice(-MAX_WAYS)
+    const corrected = recent.flatMap(({ version: by, entry }) => {
+      const first = readRollbackFacts(recordIn(entry.manifest))?.corrects ?? by
+      return recent.filter(({ version }) => first <= version && version < by)
     })
-    return facts.flatMap(([version, , stage]) => {
-      if (stage === CORRECTED || !corrections.some(({ first, by }) => first <= version && version < by)) return []
-      const entry = log.at(version)!.hash
-      return log.schema.replaced.has(entry) ? [] : [{ type: 'corrected' as const, version, entry }]
-    })
+    return [...new Set(corrected)]
+      .filter((one) => !schema.replaced.has(one.entry.hash) && releases?.ledger.isCorrected(object, one) === false)
+      .map(({ version, entry }) => ({ type: 'corrected' as const, version, entry: entry.hash }))
   })
 }
 
-/** Looks again whenever the core has new facts. Returns the function to call when a bundle has been unpacked. */
+/** Looks at the start, and after each call of the returned function, which announces an unpacked bundle. */
 export function watchCorrections({ core, bundles, upcalls, post }: Resources & RunningCore): () => void {
-  let seenRevision: number | undefined
+  let seenHead: string | undefined
   upcalls.on('settled', () => {
-    const revision = core.releases?.ledger.revision
-    if (revision === seenRevision) return
-    seenRevision = revision
+    // The peer that takes an upload may unpack the bundle before it has the entry.
+    if (core.log.head.hash === seenHead) return
+    seenHead = core.log.head.hash
     for (const event of listCorrected(core, ({ bundle }) => bundles.textIn(bundle.sha256, RECORD_FILE))) post(event)
   })
   return () => {
-    seenRevision = undefined
+    seenHead = undefined
   }
 }

@@ -335,7 +335,7 @@ export type Event =
     }
   /** The command of a `migrate-once` effect and all of its descendants have exited, or the command could not start. */
   | { type: 'migrated'; run: string; outcome: RunOutcome; reason: string }
-  /** The bundle of a later release says that it corrects this served release (L46). */
+  /** The bundle of a later release says that it corrects this release (L46). */
   | { type: 'corrected'; version: number; entry: string }
   /** The process has begun a clean shutdown. */
   | { type: 'stopping' }

@@ -84,6 +84,7 @@ export class HostedObjects {
     const { census, statements, self, outage, runs } = this.#host
     runs?.listen()
     const soakedAt = this.#host.releaseMemory?.tick(now) ?? Number.POSITIVE_INFINITY
+    const { traffic } = this.#context.annex
     if (statements.mayHave('retry') && statements.restartOrders(self).length > 0) this.openTurns()
     let next = now
     let reads = census.reads
@@ -114,6 +115,8 @@ export class HostedObjects {
     }
     this.readsCensus = census.reads > reads || this.all.some((object) => object.waitProperties.readsCensus)
     this.#publish(now)
+    // The soak was judged before the objects published their new figures, which may halt the release.
+    if (this.#context.annex.traffic !== traffic && this.#host.releaseMemory?.isSoaking === true) next = now
     return Math.min(next, soakedAt, runs?.advance(now) ?? next)
   }
 

@@ -1,5 +1,7 @@
 /** Superseded releases and the current release on two real peers (SPEC L48, U40, U41). Each test depends on those before it. */
+
 import assert from 'node:assert/strict'
+import { until } from '../../harness/fleet.ts'
 import { type Till, TillFleet } from '../../harness/till-fleet.ts'
 
 describe('releases that never ran, on real peers', function () {
@@ -48,5 +50,17 @@ describe('releases that never ran, on real peers', function () {
       await fleet.untilServes(till, 2)
       assert.deepEqual([till.sales.length, await fleet.listLost(till)], [1, []])
     }
+  })
+
+  it('L46: a corrected release is no longer current, although a version of another service follows it', async () => {
+    const findCurrent = async () =>
+      (await fleet.status([second])).log.find(({ release }) => release?.stage === 'current')?.version
+    await deploy(7, 'immediately')
+    fleet.commitFiles(8, { 'upstart-service.yaml': 'name: Side\ncommand: node server.cjs\nhosts: each\n' })
+    assert.equal((await fleet.sign('deploy')).code, 0)
+    assert.equal(await findCurrent(), 7)
+    assert.equal((await fleet.sign('abort', '7')).code, 0)
+    assert.match(await deploy(9, 'manual'), /corrects version 7/)
+    await until('version 6 is current again', async () => (await findCurrent()) === 6, 60_000)
   })
 })

@@ -1,4 +1,4 @@
-/** Holds which releases hosts have served, and which of those are cleared (SPEC L46). */
+/** Holds which releases hosts have served, and which are cleared or corrected (SPEC L46). */
 
 import { listApplications } from '../../../upgrade/application/standing-releases.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
@@ -14,10 +14,18 @@ import {
 /** How many facts each application keeps. The earlier ones decide when the newest releases are undone or corrected. */
 const KEPT_SERVED = 4
 const KEPT_CLEARED = 3
+const KEPT_CORRECTED = 8
 
 export type StoredReleases = Record<string, readonly ReleaseFact[]>
 
 const isCleared = ([, , stage]: ReleaseFact): boolean => stage === CLEARED
+const isCorrected = ([, , stage]: ReleaseFact): boolean => stage === CORRECTED
+const newestFirst = (a: ReleaseFact, b: ReleaseFact): number => b[0] - a[0]
+
+const findFact = (
+  facts: readonly ReleaseFact[] | undefined,
+  { version, entry }: LineageVersion
+): ReleaseFact | undefined => facts?.find((fact) => fact[0] === version && entry.hash.startsWith(fact[1]))
 
 /**
  * Facts only advance, and each application keeps its newest ones, so peers agree once they have exchanged them in any order. A fact
@@ -27,16 +35,24 @@ export class ReleaseLedger {
   /** Rises with every change of the facts. */
   revision = 0
   readonly #log: UpgradeLog
-  /** The facts of each object, newest first. */
-  readonly #facts: Map<string, readonly ReleaseFact[]>
+  /** The served releases of each object, newest first. */
+  readonly #facts = new Map<string, readonly ReleaseFact[]>()
+  /** These are kept apart, because a release can be corrected whether or not it was served. */
+  readonly #corrected = new Map<string, readonly ReleaseFact[]>()
 
   constructor(log: UpgradeLog, stored: StoredReleases = {}) {
     this.#log = log
-    this.#facts = new Map(Object.entries(stored))
+    for (const [object, facts] of Object.entries(stored)) {
+      this.#facts.set(
+        object,
+        facts.filter((fact) => !isCorrected(fact))
+      )
+      this.#corrected.set(object, facts.filter(isCorrected))
+    }
   }
 
-  #find(object: string, { version, entry }: LineageVersion): ReleaseFact | undefined {
-    return this.#facts.get(object)?.find((fact) => fact[0] === version && entry.hash.startsWith(fact[1]))
+  #find(object: string, release: LineageVersion): ReleaseFact | undefined {
+    return findFact(this.#facts.get(object), release)
   }
 
   isServed(object: string, release: LineageVersion): boolean {
@@ -48,7 +64,7 @@ export class ReleaseLedger {
   }
 
   isCorrected(object: string, release: LineageVersion): boolean {
-    return this.#find(object, release)?.[2] === CORRECTED
+    return findFact(this.#corrected.get(object), release) !== undefined
   }
 
   /** Returns the oldest version about which a fact is kept, or 0 if there is none. */
@@ -56,9 +72,8 @@ export class ReleaseLedger {
     return this.#facts.get(object)?.at(-1)?.[0] ?? 0
   }
 
-  /** Returns the newest version about which a fact is kept, or 0 if there is none. */
-  newestOf(object: string): number {
-    return this.#facts.get(object)?.[0]?.[0] ?? 0
+  listServed(object: string): number[] {
+    return this.#facts.get(object)?.map(([version]) => version) ?? []
   }
 
   /** Whether a release is served, or is so old that its fact may have been dropped. */
@@ -74,16 +89,27 @@ export class ReleaseLedger {
     if (entry?.hash.startsWith(hash) !== true || schema.replaced.has(entry.hash)) return
     for (const object of listApplications(schema)) {
       const release = schema.at(object, version)
-      if (release === undefined || (this.#find(object, release)?.[2] ?? -1) >= stage) continue
-      this.#add(object, [version, entry.hash.slice(0, RELEASE_HASH_LENGTH), stage])
+      if (release === undefined) continue
+      const fact: ReleaseFact = [version, entry.hash.slice(0, RELEASE_HASH_LENGTH), stage]
+      if (stage === CORRECTED) this.#addCorrected(object, release, fact)
+      else if ((this.#find(object, release)?.[2] ?? -1) < stage) this.#add(object, fact)
     }
+  }
+
+  #addCorrected(object: string, release: LineageVersion, fact: ReleaseFact): void {
+    if (this.isCorrected(object, release)) return
+    const kept = [fact, ...(this.#corrected.get(object) ?? [])].sort(newestFirst).slice(0, KEPT_CORRECTED)
+    if (!kept.includes(fact)) return
+    this.#corrected.set(object, kept)
+    this.revision += 1
   }
 
   #add(object: string, fact: ReleaseFact): void {
     const isReplaced = (version: number): boolean => this.#log.schema.replaced.has(this.#log.at(version)?.hash ?? '')
     const others = (this.#facts.get(object) ?? []).filter(([version]) => version !== fact[0] && !isReplaced(version))
-    const all = [fact, ...others].sort((a, b) => b[0] - a[0])
-    const cleared = all.filter(isCleared).slice(0, KEPT_CLEARED)
+    const all = [fact, ...others].sort(newestFirst)
+    const corrected = new Set(this.#corrected.get(object)?.map(([version]) => version))
+    const cleared = all.filter((one) => isCleared(one) && !corrected.has(one[0])).slice(0, KEPT_CLEARED)
     const kept = all.filter((one, at) => at < KEPT_SERVED || cleared.includes(one))
     if (!kept.includes(fact)) return
     this.#facts.set(object, kept)
@@ -91,12 +117,14 @@ export class ReleaseLedger {
   }
 
   get stored(): StoredReleases {
-    return Object.fromEntries(this.#facts)
+    const stored: StoredReleases = Object.fromEntries(this.#facts)
+    for (const [object, facts] of this.#corrected) stored[object] = [...(this.#facts.get(object) ?? []), ...facts]
+    return stored
   }
 
   /** Selects what fits into an annex: first the newest cleared release of each application, and then the newest other facts of each. */
   get published(): ReleaseFact[] {
-    const ranked = [...this.#facts.values()].flatMap((facts) =>
+    const ranked = [...this.#facts.values(), ...this.#corrected.values()].flatMap((facts) =>
       facts.map((fact, at) => ({ fact, rank: fact === facts.find(isCleared) ? -1 : at }))
     )
     return ranked

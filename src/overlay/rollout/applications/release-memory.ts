@@ -60,7 +60,7 @@ export class ReleaseMemory {
   readonly #soaks: Map<string, Soak>
   /** The facts of other peers that have been merged since the upgrade log had this size. */
   #merged = { logSize: 0, facts: new WeakSet<readonly ReleaseFact[]>() }
-  /** The cleared releases for which this peer has merged the facts of a host that runs them. */
+  /** The cleared releases for which this peer has merged the facts of a host that runs them, or of any peer if there is no other host. */
   readonly #confirmed = new WeakSet<LineageVersion>()
   /** When this peer first saw a neighbour ahead of this head. */
   #behind: { head: number; since: number } | undefined
@@ -74,6 +74,10 @@ export class ReleaseMemory {
     this.releases = new Releases(host, this.#ledger, view, membership)
     const soaks = Object.entries(stored?.soaks ?? {})
     this.#soaks = new Map(soaks.map(([hash, progress]) => [hash, { timer: new SoakTimer(), progress }]))
+  }
+
+  get isSoaking(): boolean {
+    return this.#soaks.size > 0
   }
 
   /** Returns the time of the next call. */
@@ -124,8 +128,11 @@ export class ReleaseMemory {
     const newest = this.#host.log.schema.versions(object).at(-1)!
     if (!this.#ledger.isCleared(object, newest)) return
     const others = this.#view.all().filter(({ record }) => record.peer !== this.#host.context.self)
-    const serving = others.filter(({ record }) => record.objects[object]?.version === newest.version)
-    const facts = serving.map(({ record }) => this.#view.annexes.get(record.peer)?.annex.releases)
+    const hosts = others.filter(({ record }) => (record.objects[object]?.version ?? 0) > 0)
+    const serving = hosts.filter(({ record }) => record.objects[object]!.version === newest.version)
+    const facts = (hosts.length === 0 ? others : serving).map(
+      ({ record }) => this.#view.annexes.get(record.peer)?.annex.releases
+    )
     if (facts.some((one) => showsCleared(one, newest.entry))) this.#confirmed.add(newest)
   }
 
@@ -138,8 +145,8 @@ export class ReleaseMemory {
     const horizon = ledger.horizonOf(object) || NEVER
     let next = NEVER
     for (const release of walkStanding(this.#host.log.schema, object)) {
-      if (release.version < horizon || ledger.isCleared(object, release)) break
       if (ledger.isCorrected(object, release)) continue
+      if (release.version < horizon || ledger.isCleared(object, release)) break
       const clearedAt = ledger.isServed(object, release) ? this.#judge(object, release, hosts, now) : undefined
       if (clearedAt === undefined) continue
       if (clearedAt <= now) {

@@ -129,6 +129,7 @@ export class Releases {
     const { entry, upgrade } = release
     const stage = this.#stageOfRun(release)
     if (stage === 'stuck' || abortOf(this.#host, entry) !== undefined) return false
+    if (this.ledger.isCorrected(object, release)) return false
     const { hasApproval, hasWindow } = gatesOf(decodeVersion(upgrade).schedule)
     const hasBegun = stage === 'running' || stage === 'succeeded'
     const lacksApproval = hasApproval && !statements.approved(entry.hash)
@@ -140,7 +141,7 @@ export class Releases {
   /** A host that has gone on to a later release no longer reports its failure of this one. */
   #isPassed(object: string, { version }: LineageVersion, below: number): boolean {
     const installed = this.listHosts(object).map(({ objects }) => objects[object]!.version)
-    return [this.ledger.newestOf(object), ...installed].some((one) => version < one && one < below)
+    return [...this.ledger.listServed(object), ...installed].some((one) => version < one && one < below)
   }
 
   /** Returns the release that has taken the place of one that no host is known to have served (L49). */
@@ -157,8 +158,9 @@ export class Releases {
   /** Returns the newest cleared release that has not been undone or corrected, or undefined if none is remembered. */
   findCurrent(object: string): LineageVersion | undefined {
     const horizon = this.ledger.horizonOf(object)
-    const isCurrent = (one: LineageVersion): boolean =>
+    const isCleared = (one: LineageVersion): boolean =>
       horizon === 0 ? decodeVersion(one.upgrade).kind === 'first' : this.ledger.isCleared(object, one)
+    const isCurrent = (one: LineageVersion): boolean => isCleared(one) && !this.ledger.isCorrected(object, one)
     const found = findStanding(this.#host.log.schema, object, (one) => one.version < horizon || isCurrent(one))
     return found !== undefined && found.version >= horizon ? found : undefined
   }
