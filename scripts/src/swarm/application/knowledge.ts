@@ -3,11 +3,13 @@
  * restarts, which is what the laws demand of the peer too. A fact counts only if it has lasted from one look to the next, because
  * the peer needs a moment to store it, and a switch that has begun does not turn back.
  */
+
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import { hasStatement } from '../../../../sim/machine/observer.ts'
 import { indexOfPeer } from '../../../../sim/names.ts'
 import { getOrInsert } from '../../../../src/caches.ts'
 import type { Peer } from '../../../../src/overlay/peer.ts'
+import { BEGUN, targetOf } from '../../../../src/overlay/protocol/lifecycle.ts'
 import type { PeerRecord } from '../../../../src/overlay/protocol/record.ts'
 import { trafficAt } from '../../../../src/overlay/protocol/traffic-report.ts'
 import type { Statement } from '../../../../src/statements/statement.ts'
@@ -35,6 +37,8 @@ export class Knowledge {
   readonly halts = new Map<string, ToldHalt>()
   /** The releases that the peer has seen a host serve for long enough to clear them. */
   readonly cleared = new Set<ShippedRelease>()
+  /** The last switch that a power cut has interrupted. The peer completes it after its boot. */
+  interrupted: { version: number; atMs: number } | undefined
   readonly #machine: Machine
   readonly #chronicle: Chronicle
   /** The number of consecutive looks for which each fact has held. */
@@ -57,7 +61,10 @@ export class Knowledge {
     return this.reaches(other) && (this.#streaks.get(`${other.index} serves ${version}`) ?? 0) >= ACQUAINTED_LOOKS
   }
 
-  onStopped(): void {
+  onStopping(now: number): void {
+    const phase = (this.#machine.peer as Peer | undefined)?.objects.get(OBJECT)?.state.phase
+    if (phase !== undefined && BEGUN.has(phase.name) && this.interrupted?.version !== targetOf(phase))
+      this.interrupted = { version: targetOf(phase), atMs: now }
     this.#streaks.clear()
   }
 

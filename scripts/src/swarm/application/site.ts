@@ -131,8 +131,8 @@ export class ApplicationSite implements Witness {
     }
     for (const machine of machines) {
       machine.isSwitchedOff = true
+      this.told[machine.index]!.onStopping(this.now)
       machine.crash()
-      this.told[machine.index]!.onStopped()
     }
   }
 

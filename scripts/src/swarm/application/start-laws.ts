@@ -78,6 +78,8 @@ function findObstacle(
   if (chronicle.isOrdered('hasten', release)) return undefined
   if (release.schedule === 'manual' && !chronicle.isOrdered('approve', release)) return 'without an approval'
   if (release.schedule !== 'window' || isWindowOpen(now, SWITCH_MS)) return undefined
+  const { interrupted } = told[index]!
+  if (interrupted?.version === release.version && isWindowOpen(interrupted.atMs, SWITCH_MS)) return undefined
   const own = chronicle.installed.get(index)
   const isExempt = own === undefined ? release.wasServed : mayBeOutdated(chronicle, own)
   return isExempt ? undefined : 'outside of its window'
