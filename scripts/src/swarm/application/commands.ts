@@ -1,12 +1,15 @@
 /** The commands of an application's operator. Each gives one running peer what the real command would sign. */
+
 import { parseArgs } from 'node:util'
 import { orderRun, orderStop } from '../../../../node/cli/applications/migration-orders.ts'
 import { predictEffect } from '../../../../node/cli/rollout/command-effect.ts'
+import { RestartPlan } from '../../../../node/cli/rollout/restart-plan.ts'
 import type { Content, Making, Settled } from '../../../../node/cli/rollout/statement.ts'
 import type { Said } from '../../../../sim/fleet/operator.ts'
 import { hash64 } from '../../../../sim/names.ts'
 import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
 import { Refusal } from '../../../../src/errors.ts'
+import { encodeRestartOrder } from '../../../../src/statements/restart-order.ts'
 import type { DirectiveBody, RunOrder } from '../../../../src/statements/statement.ts'
 import { runIdOf } from '../../../../src/upgrade/application/migrate-once.ts'
 import { LINEAGE, SIDE_LINEAGE, SIDE_OBJECT } from './chronicle.ts'
@@ -14,6 +17,8 @@ import { ACCEPTING_MS, Releases } from './releases.ts'
 import type { ApplicationSite } from './site.ts'
 
 const PAUSE_MS = 7 * 24 * 3_600_000
+const RESTART_MS = 120_000
+const RESTART_POLL_MS = 5000
 const TEXT = { type: 'string' } as const
 const FLAG = { type: 'boolean' } as const
 const OPTIONS = { node: TEXT, class: TEXT, 'migrate-on': TEXT, append: FLAG, force: FLAG }
@@ -80,12 +85,30 @@ export class ApplicationCommands {
         return
       case 'leave':
         return this.#sign({ what, peer: argument! })
+      case 'restart':
+        return this.#restart(argument!, flags.node)
       case 'migrate-again':
         return this.#direct(await orderRun(argument!, flags.node, ask, this.#making))
       case 'stop-migration':
         return this.#direct(await orderStop(argument!, ask, this.#making))
       default:
         throw new Error(`the simulated operator does not know the command "${args.join(' ')}"`)
+    }
+  }
+
+  /** Follows the product's own plan until it ends, or the operator loses patience. */
+  #restart(name: string, only: string | undefined): void {
+    const site = this.#site
+    const plan = new RestartPlan(site.status(), { name, only, isReload: false, isAgain: false, isForced: false })
+    for (const untilMs = site.now + RESTART_MS; site.now < untilMs; site.wait(RESTART_POLL_MS)) {
+      const { orders = [], end } = plan.step(site.status(), this.#sequence)
+      for (const order of orders) {
+        this.#sequence = order.sequence - 1
+        const said = { what: 'retry', target: encodeRestartOrder(name, order), peer: order.peer } as const
+        const expires = site.contacted!.clockMs + RESTART_MS
+        this.#send('statement', site.fleet.world.makeStatement({ ...this.#nextHeader(), ...said }, expires).bytes)
+      }
+      if (end !== undefined) return site.note(`restart ends: ${end.outcome}`)
     }
   }
 
