@@ -74,7 +74,7 @@ probe_size() {
 probe_space() {
   parent=$1
   while [ ! -e "$parent" ]; do parent=$(dirname "$parent"); done
-  echo "$(stat -L -c %d "$parent") $(df -Pk "$parent" | awk 'NR == 2 { print $4 }') $(list_sizes "$1")"
+  echo "$(stat -L -c %d "$parent") $(df -k --output=avail "$parent" | tail -n 1) $(list_sizes "$1")"
 }
 
 # probe_native DATA: whether a service has shipped or installed an ELF file.
@@ -85,7 +85,11 @@ probe_native() {
 
 # probe_listeners ACCOUNT: prints the TCP addresses on which other accounts listen, in the kernel's notation.
 probe_listeners() {
-  cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | awk -v own="$(id -u "$1")" '$4 == "0A" && $8 != own { print $2 }'
+  [ -r /proc/net/tcp ] || return 1
+  own=$(id -u "$1")
+  grep -hs ' 0A ' /proc/net/tcp /proc/net/tcp6 | while read -r _ address _ _ _ _ _ owner _; do
+    [ "$owner" = "$own" ] || echo "$address"
+  done
 }
 
 # read_secrets FILE: this is the only step that prints secrets.

@@ -148,7 +148,8 @@ function collides(listener: string, { host, port }: { host: string; port: number
 }
 
 async function findTakenPorts({ to, settings }: Move): Promise<string[]> {
-  const [listeners = ''] = await probe(to.remote.ssh, [['listeners', 'upstart-peer']])
+  const [listeners] = await probe(to.remote.ssh, [['listeners', 'upstart-peer']])
+  if (listeners === undefined) return ['it is not known which ports are free']
   const ofFleet = (settings.listen ?? [])
     .map((one) => one.split('/'))
     .map(([, , host = '', , port]) => ({ host, port: Number(port) }))
