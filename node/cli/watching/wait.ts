@@ -12,7 +12,7 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { countdown } from '../../host-protocol/deadlines.ts'
 import { formatForecast } from '../../operator/health/headline.ts'
-import { findSharedOutage } from '../../operator/health/shared-outage.ts'
+import { isHaltShared } from '../../operator/health/shared-outage.ts'
 import { unobservedIn } from '../../operator/health/unobserved.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { forecast } from '../../operator/rollout/forecast.ts'
@@ -119,7 +119,7 @@ export function readOutcome(told: Status, name: string, review?: Review, isLast 
   // Guards count an incomplete rehearsal as a failed attempt, but it is no reason to roll the version back.
   const isUntested = guard?.cause === 'rolled-back' && outcome === 'waits for you' && isOnlyIncomplete(status, version!)
   // Workers that crash during an outage of the database halt a release too.
-  const isOutage = guard?.cause === 'unhealthy' && findSharedOutage(status.peers, guard.object) === 'requests'
+  const isOutage = guard?.cause === 'unhealthy' && isHaltShared(status.peers, guard.object)
   const halt = isUntested || isOutage ? { ...guard, blamesVersion: false } : guard
   const hasRestarted = status.peers
     .flatMap(({ health = {} }) => Object.values(health))

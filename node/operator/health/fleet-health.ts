@@ -5,8 +5,9 @@
  */
 
 import type { ObjectHealth } from '../../../src/overlay/protocol/annex.ts'
+import { CALLS_FAIL, describeFailures } from '../../../src/overlay/protocol/failure-text.ts'
 import { reportsTrouble } from '../../../src/overlay/protocol/recorded-kill.ts'
-import { CALLS_FAIL, describeFailures, type TrafficReport } from '../../../src/overlay/protocol/traffic-report.ts'
+import type { TrafficReport } from '../../../src/overlay/protocol/traffic-report.ts'
 import {
   type CallCounts,
   type Figures,

@@ -1,4 +1,5 @@
 /** Recognizes an application that has served well and then fails on all hosts together, most likely because of what they share (SPEC S63). */
+import type { WorkerReport } from '../../../src/overlay/protocol/annex-reports.ts'
 import { failureRate, MANY_FAILED } from '../../../src/schedule/traffic-comparison.ts'
 import { isGone, listWorkers } from '../status/peer-status.ts'
 import type { PeerStatus } from '../status/status.ts'
@@ -18,14 +19,35 @@ function isServingWell({ traffic }: PeerStatus, object: string): boolean {
  */
 export function findSharedOutage(peers: readonly PeerStatus[], object: string): 'requests' | 'workers' | undefined {
   const versionOf = ({ objects }: PeerStatus): number => objects[object]?.version ?? 0
-  const hosts = peers.filter((one) => !isGone(one) && !one.missed && versionOf(one) > 0)
+  const hosts = listRunning(peers, object)
   const newest = hosts.reduce((most, one) => Math.max(most, versionOf(one)), 0)
   const hasChanged = hosts.some((one) => versionOf(one) === newest && one.traffic?.[object]?.hadWorked === true)
   if (hasChanged && failTogether(hosts, object)) return 'requests'
-  const listCrashing = (host: PeerStatus) => listWorkers(host, object).filter(({ fault }) => fault !== undefined)
-  if (hosts.some((one) => listCrashing(one).length === 0)) return undefined
-  return hosts.flatMap(listCrashing).some(({ wasSteady }) => wasSteady === true) ? 'workers' : undefined
+  if (hosts.some((one) => listCrashing(one, object).length === 0)) return undefined
+  const crashing = hosts.flatMap((one) => listCrashing(one, object))
+  return crashing.some(({ wasSteady }) => wasSteady === true) ? 'workers' : undefined
 }
+
+/**
+ * Whether the hosts that wait for a release fail like its canaries, so that a rollback would not help. Workers crash within seconds of
+ * an outage, long before the requests of a quiet site show it.
+ */
+export function isHaltShared(peers: readonly PeerStatus[], object: string): boolean {
+  if (findSharedOutage(peers, object) === 'requests') return true
+  const hosts = listRunning(peers, object)
+  const hasOnlyWorkersCrashing = (host: PeerStatus): boolean => {
+    const symptom = findCase(host, object, host.objects[object]!)?.symptom
+    if (symptom === 'down' || symptom === 'crashing') return false
+    return listCrashing(host, object).length > 0
+  }
+  return new Set(hosts.map(({ objects }) => objects[object]!.version)).size > 1 && hosts.every(hasOnlyWorkersCrashing)
+}
+
+const listRunning = (peers: readonly PeerStatus[], object: string): PeerStatus[] =>
+  peers.filter((one) => !isGone(one) && !one.missed).filter(({ objects }) => (objects[object]?.version ?? 0) > 0)
+
+const listCrashing = (host: PeerStatus, object: string): WorkerReport[] =>
+  listWorkers(host, object).filter(({ fault }) => fault !== undefined)
 
 function failTogether(hosts: readonly PeerStatus[], object: string): boolean {
   const fails = (host: PeerStatus): boolean => {

@@ -108,6 +108,7 @@ describe('the alarms of an application', function () {
     const shop = new Shop(true).serve(2, GOOD)
     shop.crashWorkers()
     assert.match(shop.serve(4, GOOD).alarms()[0]!.fix, /^check what its hosts share/)
+    assert.equal(readOutcome(shop.status(), '2').halt?.blamesVersion, false)
     assert.equal(readOutcome(shop.serve(4, BAD).status(), '2').halt?.blamesVersion, false)
   })
 
