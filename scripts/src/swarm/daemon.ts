@@ -118,6 +118,8 @@ export class SimulatedDaemon extends RecordedPeer {
 
   status(): Status {
     const { machine, hasRollback, recordIn } = this.#host
+    // A status signs the pending record, and the replay for M76 has to do that at the same moment.
+    this.sign()
     return statusOf({
       peer: this,
       now: machine.clockMs,
