@@ -14,7 +14,6 @@ import { ticketBodySchema } from '../../../src/trust/ticket.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import { writeWhole } from '../../files/whole-file.ts'
 import { readPublicKey } from '../../keys/operator-keys.ts'
-import { warnOfLastHost } from '../../operator/applications/unplaced-workers.ts'
 import { isFormerMember } from '../../operator/status/absent-hosts.ts'
 import { isGone, nameOf } from '../../operator/status/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status/status.ts'
@@ -119,6 +118,7 @@ async function excludeWithWarning(
   options: ExcludeOptions,
   terminal: Terminal
 ): Promise<Answer> {
+  const { warnOfLastHost } = await import('../../operator/applications/unplaced-workers.ts')
   const warnings: string[] = []
   const answer = await makeStatement(connect, options, async (status) => {
     const exclusion = await buildExclusion(name, options, status)

@@ -1,6 +1,8 @@
 /** The logs of several hosts as one. */
+
 import assert from 'node:assert/strict'
-import { type Batches, followLogs, mergeLogs } from '../../../../node/cli/watching/merged-logs.ts'
+import { Readable } from 'node:stream'
+import { type Batches, followLogs, type HostLine, mergeLogs } from '../../../../node/cli/watching/merged-logs.ts'
 import { Refusal } from '../../../../src/errors.ts'
 
 const SECONDS: Record<string, number[]> = { a: [1, 3], b: [2] }
@@ -17,8 +19,10 @@ describe('the logs of several hosts', () => {
   ] as const)
     it(`${merge.name} names each line's host, warns of a host that fails, and fails if all do`, async () => {
       const warnings: string[] = []
-      const read = (...hosts: string[]) =>
-        Array.fromAsync(merge({ hosts, open: async (host) => readLog(host), warn: (text) => warnings.push(text) }))
+      const read = (...hosts: string[]): Promise<{ lines: HostLine[] }[]> =>
+        Readable.from(
+          merge({ hosts, open: async (host) => readLog(host), warn: (text) => warnings.push(text) })
+        ).toArray()
       const lines = (await read('a', 'off', 'b')).flatMap((one) => one.lines)
       assert.equal(lines.map(({ host, text }) => host + text).join(), expected)
       assert.deepEqual(warnings, ['the log of off is missing: no route'])

@@ -99,6 +99,7 @@ describe('the episodes of scripts/chaos --applications', () => {
       'backup',
       'join',
       'kill-workers',
+      'relabel',
       'release',
       'restart',
       'restore',

@@ -79,7 +79,7 @@ describe('the places of workers and tasks, on a practice fleet', function () {
   it('Y39: a worker without a host is a problem, whose command starts it and restarts nothing', async () => {
     const listWorkers = async () => (await fleet.status()).peers[0]!.workers!['Desk']!.map(({ name }) => name).sort()
     const jobs = await fleet.findWorker()
-    const give = (await fleet.untilProblem('unplaced-worker'))[0]!.replace('HOST', fleet.host)
+    const give = (await fleet.untilProblem('unplaced-worker'))[0]!.replace('DESTINATION', fleet.host)
     assert.match(await fleet.upstart(give), /no peer was restarted/)
     await fleet.untilStatus(
       'it runs',
