@@ -77,7 +77,9 @@ const MAX_CAUSES = 3
 function chooseCauses(described: readonly RankedFinding[]): RankedFinding[] {
   const isSeparate = (one: RankedFinding): boolean => one.rank === 'unknown' || isAboutRollback(one)
   const lost = described.filter(({ rank }) => rank === 'data').slice(0, MAX_CAUSES)
-  const first = described.find((one) => one.rank !== 'data' && !isSeparate(one))
+  const others = described.filter((one) => one.rank !== 'data' && !isSeparate(one))
+  // A table whose name is hidden says least.
+  const first = others.find(({ id }) => !/:table:_[:@]/.test(id)) ?? others[0]
   return described.filter((one) => one === first || lost.includes(one) || isSeparate(one))
 }
 
