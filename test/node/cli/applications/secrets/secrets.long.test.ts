@@ -40,7 +40,8 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
   async function upstart(line: string, expected = 0, where = shop.directory): Promise<string> {
     const { code, out, error } = await inProcess(where, line.split(' '), 'upstart')
     assert.equal(code, expected, `upstart ${line}: ${error}${out}`)
-    assert.doesNotMatch(error + out, /hunter/)
+    // Only `logs` shows what the service has printed without a mask (Y46).
+    if (!line.startsWith('logs ')) assert.doesNotMatch(error + out, /hunter/)
     return out || error
   }
 
@@ -184,8 +185,13 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
   })
 
   it('C68: a host that is only remembered gets no untested file, holds nobody back, and starts with the good one', async () => {
-    for (const name of PEERS.slice(0, 2)) await new LocalPeer(join(directory, '.upstart', name)).stop()
-    for (const name of PEERS.slice(0, 2)) await upstart(`host add ${name}`)
+    const peerOf = (name: string): LocalPeer => new LocalPeer(join(directory, '.upstart', name))
+    const start = async (name: string): Promise<void> => {
+      await peerOf(name).start(join(directory, '.upstart/root.json'), ['--name', name, '--group', 'practice'])
+      await peerOf(name).readAddress()
+    }
+    for (const name of PEERS.slice(0, 2)) await peerOf(name).stop()
+    for (const name of PEERS.slice(0, 2)) await start(name)
     const isRemembered = async (): Promise<boolean> => {
       const { peers }: Status = JSON.parse(await upstart('status --json'))
       return peers.every((one) =>
@@ -199,7 +205,7 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
       'restarted',
       'written'
     ])
-    await upstart('host add practice-3')
+    await start('practice-3')
     urls.push(offlineUrl)
     await until(
       'it has the new key',
