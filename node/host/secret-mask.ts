@@ -100,7 +100,7 @@ export function createMask(variables: Iterable<readonly [name: string, value: st
   }
   return (text) => {
     // A hosted process shortens a text at a few places, but the service itself may print any number of ellipses.
-    const ellipses = [...findAll(text, '…').take(8)]
+    const ellipses = [...findAll(text, '…')].slice(0, 8)
     const cuts = text.length >= CUT_LENGTH ? [...ellipses, text.length] : ellipses
     const ranges: Range[] = []
     for (const [secret, name] of names) {

@@ -45,7 +45,7 @@ class DotenvText {
   constructor(text: string) {
     this.#text = text
     this.#names = new Set(splitLines(text).map((line) => matchAt(HEAD, line.trim(), 0)?.[1]))
-    this.#lineStarts = [0, ...text.matchAll(new RegExp(LINE_END, 'g')).map((end) => end.index + end[0].length)]
+    this.#lineStarts = [0, ...Array.from(text.matchAll(new RegExp(LINE_END, 'g')), (end) => end.index + end[0].length)]
   }
 
   locate(start: number, end: number): Pick<Doubt, 'first' | 'last'> {
@@ -82,7 +82,8 @@ class DotenvText {
 
   /** A generated password may have a "$" too, so a name without braces counts only if the file sets it. */
   #findReference(value: string): { fault: string } | undefined {
-    const refers = /\$\{\w+[}:-]/.test(value) || value.matchAll(/\$(\w+)/g).some(([, name]) => this.#names.has(name))
+    const refers =
+      /\$\{\w+[}:-]/.test(value) || [...value.matchAll(/\$(\w+)/g)].some(([, name]) => this.#names.has(name))
     return refers ? { fault: 'refers to another variable, which a host does not expand' } : undefined
   }
 }

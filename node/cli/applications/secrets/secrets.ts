@@ -245,8 +245,8 @@ class SecretsChange {
       steps.report(`${name}: ${activity}`)
       await delay(WATCH_POLL_MS)
     }
-    const schedule = service.settings.schedule ?? defaultSchedule()
-    return new HostWatch({ object, schedule, read, pause, now: () => performance.now() })
+    const { when, constraints = [] } = service.settings.schedule ?? defaultSchedule()
+    return new HostWatch({ object, schedule: { when, constraints }, read, pause, now: () => performance.now() })
   }
 
   async #judge(watch: HostWatch, before: Reading | undefined, ending: RestartEnding): Promise<Verdict | undefined> {
