@@ -129,6 +129,8 @@ function hasUpgraded({ peer, object }: Hosted, wanted: number): boolean {
   const record = peer.objects[object]
   if (record === undefined || !record.serving || record.crashes !== undefined) return false
   if (record.version !== wanted) return record.version > wanted
+  // With `overlap`, the object serves throughout, but its new workers are reported only at the end of this phase.
+  if (record.phase === 'activating') return false
   return !isStayingReady(record) && !hasWorker(peer, object, 'starting')
 }
 

@@ -59,6 +59,11 @@ describe('C51: the forecast', () => {
     page = await loadPageText()
   })
 
+  it('Y39: a version that serves is not done before its activation has reported its workers', () => {
+    const { forecast } = fleetOf([DONE, { ...DONE, phase: 'activating', target: 2, serving: true }])
+    assert.deepEqual([forecast?.done, forecast?.outcome], [1, null])
+  })
+
   const FAILED: State = { ...DONE, version: 1, reason: 'it threw', failed: [{ version: 2, reason: 'it threw' }] }
   const NEEDED = ['needs-operator', 'waits for you', null, false]
   /** Each row expects the state, the outcome, the time, and whether the fleet continues by itself. */

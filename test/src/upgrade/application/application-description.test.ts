@@ -23,7 +23,7 @@ const PROGRAM = objectProgramSchema.parse({ command: ['./serve'], http: true, di
 const DEFAULTS = { data: [], scratch: [], variables: {}, strict: false }
 
 /** The keys of release 0.6.0. */
-const EARLIER_KEYS: Required<Omit<Application, 'scratchTables'>> = {
+const EARLIER_KEYS: Required<Omit<Application, 'scratchTables' | 'stopSignal'>> = {
   data: ['db.sqlite3'],
   scratch: ['*.bak'],
   variables: { MODE: 'live' },
@@ -41,7 +41,7 @@ const EARLIER_KEYS: Required<Omit<Application, 'scratchTables'>> = {
   skipNoopMigrate: true
 }
 /** The type makes a new key add its value here. */
-const EVERY_KEY: Required<Application> = { ...EARLIER_KEYS, scratchTables: ['cache_*'] }
+const EVERY_KEY: Required<Application> = { ...EARLIER_KEYS, scratchTables: ['cache_*'], stopSignal: 'SIGINT' }
 const WITH_EARLIER_KEYS: ApplicationProgram = { ...PROGRAM, application: EARLIER_KEYS }
 const WITH_EVERY_KEY: ApplicationProgram = { ...PROGRAM, application: EVERY_KEY }
 
