@@ -86,7 +86,7 @@ probe_native() {
 # probe_listeners ACCOUNT: prints the TCP addresses on which other accounts listen, in the kernel's notation.
 probe_listeners() {
   [ -r /proc/net/tcp ] || return 1
-  own=$(id -u "$1")
+  own=$(id -u "$1") || own=none
   grep -hs ' 0A ' /proc/net/tcp /proc/net/tcp6 | while read -r _ address _ _ _ _ _ owner _; do
     [ "$owner" = "$own" ] || echo "$address"
   done
