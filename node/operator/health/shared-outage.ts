@@ -2,7 +2,7 @@
 import type { WorkerReport } from '../../../src/overlay/protocol/annex-reports.ts'
 import { failureRate, MANY_FAILED } from '../../../src/schedule/traffic-comparison.ts'
 import { isGone, listWorkers } from '../status/peer-status.ts'
-import type { PeerStatus } from '../status/status.ts'
+import type { PeerStatus, Status } from '../status/status.ts'
 import { findCase } from './fleet-health.ts'
 
 /** A host without requests shows nothing, and one whose few requests have failed is about to raise its alarm. */
@@ -41,6 +41,16 @@ export function isHaltShared(peers: readonly PeerStatus[], object: string): bool
     return listCrashing(host, object).length > 0
   }
   return new Set(hosts.map(({ objects }) => objects[object]!.version)).size > 1 && hosts.every(hasOnlyWorkersCrashing)
+}
+
+/** Whether it is wrong or too early to blame the new schema for failures of old code. Its hosts first hear those of newer code (L45). */
+export function mayBeOutage(
+  { peers, migrationRuns }: Pick<Status, 'peers' | 'migrationRuns'>,
+  object: string,
+  oldVersion: number
+): boolean {
+  if ((migrationRuns?.broken[object] ?? 0) >= oldVersion) return findSharedOutage(peers, object) === 'requests'
+  return listRunning(peers, object).some(({ objects }) => objects[object]!.version > oldVersion)
 }
 
 const listRunning = (peers: readonly PeerStatus[], object: string): PeerStatus[] =>

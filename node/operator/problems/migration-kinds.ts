@@ -13,7 +13,7 @@ import {
 } from '../applications/migration-runs.ts'
 import type { RunStatus } from '../applications/run-status.ts'
 import { findCase } from '../health/fleet-health.ts'
-import { findSharedOutage } from '../health/shared-outage.ts'
+import { mayBeOutage } from '../health/shared-outage.ts'
 import { hostOf, seeOutput } from '../remedies/peer-remedies.ts'
 import { isFaulty, replaceVersion } from '../remedies/version-remedies.ts'
 import { endOf, listOpen } from '../rollout/upgrade-end.ts'
@@ -274,7 +274,7 @@ export const MIGRATION_KINDS = {
             const detail = describeOldCodeFault(status, host, object)
             const migrated = detail && findMigrated(status, object, oldVersion)?.version
             if (detail === undefined || !migrated) return []
-            if (findSharedOutage(status.peers, object) === 'requests') return []
+            if (mayBeOutage(status, object, oldVersion)) return []
             const subject = { peer: host.peer, object, version: Math.max(migrated, target) }
             const facts = {
               oldVersion,

@@ -11,7 +11,7 @@ import { mayBeApplication } from '../applications/logged-kind.ts'
 import { isOldCodeCrashing } from '../applications/migration-runs.ts'
 import { readTimeoutSetting } from '../earlier-releases.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../health/fleet-health.ts'
-import { findSharedOutage } from '../health/shared-outage.ts'
+import { findSharedOutage, mayBeOutage } from '../health/shared-outage.ts'
 import { suspectPatch } from '../remedies/patch-remedies.ts'
 import { hostOf, placeOn, removePeer, searchHost, seeOutput } from '../remedies/peer-remedies.ts'
 import { IF_FAULTY, remedyForKill } from '../remedies/remedies.ts'
@@ -106,8 +106,8 @@ function withRestore(remedy: Remedy, fault: Fault, status: Known): Remedy {
 /** Such failures are a problem of their own, whose fix is to go forward. */
 function failsOnNewSchema(status: Known, object: string, { peer, symptom }: Pick<Case, 'peer' | 'symptom'>): boolean {
   if (status.migrationRuns?.broken[object] === undefined) return false
-  if (findSharedOutage(status.peers, object) === 'requests') return false
   const host = status.peers.find((one) => one.peer === peer)!
+  if (mayBeOutage(status, object, host.objects[object]!.version)) return false
   return (
     isOldCodeCrashing(status, host, object) || (OF_CALLS.has(symptom) && host.oldCodeFailures?.[object] !== undefined)
   )
@@ -183,8 +183,8 @@ export const VERSION_KINDS = {
       const where = well === 0 ? everywhere : `${run - well} of the ${run} peers that run it`
       const halted = haltOf(status, versionIn(problem)) === undefined ? '' : ', and its roll-out is halted'
       const hasChanged = findSharedOutage(status.peers, problem.subject.object!) !== undefined
-      const verdict = hasChanged ? 'worked, but has begun to fail' : 'has a fault'
-      return `${className} ${problem.subject.version} ${verdict} on ${where}${halted}`
+      const verdict = hasChanged ? `worked, but has begun to fail on ${where}` : `has a fault on ${where}`
+      return `${className} ${problem.subject.version} ${verdict}${halted}`
     },
     cause: (_, { status, alike }) =>
       [...Map.groupBy(alike, ({ facts }) => facts.symptom).values()]

@@ -60,7 +60,9 @@ export async function* loseDatabase(shop: Shop): AsyncGenerator<Observation> {
   const deployed = shop.deploy('--undo-on-failure')
   await awaitGoodRequests(shop, release)
   yield await observeOutage(shop, 'no database during a roll-out')
-  checkExit(await deployed, 5)
+  const exit = await deployed
+  checkExit(exit, 5)
+  if (exit.output.includes('fail on the new schema')) throw new Error('deploy has blamed the migration for the outage')
   await shop.awaitRelease(release)
   if ((await shop.fleet.readStatus()).migrationRuns?.broken['Shop'] !== broken)
     throw new Error('the outage was taken for a failure of the old code on the new schema')

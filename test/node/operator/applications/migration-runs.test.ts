@@ -126,6 +126,7 @@ describe('the runs of migrateOnce in the status', () => {
     status.peers[0]!.oldCodeFailures = { IntSet: { version: 1, calls: 10, failed: 9 } }
     status.peers[1]!.objects['IntSet']!.version = 2
     assert.match(formatRemedy(leaveVersion(status, 2, null)), /upstart undo/)
+    assert.doesNotMatch(predict(status).text, /new schema/, 'the host may still find that the database is down')
     status.migrationRuns!.broken = { IntSet: 1 }
     assert.doesNotMatch(formatRemedy(leaveVersion(status, 2, null)), /upstart undo/)
     assert.throws(() => checkOldCode(status, status.log[1]!, false), { code: 'OldCodeFails' })
