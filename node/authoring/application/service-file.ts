@@ -177,6 +177,10 @@ const orderedKeys = {
     .describe('The name of the service.'),
   command: line('node server.js').describe('The shell line that starts the service. It must listen on $PORT.'),
   workers: byWorkerSchema(worker)
+    .refine((all) => !Object.hasOwn(all, 'stopSignal'), {
+      path: ['stopSignal'],
+      error: 'this would be the name of a worker; write it as in "jobs: { command: …, stopSignal: SIGINT }"'
+    })
     // Without a worker, the release must not need a newer peer.
     .transform((all) => (Object.keys(all).length === 0 ? undefined : all))
     .optional()
@@ -247,6 +251,7 @@ const orderedKeys = {
   overlap: application.overlap,
   startsWithin: application.startsWithin,
   stopsWithin: application.stopsWithin,
+  stopSignal: application.stopSignal,
   writesWithin: program.writesWithin.describe(
     'How long the service needs after a response to write its data, up to 3s.'
   ),

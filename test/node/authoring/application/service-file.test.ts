@@ -81,6 +81,13 @@ schedule: { canary: { count: 1, soak: 10m } }
     ['a misspelt inner key', `${MINIMAL}needs: { netwrok: true }`, /needs\.netwrok: unknown key/, /mean network/],
     ['workers as a list', `${MINIMAL}workers: [a]`, /:4:1: workers: .* not valid/, /a map/],
     [
+      'a stop signal next to its worker',
+      `${MINIMAL}workers:\n  jobs: x\n  stopSignal: SIGINT`,
+      /:6:3: workers\.stopSignal/,
+      /command: /
+    ],
+    ['an unknown stop signal', `${MINIMAL}stopSignal: SIGKILL`, /not a stop signal/, /SIGINT/],
+    [
       'a worker without a command',
       `${MINIMAL}workers:\n  jobs: { label: a=b }`,
       /workers\.jobs\.command: this key is missing/,
