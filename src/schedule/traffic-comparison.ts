@@ -110,3 +110,15 @@ export function pool(all: readonly CallCounts[]): CallCounts {
   }
   return { calls, failed }
 }
+
+/** In a record, a reason with this prefix describes the failed calls of the running version. */
+export const CALLS_FAIL = 'calls fail: '
+
+/**
+ * Describes the failed calls of the running version for people, or returns an empty string. A record has room for one reason, which
+ * may be about a later version instead.
+ */
+export function describeFailures(reason: string, report: { fault?: string | undefined } | undefined): string {
+  if (report?.fault !== undefined) return CALLS_FAIL + report.fault
+  return reason.startsWith(CALLS_FAIL) ? reason : ''
+}

@@ -5,20 +5,20 @@
  */
 
 import type { ObjectHealth } from '../../../src/overlay/protocol/annex.ts'
-import { CALLS_FAIL, describeFailures } from '../../../src/overlay/protocol/failure-text.ts'
 import { reportsTrouble } from '../../../src/overlay/protocol/recorded-kill.ts'
 import type { TrafficReport } from '../../../src/overlay/protocol/traffic-report.ts'
 import {
+  CALLS_FAIL,
   type CallCounts,
+  describeFailures,
   type Figures,
   failsMore,
   failureRate,
   isConclusive,
   isMuchSlower
 } from '../../../src/schedule/traffic-comparison.ts'
-import { findFrontPageFault } from '../applications/front-pages.ts'
 import type { ObjectTally } from '../rollout/rollout-timeline.ts'
-import { findFailure, isDown, isGone, listWorkers } from '../status/peer-status.ts'
+import { findFailure, findFrontPageFault, isDown, isGone, listWorkers } from '../status/peer-status.ts'
 import type { Case, LineageHealth, Origin, PeerStatus, Symptom, VersionHealth } from '../status/status.ts'
 
 /** The symptoms that an object can have on one peer, most severe first. */

@@ -6,7 +6,6 @@
 import { formatCount } from '../../../src/format.ts'
 import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { option, type Remedy, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
-import { findFrontPageFault } from '../applications/front-pages.ts'
 import { mayBeApplication } from '../applications/logged-kind.ts'
 import { isOldCodeCrashing } from '../applications/migration-runs.ts'
 import { readTimeoutSetting } from '../earlier-releases.ts'
@@ -24,7 +23,15 @@ import {
   replaceVersion,
   stepToDeploy
 } from '../remedies/version-remedies.ts'
-import { findFailure, findKills, isAboutCalls, isGone, nameIn, namesIn } from '../status/peer-status.ts'
+import {
+  findFailure,
+  findFrontPageFault,
+  findKills,
+  isAboutCalls,
+  isGone,
+  nameIn,
+  namesIn
+} from '../status/peer-status.ts'
 import { isHaltedByRehearsal } from '../status/rehearsal-status.ts'
 import type { Case, PeerStatus, Symptom, VersionHealth } from '../status/status.ts'
 import type { HaltStatus } from '../status/traffic-status.ts'

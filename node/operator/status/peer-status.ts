@@ -2,6 +2,7 @@
 
 import { formatCount, formatSome, shortPeer } from '../../../src/format.ts'
 import type { AnnexFields, ReportedWait, WorkerReport } from '../../../src/overlay/protocol/annex.ts'
+import type { FrontPage } from '../../../src/overlay/protocol/annex-reports.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { crashesOf, findKill } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
@@ -257,4 +258,22 @@ export function namer(peers: Iterable<Named>): (text: string) => string {
       const isNamed = one?.name == null || another !== undefined || text.slice(0, at).endsWith(`${one.name} `)
       return isNamed ? short : `${one!.name} ${short}`
     })
+}
+
+/** Returns the request of `/` to the version that a peer runs, or undefined if its health check is not known to be weak (SPEC Y52). */
+export function findFrontPage(
+  { frontPages, objects }: Pick<PeerStatus, 'frontPages' | 'objects'>,
+  object: string
+): FrontPage | undefined {
+  const report = frontPages?.[object]
+  return report?.version === objects[object]?.version ? report : undefined
+}
+
+/** Returns the failure of the page, unless the process before had it too. In that case only real requests raise an alarm. */
+export function findFrontPageFault(
+  peer: Pick<PeerStatus, 'frontPages' | 'objects'>,
+  object: string
+): string | undefined {
+  const failure = findFrontPage(peer, object)?.failure
+  return failure?.isInherited === true ? undefined : failure?.text
 }

@@ -12,9 +12,8 @@ import {
   mostlyFails
 } from '../../../../src/schedule/traffic-comparison.ts'
 import { isAtLeast } from '../../../authoring/application/release-hosts.ts'
-import { findFrontPageFault } from '../../../operator/applications/front-pages.ts'
 import { findCase } from '../../../operator/health/fleet-health.ts'
-import { listWorkers } from '../../../operator/status/peer-status.ts'
+import { findFrontPageFault, listWorkers } from '../../../operator/status/peer-status.ts'
 import type { PeerStatus, Status } from '../../../operator/status/status.ts'
 
 /** With fewer real requests, a host does not vouch for the file. */

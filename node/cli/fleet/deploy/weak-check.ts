@@ -1,6 +1,7 @@
 /** Tells the author what a health check that gets only a 404 has left unchecked (SPEC Y52). */
-import { findFrontPage, findFrontPageFault } from '../../../operator/applications/front-pages.ts'
+
 import { peerArgument } from '../../../operator/remedies/peer-remedies.ts'
+import { findFrontPage, findFrontPageFault } from '../../../operator/status/peer-status.ts'
 import type { PeerStatus, Status } from '../../../operator/status/status.ts'
 import type { Evidence } from './deploy-summary.ts'
 

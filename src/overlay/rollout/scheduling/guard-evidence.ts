@@ -14,14 +14,13 @@ import {
   type PeerTraffic,
   type Repaired
 } from '../../../schedule/guard.ts'
-import { MOST_WEIGHT } from '../../../schedule/traffic-comparison.ts'
+import { describeFailures, MOST_WEIGHT } from '../../../schedule/traffic-comparison.ts'
 import { SmallMap } from '../../../small-map.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import type { VersionFacts } from '../../../upgrade/version-facts.ts'
 import type { Census } from '../../gossip/census.ts'
 import type { Gossip } from '../../gossip/gossip-components.ts'
 import type { View } from '../../gossip/view.ts'
-import { describeFailures } from '../../protocol/failure-text.ts'
 import { BEGUN } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isWrittenOff, type ObjectRecord, type PeerRecord } from '../../protocol/record.ts'

@@ -11,6 +11,7 @@
 
 import { conditionsOf, type Slower, type Worse } from '../../../schedule/schedule.ts'
 import {
+  CALLS_FAIL,
   DEFAULT_SLOWER,
   DEFAULT_WORSE,
   deviation,
@@ -32,7 +33,6 @@ import type { JudgedPeers } from '../../gossip/judged-peers.ts'
 import { changedFields } from '../../protocol/annex.ts'
 import { WINDOW_MS } from '../../protocol/call-sample.ts'
 import type { EventOf } from '../../protocol/events.ts'
-import { CALLS_FAIL } from '../../protocol/failure-text.ts'
 import type { ObjectState } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { ObjectRecord } from '../../protocol/record.ts'
