@@ -26,7 +26,7 @@ describe('the output of deploy', () => {
       const lines = ['fleet shop']
       const steps = {
         options: {},
-        context: { hosts: [{ ssh: 'web-1' }] },
+        context: { hosts: [{ ssh: 'web-1', address: '/dns4/web-1/tcp/4001/p2p/peer' }] },
         say: (text: string) => lines.push(text),
         detail: () => undefined,
         fit: (text: string) => text,
