@@ -13,15 +13,15 @@ import {
   listHalting,
   listOpenFindings,
   listRehearsals,
-  RANK_NAMES
+  RANK_NAMES,
+  sortFindings
 } from '../../operator/status/rehearsal-status.ts'
 import type { Status } from '../../operator/status/status.ts'
 import { type Answer, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, fetchStatus, toUnreachable } from '../connection.ts'
-import { expandSetName, isSetName } from '../finding-sets.ts'
 import { describeHalts } from '../fleet/deploy/rehearsal-verdict.ts'
 import { conflict } from '../options.ts'
-import { remedyLines } from '../remedy-text.ts'
+import { nameSet, remedyLines } from '../remedy-text.ts'
 import { type WaitOptions, waitForExpected } from '../watching/wait.ts'
 import { checkTakes, settledAnswer } from './command-effect.ts'
 import {
@@ -71,6 +71,24 @@ function acceptAll({ status, hash, version }: Subject, { describe }: Making): Co
   const title = `the findings of ${formatCount(halting.length, 'rehearsal')} of version ${version} are accepted; ${CONSEQUENCES[level]}`
   describe([title, ...listOpenFindings(halting).map(describeFinding), ...unlisted].join('\n'))
   return command
+}
+
+const SET_NAME = /^(\d+)-findings?@\w*$/
+
+const isSetName = (argument: string): boolean => SET_NAME.test(argument)
+
+/** Returns the ids that a name stands for, or undefined if the peers do not report that set. They may have been accepted since. */
+function expandSetName(status: Pick<Status, 'peers'>, version: number, name: string): string[] | undefined {
+  const count = Number(SET_NAME.exec(name)?.[1])
+  const rehearsals = listRehearsals(status, version)
+  const ofPeers = rehearsals.map(({ result }) => result.ranked ?? [])
+  const accepted = sortFindings(ofPeers.flat().filter((one) => one.accepted))
+  for (const findings of [listOpenFindings(rehearsals), accepted, ...ofPeers])
+    for (let at = 0; count > 0 && at + count <= findings.length; at++) {
+      const ids = findings.slice(at, at + count).map(({ id }) => id)
+      if (nameSet(ids) === name) return ids
+    }
+  return undefined
 }
 
 /**
