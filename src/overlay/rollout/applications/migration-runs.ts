@@ -264,13 +264,14 @@ export class MigrationRuns {
     return target !== undefined && this.#ledger.findNeeded(target) === entry ? target : undefined
   }
 
-  /** A pause may have reached this peer before it has changed the record of the host. */
+  /** A pause or the next release may have reached this peer before it has changed the record of the host. */
   #isReady(record: PeerRecord, run: Run, now: number): boolean {
-    const { log, statements, self } = this.#host
+    const { log, statements, self, releases } = this.#host
     const { peer, labels, head, objects } = record
     const target = this.#findWaitingTarget(objects[run.object], run)
     if (peer === self || target === undefined) return false
     if (log.at(head.version)?.hash !== head.hash || isWrittenOff(record, statements)) return false
+    if (head.version < (releases?.findSuperseding(run.object, target)?.version ?? 0)) return false
     const fleetTime = (at: number): number => this.#host.fleetTime(at)
     return findPause(target, { statements, self: peer, labels, fleetTime }, now) === undefined
   }
