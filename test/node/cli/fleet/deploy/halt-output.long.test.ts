@@ -110,6 +110,7 @@ describe('the output in a halt', function () {
   it('has the error of the real requests that fail', async () => {
     process.env['UPSTART_SETTLE'] = '60s'
     const printed = await deployFaulty({ request: FAILED_REQUEST, settings: 'rehearse: none\n' })
-    assert.match(printed, /\| TypeError: titel is not a function/)
+    assert.match(printed, /TypeError: titel is not a function.*\| +at .*server\.mjs:4/s)
+    assert.equal(printed.match(/titel is not a function/g)!.length, 1, printed)
   })
 })
