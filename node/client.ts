@@ -36,7 +36,7 @@ import { type KeptData, keptDataSchema } from './operator/applications/kept-copi
 import type { History } from './operator/status/history.ts'
 import type { PeerStatus, Status, StatusRequest } from './operator/status/status.ts'
 import type { StrayWriteWarnings } from './operator/status/stray-writes.ts'
-import { type PageReader, withWholeLog } from './operator/status/whole-log.ts'
+import type { PageReader } from './operator/status/whole-log.ts'
 import { unreadable } from './os/system-errors.ts'
 
 export interface ClientInit {
@@ -475,6 +475,8 @@ class LightClient implements Client {
   async #requestStatus(): Promise<Status> {
     this.#status = await this.#ask(async (control) => {
       const abridged = this.#readStatus(await control.abridgedStatus())
+      if (abridged.omittedVersions === undefined) return abridged
+      const { withWholeLog } = await import('./operator/status/whole-log.ts')
       const readPage: PageReader = async (head, from) => (await control.logPage(head, from)) as Status['log']
       return (await withWholeLog(abridged, readPage)) ?? this.#readStatus(await control.status())
     })
