@@ -15,7 +15,7 @@ class Group {
     ...{
       takesTurns: true,
       incarnation: 1,
-      objects: { Db: { version: 1, phase: 'idle', serving: true, since: 1, reason: '' } }
+      objects: { Db: { version: 1, phase: 'idle', serving: true, since: 1, reason: '', failed: [] } }
     }
   })) as unknown as PeerStatus[]
   servers: { object: string }[] = []
