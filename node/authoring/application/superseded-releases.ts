@@ -27,7 +27,7 @@ function isSuperseded(status: Known, object: string, upgrade: LoggedUpgrade, isN
 }
 
 /**
- * Returns the superseded releases, oldest first, and the version before them, which the rollback restores.
+ * Returns the superseded releases, oldest first, and the version before them, which the rollback restores. That is 0 if there is none.
  * @param good the newest version that is not faulty
  * @param hasMigrateOnce whether the next release has that key
  */
@@ -43,8 +43,10 @@ export function listSuperseded(
   while (restored !== undefined && isSuperseded(status, object, restored, hasMigrateOnce)) {
     const { version, corrects = version } = restored
     const earlier = own.findLast((one) => one.version < corrects && !one.aborted)
-    if (earlier === undefined) break
+    // Peers never supersede a first release, but they do supersede its correction.
+    if (earlier === undefined && corrects === version) break
     superseded.unshift(restored)
+    if (earlier === undefined) return { superseded, restored: 0 }
     restored = earlier
   }
   return { superseded, restored: restored?.version ?? good }
