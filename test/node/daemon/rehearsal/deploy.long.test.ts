@@ -83,7 +83,10 @@ describe('what upstart deploy prints', function () {
     const port = await freePort()
     await site.start('a', ['--proxy', `Journal@1=127.0.0.1:${port}`])
     const success = await site.upstart('deploy journal/v1')
-    assert.match(success, /^deploying Journal, version 1, .*\nnot checked: .*\nversion 1 runs on 1 of 1 peer\n$/)
+    assert.match(
+      success,
+      /^deploying Journal, version 1, .*\nnot checked: .*\nJournal is at http:.*\nversion 1 runs on 1 of 1 peer\n$/
+    )
     await ask(port, 'PUT', '/entries/first', { euros: 12.34 })
     await site.edit('journal/v2/migrate.mjs', 'round(cents * 100)', 'round(pennies * 100)')
     const halt = await site.upstart('deploy journal --settle 1s', 3)
