@@ -34,7 +34,7 @@ export class OldCodeSuspects {
     this.#ledger = ledger
   }
 
-  /** Called again and again while the version fails, so one that outlasts an outage is suspected anew. */
+  /** This is called repeatedly while a version fails, so a version that still fails after an outage is suspected again. */
   add(object: string, version: number, now: number, symptom: Symptom = 'requests'): void {
     const isAftermath = now < (this.#excusedAt.get(object) ?? Number.NEGATIVE_INFINITY) + CRASHES_OUTLAST_MS
     const isExcused = symptom === 'crashes' && isAftermath

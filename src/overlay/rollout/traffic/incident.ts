@@ -1,6 +1,6 @@
 /**
  * Lets the routes of an application decide when an alarm about its failed requests ends (SPEC S62). The alarm keeps its figures until
- * the routes that failed have worked again. The recent calls then begin anew, however few they are.
+ * the routes that failed have worked again. The counts of recent calls are then reset, however small they are.
  */
 import { type CallCounts, failsMore, manyFail, mostlyFails } from '../../../schedule/traffic-comparison.ts'
 import { addSamples, type CallSample, NO_CALLS } from '../../protocol/call-sample.ts'
