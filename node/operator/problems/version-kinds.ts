@@ -231,6 +231,8 @@ export const VERSION_KINDS = {
     text: ({ subject, facts }) => `the roll-out of ${facts.className} ${subject.version} is halted`,
     remedy: (problem, { status, peers }) => {
       const [absent] = listAbsent(status, peers)
+      if (absent === undefined && isFailureLost(status, versionIn(problem)))
+        return retryOrLeave(status, versionIn(problem))
       if (absent === undefined) return chooseRemedy(status, versionIn(problem), peers)
       return [
         ...leaveVersion(status, versionIn(problem).version, IF_FAULTY),
@@ -373,6 +375,16 @@ const listRollbacks = ({ peers }: Known, { object, version }: OfVersion): { peer
       const failure = findFailure(objects[object], version)
       return failure === undefined ? [] : [{ peer, reason: failure.reason }]
     })
+
+/** A host that was restored from a backup no longer shows the failure that the other peers remember (S58). */
+const isFailureLost = (status: Known, subject: OfVersion): boolean =>
+  haltOf(status, subject)?.cause === 'rolled-back' &&
+  status.peers.every(({ objects }) => findFailure(objects[subject.object], subject.version) === undefined)
+
+const retryOrLeave = (status: Known, { version }: OfVersion): Remedy => [
+  ...leaveVersion(status, version, IF_FAULTY),
+  option('retry', 'if the cause is fixed', step('retry', upstart`retry ${version}`))
+]
 
 /**
  * @param peers the peers on which the version is unhealthy

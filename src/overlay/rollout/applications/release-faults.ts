@@ -84,10 +84,18 @@ export function tellsAbout(later: Sighting, fault: ReleaseFault, reported: Sight
   if (record.head.version < fault.release.version) return false
   const own = record.objects[fault.object]
   if (own === undefined || own.version > fault.release.version) return true
-  // A failure is on the disk of its host, and leaves the record only after an operator's command.
-  if (fault.kind === 'failed') return true
+  if (fault.kind === 'failed') return tellsAboutFailure(later, fault, reported)
   if (!hasStarted(record, fault)) return false
   return fault.kind === 'sick' || tellsAboutCalls(later, fault, reported)
+}
+
+/** A running peer drops a failure only after an operator's command, but one that was restored from a backup has merely lost it. */
+function tellsAboutFailure(later: Sighting, fault: ReleaseFault, reported: Sighting): boolean {
+  const { record } = later.signed
+  if (record.incarnation === reported.signed.record.incarnation) return true
+  // Without these details, `isFailureCleared` cannot apply a command, so only the host can end its failure.
+  if (reported.annex?.annex.lastFailures?.[fault.object]?.version !== fault.release.version) return true
+  return showsFault(later, fault) || hasStarted(record, fault)
 }
 
 /** A running peer withdraws its alarms only after a recovery (S52). A restart may lose them, so then the figures have to prove it. */

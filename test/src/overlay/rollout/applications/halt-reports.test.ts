@@ -75,6 +75,27 @@ describe('reports of a halt', () => {
     assert.ok(!isHalted())
   })
 
+  it('S58: a canary that has lost its failure in a restore ends nothing, but a retry does', () => {
+    const { hosts, lone, entry, sign, offer, isHalted } = release()
+    offer(sign(FAILED, { lastFailures: { Shop: { version: 2, retries: 0 } } }))
+    const restored = sign({ version: 1 })
+    lone.step({
+      type: 'message',
+      from: 'peer-b',
+      message: { kind: 'delta', entries: [], statements: [], records: [restored.record], more: false }
+    })
+    assert.deepEqual([isHalted(), lone.peer.view.get('canary')!.objects['Shop']!.failed], [true, []])
+    assert.match(
+      hosts
+        .status()
+        .fleetProblems!.map(({ fix }) => fix)
+        .join(),
+      /upstart retry 2/
+    )
+    lone.state({ what: 'retry', target: entry.hash, peer: null })
+    assert.ok(!isHalted())
+  })
+
   it('S58: a retry that arrives after the failure which followed it ends nothing', () => {
     const { lone, entry, sign, offer, isHalted } = release()
     offer(sign(FAILED, { lastFailures: { Shop: { version: 2, retries: 1 } } }))
