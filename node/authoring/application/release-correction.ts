@@ -30,12 +30,22 @@ export interface Correction {
 /** Only the application's own tool converts the data of any earlier version, so no other migration may be skipped. */
 const isHandWritten = ({ upgrade }: ServiceVersion): boolean => decodeVersion(upgrade).migration === 'hand-written'
 
+/** A release with `migrateOnce` is not superseded while it is under way, so one that no host permits would hold up its own fix. */
+function isPermittedNowhere({ fleet: { status }, object }: ReleaseHistory, version: number): boolean {
+  if (findLogged(status, version)!.migrateOnce === undefined) return false
+  const records = status.peers
+    .filter((peer) => !peer.missed && !isGone(peer))
+    .flatMap(({ objects }) => objects[object] ?? [])
+    .filter((record) => record.version > 0)
+  return records.length > 0 && records.every(({ target, why }) => target === version && why?.kind === 'allow')
+}
+
 /** Returns the oldest version that holds up the service. A fault in a version that the fleet has moved beyond holds up nothing. */
 function findStopped(history: ReleaseHistory): ServiceVersion | undefined {
   const { status, firstFaulty = Number.POSITIVE_INFINITY } = history.fleet
   const standing = history.versions.filter(({ entry }) => !history.replaced.has(entry.hash))
   const isStopped = ({ version }: ServiceVersion): boolean =>
-    version >= firstFaulty || isFaulty(status, findLogged(status, version)!)
+    version >= firstFaulty || isFaulty(status, findLogged(status, version)!) || isPermittedNowhere(history, version)
   const reached = standing.findLastIndex((one) => history.isInstalled(one))
   const stopped = standing.findIndex((one, at) => one.version >= firstFaulty || (at >= reached && isStopped(one)))
   if (stopped < 0) return undefined

@@ -18,7 +18,7 @@ import { hostOf, seeOutput } from '../remedies/peer-remedies.ts'
 import { isFaulty, replaceVersion } from '../remedies/version-remedies.ts'
 import { endOf, listOpen } from '../rollout/upgrade-end.ts'
 import { isGone, nameIn, namesIn } from '../status/peer-status.ts'
-import type { PeerStatus } from '../status/status.ts'
+import type { PeerStatus, Status } from '../status/status.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 
 /** No peer can tell a slow run from one that hangs. After this long, the operator learns how to end it. */
@@ -80,6 +80,20 @@ function isHeldBefore(host: PeerStatus, object: string, version: number): boolea
   if (host.missed) return false
   if (target === 0) return failed.some((one) => one.version === version)
   return LONG_WAITS.has(why?.kind) || propertiesOf(why).endedBy === 'operator'
+}
+
+/** A peer of upstart-peer 0.6.0 skips the preceding release and waits for the run. If it is the canary, the others wait for it. */
+function awaitsSkippingHost(
+  { peers }: Pick<Status, 'peers'>,
+  host: PeerStatus,
+  object: string,
+  preceding: number
+): boolean {
+  const awaited = host.objects[object]!.why?.peers ?? []
+  return peers.some(({ peer, dropsDirectives, objects: { [object]: own } }) => {
+    if (dropsDirectives === true || own === undefined || !awaited.includes(peer)) return false
+    return own.version < preceding && preceding < own.target
+  })
 }
 
 const goOnAtOnce = (when: string, version: number): RemedyOption =>
@@ -181,7 +195,9 @@ export const MIGRATION_KINDS = {
     find: ({ status }) =>
       listAwaitedRuns(status).flatMap(({ upgrade, run: { object, version, state } }) => {
         const { preceding = 0, peers: lagging = [] } = upgrade.release?.lagging ?? {}
-        const held = status.peers.filter((one) => lagging.includes(one.peer) && isHeldBefore(one, object, preceding))
+        const held = status.peers
+          .filter((one) => lagging.includes(one.peer))
+          .filter((one) => isHeldBefore(one, object, preceding) || awaitsSkippingHost(status, one, object, preceding))
         if (state !== 'pending' || held.length === 0) return []
         const detail = `${nameIn(status, held[0]!.peer)}: ${held[0]!.objects[object]!.reason}`
         const peers = held.map(({ peer }) => peer)

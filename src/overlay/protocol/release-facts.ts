@@ -21,5 +21,7 @@ export const releaseFactsSchema = z.array(releaseFactSchema).max(MAX_RELEASE_FAC
 
 export type ReleaseFact = z.infer<typeof releaseFactSchema>
 
-export const showsCleared = (facts: readonly ReleaseFact[] | undefined, { version }: { version: number }): boolean =>
-  facts?.some((fact) => fact[0] === version && fact[2] === CLEARED) === true
+export const showsCleared = (
+  facts: readonly ReleaseFact[] | undefined,
+  { version, hash }: { version: number; hash: string }
+): boolean => facts?.some((fact) => fact[0] === version && hash.startsWith(fact[1]) && fact[2] === CLEARED) === true

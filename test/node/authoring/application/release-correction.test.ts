@@ -102,6 +102,18 @@ describe('the correction of a release', () => {
     assert.deepEqual(await correct([{ aborted: true }, {}], [1]), { good: 1, replaced: [2, 3], ways: ['h1', 'h2'] })
   })
 
+  it('U34: replaces a release with migrateOnce that no host permits', async () => {
+    const history = historyOf([{}], [[1], [1]])
+    const { log, peers } = history.fleet.status
+    log[1]!.migrateOnce = { id: 'run', object: 'Desk', version: 2, peer: peers[0]!.peer, state: 'pending' } as never
+    const replaced = []
+    for (const { objects } of peers) {
+      Object.assign(objects['Desk']!, { target: 2, why: { kind: 'allow', peers: [] } })
+      replaced.push((await findCorrection(history))?.replaced.length)
+    }
+    assert.deepEqual(replaced, [undefined, 1])
+  })
+
   it('U34: replaces a version whose migration has been running for long, which ends that migration', async () => {
     const correctDuring = async (phase: 'transforming' | 'proving', seconds: number, ...held: Held[]) => {
       const history = historyOf([{}], held)
