@@ -38,7 +38,7 @@ type Below = Resources &
   Monitors &
   ObjectsAndCalls & {
     listeners: Pick<LocalListeners, 'configured'>
-    lostPeers: Pick<LostPeers, 'isUnreachable' | 'lostAt'>
+    lostPeers: Pick<LostPeers, 'isUnreachable'>
   }
 
 export class OperatorEndpoints {
@@ -114,7 +114,6 @@ export class OperatorEndpoints {
       proxies: listeners.configured.proxy,
       gateways: listeners.configured.gateway,
       isUnreachable: (peer) => this.#below.lostPeers.isUnreachable(peer),
-      lostAt: (peer) => this.#below.lostPeers.lostAt(peer),
       sandbox,
       problems: problems.current(),
       onsets: this.#onsets,

@@ -42,8 +42,6 @@ export class LostPeers {
   #claimedSince = new Map<string, number>()
   /** For each peer whose record lacks a version of independent hosts, when this peer first saw that. */
   #behindSince = new Map<string, number>()
-  /** For each lost peer, when the last of its connections broke, as Unix time in milliseconds. */
-  #lostAt = new Map<string, number>()
   #neighbours: readonly string[] = []
   #alive = 0
 
@@ -88,21 +86,10 @@ export class LostPeers {
       this.#alive += 1
     const lost = claims.filter((claim) => this.#holds(claim))
     this.#claimedSince = new Map(lost.map(({ peer }) => [peer, this.#claimedSince.get(peer) ?? now()]))
-    this.#noteTimes(lost)
     this.#behindSince = new Map(this.#listBehind().map((peer) => [peer, this.#behindSince.get(peer) ?? now()]))
     return {
       lost: this.#claims.size === 0 ? undefined : this.#selectClaims(),
       alive: this.#alive === 0 ? undefined : this.#alive
-    }
-  }
-
-  /** A time in the future is ignored, because a neighbour with a wrong clock would otherwise prolong `may-be-off`. */
-  #noteTimes(lost: readonly LostPeer[]): void {
-    const before = this.#lostAt
-    this.#lostAt = new Map()
-    for (const { peer, at = 0 } of lost) {
-      const known = this.#lostAt.get(peer) ?? before.get(peer) ?? 0
-      this.#lostAt.set(peer, 1000 * at > this.#init.now() ? known : Math.max(known, 1000 * at))
     }
   }
 
@@ -119,11 +106,6 @@ export class LostPeers {
       .map((claim) => ({ claim, rank: hash('sha256', this.#init.core.id + claim.peer) }))
     const sample = ranked.sort((a, b) => (a.rank < b.rank ? -1 : 1)).slice(0, half)
     return [...sample.map(({ claim }) => claim), ...all.slice(-half)]
-  }
-
-  /** Returns when a neighbour was last connected to a lost peer, as Unix time in milliseconds, or 0 if none has said so. */
-  lostAt(peer: string): number {
-    return this.#lostAt.get(peer) ?? 0
   }
 
   /** Returns true if this peer's dials to the other peer fail, or if a claim that the other peer is lost was not refuted in time. */

@@ -1,6 +1,6 @@
 /** Builds a peer's status from the state of its core and its daemon. */
 
-import { setImmediate } from 'node:timers/promises'
+import { setTimeout as delay } from 'node:timers/promises'
 import { getOrInsert, memoize } from '../../../src/caches.ts'
 import { attempt, Refusal } from '../../../src/errors.ts'
 import { isAllRemoved } from '../../../src/overlay/bundles/needed-bundles.ts'
@@ -87,8 +87,6 @@ export interface StatusInit
   gateways?: readonly string[]
   /** Returns true if a peer is unreachable. @default based only on this peer's own dials */
   isUnreachable?(peer: string): boolean
-  /** Returns when other peers were last connected to an unreachable peer, as Unix time in milliseconds. @default 0 */
-  lostAt?(peer: string): number
   /** Returns the reason why the last dial to a peer failed. */
   failure(peer: string): FailedAddress | undefined
   alarms: readonly Alarm[]
@@ -113,6 +111,8 @@ export function statusOf(init: StatusInit, request: StatusRequest = {}): Status 
 
 /** This many versions take about a millisecond. */
 const VERSIONS_PER_TURN = 32
+/** A request takes several turns of the event loop. Without a pause, it would wait for a part of the log in each of them. */
+const PAUSE_MS = 3
 
 type LogSource = Pick<StatusInit, 'peer' | 'recordIn'>
 
@@ -128,7 +128,7 @@ export async function describePage(source: LogSource, head: string, from: number
   const usage = new Usage(source.peer)
   const page: LoggedUpgrade[] = []
   for (const entry of log.chain.slice(from - 1, Math.min(last, from - 1 + PAGE_VERSIONS))) {
-    if (page.length % VERSIONS_PER_TURN === 0) await setImmediate()
+    if (page.length % VERSIONS_PER_TURN === 0) await delay(PAUSE_MS)
     if (log.at(last)?.hash !== head) return []
     page.push(describeVersion(source, entry, usage))
   }
@@ -480,16 +480,14 @@ const isMissedByCore = (peer: Peer, other: string): boolean =>
   peer.isRemembered(other) || peer.neighbours.isUnreachable(other)
 
 function readPresence(
-  { peer, isUnreachable, lostAt }: StatusInit,
+  { peer, isUnreachable }: StatusInit,
   record: PeerRecord
 ): Pick<PeerStatus, 'missed' | 'lastSeenAt' | 'remembered'> {
   const isExpected = record.peer !== peer.id && !peer.isGone(record)
   const missed = isExpected && (isUnreachable?.(record.peer) ?? isMissedByCore(peer, record.peer))
-  // An idle peer signs no records, so only its neighbours know for how long it was still running.
-  const seenAt = Math.max(peer.lastSeenAt(record.peer), lostAt?.(record.peer) ?? 0)
   return {
     missed,
-    ...(missed && { lastSeenAt: new Date(seenAt).toISOString() }),
+    ...(missed && { lastSeenAt: new Date(peer.lastSeenAt(record.peer)).toISOString() }),
     ...(peer.isRemembered(record.peer) && { remembered: true })
   }
 }

@@ -108,6 +108,7 @@ export class KnownHosts {
     else if (isLaterSighting(sighting, known.sighting))
       this.#hosts.set(peer, { ...known, sighting, seenAt: Math.max(known.seenAt, seenAt) })
     else return
+    this.#readLosses(sighting)
     const delayMs = DELAY_PER_HOST_MS * this.#hosts.size
     this.#storeAt = Math.min(this.#storeAt, this.#context.time + (this.#view.isFull ? SEEN_MS : delayMs))
   }
@@ -145,17 +146,17 @@ export class KnownHosts {
   }
 
   /** An idle host signs no records, so only its neighbours know for how long it was still running. */
-  #readLosses(): void {
-    const losses = [...this.#hosts.values()].flatMap(({ sighting }) => sighting.annex?.annex.lost ?? [])
-    for (const { peer, at = 0 } of losses) {
+  #readLosses({ annex }: Sighting): void {
+    for (const { peer, at = 0 } of annex?.annex.lost ?? []) {
       const host = this.#hosts.get(peer)
+      // A neighbour whose clock is ahead would otherwise prolong `may-be-off`.
       if (host !== undefined && 1000 * at <= this.#context.unixTime()) host.seenAt = Math.max(host.seenAt, 1000 * at)
     }
   }
 
   #storeTimes(now: number): void {
     this.#seenStoredAt = now
-    this.#readLosses()
+    for (const { sighting } of this.#hosts.values()) this.#readLosses(sighting)
     // A host without a hardware clock may start in the past, so a stored time never goes back.
     for (const [peer, host] of this.#hosts) host.seenAt = Math.max(host.seenAt, this.lastSeenAt(peer))
     const times = [...this.#hosts].map(([peer, { seenAt }]) => [peer, seenAt])

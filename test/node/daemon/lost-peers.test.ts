@@ -90,14 +90,11 @@ describe('peers that their neighbours have lost', () => {
     assert.equal(isMissed(), false)
   })
 
-  it('C52: a distant peer learns when the connection broke, but believes no time in the future', () => {
+  it('C52: a claim says when the connection broke', () => {
     now = 5_000_000
     loseVictim()
-    run('near', 'far')
-    assert.equal(peers['far']!.lostAt('victim'), 5_000_000)
-    annexes['near'] = { lost: [{ ...annexes['near']!.lost![0]!, at: Number.MAX_SAFE_INTEGER }] }
-    run('far')
-    assert.equal(peers['far']!.lostAt('victim'), 5_000_000)
+    run('near')
+    assert.equal(annexes['near']!.lost![0]!.at, 5_000)
   })
 
   it('a peer that only lost one connection refutes the claim', () => {

@@ -30,7 +30,6 @@ class Till extends Peer {
       now: this.timeAt(this.now) + laterMs,
       tally: new RolloutProgress(isUnreachable).of(this),
       isUnreachable,
-      lostAt: (peer) => this.lost.lostAt(peer),
       ...{
         release: '0.0.0',
         upMs: releasedAt(2),

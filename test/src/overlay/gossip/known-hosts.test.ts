@@ -57,6 +57,7 @@ describe('known hosts', () => {
     const annex = lone.world.authorityOf().sealAnnex({ peer: 'near', incarnation: 1, counter: 1, lost })
     const record = lone.peer.view.signed('near')!.bytes
     lone.step({ type: 'message', from: 'near', message: { kind: 'halt', record, annex, ageMs: 0 } })
+    assert.equal(lone.peer.lastSeenAt('till'), 1000 * at)
     lone.passes(MINUTE_MS)
     lone.step({ type: 'stopping' })
     lone.restart()
