@@ -167,7 +167,6 @@ export class FrontPages {
     // A restart or a release that changes nothing must not end a problem.
     const wasProblem = earlier !== undefined && earlier.isInherited !== true
     const failure: NonNullable<FrontPage['failure']> = { text: truncateText(text) }
-    if (before === 'works') failure.isWorse = true
     if (before === 'fails' && !wasProblem) failure.isInherited = true
     this.#set(object, { version, ...response, failure })
   }

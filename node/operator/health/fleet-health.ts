@@ -15,7 +15,8 @@ import {
   failsMore,
   failureRate,
   isConclusive,
-  isMuchSlower
+  isMuchSlower,
+  MANY_FAILED
 } from '../../../src/schedule/traffic-comparison.ts'
 import type { ObjectTally } from '../rollout/rollout-timeline.ts'
 import { findFailure, findFrontPageFault, isDown, isGone, listWorkers } from '../status/peer-status.ts'
@@ -27,8 +28,6 @@ const SYMPTOMS: readonly Symptom[] = ['down', 'crashing', 'worse', 'worker', 're
 const MAX_CASES = 8
 /** An object is unhealthy if it restarts this many times in a day. One or two restarts could have any cause. */
 const MANY_RESTARTS = 3
-/** An object is unhealthy if at least this percentage of its calls fail. */
-const MANY_FAILED = 10
 
 /** Once a peer has served this many calls, it has shown that its version can handle calls. */
 const ENOUGH_CALLS = 100
@@ -82,7 +81,8 @@ export function findCase(
       reason: `${formatFailureRate(recent)} of its calls fail, compared with the usual ${formatFailureRate(usual)}${failures}`
     }
   const percent = traffic?.[object] === undefined ? failing : failingPercent(traffic[object].recent)
-  if (percent >= MANY_FAILED) return { peer, symptom: 'failing', reason: `${percent} % of its calls fail${failures}` }
+  if (percent >= 100 * MANY_FAILED)
+    return { peer, symptom: 'failing', reason: `${percent} % of its calls fail${failures}` }
   const page = findFrontPageFault({ ...host, objects: { [object]: record } }, object)
   if (page !== undefined) return { peer, symptom: 'failing', reason: `has started, but ${page}` }
   return findSlowness(peer, traffic?.[object])

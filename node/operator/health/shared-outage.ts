@@ -1,6 +1,6 @@
 /** Recognizes an application that has served well and then fails on all hosts together, most likely because of what they share (SPEC S63). */
 import type { WorkerReport } from '../../../src/overlay/protocol/annex-reports.ts'
-import { failureRate, MANY_FAILED } from '../../../src/schedule/traffic-comparison.ts'
+import { failureRate, MANY_FAILED, mostlyFails } from '../../../src/schedule/traffic-comparison.ts'
 import { isGone, listWorkers } from '../status/peer-status.ts'
 import type { PeerStatus, Status } from '../status/status.ts'
 import { findCase } from './fleet-health.ts'
@@ -24,7 +24,7 @@ export function findSharedOutage(peers: readonly PeerStatus[], object: string): 
   const hasChanged = hosts.some((one) => versionOf(one) === newest && one.traffic?.[object]?.hadWorked === true)
   if (hasChanged && failTogether(hosts, object)) return 'requests'
   if (hosts.some((one) => listCrashing(one, object).length === 0)) return undefined
-  const crashing = hosts.flatMap((one) => listCrashing(one, object))
+  const crashing = hosts.filter((one) => versionOf(one) === newest).flatMap((one) => listCrashing(one, object))
   return crashing.some(({ wasSteady }) => wasSteady === true) ? 'workers' : undefined
 }
 
@@ -38,6 +38,7 @@ export function isHaltShared(peers: readonly PeerStatus[], object: string): bool
   const hasOnlyWorkersCrashing = (host: PeerStatus): boolean => {
     const symptom = findCase(host, object, host.objects[object]!)?.symptom
     if (symptom === 'down' || symptom === 'crashing') return false
+    if (failsAlone(host, hosts, object)) return false
     return listCrashing(host, object).length > 0
   }
   return new Set(hosts.map(({ objects }) => objects[object]!.version)).size > 1 && hosts.every(hasOnlyWorkersCrashing)
@@ -58,6 +59,14 @@ const listRunning = (peers: readonly PeerStatus[], object: string): PeerStatus[]
 
 const listCrashing = (host: PeerStatus, object: string): WorkerReport[] =>
   listWorkers(host, object).filter(({ fault }) => fault !== undefined)
+
+/** Whether most requests fail on a host where they have never worked, while every older host serves well. */
+function failsAlone({ objects, traffic }: PeerStatus, hosts: readonly PeerStatus[], object: string): boolean {
+  const report = traffic?.[object]
+  if (report === undefined || report.hadWorked === true || !mostlyFails(report.recent)) return false
+  const older = hosts.filter((one) => one.objects[object]!.version < objects[object]!.version)
+  return older.length > 0 && older.every((one) => isServingWell(one, object))
+}
 
 function failTogether(hosts: readonly PeerStatus[], object: string): boolean {
   const fails = (host: PeerStatus): boolean => {

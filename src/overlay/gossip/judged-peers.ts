@@ -11,7 +11,7 @@ import { SmallMap } from '../../small-map.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import { decodeVersion, isApplication } from '../../upgrade/version-facts.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { isLeaving, type PeerRecord } from '../protocol/record.ts'
+import { isLeaving, isWrittenOff, type PeerRecord } from '../protocol/record.ts'
 import { isReadyFor, statusIn } from '../protocol/version-status.ts'
 import type { NamedSets } from './named-sets.ts'
 import { countsFor, mayWriteOff, type PanelListener, PanelRanking, type ReportedRecords } from './panel-ranking.ts'
@@ -68,6 +68,15 @@ export class JudgedPeers implements PanelListener {
     this.#context = context
     this.#view = view
     this.named = named
+  }
+
+  /** Whether another known peer runs an older version of an object. The view always has those that are furthest behind. */
+  hasPeerBefore(object: string, version: number): boolean {
+    const { self, statements } = this.#context
+    return this.#view.all().some(({ record }) => {
+      if (record.peer === self || isWrittenOff(record, statements)) return false
+      return (record.objects[object]?.version || version) < version
+    })
   }
 
   // ---- which records are pinned

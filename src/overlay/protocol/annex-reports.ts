@@ -157,8 +157,7 @@ const frontPageSchema = z.object({
   failure: z
     .object({
       text: z.string().max(MAX_FAULT_TEXT),
-      /** These say whether the page has worked or failed in the process before. A first installation has neither. */
-      isWorse: z.literal(true).optional(),
+      /** Set if the page has failed in the process before too, without being a problem. */
       isInherited: z.literal(true).optional()
     })
     .optional()

@@ -8,6 +8,7 @@ import { formatDuration } from '../../../../src/schedule/duration.ts'
 import { conditionsOf } from '../../../../src/schedule/schedule.ts'
 import { DEFAULT_WORSE, exceedsLimits } from '../../../../src/schedule/traffic-comparison.ts'
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
+import { findSharedOutage } from '../../../operator/health/shared-outage.ts'
 import { peerArgument, seeOutput } from '../../../operator/remedies/peer-remedies.ts'
 import { IF_FAULTY } from '../../../operator/remedies/remedies.ts'
 import { leaveVersion } from '../../../operator/remedies/version-remedies.ts'
@@ -186,7 +187,9 @@ export class TrafficWatch {
       const fault = health?.cases.find(({ symptom, isExplained }) => symptom in CAUSES && isExplained !== true)
       if (fault === undefined) continue
       const { symptom, reason: text, peer } = fault
-      const blamesVersion = health!.origin !== 'changed'
+      // On a single host, an early outage looks just like a release that breaks after a few requests.
+      const isOutage = hosts.length > 1 && findSharedOutage(status.peers, object) !== undefined
+      const blamesVersion = health!.origin !== 'changed' && !isOutage
       return { object, version, cause: CAUSES[symptom]!, blamesVersion, text, peers: [peer], waiting: 0 }
     }
     return undefined

@@ -2,25 +2,40 @@
  * Decides whether a version that has begun to fail after a later run of `migrateOnce` is broken by the new schema (SPEC L45). That
  * verdict is never taken back, so an outage of the database during a roll-out must not lead to it.
  */
+
 import { manyFail } from '../../../schedule/traffic-comparison.ts'
 import type { View } from '../../gossip/view.ts'
+import type { AnnexFields } from '../../protocol/annex.ts'
+import type { WorkerReport } from '../../protocol/annex-reports.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { TrafficReport } from '../../protocol/traffic-report.ts'
 import type { RunLedger } from './run-ledger.ts'
 
-/** How long a host of the new code gets to report that its requests have begun to fail too. */
+/** How long a host of the new code gets to report that it has begun to fail too. */
 const HEARING_MS = 20_000
 /** A process counts as crashing until it has waited for its restart, and has then run for a minute. */
 const CRASHES_OUTLAST_MS = 120_000
+/** The database works if newer code serves this many further requests without a failure. */
+const PROVING_CALLS = 10
 
 type Symptom = 'requests' | 'crashes'
 
-/** A suspect is broken at once, unless newer code has been serving well. It is excused only if that code then fails too. */
+interface Suspect {
+  readonly version: number
+  readonly symptom: Symptom
+  readonly since: number
+  /** The number of requests that newer code had served by then. */
+  readonly served: number
+}
+
+const countServed = (reports: readonly TrafficReport[]): number => reports.reduce((sum, one) => sum + one.served, 0)
+
+/** A suspect is broken at once, unless newer code has been working. It is excused only if that code then fails too. */
 export class OldCodeSuspects {
   readonly #context: Pick<PeerContext, 'objects'>
   readonly #view: Pick<View, 'all' | 'annexes'>
   readonly #ledger: Pick<RunLedger, 'learnBroken'>
-  readonly #suspects = new Map<string, { version: number; since: number }>()
+  readonly #suspects = new Map<string, Suspect>()
   /** When each object was last excused. */
   readonly #excusedAt = new Map<string, number>()
 
@@ -38,17 +53,20 @@ export class OldCodeSuspects {
   add(object: string, version: number, now: number, symptom: Symptom = 'requests'): void {
     const isAftermath = now < (this.#excusedAt.get(object) ?? Number.NEGATIVE_INFINITY) + CRASHES_OUTLAST_MS
     const isExcused = symptom === 'crashes' && isAftermath
-    if (this.#isSharedWithNewer(object, version)) this.#excuse(object, now)
-    else if (!isExcused && !this.#suspects.has(object)) this.#suspects.set(object, { version, since: now })
+    const earlier = this.#suspects.get(object)
+    if (earlier?.symptom === 'requests') return
+    const suspect = { version, since: now, served: countServed(this.#listNewer(object, version)), ...earlier, symptom }
+    if (this.#isSharedWithNewer(object, suspect)) this.#excuse(object, now)
+    else if (!isExcused) this.#suspects.set(object, suspect)
   }
 
   /** Returns the time of the next call. */
   judge(now: number): number {
-    for (const [object, { version, since }] of this.#suspects) {
-      if (this.#isSharedWithNewer(object, version)) this.#excuse(object, now)
-      else if (now >= since + HEARING_MS || !this.#mayBeExcused(object, version)) {
+    for (const [object, suspect] of this.#suspects) {
+      if (this.#isSharedWithNewer(object, suspect)) this.#excuse(object, now)
+      else if (now >= suspect.since + HEARING_MS || !this.#mayBeExcused(object, suspect)) {
         this.#suspects.delete(object)
-        this.#ledger.learnBroken(object, version)
+        this.#ledger.learnBroken(object, suspect.version)
       }
     }
     return Math.min(...[...this.#suspects.values()].map(({ since }) => since + HEARING_MS))
@@ -59,19 +77,35 @@ export class OldCodeSuspects {
     this.#excusedAt.set(object, now)
   }
 
-  #isSharedWithNewer(object: string, version: number): boolean {
-    return this.#listNewer(object, version).some(({ hadWorked }) => hadWorked === true)
+  #isSharedWithNewer(object: string, suspect: Suspect): boolean {
+    if (this.#listWitnesses(object, suspect).some(({ fault }) => fault !== undefined)) return true
+    return this.#listNewer(object, suspect.version).some(({ hadWorked }) => hadWorked === true)
   }
 
-  #mayBeExcused(object: string, version: number): boolean {
-    if (this.#context.objects.get(object)?.state.current?.version !== version) return false
-    return this.#listNewer(object, version).some(({ served, recent }) => served > 0 && !manyFail(recent))
+  #mayBeExcused(object: string, suspect: Suspect): boolean {
+    if (this.#context.objects.get(object)?.state.current?.version !== suspect.version) return false
+    if (this.#listWitnesses(object, suspect).length > 0) return true
+    const newer = this.#listNewer(object, suspect.version)
+    const isFlawless = newer.every(({ recent }) => recent.failed === 0)
+    if (isFlawless && countServed(newer) >= suspect.served + PROVING_CALLS) return false
+    return newer.some(({ served, recent }) => served > 0 && !manyFail(recent))
+  }
+
+  /** Lists the newer workers that can excuse a crash. On a quiet site, they are all that shows an outage. */
+  #listWitnesses(object: string, { version, symptom }: Suspect): WorkerReport[] {
+    if (symptom !== 'crashes') return []
+    return this.#listAnnexes()
+      .flatMap(({ workers }) => workers?.[object] ?? [])
+      .filter((worker) => worker.version > version)
   }
 
   #listNewer(object: string, version: number): TrafficReport[] {
-    return this.#view
-      .all()
-      .flatMap(({ record }) => this.#view.annexes.get(record.peer)?.annex.traffic?.[object] ?? [])
+    return this.#listAnnexes()
+      .flatMap(({ traffic }) => traffic?.[object] ?? [])
       .filter((report) => report.version > version)
+  }
+
+  #listAnnexes(): AnnexFields[] {
+    return this.#view.all().flatMap(({ record }) => this.#view.annexes.get(record.peer)?.annex ?? [])
   }
 }

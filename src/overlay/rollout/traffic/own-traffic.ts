@@ -41,7 +41,7 @@ import type { Baseline, TrafficReport } from '../../protocol/traffic-report.ts'
 import type { MigrationRuns } from '../applications/migration-runs.ts'
 import { addResponses, describeJump } from './client-errors.ts'
 import { dismissRoutes, followRoutes, showsFailures } from './incident.ts'
-import { findOpenRoute, hadWorked } from './route-history.ts'
+import { expireRoutes, findOpenRoute, hadWorked } from './route-history.ts'
 import {
   addOldCodeWindow,
   addWindow,
@@ -220,8 +220,17 @@ export class ObjectTraffic {
     } else if (routes !== undefined) {
       const window = { calls, failed, durations, routes, ms, at: this.#context.unixTime() }
       const isPublished = this.#published !== undefined && showsFailures(this.#published)
+      const known = this.#history.routes
+      if (known !== undefined && !this.#isGuarding)
+        this.#history = { ...this.#history, routes: expireRoutes(known, window.at) }
       this.#history = followRoutes(this.#history, window, this.#baseline, isPublished)
     }
+  }
+
+  /** Whether an alarm keeps the version from other hosts. Its routes then have to work, however long nobody requests them. */
+  get #isGuarding(): boolean {
+    const { object, current } = this.#owner.state
+    return this.#history.incident !== undefined && this.#judged.hasPeerBefore(object, current!.version)
   }
 
   /** Tells the fleet when the calls begin or cease to fail on the schema of a later release. */
@@ -252,6 +261,7 @@ export class ObjectTraffic {
 
   /** An operator has ordered a restart. */
   onRestart(): void {
+    if (this.#isGuarding) return
     this.#history = dismissRoutes(this.#history, this.#baseline)
     this.#dueAt = 0
   }

@@ -65,7 +65,7 @@ export function addRoutes(
   hasSubsided: boolean
 ): RouteHistory {
   const worked = new Map(history.worked)
-  const failed = new Map(history.failed.filter((one) => at - one.at < FORGOTTEN_MS).map((one) => [one.route, one]))
+  const failed = new Map(history.failed.map((one) => [one.route, one]))
   const grouped = new RouteWindow()
   for (const one of window) {
     const route = attribute(one.route, worked, failed)
@@ -115,6 +115,12 @@ function joinSiblings(routes: readonly FailedRoute[], worked: ReadonlyMap<string
     return [{ route, ...totalOf(members), before, after: 0, at: Math.max(...members.map(({ at }) => at)) }]
   })
 }
+
+/** @param at the Unix time in milliseconds */
+export const expireRoutes = ({ worked, failed }: RouteHistory, at: number): RouteHistory => ({
+  worked,
+  failed: failed.filter((one) => at - one.at < FORGOTTEN_MS)
+})
 
 /** Lets successes outweigh the failures that have raised no alarm, so that those have no say in the next one. */
 export function fadeRoutes({ worked, failed }: RouteHistory, successes: number): RouteHistory {

@@ -73,7 +73,7 @@ describe('the front page of an application with a weak health check', () => {
     it(`Y52: an ${way} passes with a real check, with a slow page, and for a rollback`, async () => {
       assert.equal((await new Host()[way](started(1, 200, false), started(2, 500, false))).requests, 0)
       assert.deepEqual((await new Host()[way](started(1, 200), started(2, 0))).reports, { Shop: { version: 2 } })
-      assert.equal((await new Host()[way](started(1, 200), started(ROLLBACK, 500))).failure?.isWorse, true)
+      assert.deepEqual((await new Host()[way](started(1, 200), started(ROLLBACK, 500))).failure, { text })
     })
   }
 
@@ -121,7 +121,7 @@ describe('the front page of an application with a weak health check', () => {
     const host = new Host()
     await host.pages.afterStart('Shop', started(1, 500).process)
     assert.equal(host.requests, 0)
-    assert.deepEqual((await host.restart(200, 500)).failure, { text, isWorse: true })
+    assert.deepEqual((await host.restart(200, 500)).failure, { text })
     assert.equal((await host.restart(500, 200)).failure, undefined)
     assert.deepEqual((await host.restart(500, 500)).failure, { text, isInherited: true })
   })

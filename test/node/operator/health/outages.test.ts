@@ -70,10 +70,11 @@ class Shop extends ServiceHosts {
     return HOSTS.map((host) => this.alarms(host).length)
   }
 
-  crashWorkers(): void {
+  crashWorkers(steady: readonly Host[] = HOSTS): void {
     for (const host of HOSTS) {
       const { version } = this.record(host, 'Shop')
-      const worker = { name: 'jobs', state: 'crashing', version, fault: this.error, wasSteady: true } as const
+      const wasSteady = steady.includes(host) && ({ wasSteady: true } as const)
+      const worker = { name: 'jobs', state: 'crashing', version, fault: this.error, ...wasSteady } as const
       this.network.step(host, { type: 'annex', fields: { workers: { Shop: [worker] } } })
       const crashing = { names: ['jobs'], crashes: 3, reason: this.error }
       this.network.step(host, { type: 'workers', object: 'Shop', version, crashing })
@@ -110,6 +111,13 @@ describe('the alarms of an application', function () {
     assert.match(shop.serve(4, GOOD).alarms()[0]!.fix, /^check what its hosts share/)
     assert.equal(readOutcome(shop.status(), '2').halt?.blamesVersion, false)
     assert.equal(readOutcome(shop.serve(4, BAD).status(), '2').halt?.blamesVersion, false)
+  })
+
+  it('S63: the workers of the old version do not vouch for a canary that has never worked', () => {
+    const shop = new Shop(true)
+    shop.crashWorkers(['peer-b'])
+    for (const { text } of shop.serve(4, BAD, GOOD).alarms()) assert.doesNotMatch(text, /2 worked/)
+    assert.equal(readOutcome(shop.status(), '2').halt?.blamesVersion, true)
   })
 
   it('S63: the cause belongs to the running version, and not to a later one that has failed', () => {
@@ -219,6 +227,16 @@ describe('the alarms of an application', function () {
     }
     assert.deepEqual(restartAfter({}), [2, 2])
     assert.deepEqual(restartAfter({ 'GET /about': [50, 200] }), [0, 0])
+  })
+
+  it('S62: neither a restart nor a day of silence lets a canary pass whose route has not worked again', () => {
+    const others: Requests = { 'GET /about': [50, 200] }
+    const shop = new Shop(true).serve(4, BAD, GOOD).serve(MINUTE, others)
+    shop.network.peer('peer-a').objects.get('Shop')!.overlapForRestart()
+    assert.deepEqual(shop.serve(4 * MINUTE, others).versions('Shop'), [2, 1])
+    shop.network.run(86_400_000)
+    assert.deepEqual(shop.serve(4 * MINUTE, others).versions('Shop'), [2, 1])
+    assert.deepEqual(shop.serve(4 * MINUTE, GOOD).versions('Shop'), [2, 2])
   })
 
   it('S62: the name of a route has no query, id or token', () => {

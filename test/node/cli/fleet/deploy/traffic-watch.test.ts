@@ -120,6 +120,14 @@ describe('the watch of the last peer (SPEC C61)', () => {
     assert.deepEqual([found.outcome, found.said], ['waits for you', '6 of the last 6 calls on web failed'])
   })
 
+  it('does not blame a version that had worked and then fails on several hosts together', () => {
+    const status = statusAt(20, 2, { served: 30, failed: 20, hadWorked: true, baseline: { calls: 500, failed: 0 } })
+    const watch = watchFrom(statusAt(0, 1, BUSY))
+    assert.equal(watch.findHalt(status)?.blamesVersion, true)
+    status.peers.push({ ...status.peers[0]!, peer: 'other', self: false })
+    assert.equal(watch.findHalt(status)?.blamesVersion, false)
+  })
+
   it('blames the version only for calls that fail more often than before, and only for a fault of that period', () => {
     const failing = (second: number, failed: number): Status =>
       statusAt(second, 2, { served: 30, failed: 30, baseline: { calls: 500, failed } })

@@ -1,0 +1,38 @@
+import assert from 'node:assert/strict'
+import { OldCodeSuspects } from '../../../../../src/overlay/rollout/applications/old-code-suspects.ts'
+
+const withWorker = (fault?: string) => ({ workers: { Shop: [{ name: 'jobs', version: 2, fault }] } })
+const withCalls = (calls: number, failed = 0) => ({
+  traffic: { Shop: { version: 2, served: calls, recent: { calls, failed } } }
+})
+
+/** Version 1 keeps failing, while a canary reports on version 2. Returns the second of the verdict, if there is one. */
+function findVerdict(symptom: 'requests' | 'crashes', canaryAt: (second: number) => object): number | undefined {
+  let second = 0
+  let verdict: number | undefined
+  const context = { objects: new Map([['Shop', { state: { current: { version: 1 } } }]]) }
+  const view = { all: () => [{ record: { peer: 'canary' } }], annexes: { get: () => ({ annex: canaryAt(second) }) } }
+  const learnBroken = (): void => {
+    verdict ??= second
+  }
+  const suspects = new OldCodeSuspects(context as never, view as never, { learnBroken })
+  for (; second < 600; second++) {
+    suspects.add('Shop', 1, 1000 * second, symptom)
+    suspects.judge(1000 * second)
+  }
+  return verdict
+}
+
+describe('the verdict on old code', () => {
+  it('L45: crashes are not blamed on the schema while the workers of an idle canary crash too', () => {
+    const crashingUntil = (end: number) => (at: number) => withWorker(at > 3 && at <= end ? 'refused' : undefined)
+    const verdicts = [600, 100, 0].map((end) => findVerdict('crashes', crashingUntil(end)))
+    assert.deepEqual(verdicts, [undefined, 240, 20])
+  })
+
+  it('L45: it comes early if the canary goes on serving without a failure', () => {
+    const failing = (failed: number) => (at: number) => (at < 5 ? withCalls(16) : withCalls(32, failed))
+    const verdicts = [0, 1].map((failed) => findVerdict('requests', failing(failed)))
+    assert.deepEqual(verdicts, [5, 20])
+  })
+})
