@@ -54,6 +54,8 @@ export interface Reading {
 export interface Verdict {
   kind: 'passed' | 'untested' | 'failing' | 'worse' | 'unobserved'
   reason: string
+  /** Set if the service had faults before, and the file has cured none of them. */
+  hasCuredNothing?: boolean
 }
 
 export const isHarmless = ({ kind }: Verdict): boolean => kind === 'passed' || kind === 'untested'
@@ -92,8 +94,9 @@ export function readService({ peers, served }: Status, id: string, object: strin
   return { peer, faults: listFaults(peer, object), recent: peer.traffic?.[object]?.recent ?? NO_REQUESTS, totals }
 }
 
-export const isWorking = ({ faults, recent }: Reading): boolean =>
-  faults.size === 0 && 2 * recent.failed <= recent.calls
+const mostlySucceeds = ({ calls, failed }: CallCounts): boolean => 2 * failed <= calls
+
+export const isWorking = ({ faults, recent }: Reading): boolean => faults.size === 0 && mostlySucceeds(recent)
 
 /** A service that was down had nothing to lose. */
 export function findNewFault(before: Reading, now: Reading): string | undefined {
@@ -149,7 +152,9 @@ export function conclude(comparison: Comparison): Verdict {
   const outage = now.faults.get(PROCESS) ?? now.faults.get(FRONT_PAGE)
   if (outage !== undefined) return { kind: 'failing', reason: outage }
   const [fault] = now.faults.values()
-  if (fault !== undefined) return { kind: 'untested', reason: `as before, ${fault}` }
+  const hasCuredNothing =
+    mostlySucceeds(before.recent) && [...before.faults.keys()].every((part) => now.faults.has(part))
+  if (fault !== undefined) return { kind: 'untested', reason: `as before, ${fault}`, hasCuredNothing }
   if (requests === undefined) return { kind: 'untested', reason: 'its requests could not be counted from this machine' }
   if (real === 0) return { kind: 'untested', reason: 'no real request has tested it' }
   if (exceedsLimits(requests, NO_REQUESTS, limits)) return { kind: 'untested', reason: describeFailures(requests) }

@@ -134,10 +134,24 @@ export class HostWatch {
       }
       const real = countReal(comparison.requests ?? NO_REQUESTS)
       if (real !== heard.real) heard = { real, at: clock() }
-      if (watchedMs >= LONGEST_MS || findWorsening(comparison) !== undefined) return conclude(comparison)
+      if (watchedMs >= LONGEST_MS || findWorsening(comparison) !== undefined) return this.#conclude(comparison, depth)
       if (depth === 'soak' && this.#isSoaking(now, watchedMs)) continue
-      if (depth === 'glance' || !this.#awaitsRequests(comparison, clock() - heard.at)) return conclude(comparison)
+      if (depth === 'glance' || !this.#awaitsRequests(comparison, clock() - heard.at))
+        return this.#conclude(comparison, depth)
     }
+  }
+
+  /** Some workers exit with 0 if they cannot log in. So does one with a backlog and a limit of jobs, so this counts only after a soak. */
+  #conclude(comparison: Comparison, depth: Depth): Verdict {
+    const verdict = conclude(comparison)
+    const { before, now } = comparison
+    if (depth !== 'soak' || !isHarmless(verdict) || before.faults.size > 0) return verdict
+    const listExiting = ({ peer }: Reading): string[] =>
+      listWorkers(peer, this.#init.object).flatMap(({ name, exitsAtOnce }) => (exitsAtOnce ? name : []))
+    const name = listExiting(now).find((one) => !listExiting(before).includes(one))
+    return name === undefined
+      ? verdict
+      : { kind: 'worse', reason: `the worker ${name} now exits right after each start` }
   }
 
   /** A process that keeps crashing may be up at each reading. */

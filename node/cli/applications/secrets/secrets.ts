@@ -65,6 +65,7 @@ class SecretsChange {
   readonly #soakedWorkers = new Set<string>()
   /** The hosts that stay pending until the end, so that an interrupted command can still take the file back from them. */
   readonly #untested: Examined[] = []
+  readonly #uncured = new Set<Examined>()
   /** The checksum of the file that was installed last. */
   #checksum: string | undefined
 
@@ -224,6 +225,7 @@ class SecretsChange {
     const hasFailedUnjudged = ending.outcome === 'failed' && verdict === undefined
     if (hasFailedUnjudged && ending.isLate !== true) await host.distrust(file, hasWorked)
     if (result.outcome === 'failed' || result.outcome === 'not updated') return result
+    if (verdict?.hasCuredNothing === true) this.#uncured.add(one)
     if (result.verdict === 'untested') this.#untested.push(one)
     else if (result.verdict !== 'failing') await host.confirm(file)
     return result
@@ -273,11 +275,17 @@ class SecretsChange {
     for (const one of leftOver) this.#returnable.set(one, true)
     for (const [one, hasWorked] of this.#returnable)
       await this.#amend(one, () => one.host.distrust(this.#plan.wanted.file, hasWorked))
-    const others = [...this.#untested, ...leftOver].filter((one) => this.#returnable.get(one) === true)
+    const others = [...this.#untested, ...leftOver].filter((one) => this.#losesNothing(one))
     for (const { host } of others)
       this.#results.set(host, { outcome: 'restarted', verdict: 'untested', reason: `${worse.name} got worse` })
     for (const one of [worse, ...others])
       if (this.#returnable.has(one)) await this.#amend(one, () => this.#restore(one))
+  }
+
+  /** Whether a host can return to a file with which it was no worse off. */
+  #losesNothing(one: Examined): boolean {
+    const hasWorked = this.#returnable.get(one)
+    return hasWorked !== undefined && (hasWorked || this.#uncured.has(one))
   }
 
   /** Adds the failure of a step to the result of its host, so that the other hosts can still return. */

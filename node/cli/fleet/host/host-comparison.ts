@@ -61,6 +61,8 @@ export async function planSecrets(move: Move): Promise<SecretsPlan> {
   const plan: SecretsPlan = { copied: [], differing: [] }
   for (const [at, file] of files.entries()) {
     if (before[at] === after[at]) continue
+    // The new host may have the only copy.
+    if (before[at] === undefined && isManagedSecrets(file)) continue
     if (readable[at] !== undefined) plan.differing.push(file)
     else if (after[at] === undefined && isManagedSecrets(file)) plan.copied.push(file)
   }

@@ -65,7 +65,7 @@ export class Worker {
   /** The total time of the runs that have ended with 0, since the last other exit or planned start. */
   #cleanMs = 0
   #earlyExits = 0
-  /** Whether any process has run for longer than `EARLY_MS`. */
+  /** Whether any process has run for longer than `EARLY_MS` since the last planned start, which may have changed the secrets. */
   #hasLasted = false
   #lastReason = ''
   #lastStart: number | undefined
@@ -113,6 +113,8 @@ export class Worker {
     this.#hasStayedUp = false
     this.#hasExited = false
     this.#cleanMs = 0
+    this.#earlyExits = 0
+    this.#hasLasted = false
     this.wasSteady = false
     const stopping = new AbortController()
     this.#run = { stopping, stopped: after.then(() => this.#supervise(stopping.signal)) }

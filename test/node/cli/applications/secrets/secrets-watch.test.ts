@@ -31,6 +31,10 @@ const CRASHING = {
   ...GOOD,
   peer: { workers: { Shop: [{ name: 'jobs', version: 1, state: 'crashing', fault: 'refused' }] } }
 }
+const EXITING = {
+  ...GOOD,
+  peer: { workers: { Shop: [{ name: 'jobs', version: 1, state: 'running', exitsAtOnce: true }] } }
+}
 const recordWith = (fields: object) => ({
   objects: { Shop: { version: 1, phase: 'idle', serving: true, reason: '', ...fields } }
 })
@@ -81,6 +85,9 @@ const STORIES: [what: string, verdict: string, story: Story][] = [
   ['gets only health checks', 'untested', { after: { calls: 5, probes: 5 } }],
   ['has a worker that crashes at a later job', 'worse', { after: from(40, CRASHING) }],
   ['has a worker that crashed before', 'untested', { past: CRASHING, after: CRASHING }],
+  ['has a worker that now exits with 0 at once', 'worse', { after: from(20, EXITING) }],
+  ['has a worker that has always exited at once', 'passed', { past: EXITING, after: EXITING }],
+  ['has a worker with a backlog', 'passed', { after: (second) => (second < 30 ? EXITING : GOOD) }],
   ['crashes between the readings', 'worse', { after: from(9, { peer: recordWith({ crashes: 2 }) }) }],
   [
     'fails a third of its first requests',
@@ -94,7 +101,7 @@ const STORIES: [what: string, verdict: string, story: Story][] = [
   ],
   ['has a peer of 0.6.0', 'untested', { after: { ...GOOD, peer: { release: '0.6.0' } } }],
   ['misses the last reading', 'passed', { after: (second) => (second === 60 ? { peer: { missed: true } } : GOOD) }],
-  ['has no clients, but fails its front page', 'worse', { past: {}, after: pageWith({ isWorse: true }) }],
+  ['has no clients, but fails its front page', 'worse', { past: {}, after: pageWith({}) }],
   ['has a front page that never worked', 'passed', { after: { ...GOOD, ...pageWith({ isInherited: true }) } }],
   ['is cured', 'passed', { past: BAD, after: GOOD }],
   ['fails as before', 'failing', { past: BAD, after: BAD }],
@@ -117,6 +124,16 @@ describe('the watch of a host with new secrets', () => {
     assert.deepEqual(
       [await proves(GOOD, true), await proves(BAD, true), await proves(GOOD, false)],
       [true, false, false]
+    )
+  })
+
+  it('C68: a file has cured nothing if the same worker crashes, unless the requests had failed too', async () => {
+    const verdicts = await Promise.all(
+      [CRASHING, { ...CRASHING, ...BAD }].map((past) => judge({ past, after: CRASHING }))
+    )
+    assert.deepEqual(
+      verdicts.map((one) => one.hasCuredNothing),
+      [true, false]
     )
   })
 

@@ -1,7 +1,7 @@
 /** What `host replace` finds out before it stops a peer. The real scripts run on hosts that are directories. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { mkdirSync, mkdtempSync, statSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
@@ -59,6 +59,12 @@ describe('the comparison of a new host with the old one', function () {
     write('new/etc/shop.env', 'PASWORD=own\n')
     assert.deepEqual(await planSecrets(move), { copied: [], differing: [SECRETS] })
     assert.match((await compare()).join(), /differs from the one on old.*does not set PASSWORD/)
+  })
+
+  it('C67: nobody is told to remove secrets that only the new host has', async () => {
+    write('new/etc/shop.env', 'PASSWORD=own\n')
+    rmSync(hosts.path('old', 'shop.env'))
+    assert.deepEqual(await compare(), [])
   })
 
   it('C67: files, programs and interpreters are missed only if the old host has them', async () => {

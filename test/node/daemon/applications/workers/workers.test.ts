@@ -163,6 +163,19 @@ describe('the workers of one application', () => {
     assert.deepEqual([launched.length, reports[0]!.exitsAtOnce, crashingAt], [52, undefined, undefined])
   })
 
+  it('Y39: its earlier runs do not excuse a worker that exits at once after a restart', async () => {
+    workers.start(committed(1))
+    await until('it runs', () => reports[0]!.state === 'running')
+    const stopped = workers.stop()
+    launched[0]!.command.exit(0)
+    await stopped
+    shortenWaitingTimes(1)
+    exits = Array(10).fill(0)
+    workers.start(committed(1))
+    await new Promise(setImmediate)
+    assert.equal(reports[0]!.exitsAtOnce, true)
+  })
+
   it('Y39: a new worker starts only after the old one has exited, which has the time of its own version', async () => {
     workers.start(committed(1))
     await untilLaunched(1)
