@@ -23,7 +23,7 @@ export interface ServerRecipe {
   files?: `./${string}`[]
   /** Glob patterns, relative to `upgrade.ts`, for files to leave out. */
   exclude?: string[]
-  /** Runs the server in the foreground. A shell line has to start the server with `exec`, so that the server receives the stop signal. */
+  /** Runs the server in the foreground. */
   command: ServerCommand
   /** An environment file on each host, in the format of systemd's `EnvironmentFile`, and the variables that it must set. */
   environment?: { file: string; names?: string[] }

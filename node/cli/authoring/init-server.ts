@@ -200,8 +200,6 @@ function adviseOnPlaces(service: RunningService, needs: readonly string[]): stri
     notes.push(
       `each host has to provide ${needs.join(', ')}; a sandboxed server can write only to its state directory, so check the log, pid and socket files that are configured there`
     )
-  if (OPERATORS.test(service.command))
-    notes.push('"command" is run by a shell; start the server with "exec", so that the server receives the stop signal')
   return [
     ...notes,
     'all members get the same "command"; put the name and address of each member into the file that "environment" specifies'

@@ -102,11 +102,20 @@ export class ProcessStop {
     }
     const isFirstWithoutMain = !this.#hasOrphans && this.#main?.isGone !== false
     if (isFirstWithoutMain || this.#running.size === 0) {
-      this.#add(this.#findOrphans())
+      this.#addOrphans()
       this.#hasOrphans = true
     }
     const roots = [...this.#running.values()].filter(({ parent }) => parent?.isGone !== false)
     this.#add(roots.flatMap(({ pid }) => familyOf(pid)))
+  }
+
+  /** A process that has detached itself after a program started may serve that program's job, so it is stopped like its child. */
+  #addOrphans(): void {
+    const known = [...this.#running.values()]
+    const programs = known.filter(({ pid, writers }) => writers.length === 0 && !isShell(pid))
+    this.#add(this.#findOrphans())
+    for (const orphan of [...this.#running.values()].slice(known.length))
+      orphan.parent ??= programs.find(({ started }) => Number(started) < Number(orphan.started))
   }
 
   #add(pids: readonly number[]): void {

@@ -38,7 +38,15 @@ describe('the stop of a command', function () {
     for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text, { mode: 0o755 })
     const read = (): string => readFileSync(join(cwd, 'journal'), 'utf8')
     const words = withPipeFailures(toCommandWords(line))
-    const command = await Command.start({ words, cwd, env: { PATH: '/usr/bin:/bin' }, said: () => undefined })
+    const findOrphans = (): number[] =>
+      existsSync(join(cwd, 'orphan')) ? [Number(readFileSync(join(cwd, 'orphan')))] : []
+    const command = await Command.start({
+      words,
+      cwd,
+      findOrphans,
+      env: { PATH: '/usr/bin:/bin' },
+      said: () => undefined
+    })
     await until('the worker is ready', () => read().includes('ready'), BOUND_MS)
     const { exit, killed } = await command.stop(signal, BOUND_MS)
     assert.deepEqual([exit.cause === 'timeout', killed], [false, []], read())
@@ -103,6 +111,12 @@ describe('the stop of a command', function () {
   it('Y44: a later job of a shell is not interrupted, although it has a handler', async () => {
     const job = `perl -e '$| = 1; $SIG{TERM} = sub { exit }; print "ready"; sleep 1; print "finished"' >> journal`
     assert.match(await stop('sh start.sh', `trap exit TERM; sleep 8; while true; do ${job}; done`), /finished$/)
+  })
+
+  it('Y44: a helper that a job has detached is stopped only after the worker', async () => {
+    const helper = `$SIG{TERM} = sub { system "echo helper >> journal"; exit }; system "echo $$ > orphan"; sleep 60`
+    const detach = `sleep 1; if (!fork) { exit if fork; ${helper}; exit } wait; sleep 1 until -s "orphan"`
+    assert.equal(await stop('sh start.sh', `perl -e '${detach}; exec "./worker"'; true`), 'TERM finished helper')
   })
 
   it('Y44: a worker whose launcher dies of the signal gets it next', async () => {
