@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict'
+import { mock } from 'node:test'
+import { Control } from '../../../../../../node/network/operator-protocol.ts'
 import { appendHistory } from '../../../../../harness/long-history.ts'
 import { ReleaseFleet } from '../../../../../harness/release-fleet.ts'
 
@@ -22,6 +24,7 @@ describe('deploy: a fleet whose status is abridged', function () {
     await appendHistory(fleet, { releases: 98, aborts: 4 })
   })
   after(() => fleet.close())
+  afterEach(() => mock.restoreAll())
 
   it('C75: the JSON of status lists every version, and wait finds one that is left out', async () => {
     const client = await fleet.live.client(fleet.first.addresses)
@@ -33,8 +36,17 @@ describe('deploy: a fleet whose status is abridged', function () {
       assert.equal((await fleet.upstart(['wait', name])).outcome, 'done')
   })
 
-  it('C75: a release, a correction and its rollback are packed across the gaps', async () => {
+  it('C75: deploy and wait do not fetch the whole history', async () => {
+    const requests = [mock.method(Control.prototype, 'status'), mock.method(Control.prototype, 'logPage')]
+    const countRequests = () => requests.map((one) => one.mock.callCount())
     await deploy(101)
+    await fleet.upstart(['wait'])
+    assert.deepEqual(countRequests(), [0, 0])
+    await fleet.status()
+    assert.deepEqual(countRequests(), [0, 1])
+  })
+
+  it('C75: a correction and its rollback are packed across the gaps', async () => {
     fleet.app.commit('A release that cannot start', { 'server.cjs': 'process.exit(1)' })
     assert.equal((await run(['deploy', '--dry-run'])).version, 102)
     assert.equal((await run(['deploy'], [1, 3, 4, 5])).outcome, 'rolled back')
