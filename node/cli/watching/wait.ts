@@ -9,6 +9,7 @@ import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { formatCount } from '../../../src/format.ts'
 import { formatOption, type Remedy, usualOptions } from '../../../src/remedy.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
+import { isConclusive } from '../../../src/schedule/traffic-comparison.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { countdown } from '../../host-protocol/deadlines.ts'
 import { formatForecast } from '../../operator/health/headline.ts'
@@ -76,6 +77,8 @@ export interface Reading {
   mayRecover?: boolean
   /** Whether the roll-out waits for a peer that cannot be reached. Scripts choose with `--for` how long to wait for such a peer. */
   awaitsPeer?: boolean
+  /** Whether a few more failed calls would give a guard its verdict. */
+  awaitsGuard?: boolean
 }
 
 type UpgradeReading = Reading & Omit<WaitResult, 'outcome' | 'reason'> & { notes: string[] }
@@ -89,6 +92,9 @@ const SETTLED_MS = 15_000
 
 /** How long the fault of a host must persist before it is reported, so that a restart ends no wait. */
 const RECOVERY_MS = 120_000
+
+/** A guard needs more failed requests than an alarm does. On a quiet site, they get this multiple of the settling time to arrive. */
+const GUARD_PATIENCE = 4
 
 /** Lets a command demand more of a roll-out than the forecast does. @param isLast whether the time has run out */
 export type Review = (forecast: Forecast, status: Status, isLast: boolean) => Forecast
@@ -130,7 +136,18 @@ export function readOutcome(told: Status, name: string, review?: Review, isLast 
   const text = [verdict, ...usualOptions(remedy).map(formatOption), ...notes].join('; ')
   const result = { version, hash, done, of, remedy, canaries, halt, otherConcerns, forecast: found }
   const awaitsPeer = mayRecover && status.peers.some(({ peer, missed }) => missed && found.peers.includes(peer))
-  return { ...result, outcome, text, notes, hasRestarted, mayRecover, awaitsPeer }
+  const awaitsGuard = outcome === 'waits for you' && guard === null && hasFewFailures(status, canaries)
+  return { ...result, outcome, text, notes, hasRestarted, mayRecover, awaitsPeer, awaitsGuard }
+}
+
+/** Whether calls have failed on a canary, but too few for the verdict of its guard. */
+function hasFewFailures({ peers }: Status, canaries: readonly CanaryStatus[]): boolean {
+  return canaries.some(({ object, version }) =>
+    peers.some(({ traffic }) => {
+      const report = traffic?.[object]
+      return report?.version === version && report.recent.failed > 0 && !isConclusive(report.recent)
+    })
+  )
 }
 
 /** Gives each part its own line. */
@@ -155,12 +172,13 @@ export class Settling {
 
   /** Records an observed outcome and returns whether it is final. @param at The time of the status, in milliseconds. */
   isFinal(reading: Pick<Reading, 'outcome'> & Partial<Reading>, at: number): boolean {
-    const { outcome, hasRestarted, mayRecover, awaitsPeer } = reading
+    const { outcome, hasRestarted, mayRecover, awaitsPeer, awaitsGuard } = reading
     if (outcome !== this.#outcome) this.#since = at
     this.#outcome = outcome
     if (outcome === undefined || awaitsPeer === true) return false
     if ((outcome === 'done' && !hasRestarted) || outcome === 'aborted') return true
-    return at - this.#since >= Math.max(this.#settledMs, mayRecover ? RECOVERY_MS : 0)
+    const settledMs = this.#settledMs * (awaitsGuard === true ? GUARD_PATIENCE : 1)
+    return at - this.#since >= Math.max(settledMs, mayRecover ? RECOVERY_MS : 0)
   }
 }
 
@@ -269,7 +287,7 @@ export async function wait(
   }
   const source = withAbridgedStatus(connect, (status) => !mayBeOmitted(status, name ?? upgrade))
   const reading = await pollOutcome(source, options, terminal, read, onPoll).finally(() => progress.close())
-  const { outcome, text, notes, hasRestarted: _, mayRecover: __, awaitsPeer: ___, ...result } = reading
+  const { outcome, text, notes, hasRestarted, mayRecover, awaitsPeer, awaitsGuard, ...result } = reading
   // The outcome comes last, where scripts and people look for it.
   if (!isQuiet && show === undefined)
     for (const line of listOtherProblems(result.otherConcerns)) printMessage(terminal, line)

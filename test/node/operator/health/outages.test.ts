@@ -1,7 +1,7 @@
 /** Follows the requests of an application from the place where they are counted to the status of both of its hosts. */
 import assert from 'node:assert/strict'
 import { RequestWatch } from '../../../../node/calls/request-watch.ts'
-import { readOutcome } from '../../../../node/cli/watching/wait.ts'
+import { readOutcome, Settling } from '../../../../node/cli/watching/wait.ts'
 import { CallMetrics } from '../../../../node/daemon/calls/call-metrics.ts'
 import { ServedCalls } from '../../../../node/daemon/calls/served-calls.ts'
 import { WINDOW_MS } from '../../../../src/overlay/protocol/call-sample.ts'
@@ -103,6 +103,15 @@ describe('the alarms of an application', function () {
     const alone = new Shop(true).serve(2, GOOD).serve(4, BAD, GOOD)
     for (const shop of [unproven, alone]) assert.match(shop.alarms()[0]!.text, /has a fault/)
     assert.equal(readOutcome(alone.status(), '2').halt?.blamesVersion, true)
+  })
+
+  it('S63: on a quiet site, the wait for a failing canary lasts until its guard has a verdict', () => {
+    const shop = new Shop(true)
+    const settling = new Settling(15_000)
+    const read = () => readOutcome(shop.status(), '2')
+    for (let window = 0; window < MINUTE && !settling.isFinal(read(), shop.network.now); window++)
+      shop.serve(1, { 'GET /orders/8': [1, 500] }, GOOD)
+    assert.equal(read().halt?.blamesVersion, true)
   })
 
   it('S63: workers that crash in the outage do not make it a fault of the canary', () => {
