@@ -191,7 +191,11 @@ function retryEffect({ peer }: Command<'retry'>, upgrade: LoggedUpgrade, status:
     status.tally.objects.some(
       ({ object, versions }) => names.has(object) && versions.some((one) => one.version === version && one.failed > 0)
     )
-  if (hasFailed || isCounted || (peer !== null && known.length === 0)) return ACTS
+  // A host that was restored from a backup has lost the failure that the other peers remember.
+  const isRemembered = status.halts?.some(
+    (one) => one.version === version && one.cause === 'rolled-back' && (peer === null || one.peers.includes(peer))
+  )
+  if (hasFailed || isCounted || isRemembered === true || (peer !== null && known.length === 0)) return ACTS
   if (isRunHalted(status, upgrade)) {
     const remedy = advise('retry', 'run that command again', upstart`migrate-again ${version}`)
     return { none: `version ${version} waits for its "migrateOnce", which a retry does not run`, remedy }

@@ -124,6 +124,7 @@ const EFFECTS = {
     // A failure of the version that runs is the kill of the previous server.
     if (count === 0 && failing.length > 0)
       return { follows: `the roll-out of version ${version} continues, and halts again if another server is killed` }
+    if (count === 0) return { follows: `version ${version} is tried again when its schedule allows it` }
     return { follows: `${peers(count, 'tries', 'try')} version ${version} again when its schedule allows it` }
   }
 } satisfies Record<string, (version: number, objects: Affected) => Effect>

@@ -103,7 +103,8 @@ class StoredPeers {
     const isSo = async () => {
       const { peers } = await client.status()
       found = NAMES.map((name) => {
-        const { serving, phase, version } = peers.find((one) => one.peer === this.id(name))?.objects[object] ?? {}
+        const { serving, phase, version } =
+          peers.find((one) => one.peer === this.id(name) && one.remembered !== true)?.objects[object] ?? {}
         return serving === true && phase !== 'draining' ? version! : 0
       })
       return found.join() === wanted.join()

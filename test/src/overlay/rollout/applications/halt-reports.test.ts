@@ -1,5 +1,7 @@
 /** What one peer does with the faults that an absent canary has reported. `test/sim/stored-halts.test.ts` has whole fleets. */
+
 import assert from 'node:assert/strict'
+import { predictEffect } from '../../../../../node/cli/rollout/command-effect.ts'
 import { inVersion } from '../../../../../node/network/earlier-releases.ts'
 import { isFaulty } from '../../../../../node/operator/remedies/version-remedies.ts'
 import type { AnnexFields } from '../../../../../src/overlay/protocol/annex.ts'
@@ -92,7 +94,9 @@ describe('reports of a halt', () => {
         .join(),
       /upstart retry 2/
     )
-    lone.state({ what: 'retry', target: entry.hash, peer: null })
+    const retry = { what: 'retry', target: entry.hash, peer: null } as const
+    assert.equal(predictEffect(retry, hosts.status()).none, undefined)
+    lone.state(retry)
     assert.ok(!isHalted())
   })
 
