@@ -42,9 +42,10 @@ export function listSuperseded(
   let restored = own.find(({ version }) => version === good)
   while (restored !== undefined && isSuperseded(status, object, restored, hasMigrateOnce)) {
     const { version, corrects = version } = restored
-    const earlier = own.findLast((one) => one.version < corrects && !one.aborted)
+    // A peer knows `corrects` only while it has the bundle, but it remembers what was corrected.
+    const earlier = own.findLast((one) => one.version < corrects && !one.aborted && one.corrected !== true)
     // Peers never supersede a first release, but they do supersede its correction.
-    if (earlier === undefined && corrects === version) break
+    if (restored === own[0] && corrects === version) break
     superseded.unshift(restored)
     if (earlier === undefined) return { superseded, restored: 0 }
     restored = earlier

@@ -315,6 +315,8 @@ export interface LoggedUpgrade {
   hasIndependentHosts?: true
   /** For a correction, the first faulty version. It is set only if the peer has the bundle, and so is `irreversible`. */
   corrects?: number | undefined
+  /** Set if the peer remembers that a later release corrects this one without replacing it. */
+  corrected?: true
   /** The first version that the release has superseded. It is set only if the peer has the bundle. */
   supersedes?: number | undefined
   /** What has become of a recent version of an application, unless it is replaced. Releases up to 0.6.0 omit this field. */

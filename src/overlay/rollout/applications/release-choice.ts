@@ -17,7 +17,7 @@ export function listForNewHost(releases: Releases, schema: Schema, object: strin
   const oldest = floor?.version ?? 0
   const found: LineageVersion[] = []
   for (const one of walkStanding(schema, object)) {
-    if (one.version < oldest || releases.findOutdating(object, one.version, true) !== undefined) return found
+    if (one.version < oldest || releases.isTooOldToStart(object, one.version)) return found
     if (releases.findSuperseding(object, one) !== undefined || releases.ledger.isCorrected(object, one)) continue
     if (isLeftBehind(releases, object, found)) return found
     found.push(one)

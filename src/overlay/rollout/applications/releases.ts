@@ -252,6 +252,14 @@ export class Releases {
     return preceding !== undefined && lacksCodeOf(log.schema, object, held, preceding.version) ? migrated : undefined
   }
 
+  /** Whether the database is too far ahead for a new host. It is not if an operator has let it pass hosts that still run this code. */
+  isTooOldToStart(object: string, version: number): boolean {
+    const migrated = this.findOutdating(object, version, true)
+    if (migrated === undefined) return false
+    if (!this.#host.statements.hastened(migrated.entry.hash)) return true
+    return !this.listHosts(object).some((one) => this.isReachable(one) && one.objects[object]!.version === version)
+  }
+
   /** Returns the schedule by which a host installs a version (L47, L51). @param held the host's version, or 0 if it has none */
   scheduleFor(object: string, target: LineageVersion, held: number): RealSchedule {
     const { schedule, installsCode } = decodeVersion(target.upgrade)
