@@ -41,3 +41,12 @@ export const findPreceding = (chronicle: Chronicle, { version }: ShippedRelease)
 
 export const isSound = (chronicle: Chronicle, release: ShippedRelease): boolean =>
   chronicle.isStanding(release) && chronicle.isBlameless(release)
+
+/** Whether the hosts serve a release that has migrated the database two or more releases beyond this one, without an operator's order. */
+export function isBehindDatabase(chronicle: Chronicle, hosts: readonly Machine[], { origin }: ShippedRelease): boolean {
+  return hosts.some(({ host }) => {
+    const served = chronicle.get(host.servedVersion(OBJECT))
+    if (served?.migrateOnce === undefined || chronicle.isOrdered('hasten', served)) return false
+    return origin < (findPreceding(chronicle, served)?.origin ?? 0)
+  })
+}

@@ -2,7 +2,7 @@
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { OBJECT, type ShippedRelease } from './chronicle.ts'
-import { findCurrent, findPreceding, isSound, type Observations } from './observations.ts'
+import { findCurrent, findPreceding, isBehindDatabase, isSound, type Observations } from './observations.ts'
 
 export const REST_MS = 170_000
 
@@ -24,6 +24,8 @@ function judgeCatchingUp(seen: Observations, machine: Machine): void {
   const own = chronicle.installed.get(machine.index) ?? 0
   const current = findCurrent(seen, machine)
   if (current === undefined || own >= current.origin) return
+  // `judgeStart` forbids that start (SPEC L47).
+  if (own === 0 && isBehindDatabase(chronicle, listReached(seen, machine), current)) return
   // The host may know that a later release is cleared. A halt or a pause of that one makes no older release current.
   const later = chronicle.releases.filter(({ version }) => current.version < version && version <= machine.knownVersion)
   const possible = [current, ...later.filter((one) => chronicle.isStanding(one) && chronicle.mayBeCleared(one))]

@@ -3,7 +3,7 @@ import type { Machine } from '../../../../sim/machine/machine.ts'
 import { peerName } from '../../../../sim/names.ts'
 import { type Chronicle, isWindowOpen, type ShippedRelease } from './chronicle.ts'
 import type { ToldHalt } from './knowledge.ts'
-import { findCurrent, findPreceding, isSound, type Observations } from './observations.ts'
+import { findCurrent, findPreceding, isBehindDatabase, isSound, type Observations } from './observations.ts'
 
 /** A switch that has begun at the end of the window starts the new code a moment later. */
 const SWITCH_MS = 2000
@@ -24,6 +24,9 @@ export function judgeStart(seen: Observations, machine: Machine, release: Shippe
   }
   const current = findCurrent(seen, machine)?.version ?? 0
   if (isNew && release.version < current) report(3, ` as a new host, although version ${current} is current`)
+  const reached = seen.running.filter((other) => told.reaches(other))
+  if (isNew && isBehindDatabase(chronicle, reached, release))
+    report(3, ' as a new host, two releases behind the database')
   const obstacle = findObstacle(seen, machine, release)
   if (obstacle !== undefined) report(isNew ? 3 : 4, ` ${obstacle}`)
   // A host that had not heard of the next release may have served this one after all.
