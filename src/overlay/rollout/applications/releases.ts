@@ -149,8 +149,15 @@ export class Releases {
     const next = this.#host.log.schema.next(object, release.version)
     const areReleases = [release, next].every((one) => decodeVersion(one?.upgrade)?.kind === 'release')
     if (!areReleases || this.ledger.mayBeServed(object, release)) return undefined
-    const sharesDatabase = hasRun(release) || hasRun(next!)
+    const sharesDatabase = hasRun(release) || this.#leadsToRun(object, next!, below)
     return sharesDatabase && this.isUnderWay(object, release, below) ? undefined : next
+  }
+
+  /** Whether a release has `migrateOnce`, and no release without that key has taken its place. */
+  #leadsToRun(object: string, release: LineageVersion, below?: number): boolean {
+    let one: LineageVersion | undefined = release
+    while (one !== undefined && hasRun(one)) one = this.findSuperseding(object, one, below)
+    return one === undefined
   }
 
   // ---- the releases of one application
