@@ -26,6 +26,8 @@ export interface ShippedRelease extends ReleasePlan {
   /** The version that has undone or corrected it. */
   withdrawnBy?: number
   supersededBy?: number
+  /** Whether its run began while the release that supersedes it was on its way, so that it is under way after all (SPEC L49). */
+  hasCrossed?: boolean
   /** Whether a host has started its code, if only for the health check. */
   wasStarted?: true
   wasServed?: true

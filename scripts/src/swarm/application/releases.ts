@@ -26,6 +26,9 @@ import { LINEAGE, OBJECT, WINDOW_EVERY_MINUTES, WINDOW_OPEN_MS } from './chronic
 import type { ApplicationSite } from './site.ts'
 import { judgeRollback, mustSupersede } from './start-laws.ts'
 
+/** The news that a run has begun reaches a connected peer within this time. */
+const IN_FLIGHT_MS = 1000
+
 /** A command exits only after its peer has stored what it has sent. */
 export const ACCEPTING_MS = 50
 
@@ -173,7 +176,10 @@ export class Releases {
     const site = this.#site
     site.clearedAtDeploy.set(version, new Set(site.told[site.contacted!.index]!.cleared))
     for (const one of corrected) site.chronicle.get(one)!.withdrawnBy ??= version
-    for (const one of superseded) site.chronicle.get(one)!.supersededBy ??= version
+    for (const release of superseded.map((one) => site.chronicle.get(one)!)) {
+      release.hasCrossed ??= site.chronicle.listRuns(release).some(({ beganMs }) => site.now - beganMs < IN_FLIGHT_MS)
+      release.supersededBy ??= version
+    }
     const previous = site.chronicle.releases.at(-1)
     if (previous === undefined || !site.chronicle.isStanding(previous)) return
     if (mustSupersede(site, previous, migrateOnce !== undefined)) previous.supersededBy = version

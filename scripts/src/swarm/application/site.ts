@@ -174,6 +174,8 @@ export class ApplicationSite implements Witness {
     this.note(`${peerName(node)} begins "migrateOnce" of version ${version}`)
     judgeRun(this, this.fleet.machines[node]!, this.chronicle.get(version)!)
     this.chronicle.runs.set(run, { version, node, process: this.fleet.machines[node]!.process, beganMs: this.now })
+    const release = this.chronicle.get(version)!
+    if (this.fleet.machines[node]!.knownVersion < (release.supersededBy ?? 0)) release.hasCrossed = true
   }
 
   onRunExits(id: string, hasSucceeded: boolean): void {

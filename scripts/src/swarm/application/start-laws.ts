@@ -31,7 +31,7 @@ export function judgeStart(seen: Observations, machine: Machine, release: Shippe
   if (obstacle !== undefined) report(isNew ? 3 : 4, ` ${obstacle}`)
   // A host that had not heard of the next release may have served this one after all.
   const isSuperseded = !release.wasServed && told.head >= (release.supersededBy ?? Number.POSITIVE_INFINITY)
-  if (isSuperseded) report(5, ', which it knows to be superseded')
+  if (isSuperseded && release.hasCrossed !== true) report(5, ', which it knows to be superseded')
   if (release.origin !== release.version && !chronicle.get(release.origin)!.wasServed)
     report(5, `, a rollback to version ${release.origin}, which no host has served`)
   if (overtakesRun(seen, machine, release)) report(6, ', which has no "migrateOnce", while an earlier run is going')
