@@ -13,6 +13,8 @@ const MAX_LINE_LENGTH = 250
 
 interface Step {
   name: string
+  /** The step whose selection includes this one. */
+  follows?: string
   /** Whether requests may fail in this step. */
   isDisruptive?: true
   /** Whether the step may cut off a job. Only an application with a worker takes a step that `needsWorker`. */
@@ -124,7 +126,7 @@ const STEPS: readonly Step[] = [
     run: (operator) => writeDuringRelease(operator, () => releaseChange(operator, operator.driver.tasks!.change))
   },
   { name: 'faulty release', isDisruptive: true, run: (operator) => releaseFault(operator, operator.driver) },
-  { name: 'correction', run: (operator) => releaseCorrection(operator, operator.driver) },
+  { name: 'correction', follows: 'faulty release', run: (operator) => releaseCorrection(operator, operator.driver) },
   { name: 'broken write', needs: 'brokenWrite', run: releaseBrokenWrite },
   { name: 'further releases', needs: 'furtherChanges', run: releaseFurtherChanges },
   {
@@ -150,6 +152,7 @@ export const SINGLE_STEPS = [
   'restart',
   'console',
   'task',
+  'faulty release',
   'broken write',
   'further releases',
   'migration'
@@ -168,7 +171,7 @@ export async function live(
   const hasWorker = driver.workerProcesses !== undefined
   try {
     for (const step of STEPS) {
-      if (step !== STEPS[0] && only?.includes(step.name) === false) continue
+      if (step !== STEPS[0] && only?.includes(step.follows ?? step.name) === false) continue
       if (step.needsTasks && operator.driver.tasks === undefined) continue
       if (step.needsWorker && !hasWorker) continue
       if (step.needs !== undefined && driver[step.needs] === undefined) continue
