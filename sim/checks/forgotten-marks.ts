@@ -130,6 +130,8 @@ function missedIn(calls: readonly Call[], first: number, replay: (last: number) 
   for (let last = first; last < Math.min(first + STRETCH, calls.length); last++) {
     const { what, make, effects } = calls[last]!
     if (peer === undefined || countOf(make(peer)) !== effects) peer = replay(last)
+    // Signing between two steps does report its change. The components read it in the next step, which is checked.
+    if (what === 'sign') continue
     // Work that a component may postpone is no finding, and each suspicion costs a replay for every component.
     const punctual = CHECKED.filter((component) => !mayWait(peer!, component))
     if (whatFollows(peer, punctual).length === 0) continue
