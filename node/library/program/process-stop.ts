@@ -208,8 +208,9 @@ export class ProcessStop {
 }
 
 function chooseSignal(pid: number, wanted: NodeJS.Signals): NodeJS.Signals {
-  // bash ignores SIGQUIT, and every shell makes its background jobs ignore that signal and SIGINT.
-  if (ignores(pid, wanted)) return 'SIGTERM'
+  // bash ignores SIGQUIT, and every shell makes its background jobs ignore that signal and SIGINT. Any other signal is ignored on
+  // purpose, and SIGTERM may not be a safe way to stop that program.
+  if (ignores(pid, wanted)) return wanted === 'SIGINT' || wanted === 'SIGQUIT' ? 'SIGTERM' : wanted
   if (!isShell(pid)) return wanted
   // A shell without a trap only has to exit, and SIGQUIT would leave a core file.
   return catches(pid, wanted) || catches(pid, 'SIGTERM') ? wanted : 'SIGTERM'
