@@ -49,7 +49,8 @@ describe('the cache of the files of a release', () => {
   const quiet = { progress: () => undefined, failure: () => undefined }
   async function build(file = FILE) {
     const hasStamp = (name: string): boolean => stampOf(statSync(app.path(name))) !== undefined
-    await until('the files are old enough to be cached', () => ['large', 'server.js'].every(hasStamp))
+    const names = readdirSync(app.directory).filter((name) => statSync(app.path(name)).isFile())
+    await until('the files are old enough to be cached', () => names.every(hasStamp))
     const before = countRead()
     const contents = await buildContents(await readServiceFile(app.path(file)), quiet)
     return { ...contents, hasReadLarge: countRead() - before >= LARGE.length }
