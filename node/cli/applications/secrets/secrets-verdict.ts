@@ -43,6 +43,8 @@ export interface Reading {
   recent: CallCounts
   /** The requests since the peer started. They are undefined if the status is that of another peer. */
   totals: Requests | undefined
+  /** Set for a baseline whose file an interrupted command has left without a verdict. It excuses nothing. */
+  isOnTrial?: true
 }
 
 /**

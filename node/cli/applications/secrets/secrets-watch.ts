@@ -69,7 +69,7 @@ export class HostWatch {
     const reading = await this.#init.read()
     if (reading === undefined) return undefined
     const { usual = FLAWLESS } = reading.peer.traffic?.[this.#init.object] ?? {}
-    if (isOnTrial) return { ...reading, faults: new Map(), recent: usual }
+    if (isOnTrial) return { ...reading, faults: new Map(), recent: usual, isOnTrial }
     if (!isRestored || !exceedsLimits(reading.recent, usual)) return reading
     const sample = await this.#sample(reading)
     const stillFails = sample.failed > 0
@@ -145,10 +145,12 @@ export class HostWatch {
   #conclude(comparison: Comparison, depth: Depth): Verdict {
     const verdict = conclude(comparison)
     const { before, now } = comparison
-    if (depth !== 'soak' || !isHarmless(verdict) || before.faults.size > 0) return verdict
+    const hasHadTime = depth === 'soak' || before.isOnTrial === true
+    if (!hasHadTime || !isHarmless(verdict) || before.faults.size > 0) return verdict
     const listExiting = ({ peer }: Reading): string[] =>
       listWorkers(peer, this.#init.object).flatMap(({ name, exitsAtOnce }) => (exitsAtOnce ? name : []))
-    const name = listExiting(now).find((one) => !listExiting(before).includes(one))
+    const excused = before.isOnTrial ? [] : listExiting(before)
+    const name = listExiting(now).find((one) => !excused.includes(one))
     return name === undefined
       ? verdict
       : { kind: 'worse', reason: `the worker ${name} now exits right after each start` }

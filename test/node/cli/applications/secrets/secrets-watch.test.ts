@@ -137,6 +137,11 @@ describe('the watch of a host with new secrets', () => {
     )
   })
 
+  it('C68: an interrupted command does not excuse a worker that exits at once', async () => {
+    const { kind, isProven } = await judge({ past: EXITING, after: EXITING, isOnTrial: true, isOrdered: true })
+    assert.deepEqual([kind, isProven], ['worse', false])
+  })
+
   it('C68: a service without clients or workers is not waited for', async () => {
     assert.partialDeepStrictEqual(await judge({ past: {}, after: {} }), { kind: 'untested', seconds: 0 })
   })
