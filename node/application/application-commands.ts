@@ -2,6 +2,7 @@
 import type { Application } from '../../src/upgrade/application/application.ts'
 import type { TransformProgram } from '../../src/upgrade/program.ts'
 import type { ObjectContext } from '../../src/versions/author-api.ts'
+import { checkEarly } from '../library/program/early-check.ts'
 import { programVariables } from '../library/program/host-variables.ts'
 import { endBy, ProgramProcess } from '../library/program/process.ts'
 import type { Period } from './application-record.ts'
@@ -40,6 +41,12 @@ export const commandEnvironment = (
   UPSTART_GROUP: group ?? '',
   UPSTART_VERSION: String(version)
 })
+
+/** @throws Error if `migrate` certainly cannot start on this host */
+export function checkMigrate({ application, environment }: ApplicationCommands, bundle: string): void {
+  if (application.migrate !== undefined)
+    checkEarly({ command: application.migrate, files: [], environment, application }, bundle)
+}
 
 /**
  * Runs the command, if the application has it, without a time limit. Whatever the command has written to the data is durable

@@ -1,20 +1,17 @@
-/** The transform function of an application's rollback (SPEC Y32). */
-import { mkdirSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
 import { judgeRevert, listChangesAfter, truncateHistory } from '../../src/upgrade/application/migration-history.ts'
 import type { InPlaceContext, InPlaceOutcome, InPlaceTransform } from '../../src/versions/in-place-transform.ts'
 import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
-import { makeDirectories, move } from '../files/directories.ts'
-import { syncTree } from '../files/file-sync.ts'
+import { makeDirectories } from '../files/directories.ts'
 import { unpack } from '../library/program/installation.ts'
-import { listPaths, nextSavedDirectory } from '../library/program/installation-plan.ts'
+import { listPaths } from '../library/program/installation-plan.ts'
 import { parentsOf, readRecord, statusOf } from '../library/program/installation-record.ts'
 import { type ApplicationCommands, type CommandOutcome, NOT_RUN, runDataCommand } from './application-commands.ts'
 import { historyOf, type RevertFacts, readMigration } from './application-record.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
-import { isKept } from './kept-files.ts'
+import { isKept, saveStrays } from './kept-files.ts'
 import { compareColumns, watchMoved, watchUnknown } from './sqlite-columns.ts'
 import { StrayFinder, type Survey } from './stray-files.ts'
 
@@ -116,7 +113,7 @@ export class ApplicationRollback implements InPlaceTransform {
     const survey = this.#omitsCode ? this.#surveyed!.survey : new StrayFinder(directory, this.#paths).survey()
     // A version that is still serving may have removed a file since the survey.
     const isCopied = (path: string): boolean => statusOf(systemPath(`${bytePath(directory)}/${path}`)) !== undefined
-    await this.#save(survey.strays.filter(isCopied))
+    await saveStrays(survey.strays.filter(isCopied), this.#context)
     this.#fresh.takeOver(this.#paths)
     const facts = this.#isRevertDue ? this.#withoutReverted() : this.#facts
     return this.#fresh.finish(survey, this.#paths, outcome.isDataChanged, facts)
@@ -156,19 +153,5 @@ export class ApplicationRollback implements InPlaceTransform {
     throw new Error(
       `after "revert", the data would lack columns of version ${this.#older.version}: ${listPaths(missing)}`
     )
-  }
-
-  /** Moves stray files out of the way. The new directories are private, because the file's own directory may have been. */
-  async #save(strays: readonly string[]): Promise<void> {
-    if (strays.length === 0) return
-    const { directory, log } = this.#context
-    const savedIn = nextSavedDirectory(directory)
-    for (const path of strays) {
-      const target = `${bytePath(join(directory, savedIn))}/${path}`
-      mkdirSync(systemPath(dirname(target)), { recursive: true, mode: 0o700 })
-      move(systemPath(`${bytePath(directory)}/${path}`), systemPath(target))
-    }
-    await syncTree(join(directory, dirname(savedIn)))
-    log(`these files are not in "data", and have been saved in ${savedIn}: ${listPaths(strays.map(shownPath))}`)
   }
 }

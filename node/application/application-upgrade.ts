@@ -7,9 +7,8 @@ import type {
   MigrateTrial
 } from '../../src/versions/in-place-transform.ts'
 import { shownPath } from '../files/byte-paths.ts'
-import { checkEarly } from '../library/program/early-check.ts'
 import { listPaths } from '../library/program/installation-plan.ts'
-import { NOT_RUN, runDataCommand } from './application-commands.ts'
+import { checkMigrate, NOT_RUN, runDataCommand } from './application-commands.ts'
 import { readMigration, recordHop } from './application-record.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
 import { isKept } from './kept-files.ts'
@@ -36,9 +35,8 @@ export class ApplicationUpgrade implements InPlaceTransform {
 
   /** @throws Error if `migrate` certainly cannot start on this host */
   constructor(code: ApplicationCode, context: InPlaceContext) {
-    const { application, environment, bundle } = code
-    if (application.migrate !== undefined)
-      checkEarly({ command: application.migrate, files: [], environment, application }, bundle)
+    const { application, bundle } = code
+    checkMigrate(code, bundle)
     this.#code = code
     this.#context = context
     this.#paths = new ApplicationPaths(application)

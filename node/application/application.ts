@@ -23,7 +23,7 @@ import { CodeDirectory, findLentCode } from './code-directory.ts'
 import type { ApplicationCode } from './fresh-directory.ts'
 import { placeInitialContents } from './initial-contents.ts'
 import { createDataDirectories } from './kept-files.ts'
-import { unparkState } from './parked-state.ts'
+import { unparkInPlace, unparkState } from './parked-state.ts'
 
 /** The static property that holds an application's code. The rollback of a later version reads it, so it is a released format. */
 const CODE = Symbol.for('upstart-peer.application-code')
@@ -89,9 +89,11 @@ async function placeCode(code: ApplicationCode, directory: string) {
     moveDurably(draft, directory)
     return undefined
   }
-  const canUnpark = record.parked?.sha256 === packed.sha256 && lent !== undefined && existsSync(lent)
-  if (!canUnpark) return await installWithoutCache(bundle, packed, directory, directory + PACKAGES)
-  await unparkState(directory, code, record)
+  // These files come from an adoption or from a numbered version, so no record says which of them are data.
+  if (record.parked?.sha256 !== packed.sha256)
+    return await installWithoutCache(bundle, packed, directory, directory + PACKAGES)
+  if (lent !== undefined && existsSync(lent)) await unparkState(directory, code, record)
+  else await unparkInPlace(directory, code, record)
   return undefined
 }
 
@@ -146,7 +148,7 @@ export function rollbackTo(Former: object, newer: ApplicationCommands, archive: 
 }
 
 /** A peer that does not know `IN_PLACE` calls `START_EARLY` while the old version is still serving, and so fails without downtime. */
-function inPlace(make: MakeInPlace): () => never {
+export function inPlace(make: MakeInPlace): () => never {
   const refuse = (): never => {
     throw new Error('a version from a service file needs upstart-peer 0.5.0 or newer; update this peer')
   }

@@ -115,9 +115,9 @@ export class CodeDirectory {
   }
 
   /** Writes the record, and has it sealed. No command of the application may have run. @param path where the directory is now */
-  record(earlier: Pick<Installed, 'dropped' | 'history'>, path = this.#path): void {
+  record({ dropped, history }: Pick<Installed, 'dropped' | 'history'>, path = this.#path): void {
     const { packed, seals } = this.#code
-    const installed = { ...earlier, archive: packed.sha256, files: this.files, directories: this.#directories }
+    const installed = { dropped, history, archive: packed.sha256, files: this.files, directories: this.#directories }
     const text = JSON.stringify(withStamps(toRecord(installed), path, this.#stamps))
     writeAtomically(join(path, RECORD), text)
     if (seals !== undefined && this.#isReused) sealRecord(path, text, this.#bytes, seals)

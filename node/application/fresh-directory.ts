@@ -1,6 +1,6 @@
 /**
- * The directory into which an upgrade or a rollback installs its version while the old version is still serving (SPEC Y30). The data
- * moves there during the downtime, so nothing of the old code can stay behind.
+ * The directory into which a release, a rollback or a restore installs its version while the old version is still serving (SPEC
+ * Y30). The data moves there during the downtime, so nothing of the old code can stay behind.
  *
  * It belongs to the attempt, so the peer discards it after a failure or a crash.
  */
@@ -24,6 +24,12 @@ import { createDataDirectories, moveData } from './kept-files.ts'
 import { hasContents, type Survey } from './stray-files.ts'
 
 export interface ApplicationCode extends ApplicationCommands, ShippedCode {}
+
+/** The shipped files of a version that has run. */
+export type ServedFiles = Pick<Installed, 'files'> & Pick<Survey, 'intact'>
+
+const hasAlike = ({ files, intact }: ServedFiles, path: string, print: string | undefined): boolean =>
+  intact.has(path) && files.get(path) === print
 
 /** Returns the time for a file that has changed. Some caches compare only whole seconds. */
 const timeAfter = (earlierMs: number | undefined, nowMs: number): number =>
@@ -49,19 +55,23 @@ export class FreshDirectory {
     this.#caches = new KeptCaches(context)
   }
 
-  /** Installs and records the version's files, unless that has been done. @param survey what is in the old version's directory */
-  async fill(installed: Installed, survey: Survey, paths: ApplicationPaths): Promise<void> {
+  /**
+   * Installs and records the version's files, unless that has been done.
+   * @param survey what is in the directory that the data comes from
+   * @param served the files that clients have got last, unless they are in that directory
+   */
+  async fill(installed: Installed, survey: Survey, paths: ApplicationPaths, served?: ServedFiles): Promise<void> {
     if (this.#installed !== undefined) return
     const { intact, scratch } = survey
-    const isUnchanged = (path: string, print?: string): boolean =>
-      intact.has(path) && installed.files.get(path) === print
+    const original = { files: installed.files, intact }
+    const last = served ?? original
     // An unchanged file keeps its time. Python would otherwise compile it again, and browsers would download it again.
     const now = Date.now()
     const code = await CodeDirectory.update(this.path, this.#code, (path, print) =>
-      isUnchanged(path, print) ? intact.get(path) : timeAfter(intact.get(path), now)
+      hasAlike(last, path, print) ? last.intact.get(path) : timeAfter(last.intact.get(path), now)
     )
     const { files } = code
-    this.#keepCompiled(scratch, (path) => isUnchanged(path, files.get(path)))
+    this.#keepCompiled(scratch, (path) => hasAlike(original, path, files.get(path)))
     await this.#caches.copyTo(this.path, scratch)
     await this.#syncCaches(scratch)
     // Data may have begun as a file that a numbered version shipped. A rollback to that version must not ship the file again.
@@ -69,6 +79,10 @@ export class FreshDirectory {
     const dropped = new Map(seeds)
     code.record({ dropped, history: extendHistory(installed.history, this.#code.packed.sha256) })
     this.#installed = { files, dropped }
+  }
+
+  ships(path: string): boolean {
+    return this.#installed?.files.has(path) === true
   }
 
   /** Whether the version ships a file exactly as the service has written it, so that replacing the file loses nothing. */

@@ -14,7 +14,8 @@ import { copyTimes } from '../files/file-attributes.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { copyFile } from '../files/single-files.ts'
 import { freeBytes } from '../files/state-files.ts'
-import { isMissing, parentsOf, statusOf } from '../library/program/installation-record.ts'
+import { statusOf } from '../library/program/installation-record.ts'
+import { isVacant } from './kept-files.ts'
 import { isDatabase } from './sqlite-columns.ts'
 
 /** Caches such as Bootsnap's never remove an entry, so they start again from nothing at this size. */
@@ -56,12 +57,6 @@ export class KeptCaches {
     for (const [path, status] of files)
       if (isVacant(directory, path)) await copyIfWhole(join(original, path), join(directory, path), status)
   }
-}
-
-/** A shipped symlink may lead into the data, or out of the directory. */
-function isVacant(directory: string, path: string): boolean {
-  const isBlocked = parentsOf(path).some((parent) => statusOf(join(directory, parent))?.isDirectory() === false)
-  return !isBlocked && isMissing(directory, path)
 }
 
 /** Leaves out a file that changes while it is read. The files of a SQLite database would not fit together either. */

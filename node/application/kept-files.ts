@@ -1,11 +1,13 @@
 /** Moves an application's data from the directory of one version to that of another (SPEC Y30). */
-import { readdirSync } from 'node:fs'
+import { mkdirSync, readdirSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import type { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
+import type { InPlaceContext } from '../../src/versions/in-place-transform.ts'
+import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
 import { makeDirectories, move } from '../files/directories.ts'
-import { syncNow } from '../files/file-sync.ts'
+import { syncNow, syncTree } from '../files/file-sync.ts'
 import { removeTreeSync } from '../files/removed-trees.ts'
-import { SAVED } from '../library/program/installation-plan.ts'
+import { listPaths, nextSavedDirectory, SAVED } from '../library/program/installation-plan.ts'
 import { isMissing, parentsOf, statusOf } from '../library/program/installation-record.ts'
 
 /** Whether an entry outlives every version. The files that a rollback has saved stay until an operator deletes them. */
@@ -40,4 +42,23 @@ export function moveData(from: string, to: string, paths: ApplicationPaths, belo
     }
   }
   syncNow(join(to, below))
+}
+
+/** Whether a file can be added at a path. A shipped symlink may lead into the data, or out of the directory. */
+export function isVacant(directory: string, path: string): boolean {
+  const isBlocked = parentsOf(path).some((parent) => statusOf(join(directory, parent))?.isDirectory() === false)
+  return !isBlocked && isMissing(directory, path)
+}
+
+/** Moves stray files out of the way. The new directories are private, because the file's own directory may have been. */
+export async function saveStrays(strays: readonly string[], { directory, log }: InPlaceContext): Promise<void> {
+  if (strays.length === 0) return
+  const savedIn = nextSavedDirectory(directory)
+  for (const path of strays) {
+    const target = `${bytePath(join(directory, savedIn))}/${path}`
+    mkdirSync(systemPath(dirname(target)), { recursive: true, mode: 0o700 })
+    move(systemPath(`${bytePath(directory)}/${path}`), systemPath(target))
+  }
+  await syncTree(join(directory, dirname(savedIn)))
+  log(`these files are not in "data", and have been saved in ${savedIn}: ${listPaths(strays.map(shownPath))}`)
 }

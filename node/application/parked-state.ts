@@ -10,11 +10,12 @@ import { chmodSync, existsSync, lstatSync, mkdirSync, readdirSync, type Stats } 
 import { dirname, join } from 'node:path'
 import { unlessCode } from '../../src/error-codes.ts'
 import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
-import { bytePath, fromBytePath, systemPath } from '../files/byte-paths.ts'
+import { bytePath, fromBytePath, shownPath, systemPath } from '../files/byte-paths.ts'
 import { formatStamp } from '../files/copied-files.ts'
 import { move, moveDurably } from '../files/directories.ts'
 import { syncAll, syncNow } from '../files/file-sync.ts'
 import { removeTreeSync } from '../files/removed-trees.ts'
+import { PACKAGES } from '../files/state-files.ts'
 import { LENT_CODE, PARKING } from '../host-protocol/code-seals.ts'
 import {
   fingerprint,
@@ -23,6 +24,7 @@ import {
   listParked,
   parentsOf,
   RECORD,
+  readInstalled,
   readRecord,
   statusOf,
   writeRecord
@@ -208,8 +210,48 @@ export async function unparkState(directory: string, code: ShippedCode, record: 
   await syncDirectories([lent], [...new Set([...merged, ...emptied])])
   removeTreeSync(directory)
   moveDurably(lent, directory)
-  const { dropped = {}, history = [] } = record
-  installed.record({ dropped: new Map(Object.entries(dropped)), history }, directory)
+  installed.record(readInstalled(directory, record), directory)
+}
+
+/**
+ * Like `unparkState`, but for the only copy of a state. Nothing of the state moves, and its record is replaced last, so a further
+ * call completes the work after a crash. The files get new times, because clients may have seen later ones.
+ */
+export async function unparkInPlace(directory: string, code: ShippedCode, record: InstallationRecord): Promise<void> {
+  const draft = directory + PACKAGES
+  const installed = await CodeDirectory.update(draft, code)
+  const deleted = record.parked!.deleted.filter((path) => isRealDirectory(draft, dirname(path)))
+  for (const path of deleted) removeTreeSync(join(draft, path))
+  await syncDirectories(
+    [draft],
+    deleted.map(dirname).filter((path) => isRealDirectory(draft, path))
+  )
+  await addMissing(draft, directory)
+  removeTreeSync(draft)
+  installed.record(readInstalled(directory, record), directory)
+}
+
+/** Durably moves the entries that a directory lacks into it. It follows no symlink, and replaces nothing. */
+export async function addMissing(from: string, to: string, isWanted?: (path: string) => boolean): Promise<void> {
+  const visited = new Map<string, number>()
+  const visit = (prefix: string): void => {
+    const source = `${bytePath(from)}/${prefix}`
+    const target = `${bytePath(to)}/${prefix}`
+    const { mode, dev } = lstatSync(systemPath(target))
+    visited.set(target, dev)
+    const isLocked = (mode & 0o700) !== 0o700
+    if (isLocked) chmodSync(systemPath(target), mode | 0o700)
+    chmodSync(systemPath(source), 0o700)
+    for (const bytes of readdirSync(systemPath(source), 'latin1')) {
+      if (isWanted?.(shownPath(prefix + bytes)) === false) continue
+      const present = statusOf(systemPath(target + bytes))
+      if (present === undefined) moveEntry(source + bytes, target + bytes)
+      else if (present.isDirectory() && lstatSync(systemPath(source + bytes)).isDirectory()) visit(`${prefix}${bytes}/`)
+    }
+    if (isLocked) chmodSync(systemPath(target), mode)
+  }
+  visit('')
+  await syncAll(visited)
 }
 
 const isRealDirectory = (root: string, path: string): boolean =>

@@ -103,8 +103,8 @@ export interface TransformPlan extends ApplicationSetting {
   needs?: Needs | undefined
   /** Whether the state belongs to a server, in which case the memory limit for servers applies. */
   isForServer?: boolean
-  /** Whether `oldDirectory` is a kept state, and not that of an attempt (SPEC L31). */
-  isRestore?: boolean
+  /** It is set if `oldDirectory` is a kept state (SPEC L31). `module` is then that of the restored object. */
+  restore?: { undoneDirectory: string }
   /** Whether a snapshot of an application leaves out its code, and so is a parked state (SPEC Y43). */
   omitsCode?: boolean
   /** For a release of an application, where this host stands among the earlier releases. */

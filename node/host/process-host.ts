@@ -319,7 +319,7 @@ export class ProcessHost implements ServerHost {
             await step(progress, 'transform', hasStore, trial ?? null)
           )
           outcome = result.outcome
-          if (unkept.length > 0) await this.#completeCopy(plan, module === null || outcome !== undefined, unkept, said)
+          if (unkept.length > 0) await this.#completeCopy(plan, outcome !== undefined, unkept, said)
         } finally {
           const ended = hosted.halt('the migration has finished')
           if (hasOwnProcesses) await ended
@@ -334,9 +334,12 @@ export class ProcessHost implements ServerHost {
   /**
    * Restores the file ownership and permissions that the sandbox could not copy, because other users of the host are not
    * visible inside it.
-   * @param isCopy whether the new state is the copy itself, and not the output of a transform function
+   * @param isInPlace whether the transform function has worked on the copy itself
    */
-  async #completeCopy({ oldDirectory, newDirectory }: TransformPlan, isCopy: boolean, unkept: string[], log: Log) {
+  async #completeCopy(plan: TransformPlan, isInPlace: boolean, unkept: string[], log: Log) {
+    const { oldDirectory, newDirectory, module, restore } = plan
+    const hasFunction = module !== null && restore === undefined
+    const isCopy = isInPlace || !hasFunction
     // These modules are rarely needed, so they are not loaded at startup.
     const [{ copyForeignRights }, { filesOf }] = await Promise.all([
       import('../files/foreign-rights.ts'),

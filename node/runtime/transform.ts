@@ -98,7 +98,7 @@ export class Transform {
   }
 
   static async warm(plan: TransformPlan, outward: TransformOutward): Promise<Transform> {
-    const code = plan.module === null ? null : ((await importDefault(plan.module)) as TransformFunction)
+    const code = await loadFunction(plan)
     const early = code as { [START_EARLY]?(): void } | null
     if (code !== null && !(IN_PLACE in code)) early?.[START_EARLY]?.()
     return new Transform(plan, outward, code)
@@ -493,6 +493,13 @@ export class Transform {
   }
 }
 
+async function loadFunction({ module, restore }: TransformPlan): Promise<TransformFunction | null> {
+  if (module === null) return null
+  if (restore === undefined) return (await importDefault(module)) as TransformFunction
+  const { restoreOf } = await import('../application/application-restore.ts')
+  return restoreOf(await importDefault(module), filesOf(restore.undoneDirectory, OBJECT))
+}
+
 function createInPlace(
   code: TransformFunction | null,
   plan: TransformPlan,
@@ -518,9 +525,9 @@ function createInPlace(
 }
 
 /** Returns the redirections for absolute symlinks that point into the state. */
-function symlinkMoves({ oldDirectory, newDirectory, isRestore }: TransformPlan, to: string): Move[] {
+function symlinkMoves({ oldDirectory, newDirectory, restore }: TransformPlan, to: string): Move[] {
   // A kept state has moved since its symlinks were made, from the directory of an earlier attempt.
-  const former = staleSymlinkTargets(isRestore === true ? newDirectory : oldDirectory)
+  const former = staleSymlinkTargets(restore === undefined ? oldDirectory : newDirectory)
   return [oldDirectory, realpathSync(oldDirectory), ...former].map((from) => ({ from, to }))
 }
 

@@ -57,7 +57,7 @@ export class ApplicationAttempt implements AttemptExtension {
   }
 
   async planTransform(from: OldState): Promise<TransformPlan> {
-    if (this.#restore !== undefined) return this.#restore.planTransform()
+    if (this.#restore !== undefined) return await this.#restore.planTransform(from)
     const plan = await this.#planMigration(from)
     const installs = plan.module !== null && decodeVersion(this.#target!.upgrade).installsCode
     if (installs) await this.#init.spareCode?.(plan.object).lend(plan.newDirectory)
@@ -95,8 +95,7 @@ export class ApplicationAttempt implements AttemptExtension {
     })
   }
 
-  async beforeTransform(from: OldState): Promise<MigrateTrial | undefined> {
-    await this.#restore?.giveUp(from)
+  async beforeTransform(): Promise<MigrateTrial | undefined> {
     return await this.#trial.beforeTransform()
   }
 

@@ -2,59 +2,54 @@
 
 import { existsSync } from 'node:fs'
 import { KEPT_COPY } from '../../../src/names.ts'
+import { commandVersion } from '../../host/chain-plan.ts'
 import type { TransformPlan } from '../../host-protocol/host.ts'
 import type { AttemptDirectories } from '../objects/attempt-directories.ts'
 import type { AttemptId, OldState } from '../objects/extension.ts'
 import type { ObjectSite } from '../objects/process-plans.ts'
 
-interface RestoreInit extends Pick<ObjectSite, 'peer' | 'group' | 'schema' | 'previous' | 'spareCode'> {
+interface RestoreInit extends Pick<ObjectSite, 'peer' | 'group' | 'schema' | 'bundlePath' | 'previous' | 'spareCode'> {
   directories: Pick<AttemptDirectories, 'pathOf'>
 }
 
-/**
- * The kept state is copied as it is, so a failure or a crash leaves both states as they were. If an earlier version than the restored
- * one wrote it, the start installs the code and migrates.
- */
+/** The restored code is installed on a copy of the kept state, so a failure or a crash leaves both states as they were. */
 export class Restore {
   readonly #init: RestoreInit
-  readonly #plan: TransformPlan
+  readonly #attempt: AttemptId
+  readonly #kept: { version: number; directory: string }
 
   /** @param copy the name of the kept state */
-  constructor(init: RestoreInit, { object, attempt, version }: AttemptId, copy: string) {
-    const { peer, group, schema, previous, directories } = init
-    const from = Number(KEPT_COPY.exec(copy)![1])
+  constructor(init: RestoreInit, attempt: AttemptId, copy: string) {
     this.#init = init
-    this.#plan = {
-      ...{ object, peer, group, from, to: version, module: null, isRestore: true },
-      ...{ oldDirectory: previous!.pathOf(object, copy), newDirectory: directories.pathOf(object, attempt) },
-      ...{ carried: [...schema(object, version).past(object, from)], skipped: [], futures: [] }
+    this.#attempt = attempt
+    this.#kept = { version: Number(KEPT_COPY.exec(copy)![1]), directory: init.previous!.pathOf(attempt.object, copy) }
+  }
+
+  async planTransform(current: OldState): Promise<TransformPlan> {
+    const { peer, group, schema, bundlePath, directories, spareCode } = this.#init
+    const { object, attempt, version: to } = this.#attempt
+    const { version: from, directory: oldDirectory } = this.#kept
+    this.#checkKept()
+    const { module, needs } = await commandVersion(schema(object, to), object, to, bundlePath)
+    const newDirectory = directories.pathOf(object, attempt)
+    await spareCode?.(object).lend(newDirectory)
+    return {
+      ...{ object, peer, group, from, to, module, needs, oldDirectory, newDirectory },
+      ...{ carried: [...schema(object, to).past(object, from)], skipped: [], futures: [] },
+      restore: { undoneDirectory: directories.pathOf(object, current.attempt) }
     }
   }
 
-  planTransform(): TransformPlan {
-    this.#checkKept()
-    return this.#plan
-  }
-
-  /** Makes sure that the current state outlives the commit. It must precede the last copy. */
-  async giveUp(current: OldState): Promise<void> {
-    const { previous, directories } = this.#init
-    await previous!.markGivenUp(directories.pathOf(this.#plan.object, current.attempt), current.version)
-  }
-
-  /** Called after the last copy. */
+  /** Makes sure that the current state outlives the commit. It must follow the transform, which marks that state for only a day. */
   async complete(current: OldState): Promise<void> {
-    const { object, newDirectory } = this.#plan
+    const { previous, directories } = this.#init
     // A state loses its name before it is deleted, so one that still has it was complete throughout the copy.
     this.#checkKept()
-    // The kept state of a large application is parked.
-    const spare = this.#init.spareCode?.(object)
-    if (spare?.measure(this.#init.directories.pathOf(object, current.attempt)) !== undefined)
-      await spare.lendToParked(newDirectory)
+    await previous!.markGivenUp(directories.pathOf(this.#attempt.object, current.attempt), current.version)
   }
 
   #checkKept(): void {
-    if (!existsSync(this.#plan.oldDirectory))
+    if (!existsSync(this.#kept.directory))
       throw new Error('the kept data that it was to restore has been deleted, so it keeps its current data')
   }
 }

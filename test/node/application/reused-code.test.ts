@@ -306,6 +306,26 @@ describe('the reused directories of a large application', function () {
     assert.ok(changes > 10)
   })
 
+  it('Y43: the only copy of a parked state gets its code back, wherever that is interrupted @long', async () => {
+    const version = await site.version({ 'lib/same': 's', 'lib/changed': 's', 'bin/gone': 's', 'bin/run': 's' }, DATA)
+    let changes = 0
+    for (let hasCrashed = true; hasCrashed; changes++) {
+      const attempt = join(site.root, `attempt-${changes}`)
+      const directory = join(attempt, 'files/object')
+      await start(version, directory)
+      writeFiles(directory, { 'db/rows': 'row', 'lib/changed': 'own' })
+      rmSync(join(directory, 'bin/gone'))
+      const whole = readTree(directory)
+      await parkState(attempt)
+      rmSync(join(attempt, '.code'), { recursive: true })
+      hasCrashed = await crashAfter(changes, () => start(version, directory))
+      await start(version, directory)
+      assert.deepEqual(readTree(directory), whole, `after ${changes} changes`)
+      assert.notEqual(readRecord(directory).stamps, undefined)
+    }
+    assert.ok(changes > 10)
+  })
+
   it('Y43: a parked state gets its code back with or without a spare directory, wherever the parking was interrupted @long', async () => {
     const version = await site.version(
       { 'lib/same': 's', 'lib/changed': 's', deleted: 's', 'db/schema': 's', 'empty/': '' },

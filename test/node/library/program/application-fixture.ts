@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from 'node:os'
 import { dirname, join, relative } from 'node:path'
 import { applicationOf, rollbackTo } from '../../../../node/application/application.ts'
+import { restoreOf } from '../../../../node/application/application-restore.ts'
 import parkState from '../../../../node/application/parked-state.ts'
 import { createTreeArchive, findFiles } from '../../../../node/authoring/pack/programs/file-trees.ts'
 import { SpareCode, sealHandlers, sealsIn } from '../../../../node/host/spare-code.ts'
@@ -111,23 +112,34 @@ export class Site {
     return this.#transform(code, to)
   }
 
+  /** @param kept one of `replaced` */
+  restore(to: Version, kept: string) {
+    return this.#transform(restoreOf(to.Class, this.live)!, to, undefined, undefined, kept)
+  }
+
   /** Gives a version the next number. */
   #number(version: Version): number {
     return this.#versions.push(version)
   }
 
-  #createTransform(code: () => never, { program }: Version, to: number, newDirectory: string): Transform {
+  #createTransform(
+    code: () => never,
+    { program }: Version,
+    to: number,
+    newDirectory: string,
+    oldDirectory = this.#attempt
+  ): Transform {
     const application = withDefaults(describeApplication(program))
     const facts = { release: this.#held, isRevertNeedless: this.isRevertNeedless, application }
     const versions = { from: to - 1, to, skipped: [], carried: [], futures: [], ...facts }
-    const plan = { ...versions, object: 'App', peer: 'peer', group: null, module: '', oldDirectory: this.#attempt }
+    const plan = { ...versions, object: 'App', peer: 'peer', group: null, module: '', oldDirectory }
     return new Transform({ ...plan, newDirectory }, { log: this.#log, progress: () => undefined }, code)
   }
 
-  async #transform(code: () => never, version: Version, beforeStop?: () => void, trial?: MigrateTrial) {
+  async #transform(code: () => never, version: Version, beforeStop?: () => void, trial?: MigrateTrial, kept?: string) {
     const to = this.#number(version)
     const newDirectory = this.#newPath()
-    const transform = this.#createTransform(code, version, to, newDirectory)
+    const transform = this.#createTransform(code, version, to, newDirectory, kept)
     await this.spare?.lend(newDirectory)
     try {
       await transform.copyAhead(0)
