@@ -19,11 +19,22 @@ const PATHS = [
   'perl/XML',
   'R/ldpaths|Renviron|Makeconf|repositories',
   'maven/m2[.]conf|logging',
+  'groovy/groovy-starter[.]conf',
   'mono/config|[0-9.]+',
   'dotnet/install_location.*',
+  // Without these, LDAP clients trust no certificate, GnuTLS ignores the host's policy, and ODBC finds no driver.
+  'ldap|openldap/ldap[.]conf',
+  'gnutls/config',
+  'odbcinst[.]ini',
   // Libraries that render images need these. Without its policy, ImageMagick accepts formats that the host has forbidden.
-  'fonts|ImageMagick-[0-9]+|matplotlibrc'
+  'fonts|ImageMagick-[0-9]+|matplotlibrc|papersize'
 ].map((path) => path.split('/').map((segment) => new RegExp(`^(?:${segment})$`)))
+
+/**
+ * Debian keeps these parts of its runtimes outside of /usr. `gem install` puts a command into /usr/local/bin, where it shadows
+ * the packaged one, and its code here.
+ */
+export const RUNTIME_LIBRARIES = ['/var/lib/gems', '/var/lib/ghostscript']
 
 const UNREADABLE = ['ENOENT', 'ENOTDIR', 'ELOOP', 'EACCES', 'EPERM']
 const READABLE_BY_ALL = 0o004

@@ -6,7 +6,7 @@ import type { NetworkAccess } from '../../src/upgrade/permissions.ts'
 import { isWithin } from '../files/byte-paths.ts'
 import { readProcessFile } from '../os/processes.ts'
 import { ETC_FILES, type EtcGroup } from './etc-copies.ts'
-import { listRuntimeSettings } from './runtime-settings.ts'
+import { listRuntimeSettings, RUNTIME_LIBRARIES } from './runtime-settings.ts'
 
 /** The paths and the network access that a sandboxed process has. */
 export interface Reach {
@@ -62,7 +62,7 @@ export function mountFlags(reach: Reach, last: readonly string[] = []): string[]
   return [
     ...['--proc', '/proc', '--dev', '/dev', '--tmpfs', SHARED_MEMORY],
     ...temporaryFlags(reach),
-    ...bind('--ro-bind', [...SYSTEM, ...settings()]),
+    ...bind('--ro-bind', [...SYSTEM, ...RUNTIME_LIBRARIES, ...settings()]),
     ...etc,
     ...(seesHardware === true ? [...bind('--ro-bind', HARDWARE), ...cgroupFlags()] : []),
     ...substituted.flatMap((path) => ['--ro-bind', substitutes.get(path)!, path]),

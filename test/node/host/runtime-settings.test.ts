@@ -8,14 +8,18 @@ import { removeDirectory } from '../../harness/removal.ts'
 
 const NEEDED = [
   'R/ldpaths',
+  'ldap/ldap.conf',
   'maven/m2.conf',
   'nginx/fastcgi_params',
+  'odbcinst.ini',
   'php.d',
   'php/8.2/cli/php.ini',
   'php/8.2/fpm/conf.d/pdo.ini'
 ]
 const OF_OTHERS = [
   'php/8.2/fpm/pool.d/www.conf',
+  'ldap/slapd.conf',
+  'odbc.ini',
   'php-fpm.d',
   'phpmyadmin/conf.d',
   'nginx/conf.d',

@@ -98,6 +98,11 @@ describe('host, sandbox', () => {
     assert.equal(confined('/usr/bin/php -m'), spawnSync('/usr/bin/php', ['-m'], { encoding: 'utf8' }).stdout.trim())
   })
 
+  it('H9 the gems that "gem install" has added on Debian are visible, but not writable', function () {
+    if (bwrap === null || !existsSync('/var/lib/gems')) return this.skip() // lacks: bubblewrap and Debian's Ruby
+    assert.equal(confined('test -d /var/lib/gems && test ! -w /var/lib/gems && echo visible'), 'visible')
+  })
+
   /** Runs a shell script instead of Node in the sandbox for hosted code. */
   const confined = (script: string, network = false): string => {
     const reach = { readable: [], writable: [], network, workDirectory: tmpdir() }
