@@ -35,6 +35,7 @@ export const DEFAULT_SCRATCH: readonly string[] = [
   // These tools keep their settings in the home directory, which is the application's directory.
   '/.bundle/cache',
   '/.config/nextjs-nodejs',
+  '/.config/prisma-nodejs',
   '/.gunicorn',
   // Consoles, shells and pagers that are started with `upstart run`.
   '/.*_history',

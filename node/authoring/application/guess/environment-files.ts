@@ -11,6 +11,10 @@ export function findVariable(project: Project, name: string): string | undefined
   return [...FILES, ...TEMPLATES].map((file) => parseEnv(project.read(file))[name]).find((value) => value)
 }
 
+/** Returns the assignments of all files. They may hold secrets, so they must never be printed. */
+export const listVariables = (project: Project): string[] =>
+  [...FILES, ...TEMPLATES].flatMap((file) => Object.entries(parseEnv(project.read(file))).map((one) => one.join('=')))
+
 export function noteEnvironmentFiles(project: Project, { variables = {}, secrets }: Values): Findings {
   const provided = ['PORT', ...Object.keys(variables), ...(secrets?.names ?? [])]
   const notes = FILES.flatMap((file) => {

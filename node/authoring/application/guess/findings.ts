@@ -57,11 +57,21 @@ export interface Findings {
   recording?: string[]
 }
 
+/**
+ * Returns the place of a file, relative to the project.
+ * @param code the source file that names the path
+ * @param before the code in front of the path
+ */
+export type Locate = (path: string, code: string, before: string) => string
+
 /** A kind of project. Its data is read first, then its commands, and then the build that provides what those commands need. */
 export interface Framework {
   data: Findings[]
   /** Rewrites a line of the Procfile for the hosts, which do not have the launchers of the packages in their PATH. */
   forHosts(line: string): string
+  /** Whether a line from `forHosts` finds this program among the project's packages. */
+  provides?(program: string): boolean
+  locate?: Locate
   /** @param known what the command line, the Procfile and the search for data have settled */
   findCommands(known: Values): Findings[]
   findBuild(chosen: Values): Findings[]

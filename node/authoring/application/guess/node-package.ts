@@ -22,6 +22,7 @@ const manifestSchema = z.object({
   devDependencies: strings
 })
 const installedSchema = z.object({ bin: z.union([z.string(), z.record(z.string(), z.string())]).default({}) })
+const versionSchema = z.object({ version: z.string() })
 const lockSchema = z.object({ packages: z.record(z.string(), z.unknown()) })
 
 export class NodePackage {
@@ -33,6 +34,8 @@ export class NodePackage {
   readonly tools: string[]
   /** The package of each program. If a package is neither installed nor locked, it is taken to have a program of its own name. */
   readonly programs = new Map<string, string>()
+  /** The major version of each package, where the project shows it. */
+  readonly majors = new Map<string, number>()
 
   static find(project: Project): NodePackage | undefined {
     const json = project.readJson('package.json')
@@ -50,6 +53,9 @@ export class NodePackage {
     const locked = lockSchema.safeParse(project.readJson('package-lock.json')).data?.packages ?? {}
     for (const name of [...this.tools, ...this.packages]) {
       const entry = locked[`node_modules/${name}`] ?? project.readJson(`node_modules/${name}/package.json`)
+      const range = manifest.dependencies.get(name) ?? manifest.devDependencies.get(name) ?? ''
+      const [, major] = /^[\^~=v ]*(\d+)/.exec(versionSchema.safeParse(entry).data?.version ?? range) ?? []
+      if (major !== undefined) this.majors.set(name, Number(major))
       const bin = installedSchema.safeParse(entry).data?.bin ?? (name.startsWith('@') ? {} : name)
       for (const program of typeof bin === 'string' ? [basename(name)] : Object.keys(bin))
         this.programs.set(program, name)

@@ -1,7 +1,8 @@
 /** Describes a Node.js project from its package.json. */
 import { normalize } from 'node:path'
-import { assumeServer, keepDatabases } from './databases.ts'
+import { judgeDriver } from './driver-evidence.ts'
 import { type Findings, type Framework, guessed, noteIf, type Values } from './findings.ts'
+import { checkVersion } from './known-versions.ts'
 import { Next } from './next.ts'
 import { type DatabaseTool, findDatabaseTool } from './node-databases.ts'
 import type { NodePackage } from './node-package.ts'
@@ -38,7 +39,12 @@ export class NodeProject implements Framework {
     this.#tool = findDatabaseTool(node.project)
     const hasSqlite = node.packages.some((name) => SQLITE_DRIVERS.includes(name))
     const drivers = hasSqlite ? [] : node.packages.filter((name) => DRIVERS.includes(name))
-    this.data = this.#tool?.data ?? [keepDatabases(SOURCE, drivers.map(assumeServer))]
+    this.data = this.#tool?.data ?? drivers.map((driver) => judgeDriver(node.project, SOURCE, driver))
+    for (const [name, major] of node.majors) checkVersion(node.project, name, major)
+  }
+
+  provides(program: string): boolean {
+    return this.#node.programs.has(program.replace(/^(\.\/)?node_modules\/\.bin\//, ''))
   }
 
   forHosts(line: string): string {

@@ -1,5 +1,7 @@
 /** Knows how npm, pnpm, Yarn and Bun install the packages of a project, whatever NODE_ENV is on the deploying machine. */
+
 import { type Findings, guessed, noteIf } from './findings.ts'
+import { checkVersion } from './known-versions.ts'
 import type { NodePackage } from './node-package.ts'
 
 export interface PackageManager {
@@ -64,6 +66,8 @@ export function choosePackageManager(node: NodePackage): PackageManager {
   const locks = LOCK_FILES.filter(([file]) => project.has(file))
   const declared = locks.find(([, name]) => manifest.packageManager?.startsWith(`${name}@`))
   const [file, name] = declared ?? locks[0] ?? []
+  const [, manager, major] = /^(\w+)@(\d+)/.exec(manifest.packageManager ?? '') ?? []
+  if (manager !== undefined) checkVersion(project, manager, Number(major))
   if (locks.length > 1 && declared === undefined)
     project.notes.add(`the project has several lock files, and "build" uses ${file}`)
   if ([...manifest.dependencies.values()].some((version) => version.startsWith('workspace:')))

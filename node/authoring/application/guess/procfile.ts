@@ -1,6 +1,8 @@
 /** Reads a Procfile: `web` is the command, `release` is the migration, and the other processes are workers. */
+
 import { workerNameSchema } from '../../../../src/names.ts'
-import { type Findings, guessed, noteIf } from './findings.ts'
+import { type Findings, type Framework, guessed, noteIf } from './findings.ts'
+import { doubtLine } from './procfile-doubts.ts'
 import type { Project } from './project.ts'
 import { renamePrograms, withPortVariable } from './shell-edits.ts'
 
@@ -30,6 +32,9 @@ const ONE_OFF_TYPES: ReadonlySet<string> = new Set(['console', 'shell', 'rake', 
 /** The usual names of schedulers, each copy of which would enqueue the same jobs. */
 const CLOCK_TYPE = /clock|beat|cron|schedul/i
 
+/** These tools get their jobs from a broker. Without the network, most of them keep retrying instead of exiting. */
+const BROKER_CLIENT = /\b(celery|rq|rqworker|dramatiq|rundramatiq|arq|sidekiq|resque|shoryuken)\b/
+
 const isWorker = (type: string): boolean => !ONE_OFF_TYPES.has(type) && workerNameSchema.safeParse(type).success
 
 function noteProcess(type: string, line: string): string[] {
@@ -41,19 +46,31 @@ function noteProcess(type: string, line: string): string[] {
 }
 
 /** @param hasCommand whether the user has given the command, which replaces the web process */
-export function fromProcfile(project: Project, forHosts: (line: string) => string, hasCommand: boolean): Findings {
+export function fromProcfile(project: Project, framework: Framework, hasCommand: boolean): Findings {
   const processes = readProcesses(project)
   const lineOf = (type: string): string | undefined => {
-    const line = processes.get(type)
+    const written = processes.get(type)
+    if (written === undefined) return undefined
     // A Procfile is written for bash, and the hosts run sh.
-    return line && forHosts(renamePrograms(line, (name) => (name === 'source' ? '.' : undefined)))
+    const adapted = framework.forHosts(renamePrograms(written, (name) => (name === 'source' ? '.' : undefined)))
+    const line = type === 'web' ? withPortVariable(project, adapted) : adapted
+    const doubt = doubtLine(project, type, line, framework)
+    if (doubt !== undefined) project.noteUnsure(`that ${type} of the Procfile can start, because ${doubt}`)
+    return line
   }
-  const web = hasCommand ? undefined : lineOf('web')
+  const command = hasCommand ? undefined : lineOf('web')
   const others = [...processes].filter(([type]) => type !== 'web' && type !== 'release')
   const workers = Object.fromEntries(others.filter(([type]) => isWorker(type)).map(([type]) => [type, lineOf(type)!]))
-  const command = web && withPortVariable(project, web)
+  const [client] = BROKER_CLIENT.exec(Object.values(workers).join('\n')) ?? []
+  const needs = client === undefined ? undefined : ({ network: true } as const)
   return {
-    guesses: guessed('Procfile', { command, workers, migrate: lineOf('release') }),
-    notes: others.flatMap(([type, line]) => noteProcess(type, line))
+    guesses: guessed('Procfile', { command, workers, needs, migrate: lineOf('release') }),
+    notes: [
+      ...others.flatMap(([type, line]) => noteProcess(type, line)),
+      ...noteIf(
+        client !== undefined,
+        `${client} needs the network to reach its broker. Put the broker's URL in "secrets", and add each host with "--set allow=network"`
+      )
+    ]
   }
 }

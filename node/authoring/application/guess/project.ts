@@ -1,6 +1,8 @@
 /** Reads the files of the project that `init --app` describes. A file that cannot be read never passes for a missing one. */
+
 import { existsSync, globSync, readFileSync, statSync } from 'node:fs'
 import { join, matchesGlob, resolve } from 'node:path'
+import { parse as parseToml, TomlError } from 'smol-toml'
 import { hasCode, isSystemError } from '../../../../src/error-codes.ts'
 import { attempt, Refusal } from '../../../../src/errors.ts'
 import { decodeText, tryParseJson } from '../../../../src/text-decoding.ts'
@@ -15,6 +17,8 @@ export class Project {
   readonly directory: string
   /** What could not be read, or had to be changed. */
   readonly notes = new Set<string>()
+  /** The notes about guesses that may well be wrong. They are shown first. */
+  readonly doubts = new Set<string>()
 
   constructor(directory: string) {
     this.directory = resolve(directory)
@@ -75,6 +79,21 @@ export class Project {
     const value = tryParseJson(text)
     if (value === undefined && text !== '') this.noteUnread(path, 'it is not valid JSON')
     return value
+  }
+
+  readToml(path: string): unknown {
+    try {
+      return parseToml(this.read(path))
+    } catch (error) {
+      if (!(error instanceof TomlError)) throw error
+      this.noteUnread(path, `line ${error.line} is not valid TOML`)
+      return undefined
+    }
+  }
+
+  /** @param rest completes the sentence, and says what to check */
+  noteUnsure(rest: string): void {
+    this.doubts.add(`I am not sure ${rest}`)
   }
 
   noteUnread(path: string, why: string): void {

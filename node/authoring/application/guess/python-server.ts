@@ -1,7 +1,9 @@
 /** Finds the command of a Flask or FastAPI project, whose application object is usually in one of a few modules. */
+
 import { quoted } from '../../../../src/shell-words.ts'
 import { type Findings, guessed } from './findings.ts'
 import type { Project } from './project.ts'
+import type { PythonPackages } from './python-packages.ts'
 
 const MODULES = ['wsgi.py', 'app.py', 'main.py', 'app/main.py', 'app/__init__.py']
 const INSTANCE = /^(\w+)(?:: *[\w.]+)? *= *(?:\w+\.)?(Flask|FastAPI)\(/m
@@ -10,19 +12,18 @@ const FACTORY = /^def create_app\(/m
 const toModule = (file: string): string => file.replace(/(\/__init__)?\.py$/, '').replaceAll('/', '.')
 const runGunicorn = (application: string): string => `python3 -m gunicorn --bind 127.0.0.1:$PORT ${application}`
 
-function findCommand(module: string, code: string, requirements: string): string | undefined {
+function findCommand(module: string, code: string, packages: PythonPackages): string | undefined {
   const [, name, framework] = INSTANCE.exec(code) ?? []
   if (framework === 'Flask') return runGunicorn(`${module}:${name}`)
   // The build adds gunicorn if the project lacks it, but no other server.
-  if (framework === 'FastAPI' && /uvicorn|fastapi\[/i.test(requirements))
-    return `python3 -m uvicorn --host 127.0.0.1 --port $PORT ${module}:${name}`
+  const hasUvicorn = packages.has('uvicorn') || (packages.get('fastapi')?.extras.length ?? 0) > 0
+  if (framework === 'FastAPI' && hasUvicorn) return `python3 -m uvicorn --host 127.0.0.1 --port $PORT ${module}:${name}`
   return FACTORY.test(code) && code.includes('Flask(') ? runGunicorn(quoted(`${module}:create_app()`)) : undefined
 }
 
-/** @param requirements the contents of the file that lists the project's packages */
-export function findPythonServer(project: Project, requirements: string): Findings {
+export function findPythonServer(project: Project, packages: PythonPackages): Findings {
   for (const file of MODULES.filter((one) => project.has(one))) {
-    const command = findCommand(toModule(file), project.readCode(file), requirements)
+    const command = findCommand(toModule(file), project.readCode(file), packages)
     if (command !== undefined) return { guesses: guessed(file, { command }) }
   }
   return {}

@@ -1,11 +1,13 @@
 /** Describes the production environment of a Rails project. */
+
 import { quoted } from '../../../../src/shell-words.ts'
 import { hasGem, planGems, readLockedGems } from './bundler.ts'
 import { keepPaths } from './databases.ts'
 import { type Findings, type Framework, guessed, noteIf } from './findings.ts'
+import { checkVersion } from './known-versions.ts'
 import type { Project } from './project.ts'
 import { findRailsDatabases, findRailsStorage, PRODUCTION } from './rails-settings.ts'
-import { renamePrograms } from './shell-edits.ts'
+import { editCalls, renamePrograms } from './shell-edits.ts'
 
 /** Migrates back to the last migration that the older code has. */
 const REVERT = `bin/rails db:migrate VERSION=$({ echo 0; ls "$UPSTART_PREVIOUS_CODE/db/migrate" | grep '^[0-9]'; } | tail -n 1 | cut -d _ -f 1)`
@@ -13,7 +15,8 @@ const REVERT = `bin/rails db:migrate VERSION=$({ echo 0; ls "$UPSTART_PREVIOUS_C
 const PROGRAMS: ReadonlyMap<string, string> = new Map([
   ['rails', 'bin/rails'],
   ['rake', 'bundle exec rake'],
-  ['puma', 'bundle exec puma']
+  ['puma', 'bundle exec puma'],
+  ['sidekiq', 'bundle exec sidekiq']
 ])
 /** The gems that keep uploads without Active Storage, with their default directories. */
 const UPLOADERS = [
@@ -103,12 +106,26 @@ function findBuild(project: Project): Findings {
   }
 }
 
+/** Thruster ignores $PORT, and gives its server a fixed port, which two versions cannot share. */
+function withoutThruster(project: Project, line: string): string {
+  return editCalls(line, ({ words }) => {
+    const [program, server] = words[0]!.text === 'bundle' ? words.slice(2) : words
+    if (server === undefined || !/(^|\/)thrust$/.test(program!.text)) return undefined
+    project.notes.add(
+      'thrust was left out, because it needs fixed ports. Leave TLS and compression to a proxy in front'
+    )
+    return { start: program!.start, end: server.start, text: '' }
+  })
+}
+
 export function readRails(project: Project): Framework {
+  const version = readLockedGems(project).get('railties')
+  if (version !== undefined) checkVersion(project, 'railties', Number.parseInt(version, 10))
   const databases = project.has('config/database.yml') ? findRailsDatabases(project) : {}
   const uploads = UPLOADERS.filter(([gem]) => hasGem(project, gem)).map(([, directory]) => directory)
   return {
     data: [databases, findRailsStorage(project), keepPaths('Gemfile', uploads)],
-    forHosts: (line) => renamePrograms(line, (name) => PROGRAMS.get(name)),
+    forHosts: (line) => renamePrograms(withoutThruster(project, line), (name) => PROGRAMS.get(name)),
     findCommands: ({ workers }) => [
       findServer(project, workers !== undefined),
       findMigration(project, databases.databases?.length ?? 0),

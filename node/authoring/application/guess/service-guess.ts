@@ -138,10 +138,10 @@ export function guessService(directory: string, given: Values): GuessedService {
     one.kind === 'server' ? one.isAssumed !== true || project.has('manage.py') : one.kind === 'file'
   const isConfigured = framework.data.some(({ databases = [] }) => databases.some(isSettled))
   // The databases and the directories that lie in a Rails project are those of development.
-  const searched = isRails(project) ? [] : searchData(project, isConfigured)
+  const searched = isRails(project) ? [] : searchData(project, isConfigured, framework.locate)
   const data = [stated, ...framework.data, ...searched]
 
-  const procfile = fromProcfile(project, (line) => framework.forHosts(line), given.command !== undefined)
+  const procfile = fromProcfile(project, framework, given.command !== undefined)
   const commands = [procfile, ...framework.findCommands(toValues(combine([...data, procfile])))]
   const named = findName(project, framework instanceof NodeProject ? node!.manifest.name : undefined)
   const { migrate, ...chosen } = toValues(combine([...data, ...commands, named]))
@@ -185,6 +185,6 @@ export function guessService(directory: string, given: Values): GuessedService {
     name: values.name,
     guesses: written.filter(({ source }) => source !== ''),
     missing: listMissing(guesses),
-    notes: [...new Set([...project.notes, ...notes])]
+    notes: [...new Set([...project.doubts, ...project.notes, ...notes])]
   }
 }

@@ -46,7 +46,7 @@ export function findSharedKeys(configured: readonly Findings[], { migrate, data 
       'the service needs the network to reach it, so add each host with "--set allow=network"',
       ...noteIf(
         isAssumed,
-        'if production uses SQLite instead, remove the service file, and run "init" again with --writes FILE'
+        'I am not sure that production uses that server. If it uses SQLite instead, remove the service file, and run "init" again with --writes FILE'
       ),
       ...noteIf(migrate === undefined, 'no migration was found. If the database has one, add it as "migrateOnce"'),
       ...noteIf(

@@ -116,7 +116,7 @@ describe('init --app in a Node.js project', () => {
 
   it('the migration of a database server runs once', () => {
     const manifest = { scripts: { start: 'node a.js', migrate: 'node b.js' }, dependencies: versions('pg') }
-    const { migrate, migrateOnce, secrets, notes } = guessLocked(manifest)
+    const { migrate, migrateOnce, secrets, notes } = guessLocked(manifest, { 'a.js': "require('pg')" })
     assert.deepEqual([migrate, migrateOnce, secrets?.names], [undefined, 'node b.js', ['DATABASE_URL']])
     assert.match(notes, /installs a driver for PostgreSQL.*uses SQLite instead/s)
   })

@@ -216,9 +216,9 @@ describe('init --app in another Python project', () => {
     assert.doesNotMatch(notes, /hunter2/)
   })
 
-  it('a driver shows that the release process of the Procfile migrates a database server', () => {
+  it('a driver that the code loads shows that the release process of the Procfile migrates a database server', () => {
     const files = { Procfile: 'web: gunicorn app:app\nrelease: flask db upgrade', 'requirements.txt': 'PyMySQL' }
-    assert.equal(guess(files).migrateOnce, 'python3 -m flask db upgrade')
+    assert.equal(guess({ ...files, 'app.py': 'import pymysql' }).migrateOnce, 'python3 -m flask db upgrade')
     for (const { migrate, migrateOnce } of [
       guess(files, { data: ['app.db'] }),
       guess({ ...files, 'app.py': "connect('app.db')" })

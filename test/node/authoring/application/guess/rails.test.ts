@@ -126,7 +126,7 @@ describe('init --app in a Rails project', () => {
     const files = { Gemfile: 'gem "sidekiq"', 'config/application.rb': '', Procfile: 'worker: bundle exec sidekiq' }
     const { workers, notes } = guess(files)
     assert.deepEqual(workers, { worker: 'bundle exec sidekiq' })
-    assert.doesNotMatch(notes, /sidekiq/)
+    assert.doesNotMatch(notes, /nothing runs the jobs/)
   })
 
   it('gems are shipped unless the distribution provides every locked one', () => {

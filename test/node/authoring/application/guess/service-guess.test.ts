@@ -32,7 +32,7 @@ describe('upstart init --app', () => {
 
   it('it says how to prepare the hosts for a database server before it says to deploy', async () => {
     const manifest = '{ "name": "shop", "dependencies": { "pg": "8" } }'
-    app.write({ ...SHOP, 'package.json': manifest, '.gitignore': 'node_modules' })
+    app.write({ ...SHOP, 'package.json': manifest, 'db.js': "require('pg')", '.gitignore': 'node_modules' })
     const { next, notes } = JSON.parse((await run('--json')).out)
     assert.deepEqual(next, ['upstart secrets production.env', 'upstart deploy'])
     assert.match(notes.join('\n'), /--set allow=network/)

@@ -1,0 +1,30 @@
+/**
+ * Decides whether a project uses the database server whose driver it installs. Many install one that production never loads, and the
+ * keys of a shared database would then leave a SQLite file out of `data`.
+ */
+import { assumeServer, keepDatabases } from './databases.ts'
+import { listVariables } from './environment-files.ts'
+import { listSources } from './file-search.ts'
+import type { Findings } from './findings.ts'
+import type { Project } from './project.ts'
+
+const SERVER_URL = /\b(postgres(ql)?|mysql|mariadb|mongodb|mssql|oracle)(\+\w+)?:\/\//
+const SERVER_VARIABLE = /\b(DATABASE_URL|(POSTGRES|MYSQL|MONGO(DB)?)_\w+|PGHOST|DB_HOST)\b/
+const SQLITE = /\bsqlite3?(\+\w+)?:|\bimport (aio)?sqlite|\bnode:sqlite\b/
+
+function isUsed(project: Project, driver: string): boolean {
+  const text = [...listSources(project).map((file) => project.readCode(file)), ...listVariables(project)].join('\n')
+  if (SQLITE.test(text)) return false
+  const module = driver.split('-')[0]
+  const isLoaded = new RegExp(String.raw`(\bimport |\bfrom |['"])${module}\b`).test(text)
+  return isLoaded || SERVER_URL.test(text) || SERVER_VARIABLE.test(text)
+}
+
+/** @param source the file that lists the driver */
+export function judgeDriver(project: Project, source: string, driver: string): Findings {
+  if (isUsed(project, driver)) return keepDatabases(source, [assumeServer(driver)])
+  project.noteUnsure(
+    `that production uses ${driver}, which ${source} installs. If it does, add "needs: { network: true }", put the password in "secrets", and run the migration with "migrateOnce"`
+  )
+  return {}
+}
