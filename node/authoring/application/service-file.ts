@@ -228,7 +228,7 @@ const orderedKeys = {
   assets: assetsSchemaOf(innerPath(COPY_INSIDE).overwrite(withoutTrailingSlash).pipe(assetDirectorySchema))
     .optional()
     .describe(
-      'Prefixes of request paths, each with a shipped directory. If the service responds with 404, the peer sends the file of the running, next or previous release.'
+      'Prefixes of request paths, each with a shipped directory. If the service lacks a file, the peer sends that of the running, the next or a recent release.'
     ),
   variables: application.variables,
   secrets: mapping({ file: filePathSchema, names: list(variableNameSchema) })

@@ -16,7 +16,7 @@ import type {
   Versions
 } from '../objects/extension.ts'
 import { ApplicationAttempt, type ApplicationAttemptInit } from './application-attempt.ts'
-import type { FindAsset } from './assets/release-assets.ts'
+import type { FindAsset } from './assets/asset-search.ts'
 import { TunnelledAssets } from './assets/tunnelled-assets.ts'
 import type { FrontPages } from './front-pages.ts'
 import { OverlappedDirectories } from './overlapped-directories.ts'

@@ -18,6 +18,7 @@ import { RequestWatch } from '../../calls/request-watch.ts'
 import { removedError } from '../../calls/router.ts'
 import type { PassedRequest, Route, Service, SettledRoute, Upstream } from '../../http/gateway/passthrough.ts'
 import { type Connection, connectionPair } from '../../http1/connection.ts'
+import { pairsIn } from '../../http1/framing.ts'
 import { RequestConnection } from '../../http1/request-connection.ts'
 import type { Answer } from '../../http1/tunnel.ts'
 import type { ReturningService } from '../adoption/returning-service.ts'
@@ -242,8 +243,8 @@ class ConnectedObject implements Service {
     this.leavesOpen = isTranslated
     const sample = init.objects.sampleOf(object)
     this.tap = (head) => tapRequest(sample, called, head)
-    this.findFallback = ({ method, target }) => {
-      const answer = init.applications.findAsset(object, method, target)
+    this.findFallback = ({ method, target }, { status, text }) => {
+      const answer = init.applications.findAsset(object, method, target)?.(status, pairsIn(text))
       return answer && serveInProcess(answer)
     }
     const served = init.served.counterOf(object, running, version)

@@ -44,8 +44,8 @@ export interface Service {
   end(request: PassedRequest): void
   /** Returns a tap if the request is sampled for rehearsals. */
   tap?(head: RequestHead): Tap | undefined
-  /** Returns the upstream that responds instead if the service has responded with 404. */
-  findFallback?(head: RequestHead): Upstream | undefined
+  /** Returns the upstream that responds instead, if the response of the service is to be discarded. */
+  findFallback?(head: RequestHead, response: ResponseHead): Upstream | undefined
 }
 
 export type Upstream = Pick<Service, 'connect'>
@@ -580,7 +580,7 @@ export class ProxyConnection implements PassedRequest {
       const { response } = found
       at = found.end
       if (response.status === 101) return this.#beginTunnel(exchange, response, bytes.subarray(at))
-      if (response.status === 404 && this.#fallBack(exchange)) return
+      if (response.status >= 200 && this.#fallBack(exchange, response)) return
       if (response.status >= 200) return this.#beginResponse(exchange, response, bytes.subarray(at))
       // HTTP/1.0 has no interim responses.
       if (!isOld) this.#client.write(`${response.text}\r\n`, 'latin1')
@@ -589,10 +589,10 @@ export class ProxyConnection implements PassedRequest {
   }
 
   /** Sends a request that has no body to the fallback of its service. Returns false if there is none. */
-  #fallBack(exchange: Exchange): boolean {
+  #fallBack(exchange: Exchange, response: ResponseHead): boolean {
     const { service, head, socket } = exchange
     const isPlain = head.body.isOver && !head.length && head.upgrade === undefined
-    const fallback = isPlain && exchange.fallback === undefined ? service.findFallback?.(head) : undefined
+    const fallback = isPlain && exchange.fallback === undefined ? service.findFallback?.(head, response) : undefined
     if (fallback === undefined) return false
     this.#kept = null
     // Many services log an error if the connection is closed before they have written the body.

@@ -1,24 +1,33 @@
-/** Finds the sampled requests that a peer would answer with an asset if the application answered them with 404 (SPEC Y42). */
+/** Finds the responses of a rehearsal that a peer would replace with an asset (SPEC Y42). */
+
 import { readAssets } from '../../application/assets/archived-assets.ts'
 import { readRequestedPath } from '../../application/assets/asset-paths.ts'
+import { showsLack } from '../../application/assets/lacked-assets.ts'
 import { readDescription } from '../../bundles/description-file.ts'
 import type { RehearsalPlan } from '../plan.ts'
+import type { Observation } from '../replay/player.ts'
 import { isCall, type Sample } from '../replay/samples.ts'
 import { currentOf } from '../stage.ts'
 
-export async function findAssetRequests({
-  old,
-  next,
-  reads
-}: Pick<RehearsalPlan, 'old' | 'next' | 'reads'>): Promise<ReadonlySet<Sample>> {
-  const versions = [next, old].map(currentOf).filter(({ module }) => module !== null)
-  const described = versions.map(({ module }) => readDescription(module!)?.assets)
-  const paths = new Set<string | undefined>()
-  for (const [at, { module, className }] of versions.entries()) {
+export type IsReplaced = (sample: Sample, seen: Observation, by: 'old' | 'next') => boolean
+
+export async function findReplacedResponses(plan: Pick<RehearsalPlan, 'old' | 'next' | 'reads'>): Promise<IsReplaced> {
+  const paths = { old: new Set<string>(), next: new Set<string>() }
+  const nextModule = currentOf(plan.next).module
+  const declared = nextModule === null ? undefined : readDescription(nextModule)?.assets
+  if (declared === undefined || plan.reads.length === 0) return () => false
+  for (const version of ['old', 'next'] as const) {
+    const { module, className } = currentOf(plan[version])
+    if (module === null) continue
     // The release that adds the key must not halt because of the files that the key is meant for.
-    const assets = described[0] && (described[at] ?? described[0])
-    if (assets === undefined || reads.length === 0) continue
-    for await (const asset of readAssets(module!, className, assets)) for (const path of asset.paths) paths.add(path)
+    const assets = readDescription(module)?.assets ?? declared
+    for await (const asset of readAssets(module, className, assets))
+      for (const path of asset.paths) paths[version].add(path)
   }
-  return new Set(reads.filter((one) => !isCall(one) && paths.has(readRequestedPath(one.method, one.target))))
+  return (sample, { status, headers }, by) => {
+    const path = isCall(sample) ? undefined : readRequestedPath(sample.method, sample.target)
+    if (path === undefined || !(paths.old.has(path) || paths.next.has(path))) return false
+    const response = { status: Number(status), type: headers?.['content-type'], location: headers?.location }
+    return showsLack(response, path, paths[by].has(path))
+  }
 }

@@ -12,7 +12,7 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
-import { findAssetRequests } from '../applications/sampled-assets.ts'
+import { findReplacedResponses, type IsReplaced } from '../applications/sampled-assets.ts'
 import { ALL_RESPONSES, type Outcome, type Why } from '../coverage.ts'
 import { excused, isDeclared, type Moment, type Unconfirmed } from '../findings.ts'
 import type { RehearsalPlan } from '../plan.ts'
@@ -83,8 +83,8 @@ export class Replay {
   #writes: readonly Sample[]
   readonly #unsent = new Map<Sample, Why>()
   readonly #gaps: Gap[] = []
-  /** The reads for which the peer has a file, and those of them that a version has left to the peer. */
-  #assets: ReadonlySet<Sample> = new Set()
+  #isReplaced: IsReplaced = () => false
+  /** The reads for which the peer would send an asset. */
   readonly #leftToPeer = new Set<Sample>()
   /** When the first run of the old version ended, and how long it took. */
   #reference = { endedAt: 0, tookMs: 0 }
@@ -121,7 +121,7 @@ export class Replay {
   async run(upgraded: string, restored: string | Why | undefined, listWritten?: ListWritten): Promise<Why | undefined> {
     if (this.#reads.length + this.#writes.length === 0) return undefined
     this.#listWritten = listWritten
-    this.#assets = await findAssetRequests(this.#plan)
+    this.#isReplaced = await findReplacedResponses(this.#plan)
     const unsampled = await this.#takeReference()
     if (unsampled !== undefined) return unsampled
     const failure = await this.#try('upgrade', { version: this.#plan.next, directory: upgraded }, this.#sendSample)
@@ -262,7 +262,7 @@ export class Replay {
           if (role === 'old') stage.onLine = this.#output.addOldLine
           else if (role !== 'repeat') stage.onLine = this.#output.begin({ after: role, phase, sample, round })
         }
-        const count = await this.#fill(round, target, samples, listen, share)
+        const count = await this.#fill(role, round, target, samples, listen, share)
         if (!isControl) for (const one of samples.slice(count)) this.#unsent.set(one, SHRUNK)
         return samples.slice(0, count)
       })
@@ -278,19 +278,21 @@ export class Replay {
 
   /** Sends requests until they have used their share of the time. Returns how many were sent. */
   async #fill(
+    role: Role,
     round: Map<Sample, Observation>,
     target: Target,
     samples: readonly Sample[],
     beforeEach: (sample: Sample) => void,
     share?: number
   ): Promise<number> {
+    const code = role === 'old' || role === 'rollback' ? 'old' : 'next'
     let spentMs = 0
     for (const [at, sample] of samples.entries()) {
       if (share !== undefined && spentMs > share * (this.#leftMs + spentMs)) return at
       beforeEach(sample)
       const begun = performance.now()
       const seen = (await this.#player.play(target, [sample])).get(sample)
-      if (seen?.status === '404' && this.#assets.has(sample)) this.#leftToPeer.add(sample)
+      if (seen !== undefined && this.#isReplaced(sample, seen, code)) this.#leftToPeer.add(sample)
       else if (seen !== undefined) round.set(sample, seen)
       // A route that has timed out is not tried again, so it costs later runs nothing.
       if (seen?.status !== 'DeadlineExceeded') spentMs += performance.now() - begun

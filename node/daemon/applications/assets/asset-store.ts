@@ -4,16 +4,18 @@
  *   ⟨entry⟩.json                  the paths of one release, each with the name of its file
  *   installed.json                the release that runs on this host, and the one that ran before it
  *   ⟨entry⟩.served                an empty file, which says that some host has run the release
+ *   replaced.json                 the time at which each older release was replaced on this host
  * A list is written only after its files are durable, so a crash leaves at most unlisted files, which `keepOnly` removes. Calls that
  * change the store must not overlap.
  */
 import { createHash } from 'node:crypto'
 import { createWriteStream, readdirSync, readFileSync } from 'node:fs'
-import { utimes } from 'node:fs/promises'
+import { stat, utimes } from 'node:fs/promises'
 import { basename, extname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
+import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
-import { unlessMissing } from '../../../../src/error-codes.ts'
+import { hasCode, unlessMissing } from '../../../../src/error-codes.ts'
 import { tryParseJson } from '../../../../src/text-decoding.ts'
 import type { ArchivedAsset } from '../../../application/assets/archived-assets.ts'
 import { makeDirectories, move } from '../../../files/directories.ts'
@@ -23,10 +25,14 @@ import { PARTIAL, writeAtomically } from '../../../files/whole-file.ts'
 
 const FILES = 'files'
 const INSTALLED = 'installed.json'
+const REPLACED = 'replaced.json'
 const LIST_NAME = /^([0-9a-f]{64})\.json$/
 const SERVED = '.served'
 const EXTENSION = /^\.\w{1,16}$/
+/** The lists are held in memory, so a path costs something even if its file is shared. */
+const PATH_BYTES = 1024
 
+const replacedSchema = z.array(z.tuple([z.string(), z.number()]))
 const listSchema = z.array(z.tuple([z.string(), z.string().regex(/^[0-9a-f]{64}(\.\w+)?$/)]))
 const installedSchema = z.object({ running: z.string(), previous: z.string().optional() })
 
@@ -37,6 +43,7 @@ export class AssetStore {
   /** For each release, the name of the file at each path. */
   readonly #releases = new Map<string, ReadonlyMap<string, string>>()
   readonly #served = new Set<string>()
+  #replacedAt = new Map<string, number>()
   #installed: z.infer<typeof installedSchema> | undefined
 
   /** Reads what earlier runs have stored. A damaged list counts as missing, so that its release is extracted again. */
@@ -48,6 +55,7 @@ export class AssetStore {
       const list = entry === undefined ? undefined : listSchema.safeParse(this.#read(name)).data
       if (list !== undefined) this.#releases.set(entry!, new Map(list))
       if (name.endsWith(SERVED)) this.#served.add(basename(name, SERVED))
+      if (name === REPLACED) this.#replacedAt = new Map(replacedSchema.safeParse(this.#read(name)).data)
       if (name === INSTALLED) this.#installed = installedSchema.safeParse(this.#read(name)).data
     }
   }
@@ -63,6 +71,10 @@ export class AssetStore {
 
   hasFiles(entry: string): boolean {
     return (this.#releases.get(entry)?.size ?? 0) > 0
+  }
+
+  listReleases(): string[] {
+    return [...this.#releases.keys()]
   }
 
   /** Returns the absolute path of the file that the first of these releases has at a path. */
@@ -95,10 +107,43 @@ export class AssetStore {
     this.#installed = installed
   }
 
+  findReplacedAt(entry: string): number | undefined {
+    return this.#replacedAt.get(entry)
+  }
+
+  /**
+   * Records the time for the releases that are not current. One with a withdrawn prefix counts as replaced long ago, so that its files
+   * do not return with that prefix.
+   */
+  recordReplaced(current: readonly string[], prefixes: readonly string[], now: number): void {
+    const isWithdrawn = (path: string): boolean => !prefixes.some((prefix) => path.startsWith(prefix))
+    const times = new Map<string, number>()
+    for (const [entry, list] of this.#releases) {
+      if (current.includes(entry)) continue
+      times.set(entry, [...list.keys()].some(isWithdrawn) ? 0 : (this.#replacedAt.get(entry) ?? now))
+    }
+    if (isDeepStrictEqual(times, this.#replacedAt)) return
+    writeAtomically(join(this.#directory, REPLACED), JSON.stringify([...times]))
+    this.#replacedAt = times
+  }
+
+  /** Returns the bytes that a release takes in addition to the files with the given names. */
+  async measure(entry: string, counted: ReadonlySet<string>): Promise<number> {
+    let bytes = PATH_BYTES * (this.#releases.get(entry)?.size ?? 0)
+    for (const name of this.listNames([entry])) {
+      try {
+        if (!counted.has(name)) bytes += (await stat(join(this.#files, name))).size
+      } catch (error) {
+        if (!hasCode(error, 'ENOENT')) throw error
+      }
+    }
+    return bytes
+  }
+
   async add(entry: string, assets: AsyncIterable<ArchivedAsset> | readonly ArchivedAsset[]): Promise<void> {
     makeDirectories(this.#files)
     // An unlisted file may be the torn result of a crash, so it is replaced.
-    const durable = this.#listNames()
+    const durable = this.listNames()
     const list = new Map<string, string>()
     for await (const asset of assets) {
       const name = await this.#addFile(asset, durable)
@@ -136,8 +181,9 @@ export class AssetStore {
     }
   }
 
-  #listNames(): Set<string> {
-    return new Set([...this.#releases.values()].flatMap((list) => [...list.values()]))
+  /** Returns the names of the files that these releases have. */
+  listNames(entries: readonly string[] = this.listReleases()): Set<string> {
+    return new Set(entries.flatMap((entry) => [...(this.#releases.get(entry)?.values() ?? [])]))
   }
 
   /** Removes all other releases, and the files that only they had. */
@@ -149,12 +195,12 @@ export class AssetStore {
       return await removeTree(this.#directory)
     }
     const lists = [...this.#releases.keys()].map((entry) => `${entry}.json`)
-    const kept = new Set([FILES, INSTALLED, ...lists, ...entries.map((entry) => entry + SERVED)])
+    const kept = new Set([FILES, INSTALLED, REPLACED, ...lists, ...entries.map((entry) => entry + SERVED)])
     makeDirectories(this.#files)
     await emptyDirectory(this.#directory, (name) => kept.has(name))
     // After a crash, no list may return without its files.
     await syncOne(this.#directory)
-    const names = this.#listNames()
+    const names = this.listNames()
     await emptyDirectory(this.#files, (name) => names.has(name))
   }
 }

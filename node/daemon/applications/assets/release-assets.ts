@@ -1,8 +1,9 @@
 /**
- * Keeps the assets of each application's running, next and previous releases, and finds the one that a request asks for (SPEC Y42).
+ * Keeps the assets of each application's running, next and recent releases (SPEC Y42).
  * A bundle counts as unpacked only when its assets are stored, so a host has them before it starts the release. The code that
  * extracts and sends files is loaded only if a service has assets.
  */
+
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { getOrInsert } from '../../../../src/caches.ts'
@@ -16,33 +17,28 @@ import {
 } from '../../../../src/upgrade/application/application-description.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
-import { readRequestedPath } from '../../../application/assets/asset-paths.ts'
 import { completedRollback, ROLLBACK_MANIFEST } from '../../../bundles/rollback.ts'
-import type { Answer } from '../../../http1/tunnel.ts'
 import { lacksSpace } from '../../../os/system-errors.ts'
 import type { Resources } from '../../resources.ts'
 import type { RunningCore } from '../../running-core.ts'
+import { type AssetSearch, type FindAsset, searchAsset } from './asset-search.ts'
 import { AssetStore } from './asset-store.ts'
+import { CrossOriginHeaders } from './cross-origin-headers.ts'
+import { findTimeLeft, takeFitting } from './recent-releases.ts'
 import { chooseReleases, type ServedReleases } from './served-releases.ts'
 
 const TRY_AGAIN_MS = 30_000
 
-/** Returns the function that responds with an asset, or undefined if no release has one at the request's path. */
-export type FindAsset = (object: string, method: unknown, target: string) => Answer | undefined
-
 type ReleaseAssetsInit = Pick<Resources, 'options' | 'bundles'> & Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post'>
 
-interface Search {
-  /** The releases in the order in which they are searched. */
-  entries: readonly string[]
-  /** The prefixes that are in force. A previous release may have had others. */
-  prefixes: readonly string[]
+interface Search extends AssetSearch {
   /** The next releases, which no host may have run yet. */
   next: readonly string[]
 }
 
 const bundleOf = ({ entry }: LineageVersion): string => entry.manifest.bundle.sha256
 const entryOf = ({ entry }: LineageVersion): string => entry.hash
+const isRollback = (one: LineageVersion | undefined): boolean => decodeVersion(one?.upgrade)?.kind === 'rollback'
 const listAll = ({ running, next, previous }: ServedReleases): LineageVersion[] =>
   [running ?? [], next, previous].flat()
 
@@ -59,7 +55,9 @@ export class ReleaseAssets {
   #inputs: readonly unknown[] = []
   /** The updates run one at a time. This promise never rejects. */
   #updated: Promise<unknown> = Promise.resolve()
-  #retry: NodeJS.Timeout | undefined
+  /** The timer of the update that retries after a failure, or removes an expired release. */
+  #nextUpdate: NodeJS.Timeout | undefined
+  #nextUpdateMs = Number.POSITIVE_INFINITY
   #published = '{}'
   #isClosed = false
 
@@ -72,19 +70,7 @@ export class ReleaseAssets {
 
   readonly find: FindAsset = (object, method, target) => {
     const search = this.#searched.get(object)
-    const path = search && readRequestedPath(method, target)
-    if (path === undefined || !search!.prefixes.some((prefix) => path.startsWith(prefix))) return undefined
-    const file = this.#stores.get(object)?.find(search!.entries, path)
-    if (file === undefined) return undefined
-    return async (request) => {
-      try {
-        const { sendAsset } = await import('./asset-response.ts')
-        return await sendAsset(file, request)
-      } catch (error) {
-        this.#init.logs.objects.error({ object, path, reason: errorMessage(error) }, 'an asset could not be sent')
-        throw error
-      }
-    }
+    return search && searchAsset(search, method, target)
   }
 
   /** Called after each step of the core. */
@@ -128,7 +114,7 @@ export class ReleaseAssets {
   /** Resolves when nothing writes to the data directory any more. */
   async close(): Promise<void> {
     this.#isClosed = true
-    clearTimeout(this.#retry)
+    clearTimeout(this.#nextUpdate)
     await this.#updated
   }
 
@@ -150,13 +136,15 @@ export class ReleaseAssets {
     const { core } = this.#init
     const hosted = core.objects.get(object)
     const store = this.#stores.get(object)
+    const crossOrigin = this.#searched.get(object)?.crossOrigin ?? new CrossOriginHeaders()
     this.#searched.delete(object)
     if (hosted === undefined || hosted.isElsewhere || core.removed.has(object)) return undefined
-    const releases = chooseReleases(core.log, hosted.state, store?.findPrevious(hosted.state.current?.entry ?? ''))
+    const unexpired = store?.listReleases().filter((entry) => findTimeLeft(store, entry, Date.now()) > 0) ?? []
+    const ranBefore = store?.findPrevious(hosted.state.current?.entry ?? '')
+    const releases = chooseReleases(core.log, hosted.state, ranBefore, unexpired)
     const { running, next } = releases
     // A release that drops a prefix withdraws the earlier files too. A rollback leaves open tabs behind, like any other switch.
-    const isRollback = running !== undefined && decodeVersion(running.upgrade).kind === 'rollback'
-    const deciding = isRollback ? listAll(releases) : [running ?? [], next].flat()
+    const deciding = isRollback(running) ? listAll(releases) : [running ?? [], next].flat()
     if (!deciding.some((one) => store?.hasFiles(entryOf(one)) || this.#describe(one))) return undefined
     // No tab can come from a faulty release that never served, and its files may be the very fault.
     const isOffered = (one: LineageVersion): boolean => {
@@ -166,9 +154,17 @@ export class ReleaseAssets {
     }
     const prefixes = deciding.flatMap((one) => Object.keys(this.#describe(one)?.directories ?? {}))
     // The bundle of a release that was rolled back may be gone, and its stored paths are below its prefixes anyway.
-    const inForce = isRollback ? ['/'] : prefixes
-    const entries = listAll(releases).filter(isOffered).map(entryOf)
-    this.#searched.set(object, { entries, prefixes: inForce, next: next.map(entryOf) })
+    const inForce = isRollback(running) ? ['/'] : prefixes
+    this.#searched.set(object, {
+      store: this.#openStore(object),
+      entries: [...listAll(releases), ...releases.recent].filter(isOffered).map(entryOf),
+      running: running && entryOf(running),
+      prefixes: inForce,
+      next: next.map(entryOf),
+      crossOrigin,
+      onFailed: (path, error) =>
+        this.#init.logs.objects.error({ object, path, reason: errorMessage(error) }, 'an asset could not be sent')
+    })
     return releases
   }
 
@@ -176,8 +172,12 @@ export class ReleaseAssets {
   #update(): Promise<ReadonlyMap<string, unknown>> {
     const updated = this.#updated.then(async () => {
       const failures = new Map<string, unknown>()
+      this.#nextUpdateMs = Number.POSITIVE_INFINITY
       for (const object of new Set([...this.#init.core.objects.keys(), ...this.#stores.keys()]))
         await this.#updateService(object, failures).catch((error: unknown) => this.#onFailed(object, error))
+      clearTimeout(this.#nextUpdate)
+      if (Number.isFinite(this.#nextUpdateMs) && !this.#isClosed)
+        this.#nextUpdate = setTimeout(() => void this.#update(), this.#nextUpdateMs).unref()
       return failures
     })
     this.#updated = updated
@@ -197,10 +197,12 @@ export class ReleaseAssets {
     }
     const store = this.#openStore(object)
     const all = listAll(releases)
+    const needed = all.map(entryOf)
+    const recent = await takeFitting(store, releases.recent.map(entryOf), needed)
     // The removal comes first, because a full disk may need the space.
-    await store.keepOnly(all.map(entryOf))
+    await store.keepOnly([...needed, ...recent])
     for (const one of all.filter((one) => !store.has(entryOf(one))))
-      await this.#extract(store, one).catch((error: unknown) => {
+      await this.#extractWithRoom(store, one, needed).catch((error: unknown) => {
         failures.set(bundleOf(one), error)
         this.#onFailed(object, error)
       })
@@ -209,6 +211,26 @@ export class ReleaseAssets {
     for (const one of all)
       if (one === releases.running || this.#seenRunning.has(entryOf(one))) store.recordServed(entryOf(one))
     for (const one of all) await this.#extractRestored(store, one, all)
+    this.#recordReplaced(store, releases)
+    for (const entry of recent) this.#updateWithin(findTimeLeft(store, entry, Date.now()))
+  }
+
+  #recordReplaced(store: AssetStore, { running, next }: ServedReleases): void {
+    if (running === undefined) return
+    const assets = isRollback(running) ? undefined : this.#describe(running)
+    const prefixes = assets === undefined ? ['/'] : Object.keys(assets?.directories ?? {})
+    store.recordReplaced([running, ...next].map(entryOf), prefixes, Date.now())
+  }
+
+  /** On a full disk, the releases that are merely recent make way. */
+  async #extractWithRoom(store: AssetStore, one: LineageVersion, needed: readonly string[]): Promise<void> {
+    try {
+      await this.#extract(store, one)
+    } catch (error) {
+      if (!lacksSpace(error) || store.listReleases().every((entry) => needed.includes(entry))) throw error
+      await store.keepOnly(needed)
+      await this.#extract(store, one)
+    }
   }
 
   async #extract(store: AssetStore, one: LineageVersion): Promise<void> {
@@ -248,8 +270,11 @@ export class ReleaseAssets {
 
   #onFailed(object: string, error: unknown): void {
     this.#init.logs.objects.warn({ object, reason: errorMessage(error) }, 'the stored assets could not be updated')
-    clearTimeout(this.#retry)
-    if (!this.#isClosed) this.#retry = setTimeout(() => void this.#update(), TRY_AGAIN_MS).unref()
+    this.#updateWithin(TRY_AGAIN_MS)
+  }
+
+  #updateWithin(ms: number): void {
+    this.#nextUpdateMs = Math.min(this.#nextUpdateMs, Math.max(ms, 0))
   }
 
   /** Tells the core and the other hosts the newest version whose assets are here. */

@@ -13,13 +13,19 @@ export interface ServedReleases {
   next: LineageVersion[]
   /** The releases that open tabs may come from, or that other hosts may still run. */
   previous: LineageVersion[]
+  /** The other releases of the last day, with the newest first. Unlike those above, they are kept only within limits. */
+  recent: LineageVersion[]
 }
 
-/** @param ranBefore the entry that this host ran before its current one, if that is known */
+/**
+ * @param ranBefore the entry that this host ran before its current one, if that is known
+ * @param unexpired the stored entries that were not replaced more than a day ago
+ */
 export function chooseReleases(
   log: UpgradeLog,
   { object, current, phase }: Pick<ObjectState, 'object' | 'current' | 'phase'>,
-  ranBefore: string | undefined
+  ranBefore: string | undefined,
+  unexpired: readonly string[]
 ): ServedReleases {
   const findVersion = (hash = ''): LineageVersion | undefined => {
     const entry = log.get(hash)
@@ -40,5 +46,7 @@ export function chooseReleases(
       return [one]
     })
   const next = listUnseen([...newer.toReversed(), target])
-  return { running, next, previous: listUnseen([older.at(-1), findVersion(ranBefore), lastGood]) }
+  const previous = listUnseen([older.at(-1), findVersion(ranBefore), lastGood])
+  const recent = listUnseen(unexpired.map((entry) => findVersion(entry))).sort((a, b) => b.version - a.version)
+  return { running, next, previous, recent }
 }

@@ -1,6 +1,6 @@
 /**
- * Replaces an application's 404 with an asset, for a request that another peer's listener has sent as calls (SPEC Y42). That peer
- * need not have the files, and the 404 is never counted.
+ * Replaces an application's response with an asset, for a request that another peer's listener has sent as calls (SPEC Y42). That peer
+ * need not have the files, and the replaced response is never counted.
  */
 import { errorMessage } from '../../../../src/error-codes.ts'
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
@@ -9,7 +9,7 @@ import { Encoded } from '../../../encoding/encoded-value.ts'
 import type { HostCall, Outward } from '../../../host-protocol/host.ts'
 import type { Answer, HttpTunnels, Step } from '../../../http1/tunnel.ts'
 import { fieldsOf, isHeaders } from '../../calls/tunnelled-requests.ts'
-import type { FindAsset } from './release-assets.ts'
+import type { FindAsset } from './asset-search.ts'
 
 type Send = (call: HostCall) => Promise<Encoded>
 type Opening = Extract<Step, { step: 'open' }>
@@ -20,6 +20,8 @@ export class TunnelledAssets {
   readonly #object: string
   readonly #find: FindAsset
   readonly #log: Outward['log']
+  /** The asset for each request. The array of its headers identifies a request, because the tunnel passes that on. */
+  readonly #answers = new WeakMap<Opening['headers'], Answer>()
   /** This is undefined until the first asset is sent. */
   #tunnels: HttpTunnels | undefined
 
@@ -50,25 +52,22 @@ export class TunnelledAssets {
 
   async #open(call: HostCall, send: Send): Promise<Encoded> {
     const result = await send(call)
-    const { status, more, peer } = result.value as { status?: unknown; more?: unknown; peer: string }
-    if (status !== 404) return result
-    const { id } = stepOf(call)
+    const { status, headers, more, peer } = result.value as Record<string, unknown> & { peer: string }
+    if (typeof status !== 'number' || !isHeaders(headers)) return result
+    // The call may have waited for another release, so the earlier search is outdated.
+    const opening = stepOf(call) as Opening
+    const { id, method, path } = opening
+    const answer = this.#find(this.#object, method, path)?.(status, headers)
+    if (answer === undefined) return result
     const cancel = { ...call, callId: `${call.callId}.cancel`, args: Encoded.of([{ step: 'cancel', id } as Value]) }
     if (more === true) send(cancel).catch(this.#onCancelFailed)
     const { HttpTunnels } = await import('../../../http1/tunnel.ts')
-    this.#tunnels ??= new HttpTunnels(peer, this.#answer)
-    return await this.read(call)
+    this.#tunnels ??= new HttpTunnels(peer, (request) => this.#answers.get(request.headers)!(request))
+    this.#answers.set(opening.headers, answer)
+    return Encoded.of(await this.#tunnels.receive(opening))
   }
 
   /** The asset is sent anyway, and the application's process drops the unread body after a timeout. */
   readonly #onCancelFailed = (error: unknown): void =>
     this.#log('a response that an asset has replaced could not be discarded', { reason: errorMessage(error) })
-
-  readonly #answer: Answer = async (request) =>
-    (await this.#find(this.#object, request.method, request.target)?.(request)) ?? {
-      status: 404,
-      reason: '',
-      headers: [],
-      body: null
-    }
 }

@@ -142,7 +142,8 @@ describe('requests that pass through', () => {
     const missing = 'HTTP/1.1 404 Not Found\r\nContent-Length: 7\r\n\r\nmissing'
     const port = await serve(answering([missing, missing, missing, missing, OK], (all) => /(\r\n\r\n|!)$/.test(all)))
     assert.ok(route.by === 'connection')
-    route.service.findFallback = ({ target }) => {
+    route.service.findFallback = ({ target }, { status }) => {
+      if (status !== 404) return undefined
       const [near, far] = connectionPair()
       const response = { status: target === '/lost' ? 404 : 200, reason: '', headers: [], body: null }
       new RequestConnection(far, async (_, respond) => await respond(response))

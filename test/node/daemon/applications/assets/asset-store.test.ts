@@ -4,7 +4,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { listAssetPaths, readRequestedPath } from '../../../../../node/application/assets/asset-paths.ts'
 import { sendAsset } from '../../../../../node/daemon/applications/assets/asset-response.ts'
+import { searchAsset } from '../../../../../node/daemon/applications/assets/asset-search.ts'
 import { AssetStore } from '../../../../../node/daemon/applications/assets/asset-store.ts'
+import { CrossOriginHeaders } from '../../../../../node/daemon/applications/assets/cross-origin-headers.ts'
+import { findTimeLeft, takeFitting } from '../../../../../node/daemon/applications/assets/recent-releases.ts'
 import { removeDirectory } from '../../../../harness/removal.ts'
 
 const [FIRST, SECOND] = ['1', '2'].map((digit) => digit.repeat(64)) as [string, string]
@@ -73,6 +76,65 @@ describe('Y42: the store of assets', () => {
     assert.equal(store.has(FIRST), false)
     await store.add(FIRST, toAssets({ '/old.js': 'old' }))
     assert.equal(read([FIRST], '/old.js'), 'old')
+  })
+
+  it('a replaced release stays for a day, across restarts, unless its prefix is withdrawn', async () => {
+    const DAY = 24 * 3_600_000
+    const now = 100 * DAY
+    store.recordReplaced([SECOND], ['/'], now)
+    await store.keepOnly([FIRST, SECOND])
+    store = open()
+    store.recordReplaced([SECOND], ['/'], now + 1000)
+    const listLeft = (at: number) => [FIRST, SECOND].map((entry) => findTimeLeft(store, entry, at))
+    assert.deepEqual(listLeft(now + DAY - 1), [1, DAY])
+    assert.deepEqual(listLeft(now - 2 * DAY), [-DAY, DAY])
+    store.recordReplaced([SECOND], ['/other/'], now)
+    store.recordReplaced([SECOND], ['/'], now)
+    assert.ok(findTimeLeft(store, FIRST, now) < 0)
+  })
+
+  it('the newest of the recent releases stay within the limits, and a shared file counts once', async () => {
+    const recent = ['a', 'b', 'c'].map((letter) => letter.repeat(64))
+    for (const [at, letter] of ['x', 'x', 'y'].entries())
+      await store.add(recent[at]!, toAssets({ '/large.js': letter.repeat(100_000) }))
+    const count = async (releases: number, bytes: number) =>
+      (await takeFitting(store, recent, [SECOND], { releases, bytes })).length
+    assert.deepEqual([await count(9, 250_000), await count(9, 150_000), await count(9, 50_000)], [3, 2, 0])
+    assert.equal(await count(1, 250_000), 1)
+  })
+
+  /** Returns a function that takes the application's response, and returns the headers of the peer's, if there is one. */
+  function serve() {
+    const crossOrigin = new CrossOriginHeaders()
+    const search = { store, entries: [SECOND, FIRST], running: SECOND, prefixes: ['/'], crossOrigin, onFailed() {} }
+    return async (target: string, status: number, headers: Record<string, string> = {}) => {
+      const answer = searchAsset(search, 'HEAD', target)?.(status, Object.entries(headers))
+      return answer && Object.fromEntries((await answer({ method: 'HEAD', target, headers: [], body: null })).headers)
+    }
+  }
+
+  it('a page is replaced only where it stands for a script that the running release lacks', async () => {
+    await store.add(FIRST, toAssets({ '/old.js': '', '/old.php': '', '/old.html': '' }))
+    const respond = serve()
+    const page = { 'Content-Type': 'text/html; charset=utf-8' }
+    assert.ok(await respond('/old.js', 200, page))
+    assert.ok(await respond('/old.js', 302, { Location: '/?from=/old.js' }))
+    for (const path of ['/same.js', '/old.php', '/old.html', '/never.js'])
+      assert.equal(await respond(path, 200, page), undefined, path)
+    for (const status of [304, 401, 403, 500]) assert.equal(await respond('/old.js', status, page), undefined)
+    assert.equal(await respond('/old.js', 200, { 'Content-Type': 'text/javascript' }), undefined)
+    assert.equal(await respond('/old.js', 301, { Location: '/new.js' }), undefined)
+  })
+
+  it('the CORS headers are those of the replaced response, or else those of a similar file', async () => {
+    const respond = serve()
+    const ALLOW = 'Access-Control-Allow-Origin'
+    assert.equal((await respond('/old.js', 404))![ALLOW], undefined)
+    await respond('/same.js', 200, { [ALLOW]: '*' })
+    assert.equal((await respond('/old.js', 404))![ALLOW], '*')
+    assert.equal((await respond('/app.css', 404))![ALLOW], undefined)
+    const sent = (await respond('/old.js', 404, { [ALLOW]: 'https://a.example', Vary: 'Origin', 'Set-Cookie': 'a' }))!
+    assert.deepEqual([sent[ALLOW], sent['Vary'], sent['Set-Cookie']], ['https://a.example', 'Origin', undefined])
   })
 
   async function ask(file: string, headers: Record<string, string> = {}, method = 'GET') {

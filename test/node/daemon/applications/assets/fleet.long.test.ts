@@ -1,6 +1,6 @@
 /** SPEC Y42 and S56 on real peers. The tests follow one application, so each depends on those before it. */
 import assert from 'node:assert/strict'
-import { existsSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { trySandbox } from '../../../../../node/host/sandbox.ts'
 import type { Daemon } from '../../../../harness/daemons.ts'
 import { until } from '../../../../harness/fleet.ts'
@@ -19,12 +19,14 @@ const ASSETS = 'assets: { /static/: public }\n'
 const AT_ONCE = 'schedule: immediately\nrehearse: none\n'
 const LARGE = 'x'.repeat(3_000_000)
 
-/** The application serves its own scripts, and no other file. */
+/** The application serves its own scripts, and no other file. It responds with its page if the first script is gone. */
 const SERVER = `const fs = require('node:fs')
 require('node:http').createServer(({ url }, response) => {
   const file = url.replace('/static/', 'public/')
+  response.setHeader('access-control-allow-origin', 'https://shop.example')
   if (url === '/' || url === '/health') response.end('page')
   else if (/^public\\/app-\\w+\\.js$/.test(file) && fs.existsSync(file)) response.end(fs.readFileSync(file))
+  else if (url.endsWith('app-one.js')) response.writeHead(200, { 'content-type': 'text/html' }).end('<p>page')
   else response.writeHead(404).end('not found'.padEnd(url.includes('large') ? 200000 : 0))
 }).listen(process.env.PORT)
 `
@@ -87,6 +89,7 @@ describe('the assets of an application', function () {
   async function get(host: Host, name: string, method = 'GET'): Promise<string | number> {
     const response = await fetch(`http://127.0.0.1:${ports[host]}/static/${name}`, { method })
     const text = await response.text()
+    if (response.ok) assert.equal(response.headers.get('access-control-allow-origin'), 'https://shop.example')
     return response.ok ? text : response.status
   }
   const getEverywhere = (name: string) => Promise.all(HOSTS.map((host) => get(host, name)))
@@ -139,10 +142,20 @@ describe('the assets of an application', function () {
       await deploy(release)
       await untilRuns(4 + at, ['a'])
     }
-    await untilGets('a', 'app-one.js', 404)
     await site.fleet.processes.restart(daemons.b)
     await untilGets('b', 'style.css', 'five')
     assert.deepEqual([await get('b', 'app-four.js'), await get('b', 'app-one.js')], ['four', 'one'])
+  })
+
+  it('the files of earlier releases stay for a day', async () => {
+    assert.deepEqual([await get('a', 'app-one.js'), await get('a', 'app-two.js')], ['one', 'two'])
+    await site.fleet.processes.stop(daemons.a)
+    const file = site.at('a/assets/Shop/replaced.json')
+    const times: [string, number][] = JSON.parse(readFileSync(file, 'utf8'))
+    writeFileSync(file, JSON.stringify(times.map(([entry]) => [entry, Date.now() - 24 * 3_600_000 + 8_000])))
+    await site.fleet.processes.restart(daemons.a)
+    await untilGets('a', 'app-two.js', 404)
+    assert.equal(await get('a', 'app-four.js'), 'four')
     // Two releases have a script and a style sheet each, and share the large file.
     await until('the older files are gone', () => readdirSync(site.at('a/assets/Shop/files')).length === 5, BOUND_MS)
     assert.equal(existsSync(site.at('edge/assets/Shop')), false)

@@ -5,7 +5,7 @@ import { mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { sendAsset } from '../../../../../node/daemon/applications/assets/asset-response.ts'
-import type { FindAsset } from '../../../../../node/daemon/applications/assets/release-assets.ts'
+import type { FindAsset } from '../../../../../node/daemon/applications/assets/asset-search.ts'
 import { TunnelledAssets } from '../../../../../node/daemon/applications/assets/tunnelled-assets.ts'
 import { Encoded } from '../../../../../node/encoding/encoded-value.ts'
 import type { HostCall } from '../../../../../node/host-protocol/host.ts'
@@ -23,8 +23,10 @@ describe('the assets for the clients of another peer', () => {
   })
   after(() => removeDirectory(directory))
 
-  const find: FindAsset = (_object, _method, target) =>
-    target in CONTENTS ? (request) => sendAsset(join(directory, target), request) : undefined
+  const find: FindAsset = (_object, _method, target) => {
+    if (!(target in CONTENTS)) return undefined
+    return (status) => (status === 404 ? (request) => sendAsset(join(directory, target), request) : undefined)
+  }
 
   /** @param response what the application returns for the step `open`. Its other steps fail. */
   async function get(target: string, response: { status: number; more: boolean }) {
