@@ -71,6 +71,8 @@ export interface Framework {
   forHosts(line: string): string
   /** Whether a line from `forHosts` finds this program among the project's packages. */
   provides?(program: string): boolean
+  /** The relative directory in which Python finds the packages. */
+  pythonPath?: string | undefined
   locate?: Locate
   /** @param known what the command line, the Procfile and the search for data have settled */
   findCommands(known: Values): Findings[]

@@ -12,7 +12,7 @@ const USUAL = /^(sh|bash|python3|node|ruby|bundle|mkdir|cp|mv|rm|ln|cat|tee|touc
 const NEEDS_PORT = /-m (uvicorn|fastapi|flask|daphne|hypercorn|waitress)\b|\bmanage\.py (runserver)\b/
 const SHELL_SCRIPT = /^#!.*\b(ba|da)?sh\b/
 
-type Provider = Pick<Framework, 'provides'>
+type Provider = Pick<Framework, 'provides' | 'pythonPath'>
 
 const listPrograms = (line: string): string[] => (listCalls(line) ?? []).map(({ words }) => words[0]!.text)
 const isProvided = (name: string, framework: Provider): boolean =>
@@ -43,10 +43,13 @@ function doubtProgram(project: Project, [name = '', script]: string[], framework
 export function doubtLine(project: Project, type: string, line: string, framework: Provider): string | undefined {
   const calls = listCalls(line)
   if (calls === undefined) return 'its shell syntax was not understood'
-  const [, module, command] = NEEDS_PORT.exec(line.slice(calls.at(-1)?.words[0]!.start)) ?? []
+  const [, module, command] = NEEDS_PORT.exec(line.slice(calls.at(-1)?.words[0]?.start)) ?? []
   const server = module ?? command
   if (type === 'web' && server !== undefined && !/\$\{?PORT\b/.test(line)) return `${server} is not given $PORT`
   if (/\bPYTHONPATH=(?!\S*(\$\{?PYTHONPATH|packages))/.test(line)) return 'its PYTHONPATH lacks the installed packages'
   const commands = calls.map(({ words }) => words.map(({ text }) => text))
+  const { pythonPath } = framework
+  if (pythonPath !== undefined && commands.some(([name]) => name === 'cd'))
+    return `PYTHONPATH misses the packages after "cd". Begin the line with 'export PYTHONPATH="$PWD/${pythonPath}" &&', and check the paths in "data"`
   return commands.map((words) => doubtProgram(project, words, framework)).find((why) => why !== undefined)
 }

@@ -1,7 +1,7 @@
 /** Reads a Procfile: `web` is the command, `release` is the migration, and the other processes are workers. */
 
 import { workerNameSchema } from '../../../../src/names.ts'
-import { type Findings, type Framework, guessed, noteIf } from './findings.ts'
+import { type Findings, type Framework, guessed, noteIf, type Values } from './findings.ts'
 import { doubtLine } from './procfile-doubts.ts'
 import type { Project } from './project.ts'
 import { renamePrograms, withPortVariable } from './shell-edits.ts'
@@ -61,16 +61,16 @@ export function fromProcfile(project: Project, framework: Framework, hasCommand:
   const command = hasCommand ? undefined : lineOf('web')
   const others = [...processes].filter(([type]) => type !== 'web' && type !== 'release')
   const workers = Object.fromEntries(others.filter(([type]) => isWorker(type)).map(([type]) => [type, lineOf(type)!]))
-  const [client] = BROKER_CLIENT.exec(Object.values(workers).join('\n')) ?? []
-  const needs = client === undefined ? undefined : ({ network: true } as const)
   return {
-    guesses: guessed('Procfile', { command, workers, needs, migrate: lineOf('release') }),
-    notes: [
-      ...others.flatMap(([type, line]) => noteProcess(type, line)),
-      ...noteIf(
-        client !== undefined,
-        `${client} needs the network to reach its broker. Put the broker's URL in "secrets", and add each host with "--set allow=network"`
-      )
-    ]
+    guesses: guessed('Procfile', { command, workers, migrate: lineOf('release') }),
+    notes: others.flatMap(([type, line]) => noteProcess(type, line))
   }
+}
+
+export function checkBroker(project: Project, { workers = {}, needs }: Values): void {
+  const [client] = BROKER_CLIENT.exec(Object.values(workers).join('\n')) ?? []
+  if (client === undefined || needs !== undefined) return
+  project.noteUnsure(
+    `that ${client} can reach its broker. If that is a server, add "needs: { network: true }", put its URL in "secrets", and add each host with "--set allow=network"`
+  )
 }

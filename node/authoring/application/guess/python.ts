@@ -14,7 +14,7 @@ import { findFrontEndBuild } from './package-managers.ts'
 import type { Project } from './project.ts'
 import { type PythonPackages, readPythonPackages, readRequirementLines } from './python-packages.ts'
 import { findPythonServer } from './python-server.ts'
-import { listCalls, renamePrograms } from './shell-edits.ts'
+import { renamePrograms } from './shell-edits.ts'
 
 const PACKAGES = 'packages'
 const REQUIREMENTS = [
@@ -56,12 +56,6 @@ export function forPythonHosts(line: string): string {
     if (/^[\w.-]+\/[\w./-]+\.py$/.test(name)) return `python3 ${normalize(name)}`
     return name === 'python' ? 'python3' : undefined
   })
-}
-
-/** A relative PYTHONPATH refers to the directory in which Python starts. */
-function withPackagesAfterCd(line: string, target: string | undefined): string {
-  const changesDirectory = listCalls(line)?.some(({ words }) => words[0]!.text === 'cd') === true
-  return changesDirectory && target !== undefined ? `export PYTHONPATH="$PWD/${target}" && ${line}` : line
 }
 
 /** The directory is emptied, because pip never removes a package from its target. The name must therefore be unused. */
@@ -119,7 +113,8 @@ export function readPython(project: Project): Framework {
   return {
     data: findData(project, django, findDriver(packages)),
     locate: locateFlaskFiles(project, packages),
-    forHosts: (line) => withPackagesAfterCd(forPythonHosts(line), variables['PYTHONPATH']),
+    forHosts: forPythonHosts,
+    pythonPath: variables['PYTHONPATH'],
     findCommands: () => [django?.findCommands() ?? findPythonServer(project, packages), findAlembicMigration(project)],
     findBuild: ({ command = '' }) => [
       findPackages(project, target, command.includes('-m gunicorn') && !packages.has('gunicorn')),

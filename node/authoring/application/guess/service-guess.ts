@@ -23,7 +23,7 @@ import {
 } from './findings.ts'
 import { NodeProject } from './node.ts'
 import { NodePackage } from './node-package.ts'
-import { fromProcfile, readProcesses } from './procfile.ts'
+import { checkBroker, fromProcfile, readProcesses } from './procfile.ts'
 import { Project } from './project.ts'
 import { findRequirements, forPythonHosts, readPython } from './python.ts'
 import { isRails, readRails } from './rails.ts'
@@ -179,6 +179,7 @@ export function guessService(directory: string, given: Values): GuessedService {
       '"revert" is only a comment, because a reverse migration drops what was written to new tables and columns'
     )
   ]
+  checkBroker(project, values)
   const written = withStopSignals(project, guesses)
   return {
     text: formatServiceFile(written, revert),

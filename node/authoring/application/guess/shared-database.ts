@@ -51,7 +51,7 @@ export function findSharedKeys(configured: readonly Findings[], { migrate, data 
       ...noteIf(migrate === undefined, 'no migration was found. If the database has one, add it as "migrateOnce"'),
       ...noteIf(
         data !== undefined,
-        `each host has its own ${data?.join(' and ')}. With those files in shared storage and without "data", you can use "hosts: each" and "overlap: true"`
+        `each host has its own ${data?.join(' and ')}. With a shared directory in "volumes" instead of "data", you can use "hosts: each" and "overlap: true"`
       )
     ]
   }

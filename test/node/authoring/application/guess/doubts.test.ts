@@ -36,7 +36,6 @@ describe('the lines of a Procfile that cannot start as they are', () => {
     ['./manage.py serve', 'python3 manage.py serve'],
     ['flask db upgrade; gunicorn a', 'python3 -m flask db upgrade; python3 -m gunicorn a'],
     ['fastapi run --port 80', 'python3 -m fastapi run --port $PORT'],
-    ['cd src && gunicorn a', 'export PYTHONPATH="$PWD/packages" && cd src && python3 -m gunicorn a'],
     ['bundle exec thrust bin/rails server', 'bundle exec bin/rails server', RAILS],
     ['./bin/thrust puma', 'bundle exec puma', RAILS]
   ] as const)
@@ -60,9 +59,14 @@ describe('the lines of a Procfile that cannot start as they are', () => {
       assert.equal(first, `I am not sure that web of the Procfile can start, because ${why}`)
     })
 
-  it('only a worker with a broker gets the network', () => {
-    assert.deepEqual(guessWeb('gunicorn a\nworker: celery -A a worker').needs, { network: true })
-    assert.equal(guessWeb('gunicorn a\nworker: python jobs.py').needs, undefined)
+  it('a line that leaves the directory of the packages is named', () => {
+    assert.match(guessWeb('cd src && gunicorn a').notes, /^I am not sure .*export PYTHONPATH="\$PWD\/packages"/)
+  })
+
+  it('a worker with a broker is named, unless the service has the network', () => {
+    const line = 'gunicorn a\nworker: celery -A a worker'
+    assert.match(guessWeb(line).notes, /^I am not sure that celery can reach its broker/)
+    assert.doesNotMatch(guessWeb(line, { 'alembic.ini': 'sqlalchemy.url = postgresql://db' }).notes, UNSURE)
   })
 })
 
