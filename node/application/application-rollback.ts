@@ -1,3 +1,4 @@
+/** The transform function of an application's rollback (SPEC Y32). */
 import { join } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
@@ -14,6 +15,7 @@ import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
 import { isKept, saveStrays } from './kept-files.ts'
 import { compareColumns, watchMoved, watchUnknown } from './sqlite-columns.ts'
 import { StrayFinder, type Survey } from './stray-files.ts'
+import { createStandIns } from './volume-links.ts'
 
 /** The version that a rollback restores. */
 export interface OlderCode {
@@ -141,6 +143,7 @@ export class ApplicationRollback implements InPlaceTransform {
     const context = { ...this.#context, version: from, variables: { UPSTART_PREVIOUS_CODE: this.#olderDirectory } }
     // The command may recreate a file that only the older version lists. That is a change too, and has to be synced.
     const commands = { ...this.#newer, application: { ...this.#newer.application, data: [...this.#paths.data] } }
+    createStandIns(directory, this.#newer.application.volumes)
     const outcome = await runDataCommand('revert', commands, context)
     const found = compareColumns(directory, expected, log)
     const unchecked = [...listWrittenUnknown(), ...found.unreadable]

@@ -116,6 +116,6 @@ export class ApplicationUpgrade implements InPlaceTransform {
   #refuseStrays(strays: readonly string[]): void {
     if (strays.length === 0) return
     this.#context.log(`these files are neither in "data" nor in "scratch": ${listPaths(strays.map(shownPath))}`)
-    throw this.#finder.refuse(strays, this.#code.application.data)
+    throw this.#finder.refuse(strays, this.#code.application)
   }
 }

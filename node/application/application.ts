@@ -2,10 +2,12 @@
  * Runs a program from a service file (SPEC Y30 to Y32). Such an application is an ordinary program with a directory, whose
  * migration and rollback are generated. The peer runs this code, and bundles contain a copy (`compiled-entry.ts`).
  */
+
 import { existsSync, readdirSync } from 'node:fs'
 import { errorMessage } from '../../src/error-codes.ts'
 import { FIRST_INSTALLATION, START_EARLY } from '../../src/http-method.ts'
 import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
+import type { Volumes } from '../../src/upgrade/application/volumes.ts'
 import type { ObjectProgram } from '../../src/upgrade/program.ts'
 import type { HostedObject, ObjectContext } from '../../src/versions/author-api.ts'
 import { IN_PLACE, type MakeInPlace } from '../../src/versions/in-place-transform.ts'
@@ -24,6 +26,7 @@ import type { ApplicationCode } from './fresh-directory.ts'
 import { placeInitialContents } from './initial-contents.ts'
 import { createDataDirectories } from './kept-files.ts'
 import { unparkInPlace, unparkState } from './parked-state.ts'
+import { createStandIns, linkVolumes } from './volume-links.ts'
 
 /** The static property that holds an application's code. The rollback of a later version reads it, so it is a released format. */
 const CODE = Symbol.for('upstart-peer.application-code')
@@ -37,7 +40,8 @@ export function applicationOf(
   bundle: string,
   packed: PackedFiles,
   supervision?: Supervision,
-  seals?: Seals
+  seals?: Seals,
+  volumeTargets?: Volumes
 ) {
   const { application, environment } = program
   const code: ApplicationCode = { application, environment, bundle, packed, seals }
@@ -61,6 +65,7 @@ export function applicationOf(
     override async start(): Promise<void> {
       // Not every host calls `FIRST_INSTALLATION`.
       if (installedIn !== this.#context.directory) await installIfMissing(code, this.#context)
+      linkVolumes(this.#context.directory, volumeTargets)
       await super.start!()
     }
   } as ObjectClass & { upgrade: () => never }
@@ -112,6 +117,7 @@ async function installIfMissing(code: ApplicationCode, context: InstallationCont
   const installed = await installCode(code, directory)
   for (const message of installed?.messages ?? []) log(message)
   if (earlier?.archive === packed.sha256) return
+  createStandIns(directory, application.volumes)
   const data = [...new Set([...(earlier?.data ?? []), ...application.data])]
   const received = placeInitialContents(directory, new ApplicationPaths({ data, scratch: [] }), earlier, log)
   // The rollback of a numbered version starts this code on the current data, like any other rollback.

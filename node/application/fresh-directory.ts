@@ -4,6 +4,7 @@
  *
  * It belongs to the attempt, so the peer discards it after a failure or a crash.
  */
+
 import { readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { unlessCode } from '../../src/error-codes.ts'
@@ -22,6 +23,7 @@ import { placeInitialContents } from './initial-contents.ts'
 import { KeptCaches } from './kept-caches.ts'
 import { createDataDirectories, moveData } from './kept-files.ts'
 import { hasContents, type Survey } from './stray-files.ts'
+import { createStandIns } from './volume-links.ts'
 
 export interface ApplicationCode extends ApplicationCommands, ShippedCode {}
 
@@ -119,6 +121,7 @@ export class FreshDirectory {
     move(this.path, directory)
     moveData(this.leftover, directory, paths)
     createDataDirectories(directory, this.#code.application.data)
+    createStandIns(directory, this.#code.application.volumes)
     this.#received = placeInitialContents(directory, paths, readMigration(original), log, this.#installed)
   }
 

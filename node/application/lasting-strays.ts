@@ -9,7 +9,7 @@ import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
 import type { StrayFiles, StrayRules } from '../host-protocol/stray-files.ts'
 import { filesOf } from '../sqlite/object-state.ts'
 import { codeOf } from './application.ts'
-import { StrayFinder, waitForDrafts } from './stray-files.ts'
+import { StrayFinder, type StrayKeys, waitForDrafts } from './stray-files.ts'
 
 const MAX_LISTED = 100
 
@@ -23,7 +23,7 @@ export default async function findLastingStrays(
   attemptDirectory: string,
   module: string,
   next: StrayRules,
-  described?: StrayRules
+  described?: StrayRules & StrayKeys
 ): Promise<StrayFiles> {
   const running = described ?? codeOf((await import(pathToFileURL(module).href)).default)?.application
   if (running === undefined) return { files: [] }
@@ -39,7 +39,7 @@ export default async function findLastingStrays(
   if (lasting.length === 0) return { files: [] }
   const { problem, fix } = finder.refuse(
     lasting.map(({ path }) => path),
-    next.data
+    { ...running, data: next.data }
   )
   const files = lasting.slice(0, MAX_LISTED).map(({ path, bytes }) => ({ path: shownPath(path), bytes }))
   return { files, problem, fix }

@@ -1,8 +1,10 @@
 /** The peer's side of an application, in the hosted process of its object or of its migration (SPEC Y34). */
+
 import type {
   ApplicationDescription,
   ApplicationProgram
 } from '../../src/upgrade/application/application-description.ts'
+import type { Volumes } from '../../src/upgrade/application/volumes.ts'
 import type { Seals } from '../host-protocol/code-seals.ts'
 import type { Supervision } from '../library/program/object.ts'
 import { applicationOf, rollbackTo } from './application.ts'
@@ -16,7 +18,8 @@ export function offerRuntime(
   { startMs, stopMs, stopSignal }: ApplicationDescription,
   described: ApplicationProgram | undefined,
   hooks: Pick<Supervision, 'onKilled' | 'findOrphans'>,
-  seals?: Seals
+  seals?: Seals,
+  volumeTargets?: Volumes
 ): void {
   const supervision: Supervision = {
     startMs,
@@ -27,7 +30,7 @@ export function offerRuntime(
   }
   const runtime: ApplicationRuntime = {
     applicationOf: (compiled, bundle, packed) =>
-      applicationOf(described ?? compiled, bundle, packed, supervision, seals),
+      applicationOf(described ?? compiled, bundle, packed, supervision, seals, volumeTargets),
     rollbackTo
   }
   Object.assign(globalThis, { [PEER_RUNTIME]: runtime })

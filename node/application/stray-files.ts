@@ -2,16 +2,19 @@
  * Finds what a service has written outside of its data, which the next version would drop (SPEC Y30). A stray file is a file that
  * is neither data, nor scratch, nor as it was shipped.
  */
+
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { unlessCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
+import type { ApplicationFields } from '../../src/upgrade/application/application.ts'
 import {
   ApplicationPaths,
   withoutCompanionSuffix,
   withoutTrailingSlash
 } from '../../src/upgrade/application/application-paths.ts'
+import { describeHidden, isPlaceholder } from '../../src/upgrade/application/volumes.ts'
 import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
 import { formatStamp, stampOf } from '../files/copied-files.ts'
 import { openReadable } from '../files/held-directory.ts'
@@ -32,6 +35,7 @@ import { readJournalMode } from '../sqlite/file-format.ts'
 import { MIGRATION_RECORD, type Period, readMigration } from './application-record.ts'
 import { readStamps, type Stamps } from './file-stamps.ts'
 import { isKept } from './kept-files.ts'
+import { listVolumeLinks, VOLUME_RECORD } from './volume-links.ts'
 
 /** All paths are relative to the service's directory. */
 export interface Survey {
@@ -42,6 +46,9 @@ export interface Survey {
   /** The shipped files that are as they were shipped, with their modification times in milliseconds. */
   intact: Map<string, number>
 }
+
+/** The keys that decide where stray files should go. */
+export type StrayKeys = Pick<ApplicationFields, 'data' | 'volumes' | 'migrateOnce' | 'overlap'>
 
 /** The length of a finding that a peer publishes. It is not imported, because that would add the schema library to every bundle. */
 const MAX_MESSAGE = 160
@@ -64,7 +71,9 @@ export async function waitForDrafts(directory: string, strays: readonly string[]
 const TICK_MS = 10
 
 /** The peer's own records, and the drafts that a crash may have left of them. */
-const RECORDS: ReadonlySet<string> = new Set([RECORD, MIGRATION_RECORD].flatMap((name) => [name, name + PARTIAL]))
+const RECORDS: ReadonlySet<string> = new Set(
+  [RECORD, MIGRATION_RECORD, VOLUME_RECORD].flatMap((name) => [name, name + PARTIAL])
+)
 
 const NON_ASCII = /[\x80-\xff]/
 
@@ -109,7 +118,9 @@ export class StrayFinder {
   survey(): Survey {
     const survey: Survey = { strays: [], scratch: [], intact: new Map(this.#parked) }
     this.#visit(bytePath(this.#directory), '', survey)
-    return survey
+    const links = new Set(listVolumeLinks(this.#directory))
+    const strays = survey.strays.filter((path) => !links.has(shownPath(path)))
+    return { ...survey, strays, scratch: survey.scratch.filter((path) => !links.has(path)) }
   }
 
   #visit(root: string, prefix: string, survey: Survey): void {
@@ -169,11 +180,13 @@ export class StrayFinder {
   }
 
   /**
-   * Returns the error for stray files, with the line that makes them data.
-   * @param data the entries of `data` in the version that is to be installed
+   * Returns the error for stray files, with the line that keeps them.
+   * @param next the version that is to be installed
    */
-  refuse(strays: readonly string[], data: readonly string[]): Refusal {
+  refuse(strays: readonly string[], next: StrayKeys): Refusal {
     const all = strays.map(shownPath).sort()
+    const hidden = describeHidden(all, next.volumes)
+    if (hidden !== undefined) return new Refusal('StrayFiles', hidden.problem, { fix: hidden.fix })
     const { ofMigration = [], ofService = [] } = Object.groupBy(all, (path) =>
       this.#isOfMigration(path) ? 'ofMigration' : 'ofService'
     )
@@ -183,24 +196,45 @@ export class StrayFinder {
         : ofService.length === 0
           ? 'an earlier "migrate" has'
           : 'the service and "migrate" have'
-    const ofCode = new Set([...this.installed.files.keys()].filter(isCode).flatMap(parentsOf))
-    const known = new Set(all)
-    const additions = [...new Set(all.map((path) => suggestEntry(path, ofCode, known)))]
-    return describeStrays(writer, all, data.map(withoutTrailingSlash), additions.slice(0, MAX_SUGGESTED))
+    const code = [...this.installed.files.keys()].filter((path) => !isPlaceholder(path))
+    return describeStrays(writer, all, adviseOn(all, new Set(code.flatMap(parentsOf)), next))
   }
 }
 
-/** Chooses the most complete wording that a peer can publish uncut, so that operators see both a file and the fix. */
-function describeStrays(writer: string, paths: string[], data: string[], additions: string[]): Refusal {
+/** Returns the fix in several wordings, longest first. @param ofCode the directories that hold code */
+function adviseOn(paths: readonly string[], ofCode: ReadonlySet<string>, next: StrayKeys): string[] {
   const it = paths.length === 1 ? 'it' : 'them'
+  // With a shared database, each host must also see the files of the others.
+  const isShared = next.migrateOnce !== undefined || next.overlap === true
+  const volume = isShared ? suggestVolume(paths[0]!, ofCode) : undefined
+  if (volume !== undefined) {
+    const line = `"volumes: { ${quoteForYaml(volume)}: /mnt/DIR }"`
+    return [
+      `move ${it} to a shared directory and write ${line}, or list ${it} in "scratch"`,
+      `write ${line}, or list ${it} in "scratch"`,
+      `add ${quoteForYaml(volume)} to "volumes" or "scratch"`
+    ]
+  }
+  const known = new Set(paths)
+  const additions = [...new Set(paths.map((path) => suggestEntry(path, ofCode, known)))].slice(0, MAX_SUGGESTED)
   const list = (entries: string[]): string => entries.map(quoteForYaml).join(', ')
-  const line = `"data: [${list([...data, ...additions])}]"`
-  const fixes = [
+  const line = `"data: [${list([...next.data.map(withoutTrailingSlash), ...additions])}]"`
+  return [
     `write ${line} in upstart-service.yaml, or list ${it} in "scratch" to drop ${it}`,
     `write ${line}, or list ${it} in "scratch"`,
     `add ${list(additions)} to "data" or "scratch"`,
     `add ${list(additions.slice(0, 1))} to "data" or "scratch"`
   ]
+}
+
+/** A directory that is named after a year or an id will get siblings. A single file among the code cannot be a volume. */
+const suggestVolume = (path: string, ofCode: ReadonlySet<string>): string | undefined =>
+  parentsOf(path)
+    .findLast((one) => !ofCode.has(one))
+    ?.replace(/\/[\d-]+$/, '')
+
+/** Chooses the most complete wording that a peer can publish uncut, so that operators see both a file and the fix. */
+function describeStrays(writer: string, paths: string[], fixes: string[]): Refusal {
   const [first = '', ...others] = paths
   const shortened = first.length > SHORTENED_PATH ? `…${first.slice(-SHORTENED_PATH).toWellFormed()}` : first
   const named = [listPaths(paths, MAX_NAMED), listPaths(paths, 1)]
@@ -220,9 +254,6 @@ function suggestEntry(path: string, ofCode: ReadonlySet<string>, strays: Readonl
   const database = withoutCompanionSuffix(path)
   return parentsOf(path).findLast((one) => !ofCode.has(one)) ?? (strays.has(database) ? database : path)
 }
-
-/** Repositories keep an empty directory by putting such a file into it. */
-const isCode = (path: string): boolean => !/(^|\/)\.(gitkeep|keep|gitignore)$/.test(path)
 
 const quoteForYaml = (path: string): string =>
   /^[A-Za-z_.][\w./-]*$/.test(path) ? path : `'${path.replaceAll("'", "''")}'`

@@ -2,6 +2,7 @@
  * The settings of a peer. The flags, help text, environment variables and configuration file keys are all derived from this
  * schema, so adding a setting takes one entry here.
  */
+
 import { isIP } from 'node:net'
 import { homedir } from 'node:os'
 import { z } from 'zod'
@@ -9,8 +10,9 @@ import { groupSchema, MAX_LABELS, nameSchema, peerNameSchema } from '../../src/n
 import { MAX_MAY_BE_OFF_MS } from '../../src/overlay/protocol/annex.ts'
 import { DURATION_FORM, formatDuration, parseDuration } from '../../src/schedule/duration.ts'
 import { type DailyWindow, dailyWindow, windowError } from '../../src/schedule/window.ts'
+import { listWritable } from '../../src/upgrade/application/volumes.ts'
 import { MAX_CLASSES } from '../../src/upgrade/manifest.ts'
-import { filePathSchema, NETWORK, OUTSIDE_NETWORK } from '../../src/upgrade/permissions.ts'
+import { filePathSchema, NETWORK, OUTSIDE_NETWORK, volumeDirectorySchema } from '../../src/upgrade/permissions.ts'
 import { LISTENER_FORM, pinnedOf, placeOf, socketProblem } from './http-address.ts'
 import { AREAS, LEVELS, levelsOf } from './log-levels.ts'
 import { isNotifyTarget, NOTIFY_FORMATS } from './notify-target.ts'
@@ -116,8 +118,11 @@ const labelValue = z
   .string({ error: ({ input }) => `a label must be a string, not a ${typeof input}; write it in quotes: "${input}"` })
   .max(64)
 
-const isAllowable = (what: string): boolean =>
-  what === NETWORK || what === OUTSIDE_NETWORK || filePathSchema.safeParse(what).success
+function isAllowable(what: string): boolean {
+  if (what === NETWORK || what === OUTSIDE_NETWORK) return true
+  const [directory] = listWritable([what])
+  return (directory === undefined ? filePathSchema.safeParse(what) : volumeDirectorySchema.safeParse(directory)).success
+}
 
 export const configurationSchema = z.strictObject({
   data: path('specify a directory that only this peer uses').register(fieldHelp, {
@@ -198,13 +203,20 @@ export const configurationSchema = z.strictObject({
     about: 'how hosted processes are confined; auto uses bwrap if the host supports it'
   }),
   allow: z
-    .array(z.string().refine(isAllowable, 'must be network, outside-network, or an absolute path without "." and ".."'))
+    .array(
+      z
+        .string()
+        .refine(
+          isAllowable,
+          'must be network, outside-network, PATH or write:PATH, with an absolute path that has no ".", ".." or trailing slash'
+        )
+    )
     .max(64)
     .default([])
     .register(fieldHelp, {
-      value: 'network|outside-network|PATH',
+      value: 'network|outside-network|PATH|write:PATH',
       about:
-        "what sandboxed code may use if its upgrade declares it: the network including this host's loopback, the network without loopback (needs slirp4netns), or read access to this absolute path",
+        "what sandboxed code may use if its upgrade declares it: the network including this host's loopback, the network without loopback (needs slirp4netns), read access to this absolute path, or this directory as a volume",
       otherwise: 'nothing'
     }),
   ignoreOpenBy: z

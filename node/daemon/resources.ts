@@ -1,8 +1,10 @@
 /** The bottom layer of the daemon. It opens a peer's store, key, bundles, process host and network. */
 
+import { realpathSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
+import { unlessCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { HOST_KEYS, isReplaceable, keptBytes } from '../../src/overlay/protocol/snapshot.ts'
 import { openTrust, type Trust } from '../../src/trust/trust.ts'
@@ -16,7 +18,10 @@ import type { Check } from '../config/setting-problems.ts'
 import type { Configuration, Sources } from '../config/settings.ts'
 import { syncNow } from '../files/file-sync.ts'
 import { ProcessHost } from '../host/process-host.ts'
-import { resolveSandbox, type Sandbox } from '../host/sandbox.ts'
+import { programDirectories, resolveSandbox, type Sandbox } from '../host/sandbox.ts'
+import { HostVolumes } from '../host/volumes/host-volumes.ts'
+import { MountMemory } from '../host/volumes/mount-memory.ts'
+import { listConfiguredPaths } from '../host/volumes/own-directories.ts'
 import type { Host } from '../host-protocol/host.ts'
 import { loadPeerKey, type PeerKey } from '../keys/peer-key.ts'
 import { isBeyondLoopback } from '../network/address-strings.ts'
@@ -76,6 +81,7 @@ export interface Resources {
   readonly TicketFile: typeof TicketFile | undefined
   readonly bundles: Bundles
   readonly host: Host
+  readonly volumes: HostVolumes
   readonly release: InstalledRelease
   readonly sandbox: Sandbox
   /** It is not open yet. */
@@ -125,7 +131,9 @@ export async function openResources(options: PeerOptions, opened: CloseStack): P
   // Make the directory entries of the key and the new directories durable before other data depends on them.
   syncNow(data)
 
-  const host = options.host ?? (await openProcessHost(options))
+  const volumes = openVolumes(options)
+  opened.push(() => volumes.close())
+  const host = options.host ?? (await openProcessHost(options, volumes))
   opened.push(() => host.close())
   const { network, listening, metering } = await prepareNetwork(options, { store, key, trust }, opened)
 
@@ -143,6 +151,7 @@ export async function openResources(options: PeerOptions, opened: CloseStack): P
     TicketFile: tickets?.TicketFile,
     bundles,
     host,
+    volumes,
     release: new InstalledRelease(options.host === undefined),
     sandbox,
     network,
@@ -197,13 +206,27 @@ function checkFleet(snapshot: ReadonlyMap<string, unknown>, fleet: string, data:
   )
 }
 
-async function openProcessHost(options: PeerOptions): Promise<Host> {
+function openVolumes(options: PeerOptions): HostVolumes {
+  const { data, source, allow } = options
+  const listOwnPaths = (): string[] => {
+    // An operator may have moved these to another disk, and left symlinks.
+    const movable = ['objects', 'bundles', 'host'].map((name) => join(data, name))
+    const paths = [...listConfiguredPaths(options, source?.file), ...movable, process.execPath, ...programDirectories()]
+    return paths.flatMap((path) => unlessCode(() => [realpathSync(path)], [], 'ENOENT', 'EACCES'))
+  }
+  const volumes = new HostVolumes({ mounts: new MountMemory(data), listOwnPaths })
+  volumes.allow(allow)
+  return volumes
+}
+
+async function openProcessHost(options: PeerOptions, volumes: HostVolumes): Promise<Host> {
   const directory = join(options.data, 'host')
   await mkdir(directory, { recursive: true })
   const host: Host = new ProcessHost({
     directory,
     sandbox: options.sandbox,
     allowed: options.allow,
+    volumes,
     codeDirectories: [join(options.data, 'bundles')],
     stateDirectory: join(options.data, 'objects'),
     outputDirectory: join(options.data, 'logs'),

@@ -8,6 +8,7 @@ import { isNode, type Node } from 'yaml'
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { Refusal, UsageRefusal } from '../../src/errors.ts'
 import { advise, upstart } from '../../src/remedy.ts'
+import { listWritable } from '../../src/upgrade/application/volumes.ts'
 import { parseFile } from '../config/configuration-file.ts'
 import { readConfiguration } from '../config/configuration-loader.ts'
 import { pinnedOf } from '../config/http-address.ts'
@@ -72,7 +73,11 @@ export class RequestedSettings {
   /** @param texts `FLAG=VALUE` sets a value, `FLAG+=VALUE` adds to a list, and `FLAG=` restores the default. @throws Refusal `Usage` */
   static async parse(texts: readonly string[]): Promise<RequestedSettings> {
     const assignments = texts.map(parseAssignment)
-    const args = ['--data=data', '--root=root', ...assignments.flatMap(({ flags }) => flags)]
+    const args = [
+      `--data=${FIXED.data!.usual}`,
+      `--root=${FIXED.root!.usual}`,
+      ...assignments.flatMap(({ flags }) => flags)
+    ]
     const { configuration } = (await readConfiguration(args)) as { configuration: Configuration }
     refuseToWriteUrl(configuration.notify)
     const groups = [...Map.groupBy(assignments, ({ field }) => field.name)]
@@ -95,9 +100,17 @@ export class RequestedSettings {
 
   /**
    * @param release The number of the host's release, if it is known.
-   * @throws Refusal `Usage` if a listener has no version, and that release would not start with it.
+   * @throws Refusal `Usage` if that release would not start with a permission, or with a listener that has no version.
    */
   checkRelease(host: string, release: string | undefined): void {
+    if (listWritable(this.given.allow ?? []).length > 0 && /^0\.[0-6]\./.test(release ?? ''))
+      throw new UsageRefusal(
+        'PeerTooOld',
+        `release ${release} on ${host} has no volumes, and does not accept write:PATH`,
+        {
+          fix: advise('repair', 'update the host first', upstart`host update ${host}`)
+        }
+      )
     const unversioned = listenersOf(this.given).find((text) => pinnedOf(text)!.version === undefined)
     if (unversioned === undefined || !/^0\.[0-4]\./.test(release ?? '')) return
     throw new UsageRefusal(

@@ -11,6 +11,7 @@ import type {
   ApplicationDescription,
   ApplicationProgram
 } from '../../src/upgrade/application/application-description.ts'
+import type { Volumes } from '../../src/upgrade/application/volumes.ts'
 import type { Interface } from '../../src/upgrade/manifest.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
 import type { Value } from '../../src/versions/author-api.ts'
@@ -62,6 +63,8 @@ export interface ApplicationSetting {
   hasStablePaths?: boolean
   /** The directory of the host's seals (`code-seals.ts`). */
   sealDirectory?: string
+  /** Where this process finds each volume. A migration has none. */
+  volumeTargets?: Volumes | undefined
 }
 
 export interface ObjectPlan extends ApplicationSetting {

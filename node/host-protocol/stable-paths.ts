@@ -16,6 +16,9 @@ export const STABLE_DIRECTORY = `${STABLE_ATTEMPT}/files/object`
 /** The private working directory of the process. Its real path may contain a hidden directory, from which Express sends no files. */
 export const STABLE_TEMPORARY = '/application-tmp'
 
+/** Each volume is mounted below this directory, under its path in the application's directory. */
+export const STABLE_VOLUMES = '/application-volumes'
+
 /** Returns the path at which an application sees the directory of its attempt, and moves its temporary files likewise. */
 export function enterStablePaths({ hasStablePaths }: ApplicationSetting, attemptDirectory: string): string {
   if (hasStablePaths !== true) return attemptDirectory

@@ -1,5 +1,7 @@
 /** The options of a host. The process host uses all of them, and the inline host ignores the options that do not apply to it. */
 
+import type { VolumeSource } from './volumes/volume-source.ts'
+
 const MIB = 1024 * 1024
 
 export const HOST_DEFAULTS = {
@@ -68,6 +70,8 @@ export interface HostOptions extends Partial<typeof HOST_DEFAULTS> {
   stateDirectory?: string
   /** For some directories in `allowed`, the directory that sandboxed code sees in its place. @default none */
   substitutes?: ReadonlyMap<string, string>
+  /** @default each state gets empty, disposable directories */
+  volumes?: VolumeSource
   /** The directory in which each object's output is stored for `upstart logs`. By default the output is not stored. */
   outputDirectory?: string
 }

@@ -39,7 +39,7 @@ import { NotStarted } from '../host-protocol/host.ts'
 import { type Handlers, MAX_ERROR_LENGTH } from '../host-protocol/ipc.ts'
 import { type Log, RateLimit, type ThrottledLog, throttled } from '../host-protocol/log-throttle.ts'
 import { readRootMark } from '../host-protocol/root-mark.ts'
-import { STABLE_ATTEMPT } from '../host-protocol/stable-paths.ts'
+import { STABLE_ATTEMPT, STABLE_VOLUMES } from '../host-protocol/stable-paths.ts'
 import { locateSecrets } from '../library/program/host-variables.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { PACKAGE_DIRECTORY, RELEASE } from '../startup/package.ts'
@@ -59,6 +59,7 @@ import type { ServerHost, ServerLaunch } from './server-host.ts'
 import { type HeldTemporary, ServerTemporaries } from './server-temporaries.ts'
 import { sealHandlers, sealsIn } from './spare-code.ts'
 import { RootWatch, type VolatileFiles } from './volatile-files.ts'
+import { DISPOSABLE_VOLUMES, type OpenVolumes, type VolumeUser } from './volumes/volume-source.ts'
 
 const MIB = 1024 * 1024
 /** Custom schedules need few resources, so they get lower limits. */
@@ -133,6 +134,7 @@ interface Places {
   writable: string[]
   readable: string[]
   needs?: Needs | undefined
+  volumes?: OpenVolumes | undefined
   /** The directory that an application would see at its stable path. */
   attemptDirectory?: string | undefined
   /** The modules that decide whether the root file system is read-only. @default it is writable */
@@ -190,6 +192,7 @@ export class ProcessHost implements ServerHost {
     await makeDurableDirectory(plan.attemptDirectory)
     const current = plan.links.find((link) => link.role === 'current')
     const setting = await this.#settingOf(current?.module)
+    const { volumes, volumeTargets } = await this.#openVolumes(setting, { ...plan, version: current?.version ?? 0 })
     const checks = new HealthCheckLines((line) => this.#keep(plan.object, line))
     const mask = maskOf(plan, setting)
     const log = this.#logOf(plan.object, titleOf(current), (...line) => outward.log(...line), mask, checks)
@@ -203,6 +206,7 @@ export class ProcessHost implements ServerHost {
       attemptDirectory: setting.hasStablePaths ? plan.attemptDirectory : undefined,
       readable: modulesOf(links),
       needs,
+      volumes,
       modules,
       watchedAs: plan.object,
       namedFor: setting.application?.overlap && { peer: plan.peer, object: plan.object, purpose: 'web' }
@@ -225,7 +229,8 @@ export class ProcessHost implements ServerHost {
     void hosted.ended.then(() => gone.abort())
     this.#note(plan.object, `${titleOf(current)} starts`)
     void hosted.ended.then((reason) => this.#note(plan.object, `${titleOf(current)} has ended: ${reason}`))
-    const hasInstallation = (await this.#ready(hosted, 'warm', { ...plan, ...setting, mark: hosted.mark })) === true
+    const request = { ...plan, ...setting, volumeTargets, mark: hosted.mark }
+    const hasInstallation = (await this.#ready(hosted, 'warm', request)) === true
     const application = setting.application ?? (hasInstallation ? COMPILED_APPLICATION : undefined)
     const output = { checks, recent }
     return new ChildObject(hosted, plan, outward, this.#settings, (module) => this.probe(module), application, output)
@@ -244,6 +249,19 @@ export class ProcessHost implements ServerHost {
     )
     const program = written && findDescribedProgram(written)
     return { application, program, hasStablePaths: isConfined && !isTaken, sealDirectory: this.#sealDirectory }
+  }
+
+  /** @throws NotStarted if a volume cannot be used now */
+  async #openVolumes(
+    { application }: ApplicationSetting,
+    user: VolumeUser
+  ): Promise<Pick<Places, 'volumes'> & Pick<ApplicationSetting, 'volumeTargets'>> {
+    if (application?.volumes === undefined) return {}
+    const { sandbox, volumes: source = DISPOSABLE_VOLUMES } = this.#settings
+    const volumes = await source.open(application.volumes, user)
+    if ((await resolveSandbox(sandbox)).bwrap === null) return { volumeTargets: volumes.directories }
+    const targets = Object.keys(volumes.directories).map((path) => [path, join(STABLE_VOLUMES, path)])
+    return { volumes, volumeTargets: Object.fromEntries(targets) }
   }
 
   get #sealDirectory(): string {
@@ -367,12 +385,14 @@ export class ProcessHost implements ServerHost {
     const { role, title, object, version, module, attemptDirectory, needs } = plan
     const { ChildCommand, outputHandlers } = await import('./hosted-command.ts')
     const setting = await this.#settingOf(module)
+    const { volumes, volumeTargets } = await this.#openVolumes(setting, plan)
     const said = this.#logOf(object, title, log, maskOf(plan, setting))
     const places = {
       writable: [attemptDirectory],
       attemptDirectory: setting.hasStablePaths ? attemptDirectory : undefined,
       readable: [dirname(module)],
       needs,
+      volumes,
       modules: [module],
       namedFor: { peer: plan.peer, object, purpose: plan.name ?? role }
     }
@@ -382,7 +402,7 @@ export class ProcessHost implements ServerHost {
       log: ([message, fields]) => said(String(message), fields)
     })
     const streams = attachment && { terminal: attachment.terminal, isMerged: attachment.isMerged }
-    await this.#ready(hosted, 'start-command', { ...plan, ...setting, streams, mark: hosted.mark })
+    await this.#ready(hosted, 'start-command', { ...plan, ...setting, volumeTargets, streams, mark: hosted.mark })
     return new ChildCommand(hosted)
   }
 
@@ -567,6 +587,7 @@ export class ProcessHost implements ServerHost {
       }
     )
     void hosted.ended.then(release)
+    places.volumes?.mountedUntil?.(hosted.ended)
     if (places.watchedAs !== undefined && reach.hasReadOnlyRoot !== true) {
       const watch = new RootWatch(places.watchedAs, hosted.pid)
       this.#watches.add(watch)
@@ -600,6 +621,7 @@ export class ProcessHost implements ServerHost {
       attemptDirectory,
       readable,
       substitutes,
+      volumes: places.volumes?.directories,
       network,
       hasReadOnlyRoot,
       seesHardware,

@@ -1,9 +1,12 @@
 /** Builds the bubblewrap flags for the file system that a sandboxed process sees (SPEC H9). */
+
 import { existsSync, readdirSync, readlinkSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { unlessCode } from '../../src/error-codes.ts'
+import type { Volumes } from '../../src/upgrade/application/volumes.ts'
 import type { NetworkAccess } from '../../src/upgrade/permissions.ts'
 import { isWithin } from '../files/byte-paths.ts'
+import { STABLE_VOLUMES } from '../host-protocol/stable-paths.ts'
 import { readProcessFile } from '../os/processes.ts'
 import { ETC_FILES, type EtcGroup } from './etc-copies.ts'
 import { listRuntimeSettings, RUNTIME_LIBRARIES } from './runtime-settings.ts'
@@ -16,6 +19,8 @@ export interface Reach {
   substitutes?: ReadonlyMap<string, string> | undefined
   /** The writable directory that is also mounted at `STABLE_ATTEMPT`. @default none of the stable paths exists */
   attemptDirectory?: string | undefined
+  /** They are mounted below `STABLE_VOLUMES`. Only bubblewrap looks at them, because they may hang. @default none */
+  volumes?: Volumes | undefined
   network: NetworkAccess
   /** @default the name of the machine */
   hostName?: string | undefined
@@ -71,6 +76,7 @@ export function mountFlags(reach: Reach, last: readonly string[] = []): string[]
       readable.filter((path) => !substitutes.has(path))
     ),
     ...bind('--bind', writable),
+    ...Object.entries(reach.volumes ?? {}).flatMap(([path, source]) => ['--bind', source, join(STABLE_VOLUMES, path)]),
     ...last,
     ...(hasReadOnlyRoot === true ? ['--remount-ro', '/dev', '--remount-ro', '/'] : [])
   ]

@@ -201,7 +201,7 @@ function bubblewrapFlags(reach: Reach, addsCapabilities: boolean, last: readonly
 const bubblewrap = (): string | null => (process.platform === 'linux' ? findProgram('bwrap') : null)
 
 /** Returns the directories of upstart-peer and of the packages that it imports. */
-function programDirectories(): string[] {
+export function programDirectories(): string[] {
   const directories = ['package.json', 'src', 'node', 'dist'].map((name) => join(PACKAGE_DIRECTORY, name))
   for (let directory = PACKAGE_DIRECTORY; directory !== dirname(directory); directory = dirname(directory))
     if (existsSync(join(directory, 'node_modules'))) directories.push(join(directory, 'node_modules'))

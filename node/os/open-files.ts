@@ -2,7 +2,9 @@
  * Finds the processes that have files open below a directory. Containers and bind mounts give the same file different paths, so
  * files are compared by device and by their path within that device. Linux only. Only root can see the files of all users.
  */
+
 import { readdirSync, realpathSync } from 'node:fs'
+import { isBelow, type Mount, parseMounts } from './mount-table.ts'
 import { nameOf, processIds, readProcessFile, readProcessLink, unlessUnreadable } from './processes.ts'
 
 export interface OpenFile {
@@ -11,13 +13,6 @@ export interface OpenFile {
   name: string
   /** One of its open files, with the path as this process sees it. */
   file: string
-}
-
-interface Mount {
-  device: string
-  /** The directory within the device that this mount exposes. */
-  root: string
-  point: string
 }
 
 /** The encoding of byte paths, in which each character stands for one byte. */
@@ -32,7 +27,7 @@ export function openFilesBelow(paths: readonly string[], onlyWriters = false): O
   const mounts = new Map<string, Mount[]>()
   const mountsOf = (pid: number | 'self'): Mount[] => {
     const namespace = readProcessLink(pid, 'ns/mnt')
-    const known = mounts.get(namespace) ?? readMounts(pid)
+    const known = mounts.get(namespace) ?? parseMounts(readProcessFile(pid, 'mountinfo'))
     mounts.set(namespace, known)
     return known
   }
@@ -73,23 +68,6 @@ function placeOf(path: string, mounts: readonly Mount[]): string {
   if (best === undefined) return path
   const rest = path.slice(best.point === '/' ? 0 : best.point.length)
   return `${best.device}:${best.root === '/' ? '' : best.root}${rest}`
-}
-
-const isBelow = (path: string, directory: string): boolean =>
-  directory === '/' || path === directory || path.startsWith(`${directory}/`)
-
-/** Decodes a field of a mount table, in which spaces and other special characters are written as octal escapes. */
-export const unescapeMountField = (field: string): string =>
-  field.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)))
-
-function readMounts(pid: number | 'self'): Mount[] {
-  const text = readProcessFile(pid, 'mountinfo')
-  return text.split('\n').flatMap((line) => {
-    const [, , device, root, point] = line.split(' ')
-    return point === undefined
-      ? []
-      : [{ device: device!, root: unescapeMountField(root!), point: unescapeMountField(point) }]
-  })
 }
 
 /** Yields the open and memory-mapped files of a process. */

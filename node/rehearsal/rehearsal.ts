@@ -9,10 +9,12 @@
  * 4. If the data differs, the old version runs again, to show what differs without any upgrade.
  * 5. The requests are replayed (`replay.ts`). They come last, because lost data matters most and the time may run out.
  */
+
 import { dirname } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { judgeRelease, type Rewrite } from './applications/release-verdict.ts'
 import { SharedCode } from './applications/shared-code.ts'
+import { listVolumeGaps } from './applications/volume-gaps.ts'
 import {
   ALL_DATA,
   describeGaps,
@@ -367,7 +369,9 @@ class Rehearsal {
     const replayed = this.#replay.conclude(unfinished)
     const gaps = this.#listUnreached(losses, this.#noData ?? unfinished ?? KILLED)
     const others = { findings: [...this.#formFindings, ...this.#steps.findings], gaps }
-    const outcome = await this.#mask.apply(joinOutcomes([others, losses, replayed]))
+    const outcome = await this.#mask.apply(
+      joinOutcomes([others, losses, replayed, { gaps: listVolumeGaps(this.#plan) }])
+    )
     const coverage = partition(outcome)
     const collections = this.#counted?.collections ?? []
     const total = (unit: Unit) => collections.reduce((sum, one) => sum + (one.unit === unit ? (one.before ?? 0) : 0), 0)

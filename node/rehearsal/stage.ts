@@ -1,4 +1,5 @@
 /** Runs the versions of one object on copies of its state, through the same driver as a peer's upgrade. */
+import { existsSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { extname, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -11,6 +12,7 @@ import { copyTree } from '../files/mirror.ts'
 import { checkRoom, INPUT, sizeOf } from '../files/state-files.ts'
 import { Interrupted } from '../host/hosted-process.ts'
 import { HOST_DEFAULTS } from '../host/options.ts'
+import { locateDisposable } from '../host/volumes/volume-source.ts'
 import { NotStarted, type Outward } from '../host-protocol/host.ts'
 import type { Log } from '../host-protocol/log-throttle.ts'
 import { isAtLimit, lacksSpace } from '../os/system-errors.ts'
@@ -67,6 +69,11 @@ export const isHostFailure = (error: unknown): boolean =>
   lacksSpace(error) ||
   isAtLimit(error) ||
   [NotStarted.name, 'NoSpace'].includes((error as Error).name)
+
+/** What a run has written to a volume belongs to its state, so that later versions find it and other runs do not (SPEC Y60). */
+async function copyDisposable(from: string, to: string): Promise<void> {
+  if (existsSync(locateDisposable(from))) await copyTree(locateDisposable(from), locateDisposable(to))
+}
 
 type StagePlan = Pick<RehearsalPlan, 'host' | 'object' | 'peer' | 'group' | 'work' | 'signal' | 'step'> &
   Partial<Pick<RehearsalPlan, 'isIsolated'>>
@@ -141,8 +148,10 @@ export class Stage {
         moves: [{ from: state, to: copy }],
         isBesideObject: this.#plan.isIsolated === true
       })
+      await copyDisposable(state, copy)
       await use(copy)
     } finally {
+      await this.remove(locateDisposable(copy))
       await this.remove(copy)
     }
   }
@@ -165,6 +174,7 @@ export class Stage {
       start: `start of version ${currentOf(version).version}`,
       health: 'health probe'
     }
+    if (from !== undefined) await copyDisposable(from, directory)
     this.earlierNames.set(steps.start, nameEarlierStart(version))
     await this.#withTrial({ version, directory, from }, { ...isolated, call }, steps, async (trial) => {
       // The object's code may need the network as soon as it is imported.

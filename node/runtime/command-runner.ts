@@ -1,4 +1,5 @@
 /** The hosted process's side of a command that runs in the environment of an application's version (SPEC Y37). */
+
 import { tmpdir } from 'node:os'
 import { errorMessage } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
@@ -6,6 +7,7 @@ import { spaceOf } from '../../src/versions/state-store.ts'
 import { codeOf, installCode } from '../application/application.ts'
 import { commandEnvironment } from '../application/application-commands.ts'
 import { removeStaleFiles } from '../application/stale-files.ts'
+import { linkVolumes } from '../application/volume-links.ts'
 import type { CommandControls, CommandExit, CommandPlan, StreamSetting } from '../host-protocol/command.ts'
 import type { ApplicationSetting } from '../host-protocol/host.ts'
 import type { IpcChannel } from '../host-protocol/ipc.ts'
@@ -38,7 +40,9 @@ export async function startCommand(request: CommandRequest, daemon: IpcChannel):
   if (request.staleSince !== undefined)
     await removeStaleFiles(directory, (message) => daemon.log(message, {}), request.staleSince)
   const start = (): Promise<RunningCommand> => startLogged(request, directory, environment, daemon)
-  if (request.installs === true) return startAfter(installCode(code, directory), start)
+  const link = (): void => linkVolumes(directory, request.volumeTargets)
+  if (request.installs === true) return startAfter(installCode(code, directory).then(link), start)
+  link()
   if (streams === undefined) return await start()
 
   const env = { ...basicEnvironment(directory, tmpdir()), ...environment }

@@ -226,6 +226,7 @@ async function offerRuntime({
   application,
   program,
   mark,
+  volumeTargets,
   sealDirectory: directory
 }: ApplicationSetting): Promise<void> {
   if (application === undefined) return
@@ -237,7 +238,13 @@ async function offerRuntime({
   }
   const report = (seal: unknown): void => conversation.notify('sealed', seal)
   const hooks = { onKilled, findOrphans: () => findOrphans(mark) }
-  runtime.offerRuntime(application, program, hooks, directory === undefined ? undefined : { directory, report })
+  runtime.offerRuntime(
+    application,
+    program,
+    hooks,
+    directory === undefined ? undefined : { directory, report },
+    volumeTargets
+  )
 }
 
 /** Logs an error from hosted code with its stack trace. The module that formats errors is loaded when the first error occurs. */

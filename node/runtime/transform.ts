@@ -21,6 +21,7 @@ import {
 } from '../../src/versions/in-place-transform.ts'
 import { KEEPS_STATE } from '../../src/versions/kept-state.ts'
 import { CHAIN_SPACE, QuarantineMarks, simulationSpace } from '../../src/versions/state-store.ts'
+import { listVolumeLinks, VOLUME_RECORD } from '../application/volume-links.ts'
 import { bytePath, shownPath } from '../files/byte-paths.ts'
 import { CopiedFiles } from '../files/copied-files.ts'
 import { type Move, Pass } from '../files/copy-pass.ts'
@@ -414,8 +415,11 @@ export class Transform {
     const own = `${bytePath(resolve(filesOf(state, OBJECT)))}/`
     const isCopied = (path: string): boolean => this.#inPlace?.isCopied(path) ?? this.#omitted?.code.has(path) !== true
     const isSelective = this.#inPlace !== undefined || this.#omitted !== undefined
+    // Without a sandbox, a migration could write to a volume through a copy of its symlink (SPEC Y60).
+    const ofVolumes = [VOLUME_RECORD, ...listVolumeLinks(filesOf(this.#plan.oldDirectory, OBJECT))]
+    const never = new Set([lent, ...ofVolumes.map((path) => own + bytePath(path))])
     return (path) =>
-      path === lent || (isSelective && path.startsWith(own) && !isCopied(shownPath(path.slice(own.length))))
+      never.has(path) || (isSelective && path.startsWith(own) && !isCopied(shownPath(path.slice(own.length))))
   }
 
   async #moveCopyUp(): Promise<void> {

@@ -121,7 +121,7 @@ export const PEER_FILES: readonly string[] = [
     BACKUP_CONTENTS,
     NOTICE
   ],
-  ...['objects', 'bundles', 'adoptions', 'logs', 'compiled', 'host', ...Object.values(RESCUE_FILES)]
+  ...['objects', 'bundles', 'adoptions', 'logs', 'mounts', 'compiled', 'host', ...Object.values(RESCUE_FILES)]
 ]
 
 /** The directory with a complete restored copy that has not yet replaced the peer's previous data (SPEC D35). */

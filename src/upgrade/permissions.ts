@@ -12,6 +12,14 @@ export const filePathSchema = z
   .max(200)
   .regex(/^(\/(?!\.{1,2}(\/|$))[^/\0]+)+$/, 'expected an absolute path without ".", ".." or "//"')
 
+/** The directory of a volume. It is also written into a systemd unit, whose syntax has no room for some characters. */
+export const volumeDirectorySchema = z
+  .string('this is not a directory of the host; write an absolute path, such as /mnt/uploads')
+  .refine((path) => filePathSchema.safeParse(path).success && !/[\p{Cc}"\\]/u.test(path), {
+    error: ({ input }) =>
+      `${JSON.stringify(input)} is not a plain absolute path; write the directory of the host, such as /mnt/uploads`
+  })
+
 export const needsSchema = z.strictObject({
   network: z.literal(true).optional(),
   /** The files and directories that the code reads. They are always read-only. */

@@ -100,8 +100,9 @@ function listUncommitted({ listing, symlinks, built }: Selection, files: readonl
  */
 function listMissing(selection: Selection, files: readonly ReleaseFile[], left: ReadonlyMap<string, string>) {
   const shipped = new Set(files.filter(({ type }) => type !== 'directory').map(({ path }) => path))
+  const isOfHosts = (path: string): boolean => selection.paths.isData(path) || selection.isInVolume(path)
   const isAccountedFor = (path: string): boolean =>
-    left.has(path) || selection.paths.isData(path) || selection.isExcluded(path) || OF_FLEET.test(path)
+    left.has(path) || isOfHosts(path) || selection.isExcluded(path) || OF_FLEET.test(path)
   const missing = [...selection.listing.committed].filter(([path]) => !shipped.has(path) && !isAccountedFor(path))
   const { never = [], deleted = [] } = Object.groupBy(missing, ([path]) =>
     selection.isNeverShipped(path) ? 'never' : 'deleted'

@@ -1,9 +1,11 @@
 /** Chooses the files of a release (SPEC U31): those that git does not ignore, plus `include`, minus `exclude`. */
+
 import { globSync, lstatSync, readdirSync, readlinkSync, realpathSync, type Stats, statSync } from 'node:fs'
 import { basename, dirname, join, matchesGlob, relative, resolve } from 'node:path'
 import { hasCode, isSystemError } from '../../../src/error-codes.ts'
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application/application-paths.ts'
+import { findVolume } from '../../../src/upgrade/application/volumes.ts'
 import { stampOf } from '../../files/copied-files.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import { isEnvironmentFile, isTemplate, PROGRAM } from '../pack/checks/secrets.ts'
@@ -127,6 +129,7 @@ export class Selection {
     }
     if (this.paths.isData(plain))
       refuse('is data, of which only committed files are shipped', 'remove it from one of the two lists')
+    if (this.isInVolume(plain)) refuse('is in a volume, and is never shipped', 'remove it from the list')
     if (plain.split('/').some((name) => NEVER_PACKED.has(name))) refuse('is never shipped', 'remove it from the list')
     const isEnvironment = isEnvironmentFile(plain) && !(isLiteral && statSync(join(directory, plain)).isDirectory())
     if (isEnvironment) refuse('is never shipped, because every peer would get it', 'use "secrets" or "variables"')
@@ -135,6 +138,10 @@ export class Selection {
     return settings.build === undefined
       ? refuse('does not exist', 'correct the path, or add a "build" that creates it')
       : refuse('does not exist after the build', 'correct the path, or let "build" create it')
+  }
+
+  isInVolume(path: string): boolean {
+    return findVolume(path, this.#service.settings.volumes) !== undefined
   }
 
   /** Whether `exclude` matches a path or one of its directories. */
@@ -155,7 +162,8 @@ export class Selection {
 
   /** Whether a path is left out wherever it is listed, provided that its directory is shipped. */
   #isOmitted(path: string): boolean {
-    return this.isNeverShipped(basename(path)) || this.paths.isData(path) || this.#matchesExclude(path)
+    if (this.paths.isData(path) || this.isInVolume(path)) return true
+    return this.isNeverShipped(basename(path)) || this.#matchesExclude(path)
   }
 
   #isWanted(path: string): boolean {

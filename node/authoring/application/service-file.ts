@@ -18,6 +18,7 @@ import {
   assetDirectorySchema,
   assetsSchemaOf,
   byWorkerSchema,
+  checkVolumePlaces,
   SETTABLE_KEYS,
   shapeOf,
   tablePatternSchema,
@@ -50,7 +51,7 @@ const SYNONYMS: Readonly<Record<string, string>> = {
   release: 'migrate',
   transform: 'migrate',
   undo: 'revert',
-  volumes: 'data',
+  mounts: 'volumes',
   static: 'assets',
   cache: 'caches',
   loses: 'scratchTables',
@@ -145,6 +146,19 @@ const innerPath = (fixIfOutside: string) =>
       abort: true
     })
 
+/** Accepts "./" and trailing slashes. An empty mapping must not make the release need a newer peer. */
+function normalizeVolumes(given: unknown, context: z.core.$RefinementCtx): unknown {
+  if (!z.core.util.isPlainObject(given)) return given
+  const volumes = new Map<string, unknown>()
+  for (const [written, directory] of Object.entries(given)) {
+    const path = withoutTrailingSlash(normalize(written))
+    if (volumes.has(path))
+      context.addIssue({ code: 'custom', path: [written], message: `${path} is listed twice; remove one of the two` })
+    volumes.set(path, typeof directory === 'string' ? directory.replace(/(?<=.)\/$/, '') : directory)
+  }
+  return volumes.size === 0 ? undefined : Object.fromEntries(volumes)
+}
+
 const hostLabel = z
   .string({ error: orMissing('write a label of the hosts, such as "label: role=till"') })
   .pipe(hostLabelSchema)
@@ -162,7 +176,8 @@ const duration = z
 const program = objectProgramSchema.shape
 const application = shapeOf(SETTABLE_KEYS)
 const COPY_INSIDE = 'let "build" copy it into that directory'
-const DATA_OUTSIDE = 'let the service keep its data below its working directory, and write a relative path'
+const DATA_OUTSIDE =
+  'let the service keep its data below its working directory, and write a relative path, or use "volumes"'
 
 /** A cache is a scratch file too, so it is neither shipped nor taken for a stray file. */
 export function listScratch({ scratch, caches = [] }: { scratch: string[]; caches?: string[] | undefined }): string[] {
@@ -206,6 +221,12 @@ const orderedKeys = {
   data: list(innerPath(DATA_OUTSIDE).pipe(application.data.element)).describe(
     'The files and directories that every release keeps. Only their committed files are shipped, as initial contents.'
   ),
+  volumes: z
+    .preprocess(normalizeVolumes, application.volumes)
+    .optional()
+    .describe(
+      'Paths in the working directory, each with a directory of the host, such as a mount that all hosts share.'
+    ),
   scratch: list(application.scratch.unwrap().element).describe(
     'Patterns for caches and logs that a release may drop, in addition to the usual ones.'
   ),
@@ -270,6 +291,7 @@ const isUnordered = <Key extends string>(key: Key): key is Exclude<Key, keyof ty
 const otherKeys = shapeOf(SETTABLE_KEYS.filter(isUnordered))
 
 export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
+  .superRefine(checkVolumePlaces)
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, {
     path: ['revert'],
     error: 'there is no "migrate" to reverse; add that key, or remove this one'
@@ -300,7 +322,7 @@ export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
   .refine(({ overlap, data }) => overlap !== true || data.length === 0, {
     path: ['overlap'],
     error:
-      'the new version would miss what the old one writes to "data" while both run; remove this key, or keep the data in a database server'
+      'the new version would miss what the old one writes to "data" while both run; remove this key, or keep the data in a database server and in "volumes"'
   })
   .refine(({ overlap, port }) => overlap !== true || port === undefined, {
     path: ['overlap'],

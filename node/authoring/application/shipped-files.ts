@@ -1,4 +1,5 @@
 /** Checks the files of a release, and says how they differ from its commit (SPEC U31). */
+
 import { existsSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
@@ -14,6 +15,7 @@ import { refuseLfsPointers } from './lfs-pointers.ts'
 import type { ReleaseFile } from './release-files.ts'
 import type { ServiceFile } from './service-file.ts'
 import { screenSecrets } from './shipped-secrets.ts'
+import { checkVolumeParents, describeVolumes } from './shipped-volumes.ts'
 
 export interface ShippedFiles {
   /** Each directory comes before its entries. */
@@ -69,6 +71,7 @@ function listBrokenSymlinks({ directory }: ServiceFile, selection: Selection, fi
     types.has(path) ||
     listParents(path).some((parent) => types.get(parent) === 'symlink') ||
     paths.isData(path) ||
+    selection.isInVolume(path) ||
     paths.containsData(path)
   return files.flatMap(({ path, target }) => {
     if (target === undefined || target.startsWith('/') || !existsSync(join(directory, path))) return []
@@ -86,6 +89,7 @@ function listNotes(
   const databases = files.filter(({ tree, facts }) => tree === null && facts?.isDatabase)
   const broken = listBrokenSymlinks(service, selection, files)
   return [
+    ...describeVolumes(service, selection),
     left.size > 0 &&
       `not shipped: ${describeFiles(left)}. Give the service its secrets with "secrets", and list these files in "exclude". If a file has only the name of a secrets file, list it in "include"`,
     selection.ignored.length > 0 &&
@@ -107,6 +111,7 @@ export async function collectFiles(
 ): Promise<ShippedFiles> {
   const selection = new Selection(service, checkout, commit)
   await selection.walk()
+  checkVolumeParents(service, selection)
   checkBundleSize(service, [...selection.files, ...(await measureInitialFiles(selection))])
   const left = new Map(selection.environments.map((path) => [path, ENVIRONMENT_FILE]))
   const cache = new FileCache(service, selection.files)

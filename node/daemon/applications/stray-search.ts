@@ -1,8 +1,10 @@
 /** Tells `deploy` which files of a running application the next release would drop (SPEC C68). */
+
 import { extname, join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
+import type { Application } from '../../../src/upgrade/application/application.ts'
 import { findDescribedProgram } from '../../../src/upgrade/application/application-description.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { readDescription } from '../../bundles/description-file.ts'
@@ -64,8 +66,7 @@ export class StraySearch {
 }
 
 /** Returns undefined if only the compiled copy has the rules of a version, as in the bundles of releases 0.5.0 and 0.6.0. */
-function readRules(module: string): StrayRules | undefined {
+function readRules(module: string): Application | undefined {
   const written = readDescription(module)
-  const application = written && findDescribedProgram(written)?.application
-  return application && { data: application.data, scratch: application.scratch }
+  return written && findDescribedProgram(written)?.application
 }

@@ -91,13 +91,16 @@ async function hasChanged(attemptDirectory: string, markedNs: bigint): Promise<b
   const files = filesOf(attemptDirectory, 'object')
   if (!existsSync(files)) return false
   const { RECORD, installedLinks } = await import('../../library/program/installation-record.ts')
+  const { VOLUME_RECORD, listVolumeLinks } = await import('../../application/volume-links.ts')
   const installedNs = lstatSync(join(files, RECORD), { bigint: true, throwIfNoEntry: false })?.ctimeNs ?? 0n
   const since = installedNs > markedNs ? installedNs : markedNs
   // If timestamps have a resolution of one second, a write in the same second as the marker may have come before or after it.
   // Keep the state in that case.
   const after = since % 1_000_000_000n === 0n ? since - 1n : since
-  // The package symlinks are recreated at every start, so they do not count as changes.
-  const relinked = new Set(installedLinks(files).flatMap((path) => [join(files, path), dirname(join(files, path))]))
+  // The symlinks to packages and to volumes are recreated at every start, so they do not count as changes.
+  const volumes = listVolumeLinks(files)
+  const links = [...installedLinks(files), ...volumes, ...(volumes.length > 0 ? [VOLUME_RECORD] : [])]
+  const relinked = new Set(links.flatMap((path) => [join(files, path), dirname(join(files, path))]))
   const isChanged = (path: string, isTop: boolean): boolean => {
     const status = lstatSync(path, { bigint: true })
     if (!status.isDirectory()) return status.ctimeNs > after && !relinked.has(path)

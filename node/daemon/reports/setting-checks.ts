@@ -1,6 +1,7 @@
 /** Checks of individual settings, such as classes, listeners, paths and the ticket (SPEC J9). Each returns the current problems. */
 
 import { accessSync, constants, existsSync } from 'node:fs'
+import { isAbsolute } from 'node:path'
 import { memoize } from '../../../src/caches.ts'
 import { nearest } from '../../../src/did-you-mean.ts'
 import { attempt, PlacedRefusal, Refusal } from '../../../src/errors.ts'
@@ -8,7 +9,7 @@ import type { Peer } from '../../../src/overlay/peer.ts'
 import { advise, ITS_HOST, option, step, upstart, withFix } from '../../../src/remedy.ts'
 import { parseTicket } from '../../../src/trust/signed-metadata.ts'
 import { checkTicket, isLater, type Ticket } from '../../../src/trust/ticket.ts'
-import { missingPermissions, NETWORK, OUTSIDE_NETWORK } from '../../../src/upgrade/permissions.ts'
+import { missingPermissions, OUTSIDE_NETWORK } from '../../../src/upgrade/permissions.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { pin, pinnedOf, selectsListener } from '../../config/http-address.ts'
 import type { Problem } from '../../config/setting-problems.ts'
@@ -194,7 +195,7 @@ export function needProblems(core: Peer, source: string, allowed: readonly strin
 /** @param allowed the values of `--allow` */
 export function pathProblems(source: string, allowed: readonly string[]): Problem[] {
   return allowed.flatMap((value): Problem[] => {
-    const problem = value === OUTSIDE_NETWORK ? networkObstacle() : value === NETWORK ? undefined : pathObstacle(value)
+    const problem = value === OUTSIDE_NETWORK ? networkObstacle() : isAbsolute(value) ? pathObstacle(value) : undefined
     return problem === undefined ? [] : [{ source, value, grade: 'bad', ...problem }]
   })
 }

@@ -2,6 +2,7 @@
  * Monitors a running peer's settings. It reports settings that do not work, and applies changes to the configuration and ticket
  * files (SPEC J9).
  */
+
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { Peer } from '../../../src/overlay/peer.ts'
@@ -12,6 +13,7 @@ import type { ConfigurationSource, ConfigurationWatch } from '../../config/confi
 import { type Check, type Problem, type SettingProblem, SettingProblems } from '../../config/setting-problems.ts'
 import { type Configuration, FIELDS, type FieldName, type Sources } from '../../config/settings.ts'
 import type { Sandbox } from '../../host/sandbox.ts'
+import type { HostVolumes } from '../../host/volumes/host-volumes.ts'
 import type { Host } from '../../host-protocol/host.ts'
 import type { Gateway } from '../../http/gateway/gateway.ts'
 import { repeat } from '../../os/repeating.ts'
@@ -39,6 +41,7 @@ export interface SettingsMonitorInit {
   listening: Pick<Listening, 'problems'>
   sandbox: Sandbox
   host: Pick<Host, 'allow'>
+  volumes: Pick<HostVolumes, 'allow'>
   /** Undefined in an open fleet. */
   TicketFile: typeof TicketFile | undefined
   post(event: Event): void
@@ -112,6 +115,7 @@ export class SettingsMonitor {
       this.#followed = configuration
       // Update the host first, because the core may immediately start work that was waiting for this permission.
       this.#init.host.allow?.(configuration.allow)
+      this.#init.volumes.allow(configuration.allow)
       this.#init.post({ type: 'allow', allowed: configuration.allow })
       this.#init.bootstrap.configure(configuration.bootstrap)
       await onChange(configuration)

@@ -48,6 +48,31 @@ export function explainExit(facts: Facts): { why: string; remedy: Remedy } {
   }
 }
 
+function remedyForVolume(path: string, reason: string, object = 'SERVICE'): Remedy {
+  const allow = upstart`host add --set ${`allow+=write:${path}`}`
+  switch (reason) {
+    case 'forbidden':
+      return advise('repair', 'allow it', allow)
+    case 'read-only':
+      return advise('repair', "mount it for writing, and arrange the peer's unit", allow)
+    case 'missing':
+      return onItsHost(`mount or create ${path}`)
+    case 'unmounted':
+      return [
+        ...onItsHost(`mount the file system of ${path}`),
+        option('inspect', 'if it has moved on purpose', step('see the fix', upstart`doctor`, ITS_HOST))
+      ]
+    case 'hanging':
+      return onItsHost(`check the mount of ${path} and the server behind it`)
+    case 'denied':
+      return onItsHost(`give ${path} to the account that the peer runs as`)
+    case 'replaced':
+      return advise('repair', 'restart the service', upstart`restart ${object}`)
+    default:
+      return ASK_DOCTOR
+  }
+}
+
 export const HOST_KINDS = {
   disk: reportedKind({
     title: 'the disk is low on space or unreadable',
@@ -230,6 +255,14 @@ export const HOST_KINDS = {
     remedy: ({ facts }) => onItsHost(`create ${facts.path} so that the peer can read it, and restart the peer`),
     explainsFailures: () => true,
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: { path: '/etc/cart.conf' } }
+  }),
+  volume: reportedKind({
+    title: 'the directory of a volume cannot be used',
+    concern: 'setting',
+    facts: z.object({ path: wordSchema.catch('PATH'), reason: z.string() }),
+    remedy: ({ facts, subject }) => remedyForVolume(facts.path, facts.reason, subject.object),
+    explainsFailures: ({ subject }) => subject.object !== undefined,
+    example: { subject: { object: 'Cart' }, severity: 'bad', facts: { path: '/mnt/uploads', reason: 'missing' } }
   }),
   /** Also stands for the kinds that only later releases know. */
   unknown: reportedKind({

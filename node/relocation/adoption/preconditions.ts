@@ -7,7 +7,7 @@ import type { Pair } from '../../files/mirror.ts'
 import { allocatedBytes, freeBytes, sizeOf } from '../../files/state-files.ts'
 import { HOST_DEFAULTS } from '../../host/options.ts'
 import { type Holder, holdersOf } from '../../os/listening-ports.ts'
-import { unescapeMountField } from '../../os/open-files.ts'
+import { listBootMounts, parseMounts } from '../../os/mount-table.ts'
 import { runProgram } from '../../os/processes.ts'
 import { sayBytes } from '../../os/text-layout.ts'
 import type { Journal } from './journal.ts'
@@ -37,15 +37,9 @@ export async function checkSpace(pairs: readonly Pair[]): Promise<void> {
  */
 export function checkMounts(paths: readonly string[], table = '/etc/fstab'): void {
   if (process.platform !== 'linux' || !existsSync(table)) return
-  const fieldsIn = (file: string): string[][] =>
-    readFileSync(file, 'utf8')
-      .split('\n')
-      .map((line) => line.trim().split(/\s+/))
-  const mounted = new Set(fieldsIn('/proc/self/mountinfo').map((fields) => unescapeMountField(fields[4] ?? '')))
-  for (const [device = '', place, , options = ''] of fieldsIn(table)) {
-    const point = unescapeMountField(place ?? '')
-    if (device.startsWith('#') || !point.startsWith('/') || options.split(',').includes('noauto')) continue
-    const path = paths.find((one) => point !== '/' && isWithin(one, point))
+  const mounted = new Set(parseMounts(readFileSync('/proc/self/mountinfo', 'utf8')).map(({ point }) => point))
+  for (const point of listBootMounts(readFileSync(table, 'utf8'))) {
+    const path = paths.find((one) => isWithin(one, point))
     if (path === undefined || mounted.has(point)) continue
     throw new Refusal('DiskFailure', `${path} is on a disk that is not mounted (${point} in ${table})`, {
       fix: 'mount the disk, then run the command again'

@@ -6,9 +6,10 @@
 
 import { chmodSync, existsSync, lchownSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, isAbsolute, join } from 'node:path'
-import { Refusal } from '../../../src/errors.ts'
+import { attempt, Refusal } from '../../../src/errors.ts'
 import { decodeModule } from '../../../src/upgrade/module-names.ts'
 import { spaceOf } from '../../../src/versions/state-store.ts'
+import { linkVolumes } from '../../application/volume-links.ts'
 import type { Mirrored } from '../../files/copy-pass.ts'
 import { giveTree, move } from '../../files/directories.ts'
 import { syncTree } from '../../files/file-sync.ts'
@@ -281,6 +282,7 @@ export class Export {
       return { className, version, unit: null, port: null, entries: written!.entries }
     }
     if (data === className) removeFile(join(directory, RECORD))
+    notes.push(...attachVolumes(plan))
     for (const { file, text, variables } of [unit, ...(unit.workers ?? [])]) {
       writeFileSync(join(this.draft.path, file), text)
       if (variables !== undefined) writeFileSync(join(this.draft.path, variables.file), variables.text, { mode: 0o600 })
@@ -363,4 +365,16 @@ function checkAway(data: string, before: HeldData, now: HeldData): void {
 /** Returns the user name for a unit, or undefined if the owner is root or the export is not made by root. */
 function findUserName(owner: Owner | undefined): string | undefined {
   return owner === undefined || owner.uid === 0 ? undefined : nameOfUser(owner.uid)
+}
+
+/** Points the symlinks of an application's volumes at the host's directories, because its unit has no sandbox. Returns notes. */
+function attachVolumes({ held, program, directory }: Plan): string[] {
+  const volumes = program?.program.application?.volumes
+  if (volumes === undefined) return []
+  const refusal = attempt(() => linkVolumes(directory, volumes))
+  if (refusal instanceof Refusal) return [`${held.className}: ${refusal.message}`]
+  return Object.entries(volumes).map(
+    ([path, target]) =>
+      `${join(held.className, path)} is a symlink to the volume ${target}, which was not copied and must be mounted before the unit starts`
+  )
 }

@@ -6,8 +6,11 @@
 import { z } from 'zod'
 import { hostLabelSchema, MAX_WORKERS, workerNameSchema } from '../../names.ts'
 import { parseDuration } from '../../schedule/duration.ts'
+import { volumeDirectorySchema } from '../permissions.ts'
 import { commandSchema, MAX_VARIABLES, variableNameSchema } from '../program-fields.ts'
 import { STOP_SIGNALS } from '../stop-signals.ts'
+import { withoutTrailingSlash } from './application-paths.ts'
+import { adviseMove, areNested, findVolume, type Volumes } from './volumes.ts'
 
 const MAX_PATHS = 64
 
@@ -64,6 +67,47 @@ export const assetDirectorySchema = z
     /^((?!\.{1,2}(\/|$)|\.upstart)[^/\0*?]+(\/(?!$)|$))+$/,
     'expected a directory inside the application, without ".", ".." or wildcards, like "public/assets"'
   )
+
+const MAX_VOLUMES = 16
+
+const volumesSchema = z
+  .record(
+    z.string(),
+    volumeDirectorySchema,
+    'expected paths with the directories of the host; write them as in { uploads: /mnt/uploads }, or use "data" for the files that each host keeps for itself'
+  )
+  .superRefine((volumes, context) => {
+    const paths = Object.keys(volumes)
+    const refuse = (message: string, ...path: string[]): void => context.addIssue({ code: 'custom', path, message })
+    if (paths.length > MAX_VOLUMES) return refuse(`there are too many volumes; list at most ${MAX_VOLUMES}`)
+    for (const path of paths) {
+      const outer = paths.find((one) => path.startsWith(`${one}/`))
+      if (!assetDirectorySchema.safeParse(path).success)
+        refuse('this is not a path inside the application; write it first, as in { uploads: /mnt/uploads }', path)
+      else if (outer !== undefined) refuse(`this is inside the volume ${outer}; remove one of the two`, path)
+    }
+  })
+
+/** Refuses a volume in the place of something that the peers keep or send. */
+export function checkVolumePlaces(
+  fields: { data: readonly string[]; assets?: Record<string, string> | undefined; volumes?: Volumes | undefined },
+  context: z.core.$RefinementCtx
+): void {
+  const { data, assets = {}, volumes = {} } = fields
+  for (const [path, directory] of Object.entries(volumes)) {
+    const entry = data.map(withoutTrailingSlash).find((one) => areNested(one, path))
+    if (entry === undefined) continue
+    const unlist =
+      entry.length < path.length ? `list the other parts of ${entry} in "data"` : `remove ${entry} from "data"`
+    const message = `this volume would hide files in "data"; ${unlist}. If the hosts have files there, ${adviseMove(path, directory)} (docs/tasks/applications.md#store-uploads)`
+    context.addIssue({ code: 'custom', path: ['volumes', path], message })
+  }
+  for (const [prefix, directory] of Object.entries(assets)) {
+    const message = `${directory} is in a volume, which the peers never send; let the service or a web server send those files`
+    if (findVolume(directory, volumes) !== undefined)
+      context.addIssue({ code: 'custom', path: ['assets', prefix], message })
+  }
+}
 
 function timeLimitSchema(most: string): z.ZodString {
   const advice = `expected a duration from 1s to ${most}; write it with its unit, such as 90s or 5m`
@@ -209,7 +253,12 @@ const APPLICATION_KEYS = {
       .optional()
       .describe('The signal that stops `command`. Each worker has its own. The default is SIGTERM.'),
     feature: { name: 'stop-signal', since: '0.7.0' }
-  }
+  },
+  /**
+   * Maps paths in the program's `directory` to directories of the host, like `{ uploads: '/mnt/uploads' }`. The peers never copy or
+   * change those. Each host must allow them with `write:PATH`. It needs peers of release 0.7.0.
+   */
+  volumes: { schema: volumesSchema.optional(), feature: { name: 'volumes', since: '0.7.0' } }
 } as const satisfies Record<string, KeyDeclaration>
 
 type Declarations = typeof APPLICATION_KEYS
@@ -250,6 +299,7 @@ export function pickKeys<Fields extends { [One in Chosen]?: unknown }, Chosen ex
 
 export const applicationSchema = z
   .strictObject(shapeOf(ALL_KEYS) as Shape)
+  .superRefine(checkVolumePlaces)
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, '"revert" needs "migrate"')
   .refine(
     ({ migrate, skipNoopMigrate }) => migrate !== undefined || skipNoopMigrate !== true,

@@ -152,6 +152,7 @@ async function examine(setup: HostSetup, remote: RemoteHost, wantedGroup: string
       }
     )
   setup.settings.changesFor(name, hasStore ? configuration : undefined)
+  await setup.volumes.check({ name, remote })
   const present = hasStore ? configuration!.group : null
   if (present !== null && wantedGroup !== undefined && present !== wantedGroup)
     throw new Refusal('Usage', `${name} is a member of the group ${present}, and would lose its membership`, {

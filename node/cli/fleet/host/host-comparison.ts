@@ -2,6 +2,7 @@
  * Finds what the new host of a peer lacks, while the old host still serves (SPEC C67). A file or a program counts only if the old host
  * has it, so a guess about a command can never refuse a host that is as good as the old one.
  */
+
 import { basename, dirname, isAbsolute, join } from 'node:path'
 import { OUTSIDE_NETWORK } from '../../../../src/upgrade/permissions.ts'
 import { pinnedOf, placeOf } from '../../../config/http-address.ts'
@@ -14,6 +15,7 @@ import { isManagedSecrets } from '../../../library/program/host-variables.ts'
 import { isWildcard } from '../../../os/listening-ports.ts'
 import type { SshHost } from './host-setup.ts'
 import type { ServiceNeeds } from './service-needs.ts'
+import { findMissingVolumes } from './volume-setup.ts'
 
 const SERVICE_PATH = '/opt/upstart-peer/current/bin:/usr/local/bin:/usr/bin:/bin'
 const SYSTEM_PATH = `${SERVICE_PATH}:/usr/local/sbin:/usr/sbin:/sbin`
@@ -206,6 +208,7 @@ export async function listLacks(move: Move, secrets: SecretsPlan): Promise<strin
   const lacks = [
     ...(await findMissing(move, secrets)),
     ...(await findWrongSecrets(move, secrets)),
+    ...(await findMissingVolumes(move.from, move.to, move.settings.allow)),
     ...(await findTakenPorts(move)),
     ...(await findMissingSpace(move)),
     ...(await findMismatches(move))

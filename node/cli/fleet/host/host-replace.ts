@@ -11,6 +11,7 @@ import { spawn } from 'node:child_process'
 import { isIP } from 'node:net'
 import { Refusal, toRefusal, UsageRefusal } from '../../../../src/errors.ts'
 import { advise, formatCommand, option, step, upstart } from '../../../../src/remedy.ts'
+import { listWritable } from '../../../../src/upgrade/application/volumes.ts'
 import { placeOf } from '../../../config/http-address.ts'
 import { type Configuration, FIELDS } from '../../../config/settings.ts'
 import { addressOf } from '../../../daemon/reports/listener-use.ts'
@@ -73,6 +74,8 @@ export async function replaceHost(
     throw new Refusal('Usage', `${destination} already holds another peer's data`, {
       fix: `stop that peer, and move ${state.configuration!.data} aside on that host`
     })
+
+  await setup.volumes.check({ name: newName, remote })
 
   // If the peer may already have served on the new host, the data there is the newest and must not be overwritten by a restore.
   const hasMoved = state.hasStore && (isSameHost || state.isEnabled || state.isActive)
@@ -238,6 +241,8 @@ async function warnOfMissingFiles(
   { name, remote }: SshHost,
   { allow }: Configuration
 ): Promise<void> {
+  for (const directory of listWritable(allow))
+    setup.steps.say(`note: the volume ${directory} is not copied, so ${name} must have the same files there`)
   const paths = allow.filter((one) => one.startsWith('/'))
   const found = await probe(
     remote.ssh,

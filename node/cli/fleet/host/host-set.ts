@@ -35,6 +35,7 @@ export async function setOnAllHosts(setup: HostSetup): Promise<Answer> {
   for (const listed of setup.selectHosts([])) {
     const state = await setup.inspectListed(listed)
     settings.changesFor(listed.name, state.configuration)
+    await setup.volumes.check({ name: listed.name, remote: remoteOf(listed) })
     const address = `${await setup.addressFor(remoteOf(listed), state, listed.address)}/p2p/${peerOfHost(listed)}`
     states.set({ ...listed, address }, state)
   }

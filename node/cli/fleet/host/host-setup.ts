@@ -31,6 +31,7 @@ import { printMessage, type Terminal } from '../../command-output.ts'
 import type { FleetOptions } from '../../fleet-selection.ts'
 import { readRoot, readTrust } from '../../options.ts'
 import { Steps } from '../steps.ts'
+import { VolumeSetup } from './volume-setup.ts'
 
 export interface HostOptions extends FleetOptions {
   archive?: string
@@ -67,6 +68,7 @@ export class HostSetup {
   readonly options: HostOptions
   readonly settings: RequestedSettings
   readonly notes: string[] = []
+  readonly volumes: VolumeSetup
   /** The addresses that hosts had in the context file before this command changed them. */
   readonly formerAddresses = new Set<string>()
   /** Caches the checksum of each archive that this command has used, keyed by path. */
@@ -97,6 +99,7 @@ export class HostSetup {
     this.context = context
     this.options = options
     this.settings = settings
+    this.volumes = new VolumeSetup(settings, this.notes)
     this.steps = new Steps(invocation, options)
   }
 
@@ -277,7 +280,14 @@ export class HostSetup {
       ...defaults,
       ...this.settings.changesFor(host.name, { ...present, ...defaults } as Configuration)
     }
+    await this.#writeChanges(host, remote, state, changes)
+    // The unit follows only once the host has accepted the settings.
+    await this.volumes.arrange({ name: host.name, remote }, state, isNew)
+  }
+
+  async #writeChanges(host: FleetHost, remote: RemoteHost, state: HostState, changes: Changes): Promise<void> {
     if (Object.keys(changes).length === 0) return
+    const present = state.configuration!
     const contents = editConfiguration(await remote.readConfiguration(), changes)
     if (contents === undefined) return
     const restarts = needsRestart(changes, present, state.release)

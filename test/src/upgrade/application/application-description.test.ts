@@ -23,7 +23,7 @@ const PROGRAM = objectProgramSchema.parse({ command: ['./serve'], http: true, di
 const DEFAULTS = { data: [], scratch: [], variables: {}, strict: false }
 
 /** The keys of release 0.6.0. */
-const EARLIER_KEYS: Required<Omit<Application, 'scratchTables' | 'stopSignal'>> = {
+const EARLIER_KEYS: Required<Omit<Application, 'scratchTables' | 'stopSignal' | 'volumes'>> = {
   data: ['db.sqlite3'],
   scratch: ['*.bak'],
   variables: { MODE: 'live' },

@@ -1,7 +1,9 @@
 /** Checks, before `deploy` builds, that the hosts have the secrets and the permissions that a service file asks for (SPEC C68). */
+
 import { Refusal, toRefusal } from '../../../../../src/errors.ts'
 import { formatSome } from '../../../../../src/format.ts'
 import { option, type RemedyStep, step, upstart } from '../../../../../src/remedy.ts'
+import { listWritePermissions } from '../../../../../src/upgrade/application/volumes.ts'
 import { listNeeds, missingPermissions } from '../../../../../src/upgrade/permissions.ts'
 import { needsWith } from '../../../../../src/upgrade/program.ts'
 import { type FleetUpgrades, ReleaseHistory } from '../../../../authoring/application/release-history.ts'
@@ -15,6 +17,8 @@ import { listTargets, type Target } from '../../../applications/service-targets.
 import type { Steps } from '../../steps.ts'
 import type { DeployOptions } from '../deploy-delivery.ts'
 import type { ReleaseOutput } from './release-output.ts'
+
+const RELEASE_ANYWAY = option('force', 'to release anyway', step('pass --no-host-check'))
 
 /** What one host lacks. */
 interface Lack {
@@ -33,17 +37,18 @@ function listEvident({ versions, object }: ReleaseHistory, peer: PeerStatus | un
 
 /** Returns what a host lacks, or why that is not known. */
 async function examine(service: ServiceFile, history: ReleaseHistory, { host, peer }: Target): Promise<Lack | Refusal> {
-  const { needs, secrets } = service.settings
+  const { needs, secrets, volumes } = service.settings
   if (host instanceof Refusal) return host
   if (peer?.missed === true) return new Refusal('Unreachable', 'offline')
   const provisions = await host.readProvisions(secrets).catch(toRefusal)
   if (provisions instanceof Refusal) return provisions
   const { settings, fault } = provisions
-  // Only a sandbox enforces permissions.
+  // Only a sandbox enforces permissions, except for those of volumes.
   const isConfined = peer?.isUnconfined !== true && settings.sandbox !== 'none'
-  const all = needsWith(needs, [{ environment: secrets }])!
+  const all = needsWith(needs, [{ environment: secrets }]) ?? {}
   const allowed = [...settings.allow, ...listEvident(history, peer)]
-  return { host: host.listed, fault, refused: isConfined ? missingPermissions(all, allowed) : [] }
+  const ofVolumes = listWritePermissions(volumes).filter((one) => !allowed.includes(one))
+  return { host: host.listed, fault, refused: [...(isConfined ? missingPermissions(all, allowed) : []), ...ofVolumes] }
 }
 
 const describeLack = ({ fault, refused }: Lack, file: string | undefined): string[] => {
@@ -82,6 +87,28 @@ const describeHosts = (texts: readonly { name: string; text: string }[]): string
     )
   )
 
+/** The peers watch the allowed directories. @throws Refusal HostNotPrepared if a release could not start on one of them */
+function refuseFaultyVolumes({ settings: { name, volumes = {} } }: ServiceFile, targets: readonly Target[]): void {
+  const directories = new Set<unknown>(Object.values(volumes))
+  // A release mounts a replaced directory anew, and the permissions have just been read.
+  const harmless = new Set<unknown>(['replaced', 'forbidden'])
+  const texts = targets
+    .filter(({ peer }) => peer?.missed !== true)
+    .flatMap((target) =>
+      (target.peer?.faults ?? [])
+        .filter(({ kind, fields }) => kind === 'volume' && directories.has(fields?.['path']))
+        .filter(({ fields }) => !harmless.has(fields!['reason']))
+        .map(({ text }) => ({ name: target.name, text }))
+    )
+  if (texts.length === 0) return
+  throw new Refusal('HostNotPrepared', `nothing was built, because ${name} lacks a volume on ${describeHosts(texts)}`, {
+    fix: [
+      option('inspect', null, step('see the fix, which a peer notices within 30s', upstart`status`)),
+      RELEASE_ANYWAY
+    ]
+  })
+}
+
 /**
  * A host that cannot be asked only causes a warning. Its peer makes the same checks before it stops anything.
  * @throws Refusal HostNotPrepared, with the commands for what is missing
@@ -92,8 +119,8 @@ export async function checkHostNeeds(
   fleet: FleetUpgrades,
   output: Pick<ReleaseOutput, 'begin' | 'warn'>
 ): Promise<void> {
-  const { name, needs = {}, secrets } = service.settings
-  const hasNeeds = secrets !== undefined || Object.keys(needs).length > 0
+  const { name, needs = {}, secrets, volumes } = service.settings
+  const hasNeeds = (secrets ?? volumes) !== undefined || Object.keys(needs).length > 0
   if (!hasNeeds || steps.options.hostCheck === false) return
   output.begin('checking the secrets and permissions of the hosts')
   const history = new ReleaseHistory(fleet, name)
@@ -111,14 +138,14 @@ export async function checkHostNeeds(
     else if (result.fault !== undefined || result.refused.length > 0) lacks.push(result)
   }
   if (unasked.length > 0) output.warn(`secrets and permissions were not checked on ${describeHosts(unasked)}`)
-  if (lacks.length === 0) return
+  if (lacks.length === 0) return refuseFaultyVolumes(service, targets)
   const texts = lacks.map((one) => ({ name: one.host.name, text: describeLack(one, secrets?.file).join(', and ') }))
   const fixes = [...adviseOnSecrets(service, lacks), ...adviseOnPermissions(service, lacks, steps.context!)]
   throw new Refusal(
     'HostNotPrepared',
     `nothing was built, because ${name} lacks what it needs on ${describeHosts(texts)}`,
     {
-      fix: [option('repair', null, ...fixes), option('force', 'to release anyway', step('pass --no-host-check'))]
+      fix: [option('repair', null, ...fixes), RELEASE_ANYWAY]
     }
   )
 }

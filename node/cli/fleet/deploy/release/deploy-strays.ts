@@ -3,10 +3,12 @@
  * is certain. A host that cannot be asked holds nobody back, because its peer makes the same check before it stops anything.
  * That check comes after the run of `migrateOnce`, though.
  */
+
 import { join } from 'node:path'
 import { Refusal, toRefusal } from '../../../../../src/errors.ts'
 import { formatSome } from '../../../../../src/format.ts'
 import { option, step } from '../../../../../src/remedy.ts'
+import { describeHidden } from '../../../../../src/upgrade/application/volumes.ts'
 import { Checkout } from '../../../../authoring/application/git.ts'
 import type { ReleaseHistory } from '../../../../authoring/application/release-history.ts'
 import type { Release } from '../../../../authoring/application/release-plan.ts'
@@ -55,7 +57,10 @@ export async function askForStrays(
       }
     ).catch(toRefusal)
     if (strays instanceof Refusal) output.detail(`${nameOf(host)} was not searched for stray files: ${strays.problem}`)
-    else if (strays?.problem !== undefined) return [{ ...strays, host: nameOf(host) }]
+    else if (strays?.problem !== undefined) {
+      const paths = strays.files.map(({ path }) => path)
+      return [{ ...strays, ...describeHidden(paths, settings.volumes), host: nameOf(host) }]
+    }
     return []
   }
   return (await Promise.all(hosts.slice(0, MAX_HOSTS).map(ask))).flat()

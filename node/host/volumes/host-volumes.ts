@@ -1,0 +1,174 @@
+/** The directories that the operator allows as volumes on this host (SPEC Y61). */
+import { isSystemError } from '../../../src/error-codes.ts'
+import { listWritable, type Volumes } from '../../../src/upgrade/application/volumes.ts'
+import { NotStarted } from '../../host-protocol/host.ts'
+import { repeat } from '../../os/repeating.ts'
+import { obstacle } from '../../os/system-errors.ts'
+import type { MountMemory } from './mount-memory.ts'
+import { findOwnPath } from './own-directories.ts'
+import {
+  describeError,
+  describeForbidden,
+  describeOwn,
+  describeReplaced,
+  describeUnchecked,
+  describeUnmounted,
+  HANGING,
+  type VolumeFault
+} from './volume-faults.ts'
+import { type Sight, startProbe, type VolumeProbe } from './volume-probe.ts'
+import type { OpenVolumes, VolumeSource, VolumeUser } from './volume-source.ts'
+
+export interface HostVolumesInit {
+  mounts: MountMemory
+  /** Returns the peer's own files and directories, without symlinks. */
+  listOwnPaths(): string[]
+  /** @default a child process */
+  startProbe?: typeof startProbe
+  /** How long a directory may take to respond, in milliseconds. @default 10 s */
+  limitMs?: number
+}
+
+export interface FaultyVolume extends VolumeFault {
+  directory: string
+  /** It is undefined if no service has the directory as a volume. */
+  object?: string
+}
+
+type Usable = Required<Pick<Sight, 'real' | 'identity'>>
+type Verdict = Usable | VolumeFault
+
+const LIMIT_MS = 10_000
+/** Each check starts Node, which takes about 40 ms of CPU time. */
+const POLL_MS = 15_000
+
+const listObjects = (users: readonly { object: string }[]): string[] => [...new Set(users.map(({ object }) => object))]
+
+/**
+ * Checks each directory when it is allowed, before each process that gets it, and from time to time. The peer's own process makes no
+ * system call on such a directory, and every check has a verdict within the time limit.
+ */
+export class HostVolumes implements VolumeSource {
+  readonly #init: HostVolumesInit
+  #allowed: readonly string[] = []
+  readonly #verdicts = new Map<string, Verdict>()
+  readonly #checks = new Map<string, Promise<Verdict>>()
+  /** The processes that have not exited, each with its directory and the mounts that it has started on. */
+  readonly #probes = new Map<VolumeProbe, string>()
+  /** The directories that running sandboxes have mounted. */
+  readonly #mounted = new Set<{ object: string; directory: string; identity: string }>()
+  /** The versions that have asked for a directory. */
+  readonly #users = new Map<string, { object: string; version: number; directory: string }>()
+  #endPolls: (() => void) | undefined
+
+  constructor(init: HostVolumesInit) {
+    this.#init = init
+  }
+
+  /** @param allowed all values of the setting `allow` */
+  allow(allowed: readonly string[]): void {
+    this.#allowed = [...new Set(listWritable(allowed))]
+    this.#endPolls?.()
+    this.#endPolls = this.#allowed.length === 0 ? undefined : repeat(POLL_MS, () => void this.checkAll())
+    void this.checkAll()
+  }
+
+  async checkAll(): Promise<void> {
+    await Promise.all(this.#allowed.map((directory) => this.#check(directory)))
+  }
+
+  async open(volumes: Volumes, { object, version }: VolumeUser): Promise<OpenVolumes> {
+    const opened = await Promise.all(
+      Object.entries(volumes).map(async ([path, directory]) => {
+        this.#users.set(`${object} ${version} ${directory}`, { object, version, directory })
+        const verdict = this.#allowed.includes(directory) ? await this.#check(directory) : describeForbidden(directory)
+        if ('cause' in verdict) throw new NotStarted(`the volume ${directory} ${verdict.cause}`, { fix: verdict.fix })
+        return { object, path, directory, ...verdict }
+      })
+    )
+    const mountedUntil = (ended: Promise<unknown>): void => {
+      for (const one of opened) {
+        this.#mounted.add(one)
+        void ended.then(() => this.#mounted.delete(one))
+      }
+    }
+    return { directories: Object.fromEntries(opened.map(({ path, real }) => [path, real])), mountedUntil }
+  }
+
+  /**
+   * Returns what the last checks have found, once for each service that is affected.
+   * @param isWanted whether the host runs a version, or is about to
+   */
+  listFaults(isWanted: (object: string, version: number) => boolean): FaultyVolume[] {
+    for (const [key, { object, version }] of this.#users) if (!isWanted(object, version)) this.#users.delete(key)
+    const users = Map.groupBy(this.#users.values(), ({ directory }) => directory)
+    return [...new Set([...this.#allowed, ...users.keys()])].flatMap((directory): FaultyVolume[] => {
+      const verdict = this.#allowed.includes(directory) ? this.#verdicts.get(directory) : describeForbidden(directory)
+      if (verdict === undefined) return []
+      if (!('cause' in verdict)) return this.#listStale(directory, verdict)
+      const fault = { directory, ...verdict }
+      return users.has(directory) ? listObjects(users.get(directory)!).map((object) => ({ ...fault, object })) : [fault]
+    })
+  }
+
+  #listStale(directory: string, { identity }: Usable): FaultyVolume[] {
+    const stale = [...this.#mounted].filter((one) => one.directory === directory && one.identity !== identity)
+    return listObjects(stale).map((object) => ({ directory, object, ...describeReplaced(object) }))
+  }
+
+  close(): void {
+    this.allow([])
+    for (const probe of this.#probes.keys()) probe.kill()
+  }
+
+  #check(directory: string): Promise<Verdict> {
+    const running = this.#checks.get(directory)
+    if (running !== undefined) return running
+    const check = this.#examine(directory)
+      .catch((error: unknown) => {
+        if (!isSystemError(error)) throw error
+        return describeUnchecked(obstacle(error))
+      })
+      .then((verdict) => {
+        this.#checks.delete(directory)
+        this.#verdicts.set(directory, verdict)
+        return verdict
+      })
+    this.#checks.set(directory, check)
+    return check
+  }
+
+  async #examine(directory: string): Promise<Verdict> {
+    const sight = await this.#look(directory)
+    if (sight === undefined) return HANGING
+    if ('failure' in sight) return describeUnchecked(sight.failure)
+    const { real, identity, code } = sight
+    const own = findOwnPath(real ?? directory, this.#init.listOwnPaths())
+    if (own !== undefined) return describeOwn(own)
+    // This comes first, because the advice for the other faults would make the operator prepare the empty mount point.
+    const absent = this.#init.mounts.check(directory, real)
+    if (absent !== undefined) return describeUnmounted(absent)
+    return code === undefined ? { real: real!, identity: identity! } : describeError(directory, code)
+  }
+
+  /** Returns undefined if the directory does not respond in time. */
+  async #look(directory: string): Promise<Awaited<VolumeProbe['ended']> | undefined> {
+    const { mounts, startProbe: start = startProbe, limitMs = LIMIT_MS } = this.#init
+    const place = `${mounts.stamp()} ${directory}`
+    // Further processes would only pile up behind one that even SIGKILL does not end.
+    if ([...this.#probes.values()].includes(place)) return undefined
+    const probe = start(directory)
+    this.#probes.set(probe, place)
+    const { promise, resolve } = Promise.withResolvers<Awaited<VolumeProbe['ended']> | undefined>()
+    const timer = setTimeout(() => {
+      resolve(undefined)
+      probe.kill()
+    }, limitMs)
+    void probe.ended.then((sight) => {
+      this.#probes.delete(probe)
+      clearTimeout(timer)
+      resolve(sight)
+    })
+    return await promise
+  }
+}
