@@ -3,21 +3,24 @@
  * keys of a shared database would then leave a SQLite file out of `data`.
  */
 import { assumeServer, keepDatabases } from './databases.ts'
-import { listVariables } from './environment-files.ts'
+import { listValues } from './environment-files.ts'
 import { listSources } from './file-search.ts'
 import type { Findings } from './findings.ts'
 import type { Project } from './project.ts'
 
 const SERVER_URL = /\b(postgres(ql)?|mysql|mariadb|mongodb|mssql|oracle)(\+\w+)?:\/\//
-const SERVER_VARIABLE = /\b(DATABASE_URL|(POSTGRES|MYSQL|MONGO(DB)?)_\w+|PGHOST|DB_HOST)\b/
-const SQLITE = /\bsqlite3?(\+\w+)?:|\bimport (aio)?sqlite|\bnode:sqlite\b/
+const SERVER_VARIABLE = /(['"]|\benv\.)(DATABASE_URL|(POSTGRES|MYSQL|MONGO(DB)?)_\w+|PGHOST|DB_HOST)\b/
+/** A database in memory is for tests. */
+const SQLITE = /\bsqlite3?(\+\w+)?:(?!\/*:memory:|\/\/['"])|\bimport (aio)?sqlite|\bnode:sqlite\b/
 
 function isUsed(project: Project, driver: string): boolean {
-  const text = [...listSources(project).map((file) => project.readCode(file)), ...listVariables(project)].join('\n')
-  if (SQLITE.test(text)) return false
-  const module = driver.split('-')[0]
-  const isLoaded = new RegExp(String.raw`(\bimport |\bfrom |['"])${module}\b`).test(text)
-  return isLoaded || SERVER_URL.test(text) || SERVER_VARIABLE.test(text)
+  const variables = listValues(project).join('\n')
+  if (SQLITE.test(variables)) return false
+  if (SERVER_URL.test(variables)) return true
+  const sources = listSources(project).map((file) => project.readCode(file))
+  const isFound = (pattern: RegExp): boolean => sources.some((code) => pattern.test(code))
+  const loading = new RegExp(String.raw`(\bimport |\bfrom |['"]|\w\+)${driver.split('-')[0]}\b`)
+  return !isFound(SQLITE) && [loading, SERVER_URL, SERVER_VARIABLE].some(isFound)
 }
 
 /** @param source the file that lists the driver */

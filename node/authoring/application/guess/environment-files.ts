@@ -11,9 +11,11 @@ export function findVariable(project: Project, name: string): string | undefined
   return [...FILES, ...TEMPLATES].map((file) => parseEnv(project.read(file))[name]).find((value) => value)
 }
 
-/** Returns the assignments of all files. They may hold secrets, so they must never be printed. */
-export const listVariables = (project: Project): string[] =>
-  [...FILES, ...TEMPLATES].flatMap((file) => Object.entries(parseEnv(project.read(file))).map((one) => one.join('=')))
+/** Returns the value that takes precedence for each variable. It may be a secret, so it must never be printed. */
+export function listValues(project: Project): string[] {
+  const files = [...FILES, ...TEMPLATES].map((file) => parseEnv(project.read(file)))
+  return Object.values(Object.assign({}, ...files.toReversed()))
+}
 
 export function noteEnvironmentFiles(project: Project, { variables = {}, secrets }: Values): Findings {
   const provided = ['PORT', ...Object.keys(variables), ...(secrets?.names ?? [])]

@@ -58,11 +58,11 @@ export interface Findings {
 }
 
 /**
- * Returns the place of a file, relative to the project.
+ * Returns the place of a file, relative to the project, if the framework decides it.
  * @param code the source file that names the path
- * @param before the code in front of the path
+ * @param before the part of the line in front of the path
  */
-export type Locate = (path: string, code: string, before: string) => string
+export type Locate = (path: string, code: string, before: string) => string | undefined
 
 /** A kind of project. Its data is read first, then its commands, and then the build that provides what those commands need. */
 export interface Framework {

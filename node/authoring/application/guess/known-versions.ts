@@ -30,10 +30,11 @@ const TOOLS = {
 } satisfies Record<string, KnownTool>
 
 /** Adds a note if this is one of the tools, in a version that is not known. */
-export function checkVersion(project: Project, name: string, major: number | undefined): void {
-  if (!Object.hasOwn(TOOLS, name) || major === undefined) return
+export function checkVersion(project: Project, name: string, exact: number | undefined, least = 0): void {
+  if (!Object.hasOwn(TOOLS, name)) return
   const { title, majors, keys } = TOOLS[name as keyof typeof TOOLS]
   const [first, last] = majors
+  const major = exact ?? Math.max(least, last)
   if (major >= first && major <= last) return
   const known = first === last ? `version ${last}` : `versions ${first} to ${last}`
   project.noteUnsure(`about ${title} ${major}, because the guesses are for ${known}. Check ${keys} against its manual`)

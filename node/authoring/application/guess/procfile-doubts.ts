@@ -7,7 +7,12 @@ import type { Project } from './project.ts'
 import { listCalls } from './shell-edits.ts'
 
 /** The programs that a host has, or that another note asks for. */
-const USUAL = /^(sh|bash|python3|node|ruby|bundle|mkdir|cp|mv|rm|ln|cat|tee|touch|chmod|sleep|npm|npx|yarn|pnpm|bun)$/
+const USUAL: ReadonlySet<string> = new Set([
+  ...'sh bash python3 node ruby bundle npm npx yarn pnpm bun'.split(' '),
+  ...'awk basename cat chmod cp cut date dirname find grep head ln ls mkdir mv rm sed sleep tail tee touch tr'.split(
+    ' '
+  )
+])
 /** Unlike gunicorn and Puma, these servers do not all read the variable by themselves. */
 const NEEDS_PORT = /-m (uvicorn|fastapi|flask|daphne|hypercorn|waitress)\b|\bmanage\.py (runserver)\b/
 const SHELL_SCRIPT = /^#!.*\b(ba|da)?sh\b/
@@ -16,19 +21,27 @@ type Provider = Pick<Framework, 'provides' | 'pythonPath'>
 
 const listPrograms = (line: string): string[] => (listCalls(line) ?? []).map(({ words }) => words[0]!.text)
 const isProvided = (name: string, framework: Provider): boolean =>
-  isOfShell(name) || USUAL.test(name) || framework.provides?.(name) === true
+  isOfShell(name) || USUAL.has(name) || framework.provides?.(name) === true
 
 /** The lines of a script are not adapted, because the file is shipped as it is. */
 function doubtScript(project: Project, path: string, framework: Provider): string | undefined {
   const text = project.readScript(path)
   if (!path.endsWith('.sh') && !SHELL_SCRIPT.test(text)) return undefined
   const programs = text.replaceAll('\\\n', ' ').split('\n').flatMap(listPrograms)
-  const unknown = programs.find((name) => /^[a-z][\w.-]*$/.test(name) && !isProvided(name, framework))
-  return unknown && `${path} runs ${unknown}, which the hosts may not have in their PATH`
+  const unknown = [...new Set(programs)].filter((name) => /^[a-z][\w.-]*$/.test(name) && !isProvided(name, framework))
+  if (unknown.length === 0) return undefined
+  return `${path} runs ${unknown.join(' and ')}, which the hosts may not have in their PATH`
 }
 
-function doubtProgram(project: Project, [name = '', script]: string[], framework: Provider): string | undefined {
-  if (/^(ba)?sh$/.test(name) && script !== undefined) return doubtScript(project, script, framework)
+function doubtProgram(
+  project: Project,
+  [name = '', script = '', inner = '']: string[],
+  framework: Provider
+): string | undefined {
+  const isShell = /^(ba)?sh$/.test(name)
+  if (isShell && script === '-c') return doubtLine(project, '', inner, framework)
+  if (/^[\w./-]+\.(sh|py)$/.test(script) && !project.has(script)) return `${script} is not in this directory`
+  if (isShell) return doubtScript(project, script, framework)
   if (isProvided(name, framework)) return undefined
   if (!name.includes('/')) return `the hosts may not have ${name} in their PATH`
   if (isAbsolute(name)) return `the hosts may not have ${name}`

@@ -51,8 +51,10 @@ export function fromProcfile(project: Project, framework: Framework, hasCommand:
   const lineOf = (type: string): string | undefined => {
     const written = processes.get(type)
     if (written === undefined) return undefined
+    // The shell sets variables by itself, and `env` would hide the program from the steps below.
+    const plain = written.replace(/^env +(?=\w+=)/, '')
     // A Procfile is written for bash, and the hosts run sh.
-    const adapted = framework.forHosts(renamePrograms(written, (name) => (name === 'source' ? '.' : undefined)))
+    const adapted = framework.forHosts(renamePrograms(plain, (name) => (name === 'source' ? '.' : undefined)))
     const line = type === 'web' ? withPortVariable(project, adapted) : adapted
     const doubt = doubtLine(project, type, line, framework)
     if (doubt !== undefined) project.noteUnsure(`that ${type} of the Procfile can start, because ${doubt}`)

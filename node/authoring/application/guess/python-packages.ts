@@ -10,6 +10,10 @@ export interface PythonPackage {
   extras: string[]
   /** This is undefined if the project takes whichever version is the newest. */
   major: number | undefined
+  /** The lowest major version that the project accepts, if it names one. */
+  least?: number
+  /** Whether only the lock file has the package, so that production may not install it. */
+  isIndirect?: boolean
 }
 
 /** The names are normalized, as in `flask-sqlalchemy`. */
@@ -47,7 +51,9 @@ function readMajor(constraint: string): number | undefined {
 function parseRequirement(line: string): Requirement[] {
   const [, name, extras = '', constraint = ''] = REQUIREMENT.exec(line) ?? []
   if (name === undefined) return []
-  return [[normalize(name), { extras: (extras.match(/[\w.-]+/g) ?? []).map(normalize), major: readMajor(constraint) }]]
+  const [, least = 0] = />=?\s*(\d+)/.exec(constraint) ?? []
+  const names = (extras.match(/[\w.-]+/g) ?? []).map(normalize)
+  return [[normalize(name), { extras: names, major: readMajor(constraint), least: Number(least) }]]
 }
 
 const fromTable = (table: z.infer<typeof tableSchema> = {}): Requirement[] =>
@@ -84,8 +90,8 @@ export function readPythonPackages(project: Project, source: string | undefined)
     return new Map(fromTable(pipenvSchema.safeParse(project.readJson(source)).data?.default))
   const packages = new Map(readProjectFile(project))
   for (const { name, version } of lockSchema.safeParse(project.readToml(source)).data?.package ?? []) {
-    const wanted = packages.get(normalize(name))
-    if (wanted !== undefined) wanted.major = readMajor(version)
+    const wanted = packages.get(normalize(name)) ?? { extras: [], isIndirect: true }
+    packages.set(normalize(name), { ...wanted, major: readMajor(version) })
   }
   return packages
 }

@@ -107,17 +107,18 @@ function findData(project: Project, django: Django | undefined, driver: string |
 export function readPython(project: Project): Framework {
   const django = Django.find(project)
   const packages = readPythonPackages(project, findRequirements(project))
-  for (const [name, { major }] of packages) checkVersion(project, name, major)
+  for (const [name, { major, least }] of packages) checkVersion(project, name, major, least)
+  const direct = new Map([...packages].filter(([, { isIndirect }]) => isIndirect !== true))
   const target = chooseTarget(project)
   const variables: Record<string, string> = findRequirements(project) === undefined ? {} : { PYTHONPATH: target }
   return {
-    data: findData(project, django, findDriver(packages)),
+    data: findData(project, django, findDriver(direct)),
     locate: locateFlaskFiles(project, packages),
     forHosts: forPythonHosts,
     pythonPath: variables['PYTHONPATH'],
     findCommands: () => [django?.findCommands() ?? findPythonServer(project, packages), findAlembicMigration(project)],
     findBuild: ({ command = '' }) => [
-      findPackages(project, target, command.includes('-m gunicorn') && !packages.has('gunicorn')),
+      findPackages(project, target, command.includes('-m gunicorn') && !direct.has('gunicorn')),
       findFrontEndBuild(NodePackage.find(project)),
       django?.findStaticFiles(variables) ?? {}
     ]

@@ -147,7 +147,7 @@ export function guessService(directory: string, given: Values): GuessedService {
   const { migrate, ...chosen } = toValues(combine([...data, ...commands, named]))
   const migrated = findMigrated(framework.data, [stated, ...searched])
   const migrationKey = migrated && MIGRATION_KEYS[migrated]
-  const shared = migrated === 'server' ? findSharedKeys(framework.data, { ...chosen, migrate }) : {}
+  const shared = migrated === 'server' ? findSharedKeys(project, framework.data, { ...chosen, migrate }) : {}
 
   const findings = [
     ...data,

@@ -1,5 +1,7 @@
 /** Chooses the keys for a project whose hosts share a database server. */
+
 import { type Database, type DatabaseServer, type Findings, guessed, noteIf, type Values } from './findings.ts'
+import type { Project } from './project.ts'
 
 /** Rails, Prisma and most other tools read this variable. */
 const USUAL_VARIABLE = 'DATABASE_URL'
@@ -32,9 +34,13 @@ export const noteOtherServers = (configured: readonly Findings[]): string[] =>
       `${describe(one)} too. If production uses it, rename "migrate" to "migrateOnce", and add "needs: { network: true }" and its password in "secrets"`
   )
 
-export function findSharedKeys(configured: readonly Findings[], { migrate, data }: Values): Findings {
+export function findSharedKeys(project: Project, configured: readonly Findings[], { migrate, data }: Values): Findings {
   const servers = listServers(configured)
-  const { source = '', isAssumed = false } = servers[0]!
+  const { source = '', product, isAssumed = false } = servers[0]!
+  if (isAssumed)
+    project.noteUnsure(
+      `that production uses ${product}. If it uses SQLite instead, remove the service file, and run "init" again with --writes FILE`
+    )
   const named = servers.flatMap(({ variables = [] }) => variables)
   // Each host would have its own copy of the files, and two versions cannot use them at once.
   const withoutData = data === undefined ? { hosts: 'each', overlap: true } : {}
@@ -44,10 +50,6 @@ export function findSharedKeys(configured: readonly Findings[], { migrate, data 
     notes: [
       `${describe(servers[0]!)}. That database is not copied, rehearsed or rolled back`,
       'the service needs the network to reach it, so add each host with "--set allow=network"',
-      ...noteIf(
-        isAssumed,
-        'I am not sure that production uses that server. If it uses SQLite instead, remove the service file, and run "init" again with --writes FILE'
-      ),
       ...noteIf(migrate === undefined, 'no migration was found. If the database has one, add it as "migrateOnce"'),
       ...noteIf(
         data !== undefined,

@@ -16,8 +16,9 @@ describe('the versions that init --app knows', () => {
     }),
     Rails: (major) => ({ ...RAILS, 'Gemfile.lock': `    railties (${major}.2.0)\n` }),
     Django: (major) => ({ 'requirements.txt': '-r base.txt', 'base.txt': `-r base.txt\nDjango>=1.8,<${major + 1}` }),
+    Alembic: (major) => ({ 'requirements.txt': `alembic>=${major - 5}.1` }),
     Flask: (major) => ({
-      'pyproject.toml': '[project]\ndependencies = ["Flask"]',
+      'pyproject.toml': '[project]\ndependencies = ["Flask-Login"]',
       'uv.lock': `[[package]]\nname = "flask"\nversion = "${major - 2}.0"`
     })
   }
@@ -33,7 +34,8 @@ describe('the lines of a Procfile that cannot start as they are', () => {
     guess({ Procfile: `web: ${line}`, 'requirements.txt': 'gunicorn', ...files })
 
   for (const [line, adapted, files] of [
-    ['./manage.py serve', 'python3 manage.py serve'],
+    ['./manage.py serve', 'python3 manage.py serve', { 'manage.py': '' }],
+    ['env A=1 gunicorn a', 'A=1 python3 -m gunicorn a'],
     ['flask db upgrade; gunicorn a', 'python3 -m flask db upgrade; python3 -m gunicorn a'],
     ['fastapi run --port 80', 'python3 -m fastapi run --port $PORT'],
     ['bundle exec thrust bin/rails server', 'bundle exec bin/rails server', RAILS],
@@ -52,10 +54,12 @@ describe('the lines of a Procfile that cannot start as they are', () => {
     ['PYTHONPATH=src gunicorn a', 'its PYTHONPATH lacks the installed packages'],
     ['./start.sh', './start.sh is not executable'],
     ['bash start.sh', 'start.sh runs gunicorn, which the hosts may not have in their PATH'],
+    ['python gone.py', 'gone.py is not in this directory'],
+    ['sh -c "gunicorn a"', 'the hosts may not have gunicorn in their PATH'],
     ['(gunicorn a)', 'its shell syntax was not understood']
   ] as const)
     it(`"${line}" is named`, () => {
-      const [first] = guessWeb(line, { 'start.sh': 'set -e\nexec gunicorn a' }).notes.split('\n')
+      const [first] = guessWeb(line, { 'start.sh': 'set -e\ndate\nexec gunicorn a' }).notes.split('\n')
       assert.equal(first, `I am not sure that web of the Procfile can start, because ${why}`)
     })
 
@@ -98,6 +102,14 @@ describe('the evidence for a shared database', () => {
     }
   })
 
+  it('a database for tests, the name of a module and an example do not outweigh the server', () => {
+    const others = { 'app/db.py': "getLogger('app.db'); 'sqlite:///:memory:'", 'examples/a.py': "'sqlite:///a.db'" }
+    assert.ok(isShared({ 'requirements.txt': 'psycopg', ...others }))
+    const variables = { '.env': 'URL=sqlite:///a.db', '.env.production': 'URL=postgres://db' }
+    assert.ok(isShared({ 'requirements.txt': 'psycopg', ...variables }))
+    assert.ok(!isShared({ 'requirements.txt': 'psycopg', 'app/models.py': "'sqlite:///a.db'" }))
+  })
+
   it('the SQLite file of a package is found', () => {
     const { data, migrate } = guess({ ...SHOP, 'app/database.py': 'URL = "sqlite+aiosqlite:///./shop.db"' })
     assert.deepEqual([data, migrate], [['shop.db'], 'python3 -m alembic upgrade head'])
@@ -118,11 +130,17 @@ describe('the files that tools put in places of their own', () => {
     ['a package', { 'src/shop/__init__.py': RELATIVE }, 'src/instance/a.db'],
     ['version 2', { 'shop/__init__.py': RELATIVE, 'requirements.txt': 'Flask_SQLAlchemy==2.5.1' }, 'shop/a.db'],
     ['an absolute path', { 'app.py': `${URI}'sqlite:///' + join(basedir, 'a.db')` }, 'a.db'],
+    ['a constant', { 'app.py': `NAME = 'a.db'\n${URI}f'sqlite:///{NAME}'` }, 'instance/a.db'],
     ['instance_path', { 'app.py': `${APP}join(app.instance_path, 'a.db')` }, 'instance/a.db']
   ] as const)
     it(`the database of Flask is found with ${title}`, () => {
       assert.deepEqual(guess({ 'requirements.txt': 'Flask-SQLAlchemy', ...files }).data, [path])
     })
+
+  it('it is not sure about a path that the code puts together', () => {
+    const { notes } = guess({ 'requirements.txt': '', 'app/__init__.py': `${URI}'sqlite:///' + join(here, 'a.db')` })
+    assert.match(notes, /^I am not sure in which directory app\/__init__.py keeps a.db/)
+  })
 
   it("Prisma's own settings are scratch", () => {
     assert.ok(new ApplicationPaths({ data: [], scratch: [] }).isScratch('.config/prisma-nodejs/commands.json'))

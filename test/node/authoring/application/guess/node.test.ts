@@ -118,7 +118,7 @@ describe('init --app in a Node.js project', () => {
     const manifest = { scripts: { start: 'node a.js', migrate: 'node b.js' }, dependencies: versions('pg') }
     const { migrate, migrateOnce, secrets, notes } = guessLocked(manifest, { 'a.js': "require('pg')" })
     assert.deepEqual([migrate, migrateOnce, secrets?.names], [undefined, 'node b.js', ['DATABASE_URL']])
-    assert.match(notes, /installs a driver for PostgreSQL.*uses SQLite instead/s)
+    assert.match(notes, /uses SQLite instead.*installs a driver for PostgreSQL/s)
   })
 })
 
