@@ -3,6 +3,8 @@
 /** The files that a page loads. An application may rightly turn any other file, such as a PHP script or Markdown, into a page. */
 const LOADED_FILE =
   /\.([cm]?js|css|map|wasm|json|webmanifest|woff2?|[ot]tf|eot|png|jpe?g|gif|svg|webp|avif|ico|mp[34]|webm|ogg|wav)$/i
+/** A redirect to any other place may lead to a login, or to the new address of the file. */
+const INDEX_PAGE = /^(https?:\/\/[^/]+)?\/(index\.html)?$/
 const REDIRECTS: readonly number[] = [301, 302, 303, 307, 308]
 
 export interface AssetResponse {
@@ -12,7 +14,7 @@ export interface AssetResponse {
 }
 
 function leadsToPage({ status, type = '', location = '' }: AssetResponse): boolean {
-  if (REDIRECTS.includes(status)) return !LOADED_FILE.test(location.split(/[?#]/, 1)[0]!)
+  if (REDIRECTS.includes(status)) return INDEX_PAGE.test(location)
   return (status === 200 || status === 206) && /^text\/html\b/i.test(type)
 }
 

@@ -4,7 +4,7 @@ import { showsLack } from '../../../application/assets/lacked-assets.ts'
 import type { Headers } from '../../../http1/message.ts'
 import type { Answer } from '../../../http1/tunnel.ts'
 import type { AssetStore } from './asset-store.ts'
-import type { CrossOriginHeaders } from './cross-origin-headers.ts'
+import { type CrossOriginHeaders, readHeader } from './cross-origin-headers.ts'
 
 /** Takes the application's response, and returns the function that responds instead. Returns undefined if that response stands. */
 export type Replace = (status: number, headers: Headers) => Answer | undefined
@@ -30,8 +30,7 @@ export function searchAsset(search: AssetSearch, method: unknown, target: string
   const file = store.find(entries, path)
   if (file === undefined) return undefined
   return (status, headers) => {
-    const read = (name: string): string | undefined => headers.find(([one]) => one.toLowerCase() === name)?.[1]
-    const response = { status, type: read('content-type'), location: read('location') }
+    const response = { status, type: readHeader(headers, 'content-type'), location: readHeader(headers, 'location') }
     if (!showsLack(response, path, store.find([running], path) !== undefined)) {
       if (status === 200) crossOrigin.noteSent(path, headers)
       return undefined
@@ -40,7 +39,7 @@ export function searchAsset(search: AssetSearch, method: unknown, target: string
       try {
         const { sendAsset } = await import('./asset-response.ts')
         const sent = await sendAsset(file, request)
-        return { ...sent, headers: [...sent.headers, ...crossOrigin.choose(path, headers)] }
+        return { ...sent, headers: [...sent.headers, ...crossOrigin.choose(path, request.headers, headers)] }
       } catch (error) {
         search.onFailed(path, error)
         throw error

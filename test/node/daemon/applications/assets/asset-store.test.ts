@@ -118,7 +118,8 @@ describe('Y42: the store of assets', () => {
     const respond = serve()
     const page = { 'Content-Type': 'text/html; charset=utf-8' }
     assert.ok(await respond('/old.js', 200, page))
-    assert.ok(await respond('/old.js', 302, { Location: '/?from=/old.js' }))
+    assert.ok(await respond('/old.js', 302, { Location: '/' }))
+    assert.equal(await respond('/old.js', 302, { Location: '/login?next=/' }), undefined)
     for (const path of ['/same.js', '/old.php', '/old.html', '/never.js'])
       assert.equal(await respond(path, 200, page), undefined, path)
     for (const status of [304, 401, 403, 500]) assert.equal(await respond('/old.js', status, page), undefined)
@@ -135,6 +136,14 @@ describe('Y42: the store of assets', () => {
     assert.equal((await respond('/app.css', 404))![ALLOW], undefined)
     const sent = (await respond('/old.js', 404, { [ALLOW]: 'https://a.example', Vary: 'Origin', 'Set-Cookie': 'a' }))!
     assert.deepEqual([sent[ALLOW], sent['Vary'], sent['Set-Cookie']], ['https://a.example', 'Origin', undefined])
+  })
+
+  it('each origin gets what the application has allowed it, whoever has asked since', () => {
+    const remembered = new CrossOriginHeaders()
+    const allow = (origin: string): [string, string][] => [['Access-Control-Allow-Origin', origin]]
+    for (const sent of [allow('*'), allow('a'), allow('b'), []]) remembered.noteSent('/new.js', sent)
+    const chosen = ['a', 'b', 'c'].map((origin) => remembered.choose('/old.js', [['Origin', origin]], []))
+    assert.deepEqual(chosen, [allow('a'), allow('b'), []])
   })
 
   async function ask(file: string, headers: Record<string, string> = {}, method = 'GET') {
