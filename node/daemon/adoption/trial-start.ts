@@ -75,7 +75,7 @@ export class TrialStart implements Trial {
     const { describeServer, paths } = this.#init
     if (describeServer === undefined || !(hosted instanceof ServerProcess)) return
     const [{ module, granted }, { unpacked }] = await Promise.all([describeServer(), hosted.prepare()])
-    const { serverIn } = await import('../../relocation/export/packed-program.ts')
+    const { serverIn } = await import('../../bundles/packed-program.ts')
     const directories = [...(unpacked === null ? [] : [unpacked]), files]
     const found = await findOldPath({ recipe: serverIn(module).recipe, paths, directories, granted })
     if (found === undefined) return

@@ -6,11 +6,11 @@ import { Refusal } from '../../../src/errors.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import { withDefaults } from '../../../src/upgrade/application/application-description.ts'
 import { readDescription } from '../../bundles/description-file.ts'
+import { serverIn } from '../../bundles/packed-program.ts'
 import { endSurvivors } from '../../host/orphans.ts'
 import { pollUntil } from '../../os/polling.ts'
 import { hasObjects } from '../backup/paused-objects.ts'
 import { type HeldObject, readHeld } from './held-objects.ts'
-import { serverIn } from './packed-program.ts'
 import { isRunning } from './stopped-peer.ts'
 
 const POLL_MS = 500
