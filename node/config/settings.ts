@@ -226,7 +226,7 @@ export const configurationSchema = z.strictObject({
     .register(fieldHelp, {
       value: 'PROGRAM|all',
       about:
-        "program, as ps names it, for which a release does not wait although it has a SQLite database of the application open; the program's later writes are lost",
+        'program, as ps names it, for which a release does not wait although it has a SQLite database of the application open; the program is left with the old file, so its later writes are lost, and it is a problem until it closes that file',
       otherwise: 'a release waits for every process'
     }),
   memoryLimitMib: z

@@ -1,4 +1,4 @@
-/** The kinds of problems of an upgrade that waits for other users of its data (SPEC Y40, Y41). */
+/** The kinds of problems with the other users of an application's data (SPEC Y40, Y41). */
 
 import { z } from 'zod'
 import { ITS_HOST, option, type RemedyCommand, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
@@ -19,6 +19,17 @@ function overSsh(text: string, { argv, blanks }: RemedyCommand, { subject }: Pro
   if (subject.peer === undefined) return step(text, { argv, blanks }, ITS_HOST)
   return step(text, { argv: [...argv, '--host', peerArgument(status, subject.peer)], blanks })
 }
+
+const LITESTREAM = 'litestream'
+/** The path of a database on the host changes with every release, so a restart of Litestream would not help. */
+const MOVE_LITESTREAM = [
+  option(
+    'repair',
+    null,
+    step('stop Litestream', null, ITS_HOST),
+    step('start it from the service file instead, as docs/tasks/backups.md shows')
+  )
+]
 
 export const TASK_KINDS = {
   task: reportedKind({
@@ -45,13 +56,16 @@ export const TASK_KINDS = {
     remedy: (problem, status) => {
       const object = problem.subject.object ?? ''
       const { program } = problem.facts
+      if (program === LITESTREAM) return MOVE_LITESTREAM
       const once = upstart`tasks ${object} --ignore-open`
       const always = upstart`host add --set ignore-open-by+=${program}`
       const search = program === '' ? [overSsh('find the process', upstart`tasks ${object}`, problem, status)] : []
       return [
         option('repair', null, ...search, step('close the database', null, ITS_HOST)),
         option('force', 'if its writes may be lost', overSsh('let this release go on', once, problem, status)),
-        ...(program === '' ? [] : [option('force', 'if it never closes the file', step('ignore it for good', always))])
+        ...(program === ''
+          ? []
+          : [option('force', 'if you restart it after each release', step('ignore it for good', always))])
       ]
     },
     example: {
@@ -59,6 +73,23 @@ export const TASK_KINDS = {
       severity: 'poor',
       facts: { program: 'sqlite3' },
       detail: 'process 4711 (sqlite3) has cart.db open'
+    }
+  }),
+  'replaced-database': reportedKind({
+    title: 'a process still has a replaced database open',
+    facts: z.object({ program: programSchema }),
+    text: ({ subject, facts }) =>
+      `${facts.program || 'a process'} still uses a database of ${subject.object} that a release has replaced, so it sees no new data and its writes are lost`,
+    remedy: ({ facts }) => {
+      if (facts.program === LITESTREAM) return MOVE_LITESTREAM
+      const move = step('run it as one of the "workers" in the service file, or with "upstart run"')
+      return [option('repair', null, step('stop the process', null, ITS_HOST), move)]
+    },
+    example: {
+      subject: { object: 'Cart' },
+      severity: 'poor',
+      facts: { program: 'sqlite3' },
+      detail: 'process 4711 (sqlite3) has the old cart.db open'
     }
   })
 }

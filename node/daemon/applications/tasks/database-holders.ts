@@ -3,6 +3,7 @@
  * it combines three sources. A lease shows whether there is any writer. The descriptors in /proc name the writers of the peer's own
  * account, and the locks name those of other accounts. Linux only.
  */
+
 import { type Dirent, fstatSync, lstatSync, opendirSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { setTimeout as delay, setImmediate } from 'node:timers/promises'
@@ -15,6 +16,7 @@ import { hasWriter, listLockers, lockKeyOf } from '../../../os/file-writers.ts'
 import { isOpenForWriting } from '../../../os/open-files.ts'
 import { isEnding, nameOf, processIds, readProcessLink, statusOf, unlessUnreadable } from '../../../os/processes.ts'
 import { isDatabase } from '../../../sqlite/file-format.ts'
+import { describeOpen, type OpenDatabase } from './open-databases.ts'
 import type { Holder } from './task-protocol.ts'
 
 /** The search goes breadth first, and ends after this many entries. Databases are rarely as deep in the tree as uploads. */
@@ -35,9 +37,10 @@ export interface Finding {
   masked: string[]
 }
 
-interface Writer {
+interface Opener {
   pid: number
   database: string
+  isWriter: boolean
 }
 
 /** The application may remove or replace any file at any time. */
@@ -74,6 +77,8 @@ export class Databases {
   readonly #paths = new Set<string>()
   /** Whether the search has seen all of the data. */
   isComplete = true
+  /** The other processes that the last scan has seen with a database open, including those that only read. */
+  open: OpenDatabase[] = []
 
   static async find(directory: string, data: readonly string[]): Promise<Databases> {
     const databases = new Databases(unlessChanged(() => realpathSync(directory)) ?? directory)
@@ -123,15 +128,19 @@ export class Databases {
     if (isStopped && [...this.#paths].every((path) => this.#hasWriter(path) === false))
       return { holders: [], masked: [] }
     for (let round = 1, unexplained = [...this.#paths]; ; round++) {
-      const writers = await this.#listWriters()
+      const openers = await this.#listOpeners()
+      const writers = openers.filter(({ isWriter }) => isWriter)
       const isExplained = (path: string): boolean => writers.some(({ database }) => database === path)
       unexplained = unexplained.filter((path) => !isExplained(path) && this.#hasWriter(path) === true)
       if (unexplained.length > 0 && mayPass(round)) {
         await delay(ROUND_MS)
         continue
       }
+      this.open = openers
+        .filter(({ pid }) => !isOwn(pid))
+        .flatMap(({ pid, database }) => withFile(this.#at(database), (file) => describeOpen(pid, database, file)) ?? [])
       const { own = [], other = [] } = Object.groupBy(writers, ({ pid }) => (isOwn(pid) ? 'own' : 'other'))
-      const named = other.map((one) => ({ ...one, name: nameOf(one.pid) }))
+      const named = other.map(({ pid, database }) => ({ pid, database, name: nameOf(pid) }))
       const holders = [...named, ...unexplained.map((database) => ({ database }))]
       return { holders, masked: own.map(({ database }) => database) }
     }
@@ -141,27 +150,26 @@ export class Databases {
     return withFile(this.#at(path), hasWriter)
   }
 
-  async #listWriters(): Promise<Writer[]> {
-    const writers: Writer[] = []
+  async #listOpeners(): Promise<Opener[]> {
+    const openers: Opener[] = []
     const visible = new Set<number>()
     for (const [index, pid] of processIds().entries()) {
       if (index % AT_ONCE === AT_ONCE - 1) await setImmediate()
       const descriptors = unlessUnreadable(() => readdirSync(`/proc/${pid}/fd`)) ?? []
       const links = descriptors.map((descriptor) => readProcessLink(pid, `fd/${descriptor}`))
       if (links.some((link) => link !== '')) visible.add(pid)
-      const written = descriptors.flatMap((descriptor, at) => {
-        const database = this.#identify(links[at]!, `/proc/${pid}/fd/${descriptor}`)
-        return database !== undefined && isOpenForWriting(pid, descriptor) ? [database] : []
-      })
-      for (const database of new Set(written)) writers.push({ pid, database })
+      const opened = Map.groupBy(descriptors, (one, at) => this.#identify(links[at]!, `/proc/${pid}/fd/${one}`))
+      for (const [database, held] of opened)
+        if (database !== undefined)
+          openers.push({ pid, database, isWriter: held.some((one) => isOpenForWriting(pid, one)) })
     }
     const lockers = listLockers()
     for (const database of this.#paths) {
       const pids = lockers.get(withFile(this.#at(database), lockKeyOf) ?? '') ?? []
-      const isWritten = this.#hasWriter(database) !== false
-      for (const pid of pids) if (!visible.has(pid) && isWritten) writers.push({ pid, database })
+      const isWriter = this.#hasWriter(database) !== false
+      for (const pid of pids) if (!visible.has(pid)) openers.push({ pid, database, isWriter })
     }
-    return writers
+    return openers
   }
 
   /** Returns the database that a descriptor refers to. A sandbox or a container may know that file by another path. */

@@ -16,10 +16,12 @@ const LAST_RETRY_MS = 3_600_000
 const FIRST_UNSEEN_MS = 120_000
 
 export interface HolderWatchInit {
-  findDatabases(): Promise<Pick<Databases, 'findHolders' | 'stamps'>>
+  findDatabases(): Promise<Pick<Databases, 'findHolders' | 'stamps' | 'open'>>
   isOwn(pid: number): boolean
   /** The names of the programs that never hold an upgrade back. */
   ignored(): readonly string[]
+  /** Reports a scan that has failed without holding the upgrade back. */
+  warn(error: unknown): void
 }
 
 /** The holders that matter for one target version. */
@@ -46,13 +48,22 @@ export class HolderWatch {
     this.holders = []
   }
 
+  /** All other processes that were last seen with a database open, whether or not they hold the upgrade back. */
+  get open(): Databases['open'] {
+    return this.#databases?.open ?? []
+  }
+
   get #isOff(): boolean {
     return this.#isOverridden || this.#init.ignored().includes(ALL)
   }
 
   /** Looks for new databases and for their holders, while the old version serves. */
   async search(): Promise<void> {
-    if (!this.#isOff) this.#databases = await this.#init.findDatabases()
+    try {
+      this.#databases = await this.#init.findDatabases()
+    } catch (error) {
+      this.#onFailure(error)
+    }
     await this.poll()
   }
 
@@ -62,12 +73,20 @@ export class HolderWatch {
 
   #scanInTurn(isStopped: boolean): Promise<void> {
     const scan = this.#scans.then(async () => {
-      const found = this.#isOff ? [] : await this.#scan(isStopped)
+      // Even a holder that is ignored has to be known, because it is left with the old file.
+      const found = await this.#scan(isStopped).catch((error: unknown) => this.#onFailure(error))
       this.holders = this.#isOff ? [] : found
     })
     // The caller gets the error.
     this.#scans = Promise.allSettled([scan])
     return scan
+  }
+
+  /** The operator's override also applies if the peer cannot look. */
+  #onFailure(error: unknown): Holder[] {
+    if (!this.#isOff) throw error
+    this.#init.warn(error)
+    return []
   }
 
   async #scan(isStopped: boolean): Promise<Holder[]> {

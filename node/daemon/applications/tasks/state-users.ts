@@ -2,6 +2,7 @@
  * Tells the core when an upgrade has to wait, because a task or a process outside of the peer uses the data (SPEC Y40, Y41), and
  * reports such a wait as a problem once it has lasted.
  */
+
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../../../../src/error-codes.ts'
@@ -21,6 +22,7 @@ import type { Writers } from '../../rescue/state-watch.ts'
 import type { RunningCore } from '../../running-core.ts'
 import { readMigrationRecord } from '../migration-reports.ts'
 import { HolderWatch } from './holder-watch.ts'
+import { ReplacedDatabases } from './replaced-databases.ts'
 import { describeHolder, type Holder, type Listing } from './task-protocol.ts'
 import { Tasks, type TasksInit } from './tasks.ts'
 
@@ -28,7 +30,11 @@ import { Tasks, type TasksInit } from './tasks.ts'
 const PATIENCE_MS = 60_000
 const POLL_MS = 1_000
 /** The first version of a plain HTTP program looks like that of an application, but declares no data. */
-const NO_DATABASES = { findHolders: async () => ({ holders: [], masked: [] }), stamps: () => new Map<string, string>() }
+const NO_DATABASES = {
+  open: [],
+  findHolders: async () => ({ holders: [], masked: [] }),
+  stamps: () => new Map<string, string>()
+}
 
 export interface StateUsersInit
   extends Omit<TasksInit, 'changed'>,
@@ -44,6 +50,7 @@ function isDescendant(pid: number): boolean {
 export class StateUsers {
   readonly tasks: Tasks
   readonly #init: StateUsersInit
+  readonly #replaced: ReplacedDatabases
   /** For each object that has a target, the watch of that upgrade. */
   readonly #watches = new Map<string, { key: string; watch: HolderWatch }>()
   /** What the core was last told. */
@@ -55,8 +62,17 @@ export class StateUsers {
   constructor(init: StateUsersInit) {
     this.#init = init
     this.tasks = new Tasks({ ...init, changed: (object) => this.#report(object) })
+    this.#replaced = new ReplacedDatabases({
+      ...init,
+      attemptOf: (object) => this.#attemptOf(object),
+      warn: (message) => init.logs.objects.warn(message)
+    })
     init.upcalls.on('settled', () => this.#onSettled())
-    init.problems.add(() => this.#problems())
+    init.problems.add(() => [...this.#problems(), ...this.#replaced.problems()])
+  }
+
+  #attemptOf(object: string): number | undefined {
+    return this.#init.core.objects.get(object)?.state.current?.attempt
   }
 
   /** Identifies the upgrade that an object is heading for. A failed attempt returns to `idle` within a batch, and then tries again. */
@@ -67,6 +83,7 @@ export class StateUsers {
   }
 
   #onSettled(): void {
+    this.#replaced.onSettled()
     for (const [object, { key }] of this.#watches) {
       if (key === this.#keyOf(object)) continue
       this.#watches.delete(object)
@@ -143,7 +160,9 @@ export class StateUsers {
         return databases
       },
       isOwn: (pid) => isDescendant(pid) || hasMark(pid, mark),
-      ignored: () => settings.followed.ignoreOpenBy
+      ignored: () => settings.followed.ignoreOpenBy,
+      warn: (error) =>
+        logs.objects.warn({ object, reason: errorMessage(error) }, 'the search for open databases has failed')
     })
     this.#watches.set(object, { key, watch })
     return watch
@@ -193,6 +212,8 @@ export class StateUsers {
   async checkUnchanged(object: string): Promise<void> {
     await this.#scan(object, (watch) => watch.checkUnchanged())
     this.#refuseHolders(object)
+    const open = this.#watches.get(object)?.watch.open ?? []
+    if (open.length > 0) this.#replaced.note(object, this.#attemptOf(object)!, open)
   }
 
   #refuseHolders(object: string): void {
@@ -245,6 +266,7 @@ export class StateUsers {
 
   async close(): Promise<void> {
     this.#stopPolling()
+    this.#replaced.close()
     await this.tasks.close()
   }
 }

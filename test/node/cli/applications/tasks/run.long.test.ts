@@ -185,6 +185,7 @@ describe('tasks, on a practice fleet', function () {
       await fleet.untilWaits('database')
       await fleet.upstart((await fleet.untilProblem('open-database'))[index]!)
       await fleet.untilServes()
+      await fleet.untilProblem('replaced-database')
       holder.child.kill()
     })
 

@@ -1,12 +1,14 @@
 /** Finds real processes that have a SQLite database open (SPEC Y41). */
+
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { chmodSync, chownSync, copyFileSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
+import { chmodSync, chownSync, copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { Databases } from '../../../../../node/daemon/applications/tasks/database-holders.ts'
+import { ReplacedDatabases } from '../../../../../node/daemon/applications/tasks/replaced-databases.ts'
 import { takeRightsOf } from '../../../../../node/files/owner-rights.ts'
 import { loadCLibrary } from '../../../../../node/os/c-library.ts'
 import { nameOf } from '../../../../../node/os/processes.ts'
@@ -73,6 +75,54 @@ describe('the holders of a database', function () {
 db.exec('PRAGMA journal_mode = WAL; SELECT * FROM rows'); console.log(); process.stdin.resume()`
     const locker = await start(process.execPath, '-e', script)
     assert.deepEqual(await findAsPeer(), [{ ...locker, database: DATABASE }])
+  })
+
+  /** Follows the last child through a commit and a restart of the peer, until a line of input makes it close the database. */
+  async function checkReplaced(takeRights: () => Disposable | undefined): Promise<void> {
+    const snapshot = new Map<string, unknown>()
+    const annex = {
+      remember: (key: string, value: unknown) => void snapshot.set(key, value),
+      publishChanges: () => undefined
+    }
+    const startPeer = (attempt: number) =>
+      new ReplacedDatabases({ snapshot, annex, attemptOf: () => attempt, warn: assert.fail })
+    const listKinds = async (attempt: number): Promise<string[]> => {
+      const peer = startPeer(attempt)
+      await peer.poll().finally(() => peer.close())
+      return peer.problems().map(({ kind }) => kind)
+    }
+    const asPeer = async <Result>(use: () => Promise<Result>): Promise<Result> => {
+      using _rights = takeRights()
+      return await use()
+    }
+    await listKinds(1)
+    const databases = await Databases.find(directory, ['storage/'])
+    await asPeer(() => databases.findHolders((pid) => pid === process.pid, false))
+    const first = startPeer(1)
+    first.note('App', 1, databases.open)
+    first.close()
+    assert.deepEqual(await asPeer(() => listKinds(1)), [])
+    rmSync(join(directory, 'storage'), { recursive: true })
+    assert.deepEqual(await asPeer(() => listKinds(2)), ['replaced-database'])
+    children.at(-1)!.stdin!.write('\n')
+    await once(children.at(-1)!.stdout!, 'data')
+    assert.deepEqual(await asPeer(() => listKinds(2)), [])
+    assert.deepEqual([...snapshot.values()], [[]])
+  }
+
+  it('Y41: even a reader of a replaced database is a problem, until it closes the file', async () => {
+    await start('sh', '-c', `exec 3<${DATABASE}; echo; read _; exec 3<&-; echo; read _`)
+    await checkReplaced(() => undefined)
+  })
+
+  it('Y41: a peer that is not root follows a process of root to a replaced database', async function () {
+    if (process.getuid!() !== 0) return this.skip() // lacks: root
+    chownSync(join(directory, DATABASE), NOBODY.uid, NOBODY.gid)
+    const script = `const db = new sqlite.DatabaseSync('${DATABASE}')
+      db.exec('PRAGMA journal_mode = WAL; SELECT * FROM rows'); console.log()
+      process.stdin.on('data', () => console.log(db.close()))`
+    await start(process.execPath, '-e', `const sqlite = require('node:sqlite'); ${script}`)
+    await checkReplaced(() => takeRightsOf(NOBODY))
   })
 
   it('Y41: a commit changes the stamp of a database, and a read does not', async () => {

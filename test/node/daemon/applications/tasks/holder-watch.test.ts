@@ -10,8 +10,13 @@ const GONE = { database: 'a.db', isGone: true }
 
 function create(ignored: string[] = []) {
   const host = { finding: { holders: [], masked: [] } as Finding, stamp: 'first' }
-  const databases = { findHolders: async () => host.finding, stamps: () => new Map([['a.db', host.stamp]]) }
-  const watch = new HolderWatch({ findDatabases: async () => databases, isOwn: () => false, ignored: () => ignored })
+  const databases = { open: [], findHolders: async () => host.finding, stamps: () => new Map([['a.db', host.stamp]]) }
+  const watch = new HolderWatch({
+    findDatabases: async () => databases,
+    isOwn: () => false,
+    ignored: () => ignored,
+    warn: assert.ifError
+  })
   return { host, watch }
 }
 
