@@ -51,7 +51,7 @@ export type ChooseTime = (path: string, fingerprint: string) => number | undefin
 /** Returns where a host lends a directory of code. @param directory that of the application */
 export const findLentCode = (directory: string): string => join(directory, '../..', LENT_CODE)
 
-function fingerprintOf({ type, mode, sha256, target }: ListedFile): string {
+export function fingerprintOf({ type, mode, sha256, target }: ListedFile): string {
   if (type === 'symlink') return `link ${target}`
   return (mode & 0o100) === 0 ? sha256! : `executable ${sha256}`
 }

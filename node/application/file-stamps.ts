@@ -15,7 +15,7 @@ import { bootId } from '../os/processes.ts'
 export type Stamps = Map<string, string>
 
 /** A record of a million files is smaller. */
-const MAX_RECORD_BYTES = 256 * 2 ** 20
+export const MAX_RECORD_BYTES = 256 * 2 ** 20
 
 /** A power failure may keep a write and lose its timestamp, so stamps hold only until the next boot. */
 const findBoot = (): string | undefined => unlessCode(bootId, undefined, 'ENOENT', 'EACCES')

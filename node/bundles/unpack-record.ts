@@ -39,7 +39,8 @@ export function readRecord(root: string, bundle: string): UnpackRecord {
   return recordSchema.parse(JSON.parse(readFileSync(join(root, recordName(bundle)), 'utf8')))
 }
 
-function filesRecorded(root: string, bundle: string): Record<string, string> | null {
+/** Returns null if the record is damaged. */
+export function filesRecorded(root: string, bundle: string): Record<string, string> | null {
   try {
     return readRecord(root, bundle).files
   } catch (error) {

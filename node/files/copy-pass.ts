@@ -119,6 +119,8 @@ export interface CopyInit extends ContentsInit {
   isFollowed?(path: string): boolean
   /** Returns whether to exclude an entry. By default nothing is excluded. @param path the byte path of the copy */
   isLeftOut?(path: string): boolean
+  /** Returns whether to leave a copy as it is, or missing, without looking at its source. @param path the byte path of the copy */
+  isLeftAlone?(path: string): boolean
   /** The files that earlier passes have copied. They are not read again unless they have changed. By default all contents are compared. */
   copied?: CopiedFiles | undefined
   /** It is asynchronous, so it cannot be used with `steps`. By default a file that has changed is compared in full. */
@@ -148,7 +150,7 @@ const MAX_TRIES = 20
 /** `open` reports these errors if an entry has changed its type since `lstat`. */
 const CHANGED_KIND = ['ELOOP', 'ENOTDIR', 'EISDIR', 'ENXIO']
 /** `link` reports these errors if the file system does not support hard links or the file has too many of them. */
-const WITHOUT_LINKS = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'EMLINK', 'ENOSYS']
+export const WITHOUT_LINKS = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'EMLINK', 'ENOSYS']
 
 /**
  * Compares sources with their copies once, and writes the differences. It maintains these invariants:
@@ -331,8 +333,9 @@ export class Pass {
   }
 
   *#copyEntries(from: HeldDirectory, to: HeldDirectory): Steps {
-    const wanted = new Set(from.names())
-    const present = new Set(to.names())
+    const isVisited = (name: string): boolean => this.#init.isLeftAlone?.(to.pathOf(name)) !== true
+    const wanted = new Set(from.names().filter(isVisited))
+    const present = new Set(to.names().filter(isVisited))
     for (const name of present) {
       if (wanted.has(name) || this.#init.isMerged === true) continue
       const status = to.statusOf(name)

@@ -98,6 +98,7 @@ async function makeBackup(
     data: resolve(data),
     backup: resolve(to),
     objects: made.objects,
+    omittedCode: made.omittedCode,
     acceptsDamage
   })
   say('')
@@ -114,11 +115,15 @@ async function makeBackup(
 /** @param checked the number of databases that have passed the check */
 function describeBackup(to: string, made: Backup, checked: number): Answer {
   const { at, peer, fleet, objects, bytes, leftOut, unkept, notes, configuration = {}, spareBundles = [] } = made
+  const { sharedBytes } = made
   const pauseMs = Math.ceil(made.pauseMs)
   const versions = Object.entries(objects).map(([object, { version }]) => `${object} ${version}`)
   const lines = [
     `${to}: peer ${shortPeer(peer)} as it was at ${at.slice(0, 19)}Z, ${sayBytes(bytes)}; ${versions.join(', ') || 'no service yet'}`,
     ...(pauseMs === 0 ? [] : [`its services were stopped for ${pauseMs} ms`]),
+    ...(sharedBytes === 0
+      ? []
+      : [`${sayBytes(sharedBytes)} of that is code that it shares with earlier backups, through hard links`]),
     ...(checked === 0 ? [] : [`SQLite's quick check has passed for ${formatCount(checked, 'database')} in the copy`]),
     ...(pauseMs === 0 ? [] : serversIn(made)).map(
       (name) =>
@@ -143,6 +148,7 @@ function describeBackup(to: string, made: Backup, checked: number): Answer {
     objects,
     pauseMs,
     bytes,
+    sharedBytes,
     leftOut,
     unkept,
     configuration,

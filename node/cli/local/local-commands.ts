@@ -321,6 +321,7 @@ export const backupCommand = defineCommand<BackupOptions>({
     objects: 'for each service: `version`, and `attempt` (the directory of its state)',
     pauseMs: 'downtime in milliseconds',
     bytes: '',
+    sharedBytes: 'the part of `bytes` that is hard-linked with earlier backups in the same directory',
     leftOut: 'sockets, FIFOs and devices',
     unkept: 'descriptions of anything that the target file system could not preserve',
     'shortfall?': 'what the backup lacks, compared with the last complete one, and which of its databases are damaged',

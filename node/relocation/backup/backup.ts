@@ -9,21 +9,21 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { Refusal } from '../../../src/errors.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
-import { bytePath } from '../../files/byte-paths.ts'
 import { CopiedFiles } from '../../files/copied-files.ts'
-import { type Mirrored, Pass } from '../../files/copy-pass.ts'
+import type { Mirrored } from '../../files/copy-pass.ts'
 import { moveDurably } from '../../files/directories.ts'
 import { syncTree } from '../../files/file-sync.ts'
 import { catchUp } from '../../files/mirror.ts'
 import { removeTree } from '../../files/removed-trees.ts'
-import { INPUT } from '../../files/state-files.ts'
 import { withUnfinishedFile } from '../../files/temporary-directories.ts'
 import { PARTIAL } from '../../files/whole-file.ts'
 import { DatabaseTracker } from '../../sqlite/database-tracker.ts'
 import { checkPeerExists } from '../../store/data-directory.ts'
-import { readStoredPeer, type StoredPeer } from '../../store/stored-peer.ts'
+import type { StoredPeer } from '../../store/stored-peer.ts'
 import { copyConfiguration } from './configuration-files.ts'
 import { type About, describe } from './contents.ts'
+import { DataCopier } from './data-copier.ts'
+import { EarlierBackups } from './earlier-backups.ts'
 import { giveNotice } from './notices.ts'
 import { hasObjects, pauseObjects } from './paused-objects.ts'
 import { checkNothingDeleted } from './whole-state.ts'
@@ -59,6 +59,8 @@ export interface Backup extends About {
   /** How long the objects were paused, in milliseconds, or 0 if none were running. */
   pauseMs: number
   bytes: number
+  /** The part of `bytes` that takes no further space, because an earlier backup has the same files. */
+  sharedBytes: number
   /** Sockets, FIFOs and devices, which are not copied. */
   leftOut: string[]
   /** Descriptions of the metadata that could not be preserved. */
@@ -109,7 +111,11 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
   await using databases = new DatabaseTracker()
   const copier = new DataCopier(data, draft, await CopiedFiles.in(data), databases)
   say('copying while the objects keep serving')
-  const spareBundles = await copier.leaveOutSpareBundles()
+  const known = await copier.copyStore()
+  const spareBundles = await copier.leaveOutSpareBundles(known)
+  const earlier = new EarlierBackups(draft, known.peer)
+  await copier.copyBundles(earlier)
+  await copier.surveyCode(known)
   const first = await copier.copy(COPIED)
   // Notify the objects only after the long first pass, because their WALs keep growing while the notice is in effect.
   const endNotice = giveNotice(data)
@@ -119,7 +125,8 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
   })
   await databases.close()
   const doubts = await checkNothingDeleted(data, store)
-  const { bytes, leftOut, unkept } = await copier.copy(COPIED.filter((name) => name !== 'objects'))
+  const code = await copier.completeCode(earlier)
+  const { leftOut, unkept } = await copier.copy(COPIED.filter((name) => name !== 'objects'))
   const { paths, notes } = copyConfiguration(data, draft, store.hints)
   const about = {
     at,
@@ -129,14 +136,15 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
     fleet: store.fleet,
     objects: describeObjects(store, draft),
     ...(Object.keys(paths).length === 0 ? {} : { configuration: paths }),
-    ...(spareBundles.length === 0 ? {} : { spareBundles })
+    ...(spareBundles.length === 0 ? {} : { spareBundles }),
+    ...(Object.keys(code.omitted).length === 0 ? {} : { omittedCode: code.omitted })
   }
   say('computing checksums')
-  await describe(draft, about)
+  const bytes = await describe(draft, about)
   return {
-    ...{ format: 1, ...about, pauseMs, bytes: bytes + objects.bytes },
+    ...{ format: 1, ...about, pauseMs, bytes, sharedBytes: earlier.sharedBytes },
     unjudged: doubts.unjudged,
-    notes: [...notes, ...doubts.notes, ...(pauseMs === 0 ? [] : compared)],
+    notes: [...notes, ...code.notes, ...doubts.notes, ...(pauseMs === 0 ? [] : compared)],
     leftOut: [...leftOut, ...objects.leftOut],
     unkept: [...new Set([...unkept, ...objects.unkept])]
   }
@@ -146,7 +154,7 @@ interface Instant {
   at: string
   pauseMs: number
   store: StoredPeer
-  /** The result of the last pass over the objects before the pause. */
+  /** The result of the last complete pass over the objects before the pause. */
   objects: Mirrored
   /** The reasons why large databases were compared in full during the pause. */
   compared: string[]
@@ -162,19 +170,23 @@ async function copyInstant(
   for (let tries = 1; tries <= MAX_TRIES; tries++) {
     const known = await copier.copyStore()
     const before = upgradeFingerprint(known)
-    // The duration of this pass predicts the length of the pause.
+    const hasQuietFiles = await copier.surveyCode(known)
     const objects = await copier.copy(['objects'])
-    if (objects.ms > atMostMs && (await hasObjects(data)))
+    // A change that is found now costs no pause.
+    if (!copier.checkCode()) continue
+    // The duration of this pass predicts the length of the pause.
+    const trial = hasQuietFiles ? await copier.copy(['objects'], 'trial') : objects
+    if (trial.ms > atMostMs && (await hasObjects(data)))
       throw new Refusal(
         'Usage',
         [
-          `the objects would be paused for about ${Math.ceil(objects.ms / 1000)} s while the backup compares their data`,
-          ...objects.compared
+          `the objects would be paused for about ${Math.ceil(trial.ms / 1000)} s while the backup compares their data`,
+          ...trial.compared
         ].join('. '),
         { fix: 'allow a longer pause with --at-most, or stop the peer first' }
       )
     const hasServer = known.installed.some((one) => isRunByPeer(known.findClass(one)?.upgrade))
-    if (hasServer && (await hasObjects(data)) && (await turn?.take(objects.ms))) {
+    if (hasServer && (await hasObjects(data)) && (await turn?.take(trial.ms))) {
       await catchUp(await copier.copy(COPIED), () => copier.copy(COPIED))
       continue
     }
@@ -198,91 +210,14 @@ async function copyInstant(
       throw new Refusal('DiskFailure', `${data}: the disk is too slow to copy the objects while they are stopped`, {
         fix: 'stop the peer first'
       })
-    if (isWhole) return { at, pauseMs: pause.isEmpty ? 0 : performance.now() - begun, store, objects, compared }
+    const pauseMs = pause.isEmpty ? 0 : performance.now() - begun
+    if (isWhole && copier.checkCode()) return { at, pauseMs, store, objects, compared }
     await delay(RETRY_MS)
   }
   throw new Refusal('Usage', `${data}: an upgrade is in progress`, {
     fix: 'run the backup again when the upgrade has finished'
   })
 }
-
-/** Brings the draft of a backup up to date with a data directory. The pass during the pause does not sync. */
-class DataCopier {
-  readonly #data: string
-  readonly #draft: string
-  /** Tracks the copied files, so that unchanged files are not read again. This matters most while the objects are paused. */
-  readonly #copied: CopiedFiles | undefined
-  readonly #databases: DatabaseTracker
-  /** Maps each object to the attempt that holds its state, according to the latest copy of the store. */
-  #attempts = new Map<string, string>()
-  #spareBundles: ReadonlySet<string> = new Set()
-
-  constructor(data: string, draft: string, copied: CopiedFiles | undefined, databases: DatabaseTracker) {
-    this.#data = data
-    this.#draft = draft
-    this.#copied = copied
-    this.#databases = databases
-  }
-
-  async copyStore(): Promise<StoredPeer> {
-    const store = await readStoredPeer(this.#data, this.#draft)
-    this.#attempts = new Map(store.installed.map(({ object, current }) => [object, `${current.attempt}`]))
-    return store
-  }
-
-  /**
-   * Excludes the bundles that this peer does not need and that other peers hold, and returns their hashes. Only a running peer
-   * can identify these bundles, so the backup of a stopped peer includes all bundles.
-   */
-  async leaveOutSpareBundles(): Promise<string[]> {
-    const { hints, incarnation } = await this.copyStore()
-    const spare = hints?.spare
-    const isCurrent = spare?.incarnation === incarnation && (await hasObjects(this.#data))
-    this.#spareBundles = new Set(isCurrent ? spare.bundles : [])
-    return [...this.#spareBundles]
-  }
-
-  async copy(names: readonly string[], objects: 'serving' | 'paused' = 'serving'): Promise<Mirrored> {
-    const below = bytePath(resolve(this.#draft)).length + 1
-    const pass = new Pass({
-      owner: 'original',
-      copied: this.#copied,
-      tracker: this.#databases,
-      replacesFiles: true,
-      isFollowed: (path) => isPeerPath(path.slice(below)),
-      isLeftOut: (path) => this.#isUpgradeCopy(path.slice(below)) || this.#isSpare(path.slice(below)),
-      ...(objects === 'paused' ? { isLast: true } : { isBesideObject: true })
-    })
-    for (const name of names) await pass.copy(join(this.#data, name), join(this.#draft, name))
-    const { result } = pass
-    // Unsynced data would be written during the pause or right after it, and the objects' commits would have to wait for it.
-    if (objects === 'serving') await pass.sync()
-    return result
-  }
-
-  /** All files of a bundle have names that begin with its hash. */
-  #isSpare(path: string): boolean {
-    const [top, name = ''] = path.split('/', 2)
-    return top === 'bundles' && this.#spareBundles.has(name.split('.', 1)[0]!)
-  }
-
-  /**
-   * Returns whether a path belongs to a working copy for an upgrade. Such copies are large, change constantly, and are deleted
-   * when a peer starts.
-   */
-  #isUpgradeCopy(path: string): boolean {
-    const [top, object = '', attempt, name] = path.split('/', 4)
-    const current = top === 'objects' ? this.#attempts.get(object) : undefined
-    if (current === undefined || attempt === undefined) return false
-    return attempt === current ? name === INPUT : /^\d+(\.trial)?$/.test(attempt)
-  }
-}
-
-/**
- * Returns whether the peer itself created this path in the data directory. A symlink at one of the peer's paths is followed,
- * because an operator may have moved the contents to a larger disk. Deeper paths are the objects' own files.
- */
-const isPeerPath = (path: string): boolean => /^([^/]+|objects\/[^/]+(\/[^/]+)?)$/.test(path)
 
 /**
  * Returns a fingerprint of each object's version, directory and upgrade phase. The directory alone is not enough, because a

@@ -30,6 +30,18 @@ const FORMAT = 3
 const LARGE_HOLES = 64 * 1024 * 1024
 const MAX_ABOUT_BYTES = 2 ** 20
 
+/** The name of a bundle's directory. */
+export const BUNDLE = /^[0-9a-f]{64}$/
+
+const codeSourceSchema = z.object({
+  /** The directory in the backup that `archive` is relative to. */
+  directory: z.string().regex(/^bundles(\/(?!\.\.(\/|$))[^/]+)+$/),
+  archive: z.string(),
+  /** All bundles that hold some of the files. */
+  bundles: z.array(z.string().regex(BUNDLE))
+})
+export type CodeSource = z.infer<typeof codeSourceSchema>
+
 const aboutSchema = z.looseObject({
   format: z.int().min(1),
   /** When the copy was made, according to the clock of the peer's host. */
@@ -45,6 +57,8 @@ const aboutSchema = z.looseObject({
   configuration: z.record(z.string(), z.string()).optional(),
   /** The bundles that were left out, because the peer did not need them and another peer held them. */
   spareBundles: z.array(z.string()).optional(),
+  /** For each application whose state lacks the shipped files, where they are and how large they are. Since 0.7.0. */
+  omittedCode: z.record(z.string(), codeSourceSchema.extend({ bytes: z.number() })).optional(),
   /** For each object, its version, the number of its state directory, and whether the peer or a systemd unit runs it as a server. */
   objects: z.record(
     z.string(),
@@ -59,8 +73,8 @@ const aboutSchema = z.looseObject({
 
 export type About = z.infer<typeof aboutSchema>
 
-/** Completes a backup by writing its checksums and `backup.json`. All other files must already be in place. */
-export async function describe(backup: string, about: Omit<About, 'format' | 'links'>): Promise<void> {
+/** Completes a backup by writing its checksums and `backup.json`. Returns the size of the other files, which must already be in place. */
+export async function describe(backup: string, about: Omit<About, 'format' | 'links'>): Promise<number> {
   const lists = { [SUMS]: [] as string[], [DATA_SUMS]: [] as string[] }
   const { files, links } = entriesIn(backup)
   for (const { path, status } of files) {
@@ -73,6 +87,8 @@ export async function describe(backup: string, about: Omit<About, 'format' | 'li
       writeFileSync(join(backup, name), lines.join(''), { flush: true, encoding: 'latin1' })
   const format = about['configuration'] !== undefined ? 3 : isNew ? 2 : 1
   writeFileSync(join(backup, ABOUT), `${JSON.stringify({ format, ...about, links }, null, 2)}\n`, { flush: true })
+  const sizes = new Map(files.map(({ status }) => [status.ino, status.size]))
+  return [...sizes.values()].reduce((sum, size) => sum + size, 0)
 }
 
 /** @throws Refusal Usage, NewerFormat, Malformed */
@@ -104,18 +120,22 @@ export function readAbout(backup: string): About {
  * @param places the paths next to which to look
  */
 export function findBackup({ peer, at }: Pick<About, 'peer' | 'at'>, places: readonly string[]): string | undefined {
+  const parents = new Set(places.map((place) => dirname(place)))
+  return [...parents].flatMap(listBackups).find(({ about }) => about.peer === peer && about.at === at)?.path
+}
+
+/** Lists the readable backups among the entries of a directory. */
+export function listBackups(parent: string): { path: string; about: About }[] {
   const unlessUnreadable = <Value>(read: () => Value): Value | undefined =>
     unlessCode(read, undefined, 'ENOENT', 'ENOTDIR', 'EACCES', 'ELOOP')
-  const isWanted = (backup: string): boolean => {
-    const status = unlessUnreadable(() => lstatSync(join(backup, ABOUT)))
+  return (unlessUnreadable(() => readdirSync(parent)) ?? []).flatMap((name) => {
+    const path = join(parent, name)
+    const status = unlessUnreadable(() => lstatSync(join(path, ABOUT)))
     const isPlausible = status?.isFile() === true && status.size <= MAX_ABOUT_BYTES
-    const text = isPlausible ? unlessUnreadable(() => readFileSync(join(backup, ABOUT), 'utf8')) : undefined
+    const text = isPlausible ? unlessUnreadable(() => readFileSync(join(path, ABOUT), 'utf8')) : undefined
     const about = aboutSchema.safeParse(tryParseJson(text ?? '')).data
-    return about?.peer === peer && about.at === at
-  }
-  return [...new Set(places.map((place) => dirname(place)))]
-    .flatMap((parent) => (unlessUnreadable(() => readdirSync(parent)) ?? []).map((name) => join(parent, name)))
-    .find(isWanted)
+    return about === undefined ? [] : [{ path, about }]
+  })
 }
 
 /**

@@ -17,9 +17,8 @@ import { removeTree } from '../../files/removed-trees.ts'
 import { storeFile } from '../../store/data-directory.ts'
 import { lossDirectory } from '../../store/rescue-files.ts'
 import { type InstalledObject, readStoredPeer, replaceObjectIn } from '../../store/stored-peer.ts'
-import type { About } from './contents.ts'
+import { type About, BUNDLE } from './contents.ts'
 
-const BUNDLE = /^[0-9a-f]{64}$/
 const RESTORE_ALL = 'omit --service to restore the whole peer'
 
 export interface ServiceRestoreInit {
@@ -109,7 +108,9 @@ export class ServiceRestore {
 
   /** The parts of the backup that are needed. */
   get parts(): string[] {
-    return [storeFile(''), this.#saved, ...this.#bundleFiles]
+    const { about, service } = this.#init
+    const code = (about.omittedCode?.[service]?.bundles ?? []).map((bundle) => join('bundles', bundle))
+    return [...new Set([storeFile(''), this.#saved, ...this.#bundleFiles, ...code])]
   }
   /** Where the backup's parts are copied to. */
   get copy(): string {

@@ -32,6 +32,7 @@ import {
 } from '../../store/data-directory.ts'
 import { CONFIGURATION, planConfiguration, restoreConfiguration } from './configuration-files.ts'
 import { type About, OWN_FILES, readAbout, verify } from './contents.ts'
+import { restoreCode } from './omitted-code.ts'
 import { checkService, ServiceRestore } from './one-service.ts'
 import { forgetContentsOf } from './shortfall.ts'
 
@@ -297,6 +298,7 @@ function checkMembers(own: About, members: readonly MemberCopy[]): void {
 }
 
 interface Preparation {
+  about: About
   draft: string
   members: readonly string[]
   copy(pairs: Pair[]): Promise<unknown>
@@ -304,16 +306,22 @@ interface Preparation {
   asOwner<Result>(use: () => Result | Promise<Result>): Promise<Result>
 }
 
-/** Prepares the restored state of replicated classes. They are recognized by their stored data, so none of their code has to run. */
+/**
+ * Gives applications their code back, and prepares the state of replicated classes. Those are recognized by their stored data, so
+ * none of their code has to run.
+ */
 async function prepareObjects(
   objects: About['objects'],
-  { draft, members, copy, asOwner }: Preparation
+  { about, draft, members, copy, asOwner }: Preparation
 ): Promise<Prepared> {
   for (const path of members) await verify(path, path)
   const prepared: RestoredObject[] = []
   let merged = 0
   for (const [object, { version, attempt }] of Object.entries(objects)) {
-    const directory = join(draft, 'objects', object, String(attempt))
+    const path = join('objects', object, String(attempt))
+    const directory = join(draft, path)
+    const source = about.omittedCode?.[object]
+    if (source !== undefined) await asOwner(() => restoreCode(draft, path, source))
     const groups: string[] = []
     prepared.push({ object, version, groups })
     if (!(await asOwner(() => existsSync(join(directory, STATE_FILE))))) continue

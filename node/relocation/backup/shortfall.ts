@@ -2,6 +2,7 @@
  * Checks the SQLite databases in a backup, and compares the backup with the last complete one (SPEC D34), so that a backup of lost
  * or damaged data does not replace the backups that have that data. It reads only the copy, so it does not prolong the pause.
  */
+
 import { existsSync, readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { z } from 'zod'
@@ -20,6 +21,7 @@ import { BACKUP_CONTENTS } from '../../store/data-directory.ts'
 import { type DatabaseCheck, listStatePaths, showStatePath } from '../../store/rescue-files.ts'
 import { asPeer, readJson, writeJson } from '../adoption/adoption-directory.ts'
 import type { About } from './contents.ts'
+import { StateRoles } from './state-roles.ts'
 
 /** Logs and compactions make a healthy state halve, so only a state that has shrunk by this factor and this amount counts. */
 const SHRINK_FACTOR = 4
@@ -35,7 +37,10 @@ const UNUSED = /\.displaced-\d+$|\/(\.upstart-saved|node_modules)\//
 const contentsSchema = z.record(
   z.string(),
   z.object({
+    /** The size of the state with its code, which is what releases up to 0.6.0 compare. */
     bytes: z.number(),
+    /** The size of the data alone. Since 0.7.0. */
+    dataBytes: z.number().optional(),
     databases: z.array(z.string()),
     /** The files that SQLite has recognized, and those among them whose damage the operator has accepted. Since 0.5.0. */
     sqlite: z.array(z.string()).default([]),
@@ -43,10 +48,11 @@ const contentsSchema = z.record(
   })
 )
 type Contents = z.infer<typeof contentsSchema>
+type Measured = Contents[string] & { dataBytes: number }
 
 /** @param known the files that are SQLite databases even if their headers have been overwritten */
-function measure(state: string, known: ReadonlySet<string>): Contents[string] {
-  const found: Contents[string] = { bytes: 0, databases: [], sqlite: [], damaged: [] }
+function measure(state: string, roles: StateRoles, known: ReadonlySet<string>): Measured {
+  const found: Measured = { bytes: 0, dataBytes: 0, databases: [], sqlite: [], damaged: [] }
   const below = bytePath(state).length + 1
   for (const { directory, name, path: absolute, status } of walk(state)) {
     const path = absolute.slice(below)
@@ -57,24 +63,33 @@ function measure(state: string, known: ReadonlySet<string>): Contents[string] {
     // A checkpoint empties a WAL, and the files of an adapter go away with its version.
     if (/-wal$|\.\w+-journal$|\/pg_wal\/|\.displaced-\d+$|^files\/(?!object\/)/.test(path)) continue
     // The size of a log says how long ago it was compacted.
-    if (!/\.(aof|wal)$/.test(path)) found.bytes += usedBytes ?? status.size
+    const bytes = /\.(aof|wal)$/.test(path) ? 0 : (usedBytes ?? status.size)
+    found.bytes += bytes
+    if (!roles.isData(path)) continue
+    found.dataBytes += bytes
     if (usedBytes !== undefined || known.has(path) || DATABASE_NAME.test(basename(path))) found.databases.push(path)
   }
   return found
 }
 
-function compare(object: string, before: Contents[string], now: Contents[string]): string[] {
+function compare(object: string, before: Contents[string], now: Measured, roles: StateRoles): string[] {
   const present = new Set(now.databases)
-  const missing = before.databases.filter((path) => !present.has(path))
+  // Earlier releases also listed shipped databases, and a release of an application may take an entry out of `data`.
+  const mayListOthers = before.dataBytes === undefined || roles.application !== undefined
+  const absent = before.databases.filter((path) => !present.has(path))
+  const missing = mayListOthers ? absent.filter((path) => roles.isData(path)) : absent
   if (missing.length > 0) return [`${object} lacks ${listStatePaths(missing)}`]
-  const hasShrunk = now.bytes * SHRINK_FACTOR < before.bytes && before.bytes - now.bytes >= LEAST_LOST_BYTES
-  return hasShrunk ? [`${object} has shrunk from ${sayBytes(before.bytes)} to ${sayBytes(now.bytes)}`] : []
+  const earlierBytes = before.dataBytes ?? before.bytes
+  const bytes = before.dataBytes === undefined ? now.bytes : now.dataBytes
+  const hasShrunk = bytes * SHRINK_FACTOR < earlierBytes && earlierBytes - bytes >= LEAST_LOST_BYTES
+  return hasShrunk ? [`${object} has shrunk from ${sayBytes(earlierBytes)} to ${sayBytes(bytes)}`] : []
 }
 
 export interface JudgementInit {
   data: string
   backup: string
   objects: About['objects']
+  omittedCode?: About['omittedCode']
   /** Whether the operator has declared the damaged databases unimportant. Later backups then tolerate them too. */
   acceptsDamage: boolean
 }
@@ -96,7 +111,8 @@ const describeChecks = (checks: readonly DatabaseCheck[]): string =>
   `${listStatePaths(checks.map(({ path }) => path))} (${checks[0]!.reason})`
 
 /** If the backup is complete and sound, later backups are compared with it. */
-export async function judgeBackup({ data, backup, objects, acceptsDamage }: JudgementInit): Promise<Judgement> {
+export async function judgeBackup(init: JudgementInit): Promise<Judgement> {
+  const { data, backup, objects, omittedCode, acceptsDamage } = init
   const found: Omit<Judgement, 'shortfall'> = { damage: [], sound: 0, notes: [] }
   const lacking: string[] = []
   const measured: [string, Contents[string]][] = []
@@ -110,7 +126,9 @@ export async function judgeBackup({ data, backup, objects, acceptsDamage }: Judg
   for (const [object, { attempt }] of Object.entries(objects)) {
     const state = join(backup, 'objects', object, String(attempt))
     const before = Object.hasOwn(contents, object) ? contents[object] : undefined
-    const now = measure(state, new Set([STATE_FILE, ...(before?.sqlite ?? [])]))
+    const roles = new StateRoles(state)
+    const now = measure(state, roles, new Set([STATE_FILE, ...(before?.sqlite ?? [])]))
+    now.bytes += omittedCode?.[object]?.bytes ?? 0
     const checks = await checkDatabases(now.sqlite, {
       state,
       scratch: backup + PARTIAL,
@@ -125,7 +143,7 @@ export async function judgeBackup({ data, backup, objects, acceptsDamage }: Judg
     for (const { path, reason } of unsupported.slice(0, MAX_NOTES))
       found.notes.push(`the database ${showStatePath(path)} of ${object} was not checked (${reason})`)
     if (failed.length > 0) lacking.push(`the check of ${object} has failed for ${describeChecks(failed)}`)
-    if (before !== undefined) lacking.push(...compare(object, before, now))
+    if (before !== undefined) lacking.push(...compare(object, before, now, roles))
     measured.push([object, { ...now, damaged: damaged.map(({ path }) => path) }])
   }
   if (lacking.length === 0 && found.damage.length === 0) found.notes.push(...writeContents(data, measured))
