@@ -15,6 +15,7 @@ const COMMANDS: readonly { name: string; command: string }[] = [
   { name: 'http', command: 'scripts/bench http --minutes 2' },
   { name: 'bundles', command: 'scripts/bench bundles --rounds 2' },
   { name: 'deploy', command: 'scripts/bench deploy' },
+  { name: 'backups', command: 'scripts/bench backups' },
   { name: 'releases', command: 'scripts/bench releases' },
   { name: 'years', command: 'scripts/bench years' },
   { name: 'offline', command: 'scripts/bench offline' },

@@ -1,4 +1,4 @@
-/** An application with a practice fleet of its own, for `scripts/bench deploy`. */
+/** An application with a practice fleet of its own, for `scripts/bench deploy` and `scripts/bench backups`. */
 import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
@@ -14,7 +14,7 @@ export interface Deployed {
   memoryBytes: number
 }
 
-const UPSTART = join(import.meta.dirname, '../../../../node/bin/upstart.js')
+export const UPSTART = join(import.meta.dirname, '../../../../node/bin/upstart.js')
 const IDLE_MS = 120_000
 const SERVICE = 'name: Notes\ncommand: node server.js\ndata: [notes.db]\nhosts: one\n'
 const server = (release: number): string => `const db = new (require('node:sqlite').DatabaseSync)('notes.db')
@@ -56,6 +56,11 @@ export class BenchApplication implements AsyncDisposable {
 
   get directory(): string {
     return this.#app.directory
+  }
+
+  /** The data directory of the peer. */
+  get data(): string {
+    return join(this.#top, '.upstart/bench-1')
   }
 
   /** As in real packages, most files are small, and a few large ones have most of the bytes. */
@@ -117,7 +122,7 @@ export class BenchApplication implements AsyncDisposable {
 
   /** Waits until the peer has taken its spare directory back from the previous version, which is its last work after a release. */
   async untilIdle(): Promise<void> {
-    const spare = join(this.#top, '.upstart/bench-1/host/spare-code/Notes')
+    const spare = join(this.data, 'host/spare-code/Notes')
     await until('the peer has a spare directory', () => existsSync(spare), IDLE_MS)
   }
 
