@@ -22,7 +22,7 @@ import { checkPeerExists } from '../../store/data-directory.ts'
 import type { StoredPeer } from '../../store/stored-peer.ts'
 import { copyConfiguration } from './configuration-files.ts'
 import { type About, describe } from './contents.ts'
-import { DataCopier } from './data-copier.ts'
+import { DraftCopier } from './draft-copier.ts'
 import { EarlierBackups } from './earlier-backups.ts'
 import { giveNotice } from './notices.ts'
 import { hasObjects, pauseObjects } from './paused-objects.ts'
@@ -109,7 +109,7 @@ export function checkPlace(data: string, to: string): void {
 async function copyData(init: BackupInit, draft: string): Promise<Backup> {
   const { data, release, say } = init
   await using databases = new DatabaseTracker()
-  const copier = new DataCopier(data, draft, await CopiedFiles.in(data), databases)
+  const copier = new DraftCopier(data, draft, await CopiedFiles.in(data), databases)
   say('copying while the objects keep serving')
   const known = await copier.copyStore()
   const spareBundles = await copier.leaveOutSpareBundles(known)
@@ -163,7 +163,7 @@ interface Instant {
 /** Takes a consistent snapshot. It repeats the copy while the changes keep shrinking, and then copies the rest with the objects paused. */
 async function copyInstant(
   { data, atMostMs, turn, say }: BackupInit,
-  copier: DataCopier,
+  copier: DraftCopier,
   first: Mirrored
 ): Promise<Instant> {
   await catchUp(first, () => copier.copy(COPIED))

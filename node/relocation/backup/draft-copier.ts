@@ -17,7 +17,7 @@ import { StateCode } from './state-code.ts'
 type PassKind = 'serving' | 'trial' | 'paused'
 
 /** Brings the draft of a backup up to date with a data directory. The pass during the pause does not sync. */
-export class DataCopier {
+export class DraftCopier {
   readonly #data: string
   readonly #draft: string
   /** Tracks the copied files, so that unchanged files are not read again. This matters most while the objects are paused. */
