@@ -9,10 +9,13 @@ import { connect } from 'node:net'
 import { basename, dirname, join } from 'node:path'
 import { hasCode, unlessCode } from '../../src/error-codes.ts'
 import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
+import { initialPath } from '../../src/upgrade/application/initial-contents.ts'
 import { makeDirectories, moveDurably } from '../files/directories.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { SAVED } from '../library/program/installation-plan.ts'
+import { readRecord } from '../library/program/installation-record.ts'
 import { readMigration } from './application-record.ts'
+import { hasContents } from './stray-files.ts'
 
 /** The search is part of the downtime, so it is bounded. It goes breadth first, because such files are never deep inside uploads. */
 const MAX_DEPTH = 5
@@ -22,6 +25,7 @@ const SKIPPED: ReadonlySet<string> = new Set(['node_modules', '__pycache__', SAV
 
 /** Linux has process ids up to 4,194,304. A process that was killed early may have left the file empty. */
 const PROCESS_ID = /^\s*\d{0,7}\s*$/
+const PID_FILE_NAME = /(^|\.)pid(file)?$/
 const MAX_PID_FILE_BYTES = 16
 const SAVED_PID_FILES = join(SAVED, 'pid-files')
 
@@ -35,10 +39,21 @@ const unlessUnreachable = <Result>(work: () => Result, otherwise: Result): Resul
  */
 export async function removeStaleFiles(directory: string, log: (message: string) => void, since = 0): Promise<void> {
   const paths = new ApplicationPaths({ data: readMigration(directory)?.data ?? [], scratch: [] })
+  /** The record of a large application takes a while to read, and most starts do not need it. */
+  let shipped: Map<string, string> | undefined
+  const isCommitted = (path: string): boolean => {
+    shipped ??= new Map(Object.entries(readRecord(directory).files))
+    const print = shipped.get(path) ?? shipped.get(initialPath(path))
+    if (print === undefined) return false
+    // A real pid file may have been committed by mistake. It is stale once a process has written its id there.
+    const isForProcess = PID_FILE_NAME.test(basename(path)) || paths.isScratch(path)
+    return !isForProcess || hasContents(join(directory, path), print)
+  }
   const clear = (path: string, entry: Dirent): void => {
     const file = join(directory, path)
     const isOfProcess = entry.isSocket() || (entry.isFile() && isPidFile(file))
     if (!isOfProcess || (since > 0 && lstatSync(file).mtimeMs < since)) return
+    if (entry.isFile() && isCommitted(path)) return
     if (entry.isSocket() || paths.isScratch(path)) return removeFile(file)
     // Nothing has declared that this file may be dropped, so it is only moved out of the way.
     const saved = join(SAVED_PID_FILES, path)
@@ -71,7 +86,7 @@ function isPidFile(file: string): boolean {
 
 function isNamedAsPidFile(file: string): boolean {
   const name = basename(file)
-  if (/(^|\.)pid(file)?$/.test(name)) return true
+  if (PID_FILE_NAME.test(name)) return true
   return basename(dirname(file)) === 'pids' && !name.startsWith('.')
 }
 

@@ -6,6 +6,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { writeMigration } from '../../../node/application/application-record.ts'
 import { removeStaleFiles } from '../../../node/application/stale-files.ts'
+import { fingerprint, writeRecord } from '../../../node/library/program/installation-record.ts'
+import { initialPath } from '../../../src/upgrade/application/initial-contents.ts'
 import { writeFiles } from '../library/program/application-fixture.ts'
 
 describe('the stale files of an application', () => {
@@ -51,6 +53,19 @@ describe('the stale files of an application', () => {
     assert.equal(has('data/run/app.pid'), false)
     assert.equal(readFileSync(join(directory, '.upstart-saved/pid-files/data/run/app.pid'), 'utf8'), '17\n')
     assert.equal(said.length, 1)
+  })
+
+  it('Y35: a committed file stays, unless it is a pid file that a process has rewritten', async () => {
+    const committed = ['pids/__init__.py', 'pids/next', 'test/sample.pid', initialPath('data/pids/next'), 'server.pid']
+    writeFiles(directory, Object.fromEntries(committed.map((path) => [path, ''])))
+    const files = Object.fromEntries(committed.map((path) => [path, fingerprint(join(directory, path))!]))
+    writeRecord(directory, { sha256: '', files })
+    writeFiles(directory, { 'pids/next': '17', 'data/pids/next': '17', 'server.pid': '17' })
+    await clear()
+    assert.deepEqual(
+      [...committed, 'data/pids/next'].filter((path) => !has(path)),
+      ['server.pid']
+    )
   })
 
   it('Y35: a file stays unless both its name and its contents are those of a pid file', async () => {
