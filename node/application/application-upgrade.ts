@@ -12,7 +12,7 @@ import { checkMigrate, NOT_RUN, runDataCommand } from './application-commands.ts
 import { readMigration, recordHop } from './application-record.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
 import { isKept } from './kept-files.ts'
-import { findDoubt, tryMigrate } from './noop-migrate.ts'
+import { createTrialDirectories, findDoubt, tryMigrate } from './noop-migrate.ts'
 import { listColumns } from './sqlite-columns.ts'
 import { StrayFinder, type Survey, waitForDrafts } from './stray-files.ts'
 import { FormerData } from './unlisted-paths.ts'
@@ -98,7 +98,10 @@ export class ApplicationUpgrade implements InPlaceTransform {
     }
     const context = { ...this.#context, version: to, meanwhile }
     const isSkipped = trial !== undefined && this.#maySkipMigrate(trial)
-    if (isSkipped) meanwhile()
+    if (isSkipped) {
+      createTrialDirectories(directory, trial)
+      meanwhile()
+    }
     const { isDataChanged, period } = isSkipped ? NOT_RUN : await runDataCommand('migrate', this.#code, context)
     // The old version may still be writing drafts. The peer searches its directory again after it has exited.
     if (mayOverlap === true) await this.#refuseLastingStrays(survey!)

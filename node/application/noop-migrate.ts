@@ -3,16 +3,18 @@
  * left out only if it has succeeded there without a trace, and if the databases still have the same columns after the stop.
  */
 import { hash } from 'node:crypto'
-import type { Stats } from 'node:fs'
-import { dirname, resolve } from 'node:path'
+import { mkdirSync, type Stats } from 'node:fs'
+import { basename, dirname, join, resolve } from 'node:path'
 import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
-import type { MigrateTrial } from '../../src/versions/in-place-transform.ts'
+import { MAX_TRIAL_DIRECTORIES, type MigrateTrial, type TrialDirectory } from '../../src/versions/in-place-transform.ts'
 import { bytePath, shownPath } from '../files/byte-paths.ts'
 import { formatStamp } from '../files/copied-files.ts'
 import { walk } from '../files/held-directory.ts'
 import { listPaths } from '../library/program/installation-plan.ts'
+import { PYTHON_CACHES } from '../library/program/python-caches.ts'
 import { type ApplicationCommands, type CommandContext, runDataCommand } from './application-commands.ts'
 import { waitForTick } from './change-watch.ts'
+import { isVacant } from './kept-files.ts'
 import { type Columns, listColumns, recoverDatabases } from './sqlite-columns.ts'
 
 /** The status of each entry, by its byte path below the application's directory. */
@@ -41,9 +43,29 @@ export async function tryMigrate(
   if (!(await waitForTick([...before.values()]))) return { doubt: 'the timestamps of the copy are in the future' }
   const { isDataChanged } = await runDataCommand('migrate', commands, context)
   if (isDataChanged) return { doubt: 'it has changed a copy of the data' }
-  const traces = listTraces(before, listEntries(directory, paths), paths)
+  const after = listEntries(directory, paths)
+  const traces = listTraces(before, after, paths)
   if (traces.length > 0) return { doubt: `it has changed ${listPaths(traces)} in a copy` }
-  return { columns: hashColumns(columns) }
+  const directories = listCreated(before, after)
+  if (directories.length > MAX_TRIAL_DIRECTORIES)
+    return { doubt: `it has created ${directories.length} directories in a copy` }
+  return { columns: hashColumns(columns), directories }
+}
+
+/** Python creates the directories of its caches whenever it needs them. */
+function listCreated(before: Listing, after: Listing): TrialDirectory[] {
+  return [...after]
+    .filter(([path, status]) => status.isDirectory() && !before.has(path))
+    .filter(([path]) => basename(path) !== PYTHON_CACHES)
+    .map(([path, { mode }]): TrialDirectory => [shownPath(path), mode & 0o777])
+    .sort(([a], [b]) => a.length - b.length)
+}
+
+/** Stands in for a command that is left out. The start may rely on a directory that the command creates for logs or caches. */
+export function createTrialDirectories(directory: string, trial: MigrateTrial): void {
+  if ('doubt' in trial) return
+  for (const [path, mode] of trial.directories ?? [])
+    if (isVacant(directory, path)) mkdirSync(join(directory, path), { recursive: true, mode: mode | 0o700 })
 }
 
 /** Returns why `migrate` has to run after all, or undefined. @param columns those of the final data */

@@ -16,6 +16,7 @@ import {
 } from '../../src/upgrade/application/application-description.ts'
 import { grantedNeeds, type Needs } from '../../src/upgrade/permissions.ts'
 import { MAX_HELP_LENGTH, MAX_SERIES } from '../../src/versions/class-metrics.ts'
+import { MAX_TRIAL_DIRECTORIES } from '../../src/versions/in-place-transform.ts'
 import { readDescription } from '../bundles/description-file.ts'
 import { isWithin } from '../files/byte-paths.ts'
 import { makeDurableDirectory } from '../files/state-files.ts'
@@ -105,8 +106,12 @@ const transformedSchema = z.object({
     .optional()
 })
 
+const trialDirectorySchema = z.tuple([z.string().max(4096), z.int().min(0).max(0o777)])
 const trialSchema = z.union([
-  z.strictObject({ columns: z.string().max(64) }),
+  z.strictObject({
+    columns: z.string().max(64),
+    directories: z.array(trialDirectorySchema).max(MAX_TRIAL_DIRECTORIES).optional()
+  }),
   z.strictObject({ doubt: z.string().transform((text) => text.slice(0, MAX_ERROR_LENGTH)) })
 ])
 

@@ -47,9 +47,14 @@ export interface InPlaceOutcome {
 
 /**
  * The result of trying `migrate` on a copy. If the command had nothing to do, `columns` is a hash of the columns of the copy's
- * databases. Otherwise `doubt` says why the command has to run, as a clause about "it".
+ * databases, and `directories` lists those that it has created, parents first. Otherwise `doubt` says why the command has to run, as a
+ * clause about "it".
  */
-export type MigrateTrial = { columns: string } | { doubt: string }
+export type MigrateTrial = { columns: string; directories?: TrialDirectory[] | undefined } | { doubt: string }
+
+export type TrialDirectory = [path: string, mode: number]
+
+export const MAX_TRIAL_DIRECTORIES = 4096
 
 export interface InPlaceTransform {
   /** Whether the host has to copy an entry. @param path relative to the object's directory */

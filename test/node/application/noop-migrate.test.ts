@@ -40,6 +40,12 @@ describe('Y31: the trial of "migrate"', function () {
     assert.match(site.read()['storage/db']!, /late/)
   })
 
+  it('creates the directories that the command would have created', async () => {
+    const next = await release('mkdir -p var/logs tmp/pids; touch var/logs/migrate.log')
+    await site.upgrade(next, undefined, await site.tryMigrate(next))
+    assert.deepEqual([hasRun(), site.read()['var/logs/'], site.read()['tmp/pids/']], [false, '', ''])
+  })
+
   it('still refuses a stray file that has appeared before the stop', async () => {
     const next = await release('true')
     const upgraded = site.upgrade(next, () => site.write({ stray: 'x' }), await site.tryMigrate(next))
