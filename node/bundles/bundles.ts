@@ -271,6 +271,18 @@ export class Bundles {
     })
   }
 
+  /** Checks a bundle again that this process has used. Resolves with the damage, which `path` then repairs, or with null. */
+  async recheck(bundle: string): Promise<string | null> {
+    const ready = this.#ready.get(bundle)
+    if (ready === undefined) return null
+    await Promise.allSettled([ready])
+    // The bundle may be removed or repaired at any time.
+    const isSame = (): boolean => this.#ready.get(bundle) === ready
+    const difference = isSame() ? await this.#inspect(bundle) : null
+    if (difference !== null && isSame()) this.#ready.delete(bundle)
+    return difference
+  }
+
   /**
    * Returns the contents of a file listed in `texts`. Returns null if the bundle has no such file, and undefined if the bundle
    * is not unpacked on this peer or the file cannot be read.

@@ -115,6 +115,7 @@ export function readUnpacked(root: string, bundle: string, offset: number, lengt
     return target
   } catch (error) {
     const code = errorCode(error)
+    if (code === 'EIO') return null
     // An error that does not come from a system call means that the layout is damaged.
     if (!isSystemError(error) || MODIFIED_CODES.has(code ?? '')) return null
     throw error

@@ -2,6 +2,7 @@
 import { lstatSync, readFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { z } from 'zod'
+import { errorMessage, hasCode } from '../../src/error-codes.ts'
 import { hashSchema, pathSchema } from '../../src/names.ts'
 import { bundleSchema } from '../../src/upgrade/manifest.ts'
 import { shownPath } from '../files/byte-paths.ts'
@@ -20,6 +21,16 @@ export type UnpackRecord = z.infer<typeof recordSchema>
 
 /** Describes the first difference between an unpacked bundle and its record, or returns null if they match. */
 export function inspect(root: string, bundle: string): string | null {
+  try {
+    return findDifference(root, bundle)
+  } catch (error) {
+    // A file system with checksums reports damage as an I/O error.
+    if (!hasCode(error, 'ENOENT', 'EIO')) throw error
+    return `${join(root, bundle)} cannot be read: ${errorMessage(error)}`
+  }
+}
+
+function findDifference(root: string, bundle: string): string | null {
   const directory = join(root, bundle)
   const files = filesRecorded(root, bundle)
   if (files === null) return `the file list for ${directory} is damaged`

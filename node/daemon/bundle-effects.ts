@@ -5,6 +5,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
+import { getOrInsert } from '../../src/caches.ts'
 import { errorMessage, hasCode } from '../../src/error-codes.ts'
 import { partsOf, Refusal } from '../../src/errors.ts'
 import type { AlarmName, AlarmSubject } from '../../src/overlay/protocol/alarms.ts'
@@ -15,6 +16,12 @@ import type { Network } from '../network/network.ts'
 
 type EffectOf<Type extends Effect['type']> = Extract<Effect, { type: Type }>
 type BundleEffect = EffectOf<'send-piece' | 'store-piece' | 'reuse-pieces' | 'unpack' | 'remove-bundle'>
+
+/** How long a repair waits for other peers. After that, the work that needs the bundle is postponed. */
+const REFETCH_MS = 30_000
+
+/** Whether a bundle was found damaged, in this process or in a hosted one. */
+export const isDamage = (error: unknown): boolean => error instanceof Error && error.name === 'WrongBundle'
 
 export interface BundleEffectsInit {
   bundles: Bundles
@@ -34,6 +41,8 @@ export class BundleEffects {
   /** Completes the unpacking of a bundle. If it rejects, the bundle does not count as unpacked. */
   afterUnpacking: ((bundle: string) => Promise<void>) | undefined
   readonly #init: BundleEffectsInit
+  /** The damaged bundles that are being fetched again. */
+  readonly #refetched = new Map<string, PromiseWithResolvers<void>>()
 
   constructor(init: BundleEffectsInit) {
     this.#init = init
@@ -71,6 +80,37 @@ export class BundleEffects {
     } catch (error) {
       if (hasCode(error, 'WrongBundle')) this.#postWrong(bundle, error)
       throw error
+    }
+  }
+
+  /**
+   * Verifies the bundles of a service again, and repairs those that have been damaged since their first use (SPEC D10). A release
+   * takes most of its files from earlier bundles, which are too large to verify each time. Resolves with whether any was damaged.
+   */
+  async repair(versions: readonly { entry: Entry }[]): Promise<boolean> {
+    const { bundles, log } = this.#init
+    let isDamaged = false
+    for (const bundle of new Set(versions.map(({ entry }) => entry.manifest.bundle.sha256))) {
+      try {
+        const reason = await bundles.recheck(bundle)
+        if (reason === null) continue
+        isDamaged = true
+        log.warn({ bundle, reason }, 'a stored bundle is damaged, and is being repaired')
+        await this.#restore(bundle)
+      } catch (error) {
+        log.warn({ bundle, reason: errorMessage(error) }, 'a stored bundle could not be verified or repaired')
+      }
+    }
+    return isDamaged
+  }
+
+  async #restore(bundle: string): Promise<void> {
+    try {
+      await this.codeOf(bundle)
+    } catch (error) {
+      if (!isDamage(error)) throw error
+      const { promise } = getOrInsert(this.#refetched, bundle, () => Promise.withResolvers<void>())
+      await Promise.race([promise, sleep(REFETCH_MS, undefined, { ref: false })])
     }
   }
 
@@ -112,6 +152,8 @@ export class BundleEffects {
     const { bundles, post } = this.#init
     try {
       await bundles.unpack(this.#table(bundle), this.#init.makeRoom)
+      this.#refetched.get(bundle)?.resolve()
+      this.#refetched.delete(bundle)
       await this.afterUnpacking?.(bundle)
       post({ type: 'unpacked', bundle, ok: true, reason: '' })
     } catch (error) {

@@ -111,7 +111,9 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     stops: (object, attempt) => metrics.onStopped(object, attempt)
   })
   upcalls.on('run', (command) => objects.run(command))
-  const rehearsals = new RehearsalService({ ...below, objects, writersOf }, () => annex.publishChanges())
+  const rehearsals = new RehearsalService({ ...below, objects, writersOf, previous: site.previous }, () =>
+    annex.publishChanges()
+  )
   upcalls.on('rehearsal', (effect) => rehearsals.perform(effect))
   annex.addFields(() => rehearsals.space.poll())
   annex.addFields(() => rehearsals.poll())
@@ -196,6 +198,7 @@ function createSite(
     schema: (object, version) => core.schemaFor(object, version),
     futureSchema: (object, version) => core.log.schemaOf(core.objects.get(object)?.state.simulated?.[version] ?? ''),
     bundlePath: (sha256) => loop.bundles.codeOf(sha256),
+    repairCode: (object, version) => loop.bundles.repair(core.schemaFor(object, version).versions(object)),
     replaced: () => release.replaced()
   }
 }
@@ -250,10 +253,11 @@ function createPreviousStates(
     now: Date.now,
     log: (message, fields) => log.info(fields, message),
     isOrdered,
-    publish: (states, givenUp) => {
+    publish: (states, givenUp, evicted) => {
       const previousStates = selectPublished(states)?.map(({ object, version, until }) => ({ object, version, until }))
       const givenUpStates = selectPublished(givenUp)?.map(({ object, version }) => ({ object, version }))
-      loop.post({ type: 'annex', fields: { previousStates, givenUpStates } })
+      const evictedStates = selectPublished(evicted)?.map(({ object, version }) => ({ object, version }))
+      loop.post({ type: 'annex', fields: { previousStates, givenUpStates, evictedStates } })
     }
   })
 }

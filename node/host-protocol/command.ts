@@ -39,6 +39,8 @@ export interface CommandExit {
   isInterrupted: boolean
   /** How long the command itself has run, if that is known. On a busy host, its sandbox takes seconds more to exit. */
   ranMs?: number | undefined
+  /** Whether the command has never started, because the installation of its code has failed. */
+  lacksCode?: boolean | undefined
 }
 
 export interface HostedCommand {

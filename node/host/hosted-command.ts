@@ -14,7 +14,8 @@ const exitSchema = z.object({
   signal: z.enum(Object.keys(constants.signals) as NodeJS.Signals[]).nullable(),
   reason: z.string().transform((text) => text.slice(0, MAX_ERROR_LENGTH)),
   isInterrupted: z.boolean(),
-  ranMs: z.number().min(0).optional()
+  ranMs: z.number().min(0).optional(),
+  lacksCode: z.boolean().optional()
 })
 const outputSchema = z.tuple([z.enum(['stdout', 'stderr']), z.instanceof(Uint8Array)])
 

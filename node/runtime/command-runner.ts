@@ -77,10 +77,20 @@ function refuseProgram(program: string, obstacle: string): Refusal {
 /** The daemon limits the time for a start, but a large application may take longer than that to install. */
 function startAfter(installation: Promise<unknown>, start: () => Promise<RunningCommand>): RunningCommand {
   let isStopped = false
-  const started = installation.then(() => (isStopped ? Promise.reject(new Error('it was stopped')) : start()))
+  let lacksCode = true
+  const started = installation.then(() => {
+    lacksCode = false
+    return isStopped ? Promise.reject(new Error('it was stopped')) : start()
+  })
   const exit = started.then(
     (running) => running.wait(),
-    (error) => ({ code: 1, signal: null, reason: `it could not start: ${errorMessage(error)}`, isInterrupted: false })
+    (error) => ({
+      code: 1,
+      signal: null,
+      reason: `it could not start: ${errorMessage(error)}`,
+      isInterrupted: false,
+      lacksCode
+    })
   )
   const stop: RunningCommand['stop'] = (...args) => {
     isStopped = true

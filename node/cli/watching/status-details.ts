@@ -7,7 +7,7 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describePauseScope } from '../../../src/statements/describe.ts'
 import { NO_NAMES, signersText } from '../../keys/key-names.ts'
 import { isBeyondLoopback } from '../../network/address-strings.ts'
-import { describeGivenUpStates } from '../../operator/applications/kept-copies.ts'
+import { describeEvictions, describeGivenUpStates } from '../../operator/applications/kept-copies.ts'
 import type { ObjectTally, Tally } from '../../operator/rollout/rollout-timeline.ts'
 import { isGone, nameOf } from '../../operator/status/peer-status.ts'
 import { describePreviousStates } from '../../operator/status/rehearsal-status.ts'
@@ -208,6 +208,7 @@ export function detailSections(status: Status, columns: number, all: boolean): s
     ...canaryLines(status),
     ...rateLines(status, all),
     ...describePreviousStates(status),
+    ...describeEvictions(status),
     ...describeGivenUpStates(status)
   ]
   return [

@@ -2,6 +2,7 @@
  * Performs the core's `migrate-once` effects (SPEC L40). The command runs in a temporary installation of the release, so it is
  * independent of the object, which keeps serving and may even take another version meanwhile.
  */
+import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
@@ -17,16 +18,16 @@ import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
 
 type Requested = Extract<Effect, { type: 'migrate-once' }>
-type Ending = Pick<EventOf<'migrated'>, 'outcome' | 'reason'>
+type Ending = Pick<EventOf<'migrated'>, 'outcome' | 'reason'> & Pick<CommandExit, 'lacksCode'>
 type RunnerInit = Pick<Resources, 'options' | 'host' | 'release'> & Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post'>
 
 const STOPPED: Ending = { outcome: 'stopped', reason: 'an operator has stopped it' }
 const SHUT_DOWN: Ending = { outcome: 'interrupted', reason: 'its peer was stopped' }
 
 /** A command that was killed may have left a statement running in the database, so only an exit code is an outcome. */
-function judgeExit({ code, reason, isInterrupted }: CommandExit): Ending {
+function judgeExit({ code, reason, isInterrupted, lacksCode }: CommandExit): Ending {
   if (code === 0) return { outcome: 'succeeded', reason: '' }
-  return { outcome: code === null || isInterrupted ? 'interrupted' : 'failed', reason }
+  return { outcome: code === null || isInterrupted ? 'interrupted' : 'failed', reason, lacksCode }
 }
 
 export class MigrationRunner {
@@ -67,11 +68,9 @@ export class MigrationRunner {
     const directory = join(this.#directory, run)
     await this.#tidied
     logs.objects.info({ object, run }, 'running "migrateOnce"')
-    const ending = await this.#start(effect, directory, signal).then(
-      ({ command, stopMs }) => watch(command, stopMs, signal),
-      (error: unknown): Ending =>
-        signal.aborted ? signal.reason : { outcome: 'failed', reason: `it could not start: ${errorMessage(error)}` }
-    )
+    const first = await this.#try(effect, directory, signal)
+    const isRepaired = first.lacksCode === true && (await this.#repairCode(effect, signal))
+    const { lacksCode: _, ...ending } = isRepaired ? await this.#try(effect, directory, signal) : first
     logs.objects[ending.outcome === 'succeeded' ? 'info' : 'warn'](
       { object, run, ...ending },
       '"migrateOnce" has ended'
@@ -82,6 +81,22 @@ export class MigrationRunner {
     await reclaimed
     await this.#remove(directory)
     this.#runs.delete(run)
+  }
+
+  #try(effect: Requested, directory: string, signal: AbortSignal): Promise<Ending> {
+    return this.#start(effect, directory, signal).then(
+      ({ command, stopMs }) => watch(command, stopMs, signal),
+      (error: unknown): Ending =>
+        signal.aborted ? signal.reason : { outcome: 'failed', reason: `it could not start: ${errorMessage(error)}` }
+    )
+  }
+
+  /** Resolves with whether a bundle was damaged. The command has not started, so another try does not repeat it. */
+  async #repairCode({ object, entry }: Requested, signal: AbortSignal): Promise<boolean> {
+    const { core, loop } = this.#init
+    if (signal.aborted) return false
+    const repaired = loop.bundles.repair(core.log.schemaOf(entry).versions(object))
+    return (await Promise.race([repaired, once(signal, 'abort')])) === true
   }
 
   async #start({ object, entry: hash }: Requested, attemptDirectory: string, signal: AbortSignal) {

@@ -29,7 +29,9 @@ import {
   type Started,
   type Stopped
 } from '../../host-protocol/host.ts'
+import { lacksSpace } from '../../os/system-errors.ts'
 import type { HeldPortsInit } from '../../server/held-ports.ts'
+import { isDamage } from '../bundle-effects.ts'
 import { ObjectService, type ObjectServiceInit, type Running, type Unavailability } from '../calls/object-service.ts'
 import { PassedRequests } from '../calls/passed-requests.ts'
 import { sampleCall } from '../rehearsal/call-sampling.ts'
@@ -195,6 +197,8 @@ export class ObjectSupervisor {
     const version = 'version' in command ? command.version : 0
     hosted.commands -= 1
     if (this.#closing) return
+    // The object may be down, so the core must not wait for the repair. It tries again later.
+    if (isDamage(failure) && version > 0) void this.#init.repairCode?.(hosted.name, version)
     this.#init.post({
       type: 'done',
       command: command.command,
@@ -439,12 +443,20 @@ export class ObjectSupervisor {
         await this.#plans.warmTransform(await (extension?.planTransform?.(from) ?? planTransform(from))),
       log: (message, fields) => outward(object).log(message, fields),
       progress: (fraction) => progress?.(object, fraction),
+      removeObstacle: (failure) => this.#removeObstacle(object, version, failure),
       copyLost: () => post({ type: 'copy-lost', object, attempt }),
       beforeMigration: (from) =>
         this.#init.previous?.mark(this.directoryOf(object, from.attempt), from.version, version),
       beforeStart: () =>
         this.#isExposed(object, version) ? this.#init.kept?.mark(this.directoryOf(object, attempt), version) : undefined
     })
+  }
+
+  /** Resolves with true if the peer has done something about a failure of its own disk. It never rejects. */
+  async #removeObstacle(object: string, version: number, failure: Error): Promise<boolean> {
+    const { repairCode, previous } = this.#init
+    if (isDamage(failure)) return (await repairCode?.(object, version)) === true
+    return lacksSpace(failure) && (await previous?.makeRoom()) === true
   }
 
   /** Returns true if clients could connect to a version directly during its health check (SPEC L22). Servers do not run at that stage. */

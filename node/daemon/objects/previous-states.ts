@@ -1,6 +1,6 @@
 /**
- * Keeps an object's old state for a day after a migration, so that an operator can recover what the migration has lost. The live
- * service has priority, so a state is deleted early if the disk fills up.
+ * Keeps an object's old state for a day after a migration, so that an operator can recover what the migration has lost. If space
+ * is needed, the states make way early, oldest first. The newest state of an object does not, and neither does one that an order names.
  *
  * A state that was given up for such a kept state is the only copy of acknowledged writes, so only an operator deletes it.
  *
@@ -118,8 +118,8 @@ export interface PreviousStatesInit {
   now(): number
   /** Returns the time on a monotonic clock in milliseconds. @default `performance.now` */
   monotonicNow?(): number
-  /** Called with the states that exist, whenever they may have changed. */
-  publish(states: readonly PreviousState[], givenUp: readonly GivenUpState[]): void
+  /** Called with the states that exist and those that have made way early, whenever they may have changed. */
+  publish(states: readonly PreviousState[], givenUp: readonly GivenUpState[], evicted: readonly PreviousState[]): void
   /** Whether an operator has ordered a return to the state, which then stays until that is done. @default false */
   isOrdered?(state: PreviousState): boolean
   log(message: string, fields: Record<string, string | number>): void
@@ -143,6 +143,10 @@ export class PreviousStates {
   readonly #init: PreviousStatesInit
   /** The key is the path of the state. */
   #tracked = new Map<string, Tracked>()
+  #kept: readonly PreviousState[] = []
+  /** The states that have made way, until their day would have ended. */
+  #evicted: readonly PreviousState[] = []
+  #evictions = 0
   #hasPublished = false
   #endSweeps: (() => void) | undefined
   #sweeping: Promise<void> = Promise.resolve()
@@ -230,8 +234,38 @@ export class PreviousStates {
 
   /** Deletes the states that have expired or whose space is needed, and publishes the rest. */
   sweep(): Promise<void> {
+    return this.#inTurn(() => this.#sweep())
+  }
+
+  /** The space that `makeRoom` could free, in bytes. */
+  get evictableBytes(): number {
+    return this.#listEvictable().reduce((sum, state) => sum + this.#sizeOf(state), 0)
+  }
+
+  /**
+   * Deletes the oldest states for work that has run out of space. Resolves with whether it has deleted any, and never rejects.
+   * @param neededBytes the free space that the work needs. If that is out of reach, all states stay. If it is unknown, one goes.
+   */
+  async makeRoom(neededBytes = 0): Promise<boolean> {
+    const before = this.#evictions
+    await this.#inTurn(async () => {
+      await this.#sweep()
+      // Some file systems report freed space only later, so the sizes are added up.
+      let missingBytes = neededBytes - this.#freeBytes()
+      if (missingBytes > this.evictableBytes) return
+      for (const state of this.#listEvictable()) {
+        if (missingBytes <= 0 && this.#evictions > before) break
+        missingBytes -= this.#sizeOf(state)
+        await this.#evict(state)
+      }
+      this.#publish()
+    })
+    return this.#evictions > before
+  }
+
+  #inTurn(work: () => Promise<void>): Promise<void> {
     this.#sweeping = this.#sweeping
-      .then(() => this.#sweep())
+      .then(() => (this.#isClosed ? undefined : work()))
       .catch((error) => this.#init.log('a kept state could not be deleted', { reason: errorMessage(error) }))
     return this.#sweeping
   }
@@ -243,24 +277,18 @@ export class PreviousStates {
   }
 
   async #sweep(): Promise<void> {
-    const { data, now, publish, log, isOrdered, freeBytes: free = () => freeBytes(data) } = this.#init
-    if (this.#isClosed) return
+    const { data, now, isOrdered } = this.#init
     for (const object of namesIn(previousIn(data)))
       for (const name of namesIn(join(previousIn(data), object)))
         if (name.startsWith(DISCARDED)) await removeTree(join(previousIn(data), object, name))
     const tracked = new Map<string, Tracked>()
     const kept: PreviousState[] = []
     for (const state of listPreviousStates(data)) {
-      const { object, version, path } = state
+      const { path } = state
       const known = this.#tracked.get(path) ?? (await this.#track(state))
       const keptMs = this.#monotonicNow() - known.since
-      const isExpired = keptMs >= KEEP_MS
-      const isDue = isExpired || free() < 2 * known.bytes + RESERVE_BYTES
-      if (isDue && isOrdered?.(state) !== true) {
-        await discardPreviousState(state)
-        const reason = isExpired ? 'it was kept for a day' : 'the disk has too little free space'
-        log('the state from before a migration was deleted', { object, version, reason })
-      } else {
+      if (keptMs >= KEEP_MS && isOrdered?.(state) !== true) await this.#discard(state, 'it was kept for a day')
+      else {
         if (keptMs - known.storedMs >= PRECISION_MS) await storeCount(path, known, keptMs)
         const untilMs = now() + KEEP_MS - keptMs
         if (Math.abs(untilMs - 1000 * known.until) > PRECISION_MS) known.until = Math.ceil(untilMs / 1000)
@@ -268,11 +296,59 @@ export class PreviousStates {
         kept.push({ ...state, until: known.until })
       }
     }
-    const givenUp = listGivenUpStates(data)
-    const hasStates = kept.length + givenUp.length > 0
-    if (hasStates || this.#hasPublished) publish(kept, givenUp)
-    this.#hasPublished = hasStates
     this.#tracked = tracked
+    this.#kept = kept
+    const evictable = this.#listEvictable()
+    for (const [at, state] of evictable.entries()) {
+      const largestBytes = Math.max(...evictable.slice(at).map((one) => this.#sizeOf(one)))
+      if (this.#freeBytes() >= 2 * largestBytes + RESERVE_BYTES) break
+      await this.#evict(state)
+    }
+    this.#publish()
+  }
+
+  /** Lists the states that may make way, oldest first. Versions give the order within an object, because the clock may have jumped. */
+  #listEvictable(): PreviousState[] {
+    const byVersion = this.#kept.toSorted((a, b) => a.version - b.version)
+    const queues = Map.groupBy(byVersion, ({ object }) => object)
+    return this.#kept.flatMap(({ object }) => {
+      const queue = queues.get(object)!
+      const state = queue.shift()!
+      const isNewest = queue.length === 0
+      return isNewest || this.#init.isOrdered?.(state) === true ? [] : [state]
+    })
+  }
+
+  async #evict(state: PreviousState): Promise<void> {
+    // An order may have arrived while an older state was being deleted.
+    if (this.#init.isOrdered?.(state) === true) return
+    await this.#discard(state, 'the disk has too little free space')
+    this.#kept = this.#kept.filter((one) => one !== state)
+    this.#evicted = [...this.#evicted, state]
+    this.#evictions += 1
+  }
+
+  async #discard(state: PreviousState, reason: string): Promise<void> {
+    const { object, version } = state
+    await discardPreviousState(state)
+    this.#init.log('the state from before a migration was deleted', { object, version, reason })
+  }
+
+  #sizeOf({ path }: PreviousState): number {
+    return this.#tracked.get(path)!.bytes
+  }
+
+  #freeBytes(): number {
+    return this.#init.freeBytes?.() ?? freeBytes(this.#init.data)
+  }
+
+  #publish(): void {
+    const { data, now, publish } = this.#init
+    const givenUp = listGivenUpStates(data)
+    const hasStates = this.#kept.length + givenUp.length > 0
+    this.#evicted = this.#evicted.filter(({ until }) => hasStates && now() < 1000 * until)
+    if (hasStates || this.#hasPublished) publish(this.#kept, givenUp, this.#evicted)
+    this.#hasPublished = hasStates
     if (hasStates) this.#endSweeps ??= repeatWithoutOverlap(SWEEP_MS, () => this.sweep())
     else {
       this.#endSweeps?.()
@@ -300,6 +376,6 @@ async function storeCount(path: string, tracked: Tracked, keptMs: number): Promi
   tracked.storedMs = Math.floor(keptMs)
   // An operator may have just deleted the state.
   if (!existsSync(path)) return
-  // If the disk is full, the next sweep deletes the state.
+  // A count that is lost only keeps the state longer.
   await writeFile(path + COUNT, String(tracked.storedMs)).catch(onCode(undefined, 'ENOENT', 'ENOSPC', 'EDQUOT'))
 }

@@ -3,6 +3,7 @@
  * state ahead of them while the old version is still serving.
  */
 
+import { once } from 'node:events'
 import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { RefusalName } from '../../../src/errors.ts'
@@ -65,6 +66,8 @@ export interface UpgradeAttemptInit {
   warmTransform(from: OldState): Promise<TransformProcess>
   log(message: string, fields: Record<string, Value>): void
   progress(fraction: number): void
+  /** Called when the preparation has failed while the old version serves. Resolves with true if it is worth repeating at once. */
+  removeObstacle?(failure: Error): Promise<boolean>
   /** Called when a copy that was waiting for its upgrade has stopped tracking the object. */
   copyLost(): void
   /** Called when a hand-written migration is about to read the old state. The commit waits for the returned promise. */
@@ -158,13 +161,31 @@ export class UpgradeAttempt {
     return old === undefined ? 0 : await this.#copyState(old, future)
   }
 
-  async #prepareTransform({ attempt, version }: Running, future: readonly number[]): Promise<TransformProcess> {
+  async #prepareTransform(
+    { attempt, version, process: { ended } }: Running,
+    future: readonly number[]
+  ): Promise<TransformProcess> {
     const old = this.#init.directoryOf(attempt)
     // Check before the old version stops, so that a lack of space causes no downtime.
     // An early copy makes its own check, and leaves out the code of a large application.
     const checksItself = this.#strategy !== 'none' && this.#init.spareCode?.measure(old) !== undefined
-    if (!this.hasTransform && !checksItself) await checkSpace(old, dirname(old), this.#init.reserveBytes)
+    if (!this.hasTransform && !checksItself) await this.#checkSpace(old, ended)
     return await this.#driver.warmTransform(() => this.#init.warmTransform({ attempt, version, future }))
+  }
+
+  async #checkSpace(old: string, ended: Promise<unknown>): Promise<void> {
+    for (;;) {
+      const outcome = await checkSpace(old, dirname(old), this.#init.reserveBytes).catch(asError)
+      if (typeof outcome === 'number') return
+      if (!(await this.#removeObstacle(outcome, ended))) throw outcome
+    }
+  }
+
+  /** Gives up waiting if the old process exits or the attempt is abandoned, because the object's next command waits for this one. */
+  async #removeObstacle(failure: Error, ended: Promise<unknown>): Promise<boolean> {
+    const { signal } = this.#interrupted
+    if (signal.aborted) return false
+    return (await Promise.race([this.#init.removeObstacle?.(failure), ended, once(signal, 'abort')])) === true
   }
 
   /**
@@ -185,6 +206,10 @@ export class UpgradeAttempt {
       const outcome = await Promise.race([died, this.#copyOnce(transform, old).catch(asError)])
       if (typeof outcome === 'number') return outcome
       const hasDied = outcome instanceof ObjectDied
+      if (!hasDied && (await this.#removeObstacle(outcome, died))) {
+        await this.#discard()
+        continue
+      }
       if (!hasDied && this.#isFinal(outcome)) throw outcome
       losses.count += 1
       this.#driver.checkWanted()

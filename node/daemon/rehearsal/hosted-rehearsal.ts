@@ -7,6 +7,7 @@ import { Schema } from '../../../src/upgrade/version-schema.ts'
 import { compiledIn } from '../../host/process-host.ts'
 import { parkIn, SpareCode, sealsIn } from '../../host/spare-code.ts'
 import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
+import type { PreviousStates } from '../objects/previous-states.ts'
 import { takeSnapshot } from '../objects/snapshot.ts'
 import type { Writers } from '../rescue/state-watch.ts'
 import type { Resources } from '../resources.ts'
@@ -26,6 +27,7 @@ const LONGEST_PAUSE_MS = 8_000
 export type RehearsingPeer = Pick<Resources, 'options' | 'host' | 'sandbox' | 'release'> &
   Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post'> & {
     objects: ObjectSupervisor
+    previous?: Pick<PreviousStates, 'makeRoom' | 'evictableBytes'> | undefined
     writersOf(object: string): Pick<Writers, 'pids'>
   }
 
@@ -37,7 +39,7 @@ export interface RehearsalOrder
 }
 
 export async function rehearseHosted(
-  { options, host, sandbox, core, loop, logs, objects, writersOf }: RehearsingPeer,
+  { options, host, sandbox, core, loop, logs, objects, previous, writersOf }: RehearsingPeer,
   { entry: hash, directory, ...order }: RehearsalOrder
 ): Promise<Rehearsed> {
   const { object } = order
@@ -72,6 +74,7 @@ export async function rehearseHosted(
     ...order,
     spareCodeIn: omitsCode ? hostDirectory : undefined,
     reclaimCode: omitsCode ? reclaimCode : undefined,
+    makeRoom: previous?.makeRoom.bind(previous),
     peer: core.id,
     group,
     entry,

@@ -30,6 +30,8 @@ export interface SpaceWatchInit {
   data: string
   /** Returns the state directory of each object that this peer could have to rehearse. */
   states(): [object: string, directory: string][]
+  /** Returns the space of the kept states that would make way for a rehearsal. @default 0 */
+  evictableBytes?(): number
   warn(reason: string): void
 }
 
@@ -48,7 +50,9 @@ export class SpaceWatch {
     try {
       for (const [object, directory] of this.#init.states()) {
         const needed = neededBytes(this.#lastSize(object, directory))
-        if (freeBytes(this.#init.data) < needed) short.push([object, roundUp(needed / MIB)])
+        const missing = needed - freeBytes(this.#init.data)
+        if (missing <= 0) continue
+        if (missing > (this.#init.evictableBytes?.() ?? 0)) short.push([object, roundUp(needed / MIB)])
       }
     } catch (error) {
       this.#warnOnce(error)

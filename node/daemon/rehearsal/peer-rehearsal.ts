@@ -75,6 +75,8 @@ export interface PeerRehearsalInit extends Pick<Plan, 'spareCodeIn'> {
   snapshot(to: string, signal: AbortSignal, onInstant: () => void): Promise<unknown>
   /** Takes the spare directory of code back from a state that still has it. It never rejects. */
   reclaimCode?: ((state: string) => Promise<void>) | undefined
+  /** Deletes older kept states. Resolves with whether it has deleted any. @param neededBytes the free space to reach, if known */
+  makeRoom?: ((neededBytes?: number) => Promise<boolean>) | undefined
   log(message: string): void
   /** Receives what the rehearsal is doing. */
   onActivity?(activity: string): void
@@ -95,6 +97,13 @@ class Skipped extends Error {
 class OutOfTime extends Skipped {
   constructor(limitMs: number) {
     super('time', `the rehearsal did not finish within ${exactDuration(limitMs)}`)
+  }
+}
+
+/** The disk has filled up during the rehearsal. */
+class OutOfSpace extends Skipped {
+  constructor() {
+    super('space', NO_SPACE)
   }
 }
 
@@ -133,11 +142,20 @@ interface Run {
   begun: number
   /** The last report that the process sent while it was running. */
   interim?: RehearsalReport
+  hasFilledDisk?: boolean
 }
 
 /** Resolves when the processes of the rehearsal have exited and its copies are deleted. */
 export async function rehearseOnPeer(init: PeerRehearsalInit): Promise<Rehearsed> {
-  const run: Run = { begun: performance.now() }
+  const begun = performance.now()
+  for (;;) {
+    const run: Run = { begun }
+    const rehearsed = await rehearseOnce(init, run)
+    if (run.hasFilledDisk !== true || (await init.makeRoom?.()) !== true) return rehearsed
+  }
+}
+
+async function rehearseOnce(init: PeerRehearsalInit, run: Run): Promise<Rehearsed> {
   const { host } = init
   const subject = subjectOf(init)
   const ended = new AbortController()
@@ -150,6 +168,7 @@ export async function rehearseOnPeer(init: PeerRehearsalInit): Promise<Rehearsed
     return await compare(init, run, subject, signal)
   } catch (error) {
     const cause: unknown = signal.aborted ? signal.reason : error
+    run.hasFilledDisk = cause instanceof OutOfSpace || lacksSpace(cause)
     return describeInterrupted(subject, explainEnd(cause), run.interim)
   } finally {
     // An abort leaves no time or no resources for this.
@@ -172,7 +191,7 @@ function watchBounds({ host, limitMs }: PeerRehearsalInit, { begun }: Run, end: 
   const timer = setInterval(() => {
     if (performance.now() > endsAt) end(new OutOfTime(limitMs))
     else if (freemem() < RESERVE_MEMORY_BYTES) end(new Skipped('space', 'the host has too little free memory'))
-    else if (!hasSpace(host.directory, neededBytes(0))) end(new Skipped('space', NO_SPACE))
+    else if (!hasSpace(host.directory, neededBytes(0))) end(new OutOfSpace())
   }, WATCH_MS)
   return { [Symbol.dispose]: () => clearInterval(timer) }
 }
@@ -212,8 +231,9 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
     throw new Skipped(null, limits[0] ?? 'the class has no form')
   const checkSpace = async (state: string, isCopied: boolean): Promise<void> => {
     const bytes = await sizeOf(state, packagesIn(state))
-    if (!hasSpace(host.directory, neededBytes(bytes, scope) - (isCopied ? bytes : 0)))
-      throw new Skipped('space', NO_SPACE)
+    const needed = neededBytes(bytes, scope) - (isCopied ? bytes : 0)
+    if (hasSpace(host.directory, needed)) return
+    if ((await init.makeRoom?.(needed)) !== true) throw new Skipped('space', NO_SPACE)
   }
   // Only the snapshot shows how large a state is without its code.
   if (spareCodeIn === undefined) await checkSpace(from.directory, false)

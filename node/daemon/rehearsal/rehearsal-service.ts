@@ -3,6 +3,7 @@
  * down the start of a peer.
  */
 
+import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -46,7 +47,12 @@ export class RehearsalService {
     if (existsSync(this.#directory)) this.#queue = this.#removeLeftovers()
     const warn = (reason: string) =>
       init.logs.objects.warn({ reason }, 'the space for a rehearsal could not be measured')
-    this.space = new SpaceWatch({ data: init.options.data, states: () => this.#listStates(), warn })
+    this.space = new SpaceWatch({
+      data: init.options.data,
+      states: () => this.#listStates(),
+      evictableBytes: () => init.previous?.evictableBytes ?? 0,
+      warn
+    })
   }
 
   #listStates(): [object: string, directory: string][] {
@@ -156,12 +162,21 @@ export class RehearsalService {
       if (!this.#isClosed) this.#publish()
     })
     if (signal.aborted) return {}
+    if (result.level !== undefined && settings.release !== undefined) await this.#checkCode(effect, signal)
+    if (signal.aborted) return {}
     // A result from a mixture of two releases says nothing about the version.
     checkRelease()
     await this.#offer(details)
     // The result is nested, because its `level` would replace the level of the log entry.
     logs.objects.info({ object, result }, 'the rehearsal has ended')
     return { result, lists }
+  }
+
+  /** @throws Error if a bundle was damaged, in which case the findings say nothing about the version */
+  async #checkCode({ object, entry }: Requested, signal: AbortSignal): Promise<void> {
+    const { core, loop } = this.#init
+    const repaired = loop.bundles.repair(core.log.schemaOf(entry).versions(object))
+    if ((await Promise.race([repaired, once(signal, 'abort')])) === true) throw new Error('a stored bundle was damaged')
   }
 
   async #offer(details: RehearsalDetails): Promise<void> {

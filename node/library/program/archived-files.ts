@@ -9,6 +9,7 @@ import { createReadStream, existsSync, readFileSync, writeFileSync } from 'node:
 import { dirname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { type Header, extract as tarExtract } from 'tar-stream'
+import { errorMessage, hasCode } from '../../../src/error-codes.ts'
 import { partsOf, readPart } from '../../files/file-contents.ts'
 import { HeldFile } from '../../files/held-directory.ts'
 
@@ -62,11 +63,22 @@ export function decodeList(text: string): FileList {
   return { archives, files: files.map(fromRow) }
 }
 
+/** The name makes the peer repair its bundles, instead of blaming the version (SPEC D10). */
+class DamagedArchive extends Error {
+  override name = 'WrongBundle'
+}
+
+function rethrowDamage(archive: string, cause: unknown): never {
+  if (!(cause instanceof SyntaxError || hasCode(cause, 'ENOENT', 'EIO'))) throw cause
+  throw new DamagedArchive(`${archive} is damaged: ${errorMessage(cause)}`, { cause })
+}
+
 /** Finds another unpacked bundle. Bundles are named by their hashes, and are next to each other. */
 function findBundle(from: string, sha256: string): string {
   for (let at = from; ; at = dirname(at)) {
     if (existsSync(join(at, sha256))) return join(at, sha256)
-    if (dirname(at) === at) throw new Error(`the files of this version are in bundle ${sha256}, which is missing`)
+    if (dirname(at) === at)
+      throw new DamagedArchive(`the files of this version are in bundle ${sha256}, which is missing`)
   }
 }
 
@@ -119,14 +131,18 @@ export class ArchivedFiles {
   /** Yields the contents of a regular file. @throws Error after the last chunk if they do not have the listed hash */
   *read({ path, bytes, sha256, storedIn, offset }: ListedFile): Generator<Uint8Array> {
     const archive = this.#archives.get(storedIn!)!
-    using source = new HeldFile(archive)
     const digest = createHash('sha256')
-    for (const part of partsOf(bytes, offset)) {
-      const chunk = readPart(source.descriptor, part, Buffer.allocUnsafe(part.end - part.at))
-      digest.update(chunk)
-      yield chunk
+    try {
+      using source = new HeldFile(archive)
+      for (const part of partsOf(bytes, offset)) {
+        const chunk = readPart(source.descriptor, part, Buffer.allocUnsafe(part.end - part.at))
+        digest.update(chunk)
+        yield chunk
+      }
+    } catch (error) {
+      rethrowDamage(archive, error)
     }
-    if (digest.digest('hex') !== sha256) throw new Error(`the contents of ${path} in ${archive} are damaged`)
+    if (digest.digest('hex') !== sha256) throw new DamagedArchive(`the contents of ${path} in ${archive} are damaged`)
   }
 
   /** Writes a regular file without syncing it. @throws Error if the contents are damaged. The caller must then discard the file. */
@@ -139,6 +155,10 @@ export class ArchivedFiles {
 /** Opens the archive of an application, whichever release has packed it. @param bundle the directory that contains its module */
 export async function openArchive(bundle: string, { archive }: { archive: string }): Promise<ArchivedFiles> {
   const path = locateArchive(bundle, archive)
+  return await openLocated(path).catch((error) => rethrowDamage(path, error))
+}
+
+async function openLocated(path: string): Promise<ArchivedFiles> {
   if (!existsSync(listOf(path))) return new ArchivedFiles(await scanArchive(path), new Map([[0, path]]))
   const { archives, files } = decodeList(readFileSync(listOf(path), 'utf8'))
   const paths = Object.entries(archives).map(([version, one]): [number, string] => [

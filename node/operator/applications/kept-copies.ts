@@ -1,6 +1,7 @@
 /** What a peer tells an operator who considers a return to its kept data (SPEC L31). It has names and counts, but no users' data. */
 
 import { z } from 'zod'
+import { formatSome } from '../../../src/format.ts'
 import { KEPT_COPY, peerIdSchema, versionSchema } from '../../../src/names.ts'
 import { formatCommand, option, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
 import { isGone, nameOf } from '../status/peer-status.ts'
@@ -57,4 +58,19 @@ export function describeGivenUpStates({ peers }: Pick<Status, 'peers'>): string[
         return `the data of ${object} that was given up at version ${version} stays in DIR/previous on ${nameOf(peer)} until you run there: ${discard}`
       })
     )
+}
+
+/** Says which kept states have made way, with one line for each host and service (SPEC L25). @param before what is no news */
+export function describeEvictions({ peers }: Pick<Status, 'peers'>, before?: Pick<Status, 'peers'>): string[] {
+  const known = new Map(before?.peers.map(({ peer, evictedStates }) => [peer, evictedStates]))
+  return peers
+    .filter((peer) => !isGone(peer))
+    .flatMap((peer) => {
+      const old = new Set(known.get(peer.peer)?.map(({ object, version }) => `${object} ${version}`))
+      const evicted = (peer.evictedStates ?? []).filter(({ object, version }) => !old.has(`${object} ${version}`))
+      return [...Map.groupBy(evicted, ({ object }) => object)].map(([object, states]) => {
+        const versions = `${states.length === 1 ? 'version' : 'versions'} ${formatSome(states.map(({ version }) => String(version)))}`
+        return `${nameOf(peer)} can no longer return to the data of ${versions} of ${object}, because it needed the disk space`
+      })
+    })
 }

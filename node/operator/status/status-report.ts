@@ -417,7 +417,7 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: Readonly<Record<s
   const annex = peer.lastAnnexOf(record.peer)
   const { duplicates, name, formerName, health, faults, finish, listeners = [], reportsAll } = annex
   const { takesTurns, repairsInTurn, takesAcceptances, turn, restarts, voting, architecture } = annex
-  const { ports, previousStates, appliesMinReady, backupAt, rebootNeed, recentTurns, boot } = annex
+  const { ports, appliesMinReady, backupAt, rebootNeed, recentTurns, boot } = annex
   const failed = isConnected ? undefined : failureOf(record, failure(record.peer))
   return {
     peer: record.peer,
@@ -455,8 +455,7 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: Readonly<Record<s
     ...(annex.isUnconfined && { isUnconfined: true }),
     ...readRehearsals(annex),
     ...(annex.migrations && { migrations: annex.migrations }),
-    ...(previousStates === undefined ? {} : { previousStates: [...previousStates] }),
-    ...(annex.givenUpStates && { givenUpStates: [...annex.givenUpStates] }),
+    ...listKeptStates(annex),
     traffic: peerTraffic(peer, record),
     faults: (faults ?? []).map((fault) => ({ ...fault, fix: '' })),
     ...(reportsAll === undefined ? {} : { listeners: [...listeners], reportsAll }),
@@ -482,6 +481,12 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: Readonly<Record<s
     ...(ports === undefined ? {} : { ports: [...ports] })
   }
 }
+
+const listKeptStates = ({ previousStates, givenUpStates, evictedStates }: ReturnType<Peer['annexOf']>) => ({
+  ...(previousStates && { previousStates: [...previousStates] }),
+  ...(givenUpStates && { givenUpStates: [...givenUpStates] }),
+  ...(evictedStates && { evictedStates: [...evictedStates] })
+})
 
 const isMissedByCore = (peer: Peer, other: string): boolean =>
   peer.isRemembered(other) || peer.neighbours.isUnreachable(other)

@@ -237,6 +237,8 @@ export interface PeerStatus {
   migrations?: Record<string, MigrationReport>
   /** The states that `upstart undo --restore-data` has given up. They stay until `upstart discard --given-up` deletes them. */
   givenUpStates?: Omit<ReportedPreviousState, 'until'>[]
+  /** The latest states that the peer has deleted before their day had ended, because it needed their space. */
+  evictedStates?: Omit<ReportedPreviousState, 'until'>[]
   /** When the peer's last good backup was made, or null if it reports none. Releases up to 0.2.0 omit this field. */
   lastBackupAt?: string | null
   /** The traffic of each object for which the peer reports it. Peers of earlier releases omit this field. */

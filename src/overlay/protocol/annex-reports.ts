@@ -344,6 +344,8 @@ export const reportFields = {
   previousStates: lenient(z.array(previousStateSchema).max(MAX_PREVIOUS_STATES)),
   /** The states that a return to kept data has given up, and that no operator has deleted yet. */
   givenUpStates: lenient(z.array(previousStateSchema.omit({ until: true })).max(MAX_PREVIOUS_STATES)),
+  /** The latest states that were deleted before their day had ended, because their space was needed. */
+  evictedStates: lenient(z.array(previousStateSchema.omit({ until: true })).max(MAX_PREVIOUS_STATES)),
   ports: lenient(z.array(portSchema).max(MAX_PORTS)),
   operators: lenient(z.array(operatorTicketSchema).max(MAX_OPERATOR_TICKETS)),
   /** Why the peer's host needs a reboot. */

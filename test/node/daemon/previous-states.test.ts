@@ -19,6 +19,8 @@ import {
   type PreviousState,
   PreviousStates
 } from '../../../node/daemon/objects/previous-states.ts'
+import { describeEvictions } from '../../../node/operator/applications/kept-copies.ts'
+import { FakeFleet } from '../cli/fake-fleet.ts'
 
 const HOUR_MS = 3_600_000
 
@@ -30,6 +32,7 @@ describe('the state from before a migration', () => {
   let jumpMs = 0
   let published: number[] = []
   let publishedUntil: number | undefined
+  let evicted: number[] = []
   let isOrdered = false
   const opened: PreviousStates[] = []
   beforeEach(() => {
@@ -44,7 +47,8 @@ describe('the state from before a migration', () => {
 
   /** Each call stands for a new process of the peer. */
   function open(): PreviousStates {
-    const publish = (states: readonly PreviousState[]): void => {
+    const publish = (states: readonly PreviousState[], _: unknown, gone: readonly PreviousState[]): void => {
+      evicted = gone.map(({ version }) => version)
       publishedUntil = states[0]?.until
       published = states.map(({ version }) => version)
     }
@@ -116,11 +120,35 @@ describe('the state from before a migration', () => {
     assert.equal(existsSync(join(data, 'previous')), false)
   })
 
-  it('is deleted when the disk fills up', async () => {
-    const states = await migrateFrom(1)
+  it('L25: is deleted when the disk fills up, unless it is the newest one, whatever the clock has done', async () => {
+    await migrateFrom(1)
+    jumpMs = -HOUR_MS
+    const states = await migrateFrom(2)
     free = 100 * 1024 * 1024
     await states.sweep()
-    assert.deepEqual([published, readdirSync(join(data, 'previous', 'Shop'))], [[], []])
+    assert.deepEqual([published, evicted, listPreviousStates(data).length], [[2], [1], 1])
+  })
+
+  it('L25: makes way oldest first, and only as far as that helps', async () => {
+    for (const version of [1, 2, 3]) await migrateFrom(version)
+    const states = await migrateFrom(4)
+    const bytes = states.evictableBytes / 3
+    assert.equal(await states.makeRoom(free + 4 * bytes), false)
+    assert.equal(await states.makeRoom(free + 2 * bytes), true)
+    assert.deepEqual({ published, evicted }, { published: [3, 4], evicted: [1, 2] })
+    isOrdered = true
+    assert.equal(await states.makeRoom(), false)
+    isOrdered = false
+    assert.deepEqual([await states.makeRoom(), await states.makeRoom(), published], [true, false, [4]])
+  })
+
+  it('L25: is named once by "deploy" if it has made way', () => {
+    const statusOf = (...versions: number[]) => {
+      const evictedStates = versions.map((version) => ({ object: 'Shop', version }))
+      return { peers: [{ ...new FakeFleet().status.peers[0]!, name: 'web-1', evictedStates }] }
+    }
+    assert.match(describeEvictions(statusOf(1, 2), statusOf(1)).join(), /^web-1 .* the data of version 2 of Shop/)
+    assert.deepEqual(describeEvictions(statusOf(1), statusOf(1)), [])
   })
 
   it('L31: stays for as long as an operator waits for its restore', async () => {

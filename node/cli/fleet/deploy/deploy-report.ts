@@ -17,6 +17,7 @@ import { describeRoutine } from '../../../authoring/pack/checks/interfaces.ts'
 import { countdown } from '../../../host-protocol/deadlines.ts'
 import { describeEarlyExits } from '../../../operator/applications/early-exits.ts'
 import { describeForcedStops } from '../../../operator/applications/forced-stops.ts'
+import { describeEvictions } from '../../../operator/applications/kept-copies.ts'
 import { unobservedIn } from '../../../operator/health/unobserved.ts'
 import type { Obstacle } from '../../../operator/rollout/peer-obstacles.ts'
 import { listRehearsals } from '../../../operator/status/rehearsal-status.ts'
@@ -286,6 +287,7 @@ export class DeployReport {
     const objects = status.log.find((one) => one.version === version)?.classes.map(({ object }) => object) ?? []
     warnings.push(...objects.flatMap((object) => describeForcedStops(this.#before, status, object)))
     warnings.push(...objects.flatMap((object) => describeEarlyExits(status, object)))
+    warnings.push(...describeEvictions(status, this.#before))
     this.#warn(warnings)
     const answer = { ...outcome, json: { ...outcome.json, rehearsals, ...(warnings.length > 0 && { warnings }) } }
     if (waited.outcome === 'done') return await this.#succeed(answer, waited, manifest, status)

@@ -20,7 +20,7 @@ import {
   RANK_NAMES,
   sortFindings
 } from '../../../operator/status/rehearsal-status.ts'
-import type { Status } from '../../../operator/status/status.ts'
+import type { PeerStatus, Status } from '../../../operator/status/status.ts'
 
 const isSwitchedOff = ({ classes }: UpgradeDefinition, className: string): boolean =>
   classes.find(({ to }) => to === className)?.rehearse?.peers === 'none'
@@ -46,8 +46,20 @@ export function warnOfMissingSpace(definition: UpgradeDefinition, { peers, log }
     const needed = Math.max(...short.map((one) => one.rehearsalNeedsMib![object]!)).toLocaleString('en')
     const hasMigration = application ? mayMigrate(application) : [{ transform }, ...ways].some((way) => way.transform)
     const effect = hasMigration ? 'halts the roll-out until you decide' : 'upgrades without a rehearsal'
-    return `there is too little disk space to rehearse ${to} on ${formatSome(short.map(nameOf))}, and a canary without that space ${effect}; make sure that ${needed} MiB are free there`
+    return `there is too little disk space to rehearse ${to} on ${formatSome(short.map(nameOf))}, and a canary without that space ${effect}; make sure that ${needed} MiB are free there${offerDiscard(short, object)}`
   })
+}
+
+/** The newest kept state and the data that was given up make way only on the operator's command. */
+function offerDiscard(hosts: readonly PeerStatus[], object: string): string {
+  const has = (field: 'previousStates' | 'givenUpStates'): boolean =>
+    hosts.some((host) => host[field]?.some((one) => one.object === object))
+  const commands = [
+    ...(has('previousStates') ? [upstart`discard ${object}`] : []),
+    ...(has('givenUpStates') ? [upstart`discard ${object} --given-up`] : [])
+  ]
+  if (commands.length === 0) return ''
+  return `. If you no longer need its earlier data, run ${commands.map((one) => `"${formatCommand(one)}"`).join(' or ')} there`
 }
 
 /** Lists the findings of a rehearsal. Release 0.3.0 reports only their texts. */

@@ -19,6 +19,7 @@ import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
 import { completedRollback, ROLLBACK_MANIFEST } from '../../../bundles/rollback.ts'
 import { lacksSpace } from '../../../os/system-errors.ts'
+import { isDamage } from '../../bundle-effects.ts'
 import type { Resources } from '../../resources.ts'
 import type { RunningCore } from '../../running-core.ts'
 import { type AssetSearch, type FindAsset, searchAsset } from './asset-search.ts'
@@ -240,7 +241,13 @@ export class ReleaseAssets {
     if (!(await this.#hasShared(one.upgrade))) return
     const { readAssets } = await import('../../../application/assets/archived-assets.ts')
     const module = join(await this.#init.loop.bundles.codeOf(bundleOf(one)), one.upgrade.object)
-    await store.add(entryOf(one), readAssets(module, one.className, assets))
+    const add = () => store.add(entryOf(one), readAssets(module, one.className, assets))
+    await add().catch(async (error: unknown) => {
+      const { core, loop } = this.#init
+      const shared = decodeVersion(one.upgrade).sharedCode.files.map((hash) => ({ entry: core.log.get(hash)! }))
+      if (!isDamage(error) || !(await loop.bundles.repair([one, ...shared]))) throw error
+      await add()
+    })
   }
 
   /** Whether the other bundles that hold files of a version are here and intact. The arrival of a bundle causes another update. */
