@@ -62,6 +62,10 @@ export const encodeRehearsalSettings = (classes: Record<string, RehearsalSetting
  */
 export async function readRehearsalSettings(bundle: string, className: string): Promise<RehearsalSettings> {
   const text = await readFile(join(bundle, SETTINGS_FILE), 'utf8').catch(onCode('', 'ENOENT', 'EISDIR'))
+  return parseRehearsalSettings(text, className)
+}
+
+export function parseRehearsalSettings(text: string, className: string): RehearsalSettings {
   const classes = fileSchema.safeParse(tryParseJson(text)).data?.classes ?? {}
   return Object.hasOwn(classes, className) ? classes[className]! : { rules: CURRENT_RULES, changes: [], loses: [] }
 }

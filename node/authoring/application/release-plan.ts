@@ -36,6 +36,7 @@ import {
   type ReleaseHosts,
   scheduleRelease
 } from './release-hosts.ts'
+import { listDroppedData } from './removed-data.ts'
 import { listScratch, listWorkers, type ServiceFile } from './service-file.ts'
 import { listReplacedSymlinks } from './shipped-assets.ts'
 import { describeSuperseded, listSuperseded } from './superseded-releases.ts'
@@ -182,6 +183,7 @@ const beginRecord = (
   commit: contents.commit?.hash ?? null,
   hasUncommitted: contents.hasUncommitted,
   ...contents.forSuccessor,
+  data: settings.data,
   secretNames: settings.secrets?.names,
   adapter: adapter ?? null
 })
@@ -282,6 +284,7 @@ export async function planRelease(
       past: own?.past,
       future: own?.future,
       irreversible,
+      droppedData: await listDroppedData(history, restored, [...skipped, ...faulty], data),
       corrects: faulty[0]?.version,
       supersedes: skipped[0]?.version
     },

@@ -44,9 +44,11 @@ import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { keptUpgradePath } from '../applications/kept-upgrades.ts'
 import {
+  describeDroppedData,
   describeStayingHosts,
   objectToUnattended,
   predictUndo,
+  type UndoneRelease,
   type UndoOutlook
 } from '../applications/undo/undo-outlook.ts'
 import { checkOldCode, describeKeptSchema } from '../applications/undo/undo-schema.ts'
@@ -217,9 +219,19 @@ export function lacksSignatures(trust: Trust, entry: Uint8Array): string | undef
 }
 
 /** The status lacks these facts if its peer runs an earlier release, or does not have the bundle. */
-async function withRecord(undone: LoggedUpgrade, upgrade: FetchedUpgrade): Promise<LoggedUpgrade> {
-  const { corrects, supersedes, irreversible } = (undone.fromServiceFile && (await readRecord(upgrade))) ?? {}
-  return { ...undone, corrects, supersedes, irreversible }
+async function withRecord(undone: LoggedUpgrade, upgrade: FetchedUpgrade): Promise<UndoneRelease> {
+  const { corrects, supersedes, irreversible, droppedData } =
+    (undone.fromServiceFile && (await readRecord(upgrade))) ?? {}
+  return { ...undone, corrects, supersedes, irreversible, droppedData }
+}
+
+/** Returns the warnings other than that of `revert` which an operator has to confirm. */
+function listRisks(status: Status, undone: LoggedUpgrade, manifest: Manifest, outlook: UndoOutlook): string[] {
+  const unchecked = manifest.replaces === undefined ? [] : describeUncheckedReplacement(status, manifest.classes)
+  const dropped = describeDroppedData(outlook)
+  if (dropped === undefined) return unchecked
+  const restore = offerRestore(status, { ...undone, version: outlook.first }, 'if it needs them')
+  return [...unchecked, restore.length === 0 ? dropped : `${dropped}; ${formatRemedy(restore)}`]
 }
 
 export async function undo(
@@ -277,19 +289,14 @@ export async function undo(
         ? refuseRepetition(status, undone, previous.envelope.content.version)
         : refuseWithoutRollback(status, undone, upgrade.envelope.content)
     }
-    const outlook = predictUndo(status, undone, manifest.classes[0]!)
+    const outlook = predictUndo(status, recorded, manifest.classes[0]!)
     const objection = options.undoOnFailure === true ? objectToUnattended(status, recorded, outlook) : undefined
     if (objection !== undefined) {
       removeFile(path)
       throw objection
     }
-    const unchecked = manifest.replaces === undefined ? [] : describeUncheckedReplacement(status, manifest.classes)
-    const answer = await send(
-      connection,
-      trust,
-      { path, manifest, undone: undone.version, outlook, unchecked },
-      terminal
-    )
+    const risks = listRisks(status, undone, manifest, outlook)
+    const answer = await send(connection, trust, { path, manifest, undone: undone.version, outlook, risks }, terminal)
     if (isKeptAside && answer.json.injected) removeFile(path)
     const others = name === undefined ? warnOfOthers(status, undone) : []
     const noted = withNotes(answer, [
@@ -390,14 +397,14 @@ interface PreparedRollback {
   manifest: Manifest
   undone: number
   outlook: UndoOutlook
-  /** The warnings of servers that it stops without their `beforeStop` hook. */
-  unchecked: string[]
+  /** The warnings of servers that it stops without their `beforeStop` hook, and of data that the old code lacks. */
+  risks: string[]
 }
 
 async function send(
   connection: Connection,
   trust: Trust,
-  { path, manifest, undone, outlook, unchecked }: PreparedRollback,
+  { path, manifest, undone, outlook, risks }: PreparedRollback,
   terminal: Terminal
 ): Promise<Answer<UndoResult & { answer: string | null }>> {
   await using file = await openUpgradeFile(path)
@@ -415,14 +422,14 @@ async function send(
   }
   const missing = lacksSignatures(trust, bytes)
   if (mayRevert) printMessage(terminal, describeRevert(classes[0]!.to, first, undone))
-  for (const warning of [...describeStayingHosts(outlook, undone), ...unchecked])
+  for (const warning of [...describeStayingHosts(outlook, undone), ...risks])
     printMessage(terminal, `warning: ${warning}`)
   if (missing !== undefined) {
     const remedy = adviseSigning(path, step('send it', upstart`inject ${path}`))
     const text = `${path}: version ${version} ${effect}\nnot sent yet: ${missing}`
     return withNextSteps({ json: { ...json, injected: false, answer: null }, text }, remedy)
   }
-  if (mayRevert || unchecked.length > 0) await confirmLoss(terminal, path)
+  if (mayRevert || risks.length > 0) await confirmLoss(terminal, path)
   const answer = await connection.injectUpgrade(file, (done, of) =>
     terminal.progress?.(`sending version ${version}`, done / of)
   )

@@ -27,6 +27,14 @@ export interface UndoOutlook {
   hosts: Partial<Record<HostOutcome, PeerStatus[]>>
   /** Whether some host may run `revert`. */
   mayRevert: boolean
+  /** The entries of the restored version's `data` that some host may have dropped. */
+  droppedData?: readonly string[] | undefined
+}
+
+/** Whether a host is known to stay at the version that it reports. */
+function isSettled({ missed, objects }: PeerStatus, object: string): boolean {
+  const record = objects[object]!
+  return !missed && (record.phase === 'returning' || !isSwitching(record))
 }
 
 function predictHost(status: Status, peer: PeerStatus, object: string, restored: number, undone: number): HostOutcome {
@@ -38,20 +46,33 @@ function predictHost(status: Status, peer: PeerStatus, object: string, restored:
   if (verdict === 'exact') return 'reverts'
   if (verdict === 'unknown') return hasNoMigration(histories, restored, record.version) ? 'safe' : 'stays'
   if (verdict === undefined) return 'unknown'
-  const isSettled = !peer.missed && (record.phase === 'returning' || !isSwitching(record))
-  const mayMigrate = record.version < undone && !isSettled
+  const mayMigrate = record.version < undone && !isSettled(peer, object)
   return mayMigrate && !hasNoMigration(histories, restored, undone) ? 'unknown' : 'safe'
 }
 
+/** A version with what only the record in its bundle says. */
+export type UndoneRelease = LoggedUpgrade & Pick<UndoOutlook, 'droppedData'>
+
+function mayRunLater({ peers, tally }: Status, object: string, restored: number): boolean {
+  const mayRun = (peer: PeerStatus): boolean => {
+    const record = peer.objects[object]
+    if (isGone(peer) || record === undefined) return false
+    return record.version > restored || (record.version > 0 && !isSettled(peer, object))
+  }
+  return tally.by !== 'records' || peers.some(mayRun)
+}
+
 /** @param rollback the first class of the rollback, which is the only one for an application */
-export function predictUndo(status: Status, undone: LoggedUpgrade, rollback: ClassUpgrade): UndoOutlook {
+export function predictUndo(status: Status, undone: UndoneRelease, rollback: ClassUpgrade): UndoOutlook {
   const { kind, repeats, runsRevert } = decodeVersion(rollback)
   if (kind !== 'rollback') return { first: undone.version, hosts: {}, mayRevert: false }
   const restored = repeats!
   const { object } = undone.classes.find(({ name }) => name === rollback.from) ?? undone.classes[0]!
   const isOwn = ({ classes }: LoggedUpgrade): boolean => classes.some((one) => one.object === object)
   const first = status.log.find((one) => one.version > restored && isOwn(one))!.version
-  if (!runsRevert) return { first, hosts: {}, mayRevert: false }
+  const { droppedData } = undone
+  const lacking = droppedData !== undefined && mayRunLater(status, object, restored) ? { droppedData } : {}
+  if (!runsRevert) return { first, hosts: {}, mayRevert: false, ...lacking }
   const isHost = (peer: PeerStatus): boolean => {
     const record = peer.objects[object]
     return !isGone(peer) && record !== undefined && !isPlacedElsewhere(record)
@@ -61,7 +82,12 @@ export function predictUndo(status: Status, undone: LoggedUpgrade, rollback: Cla
   )
   // In a large fleet, the status lists only some of the hosts.
   const isComplete = status.tally.by === 'records'
-  return { first, hosts, mayRevert: !isComplete || hosts.reverts !== undefined || hosts.unknown !== undefined }
+  return {
+    first,
+    hosts,
+    mayRevert: !isComplete || hosts.reverts !== undefined || hosts.unknown !== undefined,
+    ...lacking
+  }
 }
 
 export function describeStayingHosts({ hosts: { stays } }: UndoOutlook, version: number): string[] {
@@ -72,12 +98,15 @@ export function describeStayingHosts({ hosts: { stays } }: UndoOutlook, version:
   ]
 }
 
+export function describeDroppedData({ droppedData, mayRevert }: UndoOutlook): string | undefined {
+  if (droppedData === undefined) return undefined
+  const unless = mayRevert ? ', unless "revert" recreates them' : ''
+  return `the old code would start without its files in ${formatSome(droppedData)}, which "data" no longer keeps${unless}`
+}
+
 /** Returns a refusal if the rollback needs the decision of an operator, which `deploy --undo-on-failure` cannot ask for. */
-export function objectToUnattended(
-  status: Status,
-  undone: LoggedUpgrade,
-  { first, hosts, mayRevert }: UndoOutlook
-): Refusal | undefined {
+export function objectToUnattended(status: Status, undone: LoggedUpgrade, outlook: UndoOutlook): Refusal | undefined {
+  const { first, hosts, mayRevert } = outlook
   const { name, object } = undone.classes[0]!
   const isInstalled = status.peers.some((peer) => !isGone(peer) && peer.objects[object]?.version === undone.version)
   const onlySupersedes = undone.supersedes !== undefined && undone.corrects === undefined
@@ -88,6 +117,14 @@ export function objectToUnattended(
       `no host has installed this correction, and its rollback would also take back version ${first}`,
       { fix: [option('replace', 'to correct it', stepToDeploy(status, undone))] }
     )
+  const dropped = describeDroppedData(outlook)
+  if (dropped !== undefined)
+    return new Refusal('NotConfirmed', dropped, {
+      fix: [
+        option('roll-back', 'if it needs them', step('return to the kept data', upstart`undo ${name} --restore-data`)),
+        option('roll-back', 'otherwise', step('roll back', upstart`undo ${name}`))
+      ]
+    })
   if (!mayRevert) return undefined
   const affected = hosts.reverts ?? hosts.unknown
   const where = affected === undefined ? '' : ` on ${formatSome(affected.map(nameOf).sort())}`

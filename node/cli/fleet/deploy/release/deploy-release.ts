@@ -17,6 +17,7 @@ import type { Steps } from '../../steps.ts'
 import { BackgroundWork } from '../background-work.ts'
 import type { DeployOptions } from '../deploy-delivery.ts'
 import { checkHostNeeds } from './deploy-needs.ts'
+import { refuseRemovedData } from './deploy-removed-data.ts'
 import { askForStrays, refuseStrays, refuseStraysBeforeBuild } from './deploy-strays.ts'
 import { FleetReader } from './fleet-reader.ts'
 import { rebuildLost } from './rebuilt-release.ts'
@@ -52,6 +53,7 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
     if (rebuilt !== undefined) return output.finish(await delivery.sendAgain(rebuilt))
     if (release.isUnchanged) return output.finish(await delivery.awaitUnchanged())
 
+    if (steps.options.hostCheck !== false) await refuseRemovedData(release)
     const packed = await delivery.pack(scratch)
     refuseStrays(await strays.join(), release)
     if (steps.options.dryRun === true) return output.finish(await delivery.forecast(packed, scratch))

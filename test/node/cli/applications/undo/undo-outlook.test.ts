@@ -41,13 +41,13 @@ function statusOf(newest: number, hosts: Host[], logged: Partial<LoggedUpgrade> 
   return { ...status, log, peers: peers as Status['peers'], tally: { ...status.tally, by: 'records' } } as Status
 }
 
-function predict(newest: number, hosts: Host[], role: 'revert' | 'restore' = 'revert') {
+function predict(newest: number, hosts: Host[], role: 'revert' | 'restore' = 'revert', droppedData?: string[]) {
   const status = statusOf(newest, hosts)
   const object = encodeModule(NAME, { role: 'program', repeats: 1 }).slice(2)
   const transform = encodeModule(NAME, { role }).slice(2)
   const schedule: ClassUpgrade['schedule'] = { when: { kind: 'immediately' }, constraints: [] }
   const rollback = { from: NAME, to: NAME, object, transform, past: null, future: null, schedule } as ClassUpgrade
-  const undone = status.log.at(-1)!
+  const undone = { ...status.log.at(-1)!, droppedData }
   const outlook = predictUndo(status, undone, rollback)
   const objection = objectToUnattended(status, undone, outlook)?.message
   return { outlook, objection, warnings: describeStayingHosts(outlook, newest) }
@@ -58,6 +58,13 @@ const UNCHANGED: Host = { runs: 2, history: { unchanged: [[1, 2]] } }
 const NEW: Host = { runs: 2, history: { changed: [[0, 2]] } }
 
 describe('Y32 the outlook of a rollback', () => {
+  it('needs an operator if a host may have dropped data of the old code', () => {
+    const objectionFor = (host: Host) => predict(2, [{ runs: 1 }, host], 'restore', ['uploads']).objection
+    for (const host of [UNCHANGED, { runs: 1, missed: true }, { runs: 1, phase: 'transforming' }])
+      assert.match(objectionFor(host)!, /without its files in uploads.*--restore-data/)
+    assert.equal(objectionFor({ runs: 1 }), undefined)
+  })
+
   it('names the hosts that keep the release, because "revert" might reverse more than that release', () => {
     const { outlook, warnings } = predict(2, [MIGRATED, NEW, { runs: 1 }, { runs: 2 }])
     const names = Object.entries(outlook.hosts).map(([outcome, peers]) => [outcome, peers.map(({ name }) => name)])

@@ -1,0 +1,45 @@
+/** Finds the entries of `data` that a release no longer keeps (SPEC Y30, Y32). */
+import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application/application-paths.ts'
+import { parseRehearsalSettings, SETTINGS_FILE } from '../../rehearsal/settings.ts'
+import type { ReleaseHistory, ServiceVersion } from './release-history.ts'
+import { openRemoteBundle } from './remote-bundle.ts'
+
+/** Returns nothing if no reachable peer has the version's code, or if its bundle does not say. */
+async function readData(history: ReleaseHistory, version: ServiceVersion): Promise<readonly string[]> {
+  const record = await history.recordOf(version)
+  if (record === undefined) return []
+  if (record.data !== undefined) return record.data
+  // Up to upstart-peer 0.6.0, only the settings of the rehearsal had the list, and a first release has none.
+  const { remote, upgrade } = history.originOf(version)
+  const bundle = openRemoteBundle(remote)
+  const range = (await bundle.listFiles()).get(SETTINGS_FILE)
+  if (range === undefined) return []
+  return parseRehearsalSettings((await bundle.read(range)).toString(), upgrade.to).release?.data ?? []
+}
+
+/** Lists the entries of an earlier version that `data` does not cover as a whole. */
+export async function listRemovedData(
+  history: ReleaseHistory,
+  earlier: ServiceVersion,
+  data: readonly string[]
+): Promise<string[]> {
+  const paths = new ApplicationPaths({ data, scratch: [] })
+  return (await readData(history, earlier)).map(withoutTrailingSlash).filter((entry) => !paths.isData(entry))
+}
+
+/**
+ * Lists the data that the restored version would lack after the rollback of a release, or returns undefined if there is none.
+ * @param skipped the versions in between, which may have dropped an entry that the release lists again
+ */
+export async function listDroppedData(
+  history: ReleaseHistory,
+  restored: ServiceVersion | undefined,
+  skipped: readonly ServiceVersion[],
+  data: readonly string[]
+): Promise<string[] | undefined> {
+  if (restored === undefined) return undefined
+  const dropped = await listRemovedData(history, restored, data)
+  const installed = skipped.findLast((one) => history.originOf(one) === one && history.isInstalled(one))
+  if (installed !== undefined) dropped.push(...((await history.recordOf(installed))?.droppedData ?? []))
+  return dropped.length === 0 ? undefined : [...new Set(dropped)]
+}
