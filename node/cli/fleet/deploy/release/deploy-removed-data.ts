@@ -6,6 +6,7 @@ import { Refusal } from '../../../../../src/errors.ts'
 import { formatSome } from '../../../../../src/format.ts'
 import { option, step } from '../../../../../src/remedy.ts'
 import { ApplicationPaths } from '../../../../../src/upgrade/application/application-paths.ts'
+import { describeHidden } from '../../../../../src/upgrade/application/volumes.ts'
 import type { Release } from '../../../../authoring/application/release-plan.ts'
 import { listRemovedData } from '../../../../authoring/application/removed-data.ts'
 import { listScratch } from '../../../../authoring/application/service-file.ts'
@@ -24,7 +25,8 @@ export async function refuseRemovedData({ service: { settings }, history, restor
     const omitted = removed.filter((entry) => !paths.isListedAsScratch(`${entry}/`))
     if (omitted.length === 0) continue
     const entries = formatSome(omitted)
-    const fix = `keep ${entries} in "data", or list ${formatSome(omitted.map((entry) => `/${entry}`))} in "scratch" to drop the files`
+    const keepOrDrop = `keep ${entries} in "data", or list ${formatSome(omitted.map((entry) => `/${entry}`))} in "scratch" to drop the files`
+    const fix = describeHidden(omitted, settings.volumes)?.fix ?? keepOrDrop
     throw new Refusal(
       'StrayFiles',
       `nothing was sent, because this release removes ${entries} from "data", so a host with files there would halt after "migrateOnce"`,
