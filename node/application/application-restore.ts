@@ -3,6 +3,7 @@ import { lutimesSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorMessage } from '../../src/error-codes.ts'
 import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
+import { findVolume } from '../../src/upgrade/application/volumes.ts'
 import type { InPlaceContext, InPlaceOutcome, InPlaceTransform } from '../../src/versions/in-place-transform.ts'
 import { shownPath } from '../files/byte-paths.ts'
 import { removeFile } from '../files/removed-trees.ts'
@@ -49,7 +50,7 @@ class ApplicationRestore implements InPlaceTransform {
   readonly #code: ApplicationCode
   readonly #context: InPlaceContext
   readonly #record: MigrationRecord | undefined
-  /** A restore drops nothing that was data in the kept state. */
+  /** What was data in the kept state stays in place, unless the restored version has a volume there. */
   readonly #paths: ApplicationPaths
   readonly #finder: StrayFinder
   readonly #fresh: FreshDirectory
@@ -66,7 +67,8 @@ class ApplicationRestore implements InPlaceTransform {
     this.#context = context
     this.#undoneDirectory = undoneDirectory
     this.#record = readMigration(context.original)
-    const data = new Set([...application.data, ...(this.#record?.data ?? [])])
+    const former = (this.#record?.data ?? []).filter((entry) => findVolume(entry, application.volumes) === undefined)
+    const data = new Set([...application.data, ...former])
     this.#paths = new ApplicationPaths({ data: [...data], scratch: application.scratch })
     this.#finder = new StrayFinder(context.original, this.#paths)
     this.#fresh = new FreshDirectory(code, context)
