@@ -1,7 +1,6 @@
 /** What a peer tells an operator who considers a return to its kept data (SPEC L31). It has names and counts, but no users' data. */
 
 import { z } from 'zod'
-import { formatSome } from '../../../src/format.ts'
 import { KEPT_COPY, peerIdSchema, versionSchema } from '../../../src/names.ts'
 import { formatCommand, option, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
 import { isGone, nameOf } from '../status/peer-status.ts'
@@ -60,17 +59,18 @@ export function describeGivenUpStates({ peers }: Pick<Status, 'peers'>): string[
     )
 }
 
-/** Says which kept states have made way, with one line for each host and service (SPEC L25). @param before what is no news */
-export function describeEvictions({ peers }: Pick<Status, 'peers'>, before?: Pick<Status, 'peers'>): string[] {
-  const known = new Map(before?.peers.map(({ peer, evictedStates }) => [peer, evictedStates]))
+/**
+ * Says which states would still be kept if they had not made way, with one line for each host and service (SPEC L25). It includes
+ * earlier ones, because a state may go just after the `deploy` that has caused that.
+ */
+export function describeEvictions({ peers }: Pick<Status, 'peers'>): string[] {
   return peers
     .filter((peer) => !isGone(peer))
-    .flatMap((peer) => {
-      const old = new Set(known.get(peer.peer)?.map(({ object, version }) => `${object} ${version}`))
-      const evicted = (peer.evictedStates ?? []).filter(({ object, version }) => !old.has(`${object} ${version}`))
-      return [...Map.groupBy(evicted, ({ object }) => object)].map(([object, states]) => {
-        const versions = `${states.length === 1 ? 'version' : 'versions'} ${formatSome(states.map(({ version }) => String(version)))}`
-        return `${nameOf(peer)} can no longer return to the data of ${versions} of ${object}, because it needed the disk space`
+    .flatMap((peer) =>
+      [...Map.groupBy(peer.evictedStates ?? [], ({ object }) => object)].map(([object, states]) => {
+        const noun = states.length === 1 ? 'version' : 'versions'
+        const numbers = states.map(({ version }) => version).join(', ')
+        return `${nameOf(peer)} can no longer return to the data of ${noun} ${numbers} of ${object}, because it needed the disk space`
       })
-    })
+    )
 }

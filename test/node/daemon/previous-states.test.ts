@@ -142,13 +142,13 @@ describe('the state from before a migration', () => {
     assert.deepEqual([await states.makeRoom(), await states.makeRoom(), published], [true, false, [4]])
   })
 
-  it('L25: is named once by "deploy" if it has made way', () => {
+  it('L25: is named by "deploy" if it has made way', () => {
     const statusOf = (...versions: number[]) => {
       const evictedStates = versions.map((version) => ({ object: 'Shop', version }))
       return { peers: [{ ...new FakeFleet().status.peers[0]!, name: 'web-1', evictedStates }] }
     }
-    assert.match(describeEvictions(statusOf(1, 2), statusOf(1)).join(), /^web-1 .* the data of version 2 of Shop/)
-    assert.deepEqual(describeEvictions(statusOf(1), statusOf(1)), [])
+    assert.match(describeEvictions(statusOf(1, 2)).join(), /^web-1 .* the data of versions 1, 2 of Shop/)
+    assert.deepEqual(describeEvictions(statusOf()), [])
   })
 
   it('L31: stays for as long as an operator waits for its restore', async () => {

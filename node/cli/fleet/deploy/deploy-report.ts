@@ -287,7 +287,7 @@ export class DeployReport {
     const objects = status.log.find((one) => one.version === version)?.classes.map(({ object }) => object) ?? []
     warnings.push(...objects.flatMap((object) => describeForcedStops(this.#before, status, object)))
     warnings.push(...objects.flatMap((object) => describeEarlyExits(status, object)))
-    warnings.push(...describeEvictions(status, this.#before))
+    warnings.push(...describeEvictions(status))
     this.#warn(warnings)
     const answer = { ...outcome, json: { ...outcome.json, rehearsals, ...(warnings.length > 0 && { warnings }) } }
     if (waited.outcome === 'done') return await this.#succeed(answer, waited, manifest, status)
