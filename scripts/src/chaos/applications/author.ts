@@ -1,9 +1,13 @@
 /** The author of one application, who keeps every migration and makes no mistake that would lose a row. */
-import { cpSync, rmSync } from 'node:fs'
+
+import { cpSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { Repository } from '../../../../test/harness/repository.ts'
+import { writeCode } from './code.ts'
 import type { Application, Change, Defect, Habits } from './episode.ts'
 import { hostName, SECRETS_FILE } from './hosts.ts'
+import { readCommittedTree, type Tree } from './tree-law.ts'
+import { volumeOf } from './volume-law.ts'
 
 /** The schema and the `data` of one commit. */
 export interface Edition {
@@ -18,12 +22,12 @@ export interface Edition {
 
 const FIRST: Edition = { number: 1, tables: ['table1'], format: 0, databases: ['rows-1.db'], dropped: [] }
 
-/** With a file of this size, an application counts as large (SPEC Y43). */
-const BALLAST_BYTES = 8 * 2 ** 20
-
 /** The editions take turns to start their worker directly, through a pipe and below a shell, and alternate between two signals. */
 const WORKER_ENDINGS = ['', ' | cat', '; exit $?']
 const stopSignalOf = (edition: number): string => (edition % 2 === 0 ? 'SIGTERM' : 'SIGINT')
+
+/** Every third commit moves the volume into a directory that the next commit deletes. */
+const volumePathOf = (edition: number): string => (edition % 3 === 0 ? `own/${edition}/uploads` : 'uploads')
 
 function applyChange(last: Edition, change: Change): Edition {
   const number = last.number + 1
@@ -38,6 +42,8 @@ function applyChange(last: Edition, change: Change): Edition {
 export class Author {
   readonly directory: string
   readonly editions: Edition[] = []
+  /** The files of each commit, by its number. */
+  readonly trees = new Map<number, Tree>()
   readonly #application: Application
   readonly #habits: Habits
 
@@ -46,7 +52,6 @@ export class Author {
     this.#application = application
     this.#habits = habits
     cpSync(join(import.meta.dirname, 'service'), this.directory, { recursive: true })
-    if (habits.isLarge === true) new Repository(this.directory).write({ ballast: Buffer.alloc(BALLAST_BYTES) })
     this.#commit(FIRST, null)
   }
 
@@ -70,7 +75,7 @@ export class Author {
     const code = {
       ...edition,
       database: edition.databases.at(-1),
-      ballastBytes: this.#habits.isLarge === true ? BALLAST_BYTES : undefined,
+      volume: this.#habits.hasVolume === true ? volumePathOf(edition.number) : undefined,
       migratesAtStart: this.#habits.migrates === 'start',
       stopSignal: stopSignalOf(edition.number),
       hasBrokenWorker: defect?.kind === 'worker',
@@ -78,12 +83,13 @@ export class Author {
       // Each key begins with the name of its host.
       failsOn: defect?.kind !== 'fails' ? null : defect.host === null ? '' : hostName(defect.host)
     }
-    rmSync(join(this.directory, 'own'), { recursive: true, force: true })
-    new Repository(this.directory).commit(`[edition ${edition.number}]`, {
-      [`own/${edition.number}`]: '',
+    const repository = new Repository(this.directory)
+    writeCode(repository, edition.number, this.#habits.isLarge === true)
+    repository.commit(`[edition ${edition.number}]`, {
       'edition.json': JSON.stringify(code),
       'upstart-service.yaml': JSON.stringify(this.#describe(edition), null, 2)
     })
+    this.trees.set(edition.number, readCommittedTree(repository))
   }
 
   #describe({ number, databases, dropped }: Edition): object {
@@ -104,6 +110,7 @@ export class Author {
       hosts: this.#application === 'Mail' ? 'one' : 'each',
       secrets: { file: resolve(this.directory, '..', SECRETS_FILE), names: ['TOKEN'] },
       data: databases,
+      ...(this.#habits.hasVolume && { volumes: { [volumePathOf(number)]: volumeOf(this.#application) } }),
       ...(this.#habits.hasScratchTable && { scratchTables: ['table1'] }),
       // Without the companion files of a database, a late host would halt before it had to decide anything.
       ...(dropped.length > 0 && { scratch: dropped.map((name) => `${name}*`) }),

@@ -24,6 +24,8 @@ export interface Habits {
   isLarge?: boolean
   /** Whether `scratchTables` lists a table of the clients, whose rows the peers must keep all the same. @default false */
   hasScratchTable?: boolean
+  /** Whether each write also stores a file in a directory that the hosts share. @default false */
+  hasVolume?: boolean
 }
 
 /**
@@ -67,6 +69,8 @@ export type Step = Deed & { isAwaited: boolean }
 export interface ApplicationEpisode {
   seed: number
   habits: Record<Application, Habits>
+  /** The index of a host that has no sandbox. */
+  unconfinedHost?: number
   steps: Step[]
 }
 
@@ -186,13 +190,14 @@ export function drawApplicationEpisode(seed: number): ApplicationEpisode {
     steps.push({ ...drawDeed(random, mix, steps), isAwaited: random.chance(0.85) })
   const episode = withRelabelling(withWorkers({ seed, habits, steps }))
   const varied = withHabit(withHabit(episode, 'skipsNoopMigrate', 66), 'isLarge', 67)
-  return withHabit(varied, 'hasScratchTable', 76)
+  const stored = withHabit(withHabit(varied, 'hasScratchTable', 76), 'hasVolume', 82)
+  return withSkippedReleases(withUnconfinedHost(stored))
 }
 
 /** Gives a habit to half of the episodes. Each of these draws has a generator of its own too. */
 function withHabit(
   episode: ApplicationEpisode,
-  habit: 'skipsNoopMigrate' | 'isLarge' | 'hasScratchTable',
+  habit: 'skipsNoopMigrate' | 'isLarge' | 'hasScratchTable' | 'hasVolume',
   stream: number
 ): ApplicationEpisode {
   if (!new Generator(episode.seed, stream).chance(0.5)) return episode
@@ -226,4 +231,32 @@ function withRelabelling(episode: ApplicationEpisode): ApplicationEpisode {
     random.chance(0.2) ? [{ what: 'relabel', host: random.below(MAX_HOSTS), isAwaited: false }, step] : [step]
   )
   return { ...episode, steps }
+}
+
+/** Without a sandbox, the volume is within reach of whatever copies or cleans the working directory. Such a host cannot rehearse. */
+function withUnconfinedHost(episode: ApplicationEpisode): ApplicationEpisode {
+  const { Shelf, Mail } = episode.habits
+  if (Shelf.hasVolume !== true || Shelf.isRehearsed || Mail.isRehearsed) return episode
+  return { ...episode, unconfinedHost: new Generator(episode.seed, 83).below(MAX_HOSTS) }
+}
+
+/** Lets a host miss some releases, and then return to its kept data with a commit that it has never run. */
+function withSkippedReleases(episode: ApplicationEpisode): ApplicationEpisode {
+  const random = new Generator(episode.seed, 84)
+  if (!random.chance(0.4)) return episode
+  const common = { application: 'Shelf', aborts: false } as const
+  const release = (changes: Weights<Change>): Deed => {
+    const change = pickWeighted(random, changes)
+    return { what: 'release', ...common, change, defect: null, undoesOnFailure: false, accepts: true }
+  }
+  const deeds: Deed[] = [
+    { what: 'stop', host: random.below(FIRST_HOSTS), signal: random.pick(['SIGTERM', 'SIGKILL'] as const) },
+    ...Array.from({ length: random.pick([1, 1, 2]) }, () => release({ text: 2, table: 2, file: 1 })),
+    // A host need not keep its data for a release that leaves it as it is.
+    release({ table: 3, format: 1, file: 1 }),
+    { what: 'return' },
+    { what: 'undo', ...common, isNamed: false, restoresData: true }
+  ]
+  const added = deeds.map((deed) => ({ ...deed, isAwaited: true }))
+  return { ...episode, steps: random.chance(0.7) ? [...added, ...episode.steps] : [...episode.steps, ...added] }
 }

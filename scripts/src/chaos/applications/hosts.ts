@@ -45,15 +45,15 @@ export class Hosts {
     return this.all.filter(({ isUp }) => isUp)
   }
 
-  async add(): Promise<Host> {
+  /** @param volumes the directories to which the applications may write */
+  async add(volumes: readonly string[], sandbox: 'bwrap' | 'none'): Promise<Host> {
     const name = hostName(this.all.length)
     const hasMail = this.all.length === 0
     const ports = { Shelf: await freePort(), ...(hasMail && { Mail: await freePort() }) }
     const settings = {
       ...{ name, listen: `/ip4/127.0.0.1/tcp/${await freePort()}`, reportIntervalMs: '2s' },
-      // Only a peer with a sandbox rehearses migrations.
-      sandbox: 'bwrap',
-      allow: [resolve(SECRETS_FILE)],
+      sandbox,
+      allow: [resolve(SECRETS_FILE), ...volumes.map((path) => `write:${path}`)],
       labels: { jobs: 'here', ...(hasMail && { mail: 'here' }) },
       proxy: Object.entries(ports).map(([application, port]) => `${application}=127.0.0.1:${port}`)
     }

@@ -1,9 +1,7 @@
 /** The random operator of the applications. After each command, it tells the ledgers what that command was told to give up. */
 import { resolve } from 'node:path'
 import type { LoggedUpgrade, Status } from '../../../../node/operator/status/status.ts'
-import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { slowdown } from '../patience.ts'
-import type { Edition } from './author.ts'
 import { type Application, type ApplicationEpisode, MAX_HOSTS, type Step } from './episode.ts'
 import { GROUP, type Host } from './hosts.ts'
 import { givenUpByKeptData, givenUpByRestore, givenUpByRevert } from './row-law.ts'
@@ -109,7 +107,9 @@ export class Operator {
     const flags = [...(isNamed ? [application] : []), ...(restoresData ? ['--restore-data', '--yes'] : [])]
     const { json } = await this.#site.runIn(application, 'undo', ...flags)
     if (json?.['injected'] !== true) return
-    const restored = await this.#findRestored(application, json['hash'] as string)
+    const status = await this.#site.commands.status()
+    if (status === undefined) throw new Error('no peer tells what the rollback restores')
+    const restored = await this.#site.findEdition(status, application, json['hash'] as string)
     // The rollback of another application is not what the operator has asked for.
     if (restored === undefined) return
     const { newest } = this.#site.authors[application]
@@ -120,18 +120,6 @@ export class Operator {
       if (!restoresData && this.#habits[application].migrates === 'with-revert')
         ledger.waive(givenUpByRevert(restored, newest))
     }
-  }
-
-  /** Returns the commit that a version ships or restores, or undefined if it belongs to another application. */
-  async #findRestored(application: Application, hash: string): Promise<Edition | undefined> {
-    const { commands, authors } = this.#site
-    const status = await commands.status()
-    if (status === undefined) throw new Error('no peer tells what the rollback restores')
-    const [upgrade] = (await commands.readManifest(hash)).classes
-    if (upgrade!.to !== application) return undefined
-    const { kind, repeats } = decodeVersion(upgrade!)
-    if (kind === 'rollback') return await this.#findRestored(application, status.log[repeats! - 1]!.hash)
-    return authors[application].editionOf(status.log.find((one) => one.hash === hash)!.description)
   }
 
   async #backUp(host: Host): Promise<void> {
@@ -155,8 +143,10 @@ export class Operator {
     // The restore replaces the output too.
     for (const client of clients.filter((one) => one.host === host)) await client.readJobs()
     const { code } = await commands.run('restore', backup.path, '--data', host.name, '--replace')
-    for (const { ledger } of clients.filter((one) => code === 0 && one.host === host))
+    for (const { ledger, trees } of clients.filter((one) => code === 0 && one.host === host)) {
       ledger.waive(givenUpByRestore(backup.beganAtMs, Date.now()))
+      trees.forgetTimes()
+    }
     await hosts.start(host)
   }
 }

@@ -24,8 +24,6 @@ export interface Listing {
   isWritable: boolean
   /** Whether the data lacks a migration of that code. */
   isUnmigrated?: boolean
-  /** Whether the directory lacks a file of that commit, or has one of another commit. */
-  hasWrongFiles?: boolean
   rows: string[]
 }
 
@@ -84,8 +82,6 @@ export class RowLedger {
     }
     if (listing.isUnmigrated === true)
       return { law: 1, kind: 'rows are unusable', text: `${place} runs on data that lacks one of its migrations` }
-    if (listing.hasWrongFiles === true)
-      return { law: 1, kind: 'code is damaged', text: `${place} does not have exactly the files of its commit` }
     if (listing.isWritable || !irreversible.has(listing.format)) return undefined
     return {
       law: 1,

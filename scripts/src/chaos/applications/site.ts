@@ -1,17 +1,20 @@
 /** Everything that an episode with applications works with, in the current directory. */
+
 import { resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { isSwitching } from '../../../../node/operator/status/peer-status.ts'
 import type { Status } from '../../../../node/operator/status/status.ts'
 import { awaitsOperator } from '../../../../src/schedule/verdict.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { CommandResult } from '../command-law.ts'
 import { Commands } from '../commands.ts'
 import { holdsWithin, slowdown } from '../patience.ts'
 import { Trace } from '../trace.ts'
-import { Author } from './author.ts'
+import { Author, type Edition } from './author.ts'
 import { RowClient } from './client.ts'
 import { APPLICATIONS, type Application, type ApplicationEpisode, FIRST_HOSTS } from './episode.ts'
 import { Hosts } from './hosts.ts'
+import { VolumeLedger, volumeOf } from './volume-law.ts'
 
 export const NO_WAIT = ['--for', '1ms']
 
@@ -31,8 +34,13 @@ export class Site {
   /** The formats on which a rehearsal has shown the earlier code to fail, and that a host has served afterwards. */
   readonly irreversible = { Shelf: new Set<number>(), Mail: new Set<number>() }
   readonly #directory = process.cwd()
+  readonly #volumes = new Map<Application, VolumeLedger>()
+  readonly #unconfinedHost: number | undefined
 
-  constructor({ habits }: ApplicationEpisode) {
+  constructor({ habits, unconfinedHost }: ApplicationEpisode) {
+    this.#unconfinedHost = unconfinedHost
+    for (const application of APPLICATIONS.filter((one) => habits[one].hasVolume))
+      this.#volumes.set(application, new VolumeLedger(volumeOf(application)))
     this.authors = { Shelf: new Author('Shelf', habits.Shelf), Mail: new Author('Mail', habits.Mail) }
   }
 
@@ -49,9 +57,10 @@ export class Site {
   }
 
   async addHost(): Promise<void> {
-    const host = await this.hosts.add()
+    const volumes = [...this.#volumes.values()].map(({ directory }) => directory)
+    const host = await this.hosts.add(volumes, this.hosts.all.length === this.#unconfinedHost ? 'none' : 'bwrap')
     for (const application of APPLICATIONS.filter((one) => one in host.ports)) {
-      const client = new RowClient(application, host)
+      const client = new RowClient(application, host, this.#volumes.get(application))
       this.clients.push(client)
       this.trace.watch(this.#keepCalling(client))
     }
@@ -108,8 +117,42 @@ export class Site {
     return views.join(', ')
   }
 
-  /** Judges the rows of the running hosts. @returns the clients that could not read rows which they are owed */
+  /** Returns the commit that a version ships or restores, or undefined if it belongs to another application. */
+  async findEdition(status: Status, application: Application, hash: string): Promise<Edition | undefined> {
+    const [upgrade] = (await this.commands.readManifest(hash)).classes
+    if (upgrade!.to !== application) return undefined
+    const { kind, repeats } = decodeVersion(upgrade!)
+    if (kind === 'rollback') return await this.findEdition(status, application, status.log[repeats! - 1]!.hash)
+    return this.authors[application].editionOf(status.log.find((one) => one.hash === hash)!.description)
+  }
+
+  /** Returns the number of the commit that a host claims to run, if the status tells it. */
+  async #findClaimed({ application, host }: RowClient): Promise<number | undefined> {
+    const status = await this.commands.status()
+    const record = status?.peers.find(({ peer }) => peer === host.daemon.peer)?.objects[application]
+    const logged = status?.log.find(({ version }) => version === record?.version)
+    return logged && (await this.findEdition(status!, application, logged.hash))?.number
+  }
+
+  /** Returns whether the application has described its files. */
+  async #auditInstallation(client: RowClient): Promise<boolean> {
+    const found = await client.readInstallation()
+    if (found === undefined) return false
+    const place = `${client.application} on ${client.host.name} (edition ${found.edition})`
+    this.trace.report(client.trees.judge(found, this.authors[client.application].trees.get(found.edition)!))
+    if (client.volume !== undefined && !found.hasVolume)
+      this.trace.report({ law: 1, kind: 'the volume is absent', text: `${place} cannot write to its volume` })
+    // The status lags behind a host that is switching.
+    const agrees = async (): Promise<boolean> =>
+      (await this.#findClaimed(client)) === found.edition || (await client.list())?.edition !== found.edition
+    if (!(await holdsWithin(LIMIT_MS, agrees, POLL_MS)))
+      this.trace.report({ law: 1, kind: 'another commit runs', text: `${place} is not the commit of its version` })
+    return true
+  }
+
+  /** Judges the volumes, and the rows and the code of the running hosts. @returns the clients that could not read what they are owed */
   async audit(): Promise<RowClient[]> {
+    for (const volume of this.#volumes.values()) this.trace.report(volume.judge())
     const unread: RowClient[] = []
     for (const client of this.clients.filter(({ host }) => host.isUp)) {
       await client.readJobs()
@@ -118,7 +161,8 @@ export class Site {
       const listing = await client.list()
       if (listing !== undefined)
         this.trace.report(client.ledger.judge(owed, listing, this.irreversible[client.application]))
-      else if (owed.length > 0) unread.push(client)
+      const isRead = listing === undefined ? owed.length === 0 : await this.#auditInstallation(client)
+      if (!isRead) unread.push(client)
     }
     return unread
   }

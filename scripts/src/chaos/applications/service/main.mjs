@@ -1,15 +1,9 @@
 // An application of `scripts/chaos`. Its argument is `migrate`, `revert`, `serve` or `work`.
 import { randomUUID } from 'node:crypto'
-import { existsSync, readdirSync, statSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
 import { edition, listTables, migrate, open, readFormat, revert } from './database.mjs'
-
-/** The directory `own` has one file, which no other commit has. */
-const hasWrongFiles = () =>
-  !existsSync('own') ||
-  readdirSync('own').join() !== String(edition.number) ||
-  statSync('ballast', { throwIfNoEntry: false })?.size !== edition.ballastBytes
+import { describeInstallation, markVolume, regeneratePage, upload } from './files.mjs'
 
 /** A write adds its key to each table that this commit knows. The list of rows works whatever the format of the data is. */
 function respond(database, { method, url, headers }) {
@@ -18,16 +12,17 @@ function respond(database, { method, url, headers }) {
   const isPage = url === '/page' || headers['user-agent'] === 'upstart-peer'
   if (isPage && edition.hasErrors) throw new Error(`this page is broken with ${process.env.TOKEN}`)
   if (url === '/page') return 'a page'
+  if (url === '/installation') return describeInstallation()
   const isWritable = readFormat(database) <= edition.format
   if (method === 'GET') {
     const listRows = (table) => database.prepare(`SELECT '${table}/' || key AS row FROM ${table} ORDER BY key`).all()
     const rows = listTables(database).flatMap(listRows)
     const format = readFormat(database)
     const isUnmigrated = format < edition.format || edition.tables.some((one) => !listTables(database).includes(one))
-    const faults = { isUnmigrated, hasWrongFiles: hasWrongFiles() }
-    return { edition: edition.number, format, isWritable, ...faults, rows: rows.map(({ row }) => row) }
+    return { edition: edition.number, format, isWritable, isUnmigrated, rows: rows.map(({ row }) => row) }
   }
   if (!isWritable) throw new Error('the data has a newer format')
+  upload(url.slice(1))
   database.exec('BEGIN IMMEDIATE')
   try {
     for (const table of edition.tables) database.prepare(`INSERT OR IGNORE INTO ${table} VALUES (?)`).run(url.slice(1))
@@ -41,6 +36,7 @@ function respond(database, { method, url, headers }) {
 
 function serve() {
   if (edition.migratesAtStart) migrate()
+  if (edition.number % 2 === 1) regeneratePage()
   const database = open()
   // No episode cuts the power.
   database.exec('PRAGMA synchronous = OFF')
@@ -75,4 +71,5 @@ async function work() {
 }
 
 const commands = { migrate, revert, serve, work }
+if (['migrate', 'revert'].includes(process.argv[2])) markVolume()
 commands[process.argv[2]]()
