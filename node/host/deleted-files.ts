@@ -13,7 +13,7 @@ import { bytePath, systemPath } from '../files/byte-paths.ts'
 import { HeldFile } from '../files/held-directory.ts'
 import { isScratchFile } from '../files/state-files.ts'
 import { STABLE_ATTEMPT } from '../host-protocol/stable-paths.ts'
-import { isOpenForWriting } from '../os/open-files.ts'
+import { isOpenForWriting, mayHaveInode } from '../os/open-files.ts'
 import { readProcessFile, readProcessLink, unlessUnreadable } from '../os/processes.ts'
 import { isDatabase, isWal, readJournalMode } from '../sqlite/file-format.ts'
 import { type Content, hasDataName, isDraft, isLog, isRenamedOnPurpose, isRotatedLog } from './deliberate-changes.ts'
@@ -109,6 +109,7 @@ async function listOpenFiles(
       // Other files are left alone, because they may be on a network file system that hangs.
       const mayHaveLeft = name === UNREACHABLE || (link.startsWith('/') && watched.has(sourceOf(holder)))
       if (prefix === undefined && !mayHaveLeft) continue
+      if (prefix === undefined && !mayHaveInode(sourceOf(holder), (inode) => earlier.has(inode))) continue
       const status = byLink.get(link)?.status ?? unlessUnreadable(() => statSync(sourceOf(holder)))
       if (status === null || (prefix === undefined && earlier.get(status.ino)?.birthtimeMs !== status.birthtimeMs))
         continue

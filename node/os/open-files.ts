@@ -3,7 +3,7 @@
  * files are compared by device and by their path within that device. Linux only. Only root can see the files of all users.
  */
 
-import { readdirSync, realpathSync } from 'node:fs'
+import { readdirSync, readFileSync, realpathSync } from 'node:fs'
 import { isBelow, type Mount, parseMounts } from './mount-table.ts'
 import { nameOf, processIds, readProcessFile, readProcessLink, unlessUnreadable } from './processes.ts'
 
@@ -92,4 +92,15 @@ export function isOpenForWriting(pid: number, descriptor: string): boolean {
   const flags = Number.parseInt(/^flags:\s+(\d+)/m.exec(text)?.[1] ?? '0', 8)
   // The lowest two bits are the access mode, and 0 means read-only.
   return (flags & 3) !== 0
+}
+
+/**
+ * Whether a descriptor may refer to one of the expected files. Unlike `stat`, this does not ask the file system, which may be that of a
+ * volume that hangs. Linux shows the inode since version 5.14.
+ * @param source the descriptor's path in /proc
+ */
+export function mayHaveInode(source: string, isExpected: (inode: number) => boolean): boolean {
+  const text = unlessUnreadable(() => readFileSync(source.replace('/fd/', '/fdinfo/'), BYTES))
+  const [, inode] = /^ino:\s+(\d+)/m.exec(text ?? '') ?? []
+  return inode === undefined || isExpected(Number(inode))
 }

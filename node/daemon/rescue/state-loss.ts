@@ -22,6 +22,7 @@ import { type DeletedFile, type StateFile, statusIn } from '../../host/deleted-f
 import { hasDataName, isLog, isSuperseded } from '../../host/deliberate-changes.ts'
 import { HOST_DEFAULTS } from '../../host/options.ts'
 import type { OwnProblem } from '../../operator/problems/kinds.ts'
+import { mayHaveInode } from '../../os/open-files.ts'
 import { unlessGone, unlessUnreadable } from '../../os/processes.ts'
 import { sayBytes } from '../../os/text-layout.ts'
 import { ObjectState, STATE_FILE } from '../../sqlite/object-state.ts'
@@ -113,6 +114,7 @@ export class StateLoss {
   /** Whether a scan may find something new although no directory has changed. */
   get isWary(): boolean {
     const hasChanged = ({ source, status }: StateFile): boolean =>
+      !mayHaveInode(source, (inode) => inode === status.ino) ||
       unlessUnreadable(() => statSync(source))?.mtimeMs !== status.mtimeMs
     return this.holdsFiles || [...this.#obsolete.values()].some(hasChanged)
   }

@@ -15,6 +15,7 @@ export HOST=${directory}/$2
 read -r _ && read -r code
 { echo "$code" | base64 -d; echo; } >> ${directory}/commands
 moves="s#/etc/upstart-peer#$HOST/etc#g; s#/opt/upstart-peer#$HOST/opt#g; s#/usr/local/bin#${directory}/bin#g"
+moves="$moves; s#/etc/systemd/system#$HOST/units#g; s#/run/upstart-peer#$HOST/run#g"
 exec sh -c "$(echo "$code" | base64 -d | sed "$moves")"`,
   runuser: 'shift 3; exec "$@"',
   systemctl: '',

@@ -13,7 +13,7 @@ import { isWithin } from '../../../files/byte-paths.ts'
 import { openReadable } from '../../../files/held-directory.ts'
 import { STABLE_DIRECTORY } from '../../../host-protocol/stable-paths.ts'
 import { hasWriter, listLockers, lockKeyOf } from '../../../os/file-writers.ts'
-import { isOpenForWriting } from '../../../os/open-files.ts'
+import { isOpenForWriting, mayHaveInode } from '../../../os/open-files.ts'
 import { isEnding, nameOf, processIds, readProcessLink, statusOf, unlessUnreadable } from '../../../os/processes.ts'
 import { isDatabase } from '../../../sqlite/file-format.ts'
 import { describeOpen, type OpenDatabase } from './open-databases.ts'
@@ -180,6 +180,8 @@ export class Databases {
     const name = basename(link)
     const candidates = [...this.#paths].filter((path) => basename(path) === name)
     if (candidates.length === 0) return undefined
+    const inodes = candidates.map((path) => unlessChanged(() => lstatSync(this.#at(path)).ino))
+    if (root === undefined && !mayHaveInode(descriptorPath, (inode) => inodes.includes(inode))) return undefined
     const opened = unlessUnreadable(() => statSync(descriptorPath, { bigint: true }))
     return candidates.find((path) => {
       const status = unlessChanged(() => lstatSync(this.#at(path), { bigint: true }))

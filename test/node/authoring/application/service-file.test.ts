@@ -29,6 +29,28 @@ schedule: { canary: { count: 1, soak: 10m } }
     assert.deepEqual([settings.strict, settings.needs], [true, { network: true }])
   })
 
+  it('Y60: the paths of volumes are normalized, and an empty mapping sets nothing', () => {
+    assert.deepEqual(parse(`${MINIMAL}volumes: { ./files/: /mnt/files/ }`).settings.volumes, { files: '/mnt/files' })
+    assert.equal(parse(`${MINIMAL}volumes: {}`).settings.volumes, undefined)
+  })
+
+  it('Y60: a mistake in a volume gets its fix', () => {
+    const mistakes = {
+      '[/mnt/files:files]': /write them as in/,
+      '{ /mnt/files: files }': /write the directory of the host/,
+      '{ ../files: /mnt/files }': /inside the application/,
+      '{ .: /mnt/files }': /inside the application/,
+      '{ files: }': /write an absolute path/,
+      '{ files: /mnt/a, files/: /mnt/b }': /listed twice/,
+      '{ files: /mnt/a, files/b: /mnt/b }': /inside the volume files/,
+      '{ files: /mnt/a }\ndata: [files/2026]': /remove files\/2026 from "data".*copy files from each host/,
+      '{ var/files: /mnt/a }\ndata: [var/]': /list the other parts of var/,
+      '{ files: /mnt/a }\nassets: { /files/: files }': /never send/
+    }
+    for (const [text, message] of Object.entries(mistakes))
+      assert.throws(() => parse(`${MINIMAL}volumes: ${text}`), { name: 'Malformed', message }, text)
+  })
+
   it('U30: a worker is a shell line, or a command with a label', () => {
     const { settings } = parse(`${MINIMAL}workers:\n  jobs: true\n  clock: { command: ./tick, label: clock=here }`)
     assert.deepEqual(listWorkers(settings), [

@@ -41,7 +41,12 @@ const EARLIER_KEYS: Required<Omit<Application, 'scratchTables' | 'stopSignal' | 
   skipNoopMigrate: true
 }
 /** The type makes a new key add its value here. */
-const EVERY_KEY: Required<Application> = { ...EARLIER_KEYS, scratchTables: ['cache_*'], stopSignal: 'SIGINT' }
+const EVERY_KEY: Required<Application> = {
+  ...EARLIER_KEYS,
+  scratchTables: ['cache_*'],
+  stopSignal: 'SIGINT',
+  volumes: { files: '/mnt/files' }
+}
 const WITH_EARLIER_KEYS: ApplicationProgram = { ...PROGRAM, application: EARLIER_KEYS }
 const WITH_EVERY_KEY: ApplicationProgram = { ...PROGRAM, application: EVERY_KEY }
 

@@ -1,0 +1,151 @@
+import assert from 'node:assert/strict'
+import { existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { readConfiguration } from '../../../../node/config/configuration-loader.ts'
+import { HostVolumes, type HostVolumesInit } from '../../../../node/host/volumes/host-volumes.ts'
+import { MountMemory, type MountTables } from '../../../../node/host/volumes/mount-memory.ts'
+import { removeDirectory } from '../../../harness/removal.ts'
+
+const FILES = '/mnt/files'
+const mount = (device: string, root: string, point: string, type: string): string =>
+  `1 1 ${device} ${root} ${point} rw shared:1 - ${type} source rw\n`
+const ROOT = mount('8:1', '/', '/', 'ext4')
+const NFS = mount('0:50', '/', FILES, 'nfs4')
+
+describe('the volumes of a host', function () {
+  this.timeout(60_000)
+  let directory: string
+  let tables: MountTables
+  let volumes: HostVolumes | undefined
+  let identity: string
+  const at = (name: string): string => join(directory, name)
+  const open = (path = FILES) => volumes!.open({ files: path }, { object: 'Shop', version: 1, attemptDirectory: '' })
+  const listReasons = (): string[] => volumes!.listFaults(() => true).map(({ reason }) => reason)
+  const responding: Partial<HostVolumesInit> = {
+    startProbe: (real) => ({ ended: Promise.resolve({ real, identity }), kill: () => undefined })
+  }
+
+  async function startPeer(allowed = [`write:${FILES}`], init = responding): Promise<void> {
+    volumes?.close()
+    volumes = new HostVolumes({
+      mounts: new MountMemory(at('data'), () => tables),
+      listOwnPaths: () => [at('data')],
+      ...init
+    })
+    volumes.allow(allowed)
+    await volumes.checkAll()
+  }
+
+  beforeEach(() => {
+    directory = realpathSync(mkdtempSync(join(tmpdir(), 'upstart-volumes-')))
+    mkdirSync(at('data'))
+    tables = { mounted: ROOT, atBoot: '' }
+    identity = 'first'
+  })
+  afterEach(() => {
+    volumes?.close()
+    removeDirectory(directory)
+  })
+
+  it('Y61: neither a permission to read nor one for the parent permits a volume', async () => {
+    await startPeer([FILES, 'write:/mnt'])
+    await assert.rejects(open(), { name: 'NotStarted', message: /allow\+=write:\/mnt\/files/ })
+    assert.partialDeepStrictEqual(
+      volumes!.listFaults(() => true),
+      [{ object: 'Shop', reason: 'forbidden' }]
+    )
+    assert.deepEqual(
+      volumes!.listFaults(() => false),
+      []
+    )
+  })
+
+  it("Y61: the settings cannot allow the peer's own directories, or one directory inside another", async () => {
+    const read = (...paths: string[]) =>
+      readConfiguration([
+        '--data=/srv/peer/data',
+        '--root=/keys/root.json',
+        ...paths.map((one) => `--allow=write:${one}`)
+      ])
+    for (const path of [
+      '/srv',
+      '/srv/peer/data/objects',
+      '/keys',
+      '/etc',
+      '/var/backups/upstart-peer',
+      '/',
+      'mnt',
+      '/a\nb'
+    ])
+      await assert.rejects(read(path), { name: 'Usage' }, path)
+    await assert.rejects(read('/mnt', FILES), { name: 'Usage' })
+    await read(FILES, '/srv/peer/data-files')
+  })
+
+  it("Y61: a missing directory is not created, and neither a file nor a symlink to the peer's data is a volume", async () => {
+    writeFileSync(at('file'), '')
+    symlinkSync(at('data'), at('link'))
+    await startPeer(
+      ['missing', 'file', 'link'].map((name) => `write:${at(name)}`),
+      { limitMs: 50_000 }
+    )
+    assert.deepEqual([listReasons(), existsSync(at('missing'))], [['missing', 'other', 'other'], false])
+    mkdirSync(at('missing'))
+    assert.deepEqual((await open(at('missing'))).directories, { files: at('missing') })
+  })
+
+  it('Y61: a mount that hangs gets one process, until it is mounted again', async () => {
+    let started = 0
+    const startProbe = () => {
+      started += 1
+      return { ended: new Promise<never>(() => undefined), kill: () => undefined }
+    }
+    await startPeer(undefined, { startProbe, limitMs: 1 })
+    await assert.rejects(open(), { name: 'NotStarted' })
+    assert.deepEqual([listReasons(), started], [['hanging'], 1])
+    tables.mounted += NFS
+    await volumes!.checkAll()
+    assert.equal(started, 2)
+  })
+
+  it('Y61: the empty mount point is refused after a restart, even if systemd has mounted something there', async () => {
+    tables.mounted += NFS
+    await startPeer()
+    for (const ofSystemd of ['', mount('8:1', FILES, FILES, 'ext4'), mount('0:40', '/', FILES, 'autofs')]) {
+      tables.mounted = ROOT + ofSystemd
+      await startPeer()
+      await assert.rejects(open(), { name: 'NotStarted', message: /is not mounted/ })
+      tables.mounted += NFS
+      await open()
+    }
+  })
+
+  it('Y61: a directory may leave its mount once the operator has deleted the record', async () => {
+    tables.mounted += NFS
+    await startPeer()
+    tables.mounted = ROOT
+    await startPeer()
+    rmSync(volumes!.listFaults(() => true)[0]!.fix.split('delete ')[1]!)
+    await open()
+  })
+
+  it('Y61: a mount that the peer has never seen is missed if /etc/fstab lists it', async () => {
+    tables.atBoot = `# files:/old /mnt nfs defaults\nfiles:/shop ${FILES}/ nfs nofail 0 0\n`
+    await startPeer()
+    assert.deepEqual(listReasons(), ['unmounted'])
+  })
+
+  it('Y61: a sandbox that still has an earlier mount is a problem until it has ended', async () => {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    await startPeer()
+    const opened = await open()
+    opened.mountedUntil!(promise)
+    identity = 'second'
+    await volumes!.checkAll()
+    assert.deepEqual(listReasons(), ['replaced'])
+    resolve()
+    await promise
+    assert.deepEqual(listReasons(), [])
+  })
+})
