@@ -46,6 +46,7 @@ const LAYERS = {
     'node/bundles',
     'node/application/assets',
     'node/calls',
+    'node/host/volumes',
     'node/host',
     'node/server',
     'node/agent',

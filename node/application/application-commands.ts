@@ -1,5 +1,7 @@
 /** Runs an application's own `migrate` or `revert` command in its directory (SPEC Y31, Y32). */
+
 import type { Application } from '../../src/upgrade/application/application.ts'
+import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
 import type { TransformProgram } from '../../src/upgrade/program.ts'
 import type { ObjectContext } from '../../src/versions/author-api.ts'
 import { checkEarly } from '../library/program/early-check.ts'
@@ -7,6 +9,7 @@ import { programVariables } from '../library/program/host-variables.ts'
 import { endBy, ProgramProcess } from '../library/program/process.ts'
 import type { Period } from './application-record.ts'
 import { ChangeWatch } from './change-watch.ts'
+import { clearStandIn, createStandIns, findHidden } from './volume-links.ts'
 
 /** What a version says about its data, and the secrets that its commands get. */
 export interface ApplicationCommands {
@@ -64,6 +67,10 @@ export async function runDataCommand(
     meanwhile?.()
     return NOT_RUN
   }
+  const { volumes = {} } = commands.application
+  createStandIns(directory, volumes)
+  // Adopted files are not the command's, and are left to the start, which refuses to hide them.
+  const standIns = Object.keys(volumes).filter((path) => findHidden(directory, path) === undefined)
   const began = Date.now()
   const watch = await ChangeWatch.begin(directory, commands.application, log)
   const environment = commandEnvironment(commands, context)
@@ -78,6 +85,7 @@ export async function runDataCommand(
   const { code, killer, reason } = await running.ended
   if (killer !== null) await endBy(killer, reason)
   if (code !== 0) throw new Error(`"${name}" failed: ${reason}`)
+  for (const path of standIns) await clearStandIn(directory, path, new ApplicationPaths(commands.application), name)
   const isChanged = await watch.end()
   log(isChanged ? `"${name}" has changed the data` : `"${name}" has changed nothing`)
   return { isDataChanged: isChanged, period: [began, Date.now()] }

@@ -88,6 +88,7 @@ class ApplicationRestore implements InPlaceTransform {
   }
 
   isCopied(path: string): boolean {
+    if (this.#fresh.mayHide(path)) return true
     if (isKept(this.#paths, path) || this.#paths.containsData(path)) return true
     const { survey, strayPaths } = this.#survey()
     if (survey.intact.has(path)) return false
@@ -115,6 +116,7 @@ class ApplicationRestore implements InPlaceTransform {
       this.#makeWayFor(path) ? 'generated' : 'dropped'
     )
     await saveStrays(strays, this.#context)
+    await this.#fresh.saveHidden()
     this.#fresh.takeOver(this.#paths)
     await addMissing(this.#fresh.leftover, directory, (path) => this.#comesBack(path))
     this.#touch(generated)

@@ -15,7 +15,6 @@ import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
 import { isKept, saveStrays } from './kept-files.ts'
 import { compareColumns, watchMoved, watchUnknown } from './sqlite-columns.ts'
 import { StrayFinder, type Survey } from './stray-files.ts'
-import { createStandIns } from './volume-links.ts'
 
 /** The version that a rollback restores. */
 export interface OlderCode {
@@ -116,6 +115,7 @@ export class ApplicationRollback implements InPlaceTransform {
     // A version that is still serving may have removed a file since the survey.
     const isCopied = (path: string): boolean => statusOf(systemPath(`${bytePath(directory)}/${path}`)) !== undefined
     await saveStrays(survey.strays.filter(isCopied), this.#context)
+    await this.#fresh.saveHidden()
     this.#fresh.takeOver(this.#paths)
     const facts = this.#isRevertDue ? this.#withoutReverted() : this.#facts
     return this.#fresh.finish(survey, this.#paths, outcome.isDataChanged, facts)
@@ -143,7 +143,6 @@ export class ApplicationRollback implements InPlaceTransform {
     const context = { ...this.#context, version: from, variables: { UPSTART_PREVIOUS_CODE: this.#olderDirectory } }
     // The command may recreate a file that only the older version lists. That is a change too, and has to be synced.
     const commands = { ...this.#newer, application: { ...this.#newer.application, data: [...this.#paths.data] } }
-    createStandIns(directory, this.#newer.application.volumes)
     const outcome = await runDataCommand('revert', commands, context)
     const found = compareColumns(directory, expected, log)
     const unchecked = [...listWrittenUnknown(), ...found.unreadable]

@@ -46,6 +46,7 @@ export class ApplicationUpgrade implements InPlaceTransform {
   }
 
   isCopied(path: string): boolean {
+    if (this.#fresh.mayHide(path)) return true
     return isKept(this.#paths, path) || this.#paths.containsData(path) || this.#former.isCopied(path)
   }
 
@@ -86,6 +87,7 @@ export class ApplicationUpgrade implements InPlaceTransform {
   /** @throws Refusal StrayFiles */
   async run(trial?: MigrateTrial): Promise<InPlaceOutcome> {
     if (this.#checkedAt === undefined) await this.prepare()
+    await this.#fresh.saveHidden()
     this.#fresh.takeOver(this.#paths)
     const { directory, original, from, reached = from, to, log, mayOverlap } = this.#context
     const { data, revert } = this.#code.application

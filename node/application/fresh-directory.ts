@@ -9,6 +9,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { unlessCode } from '../../src/error-codes.ts'
 import type { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
+import { areNested, findVolume } from '../../src/upgrade/application/volumes.ts'
 import type { InPlaceContext, InPlaceOutcome } from '../../src/versions/in-place-transform.ts'
 import { bytePath } from '../files/byte-paths.ts'
 import { makeDirectories, move } from '../files/directories.ts'
@@ -21,9 +22,9 @@ import { type MigrationRecord, type RevertFacts, readMigration, writeMigration }
 import { CodeDirectory, findLentCode, type ShippedCode } from './code-directory.ts'
 import { placeInitialContents } from './initial-contents.ts'
 import { KeptCaches } from './kept-caches.ts'
-import { createDataDirectories, moveData } from './kept-files.ts'
+import { createDataDirectories, moveData, saveStrays } from './kept-files.ts'
 import { hasContents, type Survey } from './stray-files.ts'
-import { createStandIns } from './volume-links.ts'
+import { createStandIns, findHidden } from './volume-links.ts'
 
 export interface ApplicationCode extends ApplicationCommands, ShippedCode {}
 
@@ -64,7 +65,8 @@ export class FreshDirectory {
    */
   async fill(installed: Installed, survey: Survey, paths: ApplicationPaths, served?: ServedFiles): Promise<void> {
     if (this.#installed !== undefined) return
-    const { intact, scratch } = survey
+    const { intact } = survey
+    const scratch = this.#withoutHidden(survey.scratch)
     const original = { files: installed.files, intact }
     const last = served ?? original
     // An unchanged file keeps its time. Python would otherwise compile it again, and browsers would download it again.
@@ -81,6 +83,22 @@ export class FreshDirectory {
     const dropped = new Map(seeds)
     code.record({ dropped, history: extendHistory(installed.history, this.#code.packed.sha256) })
     this.#installed = { files, dropped }
+  }
+
+  #withoutHidden(paths: readonly string[]): string[] {
+    return paths.filter((path) => findVolume(path, this.#code.application.volumes) === undefined)
+  }
+
+  /** Whether the private copy needs an entry for `saveHidden`. */
+  mayHide(path: string): boolean {
+    return Object.keys(this.#code.application.volumes ?? {}).some((volume) => areNested(path, volume))
+  }
+
+  /** Sets aside what is stored in the place of the version's volumes. Only the operator can know that a volume has all of it (SPEC Y60). */
+  async saveHidden(): Promise<void> {
+    const volumes = Object.keys(this.#code.application.volumes ?? {})
+    const taken = volumes.filter((path) => findHidden(this.#context.directory, path) !== undefined)
+    await saveStrays(taken.map(bytePath), this.#context)
   }
 
   ships(path: string): boolean {
@@ -128,13 +146,16 @@ export class FreshDirectory {
   /** Records what the application's command did, says what was dropped, and returns the outcome. */
   finish(
     { scratch }: Survey,
-    { data }: ApplicationPaths,
+    paths: ApplicationPaths,
     isDataChanged: boolean,
     migration: RevertFacts & Pick<MigrationRecord, 'migrated'>
   ): InPlaceOutcome {
     const { directory, log, guardsStart } = this.#context
+    const data = this.#withoutHidden(paths.data)
     writeMigration(directory, { archive: this.#code.packed.sha256, ...migration, data, received: this.#received })
-    const dropped = scratch.filter((path) => sourceOfCache(path) === undefined && !this.#caches.includes(path))
+    const dropped = this.#withoutHidden(scratch).filter(
+      (path) => sourceOfCache(path) === undefined && !this.#caches.includes(path)
+    )
     if (dropped.length > 0) log(`these scratch files were dropped: ${listPaths(dropped)}`)
     if (data.length === 0) return { isDataChanged, replaced: [], isStateless: true }
     // A peer of release 0.5.0 keeps the earlier data, and waits for an unfinished rehearsal, only if it is told of a change.

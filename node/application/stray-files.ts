@@ -31,11 +31,11 @@ import {
   statusOf
 } from '../library/program/installation-record.ts'
 import { isPythonCache } from '../library/program/python-caches.ts'
+import { listVolumeLinks, VOLUME_RECORD } from '../library/program/volume-record.ts'
 import { readJournalMode } from '../sqlite/file-format.ts'
 import { MIGRATION_RECORD, type Period, readMigration } from './application-record.ts'
 import { readStamps, type Stamps } from './file-stamps.ts'
 import { isKept } from './kept-files.ts'
-import { listVolumeLinks, VOLUME_RECORD } from './volume-links.ts'
 
 /** All paths are relative to the service's directory. */
 export interface Survey {
@@ -206,12 +206,12 @@ function adviseOn(paths: readonly string[], ofCode: ReadonlySet<string>, next: S
   const it = paths.length === 1 ? 'it' : 'them'
   // With a shared database, each host must also see the files of the others.
   const isShared = next.migrateOnce !== undefined || next.overlap === true
-  const volume = isShared ? suggestVolume(paths[0]!, ofCode) : undefined
+  const volume = isShared ? suggestVolume(paths, ofCode, next) : undefined
   if (volume !== undefined) {
     const line = `"volumes: { ${quoteForYaml(volume)}: /mnt/DIR }"`
     return [
-      `move ${it} to a shared directory and write ${line}, or list ${it} in "scratch"`,
-      `write ${line}, or list ${it} in "scratch"`,
+      `move ${it} to a shared directory and add ${line}, or list ${it} in "scratch"`,
+      `add ${line}, or list ${it} in "scratch"`,
       `add ${quoteForYaml(volume)} to "volumes" or "scratch"`
     ]
   }
@@ -227,11 +227,22 @@ function adviseOn(paths: readonly string[], ofCode: ReadonlySet<string>, next: S
   ]
 }
 
-/** A directory that is named after a year or an id will get siblings. A single file among the code cannot be a volume. */
-const suggestVolume = (path: string, ofCode: ReadonlySet<string>): string | undefined =>
-  parentsOf(path)
-    .findLast((one) => !ofCode.has(one))
-    ?.replace(/\/[\d-]+$/, '')
+/** Suggests the directory with the most files. A single file among the code cannot be a volume. */
+function suggestVolume(
+  paths: readonly string[],
+  ofCode: ReadonlySet<string>,
+  { data, volumes = {} }: StrayKeys
+): string | undefined {
+  const taken = new Set([...data, ...Object.keys(volumes)].flatMap(parentsOf))
+  const directories = paths.flatMap((path) => {
+    const free = parentsOf(path).findLast((one) => !ofCode.has(one) && !taken.has(one))
+    // A directory that is named after a year or an id will get siblings.
+    return free?.replace(/\/[\d-]+$/, '') ?? []
+  })
+  // Tools keep their settings in hidden directories.
+  const visible = directories.filter((one) => !one.startsWith('.'))
+  return [...Map.groupBy(visible, (one) => one)].sort(([, a], [, b]) => b.length - a.length)[0]?.[0]
+}
 
 /** Chooses the most complete wording that a peer can publish uncut, so that operators see both a file and the fix. */
 function describeStrays(writer: string, paths: string[], fixes: string[]): Refusal {

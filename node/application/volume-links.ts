@@ -2,45 +2,45 @@
  * Makes the volumes of an application appear in its directory (SPEC Y60). Each is a symlink, with or without a sandbox. No code that
  * copies, measures, searches or deletes a state follows a symlink, so none of it can reach a volume. Nothing here follows one either.
  *
- * The symlinks are made before each start, and no migration copies them. A record tells them from the service's own symlinks.
+ * The symlinks are made before each start, and no migration copies them.
  */
-import { fstatSync, readdirSync, readFileSync, readlinkSync, rmdirSync, symlinkSync, unlinkSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { readlinkSync, symlinkSync, unlinkSync } from 'node:fs'
+import { dirname, join, resolve } from 'node:path'
 import { unlessCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
-import { tryParseJson } from '../../src/text-decoding.ts'
-import type { Volumes } from '../../src/upgrade/application/volumes.ts'
+import type { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
+import { isPlaceholder, type Volumes } from '../../src/upgrade/application/volumes.ts'
+import { bytePath, shownPath } from '../files/byte-paths.ts'
 import { makeDirectories } from '../files/directories.ts'
-import { openReadable } from '../files/held-directory.ts'
+import { walk } from '../files/held-directory.ts'
+import { emptyDirectory, removeTreeSync } from '../files/removed-trees.ts'
 import { writeAtomically } from '../files/whole-file.ts'
-import { parentsOf, statusOf } from '../library/program/installation-record.ts'
+import { statusOf } from '../library/program/installation-record.ts'
+import {
+  findObstacle,
+  isSymlink,
+  listVolumeLinks,
+  readRecorded,
+  VOLUME_RECORD
+} from '../library/program/volume-record.ts'
 
-/** The name of the record in the application's directory. It is a released format. */
-export const VOLUME_RECORD = '.upstart-volumes.json'
-const MAX_RECORD_BYTES = 65_536
-
-const isInner = (path: unknown): path is string => typeof path === 'string' && !/(^|\/)\.{0,2}(\/|$)|\0/.test(path)
-
-/** The application can write the record. If it is damaged, the symlinks count as stray files until the next start. */
-function readRecorded(directory: string): string[] {
-  const path = join(directory, VOLUME_RECORD)
-  if (statusOf(path)?.isFile() !== true) return []
-  using file = openReadable(path)
-  if (fstatSync(file.descriptor).size > MAX_RECORD_BYTES) return []
-  const record = tryParseJson(readFileSync(file.descriptor, 'utf8')) as { links?: unknown } | null | undefined
-  return Array.isArray(record?.links) ? record.links.filter(isInner) : []
+/** Returns the first file that is stored in the place of a volume. Directories and empty placeholders hold nothing. */
+export function findHidden(
+  directory: string,
+  volume: string,
+  isIgnored?: (path: string) => boolean
+): string | undefined {
+  const top = findObstacle(directory, volume) === undefined ? statusOf(join(directory, volume)) : undefined
+  if (top === undefined || top.isSymbolicLink()) return undefined
+  if (!top.isDirectory()) return volume
+  const start = bytePath(resolve(directory)).length + 1
+  for (const { path: bytes, status } of walk(join(directory, volume))) {
+    const path = shownPath(bytes.slice(start))
+    const isEmpty = status.isDirectory() || (status.size === 0 && isPlaceholder(path))
+    if (!isEmpty && isIgnored?.(path) !== true) return path
+  }
+  return undefined
 }
-
-/** Returns the outermost parent that is a file or a symlink. */
-const findObstacle = (directory: string, path: string): string | undefined =>
-  parentsOf(path).findLast((parent) => statusOf(join(directory, parent))?.isDirectory() === false)
-
-const isSymlink = (directory: string, path: string): boolean =>
-  findObstacle(directory, path) === undefined && statusOf(join(directory, path))?.isSymbolicLink() === true
-
-/** Lists the symlinks that the peer has made in an application's directory. */
-export const listVolumeLinks = (directory: string): string[] =>
-  readRecorded(directory).filter((path) => isSymlink(directory, path))
 
 /** Puts an empty directory in the place of each volume, for `migrate` and `revert`. Many applications do not load without it. */
 export function createStandIns(directory: string, volumes: Volumes = {}): void {
@@ -60,15 +60,19 @@ function createParents(directory: string, path: string): void {
   makeDirectories(dirname(join(directory, path)))
 }
 
-/** Removes a tree of empty directories. Returns the first entry that is anything else. */
-function removeEmptyTree(directory: string, path: string): string | undefined {
-  if (statusOf(join(directory, path))?.isDirectory() !== true) return path
-  for (const name of readdirSync(join(directory, path))) {
-    const left = removeEmptyTree(directory, `${path}/${name}`)
-    if (left !== undefined) return left
-  }
-  rmdirSync(join(directory, path))
-  return undefined
+/** Drops what a command has left in a directory that stood for a volume. @throws Refusal StrayFiles unless it is scratch */
+export async function clearStandIn(
+  directory: string,
+  volume: string,
+  paths: ApplicationPaths,
+  command: string
+): Promise<void> {
+  const written = findHidden(directory, volume, (path) => paths.isScratch(path))
+  if (written !== undefined)
+    throw new Refusal('StrayFiles', `"${command}" gets no volume, but has written ${written}`, {
+      fix: 'write it with "migrateOnce" or "upstart run", or list it in "scratch"'
+    })
+  if (findHidden(directory, volume) !== undefined) await emptyDirectory(join(directory, volume))
 }
 
 function link(directory: string, path: string, target: string): void {
@@ -78,11 +82,12 @@ function link(directory: string, path: string, target: string): void {
     if (readlinkSync(place) === target) return
     unlinkSync(place)
   }
-  const hidden = statusOf(place) && removeEmptyTree(directory, path)
+  const hidden = findHidden(directory, path)
   if (hidden !== undefined)
     throw new Refusal('StrayFiles', `the volume ${path} would hide ${hidden}`, {
-      fix: 'move it to the volume; "migrate" must not write there'
+      fix: `move the contents of ${path} to the volume`
     })
+  if (statusOf(place)?.isDirectory() === true) removeTreeSync(place)
   // A task may start at the same time as the web process.
   unlessCode(() => symlinkSync(target, place), undefined, 'EEXIST')
 }

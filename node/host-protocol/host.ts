@@ -68,6 +68,8 @@ export interface ApplicationSetting {
 }
 
 export interface ObjectPlan extends ApplicationSetting {
+  /** Whether it runs on a copy next to the real service, and therefore gets disposable volumes. @default false */
+  isTrial?: boolean
   /** The name of the object on this node. It stays the same across versions. */
   object: string
   peer: string

@@ -14,6 +14,7 @@ import {
   findDescribedProgram,
   withDefaults
 } from '../../src/upgrade/application/application-description.ts'
+import { isInWritable } from '../../src/upgrade/application/volumes.ts'
 import { grantedNeeds, type Needs } from '../../src/upgrade/permissions.ts'
 import { MAX_HELP_LENGTH, MAX_SERIES } from '../../src/versions/class-metrics.ts'
 import { MAX_TRIAL_DIRECTORIES } from '../../src/versions/in-place-transform.ts'
@@ -259,11 +260,13 @@ export class ProcessHost implements ServerHost {
   /** @throws NotStarted if a volume cannot be used now */
   async #openVolumes(
     { application }: ApplicationSetting,
-    user: VolumeUser
+    user: VolumeUser & Pick<ObjectPlan, 'isTrial'>
   ): Promise<Pick<Places, 'volumes'> & Pick<ApplicationSetting, 'volumeTargets'>> {
     if (application?.volumes === undefined) return {}
     const { sandbox, volumes: source = DISPOSABLE_VOLUMES } = this.#settings
-    const volumes = await source.open(application.volumes, user)
+    // A trial also shows that the real directories can be used.
+    const checked = await source.open(application.volumes, user)
+    const volumes = user.isTrial === true ? await DISPOSABLE_VOLUMES.open(application.volumes, user) : checked
     if ((await resolveSandbox(sandbox)).bwrap === null) return { volumeTargets: volumes.directories }
     const targets = Object.keys(volumes.directories).map((path) => [path, join(STABLE_VOLUMES, path)])
     return { volumes, volumeTargets: Object.fromEntries(targets) }
@@ -611,7 +614,9 @@ export class ProcessHost implements ServerHost {
 
   async #prepareSandbox(places: Places, settings: Settings): Promise<{ reach: Reach; temporary?: HeldTemporary }> {
     const { writable, attemptDirectory, modules = [], seesHardware = false, temporaryOf } = places
-    const { network, files } = grantedNeeds(places.needs, settings.allowed)
+    const { network, files: granted } = grantedNeeds(places.needs, settings.allowed)
+    const readableInVolumes = granted.filter((path) => isInWritable(path, settings.allowed))
+    const files = granted.filter((path) => !readableInVolumes.includes(path))
     // One module from an earlier release is enough to keep the root writable, because all modules share the process.
     const hasReadOnlyRoot = modules.length > 0 && (await Promise.all(modules.map(readRootMark))).every(Boolean)
     if (this.#closed) throw new Error('the host was closed')
@@ -627,6 +632,7 @@ export class ProcessHost implements ServerHost {
       readable,
       substitutes,
       volumes: places.volumes?.directories,
+      readableInVolumes,
       network,
       hasReadOnlyRoot,
       seesHardware,

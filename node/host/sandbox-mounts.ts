@@ -21,6 +21,8 @@ export interface Reach {
   attemptDirectory?: string | undefined
   /** They are mounted below `STABLE_VOLUMES`. Only bubblewrap looks at them, because they may hang. @default none */
   volumes?: Volumes | undefined
+  /** Further readable paths, which only bubblewrap looks at for the same reason. @default none */
+  readableInVolumes?: string[]
   network: NetworkAccess
   /** @default the name of the machine */
   hostName?: string | undefined
@@ -75,6 +77,7 @@ export function mountFlags(reach: Reach, last: readonly string[] = []): string[]
       '--ro-bind',
       readable.filter((path) => !substitutes.has(path))
     ),
+    ...(reach.readableInVolumes ?? []).flatMap((path) => ['--ro-bind-try', path, path]),
     ...bind('--bind', writable),
     ...Object.entries(reach.volumes ?? {}).flatMap(([path, source]) => ['--bind', source, join(STABLE_VOLUMES, path)]),
     ...last,

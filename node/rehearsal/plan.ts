@@ -35,6 +35,8 @@ export interface RehearsalPlan {
   scope: 'all' | 'data' | 'conversions'
   /** Whether the code runs without the network that it would have on a peer. Failures that this may explain do not halt. */
   isIsolated: boolean
+  /** Whether the new version expects files in a volume that the old version has elsewhere. @default false */
+  addsVolume?: boolean
   /** Stops the rehearsal, which then reports what it has compared so far. */
   signal?: AbortSignal | undefined
   /** The time from the start of the rehearsal until `signal` aborts. The sample shrinks to fit it. @default no limit */

@@ -15,10 +15,11 @@ import { signForcedRestart } from '../../../src/trust/forced-restart.ts'
 import type { Signer } from '../../../src/trust/keys.ts'
 import { signStatement } from '../../../src/trust/signed-metadata.ts'
 import { describeForcedStops } from '../../operator/applications/forced-stops.ts'
+import { listUnusableVolumes } from '../../operator/applications/unusable-volumes.ts'
 import { runsServer } from '../../operator/remedies/repairs.ts'
 import { findMembers } from '../../operator/remedies/server-rollback.ts'
 import { nameIn, nameOf } from '../../operator/status/peer-status.ts'
-import type { Status } from '../../operator/status/status.ts'
+import type { PeerStatus, Status } from '../../operator/status/status.ts'
 import { type Answer, EXIT_CODES, printMessage, type Terminal } from '../command-output.ts'
 import {
   askDirectly,
@@ -97,6 +98,7 @@ export async function restart(
         `warning: an earlier release runs on ${formatSome(earlier.map(nameOf))}, and skips the permit if its server becomes unready while its order waits`
       )
     const affected = findMembers(status, plan.object).filter(({ peer }) => peer === (only ?? peer))
+    if (options.force !== true) refuseWithoutVolume(plan.object, affected)
     if (options.reload !== true) await confirmRepair(terminal, describeUncheckedStops(status, plan.object, affected))
     const sign: Sign = (order, now) => {
       const { peer, sequence, run, incarnation } = order
@@ -112,6 +114,21 @@ export async function restart(
     }
     return describeEnding(plan, await drive({ plan, connection, status, sign, options, terminal }), options)
   })
+}
+
+/** @throws Refusal HostNotPrepared if a process that still serves could not start again (SPEC Y61) */
+function refuseWithoutVolume(object: string, members: readonly PeerStatus[]): void {
+  for (const member of members.filter(({ objects }) => objects[object]?.serving === true)) {
+    const fault = listUnusableVolumes(member).find(({ fields }) => fields?.['object'] === object)
+    if (fault === undefined) continue
+    throw new Refusal(
+      'HostNotPrepared',
+      `nothing was stopped, because ${object} could not start on ${nameOf(member)}: ${fault.text}`,
+      {
+        fix: advise('inspect', 'see the fix', upstart`status`)
+      }
+    )
+  }
 }
 
 /** A script cannot be asked, and has asked for the restart. @throws Refusal if the operator does not agree */

@@ -12,6 +12,7 @@ import { removeTree } from '../../files/removed-trees.ts'
 import { processesOf } from '../../host/orphans.ts'
 import { markOfHost } from '../../host/process-mark.ts'
 import { findRecreated } from '../../host/volatile-files.ts'
+import { locateDisposable } from '../../host/volumes/volume-source.ts'
 import type { ObjectProcess } from '../../host-protocol/host.ts'
 import { openFilesBelow } from '../../os/open-files.ts'
 import { copyOf, trialCopyOf, trialOf } from '../../relocation/adoption/adoption-directory.ts'
@@ -67,6 +68,7 @@ export class TrialStart implements Trial {
       await driver.end('its trial is over')
       moveDirectory(files, copy)
       await removeTree(directory)
+      await removeTree(locateDisposable(directory))
     }
   }
 

@@ -4,6 +4,7 @@
  */
 
 import { formatSome } from '../../../src/format.ts'
+import { listAddedVolumes } from '../../../src/upgrade/application/volumes.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { readDescription } from '../../bundles/description-file.ts'
 import { currentLink } from '../../host/chain-plan.ts'
@@ -108,7 +109,10 @@ export class Overlaps {
       const found = await this.#findData(object, old)
       if (found !== undefined) return this.#refuse(object, old, found, false)
     }
-    const scratch = [old.process, attempt.process].flatMap((one) => one?.application?.overlap?.scratch ?? [])
+    // A version that adds a volume lists the old directory as scratch, but a late upload there must be kept (Y60).
+    const added = listAddedVolumes(attempt.process?.application?.volumes, old.process.application?.volumes)
+    const dropping = added.length > 0 ? [old.process] : [old.process, attempt.process]
+    const scratch = dropping.flatMap((one) => one?.application?.overlap?.scratch ?? [])
     const from = { attempt: old.attempt, version: old.version, future }
     const versions = { past, current, future: future.filter((one) => one > current) }
     await attempt.overlap(from, versions, () => this.#directories.mark(object, old, scratch))

@@ -91,7 +91,7 @@ async function hasChanged(attemptDirectory: string, markedNs: bigint): Promise<b
   const files = filesOf(attemptDirectory, 'object')
   if (!existsSync(files)) return false
   const { RECORD, installedLinks } = await import('../../library/program/installation-record.ts')
-  const { VOLUME_RECORD, listVolumeLinks } = await import('../../application/volume-links.ts')
+  const { VOLUME_RECORD, listVolumeLinks } = await import('../../library/program/volume-record.ts')
   const installedNs = lstatSync(join(files, RECORD), { bigint: true, throwIfNoEntry: false })?.ctimeNs ?? 0n
   const since = installedNs > markedNs ? installedNs : markedNs
   // If timestamps have a resolution of one second, a write in the same second as the marker may have come before or after it.

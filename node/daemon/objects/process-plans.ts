@@ -101,7 +101,7 @@ export class ProcessPlans {
     const granted = { ...needs, ...(hasNetwork && network ? { network } : {}) }
     const call = () =>
       Promise.reject(new CallError('Unavailable', `${object} is in a trial run and cannot call other objects`, {}))
-    const plan = { object, peer, group, attemptDirectory: directory, links, needs: granted }
+    const plan = { object, peer, group, attemptDirectory: directory, links, needs: granted, isTrial: true }
     return await host.warm(plan, { ...outward(object), call, faulty: () => undefined })
   }
 }

@@ -5,6 +5,7 @@
  * A socket can appear at any time, so no directory of the host is mounted. The code sees a private replica of each directory,
  * which has only subdirectories, symlinks and regular files. The largest files are mounted into the replica, and the rest are copied.
  */
+
 import {
   constants,
   copyFileSync,
@@ -19,6 +20,7 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { unlessCode } from '../../../src/error-codes.ts'
+import { areNested, listWritable } from '../../../src/upgrade/application/volumes.ts'
 import { grantedNeeds, type Needs } from '../../../src/upgrade/permissions.ts'
 import { locateSecrets } from '../../library/program/host-variables.ts'
 
@@ -70,7 +72,12 @@ export function prepareIsolation(
   const granted = needs.map((one) => grantedNeeds(one, allowed))
   const paths = [...new Set(granted.flatMap(({ files }) => files))]
   mkdirSync(directory, { recursive: true, mode: 0o700 })
-  const found = new Map(paths.map((path, at) => [path, provide(path, join(directory, String(at)))]))
+  // A volume is never copied, even if a version may also read it (SPEC Y60).
+  const hasVolume = (path: string): boolean => listWritable(allowed).some((one) => areNested(path, one))
+  const withheld: Provided = { mounts: [], isWhole: false }
+  const found = new Map(
+    paths.map((path, at) => [path, hasVolume(path) ? withheld : provide(path, join(directory, String(at)))])
+  )
   let hasLostFile = false
   /** A file may have been deleted, or replaced by a socket, since an earlier process started. */
   const mountsOf = ({ mounts, replica }: Provided): string[] => {

@@ -6,15 +6,18 @@
 import { flushCompileCache } from 'node:module'
 import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
+import { listAddedVolumes } from '../../../src/upgrade/application/volumes.ts'
 import { readDescription } from '../../bundles/description-file.ts'
 import type { HostOptions } from '../../host/options.ts'
 import { ProcessHost } from '../../host/process-host.ts'
 import { openMask } from '../../host/process-secrets.ts'
 import type { ObjectPlan, ObjectProcess, Outward, TransformPlan, TransformProcess } from '../../host-protocol/host.ts'
 import type { Log } from '../../host-protocol/log-throttle.ts'
-import { excused, type Finding } from '../../rehearsal/findings.ts'
+import { readVolumes } from '../../rehearsal/applications/volume-gaps.ts'
+import { excused, type Finding, MIGRATION } from '../../rehearsal/findings.ts'
 import type { RehearsalPlan } from '../../rehearsal/plan.ts'
 import { rehearseObject } from '../../rehearsal/rehearsal.ts'
+import { EMPTY_VOLUME } from '../../rehearsal/replay/evidence.ts'
 import type { RehearsalReport } from '../../rehearsal/report.ts'
 import { currentOf } from '../../rehearsal/stage.ts'
 import { type Isolation, prepareIsolation } from './isolation.ts'
@@ -61,18 +64,24 @@ async function rehearse({ host: options, plan }: RehearsalJob, signal: AbortSign
   const described = readDescription(currentOf(plan.next).module!)?.program?.environment?.file
   const mask = openMask({ files: needs.flatMap((one) => one?.files ?? []) }, described)
   const maskExamples = (one: Finding): Finding => ({ ...one, examples: one.examples.map(mask) })
+  const volumes = readVolumes(plan.next)
+  const addsVolume = listAddedVolumes(volumes, readVolumes(plan.old)).length > 0
+  const excuseFailure = (one: Finding): Finding => {
+    if (one.kind !== 'failure') return one
+    if (isolation.isWithheld) return excused(one, WITHHELD)
+    const isOfNewProcess = one.after === 'upgrade' && one.subject !== MIGRATION
+    return isOfNewProcess && Object.keys(volumes).length > 0 ? excused(one, EMPTY_VOLUME) : one
+  }
   // If the version itself is at fault, the upgrade fails in the same step, which is still before the commit.
   const withExcuses = (report: RehearsalReport): RehearsalReport => ({
     ...report,
     firstFailure: report.firstFailure && { ...report.firstFailure, request: mask(report.firstFailure.request) },
-    findings: report.findings
-      .map(maskExamples)
-      .map((one) => (isolation.isWithheld && one.kind === 'failure' ? excused(one, WITHHELD) : one))
+    findings: report.findings.map(maskExamples).map(excuseFailure)
   })
   const interim = (report: RehearsalReport): void => respond({ interim: withExcuses(report) })
   const activity = (text: string): void => respond({ activity: text })
   try {
-    return withExcuses(await rehearseObject({ ...plan, host, isIsolated: true, signal, interim, activity }))
+    return withExcuses(await rehearseObject({ ...plan, host, isIsolated: true, addsVolume, signal, interim, activity }))
   } finally {
     await host.close()
   }

@@ -9,6 +9,7 @@ import type { Peer } from '../../../src/overlay/peer.ts'
 import { advise, ITS_HOST, option, step, upstart, withFix } from '../../../src/remedy.ts'
 import { parseTicket } from '../../../src/trust/signed-metadata.ts'
 import { checkTicket, isLater, type Ticket } from '../../../src/trust/ticket.ts'
+import { isInWritable } from '../../../src/upgrade/application/volumes.ts'
 import { missingPermissions, OUTSIDE_NETWORK } from '../../../src/upgrade/permissions.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { pin, pinnedOf, selectsListener } from '../../config/http-address.ts'
@@ -164,7 +165,9 @@ export function needProblems(core: Peer, source: string, allowed: readonly strin
     return [...failed.map(({ version }) => version), current].flatMap((version): Problem[] => {
       const { className, upgrade: { needs = {} } = {} } = core.log.schema.at(object, version) ?? {}
       const refused = isConfined ? missingPermissions(needs, allowed) : []
-      const absent = (needs.files ?? []).filter((path) => !refused.includes(path) && pathObstacle(path) !== undefined)
+      const absent = (needs.files ?? [])
+        .filter((path) => !isInWritable(path, allowed))
+        .filter((path) => !refused.includes(path) && pathObstacle(path) !== undefined)
       return [
         ...refused.map(
           (need): Problem => ({
@@ -195,6 +198,7 @@ export function needProblems(core: Peer, source: string, allowed: readonly strin
 /** @param allowed the values of `--allow` */
 export function pathProblems(source: string, allowed: readonly string[]): Problem[] {
   return allowed.flatMap((value): Problem[] => {
+    if (isInWritable(value, allowed)) return []
     const problem = value === OUTSIDE_NETWORK ? networkObstacle() : isAbsolute(value) ? pathObstacle(value) : undefined
     return problem === undefined ? [] : [{ source, value, grade: 'bad', ...problem }]
   })

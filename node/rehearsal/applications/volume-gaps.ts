@@ -6,7 +6,7 @@ import type { RehearsalPlan } from '../plan.ts'
 import type { Gap } from '../report.ts'
 import { currentOf } from '../stage.ts'
 
-const readVolumes = (version: VersionPlan): Volumes => readDescription(currentOf(version).module!)?.volumes ?? {}
+export const readVolumes = (version: VersionPlan): Volumes => readDescription(currentOf(version).module!)?.volumes ?? {}
 
 export function listVolumeGaps({ old, next }: Pick<RehearsalPlan, 'old' | 'next'>): Gap[] {
   const paths = Object.keys({ ...readVolumes(old), ...readVolumes(next) })

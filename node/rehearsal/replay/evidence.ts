@@ -32,9 +32,10 @@ export interface Judgement {
   gaps: Gap[]
 }
 
-type EvidencePlan = Pick<RehearsalPlan, 'old' | 'next' | 'rollback' | 'declared' | 'isIsolated'>
+type EvidencePlan = Pick<RehearsalPlan, 'old' | 'next' | 'rollback' | 'declared' | 'isIsolated' | 'addsVolume'>
 
 export const LACKS_NEEDS = 'the new version may need access that a rehearsal does not grant'
+export const EMPTY_VOLUME = 'a rehearsal gets an empty volume, which may be the cause'
 const REFUSED_ALIKE = 'the new version refuses them too'
 const MISSES_RANDOM_IDS = 'the new version seems to assign random ids, which replayed requests cannot refer to'
 
@@ -146,6 +147,7 @@ export class Evidence {
     const { after, phase } = observed
     const breaksRollback = kind === 'fails' && after === 'rollback' && this.#plan.declared.release !== undefined
     if (breaksRollback && this.#isRefusedAlike(observed, samples)) return REFUSED_ALIKE
+    if (this.#plan.addsVolume === true) return EMPTY_VOLUME
     if (mayLackNeeds(this.#plan) && (kind === 'fails' || phase !== 'reads')) return LACKS_NEEDS
     const followsNewWrites = phase === 'restarted' || (phase !== 'reads' && after === 'upgrade')
     return followsNewWrites && this.#missesRandomIds() ? MISSES_RANDOM_IDS : undefined

@@ -374,7 +374,6 @@ function attachVolumes({ held, program, directory }: Plan): string[] {
   const refusal = attempt(() => linkVolumes(directory, volumes))
   if (refusal instanceof Refusal) return [`${held.className}: ${refusal.message}`]
   return Object.entries(volumes).map(
-    ([path, target]) =>
-      `${join(held.className, path)} is a symlink to the volume ${target}, which was not copied and must be mounted before the unit starts`
+    ([path, target]) => `${join(held.className, path)} is a symlink to the volume ${target}, which was not copied`
   )
 }

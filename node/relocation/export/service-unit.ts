@@ -73,7 +73,7 @@ export function buildProgramUnit(init: UnitInit): ServiceUnit {
     environment,
     defaults: program.application?.variables ?? {},
     variables: listens === null ? { UPSTART_SOCKET: `/run/${unit}/http.sock` } : { PORT: String(listens) },
-    ofUnit: [],
+    ofUnit: requireMounts(program),
     ofService: [
       ...(listens === null ? [`RuntimeDirectory=${unit}`] : []),
       'Restart=on-failure',
@@ -102,7 +102,7 @@ function buildWorkerUnits(init: UnitInit, webUnit: string): NonNullable<ServiceU
         environment: program.environment,
         defaults: variables,
         variables: {},
-        ofUnit: [`After=${webUnit}`, `PartOf=${webUnit}`, 'StartLimitIntervalSec=0'],
+        ofUnit: [`After=${webUnit}`, `PartOf=${webUnit}`, 'StartLimitIntervalSec=0', ...requireMounts(program)],
         ofService: [
           ...killMode(command),
           ...killSignal(stopSignal),
@@ -113,6 +113,10 @@ function buildWorkerUnits(init: UnitInit, webUnit: string): NonNullable<ServiceU
       })
     )
 }
+
+/** Without these lines, the service could write to the empty mount point of a volume. */
+const requireMounts = ({ application }: UnitInit['program']): string[] =>
+  Object.values(application?.volumes ?? {}).map((directory) => `RequiresMountsFor=${quoted(directory, false)}`)
 
 const killSignal = (signal: string | undefined): string[] => (signal === undefined ? [] : [`KillSignal=${signal}`])
 

@@ -34,7 +34,7 @@ export const isPlaceholder = (path: string): boolean =>
 
 /** The way from a directory that each host has for itself to a volume. */
 export const adviseMove = (path: string, directory: string): string =>
-  `copy ${path} from each host to ${directory}, then list /${path} in "scratch"`
+  `copy ${path} from each host to ${directory}, then list /${path} in "scratch" once`
 
 /** Returns the refusal's two parts if a volume would take the place of one of these files. */
 export function describeHidden(
@@ -44,3 +44,11 @@ export function describeHidden(
   const hiding = Object.entries(volumes).find(([path]) => files.some((file) => isAtOrBelow(file, path)))
   return hiding && { problem: `the volume would hide what is stored in ${hiding[0]}`, fix: adviseMove(...hiding) }
 }
+
+/** Lists the paths at which a version has a volume, and another version has none or a different one. */
+export const listAddedVolumes = (volumes: Volumes = {}, other: Volumes = {}): string[] =>
+  Object.keys(volumes).filter((path) => other[path] !== volumes[path])
+
+/** Whether a path is in a directory that may be a volume, where any system call of the peer could hang. */
+export const isInWritable = (path: string, allowed: readonly string[]): boolean =>
+  listWritable(allowed).some((directory) => isAtOrBelow(path, directory))

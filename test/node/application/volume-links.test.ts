@@ -3,8 +3,9 @@ import assert from 'node:assert/strict'
 import { existsSync, readdirSync, readlinkSync, rmSync, statSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { removeStaleFiles } from '../../../node/application/stale-files.ts'
-import { linkVolumes, listVolumeLinks, VOLUME_RECORD } from '../../../node/application/volume-links.ts'
+import { linkVolumes } from '../../../node/application/volume-links.ts'
 import { removeGradually } from '../../../node/files/gradual-removal.ts'
+import { listVolumeLinks, VOLUME_RECORD } from '../../../node/library/program/volume-record.ts'
 import { Site, shell, writeFiles } from '../library/program/application-fixture.ts'
 
 describe('the symlink of a volume', function () {
@@ -60,16 +61,46 @@ describe('the symlink of a volume', function () {
     await site.upgrade(
       await site.version({ code: '4' }, { data: ['public/files/'], migrate: shell('touch public/files/own') })
     )
-    assert.deepEqual(site.read(), { 'public/files/own': '' })
+    assert.deepEqual(readdirSync(join(site.live, 'public/files')), ['own'])
   })
 
-  it('Y60: it hides no former data until the service file gives that up', async () => {
+  it('Y60: it hides no former data until the service file says so, and then saves it', async () => {
     await site.install(await site.version({ code: '1' }, { data: ['public/files/'] }))
     site.write({ 'public/files/old.log': 'stored' })
     const refusal = { name: 'StrayFiles', message: /would hide .*copy public\/files from each host to / }
     await assert.rejects(site.upgrade(await site.version({ code: '2' }, { data: [], volumes })), refusal)
     await site.upgrade(await site.version({ code: '3' }, { data: [], volumes, scratch: ['/public/files'] }))
     start()
+    assert.ok(existsSync(join(site.live, '.upstart-saved/1/public/files/old.log')))
+  })
+
+  it('Y60: stray files and caches in its place are saved too', async () => {
+    await site.install(await site.version({ code: '1' }, { data: [] }))
+    const patterns = ['/public/files']
+    const next = await site.version({ code: '2' }, { data: [], volumes, scratch: patterns, caches: patterns })
+    site.write({ 'public/files/early': '' })
+    await site.upgrade(next, () => site.write({ 'public/files/late': '' }))
+    start()
+    assert.deepEqual(readdirSync(join(site.live, '.upstart-saved/1/public/files')), ['early', 'late'])
+  })
+
+  it('Y60: a rollback to it saves the data that has taken its place', async () => {
+    const first = await site.version({ code: '1' }, { data: [], volumes })
+    const second = await site.version({ code: '2' }, { data: ['public/files/'] })
+    await site.install(first)
+    await site.upgrade(second)
+    site.write({ 'public/files/new': '' })
+    await site.rollBack(second, first)
+    start()
+    assert.ok(existsSync(join(site.live, '.upstart-saved/1/public/files/new')))
+  })
+
+  it('Y60: "migrate" may leave only scratch files in its place', async () => {
+    const writing = (name: string) =>
+      site.version({ name }, { data: ['db'], volumes, migrate: shell(`touch public/files/${name}`) })
+    await site.install(await writing('boot.log'))
+    start()
+    await assert.rejects(site.upgrade(await writing('thumbnail')), { name: 'StrayFiles', message: /migrateOnce/ })
   })
 
   it('Y60: it replaces empty directories, but no file', () => {
@@ -99,7 +130,7 @@ describe('the symlink of a volume', function () {
   it('Y30: the advice for the stray files of a service with a shared database is a volume', async () => {
     const keys = { data: [], migrateOnce: ['true'] }
     await site.install(await site.version({ 'files/README': '' }, keys))
-    site.write({ 'files/2026/10/photo.png': '' })
+    site.write({ '.config/tool': '', 'files/2026/10/photo.png': '' })
     await assert.rejects(site.upgrade(await site.version({ code: '2' }, keys)), /"volumes: \{ files: \/mnt/)
   })
 })

@@ -52,9 +52,9 @@ for (const sandbox of ['bwrap', 'none'])
       await fleet?.close()
     })
 
-    async function upstart(line: string): Promise<string> {
+    async function upstart(line: string, expected = 0): Promise<string> {
       const { code, out, error } = await inProcess(app.directory, line.split(' '), 'upstart')
-      assert.equal(code, 0, `upstart ${line}: ${error}${out}`)
+      assert.equal(code, expected, `upstart ${line}: ${error}${out}`)
       return (error + out).replace(/\s+/g, ' ')
     }
     function deploy(...lines: string[]): Promise<string> {
@@ -68,7 +68,7 @@ for (const sandbox of ['bwrap', 'none'])
       app.commit('Change the shop', {
         'upstart-service.yaml': [...usual, `volumes: { files: ${volume} }`, ...lines].join('\n')
       })
-      return upstart('deploy')
+      return upstart('deploy --verbose')
     }
     function assertIntact(): void {
       assert.deepEqual(readdirSync(volume).sort(), ['once', 'photo', 'task', 'worker'])
@@ -96,6 +96,19 @@ for (const sandbox of ['bwrap', 'none'])
       assertIntact()
     })
 
+    it('Y61: while it is missing, nothing is started or stopped', async () => {
+      renameSync(volume, `${volume}.away`)
+      const task = await inProcess(fleet.directory, 'run Shop --data a -- true'.split(' '), 'upstart')
+      assert.match(task.error, /does not exist/)
+      await until(
+        'the fault is published',
+        () => status().peers[0]!.faults?.some(({ kind }) => kind === 'volume') === true
+      )
+      assert.match(await upstart('restart Shop', 1), /nothing was stopped/)
+      assert.match(await upstart('deploy', 1), /nothing was built/)
+      renameSync(`${volume}.away`, volume)
+    })
+
     it('Y61: after a restore without it, the service is a problem until it is back', async () => {
       await fleet.stop('a')
       await fleet.upstart('backup saved --data a')
@@ -116,6 +129,7 @@ for (const sandbox of ['bwrap', 'none'])
       it("Y60: an export has a symlink to the host's directory", async () => {
         await fleet.upstart('leave --force --data a --export out')
         assert.equal(readlinkSync(fleet.path('out/Shop/files')), volume)
+        assert.match(readFileSync(fleet.path('out/shop-exported.service'), 'utf8'), /^RequiresMountsFor=/m)
         assertIntact()
       })
     else

@@ -63,7 +63,13 @@ describe('problems with settings (SPEC J9)', () => {
   })
 
   it('J9: an allowed path must exist', () => {
-    const found = pathProblems('--allow', ['network', import.meta.filename, '/nowhere/at/all'])
+    const found = pathProblems('--allow', [
+      'network',
+      import.meta.filename,
+      '/nowhere/at/all',
+      'write:/hangs',
+      '/hangs/too'
+    ])
     assert.deepEqual(
       found.map(({ value }) => value),
       ['/nowhere/at/all']

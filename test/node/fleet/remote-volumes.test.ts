@@ -50,7 +50,7 @@ describe('a volume on a systemd host', function () {
     const findCause = async (path: string) => (await inspectVolume(new Ssh('web'), path)).fault?.cause
     assert.equal(await findCause('/usr/share'), undefined)
     assert.equal(await findCause('/usr/share/no-such-volume'), 'does not exist')
-    assert.match((await findCause('/home/shop/files'))!, /hides/)
+    assert.match((await findCause('/run/user/files'))!, /hides/)
   })
 
   it('Y62: systemd need not look into a network file system', () => {

@@ -56,13 +56,17 @@ export class VolumeSetup {
     if (fault !== undefined) return [`${directory} on ${name} ${fault.cause}; ${fault.fix}. Then allow it again`]
     this.#first ??= { name, account }
     const notes: string[] = []
+    if (mounts.length === 0)
+      notes.push(
+        `${directory} is on the root disk of ${name}; if the hosts are to share it and ${name} is not their file server, mount it first, and allow it again`
+      )
     if (mounts.length > 0 && this.#first.account !== account)
       notes.push(
         `upstart-peer is user ${account} on ${name} and user ${this.#first.account} on ${this.#first.name}, but ${SAME_ID}`
       )
     else if (!isWritable)
       notes.push(
-        `the peer on ${name} cannot write to ${directory}; unless another host uses it already, run "${quoteWords(['chown', '-R', 'upstart-peer:', directory])}" there`
+        `the peer on ${name} cannot write to ${directory}; if it is the right directory and no other host uses it yet, run "${quoteWords(['chown', '-R', 'upstart-peer:', directory])}" there`
       )
     const { path, mayHang } = chooseWritablePath(volume)
     if (mayHang)

@@ -11,6 +11,7 @@ import type { ServiceFile } from '../../../../authoring/application/service-file
 import type { FleetContext, FleetHost } from '../../../../fleet/context-file.ts'
 import { forEachConcurrently } from '../../../../fleet/ticket-survey.ts'
 import { isManagedSecrets } from '../../../../library/program/host-variables.ts'
+import { listUnusableVolumes } from '../../../../operator/applications/unusable-volumes.ts'
 import type { PeerStatus } from '../../../../operator/status/status.ts'
 import { oneLine } from '../../../../os/text-layout.ts'
 import { listTargets, type Target } from '../../../applications/service-targets.ts'
@@ -90,16 +91,12 @@ const describeHosts = (texts: readonly { name: string; text: string }[]): string
 /** The peers watch the allowed directories. @throws Refusal HostNotPrepared if a release could not start on one of them */
 function refuseFaultyVolumes({ settings: { name, volumes = {} } }: ServiceFile, targets: readonly Target[]): void {
   const directories = new Set<unknown>(Object.values(volumes))
-  // A release mounts a replaced directory anew, and the permissions have just been read.
-  const harmless = new Set<unknown>(['replaced', 'forbidden'])
-  const texts = targets
-    .filter(({ peer }) => peer?.missed !== true)
-    .flatMap((target) =>
-      (target.peer?.faults ?? [])
-        .filter(({ kind, fields }) => kind === 'volume' && directories.has(fields?.['path']))
-        .filter(({ fields }) => !harmless.has(fields!['reason']))
-        .map(({ text }) => ({ name: target.name, text }))
-    )
+  const texts = targets.flatMap((target) =>
+    listUnusableVolumes(target.peer)
+      // The permissions have just been read, and may be newer than the report.
+      .filter(({ fields }) => directories.has(fields?.['path']) && fields!['reason'] !== 'forbidden')
+      .map(({ text }) => ({ name: target.name, text }))
+  )
   if (texts.length === 0) return
   throw new Refusal('HostNotPrepared', `nothing was built, because ${name} lacks a volume on ${describeHosts(texts)}`, {
     fix: [

@@ -1,0 +1,9 @@
+/** Reads from a peer's report which volumes a new process could not get there (SPEC Y61). */
+import type { Fault } from '../../../src/overlay/protocol/annex.ts'
+import type { PeerStatus } from '../status/status.ts'
+
+/** The report of an offline peer is outdated. A new process mounts a replaced directory anew. */
+export function listUnusableVolumes(peer: PeerStatus | undefined): Fault[] {
+  if (peer === undefined || peer.missed) return []
+  return (peer.faults ?? []).filter(({ kind, fields }) => kind === 'volume' && fields?.['reason'] !== 'replaced')
+}
