@@ -184,6 +184,7 @@ const beginRecord = (
   hasUncommitted: contents.hasUncommitted,
   ...contents.forSuccessor,
   data: settings.data,
+  volumes: settings.volumes && Object.keys(settings.volumes),
   secretNames: settings.secrets?.names,
   adapter: adapter ?? null
 })
@@ -284,7 +285,7 @@ export async function planRelease(
       past: own?.past,
       future: own?.future,
       irreversible,
-      droppedData: await listDroppedData(history, restored, [...skipped, ...faulty], data),
+      droppedData: await listDroppedData(history, restored, [...skipped, ...faulty], settings),
       corrects: faulty[0]?.version,
       supersedes: skipped[0]?.version
     },

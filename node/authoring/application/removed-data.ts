@@ -3,6 +3,7 @@ import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/app
 import { parseRehearsalSettings, SETTINGS_FILE } from '../../rehearsal/settings.ts'
 import type { ReleaseHistory, ServiceVersion } from './release-history.ts'
 import { openRemoteBundle } from './remote-bundle.ts'
+import type { ServiceSettings } from './service-file.ts'
 
 /** Returns nothing if no reachable peer has the version's code, or if its bundle does not say. */
 async function readData(history: ReleaseHistory, version: ServiceVersion): Promise<readonly string[]> {
@@ -35,10 +36,14 @@ export async function listDroppedData(
   history: ReleaseHistory,
   restored: ServiceVersion | undefined,
   skipped: readonly ServiceVersion[],
-  data: readonly string[]
+  { data, scratch, volumes = {} }: ServiceSettings
 ): Promise<string[] | undefined> {
   if (restored === undefined) return undefined
   const dropped = await listRemovedData(history, restored, data)
+  // The entry in `scratch` shows that stray files are moving to a new volume, which the restored version does not have.
+  const earlier = (await history.recordOf(restored))?.volumes ?? []
+  const paths = new ApplicationPaths({ data, scratch })
+  dropped.push(...Object.keys(volumes).filter((path) => !earlier.includes(path) && paths.isListedAsScratch(`${path}/`)))
   const installed = skipped.findLast((one) => history.originOf(one) === one && history.isInstalled(one))
   if (installed !== undefined) dropped.push(...((await history.recordOf(installed))?.droppedData ?? []))
   return dropped.length === 0 ? undefined : [...new Set(dropped)]

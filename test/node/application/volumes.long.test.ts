@@ -135,7 +135,8 @@ for (const sandbox of ['bwrap', 'none'])
     else
       it('Y60: it outlives the removal of its service', async () => {
         await upstart('remove Shop --force')
-        await until('the state is gone', () => !existsSync(fleet.path('a/objects/Shop')))
+        await fleet.upstart('discard Shop --data a')
+        assert.ok(!existsSync(fleet.path('a/objects/Shop')))
         assertIntact()
       })
   })
