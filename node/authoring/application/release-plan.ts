@@ -36,7 +36,7 @@ import {
   type ReleaseHosts,
   scheduleRelease
 } from './release-hosts.ts'
-import { listDroppedData } from './removed-data.ts'
+import { listDroppedData } from './removed-entries.ts'
 import { listScratch, listWorkers, type ServiceFile } from './service-file.ts'
 import { listReplacedSymlinks } from './shipped-assets.ts'
 import { describeSuperseded, listSuperseded } from './superseded-releases.ts'

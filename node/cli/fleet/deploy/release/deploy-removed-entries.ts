@@ -8,7 +8,7 @@ import { option, step } from '../../../../../src/remedy.ts'
 import { ApplicationPaths } from '../../../../../src/upgrade/application/application-paths.ts'
 import { describeHidden } from '../../../../../src/upgrade/application/volumes.ts'
 import type { Release } from '../../../../authoring/application/release-plan.ts'
-import { listRemovedData } from '../../../../authoring/application/removed-data.ts'
+import { listRemovedData } from '../../../../authoring/application/removed-entries.ts'
 import { listScratch } from '../../../../authoring/application/service-file.ts'
 import { isGone } from '../../../../operator/status/peer-status.ts'
 
