@@ -59,7 +59,7 @@ export type Deed =
   | { what: 'undo'; application: Application; isNamed: boolean; restoresData: boolean; aborts: boolean }
   /** The host stays down until the next `return`, or until the end of the episode. */
   | { what: 'stop'; host: number; signal: 'SIGTERM' | 'SIGKILL' }
-  | { what: 'backup' | 'restore' | 'kill-workers' | 'relabel'; host: number }
+  | { what: 'backup' | 'restore' | 'kill-workers' | 'relabel' | 'damage-code'; host: number }
   | { what: 'restart'; application: Application }
   | { what: 'return' | 'join' }
 
@@ -75,7 +75,7 @@ export interface ApplicationEpisode {
 }
 
 /** The kinds of steps that every episode may have. */
-type DrawnKind = Exclude<Deed['what'], 'kill-workers' | 'relabel' | 'restart'>
+type DrawnKind = Exclude<Deed['what'], 'kill-workers' | 'relabel' | 'restart' | 'damage-code'>
 
 type Weights<Key extends string> = Readonly<Partial<Record<Key, number>>>
 
@@ -191,7 +191,7 @@ export function drawApplicationEpisode(seed: number): ApplicationEpisode {
   const episode = withRelabelling(withWorkers({ seed, habits, steps }))
   const varied = withHabit(withHabit(episode, 'skipsNoopMigrate', 66), 'isLarge', 67)
   const stored = withHabit(withHabit(varied, 'hasScratchTable', 76), 'hasVolume', 82)
-  return withSkippedReleases(withUnconfinedHost(stored))
+  return withDamagedCode(withSkippedReleases(withUnconfinedHost(stored)))
 }
 
 /** Gives a habit to half of the episodes. Each of these draws has a generator of its own too. */
@@ -259,4 +259,13 @@ function withSkippedReleases(episode: ApplicationEpisode): ApplicationEpisode {
   ]
   const added = deeds.map((deed) => ({ ...deed, isAwaited: true }))
   return { ...episode, steps: random.chance(0.7) ? [...added, ...episode.steps] : [...episode.steps, ...added] }
+}
+
+/** Damages the bundles of one host just before a release that may take files from them. */
+function withDamagedCode(episode: ApplicationEpisode): ApplicationEpisode {
+  const random = new Generator(episode.seed, 91)
+  const at = episode.steps.findIndex(({ what }) => what === 'release')
+  if (episode.habits.Shelf.isLarge !== true || at < 0) return episode
+  const damage: Step = { what: 'damage-code', host: random.below(FIRST_HOSTS), isAwaited: false }
+  return random.chance(0.5) ? { ...episode, steps: episode.steps.toSpliced(at, 0, damage) } : episode
 }

@@ -1,4 +1,5 @@
 /** The random operator of the applications. After each command, it tells the ledgers what that command was told to give up. */
+import { chmodSync, globSync, readFileSync, writeFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import type { LoggedUpgrade, Status } from '../../../../node/operator/status/status.ts'
 import { slowdown } from '../patience.ts'
@@ -13,6 +14,17 @@ type StepOf<What> = Extract<Step, { what: What }>
 const WATCH_MS = 10_000
 
 const isOf = ({ classes }: LoggedUpgrade, application: Application): boolean => classes[0]!.name === application
+
+/** Changes one byte in the middle of each large archive. The stored pieces stay intact, so the host can repair it alone. */
+function damageCode({ name }: Host): void {
+  for (const archive of globSync(`${name}/bundles/${'?'.repeat(64)}/*.tar`)) {
+    const bytes = readFileSync(archive)
+    if (bytes.length < 2 ** 20) continue
+    bytes[bytes.length >> 1]! ^= 1
+    chmodSync(archive, 0o600)
+    writeFileSync(archive, bytes)
+  }
+}
 
 export class Operator {
   readonly #site: Site
@@ -54,6 +66,8 @@ export class Operator {
         return hosts.killWorkers(host)
       case 'relabel':
         return await hosts.relabel(host)
+      case 'damage-code':
+        return damageCode(host)
       case 'restart':
         return await this.#restart(step.application)
       case 'backup':

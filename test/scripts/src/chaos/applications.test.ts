@@ -97,6 +97,7 @@ describe('the episodes of scripts/chaos --applications', () => {
     const sorted = (values: unknown[]) => [...new Set(values)].sort()
     assert.deepEqual(sorted(steps.map(({ what }) => what)), [
       'backup',
+      'damage-code',
       'join',
       'kill-workers',
       'relabel',
