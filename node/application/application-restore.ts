@@ -5,9 +5,9 @@ import { errorMessage } from '../../src/error-codes.ts'
 import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
 import { findVolume } from '../../src/upgrade/application/volumes.ts'
 import type { InPlaceContext, InPlaceOutcome, InPlaceTransform } from '../../src/versions/in-place-transform.ts'
-import { shownPath } from '../files/byte-paths.ts'
+import { bytePath, shownPath } from '../files/byte-paths.ts'
 import { removeFile } from '../files/removed-trees.ts'
-import { isMissing, parentsOf } from '../library/program/installation-record.ts'
+import { isMissing, parentsOf, readInstalled } from '../library/program/installation-record.ts'
 import { isPythonCache } from '../library/program/python-caches.ts'
 import { codeOf, inPlace } from './application.ts'
 import { checkMigrate, runDataCommand } from './application-commands.ts'
@@ -16,14 +16,16 @@ import { type ApplicationCode, FreshDirectory, type ServedFiles } from './fresh-
 import { isKept, isVacant, saveStrays } from './kept-files.ts'
 import { addMissing } from './parked-state.ts'
 import { StrayFinder, type Survey } from './stray-files.ts'
+import { FormerData } from './unlisted-paths.ts'
 
 /**
  * Returns null if the class is not from a service file. Such a version installs its own files when it starts.
  * @param undone the directory of the version whose data is given up
+ * @param isRollback whether the restored version is itself a rollback
  */
-export function restoreOf(Restored: object, undone: string) {
+export function restoreOf(Restored: object, undone: string, isRollback = false) {
   const code = codeOf(Restored)
-  return code === undefined ? null : inPlace((context) => new ApplicationRestore(code, context, undone))
+  return code === undefined ? null : inPlace((context) => new ApplicationRestore(code, context, undone, isRollback))
 }
 
 interface UndoneVersion extends ServedFiles {
@@ -50,10 +52,11 @@ class ApplicationRestore implements InPlaceTransform {
   readonly #code: ApplicationCode
   readonly #context: InPlaceContext
   readonly #record: MigrationRecord | undefined
-  /** What was data in the kept state stays in place, unless the restored version has a volume there. */
+  /** What was data in the kept state stays in place, unless the restored version has a volume there, or lists it as scratch. */
   readonly #paths: ApplicationPaths
   readonly #finder: StrayFinder
   readonly #fresh: FreshDirectory
+  readonly #former: FormerData
   readonly #undoneDirectory: string
   /** Whether the restored code has written the kept state. */
   readonly #isOwnState: boolean
@@ -61,20 +64,24 @@ class ApplicationRestore implements InPlaceTransform {
   #surveyed: { survey: Survey; strayPaths: Set<string>; undone: UndoneVersion } | undefined
 
   /** @throws Error if `migrate` certainly cannot start on this host */
-  constructor(code: ApplicationCode, context: InPlaceContext, undoneDirectory: string) {
+  constructor(code: ApplicationCode, context: InPlaceContext, undoneDirectory: string, isRollback: boolean) {
     const { application, packed } = code
     this.#code = code
     this.#context = context
     this.#undoneDirectory = undoneDirectory
     this.#record = readMigration(context.original)
-    const former = (this.#record?.data ?? []).filter((entry) => findVolume(entry, application.volumes) === undefined)
-    const data = new Set([...application.data, ...former])
-    this.#paths = new ApplicationPaths({ data: [...data], scratch: application.scratch })
+    this.#isOwnState = this.#record?.archive === packed.sha256
+    // The `migrate` of a rollback's code would not know the data of a later release.
+    const isReturn = isRollback && readInstalled(context.original).history.includes(packed.sha256)
+    this.#isMigrateDue = !this.#isOwnState && !isReturn
+    const own = new ApplicationPaths(application)
+    const staying = (this.#record?.data ?? [])
+      .filter((entry) => findVolume(entry, application.volumes) === undefined)
+      .filter((entry) => !(this.#isMigrateDue && own.isListedAsScratch(`${entry}/`)))
+    this.#paths = new ApplicationPaths({ data: [...new Set([...own.data, ...staying])], scratch: application.scratch })
     this.#finder = new StrayFinder(context.original, this.#paths)
     this.#fresh = new FreshDirectory(code, context)
-    this.#isOwnState = this.#record?.archive === packed.sha256
-    // The restored version may itself be a rollback, whose `migrate` would not know the data of a later release.
-    this.#isMigrateDue = !this.#isOwnState && !this.#finder.installed.history.includes(packed.sha256)
+    this.#former = new FormerData(context)
     if (this.#isMigrateDue) checkMigrate(code, code.bundle)
   }
 
@@ -88,7 +95,7 @@ class ApplicationRestore implements InPlaceTransform {
   }
 
   isCopied(path: string): boolean {
-    if (this.#fresh.mayHide(path)) return true
+    if (this.#fresh.mayHide(path) || this.#former.isCopied(path)) return true
     if (isKept(this.#paths, path) || this.#paths.containsData(path)) return true
     const { survey, strayPaths } = this.#survey()
     if (survey.intact.has(path)) return false
@@ -123,10 +130,11 @@ class ApplicationRestore implements InPlaceTransform {
     return await this.#migrate({ ...survey, scratch: dropped })
   }
 
-  /** Returns whether a file that the service has written can return to its place. Only data takes the place of a shipped file. */
+  /** Returns whether a written file can return to its place. Only data and the work of `migrate` take the place of a shipped file. */
   #makeWayFor(path: string): boolean {
-    const isData = this.#survey().undone.paths.isData(path)
-    if (isData && this.#fresh.ships(path)) removeFile(join(this.#fresh.path, path))
+    const isMigrated = this.#isOwnState && this.#finder.isOfMigration(path)
+    const takesPrecedence = isMigrated || this.#survey().undone.paths.isData(path)
+    if (takesPrecedence && this.#fresh.ships(path)) removeFile(join(this.#fresh.path, path))
     return this.#comesBack(path) && isVacant(this.#fresh.path, path)
   }
 
@@ -147,7 +155,11 @@ class ApplicationRestore implements InPlaceTransform {
       return this.#fresh.finish(survey, this.#paths, false, { changedBy, history, columnsBefore, migrated })
     const { to } = this.#context
     const commands = { ...this.#code, application: { ...this.#code.application, data: [...this.#paths.data] } }
+    this.#former.lend(this.#fresh.leftover)
     const { isDataChanged, period } = await runDataCommand('migrate', commands, { ...this.#context, version: to })
+    // A release would halt if the command had not taken these files over.
+    await saveStrays(this.#former.listLent().map(bytePath), this.#context)
+    this.#former.drop(this.#paths)
     // The data has not passed the undone releases, so this run is no evidence about their migrations.
     const facts = recordHop(this.#record, [0, to], isDataChanged)
     return this.#fresh.finish(survey, this.#paths, isDataChanged, { ...facts, migrated: period })

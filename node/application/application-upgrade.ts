@@ -42,7 +42,7 @@ export class ApplicationUpgrade implements InPlaceTransform {
     this.#paths = new ApplicationPaths(application)
     this.#finder = new StrayFinder(context.original, this.#paths)
     this.#fresh = new FreshDirectory(code, context)
-    this.#former = new FormerData(context)
+    this.#former = new FormerData(context, application.volumes)
   }
 
   isCopied(path: string): boolean {

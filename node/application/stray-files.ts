@@ -171,8 +171,8 @@ export class StrayFinder {
     return unlessCode(() => unlessCode(read, false, 'ENOENT'), true, 'EACCES')
   }
 
-  /** Whether a file was last written while `migrate` was running. This decides only whom a message names. */
-  #isOfMigration(path: string): boolean {
+  /** Whether a file was last written while `migrate` was running. */
+  isOfMigration(path: string): boolean {
     const written = statusOf(join(this.#directory, path))?.mtimeMs
     if (this.#migrated === undefined || written === undefined || this.#former.isData(path)) return false
     const [began, ended] = this.#migrated
@@ -188,7 +188,7 @@ export class StrayFinder {
     const hidden = describeHidden(all, next.volumes)
     if (hidden !== undefined) return new Refusal('StrayFiles', hidden.problem, { fix: hidden.fix })
     const { ofMigration = [], ofService = [] } = Object.groupBy(all, (path) =>
-      this.#isOfMigration(path) ? 'ofMigration' : 'ofService'
+      this.isOfMigration(path) ? 'ofMigration' : 'ofService'
     )
     const writer =
       ofMigration.length === 0

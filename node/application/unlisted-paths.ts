@@ -9,6 +9,7 @@ import { readdirSync, utimesSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import { ApplicationPaths, withoutCompanionSuffix } from '../../src/upgrade/application/application-paths.ts'
+import { findVolume, type Volumes } from '../../src/upgrade/application/volumes.ts'
 import type { InPlaceContext } from '../../src/versions/in-place-transform.ts'
 import { move } from '../files/directories.ts'
 import { syncNow } from '../files/file-sync.ts'
@@ -26,9 +27,12 @@ export class FormerData {
   /** The lent files and directories. If the version ships something at that path, the value is where it waits. */
   readonly #lent = new Map<string, string | undefined>()
   readonly #isSkipping: boolean
+  readonly #volumes: Volumes | undefined
   #setAside = 0
 
-  constructor(context: InPlaceContext) {
+  /** @param volumes those of the new version. The files in their place are saved, and not dropped. */
+  constructor(context: InPlaceContext, volumes?: Volumes) {
+    this.#volumes = volumes
     this.#context = context
     this.#isSkipping = context.isSkipping === true
     this.#former = new ApplicationPaths({ data: readMigration(context.original)?.data ?? [], scratch: [] })
@@ -37,6 +41,14 @@ export class FormerData {
   /** Whether `lend` has found anything. */
   get isLending(): boolean {
     return this.#lent.size > 0
+  }
+
+  /** Lists what has been lent and is still there. */
+  listLent(): string[] {
+    const withCompanions = [...this.#lent.keys()].flatMap((path) =>
+      ['', ...COMPANION_SUFFIXES].map((suffix) => path + suffix)
+    )
+    return [...new Set(withCompanions)].filter((path) => !isMissing(this.#context.directory, path))
   }
 
   isCopied(path: string): boolean {
@@ -84,7 +96,9 @@ export class FormerData {
   checkDropped(survey: Survey, isDataChanged: boolean): void {
     if (!this.#isSkipping) return
     const isTakenOver = (path: string): boolean => isDataChanged && this.#isUsed(withoutCompanionSuffix(path))
-    const needed = this.listDropped(survey).filter((path) => !isTakenOver(path))
+    const needed = this.listDropped(survey).filter(
+      (path) => !isTakenOver(path) && findVolume(path, this.#volumes) === undefined
+    )
     if (needed.length === 0) return
     const it = needed.length === 1 ? 'it' : 'them'
     throw new Refusal('StrayFiles', `this host skips releases, and no "migrate" takes over ${listPaths(needed, 1)}`, {

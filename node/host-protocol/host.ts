@@ -109,7 +109,11 @@ export interface TransformPlan extends ApplicationSetting {
   /** Whether the state belongs to a server, in which case the memory limit for servers applies. */
   isForServer?: boolean
   /** It is set if `oldDirectory` is a kept state (SPEC L31). `module` is then that of the restored object. */
-  restore?: { undoneDirectory: string }
+  restore?: {
+    undoneDirectory: string
+    /** Whether the restored version is itself a rollback. */
+    isOfRollback: boolean
+  }
   /** Whether a snapshot of an application leaves out its code, and so is a parked state (SPEC Y43). */
   omitsCode?: boolean
   /** For a release of an application, where this host stands among the earlier releases. */

@@ -501,7 +501,7 @@ async function loadFunction({ module, restore }: TransformPlan): Promise<Transfo
   if (module === null) return null
   if (restore === undefined) return (await importDefault(module)) as TransformFunction
   const { restoreOf } = await import('../application/application-restore.ts')
-  return restoreOf(await importDefault(module), filesOf(restore.undoneDirectory, OBJECT))
+  return restoreOf(await importDefault(module), filesOf(restore.undoneDirectory, OBJECT), restore.isOfRollback)
 }
 
 function createInPlace(

@@ -2,6 +2,7 @@
 
 import { existsSync } from 'node:fs'
 import { KEPT_COPY } from '../../../src/names.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { commandVersion } from '../../host/chain-plan.ts'
 import type { TransformPlan } from '../../host-protocol/host.ts'
 import type { AttemptDirectories } from '../objects/attempt-directories.ts'
@@ -31,12 +32,14 @@ export class Restore {
     const { version: from, directory: oldDirectory } = this.#kept
     this.#checkKept()
     const { module, needs } = await commandVersion(schema(object, to), object, to, bundlePath)
+    const factsOf = (version: number) => decodeVersion(schema(object, to).at(object, version)?.upgrade)
+    const isOfRollback = factsOf(factsOf(to)!.restoreTo!)?.kind === 'rollback'
     const newDirectory = directories.pathOf(object, attempt)
     await spareCode?.(object).lend(newDirectory)
     return {
       ...{ object, peer, group, from, to, module, needs, oldDirectory, newDirectory },
       ...{ carried: [...schema(object, to).past(object, from)], skipped: [], futures: [] },
-      restore: { undoneDirectory: directories.pathOf(object, current.attempt) }
+      restore: { undoneDirectory: directories.pathOf(object, current.attempt), isOfRollback }
     }
   }
 

@@ -128,7 +128,8 @@ export class ApplicationPaths {
 
   /** Whether a file may be dropped. Data is never scratch, whatever its name. */
   isScratch(path: string): boolean {
-    return this.#scratch.test(path) && !this.isData(path)
+    const isListed = this.#scratch.test(path) || (COMPANION.test(path) && this.isListedAsScratch(path))
+    return isListed && !this.isData(path)
   }
 
   /** Whether a release may replace or drop a file that the service has written, because a framework generates that file. */
@@ -136,8 +137,8 @@ export class ApplicationPaths {
     return GENERATED.test(path.replace(STANDALONE, '$1standalone/')) && !this.isData(path)
   }
 
-  /** Whether the application's own `scratch` matches a file, as opposed to the default patterns. */
+  /** Whether the application's own `scratch` matches a file or its database, as opposed to the default patterns. */
   isListedAsScratch(path: string): boolean {
-    return this.#ownScratch.some((pattern) => pattern.test(path))
+    return this.#ownScratch.some((pattern) => pattern.test(path) || pattern.test(withoutCompanionSuffix(path)))
   }
 }

@@ -169,6 +169,13 @@ describe('an application on a late host', function () {
       assert.deepEqual(site.read(), { code: '2', 'new.db': 'rows+file', 'old/upload': 'shipped' })
     })
 
+    it('takes the companions of a database with it', async () => {
+      await installFirst()
+      site.write({ 'old.db-wal': 'rows', 'old.db-shm': '' })
+      await site.upgrade(await site.version({ code: '2' }, DROPPING))
+      assert.deepEqual(site.read(), { code: '2' })
+    })
+
     it('counts as changed data, so that the peer keeps the earlier state', async () => {
       await installFirst()
       assert.equal((await site.upgrade(await site.version({ code: '2' }, DROPPING))).isDataChanged, true)

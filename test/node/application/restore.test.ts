@@ -57,6 +57,32 @@ for (const kind of ['whole', 'parked'])
       assert.deepEqual(site.read(), { code: '2', db: '12', ...own })
     })
 
+    it('brings back a shipped file as "migrate" has rewritten it', async () => {
+      const more = { scratch: ['/manifest'], migrate: shell('cp code manifest') }
+      const good = await release('1', { manifest: '' }, more)
+      await site.install(good)
+      await site.upgrade(await release('2', { manifest: '' }, more))
+      await site.restore(good, await findKept())
+      assert.deepEqual(site.read(), { code: '1', manifest: '1' })
+    })
+
+    it('lends "migrate" the data that the skipped release drops, and then saves it', async () => {
+      await site.install(await release('1', {}, { data: ['db', 'conf'] }))
+      site.write({ conf: 'own' })
+      const more = { scratch: ['/conf'], migrate: shell('cat conf >> db') }
+      await site.upgrade(await release('3', { conf: '3' }, more))
+      await site.restore(await release('2', { conf: '2' }, more), await findKept())
+      assert.deepEqual(site.read(), { code: '2', conf: '2', db: '1own', '.upstart-saved/1/conf': 'own' })
+    })
+
+    it('migrates to a skipped release that has the files of an earlier one', async () => {
+      const first = await release('1')
+      await site.install(first)
+      for (const code of ['2', '4']) await site.upgrade(await release(code))
+      await site.restore(first, site.replaced[1]!)
+      assert.equal(site.read()['db'], '121')
+    })
+
     it('leaves both states intact if it fails, and needs nothing of the undone version', async () => {
       const good = await release('1')
       await site.install(good)

@@ -53,7 +53,7 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
     if (rebuilt !== undefined) return output.finish(await delivery.sendAgain(rebuilt))
     if (release.isUnchanged) return output.finish(await delivery.awaitUnchanged())
 
-    if (steps.options.hostCheck !== false) await refuseRemovedData(release)
+    if (steps.options.hostCheck !== false) release.notes.push(...(await refuseRemovedData(release)))
     const packed = await delivery.pack(scratch)
     refuseStrays(await strays.join(), release)
     if (steps.options.dryRun === true) return output.finish(await delivery.forecast(packed, scratch))
