@@ -80,6 +80,8 @@ export class Bundles {
   readonly #texts = new Map<string, Map<string, string | null>>()
   /** The directories of bundles that this process has unpacked or checked. A promise is pending while that work is in progress. */
   readonly #ready = new Map<string, Promise<string>>()
+  /** The latest damage to the unpacked files of each bundle. */
+  readonly #damages = new Map<string, { reason: string; foundAt: number; isRepaired: boolean }>()
   readonly #removals = new Map<string, Promise<void>>()
   /** The total size of the writes in progress, in bytes. */
   #writing = 0
@@ -237,7 +239,10 @@ export class Bundles {
     this.#pieces.delete(bundle, index)
     if (piece.offset === null) await rm(this.#file(bundle, piece.name), { force: true })
     // The unpacked files are damaged, so check them again before their next use.
-    else this.#ready.delete(bundle)
+    else {
+      this.#ready.delete(bundle)
+      this.#noteDamage(bundle, `piece ${index} was damaged`)
+    }
   }
 
   /**
@@ -271,16 +276,24 @@ export class Bundles {
     })
   }
 
-  /** Checks a bundle again that this process has used. Resolves with the damage, which `path` then repairs, or with null. */
-  async recheck(bundle: string): Promise<string | null> {
+  /**
+   * Checks a bundle again if this process has used it. Resolves with the damage, which `path` then repairs, or with null.
+   * @param since a `performance.now` time. Damage that has been found since then counts even if it has been repaired.
+   */
+  async recheck(bundle: string, since: number): Promise<string | null> {
     const ready = this.#ready.get(bundle)
-    if (ready === undefined) return null
     await Promise.allSettled([ready])
     // The bundle may be removed or repaired at any time.
-    const isSame = (): boolean => this.#ready.get(bundle) === ready
+    const isSame = (): boolean => ready !== undefined && this.#ready.get(bundle) === ready
     const difference = isSame() ? await this.#inspect(bundle) : null
     if (difference !== null && isSame()) this.#ready.delete(bundle)
-    return difference
+    const damage = this.#damages.get(bundle)
+    return difference ?? (damage !== undefined && damage.foundAt >= since ? damage.reason : null)
+  }
+
+  #noteDamage(bundle: string, reason: string): void {
+    if (this.#damages.get(bundle)?.isRepaired === false) return
+    this.#damages.set(bundle, { reason, foundAt: performance.now(), isRepaired: false })
   }
 
   /**
@@ -314,6 +327,7 @@ export class Bundles {
     this.#pieces.deleteAll(bundle)
     this.#unpacked.delete(bundle)
     this.#texts.delete(bundle)
+    this.#damages.delete(bundle)
     this.#unreleased.delete(bundle)
     this.#ready.delete(bundle)
     // Delete the directory first. A crash then leaves only pieces behind, rather than an unpacked bundle that cannot be
@@ -392,6 +406,8 @@ export class Bundles {
     }
     await this.#readTexts(bundle)
     this.#unpacked.set(bundle, table.length)
+    const damage = this.#damages.get(bundle)
+    if (damage !== undefined) damage.isRepaired = true
     if (withLayout) await this.#releasePieces(bundle, piecesInFiles(table))
     return this.#location(bundle)
   }
@@ -422,6 +438,7 @@ export class Bundles {
     const difference = this.#isSmall(bundle)
       ? inspect(root, bundle)
       : await this.#pool.run({ kind: 'inspect', root, bundle })
+    if (difference !== null) this.#noteDamage(bundle, difference)
     const table = this.#unreleased.get(bundle)
     this.#unreleased.delete(bundle)
     if (difference !== null || table === undefined) return difference

@@ -17,7 +17,7 @@ import type { Network } from '../network/network.ts'
 type EffectOf<Type extends Effect['type']> = Extract<Effect, { type: Type }>
 type BundleEffect = EffectOf<'send-piece' | 'store-piece' | 'reuse-pieces' | 'unpack' | 'remove-bundle'>
 
-/** How long a repair waits for other peers. After that, the work that needs the bundle is postponed. */
+/** How long a repair waits for other peers. The download goes on afterwards. */
 const REFETCH_MS = 30_000
 
 /** Whether a bundle was found damaged, in this process or in a hosted one. */
@@ -86,13 +86,14 @@ export class BundleEffects {
   /**
    * Verifies the bundles of a service again, and repairs those that have been damaged since their first use (SPEC D10). A release
    * takes most of its files from earlier bundles, which are too large to verify each time. Resolves with whether any was damaged.
+   * @param since when the failed work began, by `performance.now`. Something else may have found the damage first.
    */
-  async repair(versions: readonly { entry: Entry }[]): Promise<boolean> {
+  async repair(versions: readonly { entry: Entry }[], since = performance.now()): Promise<boolean> {
     const { bundles, log } = this.#init
     let isDamaged = false
     for (const bundle of new Set(versions.map(({ entry }) => entry.manifest.bundle.sha256))) {
       try {
-        const reason = await bundles.recheck(bundle)
+        const reason = await bundles.recheck(bundle, since)
         if (reason === null) continue
         isDamaged = true
         log.warn({ bundle, reason }, 'a stored bundle is damaged, and is being repaired')

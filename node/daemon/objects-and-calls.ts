@@ -37,7 +37,7 @@ import { readHttpStatus } from './calls/tunnelled-requests.ts'
 import type { Monitors } from './monitors.ts'
 import { KeptStates } from './objects/kept-states.ts'
 import { ObjectSupervisor, type ObjectSupervisorInit } from './objects/object-supervisor.ts'
-import { type PreviousState, PreviousStates } from './objects/previous-states.ts'
+import { PreviousStates } from './objects/previous-states.ts'
 import type { ObjectSite } from './objects/process-plans.ts'
 import { RehearsalService } from './rehearsal/rehearsal-service.ts'
 import { OldCalls } from './reports/old-calls.ts'
@@ -50,6 +50,7 @@ import type { RunningCore } from './running-core.ts'
 export const STOP_MS = 2_500
 
 type Below = Resources & RunningCore & Monitors
+type Restores = Pick<Applications, 'isOrdered' | 'listRestorable'>
 
 export interface ObjectsAndCalls {
   readonly objects: ObjectSupervisor
@@ -84,7 +85,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   const counters = new LazyClassCounters(logs.objects)
   const locality = createLocality(below, (object) => objects.hasDied(object))
   const site = createSite(below, {
-    isOrdered: (state) => applications.isOrdered(state),
+    restores: () => applications,
     outward: (object) => ({
       // This is the only dependency cycle: objects make calls through the router, and the router calls objects.
       call: ({ to, ...call }) => router.route({ ...call, by: object }, to),
@@ -179,7 +180,7 @@ function createLocality(
 
 function createSite(
   { options, host, release, core, loop, logs, settings, annex }: Below,
-  { outward, isOrdered }: Pick<ObjectSite, 'outward'> & { isOrdered(state: PreviousState): boolean }
+  { outward, restores }: Pick<ObjectSite, 'outward'> & { restores(): Restores }
 ): ObjectSite {
   const kept = new KeptStates(join(options.data, 'kept'), (object, text) => {
     loop.alarm('StateKept', `${object}: ${text}`)
@@ -190,7 +191,7 @@ function createSite(
     host,
     outward,
     kept,
-    previous: createPreviousStates(options.data, logs.objects, loop, isOrdered),
+    previous: createPreviousStates(options.data, logs.objects, loop, restores),
     spareCode: (object) => new SpareCode(join(options.data, 'host'), object),
     directory: join(options.data, 'objects'),
     peer: core.id,
@@ -198,7 +199,8 @@ function createSite(
     schema: (object, version) => core.schemaFor(object, version),
     futureSchema: (object, version) => core.log.schemaOf(core.objects.get(object)?.state.simulated?.[version] ?? ''),
     bundlePath: (sha256) => loop.bundles.codeOf(sha256),
-    repairCode: (object, version) => loop.bundles.repair(core.schemaFor(object, version).versions(object)),
+    repairCode: (object, version, since) =>
+      loop.bundles.repair(core.schemaFor(object, version).versions(object), since),
     replaced: () => release.replaced()
   }
 }
@@ -246,13 +248,14 @@ function createPreviousStates(
   data: string,
   log: Logger,
   loop: Below['loop'],
-  isOrdered: (state: PreviousState) => boolean
+  restores: () => Restores
 ): PreviousStates {
   return new PreviousStates({
     data,
     now: Date.now,
     log: (message, fields) => log.info(fields, message),
-    isOrdered,
+    isOrdered: (state) => restores().isOrdered(state),
+    listRestorable: (object) => restores().listRestorable(object),
     publish: (states, givenUp, evicted) => {
       const previousStates = selectPublished(states)?.map(({ object, version, until }) => ({ object, version, until }))
       const givenUpStates = selectPublished(givenUp)?.map(({ object, version }) => ({ object, version }))

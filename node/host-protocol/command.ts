@@ -39,7 +39,7 @@ export interface CommandExit {
   isInterrupted: boolean
   /** How long the command itself has run, if that is known. On a busy host, its sandbox takes seconds more to exit. */
   ranMs?: number | undefined
-  /** Whether the command has never started, because the installation of its code has failed. */
+  /** Whether the command has never started, because a bundle with its code is damaged. */
   lacksCode?: boolean | undefined
 }
 

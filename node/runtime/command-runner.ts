@@ -12,6 +12,7 @@ import type { CommandControls, CommandExit, CommandPlan, StreamSetting } from '.
 import type { ApplicationSetting } from '../host-protocol/host.ts'
 import type { IpcChannel } from '../host-protocol/ipc.ts'
 import { enterStablePaths } from '../host-protocol/stable-paths.ts'
+import { DamagedArchive } from '../library/program/archived-files.ts'
 import { basicEnvironment, nameLoopback, ProgramProcess } from '../library/program/process.ts'
 import { explainUnrunnable } from '../os/program-lookup.ts'
 import { filesOf } from '../sqlite/object-state.ts'
@@ -77,11 +78,7 @@ function refuseProgram(program: string, obstacle: string): Refusal {
 /** The daemon limits the time for a start, but a large application may take longer than that to install. */
 function startAfter(installation: Promise<unknown>, start: () => Promise<RunningCommand>): RunningCommand {
   let isStopped = false
-  let lacksCode = true
-  const started = installation.then(() => {
-    lacksCode = false
-    return isStopped ? Promise.reject(new Error('it was stopped')) : start()
-  })
+  const started = installation.then(() => (isStopped ? Promise.reject(new Error('it was stopped')) : start()))
   const exit = started.then(
     (running) => running.wait(),
     (error) => ({
@@ -89,7 +86,7 @@ function startAfter(installation: Promise<unknown>, start: () => Promise<Running
       signal: null,
       reason: `it could not start: ${errorMessage(error)}`,
       isInterrupted: false,
-      lacksCode
+      lacksCode: error instanceof DamagedArchive
     })
   )
   const stop: RunningCommand['stop'] = (...args) => {

@@ -47,6 +47,7 @@ import {
   describeDroppedData,
   describeStayingHosts,
   objectToUnattended,
+  offerRestore,
   predictUndo,
   type UndoneRelease,
   type UndoOutlook
@@ -126,16 +127,6 @@ export function findNewestVersion(status: Status, name: string | undefined): Log
       fix: [replaceVersion(status, 1, 'if it is faulty')]
     })
   return undone
-}
-
-/** Offers the return to the data that hosts have kept from before a version, if some host has any. */
-function offerRestore(status: Status, { version, classes }: LoggedUpgrade, when: string): Remedy {
-  const { object, name } = classes[0]!
-  const isKept = findMembers(status, object).some(({ previousStates = [] }) =>
-    previousStates.some((one) => one.object === object && one.version < version)
-  )
-  const restore = step('return to the kept data', upstart`undo ${name} --restore-data`)
-  return isKept ? [option('roll-back', when, restore)] : []
 }
 
 /** Returns the version to roll back. @throws Refusal if that version cannot be rolled back */

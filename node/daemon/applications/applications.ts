@@ -19,7 +19,7 @@ import { FRONT_PAGES, type FrontPageReports, FrontPages } from './front-pages.ts
 import type { KeptCopyReader } from './kept-copy-reader.ts'
 import { isRevertNeedless, watchMigrations } from './migration-reports.ts'
 import { MigrationRunner } from './migration-runner.ts'
-import { findOrderedCopy, isOrdered } from './restore-orders.ts'
+import { findOrderedCopy, isOrdered, listRestorable } from './restore-orders.ts'
 import type { StraySearch } from './stray-search.ts'
 import { StateUsers } from './tasks/state-users.ts'
 import { TaskServer } from './tasks/task-server.ts'
@@ -106,6 +106,10 @@ export class Applications {
   /** Whether an operator has ordered the restore of a kept state, and the object has yet to carry it out. */
   isOrdered(state: PreviousState): boolean {
     return isOrdered(this.#below.core, state)
+  }
+
+  listRestorable(object: string): number[] {
+    return listRestorable(this.#below.core, this.#below.bundles, object)
   }
 
   /** @throws Refusal if the search has no result */

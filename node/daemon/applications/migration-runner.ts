@@ -14,12 +14,16 @@ import { removeTree } from '../../files/removed-trees.ts'
 import { commandVersion } from '../../host/chain-plan.ts'
 import { parkIn, SpareCode } from '../../host/spare-code.ts'
 import type { CommandExit, HostedCommand } from '../../host-protocol/command.ts'
+import { isDamage } from '../bundle-effects.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
 
 type Requested = Extract<Effect, { type: 'migrate-once' }>
 type Ending = Pick<EventOf<'migrated'>, 'outcome' | 'reason'> & Pick<CommandExit, 'lacksCode'>
 type RunnerInit = Pick<Resources, 'options' | 'host' | 'release'> & Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post'>
+
+/** Each repair waits up to 30 seconds for other peers. */
+const MAX_REPAIRS = 20
 
 const STOPPED: Ending = { outcome: 'stopped', reason: 'an operator has stopped it' }
 const SHUT_DOWN: Ending = { outcome: 'interrupted', reason: 'its peer was stopped' }
@@ -68,9 +72,7 @@ export class MigrationRunner {
     const directory = join(this.#directory, run)
     await this.#tidied
     logs.objects.info({ object, run }, 'running "migrateOnce"')
-    const first = await this.#try(effect, directory, signal)
-    const isRepaired = first.lacksCode === true && (await this.#repairCode(effect, signal))
-    const { lacksCode: _, ...ending } = isRepaired ? await this.#try(effect, directory, signal) : first
+    const { lacksCode: _, ...ending } = await this.#tryWithRepairs(effect, directory, signal)
     logs.objects[ending.outcome === 'succeeded' ? 'info' : 'warn'](
       { object, run, ...ending },
       '"migrateOnce" has ended'
@@ -83,20 +85,27 @@ export class MigrationRunner {
     this.#runs.delete(run)
   }
 
-  #try(effect: Requested, directory: string, signal: AbortSignal): Promise<Ending> {
-    return this.#start(effect, directory, signal).then(
-      ({ command, stopMs }) => watch(command, stopMs, signal),
-      (error: unknown): Ending =>
-        signal.aborted ? signal.reason : { outcome: 'failed', reason: `it could not start: ${errorMessage(error)}` }
-    )
+  /** A command that lacks its code has not started, so another try does not repeat it. */
+  async #tryWithRepairs(effect: Requested, directory: string, signal: AbortSignal): Promise<Ending> {
+    const { core, loop } = this.#init
+    const aborted = once(signal, 'abort')
+    for (let repairs = 0; ; repairs++) {
+      const ending = await this.#try(effect, directory, signal)
+      if (ending.lacksCode !== true || repairs === MAX_REPAIRS) return ending
+      // This also waits for a download that began before the run.
+      await Promise.race([loop.bundles.repair(core.log.schemaOf(effect.entry).versions(effect.object), 0), aborted])
+    }
   }
 
-  /** Resolves with whether a bundle was damaged. The command has not started, so another try does not repeat it. */
-  async #repairCode({ object, entry }: Requested, signal: AbortSignal): Promise<boolean> {
-    const { core, loop } = this.#init
-    if (signal.aborted) return false
-    const repaired = loop.bundles.repair(core.log.schemaOf(entry).versions(object))
-    return (await Promise.race([repaired, once(signal, 'abort')])) === true
+  async #try(effect: Requested, directory: string, signal: AbortSignal): Promise<Ending> {
+    const onFailure = (error: unknown): Ending => {
+      if (signal.aborted) return signal.reason
+      return { outcome: 'failed', reason: `it could not start: ${errorMessage(error)}`, lacksCode: isDamage(error) }
+    }
+    return await this.#start(effect, directory, signal).then(
+      ({ command, stopMs }) => watch(command, stopMs, signal),
+      onFailure
+    )
   }
 
   async #start({ object, entry: hash }: Requested, attemptDirectory: string, signal: AbortSignal) {

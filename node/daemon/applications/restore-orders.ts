@@ -2,7 +2,10 @@
 import { basename } from 'node:path'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import { chooseData, type DataChoice, UNCOVERED } from '../../../src/overlay/rollout/applications/restores.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
+import type { Bundles } from '../../bundles/bundles.ts'
+import { RECORD_FILE, readRollbackFacts } from '../../bundles/release-record.ts'
 import type { PreviousState } from '../objects/previous-states.ts'
 
 function choose(core: Peer, object: string, target: LineageVersion | undefined): DataChoice {
@@ -35,4 +38,20 @@ export function isOrdered(core: Peer, { object, path }: PreviousState): boolean 
     .filter(({ version, entry }) => version > running && !schema.replaced.has(entry.hash))
     .map((target) => choose(core, object, target))
     .some((choice) => choice.data === 'kept' && choice.copy === basename(path))
+}
+
+/** Lists the versions whose data `undo --restore-data` would ask for, if it undid the running version or the newest one. */
+export function listRestorable(core: Peer, bundles: Pick<Bundles, 'textIn'>, object: string): number[] {
+  const { schema } = core.log
+  const running = core.objects.get(object)?.state.current?.version ?? 0
+  const undoable = [schema.at(object, running) ?? [], schema.versions(object).slice(-1)].flat()
+  return undoable.flatMap(({ version, upgrade, entry }) => {
+    const { kind, repeats, restoreTo } = decodeVersion(upgrade)
+    if (restoreTo !== undefined && version === running) return []
+    if (kind === 'rollback') return [repeats!]
+    if (kind !== 'release') return []
+    const record = bundles.textIn(entry.manifest.bundle.sha256, RECORD_FILE)
+    const { corrects = version, supersedes = version } = readRollbackFacts(record) ?? {}
+    return [Math.min(corrects, supersedes) - 1]
+  })
 }

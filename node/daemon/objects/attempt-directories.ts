@@ -105,7 +105,7 @@ export class AttemptDirectories {
     const attempts = (await readdir(directory)).map(Number).filter(Number.isInteger)
     for (const attempt of attempts.sort((a, b) => a - b))
       if (attempt !== keep && !isUsed(attempt)) await kept?.keepIfChanged(object, this.pathOf(object, attempt), attempt)
-    // Free this copy first, because a state is kept only while the disk has room.
+    // Free this copy first, because older states make way if the disk lacks room.
     for (const name of [INPUT, LENT_CODE]) await removeGradually(join(directory, String(keep), name), { isUrgent })
     for (const attempt of attempts.filter((one) => one !== keep && !isUsed(one))) {
       const path = this.pathOf(object, attempt)

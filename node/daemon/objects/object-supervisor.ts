@@ -29,7 +29,6 @@ import {
   type Started,
   type Stopped
 } from '../../host-protocol/host.ts'
-import { lacksSpace } from '../../os/system-errors.ts'
 import type { HeldPortsInit } from '../../server/held-ports.ts'
 import { isDamage } from '../bundle-effects.ts'
 import { ObjectService, type ObjectServiceInit, type Running, type Unavailability } from '../calls/object-service.ts'
@@ -443,20 +442,14 @@ export class ObjectSupervisor {
         await this.#plans.warmTransform(await (extension?.planTransform?.(from) ?? planTransform(from))),
       log: (message, fields) => outward(object).log(message, fields),
       progress: (fraction) => progress?.(object, fraction),
-      removeObstacle: (failure) => this.#removeObstacle(object, version, failure),
+      repairCode: async (since) => await this.#init.repairCode?.(object, version, since),
+      makeRoom: async (neededBytes) => await this.#init.previous?.makeRoom(neededBytes),
       copyLost: () => post({ type: 'copy-lost', object, attempt }),
       beforeMigration: (from) =>
         this.#init.previous?.mark(this.directoryOf(object, from.attempt), from.version, version),
       beforeStart: () =>
         this.#isExposed(object, version) ? this.#init.kept?.mark(this.directoryOf(object, attempt), version) : undefined
     })
-  }
-
-  /** Resolves with true if the peer has done something about a failure of its own disk. It never rejects. */
-  async #removeObstacle(object: string, version: number, failure: Error): Promise<boolean> {
-    const { repairCode, previous } = this.#init
-    if (isDamage(failure)) return (await repairCode?.(object, version)) === true
-    return lacksSpace(failure) && (await previous?.makeRoom()) === true
   }
 
   /** Returns true if clients could connect to a version directly during its health check (SPEC L22). Servers do not run at that stage. */

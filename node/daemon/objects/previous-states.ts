@@ -1,6 +1,7 @@
 /**
  * Keeps an object's old state for a day after a migration, so that an operator can recover what the migration has lost. If space
- * is needed, the states make way early, oldest first. The newest state of an object does not, and neither does one that an order names.
+ * is needed, the states make way early, oldest first. The newest state of an object does not, and neither does one that
+ * `undo --restore-data` would return to, or has ordered.
  *
  * A state that was given up for such a kept state is the only copy of acknowledged writes, so only an operator deletes it.
  *
@@ -44,6 +45,8 @@ const REPLACEMENT = '.replaced.json'
 const GIVEN_UP_MARKER = '.given-up'
 /** Earlier releases do not know this name, so they never delete such a state. */
 const GIVEN_UP = /^version-(\d+)-given-up-(\d+)$/
+/** The empty file that stands for a state that has made way, until its day would have ended. */
+const EVICTED = /^version-(\d+)-until-(\d+)\.evicted$/
 
 const replacementSchema = z.object({
   /** The version that took the state's place. */
@@ -122,6 +125,8 @@ export interface PreviousStatesInit {
   publish(states: readonly PreviousState[], givenUp: readonly GivenUpState[], evicted: readonly PreviousState[]): void
   /** Whether an operator has ordered a return to the state, which then stays until that is done. @default false */
   isOrdered?(state: PreviousState): boolean
+  /** Lists the versions that `undo --restore-data` would restore. The newest state may hold the very damage. @default none */
+  listRestorable?(object: string): number[]
   log(message: string, fields: Record<string, string | number>): void
   /** Returns the free space of the disk in bytes. @default that of `data` */
   freeBytes?(): number
@@ -144,8 +149,6 @@ export class PreviousStates {
   /** The key is the path of the state. */
   #tracked = new Map<string, Tracked>()
   #kept: readonly PreviousState[] = []
-  /** The states that have made way, until their day would have ended. */
-  #evicted: readonly PreviousState[] = []
   #evictions = 0
   #hasPublished = false
   #endSweeps: (() => void) | undefined
@@ -311,12 +314,20 @@ export class PreviousStates {
   #listEvictable(): PreviousState[] {
     const byVersion = this.#kept.toSorted((a, b) => a.version - b.version)
     const queues = Map.groupBy(byVersion, ({ object }) => object)
-    return this.#kept.flatMap(({ object }) => {
-      const queue = queues.get(object)!
-      const state = queue.shift()!
-      const isNewest = queue.length === 0
-      return isNewest || this.#init.isOrdered?.(state) === true ? [] : [state]
-    })
+    const wanted = new Set([...queues.keys()].flatMap((object) => this.#listWanted(object)))
+    return this.#kept
+      .flatMap(({ object }) => {
+        const queue = queues.get(object)!
+        const state = queue.shift()!
+        const isNewest = queue.length === 0
+        return isNewest || this.#init.isOrdered?.(state) === true ? [] : [state]
+      })
+      .filter(({ path }) => !wanted.has(path))
+  }
+
+  #listWanted(object: string): string[] {
+    const { data, listRestorable } = this.#init
+    return (listRestorable?.(object) ?? []).flatMap((version) => findStateBefore(data, object, version)?.path ?? [])
   }
 
   async #evict(state: PreviousState): Promise<void> {
@@ -324,8 +335,8 @@ export class PreviousStates {
     if (this.#init.isOrdered?.(state) === true) return
     await this.#discard(state, 'the disk has too little free space')
     this.#kept = this.#kept.filter((one) => one !== state)
-    this.#evicted = [...this.#evicted, state]
     this.#evictions += 1
+    await writeFile(`${state.path}.evicted`, '')
   }
 
   async #discard(state: PreviousState, reason: string): Promise<void> {
@@ -346,8 +357,11 @@ export class PreviousStates {
     const { data, now, publish } = this.#init
     const givenUp = listGivenUpStates(data)
     const hasStates = this.#kept.length + givenUp.length > 0
-    this.#evicted = this.#evicted.filter(({ until }) => hasStates && now() < 1000 * until)
-    if (hasStates || this.#hasPublished) publish(this.#kept, givenUp, this.#evicted)
+    const { evicted = [], outdated = [] } = Object.groupBy(listNamed(data, EVICTED), ({ until }) =>
+      hasStates && now() < 1000 * until ? 'evicted' : 'outdated'
+    )
+    for (const { path } of outdated) removeFile(path)
+    if (hasStates || this.#hasPublished) publish(this.#kept, givenUp, evicted)
     this.#hasPublished = hasStates
     if (hasStates) this.#endSweeps ??= repeatWithoutOverlap(SWEEP_MS, () => this.sweep())
     else {

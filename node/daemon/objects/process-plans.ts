@@ -37,7 +37,7 @@ export interface ProcessPlansInit {
 /** Where the objects of this peer run and keep their state. The supervisor and its extension share it. */
 export interface ObjectSite extends ProcessPlansInit, Omit<AttemptDirectoriesInit, 'host' | 'outward'> {
   /** Repairs the bundles of an object. Resolves with whether any was damaged, and never rejects. @default none is repaired */
-  repairCode?(object: string, version: number): Promise<boolean>
+  repairCode?(object: string, version: number, since?: number): Promise<boolean>
 }
 
 export class ProcessPlans {

@@ -11,12 +11,13 @@ import type { Done } from '../../../src/overlay/protocol/events.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
 import { AttemptDriver, importAll } from '../../attempt/attempt-driver.ts'
 import { emptyDirectory } from '../../files/removed-trees.ts'
-import { checkRoom, checkSpace } from '../../files/state-files.ts'
+import { checkRoom, checkSpace, packagesIn, sizeOf } from '../../files/state-files.ts'
 import type { SpareCode } from '../../host/spare-code.ts'
 import { LENT_CODE } from '../../host-protocol/code-seals.ts'
 import type { NotStarted, ObjectProcess, TransformProcess } from '../../host-protocol/host.ts'
 import { isAtLimit, lacksSpace, namingFullDisk } from '../../os/system-errors.ts'
 import { STATE_FILE } from '../../sqlite/object-state.ts'
+import { isDamage } from '../bundle-effects.ts'
 import type { Running } from '../calls/object-service.ts'
 import type { EarlyCopy, FollowedObject } from './early-copy.ts'
 import type { AttemptExtension, OldState, Versions } from './extension.ts'
@@ -43,6 +44,9 @@ const AFTER_LOSS: Record<CopyStrategy, string> = {
 const LEAST_HELD_MS = 1_000
 const CONVERTED_BYTES_PER_MS = 20_000
 
+/** How often an attempt repeats its preparation after a damaged bundle or a lack of space. After that, it is postponed. */
+const MAX_OBSTACLES = 3
+
 /** The copy of the old state in the directory of the attempt. */
 type NewState =
   | { name: 'empty' }
@@ -66,8 +70,10 @@ export interface UpgradeAttemptInit {
   warmTransform(from: OldState): Promise<TransformProcess>
   log(message: string, fields: Record<string, Value>): void
   progress(fraction: number): void
-  /** Called when the preparation has failed while the old version serves. Resolves with true if it is worth repeating at once. */
-  removeObstacle?(failure: Error): Promise<boolean>
+  /** Resolves with true if a bundle has been found damaged since a `performance.now` time. */
+  repairCode?(since: number): Promise<boolean | undefined>
+  /** Resolves with true if kept states have made way. */
+  makeRoom?(neededBytes: number): Promise<boolean | undefined>
   /** Called when a copy that was waiting for its upgrade has stopped tracking the object. */
   copyLost(): void
   /** Called when a hand-written migration is about to read the old state. The commit waits for the returned promise. */
@@ -105,6 +111,8 @@ export class UpgradeAttempt {
   /** The most recent `copy` or `overlap`. It is tracked here because the object's command queue does not wait for it. */
   #copying: Promise<unknown> = Promise.resolve()
   readonly #interrupted = new AbortController()
+  readonly #begun = performance.now()
+  #obstacles = 0
 
   constructor(init: UpgradeAttemptInit) {
     this.number = init.number
@@ -177,15 +185,26 @@ export class UpgradeAttempt {
     for (;;) {
       const outcome = await checkSpace(old, dirname(old), this.#init.reserveBytes).catch(asError)
       if (typeof outcome === 'number') return
-      if (!(await this.#removeObstacle(outcome, ended))) throw outcome
+      if (!(await this.#removeObstacle(outcome, old, ended))) throw outcome
     }
   }
 
-  /** Gives up waiting if the old process exits or the attempt is abandoned, because the object's next command waits for this one. */
-  async #removeObstacle(failure: Error, ended: Promise<unknown>): Promise<boolean> {
+  /**
+   * Resolves with true if the peer has done something about a failure of its own disk. It gives up waiting if the old process exits
+   * or the attempt is abandoned, because the object's next command waits for this one.
+   */
+  async #removeObstacle(failure: Error, old: string, ended: Promise<unknown>): Promise<boolean> {
     const { signal } = this.#interrupted
-    if (signal.aborted) return false
-    return (await Promise.race([this.#init.removeObstacle?.(failure), ended, once(signal, 'abort')])) === true
+    if (!isDamage(failure) && !lacksSpace(failure)) return false
+    if (signal.aborted || ++this.#obstacles > MAX_OBSTACLES) return false
+    const removed = isDamage(failure) ? this.#init.repairCode?.(this.#begun) : this.#makeRoom(old)
+    return (await Promise.race([removed, ended, once(signal, 'abort')])) === true
+  }
+
+  async #makeRoom(old: string): Promise<boolean | undefined> {
+    const { spareCode, reserveBytes, makeRoom } = this.#init
+    const copiedBytes = (await sizeOf(old, packagesIn(old))) - (spareCode?.measure(old) ?? 0)
+    return await makeRoom?.(2 * copiedBytes + reserveBytes)
   }
 
   /**
@@ -206,7 +225,7 @@ export class UpgradeAttempt {
       const outcome = await Promise.race([died, this.#copyOnce(transform, old).catch(asError)])
       if (typeof outcome === 'number') return outcome
       const hasDied = outcome instanceof ObjectDied
-      if (!hasDied && (await this.#removeObstacle(outcome, died))) {
+      if (!hasDied && (await this.#removeObstacle(outcome, this.#init.directoryOf(old.attempt), died))) {
         await this.#discard()
         continue
       }

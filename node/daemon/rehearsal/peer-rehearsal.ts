@@ -49,6 +49,9 @@ const STARVING_MS = 8_000
 /** A process at a low priority may be slow on a busy host. That must not look like a fault of the version. */
 const PATIENT = { warmTimeoutMs: 240_000, startTimeoutMs: 240_000, healthTimeoutMs: 60_000, stopGraceMs: 60_000 }
 
+/** A migration that writes without end fills any disk, and must not cost one kept state after another. */
+const MAX_ROUNDS = 2
+
 const NO_SPACE = 'the disk has too little space for the copies'
 
 export interface PeerRehearsalInit extends Pick<Plan, 'spareCodeIn'> {
@@ -148,10 +151,11 @@ interface Run {
 /** Resolves when the processes of the rehearsal have exited and its copies are deleted. */
 export async function rehearseOnPeer(init: PeerRehearsalInit): Promise<Rehearsed> {
   const begun = performance.now()
-  for (;;) {
+  for (let round = 1; ; round++) {
     const run: Run = { begun }
     const rehearsed = await rehearseOnce(init, run)
-    if (run.hasFilledDisk !== true || (await init.makeRoom?.()) !== true) return rehearsed
+    if (run.hasFilledDisk !== true || round === MAX_ROUNDS) return rehearsed
+    if ((await init.makeRoom?.()) !== true) return rehearsed
   }
 }
 

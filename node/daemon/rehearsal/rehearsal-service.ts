@@ -162,7 +162,7 @@ export class RehearsalService {
       if (!this.#isClosed) this.#publish()
     })
     if (signal.aborted) return {}
-    if (result.level !== undefined && settings.release !== undefined) await this.#checkCode(effect, signal)
+    if (result.level !== undefined && settings.release !== undefined) await this.#checkCode(effect, begun, signal)
     if (signal.aborted) return {}
     // A result from a mixture of two releases says nothing about the version.
     checkRelease()
@@ -173,9 +173,9 @@ export class RehearsalService {
   }
 
   /** @throws Error if a bundle was damaged, in which case the findings say nothing about the version */
-  async #checkCode({ object, entry }: Requested, signal: AbortSignal): Promise<void> {
+  async #checkCode({ object, entry }: Requested, begun: number, signal: AbortSignal): Promise<void> {
     const { core, loop } = this.#init
-    const repaired = loop.bundles.repair(core.log.schemaOf(entry).versions(object))
+    const repaired = loop.bundles.repair(core.log.schemaOf(entry).versions(object), begun)
     if ((await Promise.race([repaired, once(signal, 'abort')])) === true) throw new Error('a stored bundle was damaged')
   }
 

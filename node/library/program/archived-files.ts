@@ -64,7 +64,7 @@ export function decodeList(text: string): FileList {
 }
 
 /** The name makes the peer repair its bundles, instead of blaming the version (SPEC D10). */
-class DamagedArchive extends Error {
+export class DamagedArchive extends Error {
   override name = 'WrongBundle'
 }
 

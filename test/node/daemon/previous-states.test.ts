@@ -33,11 +33,13 @@ describe('the state from before a migration', () => {
   let published: number[] = []
   let publishedUntil: number | undefined
   let evicted: number[] = []
+  let restorable: number[] = []
   let isOrdered = false
   const opened: PreviousStates[] = []
   beforeEach(() => {
     ;[data, now, free, published] = [mkdtempSync(join(tmpdir(), 'previous-')), Date.UTC(2027, 0), 1e12, []]
     jumpMs = 0
+    restorable = []
     isOrdered = false
   })
   afterEach(async () => {
@@ -53,7 +55,12 @@ describe('the state from before a migration', () => {
       published = states.map(({ version }) => version)
     }
     const clocks = { now: () => now + jumpMs, monotonicNow: () => now }
-    const host = { freeBytes: () => free, isOrdered: () => isOrdered, log: () => undefined }
+    const host = {
+      freeBytes: () => free,
+      isOrdered: () => isOrdered,
+      listRestorable: () => restorable,
+      log: () => undefined
+    }
     opened.push(new PreviousStates({ data, ...clocks, ...host, publish }))
     return opened.at(-1)!
   }
@@ -140,6 +147,15 @@ describe('the state from before a migration', () => {
     assert.equal(await states.makeRoom(), false)
     isOrdered = false
     assert.deepEqual([await states.makeRoom(), await states.makeRoom(), published], [true, false, [4]])
+  })
+
+  it('L25: stays if a restore would return to it, and a restart does not forget those that have made way', async () => {
+    for (const version of [1, 2, 3]) await migrateFrom(version)
+    restorable = [1]
+    free = 0
+    await open().sweep()
+    await open().sweep()
+    assert.deepEqual({ published, evicted }, { published: [1, 3], evicted: [2] })
   })
 
   it('L25: is named by "deploy" if it has made way', () => {

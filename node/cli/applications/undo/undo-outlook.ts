@@ -4,10 +4,11 @@
  */
 import { Refusal } from '../../../../src/errors.ts'
 import { formatSome } from '../../../../src/format.ts'
-import { option, step, upstart } from '../../../../src/remedy.ts'
+import { option, type Remedy, step, upstart } from '../../../../src/remedy.ts'
 import { hasNoMigration, judgeRevert } from '../../../../src/upgrade/application/migration-history.ts'
 import type { ClassUpgrade } from '../../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
+import { findMembers } from '../../../operator/remedies/server-rollback.ts'
 import { stepToDeploy } from '../../../operator/remedies/version-remedies.ts'
 import { isGone, isPlacedElsewhere, isSwitching, nameOf } from '../../../operator/status/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../../operator/status/status.ts'
@@ -98,6 +99,18 @@ export function describeStayingHosts({ hosts: { stays } }: UndoOutlook, version:
   ]
 }
 
+/** Offers the return to the data that hosts have kept from before a version, if some host has any. */
+export function offerRestore(status: Status, { version, classes }: LoggedUpgrade, when: string): Remedy {
+  const { object, name } = classes[0]!
+  const findLatest = (states: PeerStatus['evictedStates'] = []): number =>
+    Math.max(0, ...states.filter((one) => one.object === object && one.version < version).map((one) => one.version))
+  const isKept = findMembers(status, object).some(
+    (host) => findLatest(host.previousStates) > findLatest(host.evictedStates)
+  )
+  const restore = step('return to the kept data', upstart`undo ${name} --restore-data`)
+  return isKept ? [option('roll-back', when, restore)] : []
+}
+
 export function describeDroppedData({ droppedData, mayRevert }: UndoOutlook): string | undefined {
   if (droppedData === undefined) return undefined
   const unless = mayRevert ? ', unless "revert" recreates them' : ''
@@ -121,8 +134,8 @@ export function objectToUnattended(status: Status, undone: LoggedUpgrade, outloo
   if (dropped !== undefined)
     return new Refusal('NotConfirmed', dropped, {
       fix: [
-        option('roll-back', 'if it needs them', step('return to the kept data', upstart`undo ${name} --restore-data`)),
-        option('roll-back', 'otherwise', step('roll back', upstart`undo ${name}`))
+        ...offerRestore(status, { ...undone, version: first }, 'if it needs them'),
+        option('roll-back', 'if it works without them', step('roll back', upstart`undo ${name}`))
       ]
     })
   if (!mayRevert) return undefined

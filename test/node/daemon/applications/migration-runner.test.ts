@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { MigrationRunner } from '../../../../node/daemon/applications/migration-runner.ts'
 import type { CommandExit } from '../../../../node/host-protocol/command.ts'
+import { Refusal } from '../../../../src/errors.ts'
 import { DESCRIPTION_FILE, encodeDescriptions } from '../../../../src/upgrade/application/application-description.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 
@@ -23,7 +24,7 @@ describe('MigrationRunner', () => {
   afterEach(() => removeDirectory(directory))
 
   /** The command exits with 0 when it is told to stop. `calls` lists what has been done to it, and the outcome. */
-  function createRunner() {
+  function createRunner(neededRepairs = 0) {
     const calls: string[] = []
     const started = Promise.withResolvers<void>()
     const ended = Promise.withResolvers<CommandExit>()
@@ -39,12 +40,18 @@ describe('MigrationRunner', () => {
     }
     const upgrade = { object: 'shop.js', schedule: { constraints: [] } }
     const version = { className: 'Shop', upgrade, entry: { manifest: { bundle: {} } } }
+    const codeOf = async (): Promise<string> => {
+      if (calls.length < neededRepairs) throw new Refusal('WrongBundle', 'the bundle is damaged')
+      return directory
+    }
     const runner = new MigrationRunner({
       options: { data: directory },
       host: { startCommand },
       release: { replaced: ignore },
-      core: { log: { schemaOf: () => ({ at: () => version }), get: () => ({ version: 1 }) } },
-      loop: { bundles: { codeOf: async () => directory } },
+      core: {
+        log: { schemaOf: () => ({ at: () => version, versions: () => [version] }), get: () => ({ version: 1 }) }
+      },
+      loop: { bundles: { codeOf, repair: async () => calls.push('repair') } },
       logs: { objects: { info: ignore, warn: ignore } },
       post: ({ outcome }: { outcome: string }) => calls.push(outcome)
     } as never)
@@ -72,6 +79,14 @@ describe('MigrationRunner', () => {
     await started
     await runner.close(1)
     assert.deepEqual(calls, ['start', 'kill', 'interrupted'])
+  })
+
+  it('D10: a run waits for the repair of a bundle, and starts its command only once', async () => {
+    const { runner, calls, exit } = createRunner(2)
+    runner.perform({ ...RUN, step: 'start' })
+    exit(1)
+    await runner.close(HOUR_MS)
+    assert.deepEqual(calls, ['repair', 'repair', 'start', 'failed'])
   })
 
   it('L40: no command starts after the peer has begun to stop', async () => {

@@ -88,15 +88,16 @@ describe('the limits of a rehearsal on a peer', () => {
     assert.deepEqual(await halts({ hasSandbox: false }), [])
   })
 
-  it('L25: lets kept states make way before it begins, and begins again if that helps after the disk has filled up', async () => {
+  it('L25: lets kept states make way before it begins, and begins once more after the disk has filled up', async () => {
     const asked: (number | undefined)[] = []
     const makeRoom = async (neededBytes?: number): Promise<boolean> => {
       setFreeSpace(200 * MIB)
-      return asked.push(neededBytes) < 3
+      asked.push(neededBytes)
+      return true
     }
     setFreeSpace(129 * MIB)
     await rehearse({ makeRoom }, () => setFreeSpace(0))
-    assert.deepEqual([asked, snapshots], [[132 * MIB, undefined, undefined], 2])
+    assert.deepEqual([asked, snapshots], [[132 * MIB, undefined], 2])
   })
 
   it('publishes the space that a rehearsal needs for as long as it is missing', async () => {

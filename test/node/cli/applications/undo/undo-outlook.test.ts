@@ -61,7 +61,7 @@ describe('Y32 the outlook of a rollback', () => {
   it('needs an operator if a host may have dropped data of the old code', () => {
     const objectionFor = (host: Host) => predict(2, [{ runs: 1 }, host], 'restore', ['uploads']).objection
     for (const host of [UNCHANGED, { runs: 1, missed: true }, { runs: 1, phase: 'transforming' }])
-      assert.match(objectionFor(host)!, /without its files in uploads.*--restore-data/)
+      assert.match(objectionFor(host)!, /without its files in uploads.*upstart undo IntSet$/)
     assert.equal(objectionFor({ runs: 1 }), undefined)
   })
 
