@@ -64,6 +64,8 @@ for (const sandbox of ['bwrap', 'none'])
       for (const name of ['UPSTART_SETTLE', 'XDG_CACHE_HOME'])
         if (environment[name] === undefined) delete process.env[name]
         else process.env[name] = environment[name]
+      // Without a sandbox, the children of a script outlive a peer that is killed.
+      await site?.fleet.processes.end('SIGTERM')
       await site?.close()
     })
 
