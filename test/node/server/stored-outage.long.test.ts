@@ -40,7 +40,7 @@ for (const name of releasesSince('0.4.0-538c682e'))
 
       // Only the stored record can make the peer run `afterAbort`, which responds with "not yet" while the member is busy.
       await allServe(1)
-      await until('b reverses its drain', async () => (await entriesOf('b')).at(-1) === 'resumed', 120_000)
+      await until('b reverses its drain', async () => (await entriesOf('b')).at(-1) === 'resumed', 120_000, listServers)
       const maintain = await inProcess(file('.'), 'maintain --data a --for 5s --json true'.split(' '), 'upstart')
       assert.equal(maintain.code, 6, maintain.out + maintain.error)
       assert.match(JSON.parse(maintain.out).reason, /permit/)

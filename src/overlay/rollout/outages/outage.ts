@@ -99,6 +99,8 @@ interface StageMemory {
   agreed: number
   /** In `handing over`: since when the drained member has not been allowed to stop. */
   blockedSince?: number | undefined
+  /** In `reversing`: whether the server was ready when `afterAbort` last began. */
+  wasUp?: boolean
   /** The permit that a drained member is waiting for. */
   wish?: Claim | undefined
   /** In `recovering`: since when all objects have been up, the servers that a final probe has confirmed, and the setbacks so far. */
@@ -527,6 +529,7 @@ export class Outage {
     if (object.service !== 'serving' || hasNoWay || this.#host.forced !== undefined) return NEVER
     if (!this.canReverse(object)) return this.#restartDrained(object, memory, now)
     if (now < (memory.retryAt ?? 0)) return memory.retryAt!
+    memory.wasUp = object.isUp
     return this.run(object, { ...hookOf('after-abort', object), version: mark.version })
   }
 
@@ -548,9 +551,10 @@ export class Outage {
 
   #onAfterAbort(object: OutageObject, event: Done, memory: StageMemory, now: number): void {
     const { ok, declined, reason, drainMs = shortened(DRAIN_MS) } = event
-    // The hook may have failed only because the server is still starting.
+    // The hook may have failed only because the server was still starting.
+    const wasUp = memory.wasUp === true && object.isUp
     const hasFault = this.#hasFault || typeof object.server?.readiness?.reason === 'string'
-    const isPassing = declined === true || (!object.isUp && !hasFault)
+    const isPassing = declined === true || (!wasUp && !hasFault)
     memory.retryAt = ok ? 0 : now + (isPassing ? NOT_YET_MS : shortened(BROKEN_MS))
     memory.stall = ok || (isPassing && now < memory.since + drainMs) ? undefined : reason
     if (isPassing) memory.deadlineUnixMs ??= 1000 * this.#unixSeconds + memory.since + drainMs - now

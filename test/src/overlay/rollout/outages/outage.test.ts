@@ -491,6 +491,20 @@ describe('an outage: the ways out (SPEC X21)', () => {
     assert.deepEqual([member.pending, member.holdsPermit], [['after-abort'], true])
   })
 
+  it('X7: a failed "afterAbort" that began before the server was ready is simply retried', () => {
+    const member = new ClusterMember(DRAINS, UNIT)
+    orderChecked(member)
+    member.answer('hand-over')
+    member.reboot()
+    assert.deepEqual([member.pending, member.shown.serving], [['after-abort'], false])
+    member.probe(true)
+    member.answer('after-abort', { ok: false, reason: 'connection refused' })
+    assert.notEqual(conditionOf(member), 'stalled')
+    member.pass(1_000)
+    member.answer('after-abort', { ok: false, reason: 'a typing error' })
+    assert.equal(conditionOf(member), 'stalled')
+  })
+
   it('X7: a drained unit restarts after a restart of its peer, but not a second time after a reboot', () => {
     const pendingAfter = (run: string) => {
       const member = new ClusterMember({ beforeStop: true }, UNIT)
