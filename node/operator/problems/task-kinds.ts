@@ -20,15 +20,11 @@ function overSsh(text: string, { argv, blanks }: RemedyCommand, { subject }: Pro
   return step(text, { argv: [...argv, '--host', peerArgument(status, subject.peer)], blanks })
 }
 
-const LITESTREAM = 'litestream'
+export const LITESTREAM = 'litestream'
 /** The path of a database on the host changes with every release, so a restart of Litestream would not help. */
 const MOVE_LITESTREAM = [
-  option(
-    'repair',
-    null,
-    step('stop Litestream', null, ITS_HOST),
-    step('start it from the service file instead, as docs/tasks/backups.md shows')
-  )
+  step('stop Litestream', null, ITS_HOST),
+  step('run it as a worker instead, as docs/tasks/backups.md shows')
 ]
 
 export const TASK_KINDS = {
@@ -56,7 +52,7 @@ export const TASK_KINDS = {
     remedy: (problem, status) => {
       const object = problem.subject.object ?? ''
       const { program } = problem.facts
-      if (program === LITESTREAM) return MOVE_LITESTREAM
+      if (program === LITESTREAM) return [option('repair', null, ...MOVE_LITESTREAM)]
       const once = upstart`tasks ${object} --ignore-open`
       const always = upstart`host add --set ignore-open-by+=${program}`
       const search = program === '' ? [overSsh('find the process', upstart`tasks ${object}`, problem, status)] : []
@@ -75,13 +71,22 @@ export const TASK_KINDS = {
       detail: 'process 4711 (sqlite3) has cart.db open'
     }
   }),
+  'ignored-litestream': reportedKind({
+    title: 'Litestream is set up outside of the service',
+    text: () => '"ignore-open-by" lists litestream, but a Litestream on the host stops copying at the first release',
+    remedy: () => {
+      const clear = step('reset that setting', upstart`host add --set ignore-open-by=`)
+      return [option('repair', null, ...MOVE_LITESTREAM, clear)]
+    },
+    example: { subject: {}, severity: 'poor', facts: {} }
+  }),
   'replaced-database': reportedKind({
     title: 'a process still has a replaced database open',
     facts: z.object({ program: programSchema }),
     text: ({ subject, facts }) =>
       `${facts.program || 'a process'} still uses a database of ${subject.object} that a release has replaced, so it sees no new data and its writes are lost`,
     remedy: ({ facts }) => {
-      if (facts.program === LITESTREAM) return MOVE_LITESTREAM
+      if (facts.program === LITESTREAM) return [option('repair', null, ...MOVE_LITESTREAM)]
       const move = step('run it as one of the "workers" in the service file, or with "upstart run"')
       return [option('repair', null, step('stop the process', null, ITS_HOST), move)]
     },

@@ -14,7 +14,7 @@ import { shortened } from '../../../../src/waiting-times.ts'
 import { hasMark, markOfHost } from '../../../host/process-mark.ts'
 import { NotStarted } from '../../../host-protocol/host.ts'
 import type { OwnProblem } from '../../../operator/problems/kinds.ts'
-import { describeProgram } from '../../../operator/problems/task-kinds.ts'
+import { describeProgram, LITESTREAM } from '../../../operator/problems/task-kinds.ts'
 import { statusOf } from '../../../os/processes.ts'
 import { repeatWithoutOverlap } from '../../../os/repeating.ts'
 import type { Monitors } from '../../monitors.ts'
@@ -68,7 +68,13 @@ export class StateUsers {
       warn: (message) => init.logs.objects.warn(message)
     })
     init.upcalls.on('settled', () => this.#onSettled())
-    init.problems.add(() => [...this.#problems(), ...this.#replaced.problems()])
+    init.problems.add(() => [...this.#problems(), ...this.#replaced.problems(), ...this.#checkIgnored()])
+  }
+
+  /** The manual of release 0.6.0 advised this setting. Such a Litestream may have lost its file long ago, where no scan finds it. */
+  #checkIgnored(): OwnProblem[] {
+    const isIgnored = this.#init.settings.followed.ignoreOpenBy.includes(LITESTREAM)
+    return isIgnored ? [{ kind: 'ignored-litestream', subject: {}, severity: 'poor', facts: {} }] : []
   }
 
   #attemptOf(object: string): number | undefined {
