@@ -19,7 +19,16 @@ const IDLE_MS = 120_000
 const SERVICE = 'name: Notes\ncommand: node server.js\ndata: [notes.db]\nhosts: one\n'
 const server = (release: number): string => `const db = new (require('node:sqlite').DatabaseSync)('notes.db')
 db.exec('PRAGMA journal_mode=WAL; CREATE TABLE IF NOT EXISTS notes (text)')
-require('node:http').createServer((_, response) => response.end('ok')).listen(process.env.PORT, '127.0.0.1')
+const fs = require('node:fs')
+function write() {
+  const cache = 'node_modules/.cache/' + (db.prepare("INSERT INTO notes VALUES ('note')").run().lastInsertRowid % 32)
+  fs.mkdirSync(cache, { recursive: true })
+  fs.writeFileSync(cache + '/entry', 'cached')
+}
+require('node:http').createServer((request, response) => {
+  if (request.method === 'POST') write()
+  response.end('ok')
+}).listen(process.env.PORT, '127.0.0.1')
 // release ${release}
 `
 
@@ -47,10 +56,11 @@ export class BenchApplication implements AsyncDisposable {
     this.#app = new Repository(join(top, 'app')).write({ '.gitignore': 'node_modules\nnotes.db*\n' })
   }
 
-  static async start(top: string): Promise<BenchApplication> {
+  /** @param flags further options of `fleet new` */
+  static async start(top: string, ...flags: string[]): Promise<BenchApplication> {
     mkdirSync(top)
     const started = new BenchApplication(top)
-    await started.#upstart(top, 'fleet', 'new', 'bench', '--local', '1')
+    await started.#upstart(top, 'fleet', 'new', 'bench', '--local', '1', ...flags)
     return started
   }
 
