@@ -1,6 +1,6 @@
 /** Runs the real Litestream as docs/tasks/backups.md says, with a bucket on this machine. */
 import assert from 'node:assert/strict'
-import { realpathSync, writeFileSync } from 'node:fs'
+import { realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { findProgram } from '../../node/os/processes.ts'
@@ -9,10 +9,12 @@ import { until } from '../harness/fleet.ts'
 import { ReleaseFleet } from '../harness/release-fleet.ts'
 import { inProcess } from '../node/cli/in-process.ts'
 import { ObjectStorage } from './object-storage.ts'
-import { blocksUnder, indentedUnder, readPage, shell } from './pages.ts'
+import { blocksUnder, type Ended, indentedUnder, readPage, shell } from './pages.ts'
 
 const PAGE = readPage('docs/tasks/backups.md')
 const TITLE = 'Use Litestream'
+const [FETCH, PUT_BACK] = indentedUnder(PAGE, 'Recover from the replica')
+const SECRETS = { AWS_ACCESS_KEY_ID: 'the-test-key', AWS_SECRET_ACCESS_KEY: 'the-test-secret' }
 const UPSTART = join(import.meta.dirname, '../../node/bin/upstart.js')
 
 const OPEN = `const db = new (require('node:sqlite').DatabaseSync)('db.sqlite3', { timeout: 30000 })
@@ -31,11 +33,17 @@ describe('Litestream as the manual runs it', function () {
 
   before(async function () {
     const program = findProgram('litestream')
-    if (program === null) return this.skip() // lacks: litestream
+    if (program === null || findProgram('sqlite3') === null) return this.skip() // lacks: litestream and sqlite3
     fleet = await ReleaseFleet.start()
     const [keys, configuration] = blocksUnder(PAGE, TITLE).map(({ text }) => text)
     const secrets = fleet.path('desk.env')
-    writeFileSync(secrets, 'AWS_ACCESS_KEY_ID=the-test-key\nAWS_SECRET_ACCESS_KEY=the-test-secret\n', { mode: 0o600 })
+    writeFileSync(
+      secrets,
+      Object.entries(SECRETS)
+        .map(([name, value]) => `${name}=${value}\n`)
+        .join(''),
+      { mode: 0o600 }
+    )
     // The program need not be in /usr/bin here.
     const programs = dirname(realpathSync(program))
     const settings = [
@@ -45,7 +53,11 @@ describe('Litestream as the manual runs it', function () {
     ]
     const local = configuration!.replace(/https:\S+/, await storage.listen())
     assert.match(local, /endpoint: http:\/\/127\.0\.0\.1:/)
-    fleet.app.write({ 'upstart-service.yaml': settings.join('\n'), 'litestream.yml': local })
+    fleet.app.write({
+      'upstart-service.yaml': settings.join('\n'),
+      'litestream.yml': local,
+      '.gitignore': 'copy.db*\n'
+    })
     flags = ['network', secrets, programs].flatMap((allowed) => ['--allow', allowed])
     await fleet.stop(fleet.first)
     fleet.first = await fleet.startHost('first', { flags })
@@ -66,17 +78,26 @@ describe('Litestream as the manual runs it', function () {
     assert.equal(code, 0, error)
   }
 
+  function fetchReplica(options = ''): Promise<Ended> {
+    rmSync(fleet.app.path('copy.db'), { force: true })
+    const [, peer = 'none'] = storage.keys[0]?.split('/') ?? []
+    const command = FETCH!.replace('PEER_ID', peer).replace('restore', `restore ${options}`)
+    return shell(command, fleet.app.directory, {
+      PATH: process.env['PATH'],
+      ...SECRETS,
+      AWS_EC2_METADATA_DISABLED: 'true'
+    })
+  }
+
   /** Writes the last of these notes, and waits until the manual's command fetches exactly these. */
   async function writeAndFetch(...notes: string[]): Promise<void> {
     await fetchText(fleet.first.port, `/${notes.at(-1)}`, 'POST')
-    const line = indentedUnder(PAGE, TITLE).find((one) => one.startsWith('upstart run'))!
-    const command = line.replace('upstart run', `'${process.execPath}' '${UPSTART}' run --data first`)
     let seen = ''
     const isReplicated = async (): Promise<boolean> => {
-      const ended = await shell(command, fleet.directory, process.env)
+      const ended = await fetchReplica()
       seen = JSON.stringify(ended)
       if (ended.code !== 0) return false
-      using copy = new DatabaseSync(fleet.path('copy.db'))
+      using copy = new DatabaseSync(fleet.app.path('copy.db'))
       assert.equal(copy.prepare('PRAGMA integrity_check').get()!['integrity_check'], 'ok')
       seen = String(copy.prepare('SELECT group_concat(text) AS texts FROM notes').get()!['texts'])
       return seen === notes.join()
@@ -84,7 +105,7 @@ describe('Litestream as the manual runs it', function () {
     await until(`the replica has ${notes}`, isReplicated, 90_000, () => [seen, ...fleet.first.stderr.slice(-20)])
   }
 
-  it('the replica follows a release, a rollback to earlier data, and a restore', async () => {
+  it('the replica follows a release and a rollback, and brings back the writes that a backup lacks', async () => {
     await release(1)
     await writeAndFetch('a')
     await release(2)
@@ -97,9 +118,16 @@ describe('Litestream as the manual runs it', function () {
     await writeAndFetch('a', 'c', 'd')
     await fleet.stop(fleet.first)
     await runOnHost('restore saved --replace')
+    const lostAt = new Date().toISOString()
     fleet.first = await fleet.startHost('first', { flags })
     await fleet.untilServes(fleet.first, 1)
     await writeAndFetch('a', 'c', 'e')
+    const fetched = await fetchReplica(`-timestamp ${lostAt}`)
+    assert.equal(fetched.code, 0, fetched.text)
+    const command = PUT_BACK!.replace('upstart run', `'${process.execPath}' '${UPSTART}' run --data ../first`)
+    const { code, text } = await shell(command, fleet.app.directory, process.env)
+    assert.equal(code, 0, text)
+    await writeAndFetch('a', 'c', 'd', 'f')
     assert.match(storage.keys[0]!, /^desk\/12D3\w+\//)
   })
 })
