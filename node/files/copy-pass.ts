@@ -150,7 +150,7 @@ const MAX_TRIES = 20
 /** `open` reports these errors if an entry has changed its type since `lstat`. */
 const CHANGED_KIND = ['ELOOP', 'ENOTDIR', 'EISDIR', 'ENXIO']
 /** `link` reports these errors if the file system does not support hard links or the file has too many of them. */
-export const WITHOUT_LINKS = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'EMLINK', 'ENOSYS']
+const WITHOUT_LINKS = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'EMLINK', 'ENOSYS']
 
 /**
  * Compares sources with their copies once, and writes the differences. It maintains these invariants:

@@ -317,8 +317,10 @@ export class RemoteHost {
    * @param isFinal Whether the peer had stopped for good before the backup was made, so that no write is lost.
    * @returns The output of `upstart restore`.
    */
-  async restore(data: string, isFinal: boolean): Promise<string> {
-    const call = ['restore_backup', data, ...(isFinal ? ['final'] : [])]
+  async restore(data: string, isFinal: boolean, acceptsDamagedCode = false): Promise<string> {
+    const call = ['restore_backup', data]
+    if (isFinal) call.push('final')
+    else if (acceptsDamagedCode) call.push('damaged')
     return (await this.#run('restoring the backup', call)).text('report')!
   }
 

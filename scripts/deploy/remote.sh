@@ -363,11 +363,12 @@ receive_backup() {
   fact_of_command configuration upstart-peer --config $file --print-config
 }
 
-# restore_backup DATA [final]: restores the transfer directory, including its configuration if it has one.
+# restore_backup DATA [final|damaged]: restores the transfer directory, including its configuration if it has one.
 restore_backup() {
   data=$1 kind=${2:-}
   set --
   if [ -e $transfer/configuration/peer.yaml ]; then set -- --configuration $settings; fi
+  if [ "$kind" = damaged ]; then set -- "$@" --accept-damaged-code; fi
   fact_of_command report upstart restore $transfer --data "$data" --owner upstart-peer --replace "$@"
   # These files make the peer report that the writes since the backup are lost, and that this backup is its last good one. After
   # a final backup there were no writes, and that backup is not kept.

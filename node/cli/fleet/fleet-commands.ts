@@ -339,6 +339,7 @@ export const hostReplaceCommand = defineCommand<ReplaceOptions>({
         '--backup <dir>',
         'restore this backup, given as DIR or DESTINATION:/DIR (default: stop the old peer and back it up)'
       )
+      .option('--accept-damaged-code', 'with --backup: leave out damaged code and caches, as "upstart restore" does')
       .option('--no-host-check', 'move the peer even if the new host seems to lack something that it needs'),
   run: async (options, [name, destination], invocation) =>
     (await import('./host/host-replace.ts')).replaceHost(invocation, name!, destination!, options)

@@ -25,6 +25,7 @@ import { nameOfUser } from '../../os/user-names.ts'
 import { describeAmnesia } from '../../relocation/backup/amnesia.ts'
 import { type Backup, backUp } from '../../relocation/backup/backup.ts'
 import { type About, findBackup, readAbout } from '../../relocation/backup/contents.ts'
+import { describeDamage } from '../../relocation/backup/damaged-code.ts'
 import { type RestoredObject, restore } from '../../relocation/backup/restore.ts'
 import { judgeBackup } from '../../relocation/backup/shortfall.ts'
 import { RELEASE } from '../../startup/package.ts'
@@ -99,6 +100,8 @@ async function makeBackup(
     backup: resolve(to),
     objects: made.objects,
     omittedCode: made.omittedCode,
+    scratch: made.scratch,
+    findLastGood: () => findLastGood(resolve(data), made.peer, resolve(to))?.path,
     acceptsDamage
   })
   say('')
@@ -178,6 +181,7 @@ const serversIn = ({ objects }: Pick<About, 'objects'>): string[] =>
 export interface RestoreOptions extends Partial<ConnectionOptions> {
   data: string
   replace?: boolean
+  acceptDamagedCode?: boolean
   service?: string
   owner?: string
   configuration?: string
@@ -201,16 +205,18 @@ export async function restoreCommand(
     ...serversIn({ objects: chosen }).map((name) => describeAmnesia(name, 'the backup')),
     ...describeUnits({ objects: chosen })
   ]
-  const { objects, merged, owner, configuration } = await restore({
+  const { objects, merged, owner, configuration, damage } = await restore({
     backup: resolve(backup),
     data: resolve(options.data),
     replace: options.replace === true,
+    acceptsDamagedCode: options.acceptDamagedCode,
     service,
     owner: options.owner === undefined ? undefined : await lookUpUser(options.owner),
     configuration: options.configuration && resolve(options.configuration),
     members: (options.wholeGroup ?? []).map((path) => resolve(path)),
     say: (text) => terminal.progress?.(text)
   })
+  notes.push(...describeDamage(damage))
   recordRestoredBackup(resolve(options.data), about.at, (text) => notes.push(text), service)
   if (service === undefined) notes.push(...adviseOnConfiguration(about, options, configuration))
   await warnIfUnignored(options.data, terminal)

@@ -383,6 +383,7 @@ export const restoreCommand = defineCommand<RestoreOptions>({
         'delete the current data of the peer; with --configuration, also overwrite configuration files that differ'
       )
       .option('--service <name>', 'with --replace: restore only this service, and keep all other data')
+      .option('--accept-damaged-code', 'leave out damaged code and caches; the peer fetches bundles from other peers')
       .option('--configuration <dir>', 'also restore peer.yaml, root.json and peer.ticket to this directory')
       .option(
         '--owner <user>',

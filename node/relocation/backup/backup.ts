@@ -56,7 +56,7 @@ export interface BackupInit {
 }
 
 export interface Backup extends About {
-  /** How long the objects were paused, in milliseconds, or 0 if none were running. */
+  /** How long the objects were paused in all attempts together, in milliseconds, or 0 if none were running. */
   pauseMs: number
   bytes: number
   /** The part of `bytes` that takes no further space, because an earlier backup has the same files. */
@@ -137,7 +137,7 @@ async function copyData(init: BackupInit, draft: string): Promise<Backup> {
     objects: describeObjects(store, draft),
     ...(Object.keys(paths).length === 0 ? {} : { configuration: paths }),
     ...(spareBundles.length === 0 ? {} : { spareBundles }),
-    ...(Object.keys(code.omitted).length === 0 ? {} : { omittedCode: code.omitted })
+    ...code.about
   }
   say('computing checksums')
   const bytes = await describe(draft, about)
@@ -167,13 +167,14 @@ async function copyInstant(
   first: Mirrored
 ): Promise<Instant> {
   await catchUp(first, () => copier.copy(COPIED))
+  let pauseMs = 0
   for (let tries = 1; tries <= MAX_TRIES; tries++) {
     const known = await copier.copyStore()
     const before = upgradeFingerprint(known)
     const hasQuietFiles = await copier.surveyCode(known)
     const objects = await copier.copy(['objects'])
     // A change that is found now costs no pause.
-    if (!copier.checkCode()) continue
+    if (!copier.checkCode('before the pause')) continue
     // The duration of this pass predicts the length of the pause.
     const trial = hasQuietFiles ? await copier.copy(['objects'], 'trial') : objects
     if (trial.ms > atMostMs && (await hasObjects(data)))
@@ -210,8 +211,8 @@ async function copyInstant(
       throw new Refusal('DiskFailure', `${data}: the disk is too slow to copy the objects while they are stopped`, {
         fix: 'stop the peer first'
       })
-    const pauseMs = pause.isEmpty ? 0 : performance.now() - begun
-    if (isWhole && copier.checkCode()) return { at, pauseMs, store, objects, compared }
+    if (!pause.isEmpty) pauseMs += performance.now() - begun
+    if (isWhole && copier.checkCode('after the pause')) return { at, pauseMs, store, objects, compared }
     await delay(RETRY_MS)
   }
   throw new Refusal('Usage', `${data}: an upgrade is in progress`, {

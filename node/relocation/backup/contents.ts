@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto'
 import { existsSync, fstatSync, lstatSync, readdirSync, readFileSync, type Stats, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { z } from 'zod'
-import { unlessCode } from '../../../src/error-codes.ts'
+import { isSystemError } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
 import { bytePath, isWithin, shownPath } from '../../files/byte-paths.ts'
@@ -59,6 +59,8 @@ const aboutSchema = z.looseObject({
   spareBundles: z.array(z.string()).optional(),
   /** For each application whose state lacks the shipped files, where they are and how large they are. Since 0.7.0. */
   omittedCode: z.record(z.string(), codeSourceSchema.extend({ bytes: z.number() })).optional(),
+  /** The `scratch` patterns of each application. Since 0.7.0. */
+  scratch: z.record(z.string(), z.array(z.string())).optional(),
   /** For each object, its version, the number of its state directory, and whether the peer or a systemd unit runs it as a server. */
   objects: z.record(
     z.string(),
@@ -124,10 +126,18 @@ export function findBackup({ peer, at }: Pick<About, 'peer' | 'at'>, places: rea
   return [...parents].flatMap(listBackups).find(({ about }) => about.peer === peer && about.at === at)?.path
 }
 
+/** Another backup may be unreadable for any reason, including a failing disk, and that must not fail the work at hand. */
+export function unlessUnreadable<Value>(read: () => Value): Value | undefined {
+  try {
+    return read()
+  } catch (error) {
+    if (isSystemError(error)) return undefined
+    throw error
+  }
+}
+
 /** Lists the readable backups among the entries of a directory. */
 export function listBackups(parent: string): { path: string; about: About }[] {
-  const unlessUnreadable = <Value>(read: () => Value): Value | undefined =>
-    unlessCode(read, undefined, 'ENOENT', 'ENOTDIR', 'EACCES', 'ELOOP')
   return (unlessUnreadable(() => readdirSync(parent)) ?? []).flatMap((name) => {
     const path = join(parent, name)
     const status = unlessUnreadable(() => lstatSync(join(path, ABOUT)))
@@ -138,13 +148,22 @@ export function listBackups(parent: string): { path: string; about: About }[] {
   })
 }
 
+export type ListedSum = [path: string, hash: string]
+
 /**
  * Verifies a copy of a backup against the backup's checksums.
  * @param copy the directory to verify, which may be the backup itself
  * @param parts the paths that the copy has, if it does not have all
+ * @param isTolerated whether a damaged or missing file is returned, instead of causing an error
  * @throws Refusal DamagedStore, naming the file
  */
-export async function verify(backup: string, copy: string, parts?: readonly string[]): Promise<void> {
+export async function verify(
+  backup: string,
+  copy: string,
+  parts?: readonly string[],
+  isTolerated?: (file: ListedSum) => boolean
+): Promise<ListedSum[]> {
+  const tolerated: ListedSum[] = []
   const fix = 'copy the backup again, or use an earlier backup'
   const { files, links: copiedLinks } = entriesIn(copy)
   const found = new Set(files.map(({ path }) => path))
@@ -152,9 +171,11 @@ export async function verify(backup: string, copy: string, parts?: readonly stri
   const isCopied = ([path]: [string, string]): boolean => parts?.some((part) => isWithin(path, part)) ?? true
   for (const list of [SUMS, DATA_SUMS])
     for (const [path, hash] of readSums(backup, list).filter(isCopied)) {
-      if (!found.delete(path)) throw new Refusal('DamagedStore', `${shown(path)} is missing`, { fix })
-      if ((await hashFile(copy, path, list === DATA_SUMS)) !== hash)
-        throw new Refusal('DamagedStore', `${shown(path)} is damaged: it does not match its checksum`, { fix })
+      const isPresent = found.delete(path)
+      if (isPresent && (await hashFile(copy, path, list === DATA_SUMS)) === hash) continue
+      const flaw = isPresent ? 'damaged: it does not match its checksum' : 'missing'
+      if (isTolerated?.([path, hash]) !== true) throw new Refusal('DamagedStore', `${shown(path)} is ${flaw}`, { fix })
+      tolerated.push([path, hash])
     }
   for (const stranger of found)
     throw new Refusal('DamagedStore', `${shown(stranger)} is not part of the backup`, {
@@ -166,6 +187,7 @@ export async function verify(backup: string, copy: string, parts?: readonly stri
     throw new Refusal('DamagedStore', `${backup} should contain ${wanted} symbolic links but contains ${links}`, {
       fix: 'copy the backup again, with a tool that preserves symlinks (cp -a, rsync -a, tar)'
     })
+  return tolerated
 }
 
 /** The metadata files that a backup contains in addition to the peer's files. */

@@ -11,10 +11,12 @@ import type { About } from './contents.ts'
 import type { EarlierBackups } from './earlier-backups.ts'
 import { findBundledCode } from './omitted-code.ts'
 import { hasObjects } from './paused-objects.ts'
-import { StateCode } from './state-code.ts'
+import { type Moment, StateCode } from './state-code.ts'
 
 /** A `trial` does the work of the pause while the objects still serve. Both leave the quiet files alone. */
 type PassKind = 'serving' | 'trial' | 'paused'
+
+type CodeFacts = Pick<About, 'omittedCode' | 'scratch'>
 
 /** Brings the draft of a backup up to date with a data directory. The pass during the pause does not sync. */
 export class DraftCopier {
@@ -92,22 +94,21 @@ export class DraftCopier {
   }
 
   /** Returns whether all files that the pause leaves alone are still as they were surveyed. */
-  checkCode(): boolean {
-    return [...this.#code.values()].filter(({ code }) => !code.check()).length === 0
+  checkCode(moment: Moment): boolean {
+    return [...this.#code.values()].filter(({ code }) => !code.check(moment)).length === 0
   }
 
   /** Called after the last pass over the objects. */
-  async completeCode(
-    earlier: EarlierBackups
-  ): Promise<{ omitted: NonNullable<About['omittedCode']>; notes: string[] }> {
-    const omitted: About['omittedCode'] = {}
+  async completeCode(earlier: EarlierBackups): Promise<{ about: CodeFacts; notes: string[] }> {
+    const about: CodeFacts = {}
     const notes: string[] = []
     for (const [object, { code }] of this.#code) {
       const source = await code.complete(earlier)
-      if (source !== undefined) omitted[object] = source
+      if (source !== undefined) about.omittedCode = { ...about.omittedCode, [object]: source }
+      if (code.scratch !== undefined) about.scratch = { ...about.scratch, [object]: code.scratch }
       if (code.note !== undefined) notes.push(`the code of ${object} ${code.note}`)
     }
-    return { omitted, notes }
+    return { about, notes: [...notes, ...earlier.notes] }
   }
 
   async copy(names: readonly string[], kind: PassKind = 'serving'): Promise<Mirrored> {

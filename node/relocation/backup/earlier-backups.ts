@@ -4,24 +4,19 @@
  */
 import { fstatSync, linkSync, realpathSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { unlessCode } from '../../../src/error-codes.ts'
-import { WITHOUT_LINKS } from '../../files/copy-pass.ts'
+import { formatSome } from '../../../src/format.ts'
 import { makeDirectories, move } from '../../files/directories.ts'
 import { copyTimes, hasSameTime } from '../../files/file-attributes.ts'
 import { hasSameContents } from '../../files/file-contents.ts'
 import { openReadable } from '../../files/held-directory.ts'
 import { removeFile } from '../../files/removed-trees.ts'
 import { yieldTurn } from '../../os/event-loop.ts'
-import { listBackups } from './contents.ts'
+import { listBackups, unlessUnreadable } from './contents.ts'
 
 /** The newest backup nearly always has a file if any has. */
 const MAX_SEARCHED = 3
 /** A link has this name in the draft until it has been compared. */
 const CANDIDATE = 'shared.partial'
-/** After these errors, the backup keeps a copy of its own. */
-const UNUSABLE = ['ENOENT', 'ENOTDIR', 'EACCES', 'ELOOP', 'EXDEV', 'EROFS', 'ENAMETOOLONG', ...WITHOUT_LINKS]
-
-const unlessUnusable = <Result>(use: () => Result): Result | undefined => unlessCode(use, undefined, ...UNUSABLE)
 
 /** Whoever can reach a file of an earlier backup could change the new backup through it. */
 function isPrivate(directory: string): boolean {
@@ -34,14 +29,22 @@ export class EarlierBackups {
   sharedBytes = 0
   readonly #draft: string
   readonly #backups: string[]
+  readonly #suspects: string[] = []
 
   constructor(draft: string, peer: string) {
     this.#draft = draft
     this.#backups = listBackups(realpathSync(dirname(draft)))
-      .filter(({ path, about }) => about.peer === peer && unlessUnusable(() => isPrivate(path)))
+      .filter(({ path, about }) => about.peer === peer && unlessUnreadable(() => isPrivate(path)))
       .sort((a, b) => b.about.at.localeCompare(a.about.at))
       .slice(0, MAX_SEARCHED)
       .map(({ path }) => path)
+  }
+
+  get notes(): string[] {
+    if (this.#suspects.length === 0) return []
+    return [
+      `check the disks, because code in earlier backups is unreadable or differs from the peer's: ${formatSome(this.#suspects)}`
+    ]
   }
 
   /**
@@ -53,10 +56,11 @@ export class EarlierBackups {
   async share(path: string, original: string): Promise<boolean> {
     const candidate = join(this.#draft, CANDIDATE)
     for (const backup of this.#backups) {
-      if (unlessUnusable(() => linkRealFile(join(backup, path), candidate)) !== true) continue
+      if (unlessUnreadable(() => linkRealFile(join(backup, path), candidate)) !== true) continue
       const { size } = statSync(candidate)
-      const isEqual = await areEqual(original, candidate)
-      if (isEqual && unlessUnusable(() => place(candidate, join(this.#draft, path)))) {
+      const verdict = await compare(original, candidate)
+      if (verdict === 'damaged') this.#suspects.push(join(backup, path))
+      if (verdict === 'equal' && unlessUnreadable(() => place(candidate, join(this.#draft, path)))) {
         this.sharedBytes += size
         return true
       }
@@ -81,17 +85,19 @@ function place(file: string, path: string): true {
   return true
 }
 
-async function areEqual(path: string, otherPath: string): Promise<boolean> {
-  using file = unlessUnusable(() => openReadable(path))
-  using other = unlessUnusable(() => openReadable(otherPath))
-  if (file === undefined || other === undefined) return false
+/** Files with the same metadata and other bytes cannot both be sound, and neither can files that are unreadable. */
+async function compare(path: string, otherPath: string): Promise<'equal' | 'different' | 'damaged'> {
+  using file = unlessUnreadable(() => openReadable(path))
+  if (file === undefined) return 'different'
+  using other = unlessUnreadable(() => openReadable(otherPath))
+  if (other === undefined) return 'damaged'
   const status = fstatSync(file.descriptor)
   const otherStatus = fstatSync(other.descriptor)
   const differs = (['mode', 'uid', 'gid', 'size'] as const).some((field) => status[field] !== otherStatus[field])
-  if (differs || !hasSameTime(status, otherStatus)) return false
-  const steps = hasSameContents(file.descriptor, other.descriptor)
-  for (let step = steps.next(); ; step = steps.next()) {
-    if (step.done === true) return step.value
-    await yieldTurn()
+  if (differs || !hasSameTime(status, otherStatus)) return 'different'
+  for (const steps = hasSameContents(file.descriptor, other.descriptor); ; await yieldTurn()) {
+    const step = unlessUnreadable(() => steps.next())
+    if (step === undefined) return 'damaged'
+    if (step.done === true) return step.value ? 'equal' : 'damaged'
   }
 }

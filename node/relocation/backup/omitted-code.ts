@@ -4,7 +4,6 @@
  */
 import { chmodSync, lchownSync, lstatSync, realpathSync, type Stats, writeFileSync } from 'node:fs'
 import { join, normalize, relative } from 'node:path'
-import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
@@ -49,6 +48,7 @@ export interface BundledCode {
   source: CodeSource
   sha256: string
   files: readonly ListedFile[]
+  scratch: readonly string[]
 }
 
 /** Returns undefined if a bundle that holds some of an object's files is missing or damaged. */
@@ -71,7 +71,7 @@ export async function findBundledCode(
   const { bundle, packed } = program
   const { files } = await openArchive(bundle, packed)
   const source = { directory: relative(draft, bundle), archive: packed.archive, bundles }
-  return { source, sha256: packed.sha256, files }
+  return { source, sha256: packed.sha256, files, scratch: program.program.application?.scratch ?? [] }
 }
 
 export class OmittedCode {
@@ -100,26 +100,37 @@ export class OmittedCode {
     this.#split = split
   }
 
-  /** Looks at the files again, for a file system whose timestamps may miss a write. */
-  isUnchanged(): boolean {
-    return isDeepStrictEqual(this.#split()?.toRecord().parked?.files, this.#record.parked!.files)
+  /** Whether most of the shipped files are left out. */
+  get isMost(): boolean {
+    return this.#record.parked!.files.length >= Object.keys(this.#record.files).length
+  }
+
+  /** Reads the files again, for a file system whose timestamps may miss a write. */
+  findChanges(): string[] {
+    const intact = new Set(
+      this.#split()
+        ?.toRecord()
+        .parked?.files.map(([path]) => path)
+    )
+    return this.#record.parked!.files.flatMap(([path]) => (intact.has(path) ? [] : toStatePath(path)))
   }
 
   /**
    * Completes the copy of the state with its record, and returns the size of what is left out.
    * @param stamped returns the status of an original that is left out
    */
-  writeRecord(copy: string, stamped: (path: string) => Stats): number {
+  writeRecord(copy: string, stamped: (path: string) => Stats | undefined): number {
     const directory = join(copy, OWN)
     const parked = this.#record.parked!
-    const originals = parked.files.map(([path]) => stamped(toStatePath(path)))
+    // A generated file has no status if it was being replaced when the others were stamped.
+    const originals = parked.files.map(([path]) => stamped(toStatePath(path)) ?? { mode: 0o600, size: 0 })
     const modes = originals.map(({ mode }) => mode & 0o777)
     // The service may have deleted further shipped files until the pause.
     const missing = Object.keys(this.#record.files).filter((path) => isMissing(directory, path))
     const deleted = [...new Set([...parked.deleted, ...missing])]
     const text = JSON.stringify({ ...this.#record, parked: { ...parked, deleted, modes } })
     const file = join(directory, RECORD)
-    const original = stamped(toStatePath(RECORD))
+    const original = stamped(toStatePath(RECORD))!
     const { mode } = lstatSync(directory)
     chmodSync(directory, mode | 0o700)
     removeFile(file)

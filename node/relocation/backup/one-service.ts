@@ -153,7 +153,8 @@ export class ServiceRestore {
     const { data, draft } = this.#init
     await syncTree(draft)
     await moveInto(join(this.copy, this.#saved), this.#target)
-    for (const path of this.#bundleFiles) await moveInto(join(this.copy, path), join(data, path))
+    for (const path of this.#bundleFiles.filter((one) => existsSync(join(this.copy, one))))
+      await moveInto(join(this.copy, path), join(data, path))
   }
 
   /** The caller holds the lock on the store. */

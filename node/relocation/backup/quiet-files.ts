@@ -3,9 +3,11 @@
  * expected to change. Quiet entries are stamped before they are read, and are compared with their stamps after the pause. One that
  * has not changed in between was the same during the pause. All paths are byte paths, relative to the directory of an attempt.
  */
+
 import type { Stats } from 'node:fs'
 import { dirname } from 'node:path'
 import { unlessCode } from '../../../src/error-codes.ts'
+import { withoutCompanionSuffix } from '../../../src/upgrade/application/application-paths.ts'
 import { waitForTick } from '../../application/change-watch.ts'
 import { bytePath } from '../../files/byte-paths.ts'
 import { formatStamp } from '../../files/copied-files.ts'
@@ -76,6 +78,8 @@ export class QuietFiles {
   #isAtRest(path: string, status: Stats | null, device: number | undefined): boolean {
     if (status === null || status.dev !== device) return false
     if (status.isDirectory()) return this.#roles.application?.containsData(toOwnPath(path) ?? '') !== true
+    // A database and its WAL have to be copied at the same instant.
+    if (this.#listing.has(`${withoutCompanionSuffix(path)}-wal`)) return false
     // The copier keeps a hard link only if it sees both names in one pass.
     return status.nlink === 1 && status.ctimeMs < Date.now() - RECENT_MS
   }
@@ -89,14 +93,23 @@ export class QuietFiles {
     return this.#listing.get(path) ?? undefined
   }
 
-  /** Returns the quiet entries that have changed. A directory changes when it gains or loses an entry. */
+  /** Returns the quiet entries that have changed or gone, and the files that quiet directories have gained. */
   findChanges(): string[] {
     if (this.#quiet.size === 0) return []
     const now = this.#list()
-    const stampIn = (listing: Listing, path: string): string | undefined => {
-      const status = listing.get(path)
-      return status ? formatStamp(status) : undefined
-    }
-    return [...this.#quiet].filter((path) => stampIn(now, path) !== stampIn(this.#listing, path))
+    const changed = [...this.#quiet].filter((path) => toStamp(now.get(path)) !== toStamp(this.#listing.get(path)))
+    const added = [...now.keys()].filter((path) => !this.#listing.has(path) && now.get(path)?.isDirectory() !== true)
+    return [...changed, ...added.filter((path) => parentsOf(path).some((parent) => this.#quiet.has(parent)))]
   }
+
+  /** Has an entry copied during the pause after all. */
+  release(path: string): void {
+    for (const one of [path, ...parentsOf(path)]) this.#quiet.delete(one)
+  }
+}
+
+/** The entries of a directory are compared one by one, so its times do not matter. */
+function toStamp(status: Stats | null | undefined): string | undefined {
+  if (status == null) return undefined
+  return status.isDirectory() ? `${status.ino} ${status.mode}` : formatStamp(status)
 }

@@ -32,6 +32,7 @@ import {
 } from '../../store/data-directory.ts'
 import { CONFIGURATION, planConfiguration, restoreConfiguration } from './configuration-files.ts'
 import { type About, OWN_FILES, readAbout, verify } from './contents.ts'
+import { type CodeDamage, lacksCode, recognizeCode, verifyAndRepair } from './damaged-code.ts'
 import { restoreCode } from './omitted-code.ts'
 import { checkService, ServiceRestore } from './one-service.ts'
 import { forgetContentsOf } from './shortfall.ts'
@@ -41,6 +42,8 @@ export interface RestoreInit {
   data: string
   /** Whether existing peer data in the directory may be deleted. */
   replace: boolean
+  /** Whether to do without the damaged files of code that have no intact copy. */
+  acceptsDamagedCode?: boolean | undefined
   /** The only service to restore. By default the whole peer is restored. */
   service?: string | undefined
   /** Backups of the other group members, which are used if every member has lost its state. */
@@ -66,6 +69,7 @@ export interface Restored {
   objects: RestoredObject[]
   /** The number of rows of replicated classes that were merged from the backups of other members. */
   merged: number
+  damage: CodeDamage
   /** The configuration files that were written. */
   configuration: string[]
 }
@@ -79,7 +83,7 @@ interface Task extends RestoreInit, Pick<Preparation, 'draft' | 'asOwner'> {
   handOver(): void
 }
 
-type Prepared = Pick<Restored, 'objects' | 'merged'>
+type Prepared = Pick<Restored, 'objects' | 'merged' | 'damage'>
 
 /** @throws Refusal */
 export async function restore(init: RestoreInit): Promise<Restored> {
@@ -132,10 +136,10 @@ async function restorePeer(task: Task): Promise<Prepared> {
   say('copying')
   await task.copy(planCopy(backup, draft))
   say('comparing checksums')
-  await verify(backup, draft)
+  const damage = await verifyAndRepair(task, draft)
   // The configuration was copied only so that it could be verified.
   await asOwner(() => removeTree(join(draft, CONFIGURATION)))
-  const prepared = await prepareObjects(about.objects, task)
+  const prepared = await prepareObjects(about.objects, damage, task)
   await asOwner(async () => {
     noteRestore(draft, about.at)
     task.handOver()
@@ -146,7 +150,7 @@ async function restorePeer(task: Task): Promise<Prepared> {
 }
 
 async function restoreService(task: Task, service: string): Promise<Prepared> {
-  const { backup, about, data, say, asOwner } = task
+  const { about, data, say, asOwner } = task
   const one = await asOwner(() => {
     // A peer may have started before the draft was there to keep it out.
     lockStore(data)()
@@ -155,8 +159,8 @@ async function restoreService(task: Task, service: string): Promise<Prepared> {
   say('copying')
   await task.copy(one.pairs, [one.move])
   say('comparing checksums')
-  await verify(backup, one.copy, one.parts)
-  const prepared = await prepareObjects({ [service]: about.objects[service]! }, { ...task, draft: one.copy })
+  const damage = await verifyAndRepair(task, one.copy, one.parts)
+  const prepared = await prepareObjects({ [service]: about.objects[service]! }, damage, { ...task, draft: one.copy })
   await asOwner(async () => {
     await one.prepareStore()
     task.handOver()
@@ -312,16 +316,17 @@ interface Preparation {
  */
 async function prepareObjects(
   objects: About['objects'],
+  damage: CodeDamage,
   { about, draft, members, copy, asOwner }: Preparation
 ): Promise<Prepared> {
-  for (const path of members) await verify(path, path)
+  for (const path of members) await verify(path, path, undefined, recognizeCode(path, readAbout(path)))
   const prepared: RestoredObject[] = []
   let merged = 0
   for (const [object, { version, attempt }] of Object.entries(objects)) {
     const path = join('objects', object, String(attempt))
     const directory = join(draft, path)
     const source = about.omittedCode?.[object]
-    if (source !== undefined) await asOwner(() => restoreCode(draft, path, source))
+    if (source !== undefined && !lacksCode(damage, path, source)) await asOwner(() => restoreCode(draft, path, source))
     const groups: string[] = []
     prepared.push({ object, version, groups })
     if (!(await asOwner(() => existsSync(join(directory, STATE_FILE))))) continue
@@ -334,7 +339,7 @@ async function prepareObjects(
       merged += await asOwner(() => mergeMember(directory, scratch))
     }
   }
-  return { objects: prepared, merged }
+  return { objects: prepared, merged, damage }
 }
 
 /**

@@ -5,6 +5,7 @@
 
 import { existsSync, readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { errorMessage, unlessMissing } from '../../../src/error-codes.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
@@ -20,7 +21,7 @@ import { STATE_FILE } from '../../sqlite/object-state.ts'
 import { BACKUP_CONTENTS } from '../../store/data-directory.ts'
 import { type DatabaseCheck, listStatePaths, showStatePath } from '../../store/rescue-files.ts'
 import { asPeer, readJson, writeJson } from '../adoption/adoption-directory.ts'
-import type { About } from './contents.ts'
+import { type About, readAbout, unlessUnreadable } from './contents.ts'
 import { StateRoles } from './state-roles.ts'
 
 /** Logs and compactions make a healthy state halve, so only a state that has shrunk by this factor and this amount counts. */
@@ -28,6 +29,7 @@ const SHRINK_FACTOR = 4
 const LEAST_LOST_BYTES = 256 * 1024
 const MAX_DATABASES = 1_000
 const MAX_NOTES = 3
+const UNLISTED = ''
 /** The files of other databases than SQLite. A name with a number belongs to a series, whose files come and go. */
 const DATABASE_NAME = /^(db|PG_VERSION|CURRENT|\D+\.(db|rdb|mdb|duckdb|sqlite3?|aof|aof\.manifest))$/
 
@@ -39,8 +41,10 @@ const contentsSchema = z.record(
   z.object({
     /** The size of the state with its code, which is what releases up to 0.6.0 compare. */
     bytes: z.number(),
-    /** The size of the data alone. Since 0.7.0. */
-    dataBytes: z.number().optional(),
+    /** The size of each entry of an application's `data`, and that of all other data under `UNLISTED`. Since 0.7.0. */
+    dataBytes: z.array(z.tuple([z.string(), z.number()])).optional(),
+    /** The patterns that were not counted. Since 0.7.0. */
+    scratch: z.array(z.string()).optional(),
     databases: z.array(z.string()),
     /** The files that SQLite has recognized, and those among them whose damage the operator has accepted. Since 0.5.0. */
     sqlite: z.array(z.string()).default([]),
@@ -48,11 +52,12 @@ const contentsSchema = z.record(
   })
 )
 type Contents = z.infer<typeof contentsSchema>
-type Measured = Contents[string] & { dataBytes: number }
+type Measured = Contents[string] & { dataBytes: [entry: string, bytes: number][] }
 
 /** @param known the files that are SQLite databases even if their headers have been overwritten */
 function measure(state: string, roles: StateRoles, known: ReadonlySet<string>): Measured {
-  const found: Measured = { bytes: 0, dataBytes: 0, databases: [], sqlite: [], damaged: [] }
+  const found: Measured = { bytes: 0, dataBytes: [], databases: [], sqlite: [], damaged: [] }
+  const sizes = new Map<string, number>()
   const below = bytePath(state).length + 1
   for (const { directory, name, path: absolute, status } of walk(state)) {
     const path = absolute.slice(below)
@@ -66,23 +71,40 @@ function measure(state: string, roles: StateRoles, known: ReadonlySet<string>): 
     const bytes = /\.(aof|wal)$/.test(path) ? 0 : (usedBytes ?? status.size)
     found.bytes += bytes
     if (!roles.isData(path)) continue
-    found.dataBytes += bytes
+    const entry = roles.findEntry(path) ?? UNLISTED
+    sizes.set(entry, (sizes.get(entry) ?? 0) + bytes)
     if (usedBytes !== undefined || known.has(path) || DATABASE_NAME.test(basename(path))) found.databases.push(path)
   }
-  return found
+  return { ...found, dataBytes: [...sizes] }
+}
+
+/** Returns the pairs of sizes that can be compared. A release may take files out of `data`, or declare them to be `scratch`. */
+function pairSizes(before: Contents[string], now: Measured, roles: StateRoles): [earlier: number, present: number][] {
+  if (before.dataBytes === undefined) return [[before.bytes, now.bytes]]
+  const sum = (sizes: Measured['dataBytes'], counts: (entry: string) => boolean): number =>
+    sizes.reduce((total, [entry, bytes]) => (counts(entry) ? total + bytes : total), 0)
+  const isListed = (entry: string): boolean => roles.application?.isData(entry) ?? true
+  const hasSameScratch = isDeepStrictEqual(before.scratch ?? now.scratch, now.scratch)
+  const isComparable = (entry: string): boolean => isListed(entry) || (entry === UNLISTED && hasSameScratch)
+  return [
+    [sum(before.dataBytes, isListed), sum(now.dataBytes, isListed)],
+    [sum(before.dataBytes, isComparable), sum(now.dataBytes, () => true)]
+  ]
 }
 
 function compare(object: string, before: Contents[string], now: Measured, roles: StateRoles): string[] {
+  const includesCode = before.dataBytes === undefined
   const present = new Set(now.databases)
-  // Earlier releases also listed shipped databases, and a release of an application may take an entry out of `data`.
-  const mayListOthers = before.dataBytes === undefined || roles.application !== undefined
-  const absent = before.databases.filter((path) => !present.has(path))
-  const missing = mayListOthers ? absent.filter((path) => roles.isData(path)) : absent
+  const isExcused = (path: string): boolean => (includesCode ? roles.mayBeCode(path) : roles.isDisposable(path))
+  const missing = before.databases.filter((path) => !present.has(path) && !isExcused(path))
   if (missing.length > 0) return [`${object} lacks ${listStatePaths(missing)}`]
-  const earlierBytes = before.dataBytes ?? before.bytes
-  const bytes = before.dataBytes === undefined ? now.bytes : now.dataBytes
-  const hasShrunk = bytes * SHRINK_FACTOR < earlierBytes && earlierBytes - bytes >= LEAST_LOST_BYTES
-  return hasShrunk ? [`${object} has shrunk from ${sayBytes(earlierBytes)} to ${sayBytes(bytes)}`] : []
+  const shrunk = pairSizes(before, now, roles).find(
+    ([from, to]) => to * SHRINK_FACTOR < from && from - to >= LEAST_LOST_BYTES
+  )
+  if (shrunk === undefined) return []
+  return [
+    `${object} has shrunk from ${sayBytes(shrunk[0])} to ${sayBytes(shrunk[1])}${includesCode ? ', including its code' : ''}`
+  ]
 }
 
 export interface JudgementInit {
@@ -90,6 +112,9 @@ export interface JudgementInit {
   backup: string
   objects: About['objects']
   omittedCode?: About['omittedCode']
+  scratch?: About['scratch']
+  /** Returns the path of the last complete backup, if it is still there. */
+  findLastGood?(): string | undefined
   /** Whether the operator has declared the damaged databases unimportant. Later backups then tolerate them too. */
   acceptsDamage: boolean
 }
@@ -110,6 +135,18 @@ const readContents = (data: string): Contents =>
 const describeChecks = (checks: readonly DatabaseCheck[]): string =>
   `${listStatePaths(checks.map(({ path }) => path))} (${checks[0]!.reason})`
 
+/** The summary of an earlier release includes the code, so the backup that it describes is measured again. */
+function withDataBytes(summary: Contents[string], object: string, init: JudgementInit): Contents[string] {
+  const backup = summary.dataBytes === undefined ? init.findLastGood?.() : undefined
+  const saved = backup === undefined ? undefined : readAbout(backup).objects[object]
+  if (saved === undefined) return summary
+  const state = join(backup!, 'objects', object, String(saved.attempt))
+  const measured = unlessUnreadable(() =>
+    measure(state, new StateRoles(state, init.scratch?.[object]), new Set(summary.sqlite))
+  )
+  return measured === undefined ? summary : { ...measured, damaged: summary.damaged }
+}
+
 /** If the backup is complete and sound, later backups are compared with it. */
 export async function judgeBackup(init: JudgementInit): Promise<Judgement> {
   const { data, backup, objects, omittedCode, acceptsDamage } = init
@@ -125,9 +162,11 @@ export async function judgeBackup(init: JudgementInit): Promise<Judgement> {
   }
   for (const [object, { attempt }] of Object.entries(objects)) {
     const state = join(backup, 'objects', object, String(attempt))
-    const before = Object.hasOwn(contents, object) ? contents[object] : undefined
-    const roles = new StateRoles(state)
+    const before = Object.hasOwn(contents, object) ? withDataBytes(contents[object]!, object, init) : undefined
+    const scratch = init.scratch?.[object] ?? before?.scratch
+    const roles = new StateRoles(state, scratch)
     const now = measure(state, roles, new Set([STATE_FILE, ...(before?.sqlite ?? [])]))
+    now.scratch = scratch
     now.bytes += omittedCode?.[object]?.bytes ?? 0
     const checks = await checkDatabases(now.sqlite, {
       state,

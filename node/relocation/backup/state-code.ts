@@ -20,13 +20,12 @@ export interface StateCodeInit {
   findBundled(): Promise<BundledCode | undefined>
 }
 
-/** Every path is compared with each busy entry, so there must not be many. */
-const MAX_BUSY = 64
-/** After this many surveys, the whole state is treated like data. */
-const MAX_SURVEYS = 4
+export type Moment = 'before the pause' | 'after the pause'
 
-/** Returns the outermost entry of the service's directory that contains a path. */
-const toTopLevel = (path: string): string => path.split('/', OWN.split('/').length + 1).join('/')
+/** Every path is compared with each busy entry, so there must not be many. */
+const MAX_BUSY = 256
+/** After this many surveys, the whole state is treated like data. */
+const MAX_SURVEYS = 5
 
 /**
  * A service may write among its code, which outdates a survey. Each further survey treats more of the state like data, so a backup
@@ -35,11 +34,13 @@ const toTopLevel = (path: string): string => path.split('/', OWN.split('/').leng
 export class StateCode {
   /** Why the backup of an application is larger or slower than usual. */
   note: string | undefined
+  /** The patterns of an application's service file. */
+  scratch: string[] | undefined
   readonly #init: StateCodeInit
   readonly #state: string
   #surveys = 0
   #isOutdated = true
-  #busy = new Set<string>()
+  readonly #busy = new Set<string>()
   #roles: StateRoles | undefined
   #quiet: QuietFiles | undefined
   #omitted: OmittedCode | undefined
@@ -73,43 +74,66 @@ export class StateCode {
       return
     }
     const { data, hasReliableStamps } = this.#init
-    this.#roles = new StateRoles(this.#state)
+    const isApplication = new StateRoles(this.#state).application !== undefined
+    const bundled = isApplication ? await this.#unlessUnreadable(() => this.#findBundled()) : undefined
+    this.scratch = bundled && [...bundled.scratch]
+    this.#roles = new StateRoles(this.#state, this.scratch)
     const quiet = await QuietFiles.stamp(this.#state, this.#roles, this.#busy)
-    this.#omitted = await this.#findOmitted(this.#roles)
+    this.#omitted = bundled && (await this.#unlessUnreadable(async () => this.#findOmitted(bundled)))
     quiet.choose(this.#omitted?.paths ?? new Set(), hasReliableStamps ? statSync(data).dev : undefined)
     this.#quiet = quiet
   }
 
-  async #findOmitted({ application }: StateRoles): Promise<OmittedCode | undefined> {
-    if (application === undefined || this.#busy.has(`${OWN}/${RECORD}`)) return undefined
-    const kept = [...application.data, ...[...this.#busy].flatMap((path) => toOwnPath(path) ?? [])]
-    try {
-      const bundled = await this.#init.findBundled()
-      if (bundled !== undefined) return OmittedCode.find(this.#state, kept, bundled)
-      this.note = 'was copied in full, because one of its bundles is missing or damaged'
-    } catch (error) {
-      // A larger backup is better than none.
+  /** A larger backup is better than none. */
+  #unlessUnreadable<Result>(find: () => Promise<Result>): Promise<Result | undefined> {
+    return find().catch((error: unknown) => {
       this.note = `was copied in full, because it cannot be compared with its bundles (${errorMessage(error)})`
-    }
-    return undefined
+      return undefined
+    })
   }
 
-  /** Returns whether the quiet entries are as they were surveyed. */
-  check(): boolean {
-    const changed = this.#quiet?.findChanges() ?? []
-    const needsReading = changed.length === 0 && !this.#init.hasReliableStamps
-    this.#isOutdated = needsReading ? this.#omitted?.isUnchanged() === false : changed.length > 0
-    // The first change is usually a single one, such as a new cache, which the next survey finds by itself.
-    if (this.#isOutdated && this.#surveys > 1) this.#markBusy(changed)
+  async #findBundled(): Promise<BundledCode | undefined> {
+    const bundled = await this.#init.findBundled()
+    if (bundled === undefined) this.note = 'was copied in full, because one of its bundles is missing or damaged'
+    return bundled
+  }
+
+  #findOmitted(bundled: BundledCode): OmittedCode | undefined {
+    const busy = [...this.#busy].flatMap((path) => toOwnPath(path) ?? [])
+    const kept = [...this.#roles!.application!.data, ...busy]
+    const omitted = OmittedCode.find(this.#state, kept, bundled)
+    if (omitted?.isMost !== true)
+      this.note ??= 'is stored as files in addition to its archive, because it is not as a release installs it'
+    return omitted
+  }
+
+  #isWithinOmitted(path: string): boolean {
+    return [path, ...parentsOf(path)].some((one) => this.isOmitted(one))
+  }
+
+  /**
+   * Returns whether the survey still holds. A cache may be a moment older than the data, or a busy service would never let a backup
+   * do without its code.
+   */
+  check(moment: Moment): boolean {
+    let changed = this.#quiet?.findChanges() ?? []
+    if (moment === 'before the pause') {
+      for (const path of changed) if (!this.#isWithinOmitted(path)) this.#quiet!.release(path)
+      changed = changed.filter((path) => this.#isWithinOmitted(path))
+    } else if (!this.#init.hasReliableStamps) changed = changed.concat(this.#omitted?.findChanges() ?? [])
+    const lasting = changed.filter((path) => !this.#roles!.isDisposable(path))
+    this.#isOutdated = lasting.length > 0
+    if (this.#isOutdated) this.#markBusy(lasting.filter((path) => path !== `${OWN}/${RECORD}`))
     return !this.#isOutdated
   }
 
+  /** More files are likely to appear in a directory that the service has created. Shipped directories are given up last. */
   #markBusy(changed: readonly string[]): void {
-    const toDirectory = (path: string): string =>
-      this.#quiet!.statusOf(path)?.isDirectory() === true || dirname(path) === OWN ? path : dirname(path)
-    const directories = new Set([...this.#busy, ...changed.map(toDirectory)])
-    const isSpreading = this.#surveys > 2 || directories.size > MAX_BUSY
-    this.#busy = isSpreading ? new Set([...directories].map(toTopLevel)) : directories
+    const isCreated = (path: string): boolean => toOwnPath(path) !== undefined && !this.#roles!.isShipped(path)
+    const entries = new Set(changed.map((path) => parentsOf(path).findLast(isCreated) ?? path))
+    const isSpreading = this.#surveys > 2 || this.#busy.size + entries.size > MAX_BUSY
+    if (isSpreading) this.note = 'was partly copied during the pause, because the service keeps writing among it'
+    for (const path of entries) this.#busy.add(isSpreading && dirname(path) !== OWN ? dirname(path) : path)
   }
 
   /** Completes the copy after the pause, and shares the code that it has. Returns where the omitted code is, if there is any. */
@@ -117,7 +141,7 @@ export class StateCode {
     const { draft, path: state } = this.#init
     const quiet = this.#quiet
     if (quiet === undefined) return undefined
-    const bytes = this.#omitted?.writeRecord(join(draft, state), (path) => quiet.statusOf(path)!) ?? 0
+    const bytes = this.#omitted?.writeRecord(join(draft, state), (path) => quiet.statusOf(path)) ?? 0
     for (const path of quiet.paths) {
       const name = fromBytePath(path)
       if (name !== undefined && this.#isCopiedCode(path))
@@ -128,7 +152,7 @@ export class StateCode {
 
   #isCopiedCode(path: string): boolean {
     if (path === `${OWN}/${RECORD}`) return true
-    if ([path, ...parentsOf(path)].some((one) => this.isOmitted(one))) return false
+    if (this.#isWithinOmitted(path)) return false
     return this.#quiet!.statusOf(path)?.isFile() === true && this.#roles!.isCode(path)
   }
 }

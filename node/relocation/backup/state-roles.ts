@@ -2,6 +2,7 @@
  * Tells the data in a service's state from its code (SPEC D34). The service can write to the records that say which is which, so
  * they are read like any other input. All paths are byte paths, relative to the directory of an attempt.
  */
+
 import { fstatSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
@@ -14,6 +15,7 @@ import { hasContents } from '../../application/stray-files.ts'
 import { fromBytePath, isWithin, shownPath } from '../../files/byte-paths.ts'
 import { openReadable } from '../../files/held-directory.ts'
 import { packagesIn } from '../../files/state-files.ts'
+import { SAVED } from '../../library/program/installation-plan.ts'
 import { RECORD, statusOf } from '../../library/program/installation-record.ts'
 
 /** The service's own directory. */
@@ -49,11 +51,12 @@ export class StateRoles {
   readonly #state: string
   readonly #installed: z.infer<typeof installationSchema> | undefined
 
-  constructor(state: string) {
+  /** @param scratch the patterns of an application's service file */
+  constructor(state: string, scratch: readonly string[] = []) {
     this.#state = state
     this.#installed = readOwnRecord(state, RECORD, installationSchema)
     const migration = this.#installed && readOwnRecord(state, MIGRATION_RECORD, migrationSchema)
-    this.application = migration && new ApplicationPaths({ data: migration.data, scratch: [] })
+    this.application = migration && new ApplicationPaths({ data: migration.data, scratch })
   }
 
   /** Whether the name of an entry allows that it is code, or a cache of code. */
@@ -61,23 +64,43 @@ export class StateRoles {
     const own = toOwnPath(path)
     if (own === undefined) return isWithin(path, PACKAGES)
     if (this.application !== undefined) return !this.application.isData(own)
+    return this.isShipped(path)
+  }
+
+  /** Whether the installer has put an entry with this name into the service's directory. */
+  isShipped(path: string): boolean {
+    const own = toOwnPath(path) ?? ''
     const { files = {}, directories = {} } = this.#installed ?? {}
     return own === RECORD || [files, directories].some((shipped) => Object.hasOwn(shipped, own))
   }
 
-  /** An application declares its data. That of another service is every file that is not as it was shipped. */
-  isData(path: string): boolean {
-    if (!this.mayBeCode(path)) return true
-    return this.application === undefined && !this.isCode(path)
+  /** Whether the next release of an application would drop the entry, or write it anew. */
+  isDisposable(path: string): boolean {
+    const own = toOwnPath(path)
+    if (own === undefined || this.application === undefined) return false
+    return this.application.isScratch(own) || this.application.isGenerated(own)
   }
 
-  /** Whether a file was shipped, or is a usual cache of an application. This may read the file. */
-  isCode(path: string): boolean {
+  /** Returns the entry of an application's `data` to which a file belongs. */
+  findEntry(path: string): string | undefined {
+    const own = toOwnPath(path) ?? ''
+    return this.application?.data.find((entry) => isWithin(own, entry))
+  }
+
+  /** Data is whatever the service has written and may still need, even if its service file forgets to list it. */
+  isData(path: string): boolean {
+    const isSetAside = this.application !== undefined && isWithin(path, `${OWN}/${SAVED}`)
+    return !isSetAside && !this.isCode(path)
+  }
+
+  /** Whether a file is as it was shipped, or is disposable. @param hash that of its contents, which are read otherwise */
+  isCode(path: string, hash?: string): boolean {
     if (!this.mayBeCode(path)) return false
     const own = toOwnPath(path)
     if (own === undefined || own === RECORD) return true
-    if (this.application?.isScratch(own) === true) return true
+    if (this.isDisposable(path)) return true
     const { files = {} } = this.#installed ?? {}
-    return Object.hasOwn(files, own) && hasContents(join(this.#state, OWN, own), files[own])
+    if (!Object.hasOwn(files, own)) return false
+    return hash === undefined ? hasContents(join(this.#state, OWN, own), files[own]) : files[own]!.endsWith(hash)
   }
 }

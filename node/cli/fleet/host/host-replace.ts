@@ -33,6 +33,7 @@ import { readServiceNeeds, type ServiceNeeds } from './service-needs.ts'
 
 export interface ReplaceOptions extends HostOptions {
   backup?: string
+  acceptDamagedCode?: boolean
   hostCheck?: boolean
 }
 
@@ -151,7 +152,7 @@ async function transfer(setup: HostSetup, old: FleetHost, target: SshHost, optio
     setup.settings.changesFor(target.name, undefined)
     await checkLost(setup, old, backup, found)
     await setup.install(target)
-    await restore(setup, old, target, backup)
+    await restore(setup, old, target, options)
     if (found instanceof Refusal)
       setup.notes.push(`${old.ssh} could not be reached; make sure that its peer never starts again`)
     return
@@ -178,7 +179,7 @@ async function transfer(setup: HostSetup, old: FleetHost, target: SshHost, optio
       setup.say(old, 'making a final backup')
       await source.backUp(data)
     }
-    await restore(setup, old, target, backup)
+    await restore(setup, old, target, options)
   } catch (error) {
     if (error instanceof Refusal && error.code === 'StillNeeded') throw error
     explain(`${await resume(setup, old, state)}, and no peer runs on ${destination}`)(error)
@@ -255,8 +256,9 @@ async function warnOfMissingFiles(
   setup.notes.push(text)
 }
 
-/** Restores a backup on the new host. @param backup Undefined for the final backup on the old host. */
-async function restore(setup: HostSetup, old: FleetHost, target: SshHost, backup: string | undefined): Promise<void> {
+/** Restores a backup on the new host. Without `backup`, that is the final backup of the old host. */
+async function restore(setup: HostSetup, old: FleetHost, target: SshHost, options: ReplaceOptions): Promise<void> {
+  const { backup, acceptDamagedCode } = options
   const id = peerOfHost(old)
   setup.say(target, `restoring ${backup ?? 'that backup'}`)
   const source = backup === undefined ? remoteOf(old).sendBackup() : openBackup(backup)
@@ -267,7 +269,7 @@ async function restore(setup: HostSetup, old: FleetHost, target: SshHost, backup
     })
   // If the host has merely lost its disk, systemd is still trying to start the peer there.
   if (target.state.isEnabled) await target.remote.disable()
-  const report = await target.remote.restore(configuration.data, backup === undefined)
+  const report = await target.remote.restore(configuration.data, backup === undefined, acceptDamagedCode)
   // The report describes lost writes, and none are lost after a final backup.
   if (backup !== undefined) setup.steps.say(report.replaceAll(/^/gm, '  '))
 }

@@ -67,15 +67,28 @@ describe('the backups of an application', function () {
     assert.equal(countLibraries('first'), 1)
   })
 
-  it('D34: the installed code is kept if its bundle is damaged', async () => {
-    for (const file of globSync(fleet.path('first/bundles/*/*.tar')).filter(
+  function damageArchive(directory: string): void {
+    const file = globSync(fleet.path(`${directory}/bundles/*/*.tar`)).find(
       (one) => statSync(one).size > LIBRARY.length
-    )) {
-      chmodSync(file, 0o600)
-      truncateSync(file, 1)
-    }
+    )!
+    chmodSync(file, 0o600)
+    truncateSync(file, 1)
+  }
+
+  it('D34, D35: damaged code is taken from wherever it is intact, and never costs the data', async () => {
+    shell('mkdir alone; mv undone alone; rm -r copy')
+    damageArchive('alone/undone')
+    await upstart('restore alone/undone --data first --replace')
+    assert.equal(countLibraries('first'), 1)
+    damageArchive('first')
     await upstart('backup whole --data first')
     assert.equal(readAbout(fleet.path('whole')).omittedCode, undefined)
     assert.equal(countLibraries('whole'), 1)
+    await assert.rejects(upstart('restore alone/undone --data first --replace'), /--accept-damaged-code/)
+    await upstart('restore alone/undone --data first --replace --accept-damaged-code')
+    fleet.first = await fleet.startHost('first')
+    await fleet.startHost('second')
+    await fleet.untilServes(fleet.first, 2)
+    assert.equal(await fleet.ask(fleet.first), '2:1,2,3')
   })
 })

@@ -1,15 +1,18 @@
 /** SPEC D34, D35: what a backup does with the code in a state, and that only data counts as lost. */
+
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
+import { syncBuiltinESMExports } from 'node:module'
 import { join, relative } from 'node:path'
 import { mock } from 'node:test'
+import { writeMigration } from '../../../../node/application/application-record.ts'
 import { copyTree } from '../../../../node/files/mirror.ts'
 import { openArchive } from '../../../../node/library/program/archived-files.ts'
 import { RECORD, readRecord, writeRecord } from '../../../../node/library/program/installation-record.ts'
 import { describe as describeBackup } from '../../../../node/relocation/backup/contents.ts'
 import { EarlierBackups } from '../../../../node/relocation/backup/earlier-backups.ts'
 import { restoreCode } from '../../../../node/relocation/backup/omitted-code.ts'
-import { judgeBackup } from '../../../../node/relocation/backup/shortfall.ts'
+import { type JudgementInit, judgeBackup } from '../../../../node/relocation/backup/shortfall.ts'
 import { StateCode } from '../../../../node/relocation/backup/state-code.ts'
 import { type Files, Site, type Version, writeFiles } from '../../library/program/application-fixture.ts'
 
@@ -25,6 +28,7 @@ describe('the code in a backup', function () {
   })
   afterEach(() => {
     mock.restoreAll()
+    syncBuiltinESMExports()
     site.remove()
   })
 
@@ -47,7 +51,12 @@ describe('the code in a backup', function () {
   async function survey(backup = 'backup', hasBundle = true): Promise<StateCode> {
     const { bundle, packed } = version
     const source = { directory: relative(at(backup), bundle), archive: packed.archive, bundles: [] }
-    const bundled = { source, sha256: packed.sha256, files: (await openArchive(bundle, packed)).files }
+    const bundled = {
+      source,
+      scratch: ['/.venv'],
+      sha256: packed.sha256,
+      files: (await openArchive(bundle, packed)).files
+    }
     const findBundled = async () => (hasBundle ? bundled : undefined)
     const code = new StateCode({
       data: site.root,
@@ -119,22 +128,47 @@ describe('the code in a backup', function () {
     assert.deepEqual(listQuiet(await survey(), ...paths), paths.slice(2))
   })
 
-  it('D34: a write among the code outdates a survey, and a directory that keeps changing joins the pause', async () => {
+  it('D34: a write among the code outdates a survey, and only what the service has written joins the pause', async () => {
     await install()
     const code = await survey()
-    site.write({ 'uploads/photo': '' })
-    assert.ok(code.check())
     const verdicts: boolean[] = []
-    for (let round = 0; round < 3; round++) {
-      site.write({ 'lib/a/draft': '' })
-      fs.rmSync(join(site.live, 'lib/a/draft'))
-      verdicts.push(code.check())
+    for (const path of ['uploads/photo', 'lib/a/new/1/file', 'lib/a/new/2/file', 'app', 'app']) {
+      site.write({ [path]: 'written' })
+      verdicts.push(code.check('after the pause'))
       await code.survey()
     }
-    assert.deepEqual(verdicts, [false, false, true])
-    assert.deepEqual(listQuiet(code, 'lib/a', 'lib/a/one', 'lib/b'), ['lib/b'])
-    site.write({ app: '2' })
-    assert.ok(!code.check())
+    assert.deepEqual(verdicts, [true, false, true, false, true])
+    assert.deepEqual(listQuiet(code, 'app', 'lib/a', 'lib/a/new', 'lib/a/one', 'lib/b'), ['lib/a/one', 'lib/b'])
+  })
+
+  it('D34: a busy cache costs no further attempt, and an old file that changes before the pause joins it', async () => {
+    await install()
+    site.write({ stray: '', 'tmp/cache/0/file': '' })
+    letAnHourPass()
+    const code = await survey()
+    site.write({ stray: 'written' })
+    for (const [round, moment] of (['before the pause', 'after the pause'] as const).entries()) {
+      for (const cache of ['lib/a/.cache', 'tmp/cache']) site.write({ [`${cache}/${round}/file`]: 'written' })
+      assert.ok(code.check(moment))
+    }
+    assert.deepEqual(listQuiet(code, 'stray', 'lib'), ['lib'])
+  })
+
+  it('D34: files that are built on the host are shared, unless the earlier backup cannot be read', async () => {
+    await install()
+    site.write({ '.venv/package': 'built' })
+    letAnHourPass()
+    for (const day of ['monday', 'tuesday']) await save(day)
+    assert.equal(fs.statSync(own('tuesday', '.venv/package')).nlink, 2)
+    fs.mkdirSync(at('wednesday'))
+    const earlier = new EarlierBackups(at('wednesday'), 'p1')
+    mock.method(fs, 'readSync', () => {
+      throw Object.assign(new Error('i/o error'), { code: 'EIO', syscall: 'read' })
+    })
+    syncBuiltinESMExports()
+    const path = join(state(), 'files/object/.venv/package')
+    assert.equal(await earlier.share(path, at(path)), false)
+    assert.equal(earlier.notes.length, 1)
   })
 
   it("D34: backups share a program's shipped files, but neither its data nor a damaged copy", async () => {
@@ -151,12 +185,12 @@ describe('the code in a backup', function () {
     assert.deepEqual(describeFiles(own('tuesday')), describeFiles(site.live))
   })
 
-  async function isComplete(): Promise<boolean> {
+  async function isComplete(more: Partial<JudgementInit> = {}): Promise<boolean> {
     await copyTree(site.live, at('judged/objects/App/1/files/object'))
     const objects = { App: { version: 1, attempt: 1 } }
     return (
-      (await judgeBackup({ data: site.root, backup: at('judged'), objects, acceptsDamage: false })).shortfall ===
-      undefined
+      (await judgeBackup({ data: site.root, backup: at('judged'), objects, acceptsDamage: false, ...more }))
+        .shortfall === undefined
     )
   }
 
@@ -173,10 +207,31 @@ describe('the code in a backup', function () {
       assert.ok(!(await isComplete()))
     })
 
-  it('D34: the summary of an earlier release, which includes the code, causes no false alarm', async () => {
+  it('D34: files that "data" forgets count, and those that a release gives up do not', async () => {
+    await install()
+    site.write({ 'uploads/photo': Buffer.alloc(4 * MIB.length), forgotten: MIB })
+    assert.ok(await isComplete({ scratch: { App: [] } }))
+    fs.rmSync(join(site.live, 'uploads/photo'))
+    writeMigration(site.live, { archive: version.packed.sha256, data: [] })
+    assert.ok(await isComplete({ scratch: { App: ['/uploads'] } }))
+    fs.rmSync(join(site.live, 'forgotten'))
+    assert.ok(!(await isComplete({ scratch: { App: ['/uploads'] } })))
+  })
+
+  it('D34: the summary of an earlier release, which includes the code, neither causes an alarm nor hides one', async () => {
     await install({ library: MIB, 'places.db': 'shipped' })
-    const summary = { App: { bytes: MIB.length, databases: ['files/object/places.db'] } }
-    writeFiles(site.root, { 'backup-contents.json': JSON.stringify(summary) })
-    assert.ok(await isComplete())
+    site.write({ 'uploads/photo': MIB })
+    await copyTree(site.live, at('good/objects/App/1/files/object'))
+    const objects = { App: { version: 1, attempt: 1 } }
+    await describeBackup(at('good'), { at: new Date().toISOString(), peer: 'p1', fleet: '', release: '', objects })
+    const judge = (mib: number, good?: string): Promise<boolean> => {
+      const summary = { App: { bytes: mib * MIB.length, databases: ['files/object/places.db'] } }
+      writeFiles(site.root, { 'backup-contents.json': JSON.stringify(summary) })
+      return isComplete({ findLastGood: () => good })
+    }
+    assert.ok(await judge(2))
+    assert.ok(await judge(20, at('good')))
+    fs.rmSync(join(site.live, 'uploads/photo'))
+    assert.ok(!(await judge(2, at('good'))))
   })
 })
