@@ -500,7 +500,7 @@ describe('an outage: the ways out (SPEC X21)', () => {
     member.probe(true)
     member.answer('after-abort', { ok: false, reason: 'connection refused' })
     assert.notEqual(conditionOf(member), 'stalled')
-    member.pass(1_000)
+    member.passes(1_000)
     member.answer('after-abort', { ok: false, reason: 'a typing error' })
     assert.equal(conditionOf(member), 'stalled')
   })
