@@ -7,8 +7,7 @@ import { parseArgs } from 'node:util'
 import type { z } from 'zod'
 import { didYouMean, nearest } from '../../src/did-you-mean.ts'
 import { partsOfIssue, Refusal } from '../../src/errors.ts'
-import { listWritable, toWritePermission } from '../../src/upgrade/application/volumes.ts'
-import { findOwnPath, listConfiguredPaths } from '../host/volumes/own-directories.ts'
+import { checkWritable, listConfiguredPaths } from '../host/volumes/own-directories.ts'
 import type { ConfigurationFile } from './configuration-file.ts'
 import { plainVariables, withoutQuotes } from './environment.ts'
 import { type Configuration, configurationSchema, FIELDS, type Field, type Sources, TASKS } from './settings.ts'
@@ -70,7 +69,8 @@ export async function readConfiguration(args: string[], variables: NodeJS.Proces
   ])
   const parsed = configurationSchema.safeParse(Object.fromEntries([...given].map(([name, { value }]) => [name, value])))
   if (!parsed.success) throw buildRefusal(parsed.error.issues[0]!, given, file)
-  checkWritable(parsed.data, path === undefined ? undefined : String(path), given.get('allow')?.source)
+  const ownPaths = listConfiguredPaths(parsed.data, path === undefined ? undefined : String(path))
+  checkWritable(parsed.data.allow, ownPaths, given.get('allow')?.source)
   const target = values['write-config'] as string | undefined
   return {
     action: chooseAction(values),
@@ -79,26 +79,6 @@ export async function readConfiguration(args: string[], variables: NodeJS.Proces
     read: file,
     target,
     sources: new Map([...given].map(([name, { source }]) => [name, source]))
-  }
-}
-
-/** Compares only the paths. The running peer also follows their symlinks, which may hang (SPEC Y61). */
-function checkWritable(configuration: Configuration, file: string | undefined, source: string | undefined): void {
-  const directories = listWritable(configuration.allow)
-  for (const directory of directories) {
-    const refuse = (problem: string, fix: string): never => {
-      throw new Refusal('Usage', `${source}: ${toWritePermission(directory)}: ${problem}`, { fix })
-    }
-    const own = findOwnPath(directory, listConfiguredPaths(configuration, file))
-    if (own !== undefined)
-      refuse(
-        `it overlaps with ${own}, which no service may write to`,
-        'choose a directory of its own, such as /mnt/uploads'
-      )
-    // The service of the outer directory could replace the inner one with a symlink.
-    const outer = directories.find((one) => directory.startsWith(`${one}/`))
-    if (outer !== undefined)
-      refuse(`it is inside ${outer}, which is allowed too`, 'list only the directories that "volumes" names')
   }
 }
 

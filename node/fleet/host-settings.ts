@@ -15,6 +15,7 @@ import { pinnedOf } from '../config/http-address.ts'
 import { refuseToWriteUrl } from '../config/notify-target.ts'
 import { type Configuration, FIELDS, type Field, type FieldName } from '../config/settings.ts'
 import { addressOf } from '../daemon/reports/listener-use.ts'
+import { checkWritable } from '../host/volumes/own-directories.ts'
 import { CONFIGURATION_FILE, TICKET_FILE } from './remote-host.ts'
 
 /** New values for some settings. The value undefined removes a setting from the file, which restores its default. */
@@ -140,6 +141,7 @@ export class RequestedSettings {
         })
       changes[name] = this.#additions.has(name) ? merge(present?.[name], value) : value
     }
+    checkWritable((changes as Changes).allow ?? [], present === undefined ? [] : [present.data], '--set allow')
     if (this.has('proxy') || this.has('gateway')) checkListeners(host, { ...present, ...changes })
     return changes
   }

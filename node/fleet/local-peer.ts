@@ -78,19 +78,29 @@ export class LocalPeer {
     return (await this.#findProcess()) !== undefined
   }
 
+  get #paths(): Pick<Configuration, 'data' | 'root'> {
+    return { data: resolve(this.data), root: resolve(this.data, '../root.json') }
+  }
+
   readFile(): Buffer {
     return existsSync(this.file) ? readFileSync(this.file) : Buffer.from(NEW_FILE)
   }
 
   /** Returns the settings in the configuration file, with the defaults of the others. @throws Refusal if the file is invalid */
   async readSettings(): Promise<Configuration> {
-    const args = ['--data=data', '--root=root', ...(existsSync(this.file) ? ['--config', this.file] : [])]
+    const args = [
+      `--data=${this.#paths.data}`,
+      `--root=${this.#paths.root}`,
+      ...(existsSync(this.file) ? ['--config', this.file] : [])
+    ]
     return ((await readConfiguration(args)) as { configuration: Configuration }).configuration
   }
 
   /** Returns the settings with which the peer was last started, or undefined if it does not read its configuration file. */
   readStartSettings(): Configuration | undefined {
-    return this.#readRecord()?.settings
+    const settings = this.#readRecord()?.settings
+    // Earlier releases recorded placeholders for these paths, which must not look like a change.
+    return settings && { ...settings, ...this.#paths }
   }
 
   /** Whether the peer is running, but does not look for secrets in its own directory. */

@@ -3,6 +3,8 @@ import { existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, 
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { readConfiguration } from '../../../../node/config/configuration-loader.ts'
+import { RequestedSettings } from '../../../../node/fleet/host-settings.ts'
+import { LocalPeer } from '../../../../node/fleet/local-peer.ts'
 import { HostVolumes, type HostVolumesInit } from '../../../../node/host/volumes/host-volumes.ts'
 import { MountMemory, type MountTables } from '../../../../node/host/volumes/mount-memory.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
@@ -81,6 +83,14 @@ describe('the volumes of a host', function () {
       await assert.rejects(read(path), { name: 'Usage' }, path)
     await assert.rejects(read('/mnt', FILES), { name: 'Usage' })
     await read(FILES, '/srv/peer/data-files')
+  })
+
+  it('Y61: "host add" refuses such a permission before it writes a file with which the peer would not start', async () => {
+    const present = await new LocalPeer('/srv/practice/shop-1').readSettings()
+    for (const path of ['/srv/practice', '/mnt']) {
+      const settings = await RequestedSettings.parse([`allow+=write:${path}`])
+      assert.throws(() => settings.changesFor('shop-1', { ...present, allow: [`write:${FILES}`] }), { name: 'Usage' })
+    }
   })
 
   it("Y61: a missing directory is not created, and neither a file nor a symlink to the peer's data is a volume", async () => {
