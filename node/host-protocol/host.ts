@@ -214,7 +214,9 @@ export interface ObjectProcess {
   /** Opens the state and starts all links. The object accepts no calls yet, and may only call observers on other objects. */
   start(): Promise<Started>
   /** How long the object may take to start and to stop. It is set only for applications. */
-  readonly application?: Pick<ApplicationDescription, 'startMs' | 'stopMs' | 'overlap' | 'workers'> | undefined
+  readonly application?:
+    | Pick<ApplicationDescription, 'startMs' | 'stopMs' | 'overlap' | 'workers' | 'volumes'>
+    | undefined
   /** Whether the object has a state that the next version needs. That is false only for an application (SPEC Y38). */
   holdsData?(): Promise<boolean>
   /** Whether `start` is running an application's first migration, which has no time limit. */
