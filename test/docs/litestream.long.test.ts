@@ -1,9 +1,11 @@
 /** Runs the real Litestream as docs/tasks/backups.md says, with a bucket on this machine. */
+
 import assert from 'node:assert/strict'
-import { realpathSync, rmSync, writeFileSync } from 'node:fs'
+import { rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { findProgram } from '../../node/os/processes.ts'
+import { fetchPrograms } from '../examples/servers/site.ts'
 import { fetchText } from '../harness/application-peer.ts'
 import { until } from '../harness/fleet.ts'
 import { ReleaseFleet } from '../harness/release-fleet.ts'
@@ -32,8 +34,8 @@ describe('Litestream as the manual runs it', function () {
   let flags: string[]
 
   before(async function () {
-    const program = findProgram('litestream')
-    if (program === null || findProgram('sqlite3') === null) return this.skip() // lacks: litestream and sqlite3
+    const fetched = await fetchPrograms(['litestream'])
+    if (fetched === undefined || findProgram('sqlite3') === null) return this.skip() // lacks: sqlite3, or the programs of scripts/servers
     fleet = await ReleaseFleet.start()
     const [keys, configuration] = blocksUnder(PAGE, TITLE).map(({ text }) => text)
     const secrets = fleet.path('desk.env')
@@ -45,7 +47,7 @@ describe('Litestream as the manual runs it', function () {
       { mode: 0o600 }
     )
     // The program need not be in /usr/bin here.
-    const programs = dirname(realpathSync(program))
+    const programs = join(fetched['litestream']!, 'bin')
     const settings = [
       'name: Shop\ncommand: node server.cjs\nmigrate: node migrate.cjs\ndata: [db.sqlite3]\nhosts: one',
       `variables: { PATH: '${programs}:${dirname(process.execPath)}:/usr/bin:/bin', AWS_EC2_METADATA_DISABLED: 'true' }`,
