@@ -57,10 +57,10 @@ export class Fleet {
     return status as Status
   }
 
-  /** Returns the data directory of the peer. */
-  async findData(): Promise<string> {
+  /** Returns the data directory of a peer. */
+  async findData(position = 0): Promise<string> {
     const context = await FleetContext.read(this.#project.path('upstart-fleet.yaml'))
-    return resolve(context.pathOf(context.hosts[0]!.name))
+    return resolve(context.pathOf(context.hosts[position]!.name))
   }
 
   /** Sends SIGKILL to those processes of the peer whose command line matches. */

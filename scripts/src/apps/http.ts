@@ -17,15 +17,17 @@ export class Http {
   /** The headers of every request, such as those of a login. */
   readonly headers: Record<string, string> = {}
   readonly #port: number
+  readonly #host: string
 
-  constructor(port: number) {
+  constructor(port: number, host = '127.0.0.1') {
+    this.#host = host
     this.#port = port
   }
 
   /** @throws if the status is 400 or more */
   async send(method: string, path: string, body?: string | Uint8Array, headers: Headers = {}): Promise<Reply> {
     const sent = request({
-      host: '127.0.0.1',
+      host: this.#host,
       port: this.#port,
       method,
       path,

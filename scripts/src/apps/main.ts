@@ -25,6 +25,7 @@ const command = withWorkspaceOptions(new Command('scripts/apps'))
   .addOption(new Option('--steps <names...>', 'take only these steps after the first release').choices(SINGLE_STEPS))
   .addHelpText('after', '\n"scripts/apps shop" runs an application with a shared database on three hosts.')
   .addHelpText('after', '"scripts/apps queues" stops Celery, RQ and Huey in the middle of their jobs.')
+  .addHelpText('after', '"scripts/apps redmine" runs Redmine with MariaDB on two hosts that share its attachments.')
   .parse()
 
 function observe(workspace: Workspace, driver: Driver): Promise<Report> {

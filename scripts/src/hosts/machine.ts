@@ -31,6 +31,8 @@ export interface MachineInit {
   network: string
   /** Below which it gets control groups of its own, in each hierarchy that systemd uses. */
   group: string
+  /** The directories of this machine that the host sees, each as `SOURCE:TARGET`. */
+  binds?: readonly string[]
 }
 
 export class Machine {
@@ -114,12 +116,12 @@ export class Machine {
   }
 
   async #start(): Promise<void> {
-    const { name, directory, group } = this.#init
+    const { name, directory, group, binds = [] } = this.#init
     const own = groupsOf(group).map((one) => join(one, name))
     for (const one of own) await mkdir(one, { recursive: true })
     const enter = own.map((one) => `echo 0 > ${one}/cgroup.procs`)
     const flags = ['--quiet', '--register=no', '--keep-unit', '--boot', `--machine=${name}`, `--directory=${this.disk}`]
-    const container = [...flags, `--network-namespace-path=/run/netns/${name}`]
+    const container = [...flags, ...binds.map((one) => `--bind=${one}`), `--network-namespace-path=/run/netns/${name}`]
     const script = [...enter, `exec systemd-nspawn ${container.join(' ')}`].join('\n')
     this.#container = spawn('sh', ['-e', '-c', script], { stdio: ['ignore', 'pipe', 'pipe'] })
     this.#container.once('exit', (code) => {

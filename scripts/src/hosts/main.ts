@@ -20,7 +20,7 @@ import { downloadPackages } from './packaged-services.ts'
 import { makeArmTree, makePatchImage } from './patch-image.ts'
 import { makeContainerImage } from './podman.ts'
 import { BARE_PLACES, type Order, PLACES, type Place } from './site.ts'
-import { makeClusterImage, makePatroniImage, makeUnitImage } from './unit-image.ts'
+import { makeClusterImage, makePatroniImage, makeRedmineImage, makeUnitImage } from './unit-image.ts'
 
 const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with systemd, which it creates on this machine
 
@@ -30,6 +30,8 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       applications Send secrets to an application on two hosts, also faulty ones and with a host down. Run tasks
                    with a pipe, a terminal and a cut connection, release while root has the database open, and
                    roll back without writing unchanged files.
+      redmine      Release and roll back Redmine on two hosts that share MariaDB and a volume. Replace a host, boot it
+                   without the mount, and remove the service. Both hosts must serve every attachment.
       maintenance  Under load, replace the certificate of an etcd cluster, reboot all hosts, maintain two hosts at the
                    same moment, and change a setting. At most one member may be down at a time.
       units        Upgrade Redis, PostgreSQL and NATS under Debian's own units, with kills and reboots at each step.
@@ -75,6 +77,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   production: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client', 'ansible-playbook': 'ansible-core' },
   maintenance: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client', openssl: 'openssl' },
   applications: { ...WITH_SSH, script: 'bsdutils' },
+  redmine: WITH_SSH,
   units: WITH_SSH,
   systemd: WITH_SSH,
   recipes: WITH_SSH,
@@ -176,6 +179,7 @@ const say = (line: string): void => void process.stdout.write(`${line}\n`)
 async function addServers(on: Place, debian: Image, say: (line: string) => void): Promise<Image> {
   if (['guide', 'patches', 'timers', 'virtual', 'migration'].includes(on)) return await makePatchImage(debian, say)
   if (['galera', 'zookeeper', 'locked'].includes(on)) return await makeClusterImage(debian, say)
+  if (on === 'redmine') return await makeRedmineImage(debian, say)
   if (on === 'patroni') return await makePatroniImage(debian, say)
   return ['units', 'recipes'].includes(on) ? await makeUnitImage(debian, say) : debian
 }

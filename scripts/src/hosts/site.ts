@@ -10,6 +10,7 @@ export const PLACES = [
   'hosts',
   'production',
   'applications',
+  'redmine',
   'maintenance',
   'units',
   'recipes',
@@ -36,6 +37,7 @@ export type Place = (typeof PLACES)[number]
 export const BARE_PLACES: readonly Place[] = [
   'production',
   'applications',
+  'redmine',
   'maintenance',
   'units',
   'recipes',

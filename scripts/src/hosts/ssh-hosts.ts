@@ -30,13 +30,19 @@ export class SshHosts {
   readonly #directory: string
   readonly #say: (line: string) => void
 
-  constructor(directory: string, names: readonly string[], image: Image, say: (line: string) => void) {
+  constructor(
+    directory: string,
+    names: readonly string[],
+    image: Image,
+    say: (line: string) => void,
+    binds: readonly string[] = []
+  ) {
     this.#directory = directory
     this.#say = say
     this.home = join(directory, 'shop')
     this.machines = names.map((name, at) => {
       const own = { name, address: `203.0.113.${at + 1}/24`, directory: join(directory, name) }
-      return new Machine({ ...own, layers: image.bare, network: BRIDGE, group: basename(directory) })
+      return new Machine({ ...own, binds, layers: image.bare, network: BRIDGE, group: basename(directory) })
     })
   }
 

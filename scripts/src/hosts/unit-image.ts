@@ -2,9 +2,11 @@
  * The disks of the hosts that run servers under Debian's units. The hosts have no network, so a local repository holds
  * the servers' packages from Debian's main archive and from its security archive. The older of the two versions is installed.
  */
+
 import { createHash } from 'node:crypto'
 import { readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { PACKAGES as REDMINE_PACKAGES } from '../apps/redmine/source.ts'
 import { type Image, layer, runInLayer } from './image.ts'
 import { shell } from './machine.ts'
 import { openArchives } from './packaged-services.ts'
@@ -71,6 +73,15 @@ export const makePatroniImage = (image: Image, say: (line: string) => void): Pro
     units: 'patroni etcd postgresql'
   })
 
+export const makeRedmineImage = (image: Image, say: (line: string) => void): Promise<Image> =>
+  addServers(image, say, {
+    name: 'redmine',
+    title: 'Redmine and MariaDB',
+    packages: [...REDMINE_PACKAGES, 'mariadb-server'],
+    updated: [],
+    units: 'mariadb'
+  })
+
 async function addServers(image: Image, say: (line: string) => void, servers: ServerLayer): Promise<Image> {
   const base = image.bare[0]!
   const added = await layer(servers.name, [base, ...servers.packages], async (target) => {
@@ -98,10 +109,12 @@ async function download(servers: ServerLayer, repository: string, work: string, 
   const { packages, updated, rebuilt = [] } = servers
   const main = await openArchives('debian bookworm', repository, join(work, 'main'), base)
   await main('install', '--download-only', '--no-install-recommends', ...packages)
-  // The base may already have the newer version.
-  await main('download', ...updated.map((name) => `${name}/bookworm`))
-  const security = await openArchives('debian-security bookworm-security', repository, join(work, 'security'), base)
-  await security('download', ...updated)
+  if (updated.length > 0) {
+    // The base may already have the newer version.
+    await main('download', ...updated.map((name) => `${name}/bookworm`))
+    const security = await openArchives('debian-security bookworm-security', repository, join(work, 'security'), base)
+    await security('download', ...updated)
+  }
   for (const name of rebuilt)
     await shell(
       `dpkg-deb --raw-extract ${repository}/${name}_*.deb ${work}/${name}`,

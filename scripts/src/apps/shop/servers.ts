@@ -17,7 +17,7 @@ const ACCESS_RULES = 'host all shop 127.0.0.1/32 trust\nhost all all 127.0.0.1/3
 
 type Stop = () => Promise<void>
 
-/** Starts a server that SIGINT stops at once. */
+/** Starts a server that stops at once on `options.killSignal`, by default SIGINT. */
 export function startServer(
   stack: AsyncDisposableStack,
   log: string,
@@ -28,7 +28,7 @@ export function startServer(
   const server: ChildProcess = spawn(command[0]!, command.slice(1), { ...options, stdio: ['ignore', output, output] })
   const exited = once(server, 'exit')
   const stop: Stop = async () => {
-    server.kill('SIGINT')
+    server.kill(options.killSignal ?? 'SIGINT')
     await exited
   }
   stack.defer(stop)
