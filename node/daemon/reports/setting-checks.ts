@@ -27,12 +27,14 @@ const classesOf = memoize(({ lineages }: Schema): string[] => [
 ])
 
 function unknownClass(core: Peer, name: string): Pick<Problem, 'cause' | 'fix'> {
-  const known = classesOf(core.log.schema)
+  const { schema } = core.log
+  const known = classesOf(schema).filter((one) => !core.removed.has(schema.lineageOf(one) ?? one))
+  const addition = 'inject the upgrade that adds the service'
   const meant = nearest(name, known)
   const correction = meant === null ? `one of ${known.slice(0, 8).join(', ')}` : meant
   return {
     cause: `no upgrade of this fleet has a service ${name}`,
-    fix: `change it to ${correction}, or inject the upgrade that adds the service`
+    fix: known.length === 0 ? addition : `change it to ${correction}, or ${addition}`
   }
 }
 

@@ -27,6 +27,13 @@ describe('problems with settings (SPEC J9)', () => {
     assert.deepEqual(classProblems(lone.peer, '--class', ['Av1', 'Av2']), [])
   })
 
+  it('J9: a removed service is not suggested in place of an unknown one', () => {
+    const lone = new LonePeer({ annex: { obeys: ['remove'] } })
+    lone.installed()
+    lone.submit('directive', lone.world.makeDirective({ what: 'remove', object: 'Av1' }))
+    assert.equal(classProblems(lone.peer, '--class', ['Ab1'])[0]!.fix, 'inject the upgrade that adds the service')
+  })
+
   it('J9: a value of --overwrite-forwarded-for must be the service or the address of a listener', () => {
     const found = overwriteProblems('', ['Desk', 'desk', '0.0.0.0:80', '0.0.0.0:81'], ['Desk@2=0.0.0.0:80'])
     assert.deepEqual(
