@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
 import { judgeRevert, listChangesAfter, truncateHistory } from '../../src/upgrade/application/migration-history.ts'
+import { findVolume } from '../../src/upgrade/application/volumes.ts'
 import type { InPlaceContext, InPlaceOutcome, InPlaceTransform } from '../../src/versions/in-place-transform.ts'
 import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
 import { makeDirectories } from '../files/directories.ts'
@@ -90,10 +91,20 @@ export class ApplicationRollback implements InPlaceTransform {
   }
 
   #survey(): { survey: Survey; copied: Set<string> } {
-    const survey = this.#finder.survey()
+    const survey = this.#surveyWith(this.#finder)
     const copied = new Set(survey.strays.map(shownPath).flatMap((path) => [path, ...parentsOf(path)]))
     this.#surveyed = { survey, copied }
     return this.#surveyed
+  }
+
+  /** The files in the place of either version's volume may be the only copies, although `scratch` lists them (SPEC Y60). */
+  #surveyWith(finder: StrayFinder): Survey {
+    const survey = finder.survey()
+    const volumes = { ...this.#newer.application.volumes, ...this.#older.code?.application.volumes }
+    const { scratch = [], hidden = [] } = Object.groupBy(survey.scratch, (path) =>
+      findVolume(path, volumes) === undefined ? 'scratch' : 'hidden'
+    )
+    return { ...survey, scratch, strays: [...survey.strays, ...hidden.map(bytePath)] }
   }
 
   async prepare(): Promise<void> {
@@ -111,7 +122,7 @@ export class ApplicationRollback implements InPlaceTransform {
     const { directory } = this.#context
     const outcome = this.#isRevertDue ? await this.#revert() : NOT_RUN
     if (this.#fresh === undefined) return { isDataChanged: outcome.isDataChanged, replaced: [] }
-    const survey = this.#omitsCode ? this.#surveyed!.survey : new StrayFinder(directory, this.#paths).survey()
+    const survey = this.#omitsCode ? this.#surveyed!.survey : this.#surveyWith(new StrayFinder(directory, this.#paths))
     // A version that is still serving may have removed a file since the survey.
     const isCopied = (path: string): boolean => statusOf(systemPath(`${bytePath(directory)}/${path}`)) !== undefined
     await saveStrays(survey.strays.filter(isCopied), this.#context)

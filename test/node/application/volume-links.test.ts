@@ -95,6 +95,16 @@ describe('the symlink of a volume', function () {
     assert.ok(existsSync(join(site.live, '.upstart-saved/1/public/files/new')))
   })
 
+  it('Y60: a rollback saves the uploads in its place, although they are listed as scratch', async () => {
+    const first = await site.version({ code: '1' }, { data: [], volumes, scratch: ['/public/files'] })
+    const second = await site.version({ code: '2' }, { data: [] })
+    await site.install(first)
+    await site.upgrade(second)
+    site.write({ 'public/files/new': '' })
+    await site.rollBack(second, first)
+    assert.ok(existsSync(join(site.live, '.upstart-saved/1/public/files/new')))
+  })
+
   it('Y60: "migrate" may leave only scratch files in its place', async () => {
     const writing = (name: string) =>
       site.version({ name }, { data: ['db'], volumes, migrate: shell(`touch public/files/${name}`) })
