@@ -97,7 +97,9 @@ export class QuietFiles {
   findChanges(): string[] {
     if (this.#quiet.size === 0) return []
     const now = this.#list()
-    const changed = [...this.#quiet].filter((path) => toStamp(now.get(path)) !== toStamp(this.#listing.get(path)))
+    const changed = [...this.#quiet].filter(
+      (path) => this.#toStamp(now.get(path)) !== this.#toStamp(this.#listing.get(path))
+    )
     const added = [...now.keys()].filter((path) => !this.#listing.has(path) && now.get(path)?.isDirectory() !== true)
     return [...changed, ...added.filter((path) => parentsOf(path).some((parent) => this.#quiet.has(parent)))]
   }
@@ -106,10 +108,14 @@ export class QuietFiles {
   release(path: string): void {
     for (const one of [path, ...parentsOf(path)]) this.#quiet.delete(one)
   }
-}
 
-/** The entries of a directory are compared one by one, so its times do not matter. */
-function toStamp(status: Stats | null | undefined): string | undefined {
-  if (status == null) return undefined
-  return status.isDirectory() ? `${status.ino} ${status.mode}` : formatStamp(status)
+  /**
+   * The entries of a directory are compared one by one, so its times do not matter in an application. A program declares no data, so
+   * a file may have passed through any of its directories during the pause.
+   */
+  #toStamp(status: Stats | null | undefined): string | undefined {
+    if (status == null) return undefined
+    const ignoresTimes = status.isDirectory() && this.#roles.application !== undefined
+    return ignoresTimes ? `${status.ino} ${status.mode}` : formatStamp(status)
+  }
 }

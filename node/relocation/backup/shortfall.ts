@@ -86,10 +86,10 @@ function pairSizes(before: Contents[string], now: Measured, roles: StateRoles): 
   const isListed = (entry: string): boolean => roles.application?.isData(entry) ?? true
   const hasSameScratch = isDeepStrictEqual(before.scratch ?? now.scratch, now.scratch)
   const isComparable = (entry: string): boolean => isListed(entry) || (entry === UNLISTED && hasSameScratch)
-  return [
-    [sum(before.dataBytes, isListed), sum(now.dataBytes, isListed)],
-    [sum(before.dataBytes, isComparable), sum(now.dataBytes, () => true)]
-  ]
+  const listed: [number, number] = [sum(before.dataBytes, isListed), sum(now.dataBytes, isListed)]
+  // A rollback moves unlisted files aside, and operators delete them, so they count only if the whole state has shrunk too.
+  if (now.bytes * SHRINK_FACTOR >= before.bytes) return [listed]
+  return [listed, [sum(before.dataBytes, isComparable), sum(now.dataBytes, () => true)]]
 }
 
 function compare(object: string, before: Contents[string], now: Measured, roles: StateRoles): string[] {
