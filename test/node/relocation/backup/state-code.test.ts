@@ -218,6 +218,23 @@ describe('the code in a backup', function () {
     assert.ok(!(await isComplete({ scratch: { App: ['/uploads'] } })))
   })
 
+  it('D34: a stray file that a rollback has saved is no loss', async () => {
+    await install()
+    site.write({ 'exports/all.zip': MIB })
+    assert.ok(await isComplete())
+    fs.renameSync(join(site.live, 'exports'), join(site.live, '.upstart-saved'))
+    assert.ok(await isComplete())
+  })
+
+  it("D34: a file that passes through a program's quiet directory outdates the survey", async () => {
+    await install(CODE, 'installNumbered')
+    site.write({ job: '' })
+    const code = await survey('backup', false)
+    fs.renameSync(join(site.live, 'job'), join(site.live, 'empty/job'))
+    fs.renameSync(join(site.live, 'empty/job'), join(site.live, 'done'))
+    assert.equal(code.check('after the pause'), false)
+  })
+
   it('D34: the summary of an earlier release, which includes the code, neither causes an alarm nor hides one', async () => {
     await install({ library: MIB, 'places.db': 'shipped' })
     site.write({ 'uploads/photo': MIB })
