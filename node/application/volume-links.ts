@@ -4,7 +4,7 @@
  *
  * The symlinks are made before each start, and no migration copies them.
  */
-import { readlinkSync, symlinkSync, unlinkSync } from 'node:fs'
+import { readlinkSync, symlinkSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { unlessCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
@@ -13,7 +13,7 @@ import { isPlaceholder, type Volumes } from '../../src/upgrade/application/volum
 import { bytePath, shownPath } from '../files/byte-paths.ts'
 import { makeDirectories } from '../files/directories.ts'
 import { walk } from '../files/held-directory.ts'
-import { emptyDirectory, removeTreeSync } from '../files/removed-trees.ts'
+import { emptyDirectory, removeSymlink, removeTreeSync } from '../files/removed-trees.ts'
 import { writeAtomically } from '../files/whole-file.ts'
 import { statusOf } from '../library/program/installation-record.ts'
 import {
@@ -46,7 +46,7 @@ export function findHidden(
 export function createStandIns(directory: string, volumes: Volumes = {}): void {
   for (const path of Object.keys(volumes)) {
     createParents(directory, path)
-    if (isSymlink(directory, path)) unlinkSync(join(directory, path))
+    if (isSymlink(directory, path)) removeSymlink(join(directory, path))
     if (statusOf(join(directory, path)) === undefined) makeDirectories(join(directory, path))
   }
 }
@@ -80,7 +80,7 @@ function link(directory: string, path: string, target: string): void {
   createParents(directory, path)
   if (isSymlink(directory, path)) {
     if (readlinkSync(place) === target) return
-    unlinkSync(place)
+    removeSymlink(place)
   }
   const hidden = findHidden(directory, path)
   if (hidden !== undefined)
@@ -99,7 +99,7 @@ function link(directory: string, path: string, target: string): void {
  */
 export function linkVolumes(directory: string, targets: Volumes = {}): void {
   const links = Object.keys(targets)
-  for (const path of listVolumeLinks(directory)) if (!links.includes(path)) unlinkSync(join(directory, path))
+  for (const path of listVolumeLinks(directory)) if (!links.includes(path)) removeSymlink(join(directory, path))
   if (readRecorded(directory).join('\0') !== links.join('\0'))
     writeAtomically(join(directory, VOLUME_RECORD), JSON.stringify({ links }))
   for (const [path, target] of Object.entries(targets)) link(directory, path, target)

@@ -1,6 +1,6 @@
 /** Creates and moves directories, and changes their owners. */
 
-import { existsSync, lchownSync, lstatSync, mkdirSync, renameSync } from 'node:fs'
+import { existsSync, lchownSync, linkSync, lstatSync, mkdirSync, renameSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { unlessCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
@@ -21,6 +21,9 @@ export function makeDirectories(directory: string, mode = 0o777): void {
 
 /** Renames a file or directory within one file system. The new name is not durable until its parent directory is synced. */
 export const move = (from: string | Buffer, to: string | Buffer): void => renameSync(from, to)
+
+/** Gives a file a second name. Nothing may write to the file afterwards, because both names would show the change. */
+export const addHardLink = (file: string, name: string): void => linkSync(file, name)
 
 /** Like `move`, but makes the rename durable. */
 export function moveDurably(from: string, to: string): void {

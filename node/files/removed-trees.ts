@@ -1,6 +1,6 @@
 /** Removes files and directory trees, including directories that a program has made read-only (mode 0500). */
 
-import { lstatSync, readdirSync, rmdirSync, rmSync } from 'node:fs'
+import { lstatSync, readdirSync, rmdirSync, rmSync, unlinkSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { hasCode, unlessCode } from '../../src/error-codes.ts'
@@ -11,6 +11,9 @@ const REMOVAL = { recursive: true, force: true, maxRetries: 20, retryDelay: 50 }
 
 /** Removes a file or a symlink, if it exists. */
 export const removeFile = (path: string | Buffer): void => rmSync(path, { force: true })
+
+/** Removes a symlink without looking at its target, which may be on a hanging mount. */
+export const removeSymlink = (path: string): void => unlinkSync(path)
 
 /** Removes a directory, if it exists and has no entries. */
 export const removeIfEmpty = (path: string): void =>

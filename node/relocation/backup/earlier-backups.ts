@@ -2,10 +2,10 @@
  * Shares files with the peer's earlier backups in the same directory, through hard links (SPEC D34). Each backup remains complete
  * by itself, so any of them can be copied, renamed or deleted.
  */
-import { fstatSync, linkSync, realpathSync, statSync } from 'node:fs'
+import { fstatSync, realpathSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { formatSome } from '../../../src/format.ts'
-import { makeDirectories, move } from '../../files/directories.ts'
+import { addHardLink, makeDirectories, move } from '../../files/directories.ts'
 import { copyTimes, hasSameTime } from '../../files/file-attributes.ts'
 import { hasSameContents } from '../../files/file-contents.ts'
 import { openReadable } from '../../files/held-directory.ts'
@@ -73,7 +73,7 @@ export class EarlierBackups {
 /** A service's symlinks may lead out of a backup. */
 function linkRealFile(file: string, link: string): boolean {
   if (realpathSync.native(file) !== file) return false
-  linkSync(file, link)
+  addHardLink(file, link)
   return true
 }
 
