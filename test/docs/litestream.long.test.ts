@@ -32,6 +32,7 @@ describe('Litestream as the manual runs it', function () {
   const storage = new ObjectStorage()
   let fleet: ReleaseFleet
   let flags: string[]
+  let programs: string
 
   before(async function () {
     const fetched = await fetchPrograms(['litestream'])
@@ -47,7 +48,7 @@ describe('Litestream as the manual runs it', function () {
       { mode: 0o600 }
     )
     // The program need not be in /usr/bin here.
-    const programs = join(fetched['litestream']!, 'bin')
+    programs = join(fetched['litestream']!, 'bin')
     const settings = [
       'name: Shop\ncommand: node server.cjs\nmigrate: node migrate.cjs\ndata: [db.sqlite3]\nhosts: one',
       `variables: { PATH: '${programs}:${dirname(process.execPath)}:/usr/bin:/bin', AWS_EC2_METADATA_DISABLED: 'true' }`,
@@ -85,7 +86,7 @@ describe('Litestream as the manual runs it', function () {
     const [, peer = 'none'] = storage.keys[0]?.split('/') ?? []
     const command = FETCH!.replace('PEER_ID', peer).replace('restore', `restore ${options}`)
     return shell(command, fleet.app.directory, {
-      PATH: process.env['PATH'],
+      PATH: `${programs}:${process.env['PATH']}`,
       ...SECRETS,
       AWS_EC2_METADATA_DISABLED: 'true'
     })
