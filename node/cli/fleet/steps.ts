@@ -13,7 +13,7 @@ import type { SigningOptions } from '../options.ts'
 import { STATEMENT_DEFAULTS, type StatementOptions } from '../rollout/statement.ts'
 import { KeptConnection } from './kept-connection.ts'
 
-const POLL_MS = 500
+export const POLL_MS = 500
 
 type StepOptions = FleetOptions & { verbose?: boolean | undefined; undoOnFailure?: boolean }
 

@@ -5,6 +5,7 @@ import { formatCount } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
 import { advise, formatCommand, type Remedy, upstart } from '../../../src/remedy.ts'
 import { acceptanceTarget, findingIdSchema, type RankedFinding } from '../../../src/upgrade/peer-rehearsal.ts'
+import { countdown } from '../../host-protocol/deadlines.ts'
 import { offerAcceptance } from '../../operator/remedies/remedies.ts'
 import { nameOf } from '../../operator/status/peer-status.ts'
 import {
@@ -22,7 +23,7 @@ import { type Connect, fetchStatus, toUnreachable } from '../connection.ts'
 import { describeHalts } from '../fleet/deploy/rehearsal-verdict.ts'
 import { conflict } from '../options.ts'
 import { nameSet, remedyLines } from '../remedy-text.ts'
-import { type WaitOptions, waitForExpected } from '../watching/wait.ts'
+import { pollOutcome, type WaitOptions, waitForExpected } from '../watching/wait.ts'
 import { checkTakes, settledAnswer } from './command-effect.ts'
 import {
   type Content,
@@ -164,7 +165,7 @@ export async function accept(
   const { status, version } = subject
   const accepted = ids ?? listOpenFindings(listHalting(status, version)).map(({ id }) => id)
   const answer = { ...made, json: { ...made.json, accepted } }
-  if (options.wait === true) return await follow(connect, version, options, terminal, answer)
+  if (options.wait === true) return await follow(connect, { version, ids: accepted }, options, terminal, answer)
   const rest: Remedy = ids === undefined ? [] : offerAcceptance(status, version, ids)
   if (rest.length > 0) {
     const lines = [
@@ -180,16 +181,48 @@ export async function accept(
   return { ...answer, json, next: [formatCommand(command)] }
 }
 
+/** The findings that a command has accepted. */
+interface Accepted {
+  version: number
+  ids: readonly string[]
+}
+
+/** A peer that has not confirmed an acceptance within this time is reported as it is. */
+const CONFIRMATION_MS = 60_000
+
+/** Waits until no reachable peer reports these findings as open, so that its outdated report is not taken for a new halt. */
+export async function awaitConfirmation(
+  connect: Connect,
+  { version, ids }: Accepted,
+  options: WaitOptions,
+  terminal: Terminal
+): Promise<void> {
+  await pollOutcome(connect, { ...options, for: Math.min(options.for, CONFIRMATION_MS) }, terminal, (status) => {
+    const reachable = listHalting(status, version).filter(({ peer }) => !peer.missed)
+    const isOpen = listOpenFindings(reachable).some(({ id }) => ids.includes(id))
+    return {
+      outcome: isOpen ? undefined : 'done',
+      text: 'waiting for the peers to confirm the acceptance',
+      done: 0,
+      of: 0
+    }
+  })
+  terminal.progress?.('')
+}
+
 /** Waits for the roll-out, and shows the findings if a rehearsal halts it again. */
 async function follow(
   connect: Connect,
-  version: number,
+  { version, ids }: Accepted,
   options: AcceptOptions,
   terminal: Terminal,
   accepted: Answer
 ): Promise<Answer> {
   if (options.json !== true) printMessage(terminal, accepted.text)
-  const waited = await waitForExpected(connect, String(version), options, terminal)
+  const timeLeft = countdown(options.for)
+  await awaitConfirmation(connect, { version, ids }, options, terminal)
+  const rest = { ...options, for: Math.max(0, Math.ceil(timeLeft())) }
+  const waited = await waitForExpected(connect, String(version), rest, terminal)
   const answer = { ...waited, json: { ...accepted.json, wait: waited.json, remedy: waited.json['remedy'] } }
   if (waited.code === 0) return answer
   const status = await fetchStatus(connect, options).catch(toUnreachable)

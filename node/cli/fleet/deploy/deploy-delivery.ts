@@ -204,7 +204,11 @@ export class Delivery {
     const { version } = this.#init
     const asks = this.#init.offersAcceptance === true && this.#steps.options.undoOnFailure !== true
     let waited = await this.#waitAndCopy(manifest, injection)
-    while (asks && waited.json.outcome !== 'done' && (await offerToAccept(this.#steps, version)))
+    while (
+      asks &&
+      waited.json.outcome !== 'done' &&
+      (await offerToAccept(this.#steps, version, this.#steps.options.for))
+    )
       waited = await this.#init.report.waitAndWatch(manifest, this.#steps.options)
     const { outcome, reason, remedy } = waited.json
     const json = { outcome, version, path: this.#keptFile, reason, next: [], remedy }

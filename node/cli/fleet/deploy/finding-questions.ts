@@ -9,9 +9,9 @@ import {
 } from '../../../operator/status/rehearsal-status.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import { sanitized, type Terminal } from '../../command-output.ts'
-import { accept } from '../../rollout/accept.ts'
+import { accept, awaitConfirmation } from '../../rollout/accept.ts'
 import { STATEMENT_DEFAULTS } from '../../rollout/statement.ts'
-import type { Steps } from '../steps.ts'
+import { POLL_MS, type Steps } from '../steps.ts'
 import { quoteRehearsal } from './deploy-halt.ts'
 import { condenseFindings } from './rehearsal-verdict.ts'
 
@@ -59,7 +59,7 @@ export async function askAboutFindings(
 }
 
 /** Returns whether findings have been accepted, so that the roll-out may continue. */
-export async function offerToAccept(steps: Steps, version: number): Promise<boolean> {
+export async function offerToAccept(steps: Steps, version: number, forMs: number): Promise<boolean> {
   const { root, peer, sign, signWith, as } = steps.options
   const status = await steps.statusAt(peer ?? [])
   if (status instanceof Refusal) return false
@@ -72,8 +72,10 @@ export async function offerToAccept(steps: Steps, version: number): Promise<bool
   // The keys that `deploy` takes from the context file are those of the release role.
   const listed = steps.context?.keysOf('operator') ?? []
   const signing = listed.length > 0 ? { sign: listed } : { sign, signWith, as }
-  const options = { ...STATEMENT_DEFAULTS, ...signing, root, peer, only, for: 0, interval: 0 }
+  const options = { ...STATEMENT_DEFAULTS, ...signing, root, peer, only, for: forMs, interval: POLL_MS }
   const accepted = await accept(steps.connect, String(version), options, steps.terminal).catch(toRefusal)
   if (accepted instanceof Refusal) steps.say(`the findings were not accepted: ${accepted.message}`)
-  return !(accepted instanceof Refusal) && accepted.json['injected'] === true
+  if (accepted instanceof Refusal || accepted.json['injected'] !== true) return false
+  await awaitConfirmation(steps.connect, { version, ids: only }, options, steps.terminal)
+  return true
 }

@@ -1,14 +1,18 @@
 /** The advice after a rehearsal has halted a version. It should lead to a corrected version that has a rollback. */
 
 import assert from 'node:assert/strict'
+import { mkdtempDisposableSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { failureNotes } from '../../../../node/cli/authoring/init-history.ts'
 import { remedyLines } from '../../../../node/cli/remedy-text.ts'
-import { narrowIds } from '../../../../node/cli/rollout/accept.ts'
+import { awaitConfirmation, narrowIds } from '../../../../node/cli/rollout/accept.ts'
 import { REHEARSAL_KINDS } from '../../../../node/operator/problems/rehearsal-kinds.ts'
 import { acceptFindings, offerAcceptance } from '../../../../node/operator/remedies/remedies.ts'
 import type { Status } from '../../../../node/operator/status/status.ts'
 import { formatRemedy, type RemedyOption } from '../../../../src/remedy.ts'
-import { FakeFleet } from '../fake-fleet.ts'
+import { ADDRESS, FakeFleet } from '../fake-fleet.ts'
+import { inProcess } from '../in-process.ts'
 
 describe('the advice after a finding', () => {
   /** @param rollbacks whether version 2 and each later version has a rollback */
@@ -63,6 +67,28 @@ describe('the advice after a finding', () => {
     Object.assign(status.peers[0]!.rehearsals!['IntSet']!, { ranked, totals: { open: ids.length } })
     return status
   }
+
+  it('L24: a command waits until the reachable peers have confirmed its acceptance, but not for other findings', async () => {
+    using directory = mkdtempDisposableSync(join(tmpdir(), 'upstart-acceptance-'))
+    for (const line of ['keygen me', 'root new --open --root me.pub --sign me'])
+      await inProcess(directory.path, line.split(' '), 'upstart')
+    const root = join(directory.path, 'root.json')
+    const countPolls = async (...statuses: Status[]): Promise<number> => {
+      let polls = 0
+      const connect = async () => ({ ...(await new FakeFleet().connect()), status: async () => statuses[polls++]! })
+      const options = { root, peer: [ADDRESS], for: 60_000, interval: 1 }
+      await awaitConfirmation(connect, { version: 2, ids: ['a'] }, options, {
+        out: () => assert.fail(),
+        error: assert.fail
+      })
+      return polls
+    }
+    const outdated = statusReporting(['a'])
+    assert.equal(await countPolls(outdated, outdated, statusReporting(['a'], { accepted: true })), 3)
+    assert.equal(await countPolls(statusReporting(['b'])), 1)
+    outdated.peers[0]!.missed = true
+    assert.equal(await countPolls(outdated), 1)
+  }).timeout(60_000)
 
   const printAcceptance = (status: Status): string => remedyLines(offerAcceptance(status, 2), 200, '').join()
 
