@@ -32,7 +32,7 @@ describe('a host whose address has changed', function () {
       peer: peer.id,
       root: await readFile(fleet.path('.upstart/root.json'), 'utf8'),
       tickets: [await readFile(fleet.path(`${name}.ticket`), 'utf8')],
-      configuration: { name, group: 'shop', listen, bootstrap, announce: [], sandbox: 'none' }
+      configuration: { name, group: 'shop', listen, bootstrap, announce: [], allow: [], sandbox: 'none' }
     } as unknown as HostState
   }
 
