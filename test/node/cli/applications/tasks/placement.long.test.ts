@@ -62,7 +62,7 @@ describe('the places of workers and tasks, on a practice fleet', function () {
   })
 
   it("Y40: the manual's line for cron works with the installer's launcher and the environment of cron", async () => {
-    const [, command] = /^(?:[\d*]+ ){5}root (.*upstart run .*)$/m.exec(readOwn('docs/tasks/applications.md'))!
+    const [, command] = /^(?:[\d*]+ ){5}root (.*upstart run .*)$/m.exec(readOwn('docs/tasks/workers.md'))!
     const host = new Repository(join(fleet.directory, 'host')).write({
       'peer.yaml': `data: ${fleet.data}\nroot: root.json\n`
     })
