@@ -1,7 +1,14 @@
-/** Checks that `deploy` accepts the complete service files in docs/tasks/frameworks.md. */
+/** Compares what the manual says about service files with the product, and with what `scripts/apps` runs. */
 import assert from 'node:assert/strict'
+import { mkdtempDisposableSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { parse } from 'yaml'
 import { parseServiceFile } from '../../node/authoring/application/service-file.ts'
-import { blocksOf, readPage } from './pages.ts'
+import { programVariables } from '../../node/library/program/host-variables.ts'
+import { MEDIAWIKI_KEYS, SERVER_FILES } from '../../scripts/src/apps/drivers/mediawiki.ts'
+import { applicationSchema, FEATURE_KEYS, featureOf } from '../../src/upgrade/application/application.ts'
+import { blocksOf, blocksUnder, readPage } from './pages.ts'
 
 describe('docs/tasks/frameworks.md', () => {
   it('has a valid service file for Django, Rails, Next.js, PHP, Go and a shared database', () => {
@@ -11,5 +18,37 @@ describe('docs/tasks/frameworks.md', () => {
       services.map(({ command }) => /desk\.wsgi|shop\.wsgi|rails|next|start\.sh|bin\/desk/.exec(command)?.[0]),
       ['desk.wsgi', 'rails', 'next', 'start.sh', 'bin/desk', 'shop.wsgi']
     )
+  })
+
+  it('shows the files with which scripts/apps runs PHP, without the settings for root and for a faster test', () => {
+    const [service, ...files] = blocksUnder(readPage('docs/tasks/frameworks.md'), 'PHP')
+    assert.deepEqual(parse(service!.text), { name: 'Desk', ...MEDIAWIKI_KEYS, hosts: 'one' })
+    const omitted = /user root;\nmaster_process off;\n| --allow-to-run-as-root| -d opcache\S+/g
+    assert.deepEqual(
+      files.map(({ text }) => `${text.replace(/^[#;] /, '')}\n`),
+      Object.entries(SERVER_FILES).map(([name, text]) => `${name}\n${text.replaceAll(omitted, '')}`)
+    )
+  })
+})
+
+describe('docs/tasks/upgrading.md', () => {
+  it('names every key that an earlier peer cannot run, under the last release that lacks it', () => {
+    const refusals = readPage('docs/tasks/upgrading.md').matchAll(
+      /`deploy` refuses (.+?) while a host of the service runs 0\.(\d+)/g
+    )
+    const named = [...refusals].flatMap(([, keys, minor]) =>
+      keys!.match(/`\w+`/g)!.map((key) => `${key} 0.${Number(minor) + 1}.0`)
+    )
+    assert.deepEqual(named.sort(), FEATURE_KEYS.map((key) => `\`${key}\` ${featureOf(key).since}`).sort())
+  })
+})
+
+describe('docs/tasks/secrets.md', () => {
+  it('a secret overrides a variable, even if "names" does not list it', () => {
+    using directory = mkdtempDisposableSync(join(tmpdir(), 'upstart-docs-'))
+    const file = join(directory.path, 'desk.env')
+    writeFileSync(file, 'MODE=secret\n')
+    const application = applicationSchema.parse({ data: [], variables: { MODE: 'public' } })
+    assert.deepEqual(programVariables({ application, environment: { file, names: [] } }), { MODE: 'secret' })
   })
 })

@@ -59,6 +59,15 @@ pm.max_children = 1
 clear_env = no
 `
 
+/** docs/tasks/frameworks.md shows these files and keys. */
+export const SERVER_FILES = { 'start.sh': START, 'php-fpm.conf': FPM, 'nginx.conf': NGINX }
+export const MEDIAWIKI_KEYS = {
+  command: 'sh start.sh',
+  migrate: 'sh migrate.sh',
+  data: ['data/'],
+  scratchTables: ['objectcache', 'l10n_cache', 'module_deps']
+}
+
 const SETTINGS = `<?php
 require_once "$IP/includes/PlatformSettings.php";
 $wgSitename = 'first';
@@ -131,10 +140,8 @@ export const mediawiki: Driver = {
     await project.require(probe, `run: apt-get install --no-install-recommends ${PACKAGES}`)
     project.write({
       '.gitignore': '/data\n',
-      'start.sh': START,
+      ...SERVER_FILES,
       'migrate.sh': MIGRATE,
-      'nginx.conf': NGINX,
-      'php-fpm.conf': FPM,
       'LocalSettings.php': SETTINGS,
       'hooks.php': HOOKS
     })
@@ -160,10 +167,7 @@ export const mediawiki: Driver = {
   },
 
   complete(file) {
-    file.set('command', 'sh start.sh')
-    file.set('migrate', 'sh migrate.sh')
-    file.set('data', ['data/'])
-    file.set('scratchTables', ['objectcache', 'l10n_cache', 'module_deps'])
+    for (const [key, value] of Object.entries(MEDIAWIKI_KEYS)) file.set(key, value)
   },
 
   workarounds: {},
