@@ -5,9 +5,9 @@
  *
  * `--only passed,translated,bodies,slow` selects topics. `--against COMMIT` adds a peer from that commit as a second baseline.
  */
-import { execFileSync, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdir, readFile, symlink } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -17,6 +17,7 @@ import { allAt, LiveFleet, until } from '../../../test/harness/fleet.ts'
 import { Worker } from '../../../test/harness/worker.ts'
 import { compared, isOver, type Rounds, spentUs, spreadOf } from './calls/alternating.ts'
 import { atLeast, atMost, type Figure, figuresOf, printed, type Row } from './calls/table.ts'
+import { checkOut } from './checkout.ts'
 import { startNginx } from './http/nginx.ts'
 
 const { values } = parseArgs({
@@ -40,7 +41,6 @@ const LOADS = [
   { load: '32 connections', connections: 32, requests: Number(values.requests), least: 0.6 },
   { load: '1 connection', connections: 1, requests: Number(values.requests) / 5, least: 0.5 }
 ]
-const ROOT = join(import.meta.dirname, '../../..')
 const SOURCES = join(import.meta.dirname, 'http')
 const GET = 'GET / HTTP/1.1\r\nHost: localhost\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n'
 /** A request whose response differs between the two versions. */
@@ -60,15 +60,6 @@ interface Contender {
 /** Returns the id of nginx's worker process. */
 const workerOf = async (pid: number): Promise<number> =>
   Number(await readFile(`/proc/${pid}/task/${pid}/children`, 'latin1').catch(() => pid))
-
-/** Extracts a commit, and links it to the packages of this checkout. @returns the path of that commit's `upstart-peer` */
-async function checkOut(commit: string, directory: string): Promise<string> {
-  await mkdir(directory)
-  const input = execFileSync('git', ['archive', commit], { cwd: ROOT, maxBuffer: 2 ** 30 })
-  execFileSync('tar', ['x', '-C', directory], { input })
-  await symlink(join(ROOT, 'node_modules'), join(directory, 'node_modules'))
-  return join(directory, 'node/bin/upstart-peer.js')
-}
 
 /** Starts a peer that runs version 2 of the service, in a sandbox if bubblewrap works. @returns the peer's process ids and ports */
 async function startPeer(fleet: LiveFleet, name: string, program?: string) {
@@ -149,7 +140,8 @@ try {
   }
   const commit = values.against
   if (commit !== undefined) {
-    const other = await startPeer(fleet, 'p1', await checkOut(commit, join(fleet.directory, 'checkout')))
+    const checkout = checkOut(commit, join(fleet.directory, 'checkout'))
+    const other = await startPeer(fleet, 'p1', join(checkout, 'node/bin/upstart-peer.js'))
     const name = `through an SO, ${commit}`
     found.push({ topic: 'translated', name, port: other.simulated, request: TRANSLATED, pids: other.translating })
     const next = found.findIndex((one) => one.name === '--proxy')

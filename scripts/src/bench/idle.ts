@@ -3,7 +3,7 @@
  *
  * It starts N `upstart-peer` processes that each host an object, and N bare libp2p nodes. Each set is fully connected, and both
  * sets are idle at the same time. It prints the CPU time, wake-ups and bytes sent per process and minute, including child
- * processes.
+ * processes, and the resident memory at the end.
  */
 import { execFileSync } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
@@ -60,6 +60,12 @@ function useOf(pid: number): Use {
   return use
 }
 
+/** Returns the resident memory of these processes per peer. Pages that processes share, such as those of Node.js, count for each. */
+function measureMemoryMib(pids: readonly number[]): number {
+  const kib = pids.map((pid) => Number(/^VmRSS:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]))
+  return Math.round(kib.reduce((sum, one) => sum + one, 0) / 1024 / peers)
+}
+
 /** Returns the mean usage per process and minute. */
 function perMinute(before: readonly Use[], after: readonly Use[]): Use {
   const grown = (name: keyof Use): number =>
@@ -86,23 +92,33 @@ async function startBare(workers: readonly Worker<typeof import('./idle/bare.ts'
 const fleet = await LiveFleet.create()
 const workers = Array.from({ length: peers }, () => new Worker<typeof import('./idle/bare.ts')>(BARE))
 try {
-  const all = [await startPeers(fleet), await startBare(workers)]
+  const daemons = await startPeers(fleet)
+  const nodes = await startBare(workers)
+  const all = [daemons, nodes]
   await delay(Number(values.settle) * 1000)
   const before = all.map((pids) => pids.map(useOf))
   await delay(seconds * 1000)
   const after = all.map((pids) => pids.map(useOf))
   const [ours, bare] = after.map((uses, index) => perMinute(before[index]!, uses)) as [Use, Use]
+  const memoryMib = {
+    daemon: measureMemoryMib(daemons),
+    object: measureMemoryMib(daemons.flatMap((pid) => familyOf(pid).filter((one) => one !== pid))),
+    bare: measureMemoryMib(nodes)
+  }
   const ratio = {
+    memory: Number((memoryMib.daemon / memoryMib.bare).toFixed(2)),
     cpu: Number((ours.cpuMs / bare.cpuMs).toFixed(2)),
     wakeups: Number((ours.wakeups / bare.wakeups).toFixed(2)),
     bytes: Number((ours.bytes / bare.bytes).toFixed(2))
   }
-  if (values.json) console.log(JSON.stringify({ peers, ours, bare, ratio }))
+  if (values.json) console.log(JSON.stringify({ peers, ours, bare, memoryMib, ratio }))
   else {
     console.log('| of one process in a minute | ours | bare libp2p | ratio |\n|---|---|---|---|')
     console.log(`| CPU time | ${ours.cpuMs} ms | ${bare.cpuMs} ms | ${ratio.cpu} |`)
     console.log(`| wake-ups | ${ours.wakeups} | ${bare.wakeups} | ${ratio.wakeups} |`)
     console.log(`| sent | ${ours.bytes} B | ${bare.bytes} B | ${ratio.bytes} |`)
+    console.log(`| memory of the daemon | ${memoryMib.daemon} MiB | ${memoryMib.bare} MiB | ${ratio.memory} |`)
+    console.log(`| memory of its object | ${memoryMib.object} MiB | | |`)
   }
 } finally {
   await Promise.all(workers.map((worker) => worker.end()))

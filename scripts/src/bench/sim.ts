@@ -1,6 +1,6 @@
 /**
  * Measures the cost of simulating a roll-out. Usage: `scripts/bench sim [PEERS…] [--view N] [--strangers N] [--passive N]
- * [--over MINUTES] [--idle HOURS] [--join] [--seed N] [--events] [--json]`
+ * [--over MINUTES] [--idle HOURS] [--join] [--seed N] [--events] [--against COMMIT] [--rounds N] [--json]`
  *
  * Each fleet size runs in its own process. The peers have no groups and 8 neighbours each, and they start connected and at
  * version 1. They are idle for two minutes, and then upgrade to version 2 gradually over an hour. The run ends one
@@ -11,10 +11,12 @@
  *
  * With --join, the peers first join at a rate of 100 per second, install version 1, and are idle for ten minutes. With
  * --events, a second table shows the time that a peer's core needs for each kind of event, and how many events had no effect.
+ * With --against, the benchmark of that commit and this one take turns, and the result is the ratio of their costs.
  */
 import { execFileSync } from 'node:child_process'
-import { totalmem } from 'node:os'
-import { fileURLToPath } from 'node:url'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir, totalmem } from 'node:os'
+import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { HEAP_OPTIONS, mappableMib } from '../../../node/cli/sim-launcher.ts'
 import { percentiles } from '../../../sim/checks/measures.ts'
@@ -25,6 +27,9 @@ import { type Action, immediateSchedule, type Scenario, scenario } from '../../.
 import { Peer } from '../../../src/overlay/peer.ts'
 import type { Effect, Event } from '../../../src/overlay/protocol/events.ts'
 import { gradual } from '../../../src/schedule/dsl.ts'
+import { spreadOf } from './calls/alternating.ts'
+import { atMost, printed, type Row } from './calls/table.ts'
+import { checkOut } from './checkout.ts'
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
@@ -37,6 +42,8 @@ const { values, positionals } = parseArgs({
     seed: { type: 'string', default: '1' },
     join: { type: 'boolean', default: false },
     events: { type: 'boolean', default: false },
+    against: { type: 'string' },
+    rounds: { type: 'string', default: '3' },
     one: { type: 'boolean', default: false },
     json: { type: 'boolean', default: false }
   }
@@ -57,6 +64,8 @@ const NODE_OPTIONS = [
 ]
 /** The fanout of the push epidemic that serves as the baseline for propagation times. */
 const SERF_FANOUT = 3
+/** The target for the ratio of each cost to that of another commit. */
+const MAX_RATIO = 1.1
 
 interface Figures {
   peers: number
@@ -215,13 +224,33 @@ function idle(simulator: Simulator, hours: number): Figures['idle'] {
   }
 }
 
-function inItsOwnProcess(peers: number): Figures {
-  const script = fileURLToPath(import.meta.url)
+function inItsOwnProcess(peers: number, script = import.meta.filename): Figures {
   const names = ['view', 'strangers', 'passive', 'over', 'idle', 'seed'] as const
   const flags = (['join', 'events'] as const).filter((name) => values[name]).map((name) => `--${name}`)
   const options = [...names.flatMap((name) => [`--${name}`, values[name]]), ...flags]
   const node = [...NODE_OPTIONS, script, '--one', String(peers), ...options]
   return JSON.parse(execFileSync(process.execPath, node, { encoding: 'utf8', maxBuffer: 2 ** 24 })) as Figures
+}
+
+function compareWith(commit: string, peers: number): Row[] {
+  const directory = mkdtempSync(join(tmpdir(), 'upstart-bench-'))
+  try {
+    const script = join(checkOut(commit, directory), 'scripts/src/bench/sim.ts')
+    const rounds = Array.from({ length: Number(values.rounds) }, () => ({
+      other: inItsOwnProcess(peers, script),
+      ours: inItsOwnProcess(peers)
+    }))
+    const [violation] = rounds.flatMap(({ ours, other }) => [...ours.violations, ...other.violations])
+    if (violation !== undefined) throw new Error(`violation at ${peers} peers: ${violation}`)
+    const row = (what: string, key: 'cpuS' | 'bytesPerPeer' | 'rssMb'): Row => ({
+      what: `${what}, ${peers} peers`,
+      baseline: commit,
+      ...atMost(MAX_RATIO, spreadOf(rounds.map(({ ours, other }) => ours[key] / other[key])))
+    })
+    return [row('CPU time', 'cpuS'), row('memory per idle peer', 'bytesPerPeer'), row('total memory', 'rssMb')]
+  } finally {
+    rmSync(directory, { recursive: true, force: true })
+  }
 }
 
 /** Returns the rounds needed to inform a share of the fleet, by solving x(t) = 1/(1 + (N + 1)·e^(−fanout·t/2)) for t. */
@@ -292,7 +321,10 @@ function exponentOf(all: readonly Figures[]): number {
 
 const sizes = positionals.length > 0 ? positionals.map(Number) : SIZES
 if (values.one) console.log(JSON.stringify(measure(sizes[0]!)))
-else {
+else if (values.against !== undefined) {
+  const rows = sizes.flatMap((peers) => compareWith(values.against!, peers))
+  console.log(values.json ? JSON.stringify(rows) : printed(rows, []))
+} else {
   const all: Figures[] = []
   if (!values.json) console.log(`| ${HEAD.join(' | ')} |\n|${'---|'.repeat(HEAD.length)}`)
   for (const peers of sizes) {
