@@ -11,11 +11,12 @@ const FEWER = 22
 /** The shared empty array. Sharing is safe because arrays are replaced rather than resized. */
 const NONE: never[] = []
 
-/** Returns a longer copy with no spare capacity. `push` would reserve room for sixteen more elements. */
-function appended(list: readonly unknown[], ...members: readonly unknown[]): unknown[] {
-  const longer = new Array<unknown>(list.length + members.length)
+/** Returns a copy with one or two more elements and no spare capacity. `push` would reserve room for sixteen more elements. */
+function appended(list: readonly unknown[], count: 1 | 2, first: unknown, second?: unknown): unknown[] {
+  const longer = new Array<unknown>(list.length + count)
   for (let index = 0; index < list.length; index++) longer[index] = list[index]
-  for (let index = 0; index < members.length; index++) longer[list.length + index] = members[index]
+  longer[list.length] = first
+  if (count === 2) longer[list.length + 1] = second
   return longer
 }
 
@@ -72,7 +73,7 @@ export class SmallMap<K, V> implements ReadonlyMap<K, V> {
       held[at + 1] = value
       return this
     }
-    if (held.length < 2 * FEW) this.#held = appended(held, key, value)
+    if (held.length < 2 * FEW) this.#held = appended(held, 2, key, value)
     else this.#held = [new Map(pairs<K, V>(held)).set(key, value)]
     return this
   }
@@ -180,7 +181,7 @@ export class SmallSet<T> implements Iterable<T> {
     const held = this.#held
     if (!Array.isArray(held)) held.add(member)
     else if (!held.includes(member)) {
-      if (held.length < FEW) this.#held = appended(held, member) as T[]
+      if (held.length < FEW) this.#held = appended(held, 1, member) as T[]
       else this.#held = new Set(held).add(member)
     }
     return this

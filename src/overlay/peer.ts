@@ -41,6 +41,7 @@ import { hasLeft, isWrittenOff, type ObjectRecord, type PeerRecord } from './pro
 import { entriesUnder, HALT_KEYS, hostedStates, keptBytes, keptObjects } from './protocol/snapshot.ts'
 import type { LocalTurnState, OrderMark } from './protocol/turn.ts'
 import { type ComponentName, Reconciler } from './reconcile.ts'
+import { hasApplication } from './rollout/applications/release-faults.ts'
 import type { Releases } from './rollout/applications/releases.ts'
 import type { RunLedger } from './rollout/applications/run-ledger.ts'
 import { withWorkerCrashes } from './rollout/applications/worker-crashes.ts'
@@ -819,7 +820,7 @@ export class Peer {
   #settle(woken?: readonly ComponentName[]): void {
     // The content of the disk is unknown until `boot`, but a `clock` event can arrive earlier.
     if (!this.#hasBooted) return
-    if (this.#context.changes.size > 0 && this.#knownLog !== this.log.size) this.#onLogChange()
+    if (!this.#context.changes.isEmpty && this.#knownLog !== this.log.size) this.#onLogChange()
     this.#wake(this.#reconciler.run(this.now, woken))
   }
 
@@ -839,7 +840,7 @@ export class Peer {
     }
     // A record may arrive before the release that it reports on.
     this.#host.halts?.onLogChange()
-    for (const { record } of this.view.all()) this.#host.readFaultsOf(record.peer)
+    if (hasApplication(this.log.schema)) for (const { record } of this.view.all()) this.#host.readFaultsOf(record.peer)
     this.#components.retention.register()
     this.#gossip.antiEntropy.wakeAfterBroadcast(this.now)
   }

@@ -6,7 +6,7 @@
 import { announce } from './announce.ts'
 import { PATIENCE_MS } from './bundles/retention.ts'
 import type { Components } from './components.ts'
-import type { Change } from './protocol/changes.ts'
+import { CHANGES, type Change } from './protocol/changes.ts'
 
 /** The maximum number of passes over the components in one step. Any remaining work continues in the next step. */
 const MAX_TURNS = 4
@@ -140,14 +140,15 @@ export type ComponentName = keyof typeof BY_NAME
 export const COMPONENT_NAMES = Object.keys(BY_NAME) as readonly ComponentName[]
 const COMPONENTS: readonly Component[] = Object.values(BY_NAME)
 
-/** The same table, indexed by change. */
-const READERS = Map.groupBy(
-  COMPONENTS.flatMap(({ wokenBy, wokenIf = {} }, place) => [
-    ...wokenBy.map((change) => ({ change, place, isConcerned: undefined })),
-    ...Object.entries(wokenIf).map(([change, isConcerned]) => ({ change, place, isConcerned }))
-  ]),
-  ({ change }) => change
+/** The components that each change may wake, in the order of `CHANGES`. */
+const READERS = CHANGES.map((change) =>
+  COMPONENTS.flatMap(({ wokenBy, wokenIf }, place) => {
+    const isConcerned = wokenIf?.[change]
+    return wokenBy.includes(change) || isConcerned !== undefined ? [{ place, isConcerned }] : []
+  })
 )
+/** The components that may run before they are due. */
+const EARLY = COMPONENTS.flatMap(({ earliestAt }, place) => (earliestAt === undefined ? [] : [{ place, earliestAt }]))
 
 export class Reconciler {
   readonly #peer: Components
@@ -196,16 +197,14 @@ export class Reconciler {
 
   #wakeReaders(now: number): void {
     const { changes } = this.#peer.context
-    if (changes.size === 0) return
-    for (const change of changes)
-      for (const { place, isConcerned } of READERS.get(change)!)
+    while (!changes.isEmpty)
+      for (const { place, isConcerned } of READERS[changes.take()]!)
         if (isConcerned?.(this.#peer) ?? true) this.#wake(place, now)
-    changes.clear()
   }
 
   #wakeEarly(now: number): void {
-    for (let place = 0; place < COMPONENTS.length; place++)
-      if ((COMPONENTS[place]!.earliestAt?.(this.#peer, this.#dueAt[place]!) ?? NEVER) <= now) this.#wake(place, now)
+    for (const { place, earliestAt } of EARLY)
+      if (earliestAt(this.#peer, this.#dueAt[place]!) <= now) this.#wake(place, now)
   }
 
   #wake(place: number, now: number): void {

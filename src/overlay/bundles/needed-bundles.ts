@@ -186,8 +186,8 @@ export function upgradePath(object: NeedingObject, target: LineageVersion, log: 
   const versions = schema.versions(lineage)
   const stops = current === null ? NONE : listStops(schema, lineage, current, target.version)
   const past = bringingPast(versions, object.pastOf(target.version), hasPastCode)
-  const shared = [target, ...stops].flatMap(({ version }) => listShared(schema, lineage, version, log))
-  const needed = [...stops, ...past, ...shared]
+  const needed = stops.concat(past, listShared(schema, lineage, target.version, log))
+  for (const { version } of stops) needed.push(...listShared(schema, lineage, version, log))
   return versions.filter((one) => one.version === target.version || needed.includes(one))
 }
 

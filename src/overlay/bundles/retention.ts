@@ -60,7 +60,7 @@ export class BundleRetention {
   readonly #idleSince = new SmallMap<string, number>()
   /** Whether the upgrade log contains a bundle that this peer does not need. */
   #hasUnneeded = false
-  /** Whether this peer is a keeper of each bundle. The cache is valid while the view's change counter equals `#rankedView`. */
+  /** Whether this peer is a keeper of each bundle. The cache is valid while the view's `peerChanges` equals `#rankedView`. */
   readonly #keeps = new SmallMap<string, boolean>()
   #rankedView = -1
   /** The bundles that were removed because the disk was full. This process does not keep them for other peers again. */
@@ -72,14 +72,14 @@ export class BundleRetention {
     this.pieces = new PieceTransfer(context, view, membership)
   }
 
-  /** Whether a change of the view could change which bundles this peer keeps, since keepers are chosen from the view. */
+  /** Whether the view has changed in a way that may affect which bundles this peer keeps, and no assignment is scheduled yet. */
   get watchesView(): boolean {
-    return this.#hasUnneeded && !this.#isPlanned
+    return this.#hasUnneeded && !this.#isPlanned && this.#view.peerChanges !== this.#seenView
   }
 
   /** Makes the next `tick` redo the assignment, unless a change in the view has already scheduled one (SPEC M76). */
   recheck(): void {
-    if (this.#view.reportedChanges === this.#seenView) this.#seenCounters = -1
+    if (this.#view.peerChanges === this.#seenView) this.#seenCounters = -1
   }
 
   /** Registers the bundles of new entries. The next `tick` decides whether to fetch them. */
@@ -91,14 +91,14 @@ export class BundleRetention {
   tick(now: number): number {
     const view = this.#view
     const hasMoved = this.#hasMoved()
-    const viewMoved = this.#hasUnneeded && view.reportedChanges !== this.#seenView
+    const viewMoved = this.#hasUnneeded && view.peerChanges !== this.#seenView
     const assignAt = viewMoved ? this.#assignedAt + REASSIGN_MS : Number.POSITIVE_INFINITY
     if (hasMoved || assignAt <= now) {
-      this.#seenView = view.reportedChanges
+      this.#seenView = view.peerChanges
       this.#assignedAt = now
       this.#assignDuties(now)
     }
-    this.#isPlanned = viewMoved && view.reportedChanges !== this.#seenView
+    this.#isPlanned = viewMoved && view.peerChanges !== this.#seenView
     return Math.min(this.#removeIdle(now), this.#isPlanned ? assignAt : Number.POSITIVE_INFINITY) + PATIENCE_MS
   }
 
@@ -198,11 +198,11 @@ export class BundleRetention {
     }
   }
 
-  /** Caches the result until the view changes, because computing it hashes all known peers. */
+  /** Caches the result until the known peers change, because computing it hashes all known peers. */
   #isKeeperOf(sha256: string): boolean {
     const view = this.#view
-    if (this.#rankedView !== view.reportedChanges) this.#keeps.clear()
-    this.#rankedView = view.reportedChanges
+    if (this.#rankedView !== view.peerChanges) this.#keeps.clear()
+    this.#rankedView = view.peerChanges
     const known = this.#keeps.get(sha256)
     if (known !== undefined) return known
     const isOne = isKeeper(this.#context, view, sha256)

@@ -109,8 +109,11 @@ export class JudgedPeers implements PanelListener {
     })
   }
 
+  /** A panel has to notice its news at once. Any other stale ranking waits for its first reader, which most peers of a large fleet never have. */
   onStored(record: PeerRecord): void {
-    for (const one of this.#current()) one.update(record)
+    this.#followSignedData()
+    for (const one of this.#rankings) if (one.isStale && one instanceof PanelRanking) one.refresh(this.#view)
+    for (const one of this.#rankings) if (!one.isStale) one.update(record)
   }
 
   onRemoved(peer: string): void {
@@ -136,6 +139,12 @@ export class JudgedPeers implements PanelListener {
   }
 
   #current(): readonly Ranking[] {
+    this.#followSignedData()
+    for (const one of this.#rankings) if (one.isStale) one.refresh(this.#view)
+    return this.#rankings
+  }
+
+  #followSignedData(): void {
     const { log, statements } = this.#context
     if (log.size !== this.#logSize) {
       this.#logSize = log.size
@@ -146,8 +155,6 @@ export class JudgedPeers implements PanelListener {
       this.#statementCount = statements.size
       if (mayWriteOff(statements)) this.invalidate()
     }
-    for (const one of this.#rankings) if (one.isStale) one.refresh(this.#view)
-    return this.#rankings
   }
 
   /** Reuses existing panels, so that their peers are not announced again after each new upgrade. */

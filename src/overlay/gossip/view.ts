@@ -26,6 +26,9 @@ const STRANGERS_WHEN_FULL = 8
 const MAX_TOMBSTONES = 1024
 const NO_MEMBERS: ReadonlySet<string> = new Set()
 
+const hasSameMembership = (a: PeerRecord, b: PeerRecord): boolean =>
+  a.incarnation === b.incarnation && a.left === b.left && a.obeyed === b.obeyed
+
 /**
  * Stores the newest verified record and annex of each known peer, and decides which of them fit. It never holds more than `limits.view`
  * records. The digest, the pinned peers (`judged`) and `context.fleet` always reflect exactly the stored records.
@@ -53,8 +56,8 @@ export class View {
   #strangers = 0
   /** A counter that increases with every change. */
   changes = 0
-  /** Counts only the changes that wake other components, which most changes of this peer's own record do not. */
-  reportedChanges = 0
+  /** Increases when a peer is added, removed, restarts or leaves, and with each annex. The progress of objects does not count. */
+  peerChanges = 0
   /** The cached members of this peer's group, with the roster and the number of statements from which they were computed. */
   #group: { members: ReadonlySet<string>; roster: Roster | undefined; statements: number } | undefined
 
@@ -153,6 +156,7 @@ export class View {
     if (record.incarnation !== known.record.incarnation) this.#annexes.drop(record.peer)
     if (record.group !== known.record.group || hasLeft(record) !== hasLeft(known.record)) this.#group = undefined
     if (hasLeft(record)) this.#census.onRemoved(this.#context.time)
+    if (record.peer !== this.#context.self && !hasSameMembership(known.record, record)) this.peerChanges += 1
     this.#store(signed, seenAt)
     return true
   }
@@ -161,6 +165,7 @@ export class View {
     const { record, stamp } = signed
     if (this.#isForgettable(record) || this.#isTombstoned(stamp) || !this.admits(signed)) return false
     this.#tombstones.delete(record.peer)
+    if (record.peer !== this.#context.self) this.peerChanges += 1
     const isUsual = !this.isFull || !signed.hasFailed || this.#isKept(record)
     if (record.group === this.#context.group) this.#group = undefined
     this.#store(signed, seenAt)
@@ -189,6 +194,7 @@ export class View {
     if (record?.incarnation !== incarnation) return false
     if (this.#annexes === NO_ANNEXES) this.#annexes = new Annexes()
     if (!this.#annexes.put(signed)) return false
+    this.peerChanges += 1
     this.#note()
     return true
   }
@@ -207,6 +213,7 @@ export class View {
       this.#digest.add(one.weight)
     }
     this.#strangers = preferred.length
+    this.peerChanges += 1
     this.#isLarge = true
     this.#noteSize()
     this.judged.invalidate()
@@ -332,6 +339,7 @@ export class View {
     this.#annexes.drop(record.peer)
     if (record.group === this.#context.group) this.#group = undefined
     this.#records.delete(record.peer)
+    this.peerChanges += 1
     this.#knownAsFailed.delete(record.peer)
     this.#noteSize()
     this.judged.onRemoved(record.peer)
@@ -346,7 +354,6 @@ export class View {
 
   #note(): void {
     this.changes += 1
-    this.reportedChanges += 1
     this.#context.report('view')
   }
 

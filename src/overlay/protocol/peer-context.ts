@@ -6,14 +6,14 @@
 
 import { memoize } from '../../caches.ts'
 import { Generator } from '../../prng.ts'
-import { listOf, SmallSet } from '../../small-map.ts'
+import { listOf } from '../../small-map.ts'
 import { StatementSet } from '../../statements/statement-set.ts'
 import { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import type { WaitProperties } from '../../wait-kinds.ts'
 import { type Admission, OPEN_FLEET } from './admission.ts'
 import { type AnnexFields, NO_FIELDS } from './annex.ts'
-import type { Change } from './changes.ts'
+import { type Change, ChangeSet } from './changes.ts'
 import type { Authority } from './events.ts'
 import { WITHIN_VIEW } from './fleet-size.ts'
 import type { ObjectState } from './lifecycle.ts'
@@ -71,7 +71,7 @@ export class PeerContext {
   /** `gossip/view.ts` maintains this field. */
   fleet = WITHIN_VIEW
   /** The reported changes that have not woken their components yet. */
-  readonly changes = new SmallSet<Change>()
+  readonly changes = new ChangeSet()
   /** The monotonic time of the current step, in milliseconds. */
   time = 0
   /** How far the wall-clock time is ahead of `time`. `gossip/clock-skew.ts` maintains this field. */

@@ -58,6 +58,15 @@ export interface StoredOutage {
   readonly results: readonly RestartResult[]
 }
 
+/** Leaves out the fields that are undefined, because a snapshot holds only JSON. Most records have none, and need no copy. */
+export const toStorable = (stored: StoredOutage): StoredOutage =>
+  containsUndefined(stored) ? JSON.parse(JSON.stringify(stored)) : stored
+
+function containsUndefined(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null) return value === undefined
+  return Array.isArray(value) ? value.some(containsUndefined) : Object.values(value).some(containsUndefined)
+}
+
 export const BLANK = { objects: [], trials: {}, id: '', note: '' } as const
 
 export const isOnHost = (work: WorkKind): boolean => work === 'maintenance' || work === 'reboot' || work === 'backup'

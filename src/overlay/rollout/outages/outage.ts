@@ -40,7 +40,8 @@ import {
   restoreOutage,
   STAGES,
   type StoredOutage,
-  type Trial
+  type Trial,
+  toStorable
 } from './outage-record.ts'
 import {
   type Claim,
@@ -668,7 +669,7 @@ export class Outage {
     const { outbox } = this.#host.context
     this.stored = stored.held === undefined && stored.results.length === 0 ? EMPTY : stored
     if (this.stored === EMPTY) outbox.forget(OUTAGE)
-    else outbox.persist(OUTAGE, JSON.parse(JSON.stringify(stored)))
+    else outbox.persist(OUTAGE, toStorable(stored))
   }
 
   get #unixSeconds(): number {
