@@ -41,6 +41,23 @@ describe('view (SPEC O3)', () => {
     assert.equal(view.longestSilent()?.peer, 'peer-a')
   })
 
+  it('B2: counts the changes that can affect the keepers of a bundle, and no others', () => {
+    const view = viewOf(record('peer-self'), record('peer-a'))
+    const counts = (change: () => unknown): boolean => {
+      const before = view.peerChanges
+      change()
+      return view.peerChanges > before
+    }
+    const stores = (one: PeerRecord): boolean => counts(() => assert(view.put(signed(one), 0)))
+    assert(!stores(record('peer-a', 2)))
+    assert(!stores(record('peer-self', 2)))
+    assert(stores(record('peer-b')))
+    assert(stores({ ...record('peer-a', 3), obeyed: 1 }))
+    assert(stores({ ...record('peer-a', 4), obeyed: 1, left: true }))
+    assert(stores({ ...record('peer-b'), incarnation: 2 }))
+    assert(counts(() => view.drop('peer-b')))
+  })
+
   it('a dropped record is not accepted again, but a newer one is', () => {
     const view = viewOf(record('peer-a', 3), record('peer-b'))
     const before = viewOf(record('peer-b')).digest
