@@ -11,16 +11,16 @@ describe(PAGE, function () {
   this.timeout(600_000)
   const page = readPage(PAGE)
   const release = blocksUnder(page, 'Release an application')
-  const [simulation] = blocksUnder(page, 'Simulate a large fleet')
+  const [launch, injection, simulation] = blocksUnder(page, 'Launch, inject, simulate')
   let reader: Reader
   beforeEach(async () => {
-    reader = await Reader.begin(PAGE, { awaited: /^$/, ports: [] })
-    await reader.enterClone()
+    reader = await Reader.begin(PAGE, { awaited: /^$/, ports: ['4101', '4102'] })
   })
   afterEach(() => reader.close())
 
   it('its application is released, migrated and rolled back, and the fleet starts again with its data', async () => {
-    assert.equal(blocksOf(page).filter(({ language }) => language === 'sh').length, release.length + 1)
+    assert.equal(blocksOf(page).filter(({ language }) => language === 'sh').length, release.length + 3)
+    await reader.enterClone()
     await reader.followBlocks(release)
     const [again] = commandsOf(release.at(-1)!).filter(({ command }) => command.startsWith('curl '))
     const stopped = { ...release[0]!, info: 'exits 1', text: '$ upstart status\n…' }
@@ -28,7 +28,8 @@ describe(PAGE, function () {
     await reader.followBlocks([stopped, started])
   })
 
-  it('its simulation writes the plot that it shows, here for a smaller fleet', async () => {
+  it('its peers install the injected upgrade, and its simulation writes the plot, here for a smaller fleet', async () => {
+    await reader.followBlocks([launch!, injection!])
     await reader.run({ ...simulation!, text: simulation!.text.replace('\n', ' --peers 12\n') })
     assert(existsSync(join(reader.workingDirectory, 'report/compared-upgraded.svg')))
   })
