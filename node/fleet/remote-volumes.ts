@@ -14,7 +14,7 @@ export interface RemoteVolume {
   real: string
   /** The mounts other than the root that it is on or below, outermost first. */
   mounts: Mount[]
-  /** What keeps it from being a volume, whoever owns it. */
+  /** Why the directory cannot be a volume, apart from its ownership. */
   fault: Pick<VolumeFault, 'cause' | 'fix'> | undefined
   isWritable: boolean
   /** The user id of the peer's account, if that exists. */

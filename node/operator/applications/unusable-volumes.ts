@@ -2,7 +2,7 @@
 import type { Fault } from '../../../src/overlay/protocol/annex.ts'
 import type { PeerStatus } from '../status/status.ts'
 
-/** The report of an offline peer is outdated. A new process mounts a replaced directory anew. */
+/** Ignores the outdated report of an offline peer, and a replaced directory, which the next process mounts again. */
 export function listUnusableVolumes(peer: PeerStatus | undefined): Fault[] {
   if (peer === undefined || peer.missed) return []
   return (peer.faults ?? []).filter(({ kind, fields }) => kind === 'volume' && fields?.['reason'] !== 'replaced')

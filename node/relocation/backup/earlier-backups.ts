@@ -18,7 +18,7 @@ const MAX_SEARCHED = 3
 /** A link has this name in the draft until it has been compared. */
 const CANDIDATE = 'shared.partial'
 
-/** Whoever can reach a file of an earlier backup could change the new backup through it. */
+/** Backups share files, so another account that can write to an earlier backup could also change the new one. */
 function isPrivate(directory: string): boolean {
   const { uid, mode } = statSync(directory)
   return uid === process.geteuid?.() && (mode & 0o022) === 0

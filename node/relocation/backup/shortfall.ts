@@ -135,7 +135,7 @@ const readContents = (data: string): Contents =>
 const describeChecks = (checks: readonly DatabaseCheck[]): string =>
   `${listStatePaths(checks.map(({ path }) => path))} (${checks[0]!.reason})`
 
-/** The summary of an earlier release includes the code, so the backup that it describes is measured again. */
+/** Up to upstart-peer 0.6.0, a summary counted the code too. The backup of such a summary is therefore measured again. */
 function withDataBytes(summary: Contents[string], object: string, init: JudgementInit): Contents[string] {
   const backup = summary.dataBytes === undefined ? init.findLastGood?.() : undefined
   const saved = backup === undefined ? undefined : readAbout(backup).objects[object]

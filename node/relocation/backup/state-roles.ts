@@ -74,7 +74,7 @@ export class StateRoles {
     return own === RECORD || [files, directories].some((shipped) => Object.hasOwn(shipped, own))
   }
 
-  /** Whether the next release of an application would drop the entry, or write it anew. */
+  /** Whether the next release of an application would drop the entry, or generate it again. */
   isDisposable(path: string): boolean {
     const own = toOwnPath(path)
     if (own === undefined || this.application === undefined) return false
