@@ -9,7 +9,7 @@ import { applyTestSpeed } from '../config/test-speed.ts'
 import { takePassphrase } from '../keys/passphrase.ts'
 import { StandardOutput } from '../os/standard-output.ts'
 import { RELEASE } from '../startup/package.ts'
-import { addCommand } from './command.ts'
+import { ArgumentOption, addCommand, definitionOf } from './command.ts'
 import { CHAPTERS, GROUPS } from './command-list.ts'
 import {
   Exit,
@@ -24,7 +24,7 @@ import type { Connect } from './connection.ts'
 import { CONTEXT_FILE, contextOption, FleetSelection } from './fleet-selection.ts'
 import { addHelp, HELP } from './help-screens.ts'
 import { HostDefaults } from './host-defaults.ts'
-import { hasOption, rootOption } from './options.ts'
+import { conflict, hasOption, rootOption } from './options.ts'
 
 export interface ProgramInit {
   connect: Connect
@@ -118,7 +118,7 @@ function readCredentials({ ticket, identity }: { ticket?: string; identity?: str
 }
 
 const findSubcommand = (parent: Command, word: string): Command | undefined =>
-  parent.commands.find((one) => one.name() === word || one.aliases().includes(word))
+  parent.commands.find((one) => [one.name(), ...one.aliases(), definitionOf(one)?.formerName].includes(word))
 
 /** Finds the command in the arguments, such as `pack` or `root new`. Options may precede it. */
 function findCommand(args: readonly string[], program: Command): { name: string; command: Command } | undefined {
@@ -198,6 +198,48 @@ function withoutHelp(program: Command, args: readonly string[]): readonly string
 const ownWordsOf = (args: readonly string[]): readonly string[] =>
   args.includes('--') ? args.slice(0, args.indexOf('--')) : args
 
+/** Checks the value of `--host` or `--service` before it becomes an argument. Without one, the command could act on all hosts. */
+function checkArgument(command: Command, flag: string, value: string, isRepeated: boolean): string {
+  if (value === '' || value.startsWith('-'))
+    throw new Refusal('Usage', `${flag} needs a name`, { fix: `write ${flag} NAME` })
+  const takesSeveral = flag === '--host' && command.registeredArguments.some(({ variadic }) => variadic)
+  if (isRepeated && !takesSeveral) throw conflict(`${flag} is given more than once`)
+  return value
+}
+
+/**
+ * Rewrites a command line to the spelling that the commands declare (SPEC C82). Former names become the present ones, and an
+ * `ArgumentOption` becomes the first argument. The values of options and the words after `--` stay as they are.
+ */
+export function respell(program: Command, args: readonly string[]): string[] {
+  const rest = [...args]
+  const words: string[] = []
+  const moved: string[] = []
+  let command = program
+  let argumentsAt = 0
+  while (rest.length > 0 && rest[0] !== '--') {
+    const word = rest.shift()!
+    const subcommand = findSubcommand(command, word)
+    if (subcommand !== undefined) {
+      command = subcommand
+      argumentsAt = words.push(command.name())
+      continue
+    }
+    const [, written, value] = /^(-[^=]+)(?:=(.*))?$/s.exec(word) ?? []
+    if (written === undefined) {
+      words.push(word)
+      continue
+    }
+    const flag = definitionOf(command)?.formerFlags?.[written] ?? written
+    const known = [...command.options, ...program.options].find(({ long, short }) => flag === long || flag === short)
+    if (known instanceof ArgumentOption)
+      moved.push(checkArgument(command, flag, value ?? rest.shift() ?? '', moved.length > 0))
+    else if (value !== undefined) words.push(`${flag}=${value}`)
+    else words.push(flag, ...rest.splice(0, known?.required === true ? 1 : 0))
+  }
+  return [...words.toSpliced(argumentsAt, 0, ...moved), ...rest]
+}
+
 /**
  * Rejects `pack --version 2` and similar attempts to set the version of an upgrade. Otherwise Commander would just print
  * upstart's own release number.
@@ -222,7 +264,7 @@ export async function run(args: readonly string[], init: ProgramInit): Promise<n
   try {
     applyTestSpeed()
     refuseVersion(program, args)
-    await program.parseAsync(withoutHelp(program, args), { from: 'user' })
+    await program.parseAsync(respell(program, withoutHelp(program, args)), { from: 'user' })
     return 0
   } catch (error) {
     if (error instanceof CommanderError && error.exitCode === 0) return 0

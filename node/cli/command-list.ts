@@ -12,7 +12,7 @@ import { adoptCommand } from './local/adopt.ts'
 import * as local from './local/local-commands.ts'
 import { admitCommand, excludeCommand, leaveCommand, revokeCommand, rosterCommand } from './members/membership.ts'
 import { fetchCommand, injectCommand } from './rollout/inject.ts'
-import { holdCommand, pauseCommand, releaseCommand, resumeCommand } from './rollout/pauses.ts'
+import { holdCommand, pauseCommand, resumeCommand, unholdCommand } from './rollout/pauses.ts'
 import { maintainCommand, restartCommand } from './rollout/turn-commands.ts'
 import * as upgrade from './rollout/upgrade-commands.ts'
 import { simCommand } from './sim-launcher.ts'
@@ -34,6 +34,7 @@ export const CHAPTERS: Readonly<Record<string, readonly CommandDefinition[]>> = 
     fleet.fleetStartCommand,
     fleet.renewCommand,
     fleet.hostAddCommand,
+    fleet.hostSetCommand,
     fleet.hostRemoveCommand,
     fleet.hostReplaceCommand,
     fleet.hostUpdateCommand,
@@ -59,7 +60,7 @@ export const CHAPTERS: Readonly<Record<string, readonly CommandDefinition[]>> = 
     pauseCommand,
     resumeCommand,
     holdCommand,
-    releaseCommand,
+    unholdCommand,
     upgrade.hastenCommand,
     local.findingsCommand,
     upgrade.acceptCommand,

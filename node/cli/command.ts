@@ -2,7 +2,7 @@
  * Defines how a command of `upstart` is declared. One declaration holds the command's help, its options and its action.
  * `upstart help`, the shell completions and docs/reference/commands.md are generated from the declarations.
  */
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import type { FleetContext, SigningRole } from '../fleet/context-file.ts'
 import type { Answer, Terminal } from './command-output.ts'
 import type { Connect } from './connection.ts'
@@ -21,6 +21,10 @@ export interface Invocation {
 export interface CommandDefinition<Options = never> {
   /** The words that select the command, such as `pack` or `root new`. */
   name: string
+  /** The name that earlier releases gave the command. It still works, but is shown nowhere. */
+  formerName?: string
+  /** Maps the flags of earlier releases, which likewise still work, to the present ones. */
+  formerFlags?: Readonly<Record<string, string>>
   /** A short description for the list of all commands. */
   summary: string
   description: string
@@ -70,13 +74,27 @@ const definitions = new WeakMap<Command, CommandDefinition>()
 /** Returns the declaration of a command, or undefined for a group of commands, such as `host`. */
 export const definitionOf = (command: Command): CommandDefinition | undefined => definitions.get(command)
 
+/** Maps the name of a command's first argument to the flag that may be written in its place (SPEC C82). */
+const ARGUMENT_FLAGS: Readonly<Record<string, string>> = {
+  service: '--service',
+  host: '--host',
+  peer: '--host',
+  whom: '--host'
+}
+
+/** An option that stands for the first argument. Its value is moved there before parsing, so no action ever sees the option. */
+export class ArgumentOption extends Option {}
+
 /** Adds a command to the program, or to the group that the first word of its name selects. */
 export function addCommand(program: Command, definition: CommandDefinition): Command {
   const [first, second] = definition.name.split(' ')
   const parent = second === undefined ? program : program.commands.find((one) => one.name() === first)!
   const command = parent.command(second ?? first!).description(definition.description)
   definitions.set(command, definition)
-  return definition.options(command)
+  const [argument] = definition.options(command).registeredArguments
+  const flag = ARGUMENT_FLAGS[argument?.name() ?? '']
+  if (flag !== undefined) command.addOption(new ArgumentOption(`${flag} <name>`, 'the same as the first argument'))
+  return command
 }
 
 /** Returns all commands that have no subcommands, keyed by their full names. */

@@ -16,7 +16,9 @@ function collectWords(program: Command) {
   return {
     commands: new Map(program.commands.map((one) => [one.name(), one.description()])),
     subcommands: new Map(groups.map((group) => [group.name(), group.commands.map((one) => one.name())])),
-    options: new Map([...commandsOf(program)].map(([name, command]) => [name, command.options])),
+    options: new Map(
+      [...commandsOf(program)].map(([name, command]) => [name, command.options.filter(({ hidden }) => !hidden)])
+    ),
     global: program.options
   }
 }

@@ -16,7 +16,7 @@ import type { FleetContext } from '../fleet/context-file.ts'
 import { definitionOf } from './command.ts'
 import { printMessage, type Terminal } from './command-output.ts'
 import type { Connection, ConnectionOptions } from './connection.ts'
-import { hasOption, readTrust, type SigningOptions } from './options.ts'
+import { AskedHostOption, conflict, hasOption, readTrust, type SigningOptions } from './options.ts'
 
 export const CONTEXT_FILE = 'upstart-fleet.yaml'
 
@@ -99,6 +99,23 @@ export class FleetSelection {
     // options.
     this.#program.hook('preSubcommand', (_, command) => this.#offerRoot([command, ...command.commands]))
     this.#program.hook('preAction', (_, command) => this.#complete(command))
+    this.#program.hook('preAction', (_, command) => this.#selectAskedHost(command))
+  }
+
+  #selectAskedHost(command: Command): void {
+    const name = command.getOptionValue('host') as string | undefined
+    if (name === undefined || !command.options.some((one) => one instanceof AskedHostOption)) return
+    const rival = ['peer', 'data'].find((one) => command.getOptionValueSource(one) === 'cli')
+    if (rival !== undefined) throw conflict(`--host and --${rival} both select a peer`)
+    const hosts = this.context?.hosts ?? []
+    const host = hosts.find((one) => one.name === name || one.ssh === name)
+    if (host === undefined)
+      throw new Refusal('Usage', `no context file of this fleet lists a host ${name}`, {
+        fix: hosts.length === 0 ? 'pass --peer ADDRESS' : `its hosts are ${hosts.map((one) => one.name).join(', ')}`
+      })
+    command.setOptionValueWithSource('peer', [host.address], 'cli')
+    // A data directory from the environment belongs to the peer on this machine.
+    command.setOptionValue('data', undefined)
   }
 
   async #offerRoot(commands: readonly Command[]): Promise<void> {

@@ -7,7 +7,7 @@ type Program = typeof import('./command-line.ts')
  * other commands it imports none of an author's, which a prebuilt file cannot do.
  */
 function isPlainRelease([command, ...others]: readonly string[]): boolean {
-  const mayNameService = (word: string): boolean => !word.startsWith('-') || word.startsWith('--class')
+  const mayNameService = (word: string): boolean => !word.startsWith('-') || /^--(service|class)/.test(word)
   const { existsSync } = process.getBuiltinModule('node:fs')
   return command === 'deploy' && !others.some(mayNameService) && existsSync('upstart-service.yaml')
 }

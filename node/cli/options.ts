@@ -41,6 +41,14 @@ export const peerOption = (): Option =>
     .env('UPSTART_PEER')
     .argParser(collect)
     .helpGroup(FLEET)
+
+/** Selects the peer to ask by the name of its host. `FleetSelection` turns it into `--peer`. */
+export class AskedHostOption extends Option {
+  constructor() {
+    super('--host <name>', 'ask the peer on this host of the context file')
+  }
+}
+
 export const dataOption = (): Option =>
   new Option('--data <dir>', 'data directory of the peer on this host').env(variable('DATA'))
 export const outOption = (description: string): Option => new Option('-o, --out <file>', description)

@@ -10,7 +10,15 @@ import { partsOfIssue, Refusal } from '../../src/errors.ts'
 import { checkWritable, listConfiguredPaths } from '../host/volumes/own-directories.ts'
 import type { ConfigurationFile } from './configuration-file.ts'
 import { plainVariables, withoutQuotes } from './environment.ts'
-import { type Configuration, configurationSchema, FIELDS, type Field, type Sources, TASKS } from './settings.ts'
+import {
+  type Configuration,
+  configurationSchema,
+  FIELDS,
+  type Field,
+  type Sources,
+  TASKS,
+  variableOf
+} from './settings.ts'
 
 /** The flags that are not settings: `--config`, and the actions other than running the peer. */
 const ACTIONS = {
@@ -31,6 +39,11 @@ const CALLED_ELSEWHERE: Readonly<Record<string, string>> = {
   dir: '--data DIR'
 }
 const CONFIG_VARIABLE = 'UPSTART_PEER_CONFIG'
+/** Each setting under its flag and variable, and again under those of earlier releases. */
+const SPELLINGS: readonly Field[] = FIELDS.flatMap((field) => {
+  const { formerFlag: flag } = field
+  return flag === undefined ? [field] : [field, { ...field, flag, variable: variableOf(flag) }]
+})
 
 export type Invocation =
   | {
@@ -64,8 +77,8 @@ export async function readConfiguration(args: string[], variables: NodeJS.Proces
   const given = new Map([
     ...fromSharedVariables(environment),
     ...fromFile(file),
-    ...fromEnvironment(environment),
-    ...fromFlags(values)
+    ...joinSpellings(fromEnvironment(environment)),
+    ...joinSpellings(fromFlags(values))
   ])
   const parsed = configurationSchema.safeParse(Object.fromEntries([...given].map(([name, { value }]) => [name, value])))
   if (!parsed.success) throw buildRefusal(parsed.error.issues[0]!, given, file)
@@ -82,6 +95,16 @@ export async function readConfiguration(args: string[], variables: NodeJS.Proces
   }
 }
 
+/** Joins the values of a list that is given under both of its spellings, so that neither is dropped. */
+function joinSpellings(entries: Iterable<[string, Given]>): Map<string, Given> {
+  const joined = new Map<string, Given>()
+  for (const [name, given] of entries) {
+    const first = joined.get(name)
+    joined.set(name, first === undefined ? given : { ...first, value: [first.value, given.value].flat() })
+  }
+  return joined
+}
+
 function chooseAction(values: Record<string, unknown>): 'run' | 'print' | 'write' | 'peer-id' {
   if (values['write-config'] !== undefined) return 'write'
   return values['print-config'] === true ? 'print' : values['peer-id'] === true ? 'peer-id' : 'run'
@@ -92,7 +115,7 @@ function flags(args: string[]): Record<string, unknown> {
     const multiple = kind === 'list' || kind === 'pairs'
     return [flag, { type: kind === 'switch' ? ('boolean' as const) : ('string' as const), multiple }] as const
   }
-  const options = { ...Object.fromEntries(FIELDS.map(ofField)), ...ACTIONS }
+  const options = { ...Object.fromEntries(SPELLINGS.map(ofField)), ...ACTIONS }
   try {
     return parseArgs({ args, options, strict: true, allowNegative: true }).values
   } catch (error) {
@@ -107,7 +130,7 @@ function flags(args: string[]): Record<string, unknown> {
 }
 
 function* fromFlags(values: Record<string, unknown>): Iterable<[string, Given]> {
-  for (const { name, flag, kind } of FIELDS) {
+  for (const { name, flag, kind } of SPELLINGS) {
     const given = values[flag]
     if (given === undefined) continue
     const source = `--${flag}`
@@ -122,7 +145,7 @@ function* fromFlags(values: Record<string, unknown>): Iterable<[string, Given]> 
 const KUBERNETES_VARIABLE = /_SERVICE_(HOST|PORT)|_PORT(_\d|$)/
 
 function* fromEnvironment(environment: NodeJS.ProcessEnv): Iterable<[string, Given]> {
-  const known = FIELDS.map(({ variable }) => variable).concat(CONFIG_VARIABLE)
+  const known = SPELLINGS.map(({ variable }) => variable).concat(CONFIG_VARIABLE)
   for (const variable of Object.keys(environment)) {
     if (!variable.startsWith('UPSTART_PEER_') || known.includes(variable) || KUBERNETES_VARIABLE.test(variable))
       continue
@@ -130,7 +153,7 @@ function* fromEnvironment(environment: NodeJS.ProcessEnv): Iterable<[string, Giv
       fix: 'see upstart-peer --help'
     })
   }
-  for (const { name, variable, kind } of FIELDS) {
+  for (const { name, variable, kind } of SPELLINGS) {
     const text = environment[variable]
     // An empty variable counts as unset, because many process managers can clear a variable but not remove it.
     if (text === undefined || text === '') continue

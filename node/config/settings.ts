@@ -35,6 +35,8 @@ export interface FieldHelp {
   otherwise?: string
   /** The name of the flag. @default the field name in kebab case, without its unit suffix */
   flag?: string
+  /** The flag of a list in earlier releases. It and its variable still work, but are shown nowhere. */
+  formerFlag?: string
   /** The environment variable that `upstart` uses for the same value. The peer uses it only if no other source sets the value. */
   shared?: string
   /** Whether the value may be a secret, which error messages must not quote. @default false */
@@ -181,7 +183,8 @@ export const configurationSchema = z.strictObject({
     .default({})
     .register(fieldHelp, { flag: 'label', value: 'K=V', about: 'label that schedules use to select peers' }),
   classes: z.array(nameSchema).max(MAX_CLASSES).nullable().default(null).register(fieldHelp, {
-    flag: 'class',
+    flag: 'service',
+    formerFlag: 'class',
     value: 'NAME',
     about: 'host only this service',
     otherwise: 'every service of the fleet'
@@ -470,6 +473,8 @@ function kindOf(schema: z.ZodType): Kind {
   return KINDS[(inner as z.ZodType).type] ?? 'text'
 }
 
+export const variableOf = (flag: string): string => `UPSTART_PEER_${flag.toUpperCase().replaceAll('-', '_')}`
+
 export const FIELDS: readonly Field[] = Object.entries(configurationSchema.shape).map(([name, schema]) => {
   const known = fieldHelp.get(schema)
   if (known === undefined) throw new Error(`the field ${name} has no help`)
@@ -479,7 +484,7 @@ export const FIELDS: readonly Field[] = Object.entries(configurationSchema.shape
     ...known,
     name: name as FieldName,
     flag,
-    variable: `UPSTART_PEER_${flag.toUpperCase().replaceAll('-', '_')}`,
+    variable: variableOf(flag),
     kind: kindOf(schema),
     default: schema instanceof z.ZodDefault ? schema.def.defaultValue : undefined
   }

@@ -217,7 +217,7 @@ class Daemon implements StartedPeer {
     // A peer that has left opens no listeners, because a service that has taken over its data may be using the same ports.
     if (!this.#isBooted) await (core.isAway ? listeners.closeInherited() : listeners.start())
     this.#stopTasks.push(keepPeerHints(this.#parts), watchTurns(this.#parts), this.#parts.stateGuard.start())
-    // `host add --set` waits until the peer reports its new listeners.
+    // `host set` waits until the peer reports its new listeners.
     if (source !== undefined)
       await settings.watchFile(source, (changed) => listeners.configure(changed).then(() => annex.publishChanges()))
 

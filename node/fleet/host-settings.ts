@@ -1,5 +1,5 @@
 /**
- * Turns the `--set` options of the `host` commands into edits of a host's configuration file, and decides which edits need a
+ * Turns the settings of the `host` commands into edits of a host's configuration file, and decides which edits need a
  * restart of the peer. Settings are checked here, on the operator's machine, so that a mistake changes no host.
  */
 
@@ -43,9 +43,11 @@ function parseAssignment(text: string): Assignment {
   const [, name = '', plus, value] = /^(.*?)(?:(\+?)=(.*))?$/s.exec(text)!
   const refuse = (problem: string, fix?: string): never => {
     // The value is not repeated, because it may be a secret.
-    throw new Refusal('Usage', `--set ${name}: ${problem}`, { fix })
+    throw new Refusal('Usage', `setting ${name}: ${problem}`, { fix })
   }
-  const field = FIELDS.find(({ flag, kind }) => flag === name || (kind === 'switch' && `no-${flag}` === name))
+  const field = FIELDS.find(
+    ({ flag, formerFlag, kind }) => [flag, formerFlag].includes(name) || (kind === 'switch' && `no-${flag}` === name)
+  )
   const flags = FIELDS.map(({ flag }) => flag)
   if (field === undefined) return refuse(`upstart-peer has no such setting${didYouMean(name, flags)}`)
   const { flag, kind } = field
@@ -60,7 +62,7 @@ function parseAssignment(text: string): Assignment {
   return { field, flags: [value === 'false' ? `--no-${flag}` : `--${name}`], isAddition }
 }
 
-/** The parsed `--set` options of one command. */
+/** The parsed settings of one command. */
 export class RequestedSettings {
   /** The values as they were given. An addition holds only the added values. */
   readonly given: Changes
@@ -134,14 +136,14 @@ export class RequestedSettings {
       const { flag } = fieldOf(name)
       const fixed = FIXED[name]
       if (fixed !== undefined && value !== (present?.[name] ?? fixed.usual))
-        throw new Refusal('Usage', `--set ${flag}: this path cannot be changed on ${host}`, { fix: fixed.fix })
+        throw new Refusal('Usage', `setting ${flag}: this path cannot be changed on ${host}`, { fix: fixed.fix })
       if (present !== undefined && !(name in present) && value !== undefined)
-        throw new UsageRefusal('PeerTooOld', `--set ${flag}: the release on ${host} does not have this setting`, {
+        throw new UsageRefusal('PeerTooOld', `setting ${flag}: the release on ${host} does not have this setting`, {
           fix: advise('repair', 'update the host first', upstart`host update ${host}`)
         })
       changes[name] = this.#additions.has(name) ? merge(present?.[name], value) : value
     }
-    checkWritable((changes as Changes).allow ?? [], present === undefined ? [] : [present.data], '--set allow')
+    checkWritable((changes as Changes).allow ?? [], present === undefined ? [] : [present.data], 'setting allow')
     if (this.has('proxy') || this.has('gateway')) checkListeners(host, { ...present, ...changes })
     return changes
   }

@@ -22,7 +22,7 @@ const START_MS = 120_000
 /** How long to wait for a peer to exit. A peer waits for its servers to stop, and their recipes may allow several minutes for that. */
 const STOP_MS = 330_000
 
-const NEW_FILE = '# The settings of a practice peer. Change them with "upstart host add --set".\nlogLevel: info\n'
+const NEW_FILE = '# The settings of a practice peer. Change them with "upstart host set".\nlogLevel: info\n'
 
 interface RecordedProcess {
   pid: number
@@ -55,7 +55,7 @@ export class LocalPeer {
   readonly data: string
   readonly log: string
   readonly ticket: string
-  /** The peer's configuration file, which has the settings from `--set`. */
+  /** The peer's configuration file, which has the settings that the operator has changed. */
   readonly file: string
   /** The directory that stands for /etc/upstart-peer, as far as secrets are concerned. */
   readonly secrets: string

@@ -22,7 +22,9 @@ const MANAGED: readonly FieldName[] = ['data', 'root', 'ticket', 'name', 'group'
 export function refuseManaged(settings: RequestedSettings): void {
   const managed = FIELDS.find(({ name }) => MANAGED.includes(name) && settings.has(name))
   if (managed === undefined) return
-  throw new Refusal('Usage', `--set ${managed.flag}: a practice fleet chooses this setting itself`, { fix: 'omit it' })
+  throw new Refusal('Usage', `setting ${managed.flag}: a practice fleet chooses this setting itself`, {
+    fix: 'omit it'
+  })
 }
 
 const ownPath = (path: string, position: number): string => resolve(position === 0 ? path : `${path}.${position + 1}`)

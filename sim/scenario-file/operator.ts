@@ -27,7 +27,7 @@ export function operatorActions(document: Document, fleet: Scenario, upgrades: n
 }
 
 const PAUSES: ReadonlySet<Written['do']> = new Set(['pause', 'hold'])
-const LIFTS: ReadonlySet<Written['do']> = new Set(['resume', 'release'])
+const LIFTS: ReadonlySet<Written['do']> = new Set(['resume', 'unhold', 'release'])
 
 function check(
   one: Written,
@@ -58,6 +58,7 @@ function actionOf(one: Written, fleet: Scenario, pause: number): Action {
     case 'hold':
       return { atMs, what: 'pause', version: one.version, lastsMs: one.for, of: heldBy(one) }
     case 'resume':
+    case 'unhold':
     case 'release':
       return { atMs, what: 'resume', pause }
     case 'abort':

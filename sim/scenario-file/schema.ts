@@ -162,7 +162,7 @@ const operatorSchema = z.discriminatedUnion(
       version: version.nullable().default(null),
       for: duration
     }),
-    fields({ at, do: z.literal(['resume', 'release']) }),
+    fields({ at, do: z.literal(['resume', 'unhold', 'release']) }),
     fields({ at, do: z.literal(['approve', 'hasten', 'abort', 'finish']), version }),
     fields({ at, do: z.literal('retry'), version, node: whole.optional(), discardFuture: z.boolean().default(false) }),
     fields({ at, do: z.literal(['forget', 'retire']), version }),

@@ -63,7 +63,7 @@ const HOLD = 'on hold'
  */
 export const noteOfHold = (note: string): string => (note === '' ? HOLD : `${HOLD}: ${note}`)
 
-/** Whether `upstart hold` made the pause. If so, `upstart release` lifts the pause, and `upstart resume` does not. */
+/** Whether `upstart hold` made the pause. If so, `upstart unhold` lifts the pause, and `upstart resume` does not. */
 export const isHold = ({ of, note }: Pause): boolean =>
   (of?.peer ?? of?.labels) !== undefined && (note === HOLD || note.startsWith(`${HOLD}: `))
 
@@ -72,7 +72,7 @@ export function commandToLift(pause: Pause & { readonly hash: string }): RemedyC
   const { of } = pause
   const [label] = Object.entries(of?.labels ?? {})
   if (!isHold(pause)) return upstart`resume ${pause.hash.slice(0, 16)}`
-  return upstart`release ${label === undefined ? of!.peer!.slice(-8) : label.join('=')}`
+  return upstart`unhold ${label === undefined ? of!.peer!.slice(-8) : label.join('=')}`
 }
 
 export const endOfPause = (pause: Parameters<typeof commandToLift>[0]): string => formatCommand(commandToLift(pause))

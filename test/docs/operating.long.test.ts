@@ -49,13 +49,13 @@ describe('the pages on roll-outs and incidents', function () {
     for (const name of peers) await fleet.start(name)
     await run(`upstart wait --peers ${peers.length}`)
     await run('upstart roster --group shop')
-    await run('upstart init shop --class Cart')
+    await run('upstart init shop --service Cart')
     await run('upstart deploy shop')
-    await run('upstart call Cart put ann apples --at 1 --to shop-1')
+    await run('upstart call Cart put ann apples --at 1 --host shop-1')
   }
 
   const assertServed = async (version: number): Promise<void> =>
-    assert.match(await run(`upstart call Cart get ann --at ${version} --to shop-1`), /apples/)
+    assert.match(await run(`upstart call Cart get ann --at ${version} --host shop-1`), /apples/)
 
   const awaitOutput = (command: string, pattern: RegExp): Promise<unknown> =>
     until(`${pattern}`, async () => pattern.test(await run(command)), 120_000)
@@ -91,7 +91,7 @@ describe('the pages on roll-outs and incidents', function () {
     await injectSecond('--no-undo ')
     await awaitOutput('upstart explain shop-1', /paused: every upgrade until /)
     await follow('Find out what is wrong')
-    for (const name of ['resume', 'release', 'hasten']) await run(cell(RELEASING, name))
+    for (const name of ['resume', 'unhold', 'hasten']) await run(cell(RELEASING, name))
     await run('upstart wait 2')
     await run('upstart fetch 2 -o again.upgrade')
     assert.deepEqual(await readFile(fleet.path('again.upgrade')), await readFile(fleet.path('v2.upgrade')))
@@ -125,10 +125,10 @@ describe('the pages on roll-outs and incidents', function () {
 
   it('a second class is added, and a class continues without its old sources', async () => {
     await begin('shop-1')
-    await run('upstart init mail --class Outbox')
+    await run('upstart init mail --service Outbox')
     await run('upstart deploy mail')
     for (const path of ['shop/v1', 'shop/v1.upgrade']) await rm(fleet.path(path), { recursive: true })
-    await run('upstart init shop --running --class Cart')
+    await run('upstart init shop --running --service Cart')
     await run('upstart deploy shop')
     await assertServed(3)
   })

@@ -1,6 +1,6 @@
 /**
- * Follows a page that was written for real hosts on a practice fleet. Only `fleet new`, `host add`, `ssh` and the names of the
- * hosts are translated, and every other command runs as the page shows it.
+ * Follows a page that was written for real hosts on a practice fleet. Only `fleet new`, `host add`, `host set`, `ssh` and the
+ * names of the hosts are translated, and every other command runs as the page shows it.
  */
 import { freePort } from '../harness/free-port.ts'
 import { type Block, commandsOf } from './pages.ts'
@@ -34,7 +34,7 @@ export class PracticeHosts {
         continue
       }
       for (const { command, output } of commandsOf(block)) {
-        if (command.startsWith('upstart host add ')) await this.#configure(command)
+        if (/^upstart host (add|set) /.test(command)) await this.#configure(command)
         else await this.#reader.run({ ...block, text: `$ ${this.#translate(command, onHost)}\n${output}`.trimEnd() })
       }
     }
@@ -51,13 +51,13 @@ export class PracticeHosts {
     return [...this.#ports].reduce((text, [address, port]) => text.replaceAll(address, `127.0.0.1:${port}`), command)
   }
 
-  /** Gives the settings of a `host add` command to each peer separately, because the test needs ports that are free. */
+  /** Gives the settings of a `host` command to each peer separately, because the test needs ports that are free. */
   async #configure(command: string): Promise<void> {
     for (const [index, host] of this.#hosts.entries()) {
-      let settings = command.slice(command.indexOf('--set '))
+      let settings = command.match(/\S+=\S*/g)!.join(' ')
       for (const [address, port] of settings.matchAll(/0\.0\.0\.0:(\d+)/g))
         settings = settings.replace(address, `0.0.0.0:${await this.portOf(host, port!)}`)
-      const text = `$ upstart host add ${this.#fleet}-${index + 1} ${settings}\n…`
+      const text = `$ upstart host set ${this.#fleet}-${index + 1} ${settings}\n…`
       await this.#reader.run({ language: 'sh', info: '', line: 0, text })
     }
   }

@@ -31,7 +31,7 @@ describe('docs/tasks/releasing.md', function () {
   }
 
   it('the comparison finds no difference between the same sources, and finds an edit', async () => {
-    await upstart('init shop --class Cart')
+    await upstart('init shop --service Cart')
     for (const fleet of ['staging', 'production']) {
       await mkdir(join(directory, fleet))
       await upstart(`fleet new ${fleet}`, fleet)

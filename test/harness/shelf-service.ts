@@ -92,7 +92,7 @@ export class ShelfService {
     await this.install('release-1', 'service')
     await mkdir(this.at('service/data'))
     const command = ['--command', 'node_modules/.bin/shelf data 3000', '--port', '3000', '--writes', 'data']
-    await run(this.directory, ...['init', 'up', '--service', 'service', '--class', 'Shelf', '--each-host', ...command])
+    await run(this.directory, ...['init', 'up', '--code', 'service', '--service', 'Shelf', '--each-host', ...command])
     await this.upstart('pack up/v1 --sign me -o v1.upgrade')
     await this.upstart('init up --parent v1.upgrade')
     await cp(join(SHELF, 'upgrade'), this.at('up/v2'), { recursive: true })

@@ -50,7 +50,7 @@ function chooseOne(
         ? `${namesOf(labelled)} all have the label ${label}=here, but ${settings.name} runs on one host`
         : `the data of ${settings.name} is on ${nameOf(holder)}, but the label ${label}=here is on ${namesOf(strays)}, where it would start empty`
     throw new UsageRefusal('MisplacedService', problem, {
-      fix: 'remove the label from all other hosts, with "upstart host add HOST --set label=" if it is their only one'
+      fix: 'remove the label from all other hosts, with "upstart host set HOST label=" if it is their only one'
     })
   }
   if (labelled.length === 1) return labelled[0]!
@@ -59,7 +59,7 @@ function chooseOne(
     throw new UsageRefusal(
       'MisplacedService',
       `the data of ${settings.name} is on ${nameOf(former)}, which is no longer in the fleet, so the service would start empty`,
-      { fix: advise('repair', 'to start it empty, choose a host', upstart`host add HOST --set label+=${label}=here`) }
+      { fix: advise('repair', 'to start it empty, choose a host', upstart`host set HOST label+=${label}=here`) }
     )
   const [only, ...others] = holders.length === 1 ? holders : peers.filter(({ peer }) => peer === (defaultPeer ?? peer))
   if (only === undefined || others.length > 0)
@@ -67,7 +67,7 @@ function chooseOne(
       'NoHost',
       `${settings.name} runs on one host, but none of ${namesOf(peers)} has the label ${label}=here`,
       {
-        fix: advise('repair', 'choose the host', upstart`host add HOST --set label+=${label}=here`)
+        fix: advise('repair', 'choose the host', upstart`host set HOST label+=${label}=here`)
       }
     )
   return only
@@ -81,7 +81,7 @@ function checkLabelled(
   label: string
 ) {
   const hasLabel = ({ labels }: PeerStatus): boolean => Object.entries(labels).some((one) => one.join('=') === label)
-  const giveLabel = upstart`host add HOST --set label+=${label}`
+  const giveLabel = upstart`host set HOST label+=${label}`
   const strays = peers.filter((peer) => !hasLabel(peer) && (peer.objects[object]?.version ?? 0) > 0)
   if (strays.length > 0)
     throw new UsageRefusal(
@@ -125,7 +125,7 @@ export const describeIdleWorkers = ({ settings }: ServiceFile, { peers }: Releas
     .filter((worker) => !peers.some(({ labels }) => runsWorker(labels, worker)))
     .flatMap(({ name, label }) => {
       if (label === undefined) return []
-      const command = formatCommand(upstart`host add HOST --set label+=${label}`)
+      const command = formatCommand(upstart`host set HOST label+=${label}`)
       return `the worker ${name} runs nowhere, because no host of ${settings.name} has its label. Run "${command}"`
     })
 

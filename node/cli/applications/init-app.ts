@@ -15,7 +15,7 @@ import { conflict } from '../options.ts'
 /** The options that describe numbered directories, or a service that is already running. */
 const FOREIGN = [
   ...['replicated', 'server', 'manage', 'parent', 'running', 'latest', 'undo', 'again', 'repack', 'client'],
-  ...['migration', 'service', 'port', 'network', 'pid', 'unit', 'env', 'include']
+  ...['migration', 'code', 'port', 'network', 'pid', 'unit', 'env', 'include']
 ]
 
 function readHosts({ one, eachHost }: ServiceOptions): string | undefined {
@@ -43,7 +43,7 @@ export async function initApp(named: string | undefined, options: ServiceOptions
   const foreign = Object.entries(options).find(([name, value]) => FOREIGN.includes(name) && value !== undefined)
   if (foreign !== undefined) throw conflict(`--app and --${foreign[0]} cannot be used together`)
   const [name, ...others] = options.class ?? []
-  if (others.length > 0) throw conflict('a service file describes one service, so --class can be given only once')
+  if (others.length > 0) throw conflict('a service file describes one service, so --service can be given only once')
   if (name !== undefined) checkClassName(name)
   const directory = named ?? '.'
   const path = join(directory, SERVICE_FILE)

@@ -70,7 +70,7 @@ function findNeedless(status: Status, upgrade: LoggedUpgrade, run: RunStatus): C
 
 export async function orderRun(
   name: string,
-  node: string | undefined,
+  named: string | undefined,
   ask: AskStatus,
   making: Making
 ): Promise<Content | Settled> {
@@ -92,7 +92,7 @@ export async function orderRun(
       none: `"migrateOnce" of version ${running.version} is still running on ${nameIn(status, running.peer)}`,
       remedy: advise('force', 'if it hangs, end it first', upstart`stop-migration ${running.version}`)
     })
-  const wanted = node === undefined ? undefined : await findPeer(node, ask)
+  const wanted = named === undefined ? undefined : await findPeer(named, ask)
   const host = chooseRunHost({ log: [upgrade] }, object, listHosted(status, object), wanted)
   const isOnItsWay = run.state === 'pending' && unknown.length === 0 && run.awaitsHandOver === undefined
   if (isOnItsWay && host.peer === run.peer)

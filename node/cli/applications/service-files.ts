@@ -67,19 +67,28 @@ function listCandidates(contextFile: string | undefined): string[] {
 
 const readServiceIn = (directory: string): Promise<ServiceFile> => readServiceFile(findServiceFile(directory)!)
 
-/** A name may select any service of the same repository. */
-async function listNamed(name: string, contextFile: string | undefined): Promise<string[]> {
+async function listAllNamed(name: string, contextFile: string | undefined): Promise<string[]> {
   const directories = new Set([findEnclosing(resolve('.')), ...listServices(contextFile, hasServiceFile)])
   const named: string[] = []
   for (const directory of directories)
     if (directory !== undefined && (await readServiceIn(directory)).settings.name === name) named.push(directory)
+  return named
+}
+
+/** A name may select any service of the same repository. */
+export const listOwnNamed = async (name: string, contextFile: string | undefined): Promise<string[]> =>
+  (await listAllNamed(name, contextFile)).filter((one) => !isInOtherProject(one))
+
+/** Like `listOwnNamed`, but tells the user of `deploy` if only another repository has the service. */
+async function listNamed(name: string, contextFile: string | undefined): Promise<string[]> {
+  const named = await listAllNamed(name, contextFile)
   if (named.length > 0 && named.every(isInOtherProject)) refuseNeighbours(named, name)
   return named.filter((one) => !isInOtherProject(one))
 }
 
 /**
  * @param path the argument of `deploy`
- * @param name the value of `--class`
+ * @param name the value of `--service`
  * @returns undefined if the command means numbered directories
  */
 export async function selectServiceFile(
@@ -92,7 +101,7 @@ export async function selectServiceFile(
     const service = file === undefined ? undefined : await readServiceFile(file)
     if (service === undefined || (name ?? service.settings.name) === service.settings.name) return service
     throw new Refusal('UnknownClass', `${file} describes ${service.settings.name}, and not ${name}`, {
-      fix: 'omit --class'
+      fix: 'omit --service'
     })
   }
   const meant = name === undefined ? listCandidates(contextFile) : await listNamed(name, contextFile)

@@ -18,7 +18,7 @@ import {
 } from '../options.ts'
 import type { CheckOptions } from './check.ts'
 import type { DevOptions } from './dev.ts'
-import type { InitOptions } from './init.ts'
+import type { WrittenOptions } from './init-names.ts'
 import type { PackOptions } from './pack.ts'
 import type { UndoOptions } from './undo.ts'
 
@@ -37,7 +37,7 @@ const CHAINS =
 const withServiceOptions = (command: Command): Command =>
   command
     .optionsGroup('An existing service:')
-    .option('--service <dir>', 'directory that contains the code of the service')
+    .option('--code <dir>', 'directory that contains the code of the service')
     .option('--command <command>', 'shell command that starts the service in that directory')
     .option('--port <number>', 'port on which the service listens', wholeNumber)
     .option('--writes <path>', 'file or directory that holds its data (repeatable; "nothing" if it has none)', collect)
@@ -111,7 +111,7 @@ export const undoCommand = defineCommand<UndoOptions>({
   }
 })
 
-export const initCommand = defineCommand<InitOptions>({
+export const initCommand = defineCommand<WrittenOptions>({
   name: 'init',
   summary: 'generate the sources of a version',
   description:
@@ -119,10 +119,10 @@ export const initCommand = defineCommand<InitOptions>({
   examples: {
     'init --app --one': 'write the service file of the application in this directory, for a single instance',
     'init shop': 'create version 1 of a service in shop/v1',
-    'init shop --class Cart': "create a class named Cart, as version 1 or as the fleet's next version",
+    'init shop --service Cart': "create a class named Cart, as version 1 or as the fleet's next version",
     'init shop --parent v1.upgrade': 'create version 2 from the interface and code of version 1',
     'init shop --again 2': 'copy the faulty version 2 into a new version so that you can fix the code',
-    'init --service /srv/notes': 'create version 1 from an existing service',
+    'init --code /srv/notes': 'create version 1 from an existing service',
     'init --server --unit redis-server.service': 'create version 1 from a server that clients connect to directly',
     'init --client lib --running': 'generate client modules in lib for programs that call the fleet through a --gateway'
   },
@@ -136,7 +136,7 @@ export const initCommand = defineCommand<InitOptions>({
     'missing?': 'with `--app`: the keys that you have to fill in',
     replaces: 'aborted versions that this one replaces',
     notes: '',
-    data: 'with `--service`: the `path` of each data file or directory, and its `name` in the state directory'
+    data: 'with `--code`: the `path` of each data file or directory, and its `name` in the state directory'
   },
   options: (command) =>
     withServiceOptions(
@@ -146,10 +146,12 @@ export const initCommand = defineCommand<InitOptions>({
           'directory of the service, with one subdirectory per version (default: the current directory; --running and --again search for it)'
         )
         .option(
-          '--class <name>',
-          'generate this service (repeatable; default: Notes, or those of the directory)',
+          '--service <name>',
+          'generate this service (repeatable; default: Notes, or those of the directory); a path means --code',
           collect
         )
+        // This is not among the `formerFlags`, because its value is never taken for a path.
+        .addOption(new Option('--class <name>').argParser(collect).hideHelp())
         .option(
           '--app',
           'write upstart-service.yaml, so that "upstart deploy" releases the application in this directory'
@@ -194,8 +196,10 @@ export const initCommand = defineCommand<InitOptions>({
         .addOption(rootOption())
         .addOption(peerOption())
     ),
-  run: async (options, [service], { connect, terminal }) =>
-    (await import('./init.ts')).init({ connect, options, terminal }, service)
+  run: async (written, [directory], { connect, terminal }) => {
+    const options = (await import('./init-names.ts')).separateNames(written, terminal)
+    return await (await import('./init.ts')).init({ connect, options, terminal }, directory)
+  }
 })
 
 export const packCommand = defineCommand<PackOptions>({

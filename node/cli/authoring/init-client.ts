@@ -94,7 +94,7 @@ function addModules(plan: ClientPlan, texts: Map<string, string>, directory: str
   for (const [file, { text }] of Object.entries(files)) {
     if (texts.has(file))
       throw new Refusal('Usage', `the modules of ${className} and of another service would both be named ${file}`, {
-        fix: 'write them to separate directories, each with --class'
+        fix: 'write them to separate directories, each with --service'
       })
     texts.set(file, text)
   }
@@ -110,7 +110,7 @@ function addModules(plan: ClientPlan, texts: Map<string, string>, directory: str
   ]
 }
 
-/** Returns the classes that `--class` selects, or all known classes without that option. @param fix the advice for a name that is not a typo */
+/** Returns the classes that `--service` selects, or all known classes without that option. @param fix the advice for a name that is not a typo */
 export function selectClasses(
   wanted: readonly string[] | undefined,
   known: readonly string[],
@@ -120,7 +120,7 @@ export function selectClasses(
   if (unknown === undefined) return wanted ?? known
   throw new Refusal(
     'UnknownClass',
-    `--class ${unknown}: there is no such service; the known services are ${known.join(', ')}${didYouMean(unknown, known)}`,
+    `--service ${unknown}: there is no such service; the known services are ${known.join(', ')}${didYouMean(unknown, known)}`,
     { fix: didYouMean(unknown, known) === '' ? fix : undefined }
   )
 }

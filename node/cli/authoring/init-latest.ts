@@ -43,7 +43,7 @@ export async function updatePackages(
   const names = servers.flatMap((one) => Object.keys(packagesOf(one)))
   if (names.length === 0)
     throw new Refusal('Usage', '--latest updates the "packages" of a recipe, and no service of this version has any', {
-      fix: 'omit --latest, or choose another service with --class'
+      fix: 'omit --latest, or choose another service with --service'
     })
   const updated: NextServer[] = []
   const { all, notes } = await readGrants(contextFile)

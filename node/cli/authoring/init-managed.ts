@@ -141,7 +141,7 @@ export function describeManaged(unit: string, all: readonly ManagingHost[], name
     ...(label === undefined
       ? []
       : [
-          `${others.map((host) => host.name).join(', ')} will not run it; label the hosts that do with "${formatCommand(upstart`host add DESTINATION --set label+=${label}=yes`)}"`
+          `${others.map((host) => host.name).join(', ')} will not run it; label the hosts that do with "${formatCommand(upstart`host set HOST label+=${label}=yes`)}"`
         ])
   ]
   return { sources: writeFirstUnit({ version, name, unit, packages, label, ...hooks }), notes }

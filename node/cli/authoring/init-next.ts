@@ -75,7 +75,7 @@ function repeatIn(
     ...(repack ? ['--repack'] : []),
     ...(migration ? ['--migration'] : []),
     ...(latest ? ['--latest'] : []),
-    ...names.flatMap((name) => ['--class', name])
+    ...names.flatMap((name) => ['--service', name])
   ]
   return upstart`init ${service} --running ${flags}`
 }
@@ -153,7 +153,7 @@ function checkFaultyClasses(
   const missing = faulty.filter((name) => !wanted.includes(name))
   if (cause === 'forked' || missing.length === 0 || (options.class === undefined && missing.length < faulty.length))
     return
-  const flags = (options.class === undefined ? [...wanted, ...missing] : missing).map((name) => `--class ${name}`)
+  const flags = (options.class === undefined ? [...wanted, ...missing] : missing).map((name) => `--service ${name}`)
   throw new Refusal(
     'Usage',
     `version ${version} ${CAUSES[cause]}, and its replacement must also upgrade service ${missing.join(', ')}`,
@@ -281,7 +281,7 @@ async function planMigration(
   const other = programs[0]?.name ?? servers[0]?.upgrade.to
   if (other !== undefined)
     throw new Refusal('Usage', `--migration generates the modules of a class, but ${other} is a program or a server`, {
-      fix: 'omit --migration, and name the migration in the generated upgrade.ts; or choose a class with --class'
+      fix: 'omit --migration, and name the migration in the generated upgrade.ts; or choose a class with --service'
     })
   const retired = status?.log.findLast((one) => one.retired)?.version ?? 0
   const migrated: MigratedClass[] = []

@@ -70,14 +70,14 @@ async function findFacts({ service, pid, unit }: ServiceOptions): Promise<Servic
  * Returns the directory to pack with the server, if any. Servers often run in their data directory, so the working directory is
  * packed only if it contains the program.
  */
-function findOwnFiles({ service }: ServiceOptions, { directory }: ServiceFacts, program: string): string | undefined {
-  if (service === undefined)
+function findOwnFiles({ code }: ServiceOptions, { directory }: ServiceFacts, program: string): string | undefined {
+  if (code === undefined)
     return directory !== undefined && program.includes('/') && isInside(directory, resolve(directory, program))
       ? directory
       : undefined
-  if (isDirectory(service) && resolve(service) !== '/') return resolve(service)
-  throw new Refusal('Usage', `--service ${service}: this is not a valid server directory`, {
-    fix: 'specify the directory that contains the files of the server, or omit --service if the server is installed on the host'
+  if (isDirectory(code) && resolve(code) !== '/') return resolve(code)
+  throw new Refusal('Usage', `--code ${code}: this is not a valid server directory`, {
+    fix: 'specify the directory that contains the files of the server, or omit --code if the server is installed on the host'
   })
 }
 

@@ -1,4 +1,4 @@
-/** Implements `upstart init --service`, which generates a first version that packs and runs an existing service unchanged. */
+/** Implements `upstart init --code`, which generates a first version that packs and runs an existing service unchanged. */
 import { existsSync, statSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { dirname, join, relative, resolve } from 'node:path'
@@ -26,7 +26,7 @@ import type { Terminal } from '../command-output.ts'
 
 export interface ServiceOptions {
   class?: string[]
-  service?: string
+  code?: string
   command?: string
   port?: number
   writes?: string[]
@@ -44,7 +44,7 @@ const MAX_PORT = 65_535
 
 /** Returns whether any option describes an existing service. */
 export const isOfService = (options: ServiceOptions): boolean =>
-  [options.service, options.command, options.port, options.writes, options.pid, options.unit].some(
+  [options.code, options.command, options.port, options.writes, options.pid, options.unit].some(
     (given) => given !== undefined
   )
 
@@ -56,13 +56,13 @@ interface Known {
   guessed: ServiceFacts
 }
 
-async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: Terminal['ask']): Promise<Known> {
-  if (service !== undefined && resolve(service) === '/')
-    throw new Refusal('Usage', '--service /: the root directory cannot be packed', {
+async function findFacts({ code, pid, unit, command }: ServiceOptions, ask: Terminal['ask']): Promise<Known> {
+  if (code !== undefined && resolve(code) === '/')
+    throw new Refusal('Usage', '--code /: the root directory cannot be packed', {
       fix: 'specify the directory that contains the code of the service'
     })
   const ofUnit = unit === undefined ? NO_FACTS : await factsOfUnit(unit)
-  const known = service ?? ofUnit.directory
+  const known = code ?? ofUnit.directory
   const ofProcess = pid === undefined ? NO_FACTS : await factsOfProcess(pid, known && resolve(known))
   const facts: ServiceFacts = {
     ...ofUnit,
@@ -76,7 +76,7 @@ async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: T
   const isInstalled = (pid ?? unit) !== undefined && findSystemProgram(command ?? facts.command ?? '') !== undefined
   // A service from a system package runs in the root directory or in its data directory, so there is no code directory to copy.
   if (
-    service === undefined &&
+    code === undefined &&
     isInstalled &&
     (facts.directory ?? '/var/').startsWith('/var/') &&
     !facts.directory?.startsWith('/var/www/')
@@ -88,7 +88,7 @@ async function findFacts({ service, pid, unit, command }: ServiceOptions, ask: T
     }
   const directory = known ?? facts.directory ?? (await askDirectory(facts, ask))
   if (!existsSync(directory) || !statSync(directory).isDirectory())
-    throw new Refusal('Usage', `--service ${directory}: there is no such directory`, {
+    throw new Refusal('Usage', `--code ${directory}: there is no such directory`, {
       fix: 'specify the directory that contains the code of the service'
     })
   const absolute = resolve(directory)
@@ -106,7 +106,7 @@ async function askDirectory({ command = '' }: ServiceFacts, ask: Terminal['ask']
   const guess = paths.length === 0 ? 'DIR' : dirname(paths.at(-1)!)
   const answer = await ask?.('directory with its code', guess)
   if (answer !== undefined) return answer
-  throw new Refusal('Usage', `--service ${guess} is missing`, {
+  throw new Refusal('Usage', `--code ${guess} is missing`, {
     fix: 'specify the directory that contains the code of the service'
   })
 }
@@ -220,11 +220,13 @@ async function readDotenv(directory: string, { include = [] }: ServiceOptions): 
   return parseEnv(await readFile(file, 'utf8')) as Record<string, string>
 }
 
+export const isClassName = (name: string): boolean => nameSchema.safeParse(name).success && /^[A-Z]/.test(name)
+
 export function checkClassName(name: string): void {
-  if (!nameSchema.safeParse(name).success || !/^[A-Z]/.test(name))
+  if (!isClassName(name))
     throw new Refusal(
       'Usage',
-      `--class ${name}: use only letters and digits and start with a capital letter, as in ShoppingCart`
+      `--service ${name}: use only letters and digits and start with a capital letter, as in ShoppingCart`
     )
 }
 

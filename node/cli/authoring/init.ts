@@ -234,7 +234,7 @@ async function writeFirst(run: InitRun<InitOptions>, service: string): Promise<A
     if (newest > 0) refuseExisting(join(service, `v${newest}`))
     const running = await terminal.ask?.('directory of an existing service to start from', NO_SERVICE)
     if (running !== undefined && running !== NO_SERVICE)
-      return await writeRunning({ ...run, options: { ...options, service: running } }, service)
+      return await writeRunning({ ...run, options: { ...options, code: running } }, service)
   }
   const names = options.class ?? [(await terminal.ask?.('name of the first class', FIRST_CLASS)) ?? FIRST_CLASS]
   for (const name of names) checkClassName(name)
@@ -305,8 +305,8 @@ async function placeNewClass(run: InitRun<InitOptions>, upgrades: string, again?
     const next = lacks.length === 0 ? 'write its next version' : 'write its next version, which suggests those hooks'
     throw new UsageRefusal('NameTaken', [`the fleet already has a service ${name}`, ...lacks].join('. '), {
       fix: [
-        option('repair', null, step('give the service another name with --class')),
-        option('replace', 'if it is the same service', step(next, upstart`init --running --class ${name}`))
+        option('repair', null, step('give the service another name with --service')),
+        option('replace', 'if it is the same service', step(next, upstart`init --running --service ${name}`))
       ]
     })
   }
@@ -319,7 +319,7 @@ async function writeManaged(run: InitRun<InitOptions>, upgrades: string): Promis
   const { options } = run
   const { classNameOf, describeManaged, inspectHosts, listLacks } = await import('./init-managed.ts')
   if ((options.class ?? []).length > 1)
-    throw conflict('--manage generates one service, so --class can be given only once')
+    throw conflict('--manage generates one service, so --service can be given only once')
   const [unit, hosts] = await inspectHosts(options.manage!, options.contextFile)
   const name = options.class?.[0] ?? classNameOf(unit)
   checkClassName(name)
@@ -432,7 +432,7 @@ function checkOneTask(options: InitOptions): void {
       fix: 'add --running'
     })
   if (options.class !== undefined && options.again !== undefined)
-    throw new Refusal('Usage', '--again always copies every service in the version', { fix: 'omit --class' })
+    throw new Refusal('Usage', '--again always copies every service in the version', { fix: 'omit --service' })
 }
 
 /** Numbered directories next to a service file would become a part of its next release. */

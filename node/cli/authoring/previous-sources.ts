@@ -244,7 +244,7 @@ export class PreviousSources {
       'Usage',
       `service ${upgrade.to} is a ${kind}, and its sources are not in ${join(this.#service, `v${version}`)}`,
       {
-        fix: `copy the sources of version ${version} there, or choose other services with --class`
+        fix: `copy the sources of version ${version} there, or choose other services with --service`
       }
     )
   }

@@ -62,7 +62,7 @@ export const fleetNewCommand = defineCommand<NewFleetOptions>({
       .option('--local [n]', 'also start this many peers (default: 1) on this machine, for practice', countOfPeers)
       .option(
         '--set <flag=value>',
-        'with --local: change a setting of the peers, as in "upstart host add" (repeatable)',
+        'with --local: change a setting of the peers, as in "upstart host set" (repeatable)',
         collect
       )
       .option('-v, --verbose', 'also print each step'),
@@ -77,7 +77,7 @@ function requireContext({ context }: Invocation, action: 'started' | 'stopped'):
 }
 
 const withPracticePeers = (command: Command): Command =>
-  command.argument('[peer...]', 'names of practice peers (default: all)').addOption(rootOption().hideHelp())
+  command.argument('[host...]', 'names of practice peers (default: all)').addOption(rootOption().hideHelp())
 
 export const fleetStopCommand = defineCommand({
   name: 'fleet stop',
@@ -137,6 +137,7 @@ export const renewCommand = defineCommand<RenewOptions>({
 
 export const deployCommand = defineCommand<DeployOptions>({
   name: 'deploy',
+  formerFlags: { '--class': '--service' },
   summary: 'release the next version of a service',
   description:
     'check, pack, sign and inject the next version of a service, and wait for the outcome. The exit codes are the same as for "upstart wait". The command also exits with 5 if signatures are missing, and with 6 once only offline hosts have yet to follow, unless their setting may-be-off allows that',
@@ -174,7 +175,7 @@ export const deployCommand = defineCommand<DeployOptions>({
         '[directory]',
         'directory with a service file, or of the version to deploy; for a service directory, the newest version is deployed (default: the current directory, the nearest service file, or the service below it with the highest version)'
       )
-      .option('--class <name>', 'deploy the directory whose newest version has this service')
+      .option('--service <name>', 'deploy the directory whose newest version has this service')
       .option('--no-strict', 'deploy even if callers can notice a change that upgrade.ts does not list under "changes"')
       .addOption(
         new Option('--effort <effort>', 'effort of the check: short, normal (the default) or long').env(
@@ -226,7 +227,10 @@ export const secretsCommand = defineCommand<SecretsOptions>({
     withSigning(withFleet(command))
       .argument('[file]', 'file with lines like NAME=value, or - for stdin')
       .allowExcessArguments()
-      .option('--service <path>', 'the service file, or its directory (default: the nearest one)')
+      .option(
+        '--service <name>',
+        'name of the service, or the path of its service file or directory (default: the nearest service file)'
+      )
       .option('--host <name>', 'only this host, even if it does not run the service yet (repeatable)', collect)
       .option('--previous', "return to each host's previous file instead")
       .addOption(
@@ -255,7 +259,7 @@ const withPlacement = (command: Command): Command =>
     )
     .option(
       '--set <flag=value>',
-      'set a flag of upstart-peer in the configuration file, such as relay=false; FLAG+=VALUE adds to a list, and FLAG= restores the default (repeatable)',
+      'start the peer with this setting, written as in "upstart host set" (repeatable)',
       collect
     )
 
@@ -272,12 +276,10 @@ const withManagedUnits = (command: Command): Command =>
 export const hostAddCommand = defineCommand<AddOptions>({
   name: 'host add',
   summary: 'install and start peers over ssh',
-  description:
-    'install, admit and start peers, sign the roster, and enable nightly backups; or change the settings of peers',
+  description: 'install, admit and start peers, sign the roster, and enable nightly backups',
   examples: {
     'host add root@shop-1 root@shop-2 root@shop-3 --group shop': 'set up a group of three replicas',
-    'host add --set gateway+=Cart@1=0.0.0.0:8080': 'open a listener on all hosts, without restarting their peers',
-    'host add root@shop-1 --set http=0.0.0.0:7070': 'change a setting on one host'
+    'host add root@shop-4 --set gateway=Cart@1=0.0.0.0:8080': 'add a host with a listener'
   },
   answer: {
     hosts: '`name`, `address`, `group`, `ssh`',
@@ -290,16 +292,39 @@ export const hostAddCommand = defineCommand<AddOptions>({
   changesFleet: true,
   options: (command) =>
     withManagedUnits(withPlacement(withSigning(withHosts(command, '2m'))))
-      .argument(
-        '[destination...]',
-        'ssh destinations, or the names of practice peers; a user other than root needs passwordless sudo (default with --set: all hosts)'
-      )
+      .argument('[destination...]', 'ssh destinations; a user other than root needs passwordless sudo')
       .option(
         '--group <group>',
         'group of the new peers (default: the name of the fleet, with a number after every 64 hosts)'
       ),
   run: async (options, destinations, invocation) =>
     (await import('./host/host-add.ts')).addHosts(invocation, destinations, options)
+})
+
+export const hostSetCommand = defineCommand<HostOptions>({
+  name: 'host set',
+  summary: 'change the settings of peers',
+  description: "change settings on one host at a time; a peer that cannot reload them restarts in its group's turn",
+  examples: {
+    'host set gateway+=Cart@1=0.0.0.0:8080': 'open a listener on all hosts, without restarting their peers',
+    'host set shop-1 shop-2 http=0.0.0.0:7070 relay=false': 'change two settings on two hosts'
+  },
+  answer: {
+    hosts: '`name`, `address`, `group`, `ssh`',
+    restarted: 'names of the hosts whose peers were restarted',
+    'listeners?': LISTENERS,
+    notes: ''
+  },
+  changesFleet: true,
+  options: (command) =>
+    withHosts(command, '2m')
+      .usage('[options] [host...] <setting...>')
+      .argument('[host]', 'names of hosts (default: all)')
+      .argument(
+        '[setting...]',
+        'FLAG=VALUE for a flag of upstart-peer, such as relay=false; FLAG+=VALUE adds to a list, and FLAG= restores the default'
+      ),
+  run: async (options, words, invocation) => (await import('./host/host-set.ts')).setHosts(invocation, words, options)
 })
 
 export const hostRemoveCommand = defineCommand<RemoveOptions>({

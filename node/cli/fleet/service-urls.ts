@@ -1,4 +1,4 @@
-/** Finds the URLs at which clients reach the HTTP services of a fleet, for the results of `deploy` and `host add`. */
+/** Finds the URLs at which clients reach the HTTP services of a fleet, for the results of `deploy` and `host set`. */
 import { formatSome } from '../../../src/format.ts'
 import { isOwnHost, placeOf } from '../../config/http-address.ts'
 import { type FleetHost, peerOfHost } from '../../fleet/context-file.ts'

@@ -60,7 +60,7 @@ import {
 const ROLES = [
   ['release', 'targets', 'release upgrades'],
   ['operator', 'operator', 'sign every kind of statement'],
-  ['control', 'control', 'sign only pause, resume, hold, release, approve, accept and finish'],
+  ['control', 'control', 'sign only pause, resume, hold, unhold, approve, accept and finish'],
   ['admission', 'admission', 'admit peers and operators']
 ] as const
 const OPTIONAL_ROLES: ReadonlySet<RoleName> = new Set(['control'])

@@ -183,7 +183,7 @@ async function waitUntilInstallable(data: string, name: string, eachHost: boolea
     // Servers are exempt from this check, because every member of a cluster has its own data.
     if (others.length > 0 && !eachHost && server === undefined)
       throw new Refusal('Usage', `${others.map(shortPeer).join(', ')} already has data for ${name}`, {
-        fix: 'if each host runs its own instance of the service, add --each-host; otherwise restart that peer with --class to limit the services that it hosts'
+        fix: 'if each host runs its own instance of the service, add --each-host; otherwise limit the services of that peer with "classes" in its configuration file, and restart it'
       })
     if (ready) return
     if (performance.now() > end)

@@ -263,7 +263,7 @@ export const findingsCommand = defineCommand<FindingsOptions>({
   role: 'operator',
   options: (command) =>
     withSigning(command)
-      .argument('[peer]', 'name or id of the peer, which needs the operator key (default: the peer on this host)')
+      .argument('[host]', 'name or id of the peer, which needs the operator key (default: the peer on this host)')
       .addOption(dataOption())
       .addOption(rootOption())
       .addOption(peerOption()),

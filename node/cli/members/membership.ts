@@ -147,10 +147,10 @@ async function buildExclusion(name: string, { group, roster }: ExcludeOptions, s
   throw new Refusal('Usage', `${name} is not a member of group ${group}; roster ${newest.number} lists ${known}`)
 }
 
-interface AdmitOptions extends ConnectionOptions, SigningOptions {
+export interface AdmitOptions extends ConnectionOptions, SigningOptions {
   watch?: true
   operator?: true
-  class?: string[] | undefined
+  service?: string[] | undefined
   label?: string[] | undefined
   expires?: string
   out: string
@@ -224,7 +224,7 @@ export async function admit(connect: Connect, name: string, options: AdmitOption
     // Each new ticket of a peer must have a higher number than its earlier tickets.
     number: Math.max(now, above + 1),
     as: options.watch === true ? 'watcher' : options.operator === true ? 'operator' : 'member',
-    classes: options.class ?? null,
+    classes: options.service ?? null,
     labels: options.label === undefined ? null : readLabels(options.label)
   })
   if (!body.success) throw new Refusal('Usage', `the ticket is not valid: ${explain(body.error)}`)
@@ -310,7 +310,7 @@ export const excludeCommand = defineStatement<ExcludeOptions>({
   },
   options: (command) =>
     command
-      .argument('<member>', 'the peer, by its name or the end of its id')
+      .argument('<host>', 'the peer, by its name or the end of its id')
       .requiredOption('--group <group>', 'name of the group')
       .option(
         '--roster <n>',
@@ -337,7 +337,7 @@ export const leaveCommand = defineStatement<LeaveOptions>({
   },
   options: (command) =>
     command
-      .argument('[member]', 'the peer, by its name or the end of its id (default: the peer given by --peer)')
+      .argument('[host]', 'the peer, by its name or the end of its id (default: the peer given by --peer)')
       .option(
         '--export <dir>',
         "export the peer's services so that they run without upstart-peer, and export the state of its classes as files"
@@ -353,6 +353,7 @@ export const leaveCommand = defineStatement<LeaveOptions>({
 
 export const admitCommand = defineCommand<AdmitOptions>({
   name: 'admit',
+  formerFlags: { '--class': '--service' },
   summary: 'issue a ticket for a peer or an operator',
   description: 'issue the ticket that a peer or an operator needs in a private fleet',
   examples: {
@@ -375,7 +376,11 @@ export const admitCommand = defineCommand<AdmitOptions>({
           'admit a pipeline or a person who may read the status and history, fetch upgrades and inject signed files, but may not call services'
         ).conflicts('operator')
       )
-      .option('--class <name>', 'let the peer host only this service, given by its original name (repeatable)', collect)
+      .option(
+        '--service <name>',
+        'let the peer host only this service, given by its original name (repeatable)',
+        collect
+      )
       .option('--label <k=v>', 'restrict the peer to this label (repeatable; default: any)', collect)
       .option('--expires <time>', 'when the ticket expires, as a duration or a time', TICKET_LIFETIME)
       .addOption(requiredRootOption())

@@ -1,5 +1,5 @@
 /**
- * Implements `pause` and `resume`, and `hold` and `release`. A hold is a pause that is limited to one peer
+ * Implements `pause` and `resume`, and `hold` and `unhold`. A hold is a pause that is limited to one peer
  * or label.
  */
 
@@ -33,28 +33,25 @@ interface ForceOptions extends StatementOptions {
 }
 
 interface PauseOptions extends ForceOptions {
-  node?: string
+  host?: string
   label?: string[]
-  class?: string
+  service?: string
 }
 
 /** Resolves the upgrade that a pause applies to. Returns null for `all`, which means every upgrade. */
 const findTarget = async (name: string, status: AskStatus): Promise<string | null> =>
   name === 'all' ? null : await findEntryHash(name, status)
 
-async function readScope(
-  { node, label, class: className }: PauseOptions,
-  status: AskStatus
-): Promise<Scope | undefined> {
-  if (node === undefined && label === undefined && className === undefined) return undefined
+async function readScope({ host, label, service }: PauseOptions, status: AskStatus): Promise<Scope | undefined> {
+  if (host === undefined && label === undefined && service === undefined) return undefined
   return {
-    ...(node === undefined ? {} : { peer: await findPeer(node, status) }),
+    ...(host === undefined ? {} : { peer: await findPeer(host, status) }),
     ...(label === undefined ? {} : { labels: readLabels(label) }),
-    ...(className === undefined ? {} : { class: className })
+    ...(service === undefined ? {} : { class: service })
   }
 }
 
-/** Parses the argument of `hold` and `release`, which is either a label or a peer. */
+/** Parses the argument of `hold` and `unhold`, which is either a label or a peer. */
 const scopeNamed = async (name: string, status: AskStatus): Promise<Scope> =>
   name.includes('=') ? { labels: readLabels([name]) } : { peer: await findPeer(name, status) }
 
@@ -211,6 +208,7 @@ const FORCE = ['--force', 'sign the pause even if no known peer has the label or
 
 export const pauseCommand = defineStatement<PauseOptions>({
   name: 'pause',
+  formerFlags: { '--node': '--host', '--class': '--service' },
   duration: '7d',
   summary: 'stop peers from starting upgrades',
   description: 'keep peers from starting an upgrade until the pause is lifted or expires',
@@ -221,13 +219,13 @@ export const pauseCommand = defineStatement<PauseOptions>({
   options: (command) =>
     command
       .argument('[upgrade]', 'version or entry hash', 'all')
-      .option('--node <peer>', 'pause only this peer, by its name or the end of its id')
+      .option('--host <name>', 'pause only this peer, by its name or the end of its id')
       .option(
         '--label <k=v>',
         'pause only peers with this label (repeatable; a peer must have all the labels)',
         collect
       )
-      .option('--class <name>', 'pause only this service')
+      .option('--service <name>', 'pause only this service')
       .option(...FORCE),
   run: sendStatement(async (options, [upgrade = 'all'], status, making) => {
     const target = await findTarget(upgrade, status)
@@ -239,7 +237,7 @@ export const pauseCommand = defineStatement<PauseOptions>({
 export const resumeCommand = defineStatement({
   name: 'resume',
   summary: 'lift a pause',
-  description: 'lift a pause; "upstart release" ends holds',
+  description: 'lift a pause; "upstart unhold" ends holds',
   examples: {
     'resume --sign operator': 'lift the only active pause; holds are not affected',
     'resume 2 --sign operator': 'lift the pause of version 2'
@@ -260,7 +258,7 @@ export const holdCommand = defineStatement<ForceOptions & { upgrade: string }>({
   name: 'hold',
   duration: '366d',
   summary: 'pause upgrades on one peer, or on all peers with a label',
-  description: 'keep one peer, or all peers with a label, from starting upgrades until "upstart release"',
+  description: 'keep one peer, or all peers with a label, from starting upgrades until "upstart unhold"',
   examples: {
     'hold SCVe2Xo --sign operator': 'hold one peer, given by the end of its id',
     'hold region=eu --sign operator': 'hold all peers with this label'
@@ -277,13 +275,13 @@ export const holdCommand = defineStatement<ForceOptions & { upgrade: string }>({
   })
 })
 
-export const releaseCommand = defineStatement({
-  name: 'release',
+export const unholdCommand = defineStatement({
+  name: 'unhold',
+  formerName: 'release',
   summary: 'end a hold',
   description: 'end a hold',
-  examples: { 'release SCVe2Xo --sign operator': 'release the hold on this peer' },
-  options: (command) =>
-    command.alias('unhold').argument('<whom>', 'the label or peer that was passed to "upstart hold"'),
+  examples: { 'unhold SCVe2Xo --sign operator': 'end the hold on this peer' },
+  options: (command) => command.argument('<whom>', 'the label or peer that was passed to "upstart hold"'),
   run: sendStatement(async (_, [whom], status, making) => {
     const lifts = await findHold(whom!, status)
     describeLifted(lifts, await status(), making)

@@ -41,7 +41,7 @@ export interface RestartOptions extends ConnectionOptions, SigningOptions {
   reload?: boolean
   again?: boolean
   force?: boolean
-  node?: string
+  host?: string
   /** For other commands: the id of the only member to restart, and the keys that they have already read. */
   member?: { peer: string; signers: readonly Signer[] }
   /** For other commands: runs before an order is sent. If it fails, the order is not sent. */
@@ -69,15 +69,15 @@ export async function restart(
   const { note = '' } = options
   if (note.length > MAX_NOTE)
     throw new Refusal('Usage', `--note has more than ${MAX_NOTE} characters`, { fix: 'shorten it' })
-  if (options.node !== undefined && options.force !== true)
-    throw new Refusal('Usage', '--node limits only a forced restart', { fix: 'add --force, or omit --node' })
+  if (options.host !== undefined && options.force !== true)
+    throw new Refusal('Usage', '--host limits only a forced restart', { fix: 'add --force, or omit --host' })
   const signers = options.member?.signers ?? (await readSigners(options))
   if (signers.length === 0)
     throw new Refusal('Unsigned', 'a restart needs the operator key', { fix: 'pass --sign KEYFILE' })
   return await withConnection(connect, options, async (connection) => {
     const trust = await connection.trust()
     const status = await connection.status()
-    const only = options.node === undefined ? options.member?.peer : await findPeer(options.node, async () => status)
+    const only = options.host === undefined ? options.member?.peer : await findPeer(options.host, async () => status)
     const plan = new RestartPlan(status, {
       name,
       isReload: options.reload === true,
@@ -224,7 +224,7 @@ async function sendDirectly(
 function describeEnding(
   plan: RestartPlan,
   { outcome, reason, peer, remedy: ofCause = [] }: Ending,
-  { reload, force, node }: RestartOptions
+  { reload, force, host }: RestartOptions
 ): Answer {
   const { object, done, size: of, isContinued: continued } = plan
   const json = {
@@ -238,7 +238,7 @@ function describeEnding(
   }
   const share = `${object} was ${reload === true ? 'reloaded' : 'restarted'} on ${done.length} of ${formatCount(of, 'member')}`
   if (outcome === 'done') return { json, text: share }
-  const forcing = force === true ? ['--force', ...(node === undefined ? [] : ['--node', node])] : []
+  const forcing = force === true ? ['--force', ...(host === undefined ? [] : ['--host', host])] : []
   const again = step('run', upstart`restart ${object} ${reload === true ? ['--reload'] : forcing}`)
   const remedy = [
     ...ofCause,

@@ -6,6 +6,7 @@ import type { RestartOptions } from './restart.ts'
 
 export const restartCommand = defineCommand<RestartOptions>({
   name: 'restart',
+  formerFlags: { '--node': '--host' },
   summary: 'restart or reload a service, one member at a time',
   description:
     'restart a service on all its peers, one at a time and the leader last, without a new version. Exit codes: 0 done, 1 failed, 5 waits for you, 6 time is over',
@@ -33,7 +34,7 @@ export const restartCommand = defineCommand<RestartOptions>({
         '--force',
         'make all members that are not ready install their pending repair, or restart, at once, without a permit and without hooks'
       )
-      .option('--node <peer>', 'with --force: only this member, by its name or the end of its id')
+      .option('--host <name>', 'with --force: only this member, by its name or the end of its id')
       .option('--again', 'start from the beginning, even if an earlier restart was interrupted')
       .option('--note <text>', 'reason, shown to operators')
       .addOption(waitOption('30m', 'maximum time to wait for one member'))

@@ -29,7 +29,7 @@ import {
 } from './statement.ts'
 
 interface RetryOptions extends StatementOptions {
-  node?: string
+  host?: string
   discardFuture?: boolean
 }
 
@@ -182,17 +182,18 @@ export const acceptCommand = defineStatement<AcceptOptions>({
 
 export const retryCommand = defineStatement<RetryOptions>({
   name: 'retry',
+  formerFlags: { '--node': '--host' },
   summary: 'try a failed upgrade again',
   description: 'retry an upgrade on the peers on which it failed',
   examples: {
     'retry 2 --sign operator': 'retry on every peer on which it failed',
-    'retry 2 --node SCVe2Xo --sign operator': 'retry on one peer'
+    'retry 2 --host SCVe2Xo --sign operator': 'retry on one peer'
   },
   options: (command) =>
     command
       .argument('<upgrade>', 'version or entry hash')
       .option(
-        '--node <peer>',
+        '--host <name>',
         'only this peer, by its name or the end of its id (default: every peer on which it failed)'
       )
       .option(
@@ -200,9 +201,9 @@ export const retryCommand = defineStatement<RetryOptions>({
         'delete the state of future adapters that missed calls, and rebuild it from the current data'
       ),
   run: sendStatement(async (options, [upgrade], status, making) => {
-    const { node, discardFuture } = options
+    const { host, discardFuture } = options
     const target = await findEntryHash(upgrade!, status)
-    const peer = node === undefined ? null : await findPeer(node, status)
+    const peer = host === undefined ? null : await findPeer(host, status)
     const said = { what: 'retry', target, peer } as const
     if (discardFuture === true) return { ...said, discardFuture }
     if (options.peer !== undefined) await describeEffect(said, status, making)
@@ -210,21 +211,22 @@ export const retryCommand = defineStatement<RetryOptions>({
   })
 })
 
-export const migrateAgainCommand = defineStatement<StatementOptions & { node?: string }>({
+export const migrateAgainCommand = defineStatement<StatementOptions & { host?: string }>({
   name: 'migrate-again',
+  formerFlags: { '--node': '--host' },
   summary: 'run "migrateOnce" again',
   description:
     'run the "migrateOnce" of a release again, after it has failed or its outcome is unknown; check first that no migration is running in the database',
   examples: {
     'migrate-again 2 --sign operator': 'run it on the same host, or on another one if that host cannot be reached',
-    'migrate-again 2 --node web-2 --sign operator': 'run it on web-2'
+    'migrate-again 2 --host web-2 --sign operator': 'run it on web-2'
   },
   options: (command) =>
     command
       .argument('<upgrade>', 'version or entry hash')
-      .option('--node <peer>', 'the peer that runs it, by its name or the end of its id'),
-  run: sendStatement(async ({ node }, [upgrade], status, making) =>
-    (await import('../applications/migration-orders.ts')).orderRun(upgrade!, node, status, making)
+      .option('--host <name>', 'the peer that runs it, by its name or the end of its id'),
+  run: sendStatement(async ({ host }, [upgrade], status, making) =>
+    (await import('../applications/migration-orders.ts')).orderRun(upgrade!, host, status, making)
   )
 })
 

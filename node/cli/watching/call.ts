@@ -14,7 +14,7 @@ import type { CallArguments } from './call-arguments.ts'
 
 interface CallOptions extends ConnectionOptions {
   at: number
-  to?: string
+  host?: string
   group?: string
   key?: string
   roster?: number
@@ -22,11 +22,11 @@ interface CallOptions extends ConnectionOptions {
   timeout: number
 }
 
-function chooseTarget({ to, group, key, roster }: CallOptions): CallTarget['to'] {
-  if (to !== undefined && roster !== undefined) throw conflict('--to and --roster both select the peer to call')
+function chooseTarget({ host, group, key, roster }: CallOptions): CallTarget['to'] {
+  if (host !== undefined && roster !== undefined) throw conflict('--host and --roster both select the peer to call')
   if (roster !== undefined && (group === undefined || key === undefined))
     throw new Refusal('Usage', '--roster needs both --group and --key')
-  if (to !== undefined) return { peer: to }
+  if (host !== undefined) return { peer: host }
   if (group !== undefined)
     return { group, ...(key === undefined ? {} : { key }), ...(roster === undefined ? {} : { roster }) }
   if (key !== undefined)
@@ -81,7 +81,7 @@ async function call(
     const built = await buildArguments(connection, status, called, args)
     for (const note of built.notes) printMessage(terminal, `upstart: ${note}`)
     const request: CallRequest = { ...called, args: built.args }
-    const named = options.to === undefined ? to : { peer: await findPeer(options.to, async () => status) }
+    const named = options.host === undefined ? to : { peer: await findPeer(options.host, async () => status) }
     const { warnAboutUntargetedWrite } = await import('./untargeted-write.ts')
     const warning = to === 'any' ? await warnAboutUntargetedWrite(connection, status, request, args) : undefined
     // The warning comes first, because a call that fails may have been executed too.
@@ -108,6 +108,7 @@ function version(text: string): number {
 
 export const callCommand = defineCommand<CallOptions>({
   name: 'call',
+  formerFlags: { '--to': '--host' },
   summary: 'call a method of a service',
   description: 'call a method of a service; if the output is a file or a pipe, the raw result is written',
   examples: {
@@ -128,7 +129,7 @@ export const callCommand = defineCommand<CallOptions>({
       .argument('[args...]', 'one for each declared parameter: plain strings, or JSON for other types')
       .requiredOption('--at <version>', 'version of the service to call', version)
       .option(
-        '--to <peer>',
+        '--host <name>',
         'call this peer, by its name or the end of its id (default: any peer that serves the version)'
       )
       .option('--group <group>', 'call a member of this group')

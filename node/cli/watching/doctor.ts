@@ -20,7 +20,7 @@ import {
   connected,
   withConnection
 } from '../connection.ts'
-import { dataOption, peerOption, readRoot, rootOption } from '../options.ts'
+import { AskedHostOption, dataOption, peerOption, readRoot, rootOption } from '../options.ts'
 import { remedyLines } from '../remedy-text.ts'
 
 /** The maximum number of neighbours whose clocks are compared with the peer's clock. */
@@ -130,6 +130,7 @@ export const doctorCommand = defineCommand<DoctorOptions>({
   asksAnyPeer: true,
   options: (command) =>
     command
+      .addOption(new AskedHostOption())
       .addOption(dataOption())
       .addOption(rootOption())
       .addOption(peerOption())

@@ -22,7 +22,15 @@ import {
   withAbridgedStatus,
   withConnection
 } from '../connection.ts'
-import { intervalOption, readRoot, settleOption, waitOption, wholeNumber, withFleet } from '../options.ts'
+import {
+  AskedHostOption,
+  intervalOption,
+  readRoot,
+  settleOption,
+  waitOption,
+  wholeNumber,
+  withFleet
+} from '../options.ts'
 import { type StatusLayout, statusText } from './status-text.ts'
 import type { WaitOptions } from './wait.ts'
 
@@ -192,6 +200,7 @@ export const statusCommand = defineCommand<StatusOptions>({
   asksAnyPeer: true,
   options: (command) =>
     withFleet(command)
+      .addOption(new AskedHostOption())
       .option('-w, --watch', 'refresh until interrupted')
       .option('-a, --all', 'list every service of every peer; without it, similar rows of a long table are collapsed')
       .option('-v, --verbose', "also show the traffic, releases, backups, alarms and each peer's complete reason")
@@ -210,7 +219,10 @@ export const historyCommand = defineCommand<ConnectionOptions & { last: number }
     events: 'problems, crashes and ends of roll-outs, oldest first: [`FleetEvent`](api.md#history)'
   },
   asksAnyPeer: true,
-  options: (command) => withFleet(command).option('--last <n>', 'number of recent items to show', wholeNumber, 40),
+  options: (command) =>
+    withFleet(command)
+      .addOption(new AskedHostOption())
+      .option('--last <n>', 'number of recent items to show', wholeNumber, 40),
   run: (options, _, { connect, terminal }) => history(connect, options, columnsOf(terminal))
 })
 
@@ -242,7 +254,7 @@ export const explainCommand = defineCommand<ConnectionOptions>({
   asksAnyPeer: true,
   options: (command) =>
     withFleet(command).argument(
-      '[node]',
+      '[host]',
       'the peer, by its name or the end of its id (default: the peer given by --peer)'
     ),
   run: async (options, [name], { connect, terminal }) =>

@@ -12,7 +12,7 @@ export interface VolumeFault {
 }
 
 const formatAllowing = (directory: string): string =>
-  formatCommand(upstart`host add --set ${`allow+=${toWritePermission(directory)}`}`)
+  formatCommand(upstart`host set ${`allow+=${toWritePermission(directory)}`}`)
 
 export const HANGING: VolumeFault = {
   reason: 'hanging',

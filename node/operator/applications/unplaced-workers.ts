@@ -43,7 +43,7 @@ export function adviseOnLabel({ peers }: Pick<Fleet, 'peers'>, label: string): R
   const [name, value] = label.split('=') as [string, string]
   const isInUse = peers.some(({ labels }) => Object.hasOwn(labels, name) && labels[name] !== value)
   const text = `give the label to a host of the service${isInUse ? `, in place of its value for ${name}` : ''}`
-  return advise('repair', text, upstart`host add DESTINATION --set label+=${label}`)
+  return advise('repair', text, upstart`host set HOST label+=${label}`)
 }
 
 /** Returns a warning for each worker that would lose its last host with this peer. */

@@ -49,7 +49,7 @@ export function explainExit(facts: Facts): { why: string; remedy: Remedy } {
 }
 
 function remedyForVolume(path: string, reason: string, object = 'SERVICE'): Remedy {
-  const allow = upstart`host add --set ${`allow+=write:${path}`}`
+  const allow = upstart`host set ${`allow+=write:${path}`}`
   switch (reason) {
     case 'forbidden':
       return advise('repair', 'allow it', allow)
@@ -297,7 +297,7 @@ export function remedyForUnreversed(object: string, className: string, hasHook: 
       'replace',
       'if the hook is wrong',
       reverse,
-      step('generate the next version', upstart`init --running --class ${className}`),
+      step('generate the next version', upstart`init --running --service ${className}`),
       step('correct it and deploy it', upstart`deploy`)
     )
   ]

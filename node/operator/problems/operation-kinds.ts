@@ -90,9 +90,11 @@ export const OPERATION_KINDS = {
         ...advise(
           'repair',
           `open a port to everyone who can reach the hosts${caveat}`,
-          upstart`host add --set proxy+=${pinned}=0.0.0.0:${port}`
+          upstart`host set proxy+=${pinned}=0.0.0.0:${port}`
         ),
-        ...onItsHost(`add ${pinned}=HOST:PORT to "proxy" in the configuration file, if "host add" does not manage it`)
+        ...onItsHost(
+          `add ${pinned}=HOST:PORT to "proxy" in the configuration file, if the context file does not list that host`
+        )
       ]
     },
     publishAfterMs: LEARNING_MS,

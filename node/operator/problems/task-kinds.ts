@@ -54,7 +54,7 @@ export const TASK_KINDS = {
       const { program } = problem.facts
       if (program === LITESTREAM) return [option('repair', null, ...MOVE_LITESTREAM)]
       const once = upstart`tasks ${object} --ignore-open`
-      const always = upstart`host add --set ignore-open-by+=${program}`
+      const always = upstart`host set ignore-open-by+=${program}`
       const search = program === '' ? [overSsh('find the process', upstart`tasks ${object}`, problem, status)] : []
       return [
         option('repair', null, ...search, step('close the database', null, ITS_HOST)),
@@ -75,7 +75,7 @@ export const TASK_KINDS = {
     title: 'Litestream is set up outside of the service',
     text: () => '"ignore-open-by" lists litestream, but a Litestream on the host stops copying at the first release',
     remedy: () => {
-      const clear = step('reset that setting', upstart`host add --set ignore-open-by=`)
+      const clear = step('reset that setting', upstart`host set ignore-open-by=`)
       return [option('repair', null, ...MOVE_LITESTREAM, clear)]
     },
     example: { subject: {}, severity: 'poor', facts: {} }

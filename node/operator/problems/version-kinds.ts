@@ -324,7 +324,7 @@ export const VERSION_KINDS = {
       const known = findHostFix(first, object)
       const repair = known?.[0]?.steps ?? [step('fix that cause', null, hostOf(status, first))]
       const retry =
-        problem.facts.count === 1 ? upstart`retry ${version} --node ${first.slice(-8)}` : upstart`retry ${version}`
+        problem.facts.count === 1 ? upstart`retry ${version} --host ${first.slice(-8)}` : upstart`retry ${version}`
       return [
         option(
           'retry',

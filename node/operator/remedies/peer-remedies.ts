@@ -198,7 +198,7 @@ export function adviseOnAbsence(
   const first = ids[0]!
   const subject = ids.length === 1 ? 'it' : nameIn(status, first)
   const lacksSetting = status.peers.some(({ peer, mayBeOffMs }) => ids.includes(peer) && mayBeOffMs === undefined)
-  const allow = step('set may-be-off once the host is back', upstart`host add DESTINATION --set may-be-off=3d`)
+  const allow = step('set may-be-off once the host is back', upstart`host set HOST may-be-off=3d`)
   const removal = removePeer(status, first, `if ${subject} does not come back`)
   return [
     ...(lacksSetting ? [option('repair', 'if such absences are normal', allow)] : []),

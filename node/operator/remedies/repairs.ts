@@ -14,7 +14,7 @@ export const forceRestart = (
 ): RemedyOption => option('force', when, step('repair them without a permit', upstart`restart ${object} --force`))
 
 export function forceMember(status: Pick<Status, 'peers'>, object: string, peer: string, when: string): RemedyOption {
-  const command = upstart`restart ${object} --force --node ${peerArgument(status, peer)}`
+  const command = upstart`restart ${object} --force --host ${peerArgument(status, peer)}`
   return option('force', when, step('repair only that member without a permit', command))
 }
 

@@ -172,7 +172,7 @@ const currentNameOf = (status: Known, object: string): string =>
 /** The class is named if the fleet has several, because the current directory may belong to another service. */
 export function stepToDeploy(status: Known, upgrade: LoggedUpgrade, text = DEPLOY.text): RemedyStep {
   if (!hasOtherClasses(status, upgrade)) return step(text, DEPLOY.command)
-  return step(text, upstart`deploy --class ${currentNameOf(status, upgrade.classes[0]!.object)}`)
+  return step(text, upstart`deploy --service ${currentNameOf(status, upgrade.classes[0]!.object)}`)
 }
 
 const stepToAbort = ({ version }: LoggedUpgrade): RemedyStep =>
@@ -216,7 +216,7 @@ function listStepsToReplace(status: Known, upgrade: LoggedUpgrade): RemedyStep[]
   if (aborted !== undefined || status.log.at(-1) === upgrade || needsReplacement(status, upgrade))
     return [stepToAbort(upgrade), GENERATE, deploy]
   // An abort would also hit the later versions of other services.
-  const flags = classes.flatMap(({ object }) => ['--class', currentNameOf(status, object)])
+  const flags = classes.flatMap(({ object }) => ['--service', currentNameOf(status, object)])
   return [step('generate the next version', upstart`init --running ${flags}`), deploy]
 }
 

@@ -60,7 +60,7 @@ export const isHeldBy = (
 ): boolean =>
   (target === null || target === upgrade.hash) && appliesTo(of ?? {}, { peer: peer.peer, labels: peer.labels, classes })
 
-/** `release` refuses to choose between several holds of the same peers, so those are lifted by their hashes. */
+/** `unhold` refuses to choose between several holds of the same peers, so those are lifted by their hashes. */
 export function liftCommand(pause: PauseStatus, { pauses }: Pick<Status, 'pauses'>): RemedyCommand {
   const command = commandToLift(pause)
   const alike = pauses.filter((one) => formatCommand(commandToLift(one)) === formatCommand(command))

@@ -175,7 +175,7 @@ function otherPairs(
     })
   if (one.unit !== null)
     return new Refusal('Usage', `${one.class} is a program, and its export belongs to another peer`, {
-      fix: advise('repair', 'import it as a service', upstart`init --service ${exported}`)
+      fix: advise('repair', 'import it as a service', upstart`init --code ${exported}`)
     })
   if (!existsSync(join(exported, STATE_FILE)))
     throw new Refusal('Usage', `${join(exported, STATE_FILE)} is missing, so nothing was copied`, {

@@ -61,7 +61,7 @@ export class Operator {
 
   /** Generates the service file, and starts a fleet for it. @returns the port of the listener */
   async setUp(): Promise<number> {
-    await this.fleet.run('init', '--app', '--one', '--class', SERVICE)
+    await this.fleet.run('init', '--app', '--one', '--service', SERVICE)
     this.#file = new ServiceFile(this.project.path('upstart-service.yaml'))
     this.driver.complete(this.#file, this.project)
     const port = await freePort()

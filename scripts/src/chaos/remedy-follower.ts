@@ -12,6 +12,9 @@ import { configurationOf, type Host, isUp } from './hosts.ts'
 import { LIMIT, NO_WAIT, newestOf } from './operator.ts'
 import type { Site } from './site.ts'
 
+/** A checkout of an earlier release advises `--node`. */
+const isHostFlag = (word: string): boolean => word === '--host' || word === '--node'
+
 const MAX_TRIES = 2
 /** A forced stop is exempt from law 2 only while its command runs, so the command must not give up before the stop. */
 const FORCED_LIMIT = ['--for', '1m']
@@ -33,7 +36,7 @@ export class RemedyFollower {
       (problem.remedy ?? []).flatMap((option) => {
         const key = `${problem.key} ${option.action} ${option.steps.map(({ command }) => command?.argv)}`
         // Every new version brings new problems, so the rank must not depend on the version.
-        const isForOneMember = option.steps.some(({ command }) => command?.argv.includes('--node'))
+        const isForOneMember = option.steps.some(({ command }) => command?.argv.some(isHostFlag))
         const sort = `${problem.kind} ${option.action} ${isForOneMember}`
         // A peer that is down may be the cause of all other problems.
         const rank = problem.kind === 'unreachable' ? -1 : triesOf(sort) + (option.action === 'force' ? 0.5 : 0)
@@ -103,7 +106,7 @@ export class RemedyFollower {
     if (name === 'rescue' && (flags.includes('--use-copy') || flags.includes('--discard')))
       for (const client of (places ?? []).flatMap((host) => this.#site.clientsOf(host)))
         if (client.service === flags[0]) client.forget(() => true)
-    const only = flags.includes('--node') ? flags[flags.indexOf('--node') + 1]! : ''
+    const only = flags.some(isHostFlag) ? flags[flags.findIndex(isHostFlag) + 1]! : ''
     const named = hosts.members.filter((host) => host.name === only || host.peer.endsWith(only))
     const forced = stops && flags.includes('--force') ? (places ?? named) : []
     const limit = forced.length > 0 ? FORCED_LIMIT : stops || flags.includes('--wait') ? LIMIT : []

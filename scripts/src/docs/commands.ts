@@ -45,7 +45,7 @@ const lineOf = (one: Option | Argument): string =>
 
 const ownOf = ({ registeredArguments, options }: Command): (Option | Argument)[] => [
   ...registeredArguments.filter(({ description }) => description !== ''),
-  ...options.filter((one) => groupOf(one) === undefined)
+  ...options.filter((one) => groupOf(one) === undefined && !one.hidden)
 ]
 
 /** Formats a JSON field. The `?` that marks an optional field is moved outside the code span. */

@@ -70,7 +70,7 @@ const stopsOf = (): { title: string; stops: number; commands: string[] }[] => [
   {
     title: 'Change a setting that needs a restart',
     stops: 3,
-    commands: [prints('upstart host add --set relay=false', '; restarted shop-')]
+    commands: [prints('upstart host set relay=false', '; restarted shop-')]
   }
 ]
 

@@ -87,7 +87,7 @@ async function addArmMachine(run: string, hosts: SshHosts): Promise<void> {
   ])
   const { addresses } = await FleetContext.read(join(hosts.home, 'upstart-fleet.yaml'))
   const flags = [
-    ...`--data /peer/data --root /peer/root.json --ticket /peer/ticket --group arm --class Cart --gateway ${GATEWAY}`.split(
+    ...`--data /peer/data --root /peer/root.json --ticket /peer/ticket --group arm --service Cart --gateway ${GATEWAY}`.split(
       ' '
     ),
     ...addresses.flatMap((address) => ['--bootstrap', address])
@@ -100,7 +100,7 @@ export async function addClass(hosts: SshHosts): Promise<void> {
     'cart.ts': classOf('old/'),
     'upgrade.ts': upgradeOf(2, ', new: true')
   })
-  await hosts.type('Add a class', ['upstart deploy cart', `upstart host add --set gateway+=${GATEWAY}`])
+  await hosts.type('Add a class', ['upstart deploy cart', `upstart host set gateway+=${GATEWAY}`])
 }
 
 /** @param victim the first of the hosts */

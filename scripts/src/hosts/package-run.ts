@@ -141,11 +141,11 @@ export class PackageRun {
   }
 
   async #adopt(service: PackagedService): Promise<void> {
-    await this.#init(`--unit ${service.package} --class ${service.name} ${service.options}`)
+    await this.#init(`--unit ${service.package} --service ${service.name} ${service.options}`)
   }
 
   async #upgradeAndUndo(service: PackagedService): Promise<void> {
-    await this.#init(`--running --class ${service.name}`, (directory) =>
+    await this.#init(`--running --service ${service.name}`, (directory) =>
       copyFile(this.#binaryOf(service, true), join(directory, 'service/bin', service.package))
     )
     await this.#type(`upstart inject v${this.#version}.upgrade`)

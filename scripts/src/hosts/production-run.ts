@@ -98,7 +98,7 @@ const PORT_80 = `curl --fail --silent --show-error --max-time 60 --data '["ann"]
 
 const AFTERWARDS: Record<string, () => string[]> = {
   'A privileged port, a crash and a stop': () => [
-    'upstart host add root@shop-2 --set gateway+=Cart@1=0.0.0.0:80',
+    'upstart host set shop-2 gateway+=Cart@1=0.0.0.0:80',
     PORT_80,
     'ssh root@shop-2 systemctl kill --kill-whom=main --signal=KILL upstart-peer',
     PORT_80,
@@ -107,19 +107,19 @@ const AFTERWARDS: Record<string, () => string[]> = {
     prints('ssh root@shop-2 systemctl show --property ActiveState upstart-peer', '=inactive'),
     'ssh root@shop-2 systemctl start upstart-peer',
     PORT_80,
-    prints('upstart host add --set gateway=Cart@1=0.0.0.0:8080', 'no peer was restarted'),
+    prints('upstart host set gateway=Cart@1=0.0.0.0:8080', 'no peer was restarted'),
     `for _ in $(seq 100); do ${isRefused('http://shop-2/')} && break; sleep 0.2; done`,
     isRefused('http://shop-2/')
   ],
   'The pipeline': () => commandsUnder('Separate jobs'),
   'A lost disk': () => [
-    "upstart call Cart put ann 'apples of shop-4' --at 1 --to shop-4",
+    "upstart call Cart put ann 'apples of shop-4' --at 1 --host shop-4",
     "ssh root@shop-4 'systemctl is-enabled upstart-peer-backup.timer && systemctl start upstart-peer-backup'",
     "ssh root@shop-4 'tar -c -C /var/backups/upstart-peer/$(LC_ALL=C date +%A) .' | (mkdir saved && tar -x -C saved)",
     "ssh root@shop-4 'systemctl stop upstart-peer && sh /opt/upstart-peer/install --remove && rm -r /var/lib/upstart-peer /etc/upstart-peer'",
     refuses('upstart host replace shop-4 root@shop-4', 'Unreachable'),
     'upstart host replace shop-4 root@shop-4 --backup saved',
-    prints('upstart call Cart get ann --at 1 --to shop-4', 'apples of shop-4'),
+    prints('upstart call Cart get ann --at 1 --host shop-4', 'apples of shop-4'),
     // Another peer warns that writes were lost, until the operator does what the warning says.
     ...eventually('ssh root@shop-1 upstart status', 'was restored from a backup'),
     lacks('ssh root@shop-4 upstart status --verbose', 'none known'),
@@ -131,7 +131,7 @@ const AFTERWARDS: Record<string, () => string[]> = {
     prints('upstart renew', '3 of 3 members'),
     'upstart wait 3 --for 5m',
     ...eventually('upstart status', 'all 3 peers run version 3'),
-    "upstart call Cart put ann 'apples of shop-5' --at 1 --to shop-5"
+    "upstart call Cart put ann 'apples of shop-5' --at 1 --host shop-5"
   ],
   'Migrating away': () => [
     ...commandsUnder('Migrating away'),

@@ -175,7 +175,7 @@ export class UnitRun {
     ])
     this.#version += 1
     this.#expectUndisturbed('PostgreSQL, first version', watch.takeReport(), pids === (await this.#pidsOf(unit)))
-    await hosts.type('Write the next version', ['upstart init db --running --latest --class Postgresql'])
+    await hosts.type('Write the next version', ['upstart init db --running --latest --service Postgresql'])
     this.#version += 1
     await this.#editRecipe(this.#version, shortenMinReady)
     await hosts.type('Install the security update of PostgreSQL', ['upstart deploy db'])

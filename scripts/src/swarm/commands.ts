@@ -38,7 +38,7 @@ const FLAG = { type: 'boolean' } as const
 const LIST = { type: 'string', multiple: true } as const
 const OPTIONS = {
   only: LIST,
-  node: TEXT,
+  host: TEXT,
   group: TEXT,
   members: TEXT,
   roster: TEXT,
@@ -151,7 +151,7 @@ export class Commands {
     }
   }
 
-  #decide(status: Status, name: string, version: number, { node, only }: Flags): void {
+  #decide(status: Status, name: string, version: number, { host, only }: Flags): void {
     const upgrade = status.log[version - 1]
     if (upgrade === undefined) return
     const { hash: target, aborted, servers = [] } = upgrade
@@ -162,7 +162,7 @@ export class Commands {
       case 'abort':
         return this.#sign({ what: 'abort', target })
       case 'retry':
-        return aborted ? undefined : this.#sign({ what: 'retry', target, peer: node ?? null })
+        return aborted ? undefined : this.#sign({ what: 'retry', target, peer: host ?? null })
       case 'hasten':
         announcedLosses.add(version)
         return this.#sign({ what: 'hasten', target })
@@ -262,13 +262,13 @@ export class Commands {
     this.#sign({ what, peer })
   }
 
-  #beginRestart(status: Status, { reload = false, again = false, force = false, node }: Flags): void {
+  #beginRestart(status: Status, { reload = false, again = false, force = false, host }: Flags): void {
     const wish = {
       name: OBJECT,
       isReload: reload,
       isAgain: again,
       isForced: force,
-      only: node && peerName(indexOfPeer(node))
+      only: host && peerName(indexOfPeer(host))
     }
     const plan = attempt(() => new RestartPlan(status, wish))
     if (plan instanceof Refusal) return this.#site.journal.note(`restart refuses: ${plan.message}`)

@@ -13,7 +13,8 @@ function isUseful({ action, steps }: RemedyOption): boolean {
   // No version loses data on purpose.
   if (action === 'accept') return false
   // The simulated hosts have neither ssh nor backups.
-  if (['host replace', 'host add'].includes(steps[0]?.command?.argv.slice(1, 3).join(' ') ?? '')) return false
+  if (['host replace', 'host add', 'host set'].includes(steps[0]?.command?.argv.slice(1, 3).join(' ') ?? ''))
+    return false
   return steps.some(({ command }) => !PASSIVE.has(command?.argv[1] ?? ''))
 }
 
@@ -30,7 +31,7 @@ export class RemedyChooser {
         const key = `${problem.key} ${option.action} ${option.steps.map(({ command }) => command?.argv)}`
         const tries = this.#tries.get(key) ?? 0
         // Every new version brings new problems, so the rank must not depend on the version.
-        const isForOneMember = option.steps.some(({ command }) => command?.argv.includes('--node'))
+        const isForOneMember = option.steps.some(({ command }) => command?.argv.includes('--host'))
         const sort = `${problem.kind} ${option.action} ${isForOneMember}`
         const rank = (this.#tries.get(sort) ?? 0) + (option.action === 'force' ? 0.5 : 0)
         return tries < MAX_TRIES && applies(problem, option) ? [{ problem, option, keys: [key, sort], rank }] : []

@@ -82,8 +82,8 @@ describe('examples/s3: an existing service', function () {
 
   /** `init` generates version 1 from the running service. Version 2 is the example, with the new release. */
   async function writeVersions(port: number): Promise<void> {
-    const options = ['--service', 'store', '--command', 'npm start', '--port', String(port), '--writes', 'data']
-    await upstart('init', 'up', '--class', 'Store', ...options, '--each-host')
+    const options = ['--code', 'store', '--command', 'npm start', '--port', String(port), '--writes', 'data']
+    await upstart('init', 'up', '--service', 'Store', ...options, '--each-host')
     await cp(join(EXAMPLE, 'v2'), at('up/v2'), { recursive: true })
     await installPackage('s3rver-3', 's3rver', at('up/v2/service'))
   }

@@ -211,7 +211,7 @@ describe('upstart', function () {
     const failed = { version: 1, reason: 'it threw' } as never
     for (const { objects } of fleet.status.peers) objects['IntSet']!.failed = [failed]
     assert.equal((await said('retry', '1')).peer, null)
-    assert.equal((await said('retry', '1', '--node', MEMBERS[0]!)).peer, MEMBERS[0])
+    assert.equal((await said('retry', '1', '--host', MEMBERS[0]!)).peer, MEMBERS[0])
     assert.equal((await said('retry', '1', '--discard-future')).discardFuture, true)
     for (const { objects } of fleet.status.peers) objects['IntSet']!.failed = []
     const { group, peer, roster } = await said('exclude', MEMBERS[0]!, '--group', 'g')
@@ -312,11 +312,11 @@ describe('upstart', function () {
     const rest = ['--root', at('root.json'), '--sign', at('dora.key'), '--peer', ADDRESS]
     assert.equal((await json('pause', ...rest)).statement.target, null)
     assert.equal((await json('pause', '1', ...rest)).statement.target, 'a'.repeat(64))
-    const narrow = ['--node', MEMBERS[0]!, '--label', 'region=eu', '--label', 'rack=7', '--class', 'KV']
+    const narrow = ['--host', MEMBERS[0]!, '--label', 'region=eu', '--label', 'rack=7', '--service', 'KV']
     const { of } = (await json('pause', ...narrow, '--force', ...rest)).statement
     assert.deepEqual(of, { peer: MEMBERS[0], labels: { region: 'eu', rack: '7' }, class: 'KV' })
     await refused('Usage', 'pause', '--label', 'eu', ...rest)
-    assert.match(String(await refused('Usage', 'pause', '--class', 'Nope', ...rest)), /service Nope/)
+    assert.match(String(await refused('Usage', 'pause', '--service', 'Nope', ...rest)), /service Nope/)
     assert.match(String(await refused('Usage', 'hold', 'region=ue', ...rest)), /has region=ue .*--force/)
     assert.equal((await json('hasten', '1', ...rest)).statement.what, 'hasten')
     await refused('Usage', 'pause', '9', ...rest)
@@ -424,8 +424,8 @@ describe('upstart', function () {
       ['--roster', '3'],
       [...target.slice(2, 6), '--roster', '3']
     ]) {
-      const text = await refused('Usage', 'call', 'KV', 'size', '--at', '1', '--to', MEMBERS[0]!, ...other, ...rest)
-      assert.match(text, /--to .*--roster /)
+      const text = await refused('Usage', 'call', 'KV', 'size', '--at', '1', '--host', MEMBERS[0]!, ...other, ...rest)
+      assert.match(text, /--host .*--roster /)
     }
     await refused('Usage', 'call', 'KV', 'size', '--at', 'two', ...rest)
     await refused('Usage', 'call', 'KV', 'get', '{"a"', '--at', '1', ...rest)

@@ -66,7 +66,7 @@ const RUNS: Readonly<Record<string, string>> = {
   pause: '--sign me',
   resume: '--sign me',
   hold: `${MEMBERS[1]} --sign me`,
-  release: `${MEMBERS[1]} --sign me`,
+  unhold: `${MEMBERS[1]} --sign me`,
   approve: '1 --sign me',
   hasten: '1 --sign me',
   abort: '1 --sign me',
@@ -154,7 +154,7 @@ describe('the help of upstart', function () {
   it('help shows a subcommand, and a command by its other name', async () => {
     assert.match(await help('host', 'add'), /^Usage: upstart host add /)
     assert.match(await help('rollback'), /^Usage: upstart undo\|rollback /)
-    assert.match(await help('unhold'), /^Usage: upstart release\|unhold /)
+    assert.match(await help('release'), /^Usage: upstart unhold /)
     assert.match(await help('host', 'ad'), /unknown command 'ad'/)
   })
 

@@ -129,7 +129,7 @@ describe('commands that messages suggest', () => {
   })
 
   it('the parser refuses a missing argument, a missing option, an unknown option and a command in the wrong place', () => {
-    for (const literals of [['forget'], ['exclude ', ''], ['retry ', ' --host ', ''], ['host']])
+    for (const literals of [['forget'], ['exclude ', ''], ['retry ', ' --node ', ''], ['host']])
       assert.notEqual(findTemplateError(literals), undefined, literals.join())
     assert.notEqual(findParseError(['discard', 'Cart'], 'operator'), undefined)
     assert.equal(findParseError(['discard', 'Cart'], 'host'), undefined)

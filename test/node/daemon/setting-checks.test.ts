@@ -17,21 +17,21 @@ const ENDS = Date.UTC(2100, 0)
 describe('problems with settings (SPEC J9)', () => {
   it('J9: an unknown class is reported only once an upgrade exists, with the closest match', () => {
     const lone = new LonePeer()
-    assert.deepEqual(classProblems(lone.peer, '--class', ['Ab1']), [])
+    assert.deepEqual(classProblems(lone.peer, '--service', ['Ab1']), [])
     lone.installed()
-    assert.deepEqual(classProblems(lone.peer, '--class', ['Av1']), [])
-    const [found] = classProblems(lone.peer, '--class', ['Ab1'])
-    assert.deepEqual([found?.source, found?.value, found?.grade], ['--class', 'Ab1', 'bad'])
+    assert.deepEqual(classProblems(lone.peer, '--service', ['Av1']), [])
+    const [found] = classProblems(lone.peer, '--service', ['Ab1'])
+    assert.deepEqual([found?.source, found?.value, found?.grade], ['--service', 'Ab1', 'bad'])
     assert.match(found!.fix, /\bAv1\b/)
     lone.inject()
-    assert.deepEqual(classProblems(lone.peer, '--class', ['Av1', 'Av2']), [])
+    assert.deepEqual(classProblems(lone.peer, '--service', ['Av1', 'Av2']), [])
   })
 
   it('J9: a removed service is not suggested in place of an unknown one', () => {
     const lone = new LonePeer({ annex: { obeys: ['remove'] } })
     lone.installed()
     lone.submit('directive', lone.world.makeDirective({ what: 'remove', object: 'Av1' }))
-    assert.equal(classProblems(lone.peer, '--class', ['Ab1'])[0]!.fix, 'inject the upgrade that adds the service')
+    assert.equal(classProblems(lone.peer, '--service', ['Ab1'])[0]!.fix, 'inject the upgrade that adds the service')
   })
 
   it('J9: a value of --overwrite-forwarded-for must be the service or the address of a listener', () => {

@@ -62,7 +62,7 @@ describe('the formats of chat services (SPEC C81)', () => {
   })
 
   it("C81: a long message fits Discord's limit, and keeps only whole commands", () => {
-    const { content } = body('discord', 'upstart retry 2 --node <a>; '.repeat(200))
+    const { content } = body('discord', 'upstart retry 2 --host <a>; '.repeat(200))
     assert.ok(content.length <= 2000 && content.endsWith('a>; …\n```'))
   })
 

@@ -105,7 +105,7 @@ describe('a night of incidents, handled with only the dashboard and the commands
     await page.goto(daemons.all[1]!.http)
     await shows(/No upgrade yet/, /6 peers in 1 group/)
     await upstart('roster --group shop --sign operator')
-    await upstart('init shop --class Cart')
+    await upstart('init shop --service Cart')
     await upstart('pack shop/v1 --sign alice -o v1.upgrade')
     await upstart('inject v1.upgrade')
     await shows(/^All 6 peers run version 1\s+Nothing needs you/)

@@ -100,8 +100,8 @@ describe('a group of servers with a peer of release 0.3.0 (SPEC X5, X21, X23; re
     const { code, out } = await toy.run('wait 3 --settle 2s')
     assert.deepEqual([code, cluster.journal('stop 2')], [5, []], out)
     // The two members have different causes, and the forecast names one of them.
-    assert.match(out, /a hold .*upstart release|cannot get a permit .*upstart restart Toy --force/)
-    assert.match((await toy.run('status')).out, /upstart restart Toy --force(?! --node)/)
+    assert.match(out, /a hold .*upstart unhold|cannot get a permit .*upstart restart Toy --force/)
+    assert.match((await toy.run('status')).out, /upstart restart Toy --force(?! --host)/)
 
     const forced = toy.run(`restart Toy --force ${toy.operator}`)
     await cluster.until('both have stopped', () => cluster.journal('stop 2').length === 2)

@@ -73,6 +73,6 @@ export function checkBroker(project: Project, { workers = {}, needs }: Values): 
   const [client] = BROKER_CLIENT.exec(Object.values(workers).join('\n')) ?? []
   if (client === undefined || needs !== undefined) return
   project.noteUnsure(
-    `that ${client} can reach its broker. If that is a server, add "needs: { network: true }", put its URL in "secrets", and add each host with "--set allow=network"`
+    `that ${client} can reach its broker. If that is a server, add "needs: { network: true }", put its URL in "secrets", and allow that on the hosts with "upstart host set allow+=network"`
   )
 }

@@ -49,7 +49,7 @@ export function findSharedKeys(project: Project, configured: readonly Findings[]
     secrets: { source, names: named.length === 0 ? [USUAL_VARIABLE] : named },
     notes: [
       `${describe(servers[0]!)}. That database is not copied, rehearsed or rolled back`,
-      'the service needs the network to reach it, so add each host with "--set allow=network"',
+      'the service needs the network to reach it, so allow that on the hosts with "upstart host set allow+=network"',
       ...noteIf(migrate === undefined, 'no migration was found. If the database has one, add it as "migrateOnce"'),
       ...noteIf(
         data !== undefined,

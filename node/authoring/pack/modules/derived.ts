@@ -161,7 +161,7 @@ function whyNot({ definition, object, before, former }: Succession): { past?: st
   if (more.length > 0 && past !== 'form')
     why.past = `the class of version ${version} needs ${more.join(', ')}, but this version does not; add the same permissions to "needs", or write past: 'form' if the old methods work without them`
   if (!acceptsRequests(upgrade.interface.methods, codeOf(before, former.files)))
-    why.future = `version ${version} was packed by an earlier release, so callers of the new version wait until a peer has upgraded. To serve them sooner, first ship a version that only repacks the class ("${formatCommand(upstart`init --running --repack --class ${upgrade.to}`)}")`
+    why.future = `version ${version} was packed by an earlier release, so callers of the new version wait until a peer has upgraded. To serve them sooner, first ship a version that only repacks the class ("${formatCommand(upstart`init --running --repack --service ${upgrade.to}`)}")`
   else if (less.length > 0)
     why.future = `this version needs ${less.join(', ')}, which peers at version ${version} do not grant, so callers of the new version wait until a peer has upgraded`
   else if (transform !== null)

@@ -22,7 +22,7 @@ import { findMembers } from '../../../operator/remedies/server-rollback.ts'
 import { findRemovedName } from '../../../operator/rollout/upgrade-end.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import { unreadable } from '../../../os/system-errors.ts'
-import { listOwn } from '../service-files.ts'
+import { listOwn, listOwnNamed } from '../service-files.ts'
 import { objectOfService } from '../service-targets.ts'
 import { type Doubt, listDoubts, parseDotenv, type SecretsFormat, splitLines } from './secrets-format.ts'
 
@@ -32,17 +32,24 @@ const MAX_BYTES = 128 * 1024
 const wrong = (problem: string, fix: string): Refusal =>
   new Refusal('WrongSecrets', `nothing was sent, because ${problem}`, { fix })
 
-/** @param path the value of `--service` */
-export async function selectService(path: string | undefined): Promise<ServiceFile> {
-  const [only, ...others] = path === undefined ? listOwn() : [path]
+/** A path takes precedence over a name, because earlier releases accepted only paths. */
+async function listMeant(given: string | undefined, contextFile: string | undefined): Promise<string[]> {
+  if (given === undefined) return listOwn()
+  if (given.includes('/') || findServiceFile(given) !== undefined) return [given]
+  return await listOwnNamed(given, contextFile)
+}
+
+/** @param given the value of `--service` */
+export async function selectService(given: string | undefined, contextFile?: string): Promise<ServiceFile> {
+  const [only, ...others] = await listMeant(given, contextFile)
   if (others.length > 0)
     throw new UsageRefusal('SeveralServices', `this repository has several services: ${[only, ...others].join(', ')}`, {
       fix: 'choose one with --service DIR'
     })
   const file = only === undefined ? undefined : findServiceFile(only)
   if (file !== undefined) return await readServiceFile(file)
-  throw new UsageRefusal('NoServiceFile', `there is no service file ${path === undefined ? 'here' : `in ${path}`}`, {
-    fix: advise('repair', 'pass its directory with --service, or write one', upstart`init --app`)
+  throw new UsageRefusal('NoServiceFile', `there is no service file ${given === undefined ? 'here' : `for ${given}`}`, {
+    fix: advise('repair', 'pass its name or its directory with --service, or write one', upstart`init --app`)
   })
 }
 

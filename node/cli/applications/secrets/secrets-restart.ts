@@ -62,7 +62,9 @@ export class SecretsRestarts {
     const waitsBecause = this.#findReasonToWait(peer)
     if (waitsBecause !== undefined && this.#needsOfflineMember(status, peer))
       return postpone(`a host is offline, and ${waitsBecause}`)
-    const { connect, options, terminal } = this.#steps
+    const { connect, terminal } = this.#steps
+    // In a restart, `--host` would select a member to force.
+    const { host: _, ...options } = this.#steps.options
     const member = { peer: id, signers: await this.readSigners() }
     let run: number | undefined
     const beforeOrder = async (planned: PlannedOrder): Promise<void> => {

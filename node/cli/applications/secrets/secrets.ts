@@ -385,7 +385,9 @@ class SecretsChange {
   /** A host does not try a version again by itself once it has failed there, as it does if a listed name is missing. */
   #adviseOnRelease(targets: readonly Target[]): Remedy {
     const { newest, object, fleet } = this.#plan.history
-    if (newest === undefined) return advise('proceed', '', upstart`deploy ${this.#steps.options.service ?? []}`)
+    const { service: given } = this.#steps.options
+    const selection = given === this.#plan.service.settings.name ? this.#plan.service.path : given
+    if (newest === undefined) return advise('proceed', '', upstart`deploy ${selection ?? []}`)
     const failedRun = listAwaitedRuns(fleet.status).find(({ run }) => run.object === object && run.state === 'failed')
     if (failedRun !== undefined) {
       const { version } = failedRun.upgrade
@@ -439,7 +441,7 @@ export async function sendSecrets(invocation: Invocation, paths: string[], optio
     throw new Refusal('Usage', `no context file lists the hosts of the fleet of ${options.root}`, {
       fix: 'run this command in the directory where you ran "upstart fleet new", or pass --context FILE'
     })
-  const service = await selectService(options.service)
+  const service = await selectService(options.service, context.file)
   const wanted = readWanted(service)
   const steps = new Steps(invocation, options)
   await using reader = new FleetReader(steps)

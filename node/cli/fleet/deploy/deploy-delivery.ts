@@ -36,7 +36,7 @@ const OLD_CODE_REPORT_MS = 2 * WINDOW_MS + 2_000
 
 export interface DeployOptions extends FleetOptions, ReleaseOptions {
   for: number
-  class?: string
+  service?: string
   strict: boolean
   effort?: string
   undo: boolean

@@ -552,10 +552,10 @@ export async function deploy(
     throw conflict('--undo-on-failure needs a rollback, but --no-undo omits it')
   const steps = new Steps(invocation, options)
   steps.logsSteps = true
-  const service = await selectServiceFile(path, options.class, invocation.context?.file)
+  const service = await selectServiceFile(path, options.service, invocation.context?.file)
   if (service !== undefined) return await (await import('./release/deploy-release.ts')).deployRelease(steps, service)
   refuseReleaseFlags(options)
-  const sources = await selectSources(path, options.class, invocation.context?.file)
+  const sources = await selectSources(path, options.service, invocation.context?.file)
   refuseForbiddenUndo(sources, options)
   const fleet = await readFleet(steps)
   return await withScratchDirectory('deploy', (work) => new Deployment(steps, sources, fleet, work).run())

@@ -16,7 +16,7 @@ export interface ListenerAdvice {
   next: string[]
 }
 
-/** How `host add` reaches the peers: over ssh, as the processes of a practice fleet, or not at all. */
+/** How `host set` reaches the peers: over ssh, as the processes of a practice fleet, or not at all. */
 export type HostKind = 'ssh' | 'practice' | 'unmanaged'
 
 export function hostKindOf({ context }: { context: FleetContext | undefined }): HostKind {
@@ -55,10 +55,10 @@ function adviseOpening(
 ): ListenerAdvice {
   const local = `${pinned}=127.0.0.1:${port}`
   if (hosts === 'unmanaged') return { notes: [`${reason}. Start a peer with --${flag} ${local}`], next: [] }
-  if (hosts === 'practice') return { notes: [reason], next: [formatCommand(upstart`host add --set ${flag}+=${local}`)] }
+  if (hosts === 'practice') return { notes: [reason], next: [formatCommand(upstart`host set ${flag}+=${local}`)] }
   return {
     notes: [`${reason}. The next command opens port ${port} to everyone who can reach the hosts`],
-    next: [formatCommand(upstart`host add --set ${flag}+=${pinned}=0.0.0.0:${port}`)]
+    next: [formatCommand(upstart`host set ${flag}+=${pinned}=0.0.0.0:${port}`)]
   }
 }
 

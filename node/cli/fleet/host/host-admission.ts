@@ -11,7 +11,7 @@ import { TicketSurvey } from '../../../fleet/ticket-survey.ts'
 import { readSeed } from '../../../keys/operator-keys.ts'
 import { nameOf } from '../../../operator/status/peer-status.ts'
 import { unreadable } from '../../../os/system-errors.ts'
-import { admit } from '../../members/membership.ts'
+import { type AdmitOptions, admit } from '../../members/membership.ts'
 import { readTrust } from '../../options.ts'
 import type { HostSetup, SshHost } from './host-setup.ts'
 
@@ -126,7 +126,7 @@ async function issueTicket(
     setup.say({ name }, `admitting peer ${state.peer}`)
     const out = join(directory, 'peer.ticket')
     const label = ticket?.labels == null ? undefined : Object.entries(ticket.labels).map((pair) => pair.join('='))
-    const limits = { class: ticket?.classes ?? undefined, label }
+    const limits = { service: ticket?.classes ?? undefined, label } satisfies Partial<AdmitOptions>
     // A peer that has never run cannot have a revoked ticket, so there is no need to ask the fleet for the next ticket number.
     const asked = { root: steps.options.root, peer: state.hasStore && peer.length > 0 ? peer : undefined }
     const { json } = await admit(steps.connect, state.peer!, {

@@ -1,4 +1,4 @@
-/** The steps of `host add --set label`. A running peer applies new labels by itself (SPEC J9). */
+/** The steps of `host set label`. A running peer applies new labels by itself (SPEC J9). */
 import { isDeepStrictEqual } from 'node:util'
 import { Refusal } from '../../../../src/errors.ts'
 import { advise, option, step, upstart } from '../../../../src/remedy.ts'

@@ -1,4 +1,4 @@
-/** Changes the settings of running peers. This is all that `host add --set` does if it is given no destinations. */
+/** `host set`: changes the settings of peers that are in the fleet. */
 
 import { Refusal } from '../../../../src/errors.ts'
 import { advise, upstart } from '../../../../src/remedy.ts'
@@ -9,35 +9,58 @@ import { listenersOf } from '../../../fleet/host-settings.ts'
 import type { HostState } from '../../../fleet/remote-host.ts'
 import { findRemovedName } from '../../../operator/rollout/upgrade-end.ts'
 import type { Status } from '../../../operator/status/status.ts'
+import type { Invocation } from '../../command.ts'
 import { type Answer, withNotes } from '../../command-output.ts'
+import { setOnPracticePeers } from '../practice/practice-set.ts'
 import { describeSomeListeners, locateListener } from '../service-urls.ts'
 import { awaitLabels, planLabels } from './host-labels.ts'
-import { type HostSetup, remoteOf } from './host-setup.ts'
+import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
 import { restartPeer, visitInOrder } from './host-turns.ts'
 
-export async function setOnAllHosts(setup: HostSetup): Promise<Answer> {
-  const { context, settings, options, notes } = setup
-  if (options.set === undefined)
-    throw new Refusal('Usage', 'no host was specified', {
-      fix: 'pass the ssh destinations of new hosts, or --set FLAG=VALUE to change a setting on all hosts'
+/** @param words the names of hosts and the settings. Only a setting can contain "=". */
+export async function setHosts(
+  invocation: Invocation,
+  words: readonly string[],
+  options: HostOptions
+): Promise<Answer> {
+  const set = words.filter((word) => word.includes('='))
+  const names = words.filter((word) => !set.includes(word))
+  if (set.length === 0)
+    throw new Refusal('Usage', 'no setting was specified', {
+      fix: 'write FLAG=VALUE, such as relay=false; "upstart-peer --help" lists the flags'
     })
-  const single = (['name', 'group'] as const).find((name) => settings.has(name))
-  if (single !== undefined || options.address !== undefined)
-    throw new Refusal(
-      'Usage',
-      `${single === undefined ? '--address' : `--set ${single}`} does not apply to all hosts`,
-      {
-        fix: 'pass the ssh destination of the host'
-      }
-    )
+  return await changeSettings(await HostSetup.create(invocation, { ...options, set }), names)
+}
+
+/** Checks the two settings that the context file also records. */
+function checkNameAndGroup(setup: HostSetup, names: readonly string[]): void {
+  const { settings, context } = setup
+  if (settings.has('group'))
+    throw new Refusal('Usage', 'a host keeps the group that it was added to', { fix: 'omit the setting group' })
+  if (!settings.has('name')) return
+  const { name } = settings.given
+  if (names.length !== 1 || name == null)
+    throw new Refusal('Usage', 'each host needs a name of its own', {
+      fix: advise('repair', 'rename one host', upstart`host set HOST name=NAME`)
+    })
+  const renamed = setup.findHost(names[0]!)
+  if ([...context.hosts, ...context.removedHosts].some((host) => host.name === name && host !== renamed))
+    throw new Refusal('Usage', `the context file already lists a host named ${name}`, { fix: 'choose another name' })
+}
+
+/** @param names the hosts to change, or none for all hosts */
+export async function changeSettings(setup: HostSetup, names: readonly string[]): Promise<Answer> {
+  const { context, settings, notes } = setup
+  if (context.isPractice) return await setOnPracticePeers(setup, names)
+  checkNameAndGroup(setup, names)
   // All hosts are examined before any is changed.
   const states = new Map<FleetHost, HostState>()
-  for (const listed of setup.selectHosts([])) {
+  for (const listed of setup.selectHosts(names)) {
     const state = await setup.inspectListed(listed)
     settings.changesFor(listed.name, state.configuration)
     await setup.volumes.check({ name: listed.name, remote: remoteOf(listed) })
     const address = `${await setup.addressFor(remoteOf(listed), state, listed.address)}/p2p/${peerOfHost(listed)}`
-    states.set({ ...listed, address }, state)
+    states.set({ ...listed, name: settings.given.name ?? listed.name, address }, state)
   }
   const restarted = await applySettings(setup, states)
   if (setup.formerAddresses.size > 0) await setup.updateBootstrap([])
@@ -50,7 +73,7 @@ export async function setOnAllHosts(setup: HostSetup): Promise<Answer> {
     setup,
     hosts.filter((host) => !stopped.includes(host))
   )
-  return withNotes({ json: { hosts, waiting: [], restarted, notes }, text: [text, ...urls].join('\n') }, notes)
+  return withNotes({ json: { hosts, restarted, notes }, text: [text, ...urls].join('\n') }, notes)
 }
 
 /** The first `deploy` of a service without a listener advises this command, so the URL has to come from here. */
@@ -73,7 +96,8 @@ export async function applySettings(setup: HostSetup, states: ReadonlyMap<FleetH
   const restarted: FleetHost[] = []
   const hosts = [...states.keys()]
   // The status of a peer is read at its present address until the peer has restarted.
-  const listedAs = (host: FleetHost): FleetHost => setup.context.hosts.find(({ name }) => name === host.name) ?? host
+  const listedAs = (host: FleetHost): FleetHost =>
+    setup.context.hosts.find((one) => peerOfHost(one) === peerOfHost(host)) ?? host
   const planned = new Map(hosts.map((host) => [listedAs(host), host]))
   await visitInOrder(setup, [...planned.keys()], async (listed, mayPostpone) => {
     const host = planned.get(listed)!
@@ -97,7 +121,7 @@ export async function applySettings(setup: HostSetup, states: ReadonlyMap<FleetH
   return restarted.map(({ name }) => name)
 }
 
-/** Waits until a peer has opened the listeners that `--set` names. @throws Refusal if it cannot open one of them. */
+/** Waits until a peer has opened the listeners that the command sets. @throws Refusal if it cannot open one of them. */
 export async function awaitListeners(setup: HostSetup, host: FleetHost): Promise<void> {
   const wanted = listenersOf(setup.settings.given)
   if (wanted.length === 0) return

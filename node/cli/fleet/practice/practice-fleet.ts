@@ -1,4 +1,4 @@
-/** Starts and configures the peers of a practice fleet, for `fleet new --local`, `host add --set` and `deploy` (SPEC C62). */
+/** Starts and configures the peers of a practice fleet, for `fleet new --local`, `host set` and `deploy` (SPEC C62). */
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'

@@ -23,7 +23,7 @@ async function findFreePort(fleet: PracticeFleet, peers: number): Promise<number
     if ((await Promise.all(ports.map(isFree))).every(Boolean)) return first
   }
   throw new Refusal('AddressInUse', `no port from ${FIRST_PORT} to ${FIRST_PORT + PORT_STEP - 1} is free`, {
-    fix: 'choose one with "upstart host add --set proxy+=SERVICE=127.0.0.1:PORT"'
+    fix: 'choose one with "upstart host set proxy+=SERVICE=127.0.0.1:PORT"'
   })
 }
 

@@ -1,20 +1,16 @@
-/** `host add --set` on a practice fleet. */
+/** `host set` on a practice fleet. */
 import { didYouMean } from '../../../../src/did-you-mean.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import { refuseManaged } from '../../../fleet/practice-settings.ts'
 import { type Answer, withNotes } from '../../command-output.ts'
-import type { HostOptions, HostSetup } from '../host/host-setup.ts'
+import type { HostSetup } from '../host/host-setup.ts'
 import { describeListeners } from '../service-urls.ts'
 import { PracticeFleet } from './practice-fleet.ts'
 
-/** The options that concern the installation on a host. */
-const OF_HOSTS = ['address', 'archive', 'group', 'manage'] as const
-
 /** @param destinations the names of peers. As in an ssh destination, a user may precede the name. */
 export async function setOnPracticePeers(
-  { steps, context, settings }: HostSetup,
-  destinations: readonly string[],
-  options: HostOptions & { group?: string; manage?: unknown }
+  { steps, context, settings, options }: HostSetup,
+  destinations: readonly string[]
 ): Promise<Answer> {
   const all = context.hosts.map(({ name }) => name)
   const names = destinations.length === 0 ? all : [...new Set(destinations.map((one) => one.replace(/^.*@/, '')))]
@@ -22,11 +18,6 @@ export async function setOnPracticePeers(
   if (unknown !== undefined)
     throw new Refusal('Usage', `${context.name} is a practice fleet, whose peers are ${all.join(', ')}`, {
       fix: `name one of them${didYouMean(unknown, all)}; for real hosts, create a fleet without --local in another directory`
-    })
-  const misplaced = OF_HOSTS.find((name) => options[name] !== undefined)
-  if (misplaced !== undefined || options.set === undefined)
-    throw new Refusal('Usage', `${context.name} is a practice fleet, so "host add" can only change its settings`, {
-      fix: misplaced === undefined ? 'pass --set FLAG=VALUE' : `omit --${misplaced}`
     })
   refuseManaged(settings)
   const fleet = new PracticeFleet(steps, context, options.for)
@@ -42,5 +33,5 @@ export async function setOnPracticePeers(
   const restarts = restarted.length === 0 ? 'no peer was restarted' : `restarted ${restarted.join(', ')}`
   const lines = [`fleet ${context.name}: configured ${names.join(', ')}; ${restarts}`, ...describeListeners(listeners)]
   const hosts = context.hosts.filter(({ name }) => names.includes(name))
-  return withNotes({ json: { hosts, waiting: [], restarted, listeners, notes }, text: lines.join('\n') }, notes)
+  return withNotes({ json: { hosts, restarted, listeners, notes }, text: lines.join('\n') }, notes)
 }

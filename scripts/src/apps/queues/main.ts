@@ -23,7 +23,7 @@ const { sandbox } = command.opts<{ sandbox: string }>()
 /** The workers and their stop signals stay as `init` has written them. */
 async function setUp(project: Project, fleet: Fleet): Promise<void> {
   await createSource(project)
-  await fleet.run('init', '--app', '--one', '--class', SERVICE)
+  await fleet.run('init', '--app', '--one', '--service', SERVICE)
   const file = new ServiceFile(project.path('upstart-service.yaml'))
   // No worker runs in a rehearsal.
   file.set('rehearse', 'none')

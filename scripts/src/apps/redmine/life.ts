@@ -73,7 +73,7 @@ export class Life {
       await site.upstart('remove', SERVICE, '--force')
       await site.discard()
       await this.#deploy('fifth', serviceFile(SUCCESSOR, site.volume.onHosts))
-      await site.upstart('host', 'add', '--set', `proxy=${SUCCESSOR}=${site.listener}`)
+      await site.upstart('host', 'set', `proxy=${SUCCESSOR}=${site.listener}`)
     })
   }
 

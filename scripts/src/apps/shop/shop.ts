@@ -69,7 +69,7 @@ export class Shop {
     const settings = ['sandbox=bwrap', 'allow=network', `proxy=Shop=127.0.0.1:${port}`]
     const commands = [
       [...START_FLEET, ...settings.flatMap((one) => ['--set', one])],
-      ['init', '--app', '--class', 'Shop'],
+      ['init', '--app', '--service', 'Shop'],
       ['secrets', SECRETS],
       ['deploy', '--for', '10m']
     ]

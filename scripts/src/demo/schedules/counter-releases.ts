@@ -108,7 +108,7 @@ export class CounterReleases {
     await this.operator.found()
     const inits = Array.from({ length: peers }, (_, index) => {
       const group = index < peers / 2 ? 'a' : 'b'
-      const classes = ['--class', OBJECT, ...(group === 'b' ? ['--class', 'Reader'] : [])]
+      const classes = ['--service', OBJECT, ...(group === 'b' ? ['--service', 'Reader'] : [])]
       return { name: `${group}${1 + (index % (peers / 2))}`, group, flags: ['--label', `site=${group}`, ...classes] }
     })
     await this.daemons.spawnAll(inits)

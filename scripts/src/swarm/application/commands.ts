@@ -21,7 +21,7 @@ const RESTART_MS = 120_000
 const RESTART_POLL_MS = 5000
 const TEXT = { type: 'string' } as const
 const FLAG = { type: 'boolean' } as const
-const OPTIONS = { node: TEXT, class: TEXT, 'migrate-on': TEXT, append: FLAG, force: FLAG }
+const OPTIONS = { host: TEXT, service: TEXT, 'migrate-on': TEXT, append: FLAG, force: FLAG }
 
 export class ApplicationCommands {
   readonly releases: Releases
@@ -65,7 +65,7 @@ export class ApplicationCommands {
     const target = site.fleet.world.entries.slice(0, site.contacted!.knownVersion)[Number(argument) - 1]?.hash
     switch (what) {
       case 'deploy':
-        if (flags.class === SIDE_OBJECT) return await this.releases.deploy(SIDE_LINEAGE, { schedule: 'immediate' })
+        if (flags.service === SIDE_OBJECT) return await this.releases.deploy(SIDE_LINEAGE, { schedule: 'immediate' })
         return await this.releases.deploy(LINEAGE, this.plan, flags['migrate-on'])
       case 'undo':
         return this.releases.undo(flags)
@@ -74,7 +74,7 @@ export class ApplicationCommands {
       case 'hasten':
         return target === undefined ? undefined : this.#sign({ what, target })
       case 'retry':
-        return target === undefined ? undefined : this.#sign({ what, target, peer: flags.node ?? null })
+        return target === undefined ? undefined : this.#sign({ what, target, peer: flags.host ?? null })
       case 'pause':
         return this.#sign({ what, target: target ?? null }, PAUSE_MS)
       case 'hold':
@@ -86,9 +86,9 @@ export class ApplicationCommands {
       case 'leave':
         return this.#sign({ what, peer: argument! })
       case 'restart':
-        return this.#restart(argument!, flags.node)
+        return this.#restart(argument!, flags.host)
       case 'migrate-again':
-        return this.#direct(await orderRun(argument!, flags.node, ask, this.#making))
+        return this.#direct(await orderRun(argument!, flags.host, ask, this.#making))
       case 'stop-migration':
         return this.#direct(await orderStop(argument!, ask, this.#making))
       default:

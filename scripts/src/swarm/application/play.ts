@@ -46,7 +46,7 @@ async function perform(site: ApplicationSite, commands: ApplicationCommands, dee
       commands.plan = deed
       return await commands.run('deploy')
     case 'deploy-side':
-      return await commands.run('deploy', '--class', SIDE_OBJECT)
+      return await commands.run('deploy', '--service', SIDE_OBJECT)
     case 'undo':
       return await commands.run('undo', '--append')
     case 'pause':

@@ -202,7 +202,7 @@ export const hasData = (adoption: Adoption | undefined): boolean =>
  * writes would be lost.
  */
 export const notHosted = (name: string): string =>
-  `this peer may have the data of ${name}, but does not host it; start the peer with --class ${name}, and repeat the command`
+  `this peer may have the data of ${name}, but does not host it; start the peer with --service ${name}, and repeat the command`
 
 const notAwaited = (name: string): string =>
   `this peer is not set up to adopt ${name}; pass --adopt ${name} to a peer that has no data of this service yet`

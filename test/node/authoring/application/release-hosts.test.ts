@@ -27,7 +27,7 @@ describe('the hosts of a release', () => {
 
   it('U32: it refuses if the choice is open, or if a second instance would run', () => {
     for (const [first, second, message] of [
-      [{}, {}, /none of a \S+, b \S+ has the label .*upstart host add HOST --set label\+=desk=here$/],
+      [{}, {}, /none of a \S+, b \S+ has the label .*upstart host set HOST label\+=desk=here$/],
       [LABELLED, LABELLED, /a \S+, b \S+ all have the label/],
       [HOLDER, LABELLED, /data of Desk is on a \S+, but the label desk=here is on b/],
       [HOLDER, HOLDER, /write "hosts: each"/]

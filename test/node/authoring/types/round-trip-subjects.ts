@@ -69,7 +69,7 @@ export async function startPeers(fleet: LiveFleet, sources: string[]): Promise<S
   const ports = [await freePort(), await freePort()]
   const host = await fleet.processes.spawn({ name: 'host', group: 'g0', bootstrap: [] })
   const gateways = ports.flatMap((port, at) => ['--gateway', `Shop@${at + 1}=127.0.0.1:${port}`])
-  await fleet.spawn('gateway', 'g1', host.addresses, { flags: ['--class', 'Other', ...gateways] })
+  await fleet.spawn('gateway', 'g1', host.addresses, { flags: ['--service', 'Other', ...gateways] })
   const client = await fleet.client(host.addresses)
   const url = (version: number) => `http://127.0.0.1:${ports[version - 1]}`
   const reach = (version: number) =>

@@ -54,7 +54,7 @@ describe('upstart init, for changes that need more than an empty form', function
     directory = await mkdtemp(join(tmpdir(), 'upstart-migration-'))
     await symlink(join(ROOT, 'node_modules'), join(directory, 'node_modules'))
     await writeFile(join(directory, 'package.json'), '{ "type": "module" }')
-    for (const line of ['keygen me', 'root new --open --root me.pub --sign me', 'init shop --class Cart'])
+    for (const line of ['keygen me', 'root new --open --root me.pub --sign me', 'init shop --service Cart'])
       await upstart(line)
     await pack(1)
     await upstart(`init shop ${parents(1)}`)
@@ -66,7 +66,7 @@ describe('upstart init, for changes that need more than an empty form', function
   after(() => removeDirectory(directory))
 
   it('a generated subclass can rename a method, and its inherited methods keep their types', async () => {
-    await upstart('init hall --replicated --class Seats')
+    await upstart('init hall --replicated --service Seats')
     await upstart('pack hall/v1 --no-check --root root.json -o hall.upgrade')
     await upstart('init hall --parent hall.upgrade')
     await edit('hall/v2/seats.ts', '{ ...Former.methods }', '{ replicaVote: Former.methods.put }')

@@ -48,9 +48,9 @@ describe('upstart init of a packaged service', function () {
       ['/usr/bin/sleep', '', './bin/sleep'],
       ['sleep', '', './bin/sleep'],
       ['/usr/bin/sleep', ' --server', './bin/sleep'],
-      ['/usr/bin/sleep', ' --service code', './sleep'],
-      ['/usr/bin/sleep', ' --service code --server', './sleep'],
-      [at('code/sleep'), ' --service code', './sleep']
+      ['/usr/bin/sleep', ' --code code', './sleep'],
+      ['/usr/bin/sleep', ' --code code --server', './sleep'],
+      [at('code/sleep'), ' --code code', './sleep']
     ]
     for (const [program, more, expected] of cases) {
       unit(`ExecStart=${program} 1`)
@@ -64,7 +64,7 @@ describe('upstart init of a packaged service', function () {
   it('Y1: init and pack warn about a command that starts a program on the host', async () => {
     write('code/settings')
     unit('ExecStart=/opt/vendor/bin/notesd')
-    const { notes } = await json(`${INIT} --writes nothing --service code`)
+    const { notes } = await json(`${INIT} --writes nothing --code code`)
     await makeRoot()
     const { warnings } = await json('pack up/v1 --root root.json --sign me -o v1.upgrade')
     for (const said of [notes, warnings]) assert.match(said.join(), /starts \/opt\/vendor\/bin\/notesd\b/)
@@ -137,14 +137,14 @@ describe('upstart init of a packaged service', function () {
   it('adds a service to the fleet of its host, after the existing versions', async () => {
     await makeRoot()
     unit('ExecStart=/usr/bin/sleep 1')
-    await json(`${INIT} --writes nothing --class First`)
+    await json(`${INIT} --writes nothing --service First`)
     await json('pack up/v1 --root root.json --sign me -o v1.upgrade')
     write('peer.yaml', `data: ${at('peer')}\nroot: ${at('root.json')}\nadopt: [First]\n`)
     process.env['UPSTART_PEER_CONFIG'] = at('peer.yaml')
     write('var/notes.db')
     unit(`ExecStart=/usr/bin/sleep ${at('var')}`)
     const second = `${INIT} --writes ${at('var')} --parent v1.upgrade`
-    assert.equal((await upstart(`${second} --class First`)).code, 2)
+    assert.equal((await upstart(`${second} --service First`)).code, 2)
     const { version, next } = await json(second)
     assert.equal(version, 2)
     assert.doesNotMatch(next.join('\n'), /root new/)

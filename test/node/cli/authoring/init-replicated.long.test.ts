@@ -24,7 +24,7 @@ describe('upstart check of the replicated classes that init generates', function
     directory = await mkdtemp(join(tmpdir(), 'upstart-init-'))
     await upstart('keygen me')
     await upstart('root new --open --root me.pub --sign me')
-    await upstart('init shop --replicated --class Cart')
+    await upstart('init shop --replicated --service Cart')
     await upstart('pack shop/v1 --root root.json --sign me -o v1.upgrade')
     await upstart('init shop --parent v1.upgrade')
   })

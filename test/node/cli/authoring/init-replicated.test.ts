@@ -28,7 +28,7 @@ describe('upstart init, replicated classes', function () {
   })
 
   it('generates a first version and two more', async () => {
-    const first = await upstart('init shop --replicated --class Cart')
+    const first = await upstart('init shop --replicated --service Cart')
     assert.deepEqual(first.files, ['cart.ts', 'models.ts', 'upgrade.ts'])
     await upstart('pack shop/v1 --sign me -o v1.upgrade')
     const next = await upstart('init shop --parent v1.upgrade')

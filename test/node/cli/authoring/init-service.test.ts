@@ -68,7 +68,7 @@ describe('upstart init of an existing service', function () {
   it('copies the files and the command, but not the data or private keys', async () => {
     await upstart('keygen', 'my-notes/me')
     const { classes, notes, data, next } = await init(
-      ...['--service', 'my-notes', '--command', 'npm start', '--port', '8123', '--writes', 'data', '--each-host']
+      ...['--code', 'my-notes', '--command', 'npm start', '--port', '8123', '--writes', 'data', '--each-host']
     )
     assert.deepEqual(classes, ['MyNotes'])
     const files = await readdir(join(directory, 'up/v1/service'), { recursive: true })
@@ -96,7 +96,7 @@ describe('upstart init of an existing service', function () {
     const server = createServer().listen(0, '127.0.0.1')
     await once(server, 'listening')
     const { port } = server.address() as AddressInfo
-    const options = `--service my-notes --port ${port} --writes data --each-host --include .env`.split(' ')
+    const options = `--code my-notes --port ${port} --writes data --each-host --include .env`.split(' ')
     const advice = async (name: string) =>
       (await upstart('init', name, ...options, '--command', 'node server.js')).out.match(/^(next|then): \S+ \S+/gm)
     const adoption = await advice('running').finally(() => server.close())
@@ -107,7 +107,7 @@ describe('upstart init of an existing service', function () {
   it('reports a private key in a package, and pack refuses it unless the author includes it', async () => {
     const key = `-----BEGIN PRIVATE KEY-----\\n${'MC4CAQAwBQYDK2VwBCIEIHKj'.repeat(3)}`
     await write('my-notes/node_modules/ssh/index.js', `module.exports = "${key}"`)
-    const options = '--service my-notes --port 8123 --writes data --each-host'.split(' ')
+    const options = '--code my-notes --port 8123 --writes data --each-host'.split(' ')
     const command = ['--command', 'node server.js']
     const { notes } = await init(...options, ...command)
     assert.match(notes.join('\n'), /^node_modules\/ssh\/index\.js: .*private key.* "upstart pack" .*--include/m)
@@ -127,7 +127,7 @@ describe('upstart init of an existing service', function () {
       'PASSWORD="hunter 2"\nMAIL_FROM=notes@example.com\nAPI_KEY=/Zk3u9XbW+q8=\nHOME_PAGE=/etc/motd\n'
     )
     await write('my-notes/deploy.txt', `PuTTY-User-Key-File-3: ssh-ed25519`)
-    const own = ['--service', 'my-notes', '--command', 'node server.js', '--port', '8123', '--writes', 'data']
+    const own = ['--code', 'my-notes', '--command', 'node server.js', '--port', '8123', '--writes', 'data']
     const { notes, next } = await init(...own, '--each-host', '--env', 'MAIL_FROM', '--include', 'deploy.txt')
     const text = await readFile(join(directory, 'up/v1/upgrade.ts'), 'utf8')
     assert.match(
@@ -152,7 +152,7 @@ describe('upstart init of an existing service', function () {
     await write('node_modules/notes/server.js', SERVER)
     await write('node_modules/notes/prod.env', 'PASSWORD=hunter2')
     const own = ['--command', 'node server.js', '--port', '8123', '--writes', 'nothing', '--each-host']
-    await init('--service', 'node_modules/notes', ...own)
+    await init('--code', 'node_modules/notes', ...own)
     assert.deepEqual(await readdir(join(directory, 'up/v1/service')), ['server.js'])
   })
 
@@ -166,7 +166,7 @@ describe('upstart init of an existing service', function () {
       e: '/usr/bin/env'
     }
     for (const [name, target] of Object.entries(links)) await symlink(target, join(directory, 'my-notes', name))
-    const own = ['--service', 'my-notes', '--command', 'node server.js', '--port', '8123', '--each-host']
+    const own = ['--code', 'my-notes', '--command', 'node server.js', '--port', '8123', '--each-host']
     await init(...own, '--writes', join(directory, 'shared/uploads'))
     const copied = Object.keys(links).map((name) => readlink(join(directory, 'up/v1/service', name)))
     assert.deepEqual(await Promise.all(copied), ['lib', 'lib', 'uploads', join(directory, 'shared'), '/usr/bin/env'])
@@ -178,7 +178,7 @@ describe('upstart init of an existing service', function () {
     const [a, b, files] = ['a/uploads', 'b/uploads', 'shared/files'].map((path) => join(directory, path))
     const command = `node server.js ${a}/1 ${b}`
     const writes = [a!, `${a}/1`, b!, files!].flatMap((path) => ['--writes', path])
-    const own = ['--service', 'my-notes', '--port', '8123', '--each-host']
+    const own = ['--code', 'my-notes', '--port', '8123', '--each-host']
     const { data } = await init(...own, '--command', command, ...writes)
     assert.deepEqual(data, [
       { path: a, name: 'uploads' },
@@ -210,13 +210,13 @@ describe('upstart init of an existing service', function () {
       ['cd lib && node ../server.js', 'nothing', `['sh', '-c', 'cd lib && exec node ../server.js']`]
     ]
     for (const [command, writes, expected] of cases) {
-      const own = ['--service', 'my-notes', '--command', command, '--port', '8123', '--writes', writes]
+      const own = ['--code', 'my-notes', '--command', command, '--port', '8123', '--writes', writes]
       const { notes } = await init(...own, '--each-host')
       assert.match(notes.join(), /Python environment .*\.venv needs \/opt\/python\/bin/)
       assert.equal(await commandIn(), expected, command)
       await rm(join(directory, 'up'), { recursive: true })
     }
-    const own = ['--service', 'my-notes', '--command', 'node server.js', '--port', '8123', '--one']
+    const own = ['--code', 'my-notes', '--command', 'node server.js', '--port', '8123', '--one']
     const { error } = await upstart('init', 'up', ...own, '--writes', join(directory, 'state'))
     assert.match(error, /Usage: --writes \S+\/state: .* --command/)
   })
@@ -229,7 +229,7 @@ describe('upstart init of an existing service', function () {
     ]
     await write('notes.service', `[Service]\n${unit.join('\n')}\n`)
     await rm(join(directory, 'my-notes/.env'))
-    const own = ['--unit', 'notes.service', '--class', 'Notes', '--port', '8123', '--writes', 'nothing', '--one']
+    const own = ['--unit', 'notes.service', '--service', 'Notes', '--port', '8123', '--writes', 'nothing', '--one']
     await init(...own, '--env', 'GREETING')
     assert.equal(
       await commandIn(),
@@ -295,9 +295,9 @@ describe('upstart init of an existing service', function () {
     try {
       await untilStarted(service)
       const { error } = await upstart('init', 'up', '--pid', String(service.pid))
-      assert.match(error, /Usage: --service \S+\/my-notes /)
-      const whole = await upstart('init', 'up', '--service', '/', '--pid', String(service.pid))
-      assert.match(whole.error, /Usage: --service \/: /)
+      assert.match(error, /Usage: --code \S+\/my-notes /)
+      const whole = await upstart('init', 'up', '--code', '/', '--pid', String(service.pid))
+      assert.match(whole.error, /Usage: --code \/: /)
     } finally {
       service.kill()
     }
@@ -366,7 +366,7 @@ describe('upstart init of an existing service', function () {
   })
 
   it('without a terminal, one refusal lists all missing options', async () => {
-    const { error } = await upstart('init', 'up', '--service', 'my-notes')
+    const { error } = await upstart('init', 'up', '--code', 'my-notes')
     assert.match(error, /: --command 'node server.js' --port 8123 --writes data --one or --each-host$/m)
     assert.ok(!existsSync(join(directory, 'up')))
   })

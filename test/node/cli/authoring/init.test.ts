@@ -51,7 +51,7 @@ describe('upstart init', function () {
   })
 
   it('generates a first and a second version, with a specification that is checked @long', async () => {
-    const first = await initFirst('init shop --class Cart --class PriceList')
+    const first = await initFirst('init shop --service Cart --service PriceList')
     assert.deepEqual([first.version, first.classes], [1, ['Cart', 'PriceList']])
     const cart = join(directory, 'shop/v1/cart.ts')
     // A class that keeps files cannot use forms.
@@ -67,7 +67,7 @@ describe('upstart init', function () {
   })
 
   it('generates forms for classes that keep all their data in `context.state` @long', async () => {
-    await initFirst('init plain --class Cart')
+    await initFirst('init plain --service Cart')
     await json('pack plain/v1 --sign me -o plain1.upgrade')
     const next = await json('init plain --parent plain1.upgrade')
     assert.deepEqual(next.files, ['cart-spec.ts', 'cart.ts', 'models.ts', 'upgrade.ts'])
@@ -100,7 +100,7 @@ describe('upstart init', function () {
     await json('inject v1.upgrade')
     const [hash] = fleet.upgrades.keys()
     fleet.status.log = fleet.status.log.map((one) => ({ ...one, hash: hash! }))
-    const next = await json('init elsewhere --running --class Cart')
+    const next = await json('init elsewhere --running --service Cart')
     assert(next.files.includes('former/cart.js'))
     assert.deepEqual(
       await readFile(join(directory, 'elsewhere/v1.upgrade')),
@@ -123,7 +123,7 @@ describe('upstart init', function () {
   })
 
   it('keeps the access lists, and pack reports what a version allows in addition', async () => {
-    await initFirst('init bank --class Vault')
+    await initFirst('init bank --service Vault')
     const upgrade = async (version: number, edit: (text: string) => string) => {
       const path = join(directory, `bank/v${version}/upgrade.ts`)
       await writeFile(path, edit(await readFile(path, 'utf8')))
@@ -182,7 +182,7 @@ export default defineUpgrade({ version: 1, description: 'tools', classes: {
     assert.equal(classes.length, 2)
     assert.equal(warnings.length, 2, `that they have no transform function: ${warnings}`)
     // A directory without the sources gets the files from the bundle.
-    await json('init other --parent tools.upgrade --class Sum')
+    await json('init other --parent tools.upgrade --service Sum')
     for (const name of ['sum.py', 'well.py', 'lib/serving.py'])
       assert.equal(await readFile(join(directory, 'other/v2', name), 'utf8'), `# ${name}\n`)
   })
@@ -231,8 +231,8 @@ export default ({ to, future, new: next }: TransformContext): void => {
     })
     assert.deepEqual(made, [['made', [2, 'what callers of 2 wrote']]])
 
-    const without = await upstart(`init way ${parents} --class Cart`)
-    assert.match(without.error, /Usage: version 2 .*--class PriceList/)
+    const without = await upstart(`init way ${parents} --service Cart`)
+    assert.match(without.error, /Usage: version 2 .*--service PriceList/)
     const partly = await upstart('init way --parent way2.upgrade')
     assert.match(partly.error, /StaleParent: version 2 .*aborted.* --parent/)
   })
@@ -291,7 +291,7 @@ export default ({ to, future, new: next }: TransformContext): void => {
     const { status } = fleet
     const fork = ['c', 'd'].map((digit) => ({ version: 3, hash: digit.repeat(64) }))
     fleet.status = { ...status, fork }
-    const { notes } = await json('init disputed --parent v1.upgrade --class Cart')
+    const { notes } = await json('init disputed --parent v1.upgrade --service Cart')
     assert.match(notes.join(), /version 3 .* fork.*upstart init --running/)
     fleet.status = status
   })
@@ -321,9 +321,9 @@ export default ({ to, future, new: next }: TransformContext): void => {
     assert.match(again.error, /^upstart: Usage: shop\/v2 exists; .*--parent/)
     assert.deepEqual(await readdir(join(directory, 'shop/v1')), before)
     assert.match((await upstart('init shop/v1')).error, /Usage: shop\/v1 .*: shop$/m)
-    assert.match((await upstart('init shop --class cart')).error, /Usage: --class cart: /)
+    assert.match((await upstart('init shop --service cart')).error, /Usage: --service cart: /)
     assert.match(
-      (await upstart('init x --parent v1.upgrade --class Carts')).error,
+      (await upstart('init x --parent v1.upgrade --service Carts')).error,
       /UnknownClass: .*Cart, PriceList.* Cart\?/
     )
   })

@@ -27,7 +27,7 @@ describe('the rollback in a pipeline (SPEC U14)', function () {
   after(() => removeDirectory(directory))
 
   it('the last version as the only parent gives the same bundle as all versions do', async () => {
-    await upstart('init shop --class Cart')
+    await upstart('init shop --service Cart')
     assert.equal((await upstart(`${PACK} shop/v1 --require-undo -o v1.upgrade`)).rollback, false)
     await upstart('init shop --parent v1.upgrade')
     await upstart(`${PACK} shop/v2 --parent v1.upgrade -o v2.upgrade`)

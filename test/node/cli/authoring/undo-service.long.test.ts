@@ -77,7 +77,7 @@ describe('the rollback of a published service', function () {
 
   async function packVersions(): Promise<void> {
     await upstart(
-      `init up --service service --class Blog --port ${port} --writes db.json --each-host --command`,
+      `init up --code service --service Blog --port ${port} --writes db.json --each-host --command`,
       command()
     )
     await upstart('pack up/v1 --sign me -o v1.upgrade')

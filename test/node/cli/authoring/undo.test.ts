@@ -120,7 +120,7 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
     await upstart(`hold ${second.id} --sign root`)
     await upstart('inject v2.upgrade')
     await until('one runs version 2', () => first.status().objects['IntSet']?.version === 2)
-    for (const id of both) await upstart(`call ColorSet insertColor 2 red --at 2 --to ${id}`)
+    for (const id of both) await upstart(`call ColorSet insertColor 2 red --at 2 --host ${id}`)
 
     assert.match((await run('undo --sign root')).error, /^upstart: WrongSignature/)
     assert.equal(existsSync(join(directory, 'undo-2.upgrade')), false)
@@ -139,10 +139,10 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
     assert.partialDeepStrictEqual(waited, { outcome: 'done', version: 3, done: 2, of: 2 })
 
     for (const id of both) {
-      assert.equal(await upstart(`call IntSet contains 2 --at 1 --to ${id}`), 'true')
-      assert.equal(await upstart(`call ColorSet getColor 2 --at 2 --to ${id}`), 'red')
-      await upstart(`call IntSet insert 7 --at 3 --to ${id}`)
-      assert.equal(await upstart(`call ColorSet getColor 7 --at 2 --to ${id}`), 'blue')
+      assert.equal(await upstart(`call IntSet contains 2 --at 1 --host ${id}`), 'true')
+      assert.equal(await upstart(`call ColorSet getColor 2 --at 2 --host ${id}`), 'red')
+      await upstart(`call IntSet insert 7 --at 3 --host ${id}`)
+      assert.equal(await upstart(`call ColorSet getColor 7 --at 2 --host ${id}`), 'blue')
     }
     const object = first.status().objects['IntSet']!
     assert.deepEqual([object.version, object.className], [3, 'IntSet'])

@@ -36,7 +36,7 @@ describe('upstart renew', function () {
 
   it('every peer warns about members and operators until they are renewed', async () => {
     await fleet.start('a')
-    await fleet.start('b', ['--expires', '3d', '--label', 'zone=b', '--class', 'Cart'])
+    await fleet.start('b', ['--expires', '3d', '--label', 'zone=b', '--service', 'Cart'])
     await fleet.start('c')
     await fleet.untilAllKnow(3)
     await fleet.upstart('keygen ci')

@@ -70,7 +70,7 @@ describe('upstart admit, revoke', () => {
   })
 
   it('two people sign a ticket in turn, and the ticket lists the role, classes and labels', async () => {
-    const narrow = ['--class', 'Kv', '--label', 'zone=a', '--label', 'disk=ssd']
+    const narrow = ['--service', 'Kv', '--label', 'zone=a', '--label', 'disk=ssd']
     const half = await well('admit', member, ...narrow, '--root', at('root.json'), '--sign', at('ann'), '-o', at('t'))
     assert.deepEqual([half.signatures, half.threshold], [1, 2])
     const whole = await well('sign', at('t'), '--key', at('ben'), '--root', at('root.json'))
@@ -106,7 +106,7 @@ describe('upstart admit, revoke', () => {
     const root = ['--root', at('root.json'), '-o', at('x')]
     await refused('Usage', 'admit', at('nobody'), ...root)
     await refused('Usage', 'admit', member, '--label', 'zone', ...root)
-    await refused('Usage', 'admit', member, '--class', 'not a name', ...root)
+    await refused('Usage', 'admit', member, '--service', 'not a name', ...root)
     await refused('WrongSignature', 'admit', member, '--sign', at('root'), ...root)
   })
 })

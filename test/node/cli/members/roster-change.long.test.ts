@@ -34,7 +34,7 @@ describe('the members of a replicated class, on real peers', function () {
   it('E1, E12: the group recovers from a forced roster by its remedy, and then shrinks past a dead member', async () => {
     await run('upstart fleet new shop --local 3')
     await run('upstart roster --group shop --members shop-1')
-    await run('upstart init hall --replicated --class Seats')
+    await run('upstart init hall --replicated --service Seats')
     await run('upstart deploy hall/v1')
     await run('upstart call Seats put A1 ann --at 1')
     await run('upstart roster --group shop --force')

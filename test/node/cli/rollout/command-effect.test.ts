@@ -48,10 +48,10 @@ const ORDERS: Order[] = [
   //                                                             open    in force  lifted   ended    replaced lapsed   late     unknown
   row('pause 2',                    `pause ${UNKNOWN}`,         'acts    already   acts     none     none     refused  acts     none', { lift: 'resume' }),
   row('pause',                      '',                         'acts    already   acts     acts     acts     refused  acts     -', { lift: 'resume' }),
-  row('hold region=eu',             'hold region=mars',         'acts    already   acts     acts     acts     refused  acts     refused', { lift: 'release region=eu' }),
-  row('hold other',                 'hold nobody',              'acts    already   acts     acts     acts     refused  acts     refused', { lift: 'release other' }),
+  row('hold region=eu',             'hold region=mars',         'acts    already   acts     acts     acts     refused  acts     refused', { lift: 'unhold region=eu' }),
+  row('hold other',                 'hold nobody',              'acts    already   acts     acts     acts     refused  acts     refused', { lift: 'unhold other' }),
   row('resume',                     `resume ${UNKNOWN}`,        'acts    refused   -        acts     acts     refused  acts     none', { after: 'pause' }),
-  row('release region=eu',          'release region=mars',      'acts    refused   -        acts     acts     refused  acts     refused', { after: 'hold region=eu' }),
+  row('unhold region=eu',           'unhold region=mars',       'acts    refused   -        acts     acts     refused  acts     refused', { after: 'hold region=eu' }),
   row('inject pause.json',          '',                         'acts    already   refused  acts     acts     refused  acts     -', { after: 'pause --out pause.json', lift: 'resume' }),
   row('approve 2',                  `approve ${UNKNOWN}`,       'acts    already   -        none     none     refused  acts     none'),
   row('hasten 2',                   `hasten ${UNKNOWN}`,        'acts    already   -        none     none     refused  acts     none'),
@@ -262,14 +262,14 @@ describe('the effects of operator commands', function () {
       ['approve 2', [], 2],
       ['hasten 2', [], 2],
       ['pause 1 && approve 2', [], 2],
-      ['pause --class Other --force && approve 2', [], 2],
+      ['pause --service Other --force && approve 2', [], 2],
       ['pause && approve 2', ['pause'], 2],
       ['pause && undo', ['pause'], 3],
       ['pause && approve 2 && approve 2', ['pause'], 2],
       ['pause && approve 2 --out approval.json && inject approval.json', ['pause'], 2],
       ['hold region=eu && hasten 2', ['hold'], 2],
       ['pause && hold region=eu && resume', ['hold', 'approval'], 2],
-      ['pause && hold region=eu && release region=eu', ['pause', 'approval'], 2]
+      ['pause && hold region=eu && unhold region=eu', ['pause', 'approval'], 2]
     ] as const)
       it(`${lines}: ${expected.join(' and ') || 'nothing'} keeps the peer from upgrading`, async () => {
         const { core, other } = await begin({}, 'open')

@@ -89,7 +89,7 @@ describe('a correction', function () {
       fleet.said,
       /corrects versions 2.*3.*rollback restores version 1.*version 2 on a \S+ c \S+; note: without a sandbox/s
     )
-    await fleet.upstart('release b')
+    await fleet.upstart('unhold b')
     await untilRuns(4, 'a', 'b')
     // The failed start of version 3 has restarted the faulty version once.
     const look = () => names.map((name) => `${read(name, 'starts.txt')}: ${read(name, 'columns.txt')}`)
@@ -101,7 +101,7 @@ describe('a correction', function () {
     ])
 
     await fleet.upstart('undo')
-    for (const name of ['c', 'd']) await fleet.upstart(`release ${name}`)
+    for (const name of ['c', 'd']) await fleet.upstart(`unhold ${name}`)
     await untilRuns(5, ...names)
     assert.deepEqual(look(), [
       'good faulty faulty fixed good: id',
@@ -128,11 +128,11 @@ describe('a correction', function () {
     await get(port, '/poison')
     await fleet.until('the version halts', () => fleet.status().halts!.length > 0)
     await deploy(release('fixed', { schedule }), '--for 1s')
-    await fleet.upstart('release c')
+    await fleet.upstart('unhold c')
     await untilRuns(3, 'b')
     await fleet.until('c waits for the canary', () => fleet.status('c').objects['Web']!.why?.kind === 'domains')
     assert.equal(versionOn('c'), 1)
-    await fleet.upstart('release a')
+    await fleet.upstart('unhold a')
     await untilRuns(3, 'a', 'c')
   })
 
@@ -149,7 +149,7 @@ describe('a correction', function () {
     await deploy(release('fixed'), '--for 1s')
     await untilRuns(4, 'a')
     await fleet.upstart('undo Web')
-    await fleet.upstart('release b')
+    await fleet.upstart('unhold b')
     await untilRuns(5, 'a', 'b')
     assert.deepEqual([read('a', 'starts.txt'), read('b', 'starts.txt')], ['good good fixed good', 'good'])
   })

@@ -78,7 +78,7 @@ describe('the rollback of an application', function () {
     assert.match(fleet.said, /warning: c\b.* will not be rolled back/)
     const hasFailed = ({ objects }: { objects: any }): boolean => objects['Web'].failed.length > 0
     await fleet.until('b knows that c has failed', () => fleet.status('b').peers.some(hasFailed))
-    await fleet.upstart('release b')
+    await fleet.upstart('unhold b')
     await untilRuns(5, 'a', 'b')
     await untilRuns(4, 'c')
     assert.deepEqual(look('a', 'b', 'c'), ['first: reverted', 'first: reverted', 'loans: books loans'])
@@ -92,7 +92,7 @@ describe('the rollback of an application', function () {
     await untilRuns(7, 'a', 'b')
     await deploy(release('last', { tables: 'books loans' }), '--for 1s')
     assert.deepEqual(fleet.status().log.at(-1)!.replaces, [])
-    await fleet.upstart('release c')
+    await fleet.upstart('unhold c')
     await untilRuns(8, 'c')
     assert.deepEqual(look('c'), ['last: books loans'])
   })
@@ -132,7 +132,7 @@ describe('the rollback of an application', function () {
     await deploy(release('first', { tables: 'books', settings }))
     await fleet.upstart('hold a', 'a')
     for (const name of ['loans', 'text']) await deploy(release(name, { tables: 'books loans', settings }), '--for 1s')
-    await fleet.upstart('release a')
+    await fleet.upstart('unhold a')
     await untilRuns(3, 'a')
     const result = fleet.status().peers[0]!.rehearsals!['Web']!
     assert.deepEqual([result.version, result.isIrreversible, result.isReversible], [3, undefined, false])

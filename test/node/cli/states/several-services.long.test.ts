@@ -60,7 +60,7 @@ describe('a fleet with several services', function () {
     await fleet.untilAllRun(CLASS, 4)
     assert.equal((await fleet.run(['init', '--running'])).error.remedy.length, 2)
     assert.deepEqual((await fleet.upstart('init balancer --running')).classes, ['Balancer'])
-    assert.equal((await fleet.upstart('init --running --class Cart')).directory, 'shop/v5')
+    assert.equal((await fleet.upstart('init --running --service Cart')).directory, 'shop/v5')
     assert.equal((await fleet.run(['deploy'])).error.remedy.length, 2)
     // A repeated undo recognizes the appended rollback, and its remedy does not pick the balancer's draft.
     removeDirectory(fleet.path('shop/v5'))

@@ -146,7 +146,7 @@ class Row {
       )
     })
     if (!hasFollower) return
-    await fleet.upstart('release b')
+    await fleet.upstart('unhold b')
     await fleet.until('the guard stops b', () => fleet.status('b').objects[this.#service.name]!.why?.kind === 'guard')
   }
 

@@ -495,16 +495,16 @@ describe('status and explain', () => {
     fleet.status.peers[0]!.labels = { region: 'eu' }
     const eu = (await signed('hold', 'region=eu', '--upgrade', '1')).statement
     assert.deepEqual([eu.target, eu.of], ['a'.repeat(64), { labels: { region: 'eu' } }])
-    const nothing = await upstart('release', 'region=eu', '--sign', join(directory, 'key'))
+    const nothing = await upstart('unhold', 'region=eu', '--sign', join(directory, 'key'))
     assert.match(
       nothing.error,
       /^fleet \w{16} of \S+\nupstart: Usage: .*region=eu; lift the pause of every upgrade \(lunch, by key c{8}\): upstart resume b{16}/
     )
     const [pause] = fleet.status.pauses
     fleet.status.pauses.push({ ...pause!, hash: 'd'.repeat(64), of: { labels: { region: 'eu' } } })
-    assert.equal((await signed('release', 'region=eu')).statement.lifts, 'd'.repeat(64))
+    assert.equal((await signed('unhold', 'region=eu')).statement.lifts, 'd'.repeat(64))
     fleet.status.pauses.push({ ...pause!, hash: 'e'.repeat(64), of: { labels: { region: 'eu' } } })
-    const several = await upstart('release', 'region=eu', '--sign', join(directory, 'key'))
+    const several = await upstart('unhold', 'region=eu', '--sign', join(directory, 'key'))
     assert.match(several.error, /Usage: 2 .*region=eu; .*resume d{16}; .*resume e{16}/)
     assert.equal((await upstart('hold', 'nobody1234', '--sign', join(directory, 'key'))).code, 2)
   })
@@ -525,11 +525,11 @@ describe('status and explain', () => {
     assert.equal(refused.code, 2)
     assert.match(
       refused.error,
-      /Usage: .*holds.*every upgrade on \S+ \(on hold: new disk, by key c{8}\): upstart release kSCVe2Xo/
+      /Usage: .*holds.*every upgrade on \S+ \(on hold: new disk, by key c{8}\): upstart unhold kSCVe2Xo/
     )
-    assert.match(verboseText(fleet.status), /end the hold: upstart release kSCVe2Xo/)
-    assert.equal((await signed('release', SECOND.slice(-8))).statement.lifts, hold.hash)
-    const narrow = await ordered('pause', '1', '--node', SECOND.slice(-8))
+    assert.match(verboseText(fleet.status), /end the hold: upstart unhold kSCVe2Xo/)
+    assert.equal((await signed('unhold', SECOND.slice(-8))).statement.lifts, hold.hash)
+    const narrow = await ordered('pause', '1', '--host', SECOND.slice(-8))
     fleet.status.pauses = [hold, narrow]
     assert.equal((await signed('resume')).statement.lifts, narrow.hash, 'a pause of one peer is no hold')
     fleet.status.pauses.push({ ...pause!, hash: 'd'.repeat(64) })
@@ -558,7 +558,7 @@ describe('status and explain', () => {
     const file = join(directory, 'pause.json')
     assert.equal((await signed('pause', '--out', file)).path, file, 'whoever asks for a file gets it')
     fleet.status.pauses[0]!.of = { peer: SECOND }
-    assert.equal((await signed('pause', '--node', SECOND)).already, true)
+    assert.equal((await signed('pause', '--host', SECOND)).already, true)
     assert.equal((await signed('hold', SECOND)).already, undefined, 'resume would end the pause, but no hold')
     fleet.status.pauses[0]!.of = null
     fleet.status.pauses[0]!.keys = ['c'.repeat(64)]
@@ -589,7 +589,7 @@ describe('status and explain', () => {
     second().why = { kind: 'manual', peers: [] }
     second().failed = [{ version: 2, reason: 'no' }]
     for (const what of ['approve', 'retry', 'hasten', 'abort']) assert.equal(await noted(what, '2'), '', what)
-    const idle = await upstart('retry', '2', '--node', FIRST, '--sign', join(directory, 'key'))
+    const idle = await upstart('retry', '2', '--host', FIRST, '--sign', join(directory, 'key'))
     assert.deepEqual([idle.code, /^no effect: version 2 has not failed on …/.test(idle.out)], [3, true])
     const answer = async (...args: string[]) => (await upstart(...args, '--sign', join(directory, 'key'))).out
     assert.match(
@@ -610,11 +610,11 @@ describe('status and explain', () => {
     assert.equal(await noted('approve', '2'), '', 'it may be one of several conditions')
   })
 
-  it('--node accepts the end of an id as status shows it, and refuses an unknown peer', async () => {
+  it('--host accepts the end of an id as status shows it, and refuses an unknown peer', async () => {
     second().failed = [{ version: 1, reason: 'no' }]
-    assert.equal((await signed('retry', '1', '--node', `…${SECOND.slice(-8)}`)).statement.peer, SECOND)
-    assert.deepEqual((await signed('pause', '--node', SECOND.slice(-8))).statement.of, { peer: SECOND })
-    const unknown = await upstart('retry', '1', '--node', 'nobody1234', '--sign', join(directory, 'key'))
+    assert.equal((await signed('retry', '1', '--host', `…${SECOND.slice(-8)}`)).statement.peer, SECOND)
+    assert.deepEqual((await signed('pause', '--host', SECOND.slice(-8))).statement.of, { peer: SECOND })
+    const unknown = await upstart('retry', '1', '--host', 'nobody1234', '--sign', join(directory, 'key'))
     assert.match(unknown.error, /^fleet \w{16} of \S+\nupstart: Usage: .* nobody1234; /)
   })
 })

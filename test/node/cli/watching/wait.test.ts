@@ -249,7 +249,7 @@ describe('wait', () => {
       const { out } = await answer([statusOf([{}, {}], { version: 1, ...failed(2) })], '2')
       assert.match(
         out,
-        /^failed: .*\n {2}cause: …\w+: its health probe failed\n {2}fix: .*\n +then retry: upstart retry 2 --node \w+\n/
+        /^failed: .*\n {2}cause: …\w+: its health probe failed\n {2}fix: .*\n +then retry: upstart retry 2 --host \w+\n/
       )
     })
 

@@ -108,7 +108,7 @@ describe('upstart accept --only, with a migration that truncates amounts', funct
     await site.upstart('inject acceptance.json')
     await site.until('a runs version 2', ({ objects }) => objects['Journal']!.version === 2)
     const old = await site.fleet.client(site.fleet.daemons[1]!.addresses)
-    await site.upstart('release old')
+    await site.upstart('unhold old')
     await site.until('the old peer halts', (status) => listHalting(status, 2)[0]?.peer.name === 'old')
     const { alarms, peers } = await old.status()
     assert.deepEqual(

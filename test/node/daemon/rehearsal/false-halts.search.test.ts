@@ -48,10 +48,10 @@ interface Service {
   use(clients: Clients, step: number): Promise<unknown>
 }
 
-/** Generates version 1 from a published package, as `upstart init --service` does for a running service. */
+/** Generates version 1 from a published package, as `upstart init --code` does for a running service. */
 async function wrapPackage(site: Site, object: string, [installed, name]: string[], command: string, writes: string) {
   await installPackage(installed!, name!, site.at('service'))
-  const options = `--service service --class ${object} --port 4000 --writes ${writes} --each-host --command`
+  const options = `--code service --service ${object} --port 4000 --writes ${writes} --each-host --command`
   await site.upstart(`init up ${options}`, 0, `node_modules/.bin/${command}`)
   await site.upstart('pack up/v1 -o v1.upgrade')
 }

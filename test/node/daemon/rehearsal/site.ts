@@ -16,8 +16,8 @@ import { inProcess } from '../../cli/in-process.ts'
 const JOURNAL = join(import.meta.dirname, '../../../fixtures/journal')
 /** The commands that talk to a peer, or sign for the fleet. */
 const CONNECTED =
-  /^(deploy|inject|abort|accept|roster|status|history|retry|pause|resume|hold|release|undo|remove|restart|wait|call)\b/
-const SIGNED = /^(deploy|pack|abort|accept|roster|retry|pause|resume|hold|release|undo|remove|restart)\b/
+  /^(deploy|inject|abort|accept|roster|status|history|retry|pause|resume|hold|unhold|undo|remove|restart|wait|call)\b/
+const SIGNED = /^(deploy|pack|abort|accept|roster|retry|pause|resume|hold|unhold|undo|remove|restart)\b/
 export const BOUND_MS = 300_000
 
 export class Site {

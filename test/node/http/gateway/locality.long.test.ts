@@ -309,7 +309,7 @@ describe('the gateway of a peer that runs the class', function () {
     await shop.ship({ Cart: 'separate', Pool: 'interchangeable' })
     await Promise.all([shop.runs('Cart', 2, 2), shop.runs('Pool', 2, 2)])
     // A peer upgrades one object at a time, in no fixed order. If Pool went first and were held, Cart would never start.
-    await shop.order('pause', '2', '--class', 'Pool')
+    await shop.order('pause', '2', '--service', 'Pool')
     await shop.assertWaits(async () => {
       await shop.assertWaits(await shop.hold('Cart', () => shop.order('approve', '2')), ['Cart@1', 'Cart@2'])
     }, ['Cart@2'])

@@ -26,7 +26,7 @@ describe('a worker that runs nowhere', () => {
     assert.deepEqual(list(), [])
     holder.gone = true
     const concern = assess(status, []).concerns.find(({ text }) => text.includes('the worker clock runs nowhere'))
-    assert.match(concern!.fix, /upstart host add DESTINATION --set label\+=clock=here/)
+    assert.match(concern!.fix, /upstart host set HOST label\+=clock=here/)
   })
 
   it('Y39: is not placed by the label of a peer without the service', () => {

@@ -108,10 +108,10 @@ describe('concerns', () => {
     // It does wait for one that has failed, and only that one is to be forced.
     status.peers[1]!.unreadiness = { IntSet: 'failed' }
     assert.equal(blocked().length, 2)
-    const { fix } = withProblems(status).concerns!.find(({ fix }) => fix.includes('--node'))!
+    const { fix } = withProblems(status).concerns!.find(({ fix }) => fix.includes('--host'))!
     assert.match(
       fix,
-      new RegExp(`restart IntSet --force --node ${status.peers[1]!.name ?? status.peers[1]!.peer.slice(-8)}`)
+      new RegExp(`restart IntSet --force --host ${status.peers[1]!.name ?? status.peers[1]!.peer.slice(-8)}`)
     )
   })
 
@@ -130,7 +130,7 @@ describe('concerns', () => {
     assert.equal(problems.length, 1)
     const { text, remedy } = problems[0]!
     assert.match(text, /db-1 .* is drained, and cannot stop while db-2 /)
-    assert.match(JSON.stringify(remedy![0]), /"--force","--node","db-2"/)
+    assert.match(JSON.stringify(remedy![0]), /"--force","--host","db-2"/)
   })
 
   it('the verdict says that clients have moved to a version that no peer serves', () => {

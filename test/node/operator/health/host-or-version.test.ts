@@ -126,7 +126,7 @@ describe('a problem of one host, or of the version', () => {
   it('one peer that rolled back from a version that others run is told to retry', () => {
     change(second, { version: 1, failed: [{ version: 2, reason: 'ENOENT' }] })
     report(second, 'file', { object: 'IntSet', path: '/etc/shop' })
-    assert.match(concerns()[0]!.fix, /create \/etc\/shop .*; then retry: upstart retry 2 --node \w{8}$/)
+    assert.match(concerns()[0]!.fix, /create \/etc\/shop .*; then retry: upstart retry 2 --host \w{8}$/)
     assert.doesNotMatch(fixes(), OF_FLEET)
   })
 
@@ -144,7 +144,7 @@ describe('a problem of one host, or of the version', () => {
   it('X7: the remedy for a wrong "afterAbort" hook gives "init" the newest name of a renamed class', () => {
     status.log.at(-1)!.classes = [{ name: 'ColorSet', object: 'IntSet', calls: {} }]
     report(second, 'unreversed', { object: 'IntSet', hasHook: true })
-    assert.match(fixes(), /init --running --class ColorSet/)
+    assert.match(fixes(), /init --running --service ColorSet/)
   })
 
   it('a member without a record is unreachable, unless it is excluded or the fleet is still starting', () => {
@@ -185,7 +185,7 @@ describe('a problem of one host, or of the version', () => {
 
   it('an HTTP service without a listener is a problem', () => {
     status.objects = { IntSet: { className: 'IntSet', version: 2, entrance: 'none' } as never }
-    assert.match(fixes(), /upstart host add --set proxy\+=IntSet@2=0\.0\.0\.0:8080.*on the host of \S+, add IntSet@2=/s)
+    assert.match(fixes(), /upstart host set proxy\+=IntSet@2=0\.0\.0\.0:8080.*on the host of \S+, add IntSet@2=/s)
     status.log.find(({ version }) => version === 2)!.fromServiceFile = true
     assert.match(fixes(), /proxy\+=IntSet=0\.0\.0\.0:8080.*on the host of \S+, add IntSet=HOST:PORT/s)
   })

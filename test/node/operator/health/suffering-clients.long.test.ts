@@ -24,7 +24,7 @@ describe('clients that suffer on one real peer out of three', function () {
     for (const options of [['--data', asked.data], fleet])
       await eventually(async () => {
         const { code, text } = await shop().upstart('doctor', ...options)
-        assert.match(text, /BAD +Shop +.*listener.*\n +fix: .*upstart host add --set proxy\+=Shop@\d+=/)
+        assert.match(text, /BAD +Shop +.*listener.*\n +fix: .*upstart host set proxy\+=Shop@\d+=/)
         assert.match(text, /on the host of web-1, add Shop@\d+=HOST:PORT to "proxy"/)
         assert.equal(code, 1)
       })

@@ -42,7 +42,9 @@ describe('the ways on from a faulty version', () => {
     const other = { classes: [{ name: 'Db', object: 'Db', calls: {} }] }
     // Release 0.5.0 does not say which versions belong to applications, and stops at every abort.
     assert.match(listWays({ ...release, aborted: true }, other).at(-1)!, /^init --running; deploy/)
-    assert.deepEqual(listWays({ ...release, application: 'release', aborted: true }, other), ['deploy --class IntSet'])
+    assert.deepEqual(listWays({ ...release, application: 'release', aborted: true }, other), [
+      'deploy --service IntSet'
+    ])
   })
 
   it('offer the rollback of a release only if its fault may reach clients', () => {
@@ -85,7 +87,7 @@ describe('the ways on from a faulty version', () => {
     const other = { classes: [{ name: 'Db', object: 'Db', calls: {} }] }
     assert.deepEqual(listWays({}, other), [
       'undo IntSet --append',
-      'init --running --class IntSet; deploy --class IntSet'
+      'init --running --service IntSet; deploy --service IntSet'
     ])
   })
 })

@@ -50,7 +50,7 @@ describe('C52: an absent host', () => {
     const text = statusText(tills(withoutSetting))
     assert.match(text, /^1 thing needs you \(1 of 2 peers run version 2; 1 peer is unreachable\)/)
     assert.match(text, /^till-2 \S+ +IntSet +2 +cannot be reached \(last seen 10h ago\)$/m)
-    assert.match(text, /--set may-be-off=3d/)
+    assert.match(text, /host set HOST may-be-off=3d/)
     assert.doesNotMatch(text, /backup/)
   })
 

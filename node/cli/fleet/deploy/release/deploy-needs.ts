@@ -75,9 +75,9 @@ function adviseOnPermissions({ settings }: ServiceFile, lacks: readonly Lack[], 
     .map(({ host, refused }) => ({ host, needs: refused.filter((one) => !isAllowedBySecrets(one)) }))
     .filter(({ needs }) => needs.length > 0)
   if (left.length === 0) return []
-  const hosts = left.length === context.hosts.length ? [] : left.map(({ host }) => host.ssh ?? host.name)
-  const flags = [...new Set(left.flatMap(({ needs }) => needs))].flatMap((need) => ['--set', `allow+=${need}`])
-  return [step('grant the permissions', upstart`host add ${hosts} ${flags}`)]
+  const hosts = left.length === context.hosts.length ? [] : left.map(({ host }) => host.name)
+  const permissions = [...new Set(left.flatMap(({ needs }) => needs))].map((need) => `allow+=${need}`)
+  return [step('grant the permissions', upstart`host set ${hosts} ${permissions}`)]
 }
 
 /** Joins the hosts that have the same text, as in "web-1, web-2 (offline)". */

@@ -35,7 +35,7 @@ describe('upstart init --app', () => {
     app.write({ ...SHOP, 'package.json': manifest, 'db.js': "require('pg')", '.gitignore': 'node_modules' })
     const { next, notes } = JSON.parse((await run('--json')).out)
     assert.deepEqual(next, ['upstart secrets production.env', 'upstart deploy'])
-    assert.match(notes.join('\n'), /--set allow=network/)
+    assert.match(notes.join('\n'), /host set allow\+=network/)
   })
 
   it('it leaves open what it cannot know, and never overwrites the file', async () => {

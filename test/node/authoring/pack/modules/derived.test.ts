@@ -54,7 +54,7 @@ describe('modules that are derived from a form', () => {
       'an earlier release packed the old class',
       { old: { interface: OWN } },
       'future',
-      /upstart init --running --repack --class Notes/
+      /upstart init --running --repack --service Notes/
     ],
     ['the transform is written by hand', { own: { transform: './t.ts' } }, 'future', /\.\/t\.ts .*"future"/]
   ] as const)

@@ -147,7 +147,7 @@ describe('upstart secrets over ssh (SPEC C68)', function () {
     const said = await upstart('deploy', 1)
     // The peer on a has no sandbox, so it needs no permission.
     assert.match(said, /on a \(\S+ does not set URL\), b \(\S+ does not set URL, and "allow" lacks network\)/)
-    assert.match(said, /upstart secrets FILE; then grant the permissions: upstart host add b --set allow\+=network\b/m)
+    assert.match(said, /upstart secrets FILE; then grant the permissions: upstart host set b allow\+=network\b/m)
     assert.ok(!hasBuilt())
     await inProcess(app.directory, ['deploy', '--no-host-check'], 'upstart')
     rmSync(join(app.directory, 'built'))

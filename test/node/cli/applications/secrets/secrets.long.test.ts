@@ -70,7 +70,7 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
     process.env['UPSTART_SETTLE'] = '100ms'
     directory = mkdtempSync(join(tmpdir(), 'upstart-secrets-'))
     await upstart('fleet new --local 3', 0, directory)
-    await upstart('host add practice-3 --set sandbox=none', 0, directory)
+    await upstart('host set practice-3 sandbox=none', 0, directory)
     shop = new Repository(join(directory, 'shop'))
     shop.commit('Add the shop', serviceFile('Shop', 'each', secrets('KEY')))
   })

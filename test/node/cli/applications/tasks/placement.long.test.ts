@@ -79,14 +79,14 @@ describe('the places of workers and tasks, on a practice fleet', function () {
   it('Y39: a worker without a host is a problem, whose command starts it and restarts nothing', async () => {
     const listWorkers = async () => (await fleet.status()).peers[0]!.workers!['Desk']!.map(({ name }) => name).sort()
     const jobs = await fleet.findWorker()
-    const give = (await fleet.untilProblem('unplaced-worker'))[0]!.replace('DESTINATION', fleet.host)
+    const give = (await fleet.untilProblem('unplaced-worker'))[0]!.replace('HOST', fleet.host)
     assert.match(await fleet.upstart(give), /no peer was restarted/)
     await fleet.untilStatus(
       'it runs',
       ({ peers }) => peers[0]!.workers!['Desk']!.filter(({ state }) => state === 'running').length === 2
     )
     assert.doesNotMatch(await fleet.upstart('status'), /runs nowhere/)
-    await fleet.upstart('host add --set label+=clock=no')
+    await fleet.upstart('host set label+=clock=no')
     assert.deepEqual([await listWorkers(), await fleet.findWorker()], [['jobs'], jobs])
   })
 
@@ -149,7 +149,7 @@ describe('the places of workers and tasks, on a practice fleet', function () {
 
   it('Y39: `exclude` and `host remove` say beforehand that a worker loses its last host', async () => {
     const warning = 'warning: without shop-2 \\S+, the worker clock of Desk runs nowhere; .*label\\+=clock=here'
-    await fleet.upstart('host add shop-2 --set label+=clock=here')
+    await fleet.upstart('host set shop-2 label+=clock=here')
     assert.match(await fleet.upstart('exclude shop-2 --group shop --out exclusion.json'), new RegExp(warning))
     await using _ = await pretendHosts()
     mock.method(RemoteHost.prototype, 'disable', async () => undefined)

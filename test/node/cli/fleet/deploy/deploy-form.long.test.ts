@@ -18,11 +18,11 @@ export default defineUpgrade({ version: 2, description: 'short units', classes: 
 
 const SETUP = `$ upstart fleet new shop --local 1
 …
-$ upstart init shop --class Cart
+$ upstart init shop --service Cart
 …
 $ upstart deploy shop --effort short
 …
-$ upstart call Cart put ann 'half a kilo' --at 1 --to shop-1
+$ upstart call Cart put ann 'half a kilo' --at 1 --host shop-1
 done`
 const HALT = `$ upstart deploy shop --effort short
 …

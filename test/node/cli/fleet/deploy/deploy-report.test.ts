@@ -52,7 +52,7 @@ describe('the output of deploy', () => {
       const { text, next = [] } = await report.conclude({ json: {}, text: '' }, waited as never, manifest)
       const printed = [...lines, text, ...next].join('\n')
       assert.ok(printed.split('\n').length <= 10, printed)
-      const needed = ['no rollback', 'no guard', 'no listener', 'host add', '1 other problem', 'checked: a rehearsal']
+      const needed = ['no rollback', 'no guard', 'no listener', 'host set', '1 other problem', 'checked: a rehearsal']
       for (const one of [
         ...needed,
         ...['trial', 'change', 'release', 'packing', 'obstacle', 'old client'].flatMap(some)

@@ -22,7 +22,7 @@ describe('upstart deploy', function () {
     fleet = await ContextFleet.create()
     await fleet.start('a')
     await fleet.upstart('roster --group shop')
-    await fleet.upstart('init shop --class Cart')
+    await fleet.upstart('init shop --service Cart')
   })
   after(() => fleet.close())
 
@@ -140,7 +140,7 @@ describe('upstart deploy --undo-on-failure, when calls fail after the commit', f
   it('it rolls back a version that the halt blames, and the second peer never runs it', async () => {
     const peers = [await fleet.start('a'), await fleet.start('b')]
     await fleet.untilAllKnow(2)
-    for (const line of ['roster --group shop', 'init shop --class Cart', 'deploy shop', 'init shop --running'])
+    for (const line of ['roster --group shop', 'init shop --service Cart', 'deploy shop', 'init shop --running'])
       await fleet.upstart(line)
     const source = fleet.path('shop/v2/cart.ts')
     const faulty =

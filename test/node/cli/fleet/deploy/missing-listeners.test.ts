@@ -24,10 +24,8 @@ const listening = (name: string) => (status: Status) => {
 
 describe('a service without a listener', () => {
   it('gets the command that opens a free port on the hosts', () => {
-    assert.deepEqual(advise('http', 'ssh').next, ['upstart host add --set proxy+=Shop@2=0.0.0.0:8080'])
-    assert.deepEqual(advise('get', 'ssh', listening('Mail')).next, [
-      'upstart host add --set gateway+=Shop@2=0.0.0.0:8081'
-    ])
+    assert.deepEqual(advise('http', 'ssh').next, ['upstart host set proxy+=Shop@2=0.0.0.0:8080'])
+    assert.deepEqual(advise('get', 'ssh', listening('Mail')).next, ['upstart host set gateway+=Shop@2=0.0.0.0:8081'])
   })
 
   it("gets the peer's flag if there are no hosts, but only if it is an HTTP service", () => {
@@ -45,7 +43,7 @@ describe('a service without a listener', () => {
       adviseOnListeners({ version: 3, classes: classes(now) }, status, 'ssh', [
         { classes: classes(before) }
       ]).next.join()
-    assert.equal(next(null, 'subtype'), 'upstart host add --set proxy+=IntSet=0.0.0.0:8080')
+    assert.equal(next(null, 'subtype'), 'upstart host set proxy+=IntSet=0.0.0.0:8080')
     assert.match(next(null, 'past.mjs'), /IntSet@3=/)
     assert.match(next('past.mjs', 'subtype'), /IntSet@3=/)
     status.log[0]!.retired = true
@@ -60,7 +58,7 @@ describe('a service without a listener', () => {
       classes: [{ to: 'IntSet', past: 'past.mjs', schedule: { constraints: [] } }]
     } as never
     assert.deepEqual(adviseOnNewClients(manifest, status, 'practice').next, [
-      'upstart host add --set proxy+=IntSet@2=127.0.0.1:8081'
+      'upstart host set proxy+=IntSet@2=127.0.0.1:8081'
     ])
   })
 

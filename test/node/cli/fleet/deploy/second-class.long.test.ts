@@ -15,7 +15,12 @@ describe('a fleet with a second class', function () {
   before(async () => {
     fleet = await ContextFleet.create()
     await fleet.start('a')
-    for (const line of ['roster --group shop', 'init shop --class Cart', 'init early --class Outbox', 'deploy shop'])
+    for (const line of [
+      'roster --group shop',
+      'init shop --service Cart',
+      'init early --service Outbox',
+      'deploy shop'
+    ])
       await fleet.upstart(line)
   })
   after(() => fleet.close())
@@ -39,20 +44,20 @@ describe('a fleet with a second class', function () {
   }
 
   it('"init" writes the next number and "new: true", and the printed command deploys it', async () => {
-    const { directory, version, next } = await fleet.upstart('init library --class Members')
+    const { directory, version, next } = await fleet.upstart('init library --service Members')
     assert.deepEqual([directory, version], ['library/v2', 2])
     assert.equal((await fleet.upstart(next[0].replace('upstart ', ''))).outcome, 'done')
     await fleet.upstart('call Members put ann reader --at 2')
   })
 
   it('a replicated class calls its members at its own first version', async () => {
-    await fleet.upstart('init hall --replicated --class Seats')
+    await fleet.upstart('init hall --replicated --service Seats')
     assert.match(await readFile(fleet.path('hall/v3/seats.ts'), 'utf8'), /calls = { Seats: 3 }/)
     assert.match(await readFile(fleet.path('hall/v3/upgrade.ts'), 'utf8'), /new: true/)
   })
 
   it('"init" refuses a name that is taken, and a directory of a service without --running', async () => {
-    assert.match((await fleet.upstart('init other --class Cart', 2)).error.message, /already has a service Cart/)
+    assert.match((await fleet.upstart('init other --service Cart', 2)).error.message, /already has a service Cart/)
     assert.match((await fleet.upstart('init shop', 2)).error.message, /--running/)
   })
 

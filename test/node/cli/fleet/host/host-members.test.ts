@@ -79,7 +79,7 @@ describe('the host commands change the members of a replicated class (SPEC E1)',
   before(() => {
     const done = async () => undefined
     async function inspect({ ssh: { destination: name } }: RemoteHost) {
-      const configuration = { data: '/data', name, group: 'shop', announce: [], allow: [] }
+      const configuration = { data: '/data', name, group: 'shop', announce: [], allow: [], classes: null, relay: true }
       return { hasStore: true, isActive: true, isEnabled: true, peer: idOf(name), configuration }
     }
     stub(HostSetup.prototype, { inspect, provideRoot: done, startBackups: done, updateBootstrap: done })
@@ -89,7 +89,7 @@ describe('the host commands change the members of a replicated class (SPEC E1)',
     stub(Ssh.prototype, { run: (step: string) => assert.fail(`no stub for ${step}`), resolveHost: assert.fail })
   })
   after(() => {
-    for (const restore of restorers) restore()
+    for (const restore of restorers.toReversed()) restore()
   })
   beforeEach(async () => {
     context = await ContextFleet.create()
@@ -100,6 +100,32 @@ describe('the host commands change the members of a replicated class (SPEC E1)',
     isCatchingUp = false
   })
   afterEach(() => context.close())
+
+  it('C82: host set configures the same hosts as "host add --set", and signs nothing', async () => {
+    await begin('abc')
+    let configured: unknown[]
+    stub(HostSetup.prototype, {
+      async configure(this: HostSetup, { name }: { name: string }) {
+        configured.push([name, this.settings.given])
+      }
+    })
+    for (const [line, names] of Object.entries({
+      'host set service=Cart relay=false': 'abc',
+      'host add --set class=Cart --set no-relay': 'abc',
+      'host set b c service=Cart relay=false': 'bc',
+      'host set service=Cart --host b relay=false --host=c': 'bc',
+      'host add b c --set class=Cart --set relay=false': 'bc'
+    })) {
+      configured = []
+      const { code, out, json } = await run(line)
+      const expected = [...names].map((name) => [name, { classes: ['Cart'], relay: false }])
+      assert.deepEqual([code, configured.sort(), received], [0, expected, []], out)
+      assert.deepEqual(json.waiting, line.startsWith('host add') ? [] : undefined)
+    }
+    assert.equal((await run('host set b name=d')).code, 0)
+    const { hosts } = await FleetContext.read(context.path('upstart-fleet.yaml'))
+    assert.equal(hosts.map(({ name }) => name).join(''), 'adc')
+  })
 
   it('E1: host add signs one roster for each host', async () => {
     await begin('a')

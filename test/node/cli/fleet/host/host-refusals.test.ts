@@ -76,6 +76,14 @@ describe('hosts that the host commands leave unchanged', function () {
     for (const line of [
       'host add b --set data=/large',
       'host add --set relay=no',
+      'host set b data=/large',
+      'host set b',
+      'host set b nobody relay=false',
+      'host set b group=other',
+      'host set name=c',
+      'host set b name=a',
+      'host set b name=',
+      'host set relay=false --host',
       'host replace b c --set group=other'
     ])
       assert.deepEqual(await refusalOf(line), ['Usage', []], line)

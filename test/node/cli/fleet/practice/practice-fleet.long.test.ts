@@ -55,7 +55,7 @@ describe('a practice fleet', function () {
   it('C62: "deploy" prints the URL of an application, which needs neither a listener nor a label', async () => {
     await writeFile(join(directory, 'Procfile'), `web: ${PYTHON} -m http.server --bind 127.0.0.1 $PORT\n`)
     await writeFile(join(directory, 'index.html'), 'desk')
-    await upstart('init --app --one --class Desk')
+    await upstart('init --app --one --service Desk')
     const { code, out, error } = await run('deploy')
     assert.equal(code, 0, error + out)
     url = /^Desk is at (http:\S+) \(practice-1\)$/m.exec(out)?.[1] ?? assert.fail(out)
@@ -64,10 +64,10 @@ describe('a practice fleet', function () {
     assert.deepEqual((await upstart('deploy')).listeners, [{ host: 'practice-1', service: 'Desk', url }])
   })
 
-  it('C62: "host add --set" opens a gateway on each peer without a restart, and can be repeated', async () => {
-    await upstart('init cart --class Cart')
+  it('C62: "host set" opens a gateway on each peer without a restart, and can be repeated', async () => {
+    await upstart('init cart --service Cart')
     await upstart('deploy cart')
-    const line = `host add --set gateway+=Cart=0.0.0.0:${await freePorts()}`
+    const line = `host set gateway+=Cart=0.0.0.0:${await freePorts()}`
     const { restarted, listeners } = await upstart(line)
     assert.deepEqual([restarted, listeners.length], [[], 2])
     const call = async (at: number, method: string, args: string[], headers = {}) =>
@@ -81,15 +81,13 @@ describe('a practice fleet', function () {
   })
 
   it('restarts only the named peer for a setting, and returns to its settings if it does not start', async () => {
-    assert.deepEqual((await upstart('host add admin@practice-2 --set label+=ring=early --set drain=11s')).restarted, [
-      'practice-2'
-    ])
+    assert.deepEqual((await upstart('host set admin@practice-2 label+=ring=early drain=11s')).restarted, ['practice-2'])
     const { peers } = await upstart('status')
     assert.deepEqual(
       peers.filter((one: any) => one.labels.ring === 'early').map((one: any) => one.name),
       ['practice-2']
     )
-    const { error } = await upstart('host add practice-2 --set record-requests=missing/r --set http=unix:missing/s', 1)
+    const { error } = await upstart('host set practice-2 record-requests=missing/r http=unix:missing/s', 1)
     assert.match(error.message, /previous settings/)
     assert.equal((await fetch(`http://127.0.0.1:${dashboard + PORT_STEP}/metrics`)).status, 200)
   })
@@ -98,8 +96,8 @@ describe('a practice fleet', function () {
     await using server = createServer().listen(0, '127.0.0.1')
     await once(server, 'listening')
     for (const [line, message] of [
-      [`host add practice-1 --set proxy+=Desk=0.0.0.0:${(server.address() as AddressInfo).port}`, /another program/],
-      [`host add practice-1 --set proxy+=Desk=0.0.0.0:${dashboard + PORT_STEP}`, /practice-2 uses that port/],
+      [`host set practice-1 proxy+=Desk=0.0.0.0:${(server.address() as AddressInfo).port}`, /another program/],
+      [`host set practice-1 proxy+=Desk=0.0.0.0:${dashboard + PORT_STEP}`, /practice-2 uses that port/],
       ['host add admin@web-1', /peers are practice-1, practice-2/],
       ['fleet new practice --set allow=network', /add --local/]
     ] as const)
@@ -109,7 +107,7 @@ describe('a practice fleet', function () {
   it('C62: switches the first peer off and on, with its address, its data and its settings', async () => {
     const readContext = () => readFile(join(directory, 'upstart-fleet.yaml'), 'utf8')
     const context = await readContext()
-    assert.deepEqual((await upstart('host add practice-1 --set may-be-off=3d')).restarted, [])
+    assert.deepEqual((await upstart('host set practice-1 may-be-off=3d')).restarted, [])
     assert.deepEqual((await upstart('fleet stop practice-1')).stopped, ['practice-1'])
     assert.deepEqual((await upstart('fleet stop practice-1')).stopped, [])
     assert.match((await run('status')).out, /^practice-1 .* offline as allowed \(last seen \w+ ago\)$/m)
@@ -130,7 +128,7 @@ describe('a practice fleet', function () {
 
   it('says that the listener of a removed service stays closed, instead of waiting for it', async () => {
     await upstart('remove Desk --force')
-    const { listeners, notes } = await upstart(`host add practice-1 --set proxy+=Desk=0.0.0.0:${await freePorts()}`)
+    const { listeners, notes } = await upstart(`host set practice-1 proxy+=Desk=0.0.0.0:${await freePorts()}`)
     assert.deepEqual(listeners, [])
     assert.match(notes.join(), /stays closed, because its service has been removed/)
   })

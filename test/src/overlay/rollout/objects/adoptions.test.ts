@@ -153,7 +153,7 @@ describe('classes that begin with the data of a service (SPEC Z)', () => {
     const peer = adopted({ classes })
     classes[0] = 'Other'
     peer.restart()
-    for (const what of ['cancel', 'stop', 'release'] as const) assert.match(order(peer, what), /--class /)
+    for (const what of ['cancel', 'stop', 'release'] as const) assert.match(order(peer, what), /--service /)
     assert.equal(step(peer), 'given')
   })
 

@@ -161,7 +161,7 @@ describe('upstart deploy, of a large application', function () {
   })
 
   it('U36: the sources of a numbered directory have every file', async () => {
-    const { directory } = await fleet.upstart('init numbered --running --class Desk')
+    const { directory } = await fleet.upstart('init numbered --running --service Desk')
     assert.ok(readFileSync(fleet.path(`${directory}/service/packages/large`)).equals(PACKAGE))
   })
 })

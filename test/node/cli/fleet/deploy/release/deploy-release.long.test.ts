@@ -80,7 +80,7 @@ describe('upstart deploy, from a service file', function () {
     await (await fetch(`http://127.0.0.1:${at}/notes`, { method: 'POST', body })).text()
 
   it('a first release that does not start is replaced by its correction', async () => {
-    await fleet.upstart('init cart --class Cart')
+    await fleet.upstart('init cart --service Cart')
     await fleet.upstart('deploy cart')
     app.commit('Add the desk', { [FILE]: SETTINGS.replace('node server', 'no-such-program server'), ...server('a') })
     assert.match((await upstart('deploy', 3)).reason, /no-such-program/)
@@ -179,7 +179,7 @@ describe('upstart deploy, from a service file', function () {
 
   it('the service moves to numbered directories and back, with its data', async () => {
     assert.equal((await upstart('init --running', 2)).error.name, 'Usage')
-    const { directory } = await fleet.upstart('init numbered --running --class Desk')
+    const { directory } = await fleet.upstart('init numbered --running --service Desk')
     const numbered = new Repository(fleet.path(directory))
     assert.match(readFileSync(numbered.path('service/server.mjs'), 'utf8'), /'c:'/)
     numbered.write({ 'service/server.mjs': server('e', '/v2/notes')['server.mjs']! })
