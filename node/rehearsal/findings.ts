@@ -5,8 +5,8 @@
 import { sha256 } from '../../src/canonical-json.ts'
 import { formatCount, formatSome } from '../../src/format.ts'
 import { FINDING_RANKS, type FindingRank, MAX_FINDING_ID } from '../../src/upgrade/peer-rehearsal.ts'
+import type { Declared } from '../../src/upgrade/rehearsal-settings.ts'
 import { joinPaths } from './responses/fields.ts'
-import type { Declared } from './settings.ts'
 
 export type FindingKind =
   /** A step failed, such as the migration. The subject is the step. */

@@ -1,10 +1,11 @@
 /** The input of a rehearsal. `upstart rehearse` builds it from files, and a peer builds it from its own state and traffic. */
+
+import type { RehearsalSettings } from '../../src/upgrade/rehearsal-settings.ts'
 import type { VersionPlan } from '../attempt/version-plan.ts'
 import type { ProcessHost } from '../host/process-host.ts'
 import type { Host } from '../host-protocol/host.ts'
 import type { Sample } from './replay/samples.ts'
 import type { RehearsalReport } from './report.ts'
-import type { RehearsalSettings } from './settings.ts'
 
 export interface RehearsalPlan {
   /** Runs all code. The caller chooses its sandbox and limits, and closes it. Its code directories must contain the bundles. */

@@ -1,59 +1,8 @@
-/**
- * The file in a bundle that holds the author's settings for rehearsals. They are not in the manifest, because earlier releases
- * reject a manifest with unknown fields. Unknown fields in this file are ignored.
- */
+/** Reads the author's settings for rehearsals from an unpacked bundle. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { z } from 'zod'
 import { onCode } from '../../src/error-codes.ts'
-import { tryParseJson } from '../../src/text-decoding.ts'
-
-export const SETTINGS_FILE = 'upstart-rehearsal.json'
-
-/** The edition of the rules that this release packs versions for. */
-export const CURRENT_RULES = 2
-
-/** What a rehearsal has to know about a release from a service file. */
-const releaseRulesSchema = z.object({
-  /** The paths that hold data. Everything else is replaced by each release, and is not compared. */
-  data: z.array(z.string()),
-  /** Patterns for the tables that are not compared. */
-  scratchTables: z.array(z.string()).optional(),
-  strict: z.boolean(),
-  hasAdapter: z.boolean()
-})
-
-const settingsSchema = z.object({
-  /** The edition of the rules that decide what halts. It is missing if release 0.3.0 packed the version. */
-  rules: z.number().optional(),
-  /** The peers that rehearse. It is missing if the version was not packed for rehearsals on peers. */
-  peers: z.enum(['canaries', 'all', 'none']).optional(),
-  /** The time limit of a peer's rehearsal, if the author has set one. */
-  limitMs: z.number().positive().optional(),
-  /** Whether the class may have a new form, whose round trip can be tested. */
-  hasForm: z.boolean().optional(),
-  /** Whether the version may migrate data. A peer then does not upgrade by itself unless it has compared its data. */
-  hasMigration: z.boolean().optional(),
-  /** It is present only for a release from a service file, which has a verdict of its own (`release-verdict.ts`). */
-  release: releaseRulesSchema.optional(),
-  /** The methods and routes whose responses change on purpose. */
-  changes: z.array(z.string()).default([]),
-  /** The tables, key prefixes and files that lose data on purpose. */
-  loses: z.array(z.string()).default([])
-})
-
-const fileSchema = z.object({ classes: z.record(z.string(), settingsSchema) })
-
-export type RehearsalSettings = z.infer<typeof settingsSchema>
-export type ReleaseRules = z.infer<typeof releaseRulesSchema>
-export type Declared = Pick<RehearsalSettings, 'changes' | 'loses' | 'rules' | 'release'>
-
-/** Whether a version is judged by today's rules. A version that release 0.3.0 packed keeps the rules of that release. */
-export const hasCurrentRules = ({ rules = 1 }: Pick<Declared, 'rules'>): boolean => rules >= CURRENT_RULES
-
-/** @param classes the settings by the class's name in the new version */
-export const encodeRehearsalSettings = (classes: Record<string, RehearsalSettings>): Uint8Array =>
-  new TextEncoder().encode(JSON.stringify({ classes }))
+import { parseRehearsalSettings, type RehearsalSettings, SETTINGS_FILE } from '../../src/upgrade/rehearsal-settings.ts'
 
 /**
  * Reads the settings of one class. A bundle without a readable file has no settings, so peers do not rehearse it, and
@@ -63,9 +12,4 @@ export const encodeRehearsalSettings = (classes: Record<string, RehearsalSetting
 export async function readRehearsalSettings(bundle: string, className: string): Promise<RehearsalSettings> {
   const text = await readFile(join(bundle, SETTINGS_FILE), 'utf8').catch(onCode('', 'ENOENT', 'EISDIR'))
   return parseRehearsalSettings(text, className)
-}
-
-export function parseRehearsalSettings(text: string, className: string): RehearsalSettings {
-  const classes = fileSchema.safeParse(tryParseJson(text)).data?.classes ?? {}
-  return Object.hasOwn(classes, className) ? classes[className]! : { rules: CURRENT_RULES, changes: [], loses: [] }
 }

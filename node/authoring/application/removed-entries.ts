@@ -1,6 +1,6 @@
 /** Finds the entries of `data` that a release no longer keeps (SPEC Y30, Y32). */
 import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application/application-paths.ts'
-import { parseRehearsalSettings, SETTINGS_FILE } from '../../rehearsal/settings.ts'
+import { parseRehearsalSettings, SETTINGS_FILE } from '../../../src/upgrade/rehearsal-settings.ts'
 import { isLost, type ReleaseHistory, type ServiceVersion } from './release-history.ts'
 import { openRemoteBundle } from './remote-bundle.ts'
 import type { ServiceSettings } from './service-file.ts'

@@ -2,13 +2,13 @@
 import { Refusal } from '../../../src/errors.ts'
 import { mayMigrate } from '../../../src/upgrade/application/application-paths.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import {
   CURRENT_RULES,
   encodeRehearsalSettings,
   type RehearsalSettings,
   SETTINGS_FILE
-} from '../../rehearsal/settings.ts'
+} from '../../../src/upgrade/rehearsal-settings.ts'
+import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { BuiltUpgrade } from './modules/built-upgrade.ts'
 
 /**

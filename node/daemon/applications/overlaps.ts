@@ -5,6 +5,7 @@
 
 import { formatSome } from '../../../src/format.ts'
 import { listAddedVolumes } from '../../../src/upgrade/application/volumes.ts'
+import { asksForOverlap } from '../../../src/upgrade/bundle-facts.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { readDescription } from '../../bundles/description-file.ts'
 import { currentLink } from '../../host/chain-plan.ts'
@@ -60,17 +61,14 @@ export class Overlaps {
     this.#declared.set(object, { attempt, version, from: old.attempt, ...(wasLate && { obstacle: { isLate: false } }) })
   }
 
-  /** The newer code decides, for its release and for the rollback of that release, because only its author knows both versions. */
   async #asksFor(object: string, version: number, { process }: Running): Promise<boolean> {
     const { schema, bundlePath, orderedCopy } = this.#init
     const known = schema(object, version)
     const upgrade = known.at(object, version)?.upgrade
     const kind = upgrade && decodeVersion(upgrade).kind
-    if (kind === 'rollback')
-      return process.application?.overlap !== undefined && orderedCopy(object, version) === undefined
-    if (kind !== 'release') return false
-    const { module } = await currentLink(known, object, version, bundlePath)
-    return readDescription(module!)?.overlap !== undefined
+    if (kind === 'rollback' && orderedCopy(object, version) !== undefined) return false
+    const link = kind === 'release' ? await currentLink(known, object, version, bundlePath) : undefined
+    return asksForOverlap(kind, link && readDescription(link.module!), process.application)
   }
 
   isDeclared(object: string, attempt: number): boolean {

@@ -10,14 +10,15 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { DriverFields } from '../../../src/overlay/protocol/annex.ts'
 import type { Effect, EventOf } from '../../../src/overlay/protocol/events.ts'
+import { DEFAULT_REHEARSAL_LIMIT_MS, deriveRehearsalWish } from '../../../src/upgrade/bundle-facts.ts'
 import type { RehearsalScope, RehearsalWish } from '../../../src/upgrade/peer-rehearsal.ts'
+import type { RehearsalSettings } from '../../../src/upgrade/rehearsal-settings.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
-import { type RehearsalSettings, readRehearsalSettings } from '../../rehearsal/settings.ts'
+import { readRehearsalSettings } from '../../rehearsal/settings.ts'
 import type { RehearsingPeer } from './hosted-rehearsal.ts'
 import { SpaceWatch } from './needed-space.ts'
 import type { RehearsalDetails } from './results.ts'
 
-const DEFAULT_LIMIT_MS = 300_000
 /** The pause before a request is tried again, if the peer could not even read the bundle or load its own code. */
 const TRY_AGAIN_MS = 5_000
 /** Each change of the annex is sent to all peers, so a rehearsal publishes its steps only once it has run for this long. */
@@ -135,8 +136,8 @@ export class RehearsalService {
   }
 
   async #readWish(effect: Requested): Promise<{ wish?: RehearsalWish }> {
-    const { peers = 'none', limitMs = DEFAULT_LIMIT_MS, hasForm = false } = await this.#readSettings(effect)
-    return peers === 'none' ? {} : { wish: { peers, limitMs, hasForm } }
+    const wish = deriveRehearsalWish(await this.#readSettings(effect))
+    return wish === undefined ? {} : { wish }
   }
 
   async #rehearse(effect: Requested, scope: RehearsalScope, signal: AbortSignal): Promise<Response> {
@@ -149,7 +150,7 @@ export class RehearsalService {
     checkRelease()
     const { rehearseHosted } = await import('./hosted-rehearsal.ts')
     const settings = await this.#readSettings(effect)
-    const { limitMs = DEFAULT_LIMIT_MS } = settings
+    const { limitMs = DEFAULT_REHEARSAL_LIMIT_MS } = settings
     const begun = performance.now()
     const onActivity = (activity: string): void => {
       this.#running = { object, begun, activity }

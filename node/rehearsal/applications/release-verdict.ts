@@ -2,8 +2,9 @@
  * Decides what halts a release from a service file (SPEC Q40). Most releases change some response on purpose, so a release halts
  * only for requests that fail, and for what a rollback could not repair. Any other difference is reported.
  */
+
+import type { ReleaseRules } from '../../../src/upgrade/rehearsal-settings.ts'
 import { type Finding, type FindingKind, MAX_EXAMPLES, MIGRATION } from '../findings.ts'
-import type { ReleaseRules } from '../settings.ts'
 
 /** Whether the migration has changed or removed data that existed before. It is undefined if that could not be compared. */
 export type Rewrite = boolean | undefined

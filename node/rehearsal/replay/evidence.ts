@@ -1,12 +1,12 @@
 /** Keeps the responses that a rehearsal has observed, and derives findings and gaps from them. It starts no process and reads no file. */
 import { listNeeds, missingPermissions } from '../../../src/upgrade/permissions.ts'
+import { hasCurrentRules } from '../../../src/upgrade/rehearsal-settings.ts'
 import type { Why } from '../coverage.ts'
 import { applyDeclarations, excused, type Finding, type Moment, mergeFindings } from '../findings.ts'
 import type { RehearsalPlan } from '../plan.ts'
 import type { Gap, Place } from '../report.ts'
 import { ROOT } from '../responses/fields.ts'
 import { type Comparison, comparableWrites, compareRounds, type Noise } from '../responses/responses.ts'
-import { hasCurrentRules } from '../settings.ts'
 import type { Observation, Round } from './player.ts'
 import { routeOf, type Sample } from './samples.ts'
 

@@ -12,12 +12,12 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
+import { hasCurrentRules } from '../../../src/upgrade/rehearsal-settings.ts'
 import { findReplacedResponses, type IsReplaced } from '../applications/sampled-assets.ts'
 import { ALL_RESPONSES, type Outcome, type Why } from '../coverage.ts'
 import { excused, isDeclared, type Moment, type Unconfirmed } from '../findings.ts'
 import type { RehearsalPlan } from '../plan.ts'
 import type { Compared, FirstFailure, Gap } from '../report.ts'
-import { hasCurrentRules } from '../settings.ts'
 import { isHostFailure, type Run } from '../stage.ts'
 import { compareStoredWrites, STORED_VALUES } from '../state/stored-writes.ts'
 import type { Written } from '../state/written-values.ts'

@@ -11,8 +11,8 @@ import { findingId, summarize } from '../../../node/rehearsal/findings.ts'
 import type { RehearsalPlan } from '../../../node/rehearsal/plan.ts'
 import { rehearseObject } from '../../../node/rehearsal/rehearsal.ts'
 import type { RehearsalReport } from '../../../node/rehearsal/report.ts'
-import { CURRENT_RULES } from '../../../node/rehearsal/settings.ts'
 import inspect from '../../../node/rehearsal/state/inspection.ts'
+import { CURRENT_RULES } from '../../../src/upgrade/rehearsal-settings.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 
 const LEGACY = { hasForm: false, changes: [], loses: [] }
