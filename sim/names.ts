@@ -13,6 +13,7 @@ export const groupName = (group: number): string => `G${group}`
 export const objectName = (lineage: string): string => `${lineage}v1`
 /** Returns the name of the object to which a class such as Thingv3 belongs. */
 export const objectOfClass = (className: string): string => objectName(className.slice(0, className.lastIndexOf('v')))
+export const lineageOfObject = (object: string): string => object.slice(0, -'v1'.length)
 export const addressOf = (index: number): string => `/sim/${index}`
 
 /** Returns the index of the peer with this name, or NaN if the string is not a peer name. */

@@ -9,6 +9,10 @@ import type { ScheduleContext } from '../src/schedule/custom-api.ts'
 import type { Condition, Schedule } from '../src/schedule/schedule.ts'
 import type { DailyWindow } from '../src/schedule/window.ts'
 import type { StatementBody } from '../src/statements/statement.ts'
+import type { WrittenDescription } from '../src/upgrade/application/application-description.ts'
+import { deriveRehearsalWish } from '../src/upgrade/bundle-facts.ts'
+import type { ClassUpgrade } from '../src/upgrade/manifest.ts'
+import type { RehearsalSettings } from '../src/upgrade/rehearsal-settings.ts'
 import type { Range } from './environment.ts'
 import {
   type Bandwidth,
@@ -34,6 +38,17 @@ export const EPOCH_MS = 1_800_000_000_000
 
 /** A distribution of durations, given as quantiles from 0 to 1. Values between the quantiles are interpolated linearly. */
 export type Curve = readonly (readonly [share: number, ms: number])[]
+
+/** Returns the duration at the quantile `point`, which is between 0 and 1. */
+export function quantile(curve: Curve, point: number): number {
+  const above = Math.max(
+    1,
+    curve.findIndex(([share]) => share >= point)
+  )
+  const [lowShare, low] = curve[above - 1]!
+  const [highShare, high] = curve[above] ?? curve[above - 1]!
+  return highShare === lowShare ? high : low + ((point - lowShare) / (highShare - lowShare)) * (high - low)
+}
 
 /** How the simulation objects of an upgrade affect calls. */
 export interface SimulationEffort {
@@ -87,6 +102,22 @@ export interface MigrationPlan {
   node?: number
   /** The peer that the signer of a competing release chooses. Each of the two releases is then sent to its own host. */
   rivalNode?: number
+  /** Whether the operator lets a run take any time, and chooses its host among those that the schedule selects. */
+  isRoutine?: true
+}
+
+/** One class of an upgrade file: its part of the manifest, and the documents that a daemon reads from the bundle. */
+export interface PackedClass {
+  upgrade: ClassUpgrade
+  description: WrittenDescription | undefined
+  rehearsal: RehearsalSettings
+}
+
+export interface PackedUpgrade {
+  /** The hash of the real entry, by which later files refer to it. */
+  hash: string
+  /** The classes by the names of their simulated objects. */
+  classes: Record<string, PackedClass>
 }
 
 /** The functions of custom schedules, keyed by module name. They must be pure, so that a run is reproducible from its seed. */
@@ -97,6 +128,9 @@ export type PausedOf = NonNullable<Extract<StatementBody, { what: 'pause' }>['of
 export type UpgradeAction = Extract<Action, { what: 'upgrade' }>
 
 export const isUpgrade = (action: Action): action is UpgradeAction => action.what === 'upgrade'
+
+export const isRehearsed = ({ file }: UpgradeAction): boolean =>
+  Object.values(file?.classes ?? {}).some(({ rehearsal }) => deriveRehearsalWish(rehearsal) !== undefined)
 
 /** Returns the default schedule of an upgrade, followed by its per-lineage schedules. */
 export const schedulesOf = ({ schedule, schedules }: UpgradeAction): Schedule[] => [
@@ -136,6 +170,8 @@ export type Action = { atMs: number } & (
       /** The factor by which this version makes requests slower. @default 1 */
       slowdown?: number
       effort?: Effort
+      /** The upgrade file from which peers take what they know about the version. */
+      file?: PackedUpgrade
       /** Makes the version a release from a service file, whose hosts are independent unless its schedule has `rolling`. */
       isRelease?: boolean
       /** Makes the release refer to the bundle before it, or to the same bundles as that one. Its rollback needs both. */
@@ -230,6 +266,10 @@ export interface CallOptions {
   deadlineMs: number
   /** Whether calls come from external clients or from the fleet's own peers. @default fleet */
   from?: 'clients' | 'fleet'
+  /** Whether another peer can serve a call if the called one cannot. @default true, except between peers without groups */
+  failover?: boolean
+  /** Whether calls name no version, like the requests to an application. */
+  isUnversioned?: true
   /** The version at which external clients call. @default clients upgrade at the same pace as the peers */
   version?: number
   /**
@@ -296,6 +336,8 @@ export interface Scenario {
   price?: Price
   /** The lineage names of the objects that each peer runs. */
   lineages: string[]
+  /** The number that each version has in the real fleet, if the scenario has upgrade files. */
+  versionNumbers?: number[]
   limits: Partial<PeerLimits>
   /** With `formed`, the peers already know each other and run version 1 when the run begins. @default empty */
   start: 'empty' | 'formed'

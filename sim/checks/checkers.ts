@@ -5,7 +5,7 @@
  */
 
 import type { Effect, Event, HostCommand } from '../../src/overlay/protocol/events.ts'
-import { type ObjectState, TRANSITIONS } from '../../src/overlay/protocol/lifecycle.ts'
+import { type ObjectState, TRANSITIONS, targetOf } from '../../src/overlay/protocol/lifecycle.ts'
 import { type Message, messageSchema } from '../../src/overlay/protocol/messages.ts'
 import { type PeerRecord, PHASES, type PhaseName } from '../../src/overlay/protocol/record.ts'
 import { entryKey, rootKey } from '../../src/overlay/protocol/snapshot.ts'
@@ -79,6 +79,9 @@ function maySkip(skipped: Entry, held: Entry | undefined, target: Entry | undefi
   }
   return skipped.manifest.classes.every(isPlain) && target?.manifest.classes.every(converts) === true
 }
+
+const hasFinding = ({ rehearsal }: ObjectState, entry: string): boolean =>
+  rehearsal?.entry === entry && rehearsal.result.level !== undefined
 
 const stepOf = ({ index }: ObservedMachine, { object, phase, attempts }: ObjectState): string =>
   `${index} ${object} ${phase.name} ${attempts}`
@@ -242,6 +245,7 @@ export class Checkers implements MachineObserver {
       this.#illegal(machine, after, `its attempt counter fell from ${before.attempts} to ${after.attempts}`)
     if (from !== to && BEGINS.has(to)) this.#onUpgradeBegins(machine, after)
     if (from !== to) this.migrations?.onPhase(machine, after)
+    if (before?.phase.name === 'waiting' && hasFinding(after, before.phase.entry)) this.#onTried(machine, before)
     const old = before?.current ?? null
     const { current } = after
     if (old !== null && current === null)
@@ -299,11 +303,17 @@ export class Checkers implements MachineObserver {
     }
   }
 
+  #onTried(machine: ObservedMachine, state: ObjectState): void {
+    this.history.onTried(machine.index, targetOf(state.phase), this.#canaries.isCanary(machine, state))
+  }
+
   #onUpgradeBegins(machine: ObservedMachine, state: ObjectState): void {
-    if (state.phase.name === 'draining') {
+    const { phase, object, current } = state
+    const overlaps =
+      phase.name === 'warming' && this.#world.packed.overlaps(object, phase.target, current?.version ?? 0)
+    if (phase.name === 'draining' || overlaps) {
       this.#canaries.onUpgradeBegins(machine, state)
-      if (state.current !== null)
-        this.history.onTried(machine.index, state.phase.target, this.#canaries.isCanary(machine, state))
+      if (current !== null) this.#onTried(machine, state)
     }
     if (this.#isPaused(machine, state))
       this.violation('M49', machine, `${state.object} begins an upgrade that it knows to be paused`)

@@ -6,10 +6,8 @@
 import { type ObjectRecord, PHASES, type PhaseName } from '../../src/overlay/protocol/record.ts'
 import { roundTo, sum } from '../numbers.ts'
 import { summarizeReason } from './reason-summary.ts'
+import { type Point, TimeSeries } from './time-series.ts'
 
-/** The maximum length of the time series. When the series is full, its interval is doubled and the points in between are dropped. */
-const MAX_POINTS = 512
-const FIRST_INTERVAL_MS = 20
 /** The maximum number of waiting reasons that are counted separately. */
 const MAX_REASONS = 40
 
@@ -25,29 +23,6 @@ export interface Percentiles {
 /** How many peers reached a stage of the upgrade, and when. If no peer did, all times are 0. */
 export interface Reached extends Percentiles {
   peers: number
-}
-
-/** A snapshot of the fleet. */
-export interface Point {
-  atMs: number
-  /** The number of peers that have reached each stage of the newest upgrade. */
-  informed: number
-  fetched: number
-  upgraded: number
-  /** The number of peers on each version. A peer counts toward the version that it most recently began to serve. */
-  versions: Record<number, number>
-  /** The number of peers in each phase other than `idle`. */
-  phases: Record<string, number>
-  /** The number of waiting peers by reason. */
-  reasons: Record<string, number>
-  /** Running totals since the start of the run. */
-  bytes: number
-  calls: number
-  failed: number
-  /** The number of peers that are not serving, for any reason. Absent from results that earlier releases wrote. */
-  down?: number
-  /** The number of client calls per second across the fleet. Absent from results that earlier releases wrote. */
-  asked?: number
 }
 
 const DOWN_PHASES: readonly PhaseName[] = ['draining', 'transforming', 'proving', 'activating', 'returning']
@@ -94,7 +69,7 @@ class Tally {
 }
 
 /** The fields of a point that other parts of the simulator count. */
-type Counts = Pick<Point, 'bytes' | 'calls' | 'failed' | 'down' | 'asked'>
+type Counts = Omit<Point, 'atMs' | Stage | 'versions' | 'phases' | 'reasons'>
 
 export const STAGES = ['informed', 'fetched', 'upgraded'] as const
 export type Stage = (typeof STAGES)[number]
@@ -104,7 +79,7 @@ export class Measures {
   readonly informed: Times
   readonly fetched: Times
   readonly upgraded: Times
-  readonly points: Point[] = []
+  readonly #series: TimeSeries
   readonly #versions: Tally
   readonly #phases: Tally
   readonly #waits: Tally
@@ -112,10 +87,11 @@ export class Measures {
   readonly #reasonOf = new Map<string, number>()
   readonly #counts: () => Counts
   readonly #now: () => number
-  #intervalMs = FIRST_INTERVAL_MS
-  #pointAt = 0
+  #upgrading = 0
+  #mostUpgrading = 0
 
-  constructor(peers: number, now: () => number, counts: () => Counts) {
+  constructor(peers: number, now: () => number, counts: () => Counts, takeMostDown: () => number) {
+    this.#series = new TimeSeries(() => this.#takePoint(takeMostDown()))
     this.#now = now
     this.#counts = counts
     this.informed = new Times(peers)
@@ -128,27 +104,30 @@ export class Measures {
 
   /** Called when a new version is created. Resets the stage times, which refer only to the newest upgrade. */
   onMade(): void {
-    this.#sampleIfDue()
+    this.onChange()
     for (const stage of STAGES) this[stage].forget()
   }
 
-  /** Called when the warm start is complete. The warm start is not part of the run, so the time series restarts with all peers present. */
-  onFormed(): void {
-    this.points.length = 0
-    this.#sample()
+  /** Starts the time series. It starts again after a warm start, which is not part of the run. */
+  begin(): void {
+    this.#series.begin()
   }
 
   onReached(node: number, stage: Stage): void {
     this[stage].note(node, this.#now())
-    this.#sampleIfDue()
+    this.onChange()
   }
   onServing(node: number, version: number): void {
     this.#versions.set(node, version)
-    this.#sampleIfDue()
+    this.onChange()
   }
   onPhase(node: number, phase: PhaseName): void {
+    const before = this.#phases.at(node)
+    if (before >= 0 && DOWN_PHASES.includes(PHASES[before]!)) this.#upgrading -= 1
+    if (DOWN_PHASES.includes(phase)) this.#upgrading += 1
+    this.#mostUpgrading = Math.max(this.#mostUpgrading, this.#upgrading)
     this.#phases.set(node, phase === 'idle' ? -1 : PHASES.indexOf(phase))
-    this.#sampleIfDue()
+    this.onChange()
   }
   /** Called when a peer publishes the status of its objects. Only the reason of the first waiting object is counted. */
   onShown(node: number, objects: Readonly<Record<string, ObjectRecord>>): void {
@@ -159,7 +138,7 @@ export class Measures {
       break
     }
     this.#waits.set(node, reason)
-    this.#sampleIfDue()
+    this.onChange()
   }
 
   /** Returns the version that a peer most recently began to serve, or −1 if it has not served yet. */
@@ -169,12 +148,18 @@ export class Measures {
 
   /** Adds a final point and returns the time series. */
   end(): Point[] {
-    this.#sample()
-    return this.points
+    return this.#series.end()
   }
 
-  #sampleIfDue(): void {
-    if (this.#now() >= this.#pointAt) this.#sample()
+  onChange(): void {
+    this.#series.onChange(this.#now())
+  }
+  beforeEvent(now: number): void {
+    if (now >= this.#series.overdueAtMs) this.#series.onChange(now)
+  }
+  /** Called once per second. */
+  onTick(): void {
+    this.#series.onTick(this.#now())
   }
 
   now(): Point {
@@ -190,20 +175,11 @@ export class Measures {
     }
   }
 
-  #sample(): void {
-    this.points.push(this.now())
-    // Thin out the points by time, not by index. Otherwise a quiet period after a burst would lose all its points.
-    while (this.points.length >= MAX_POINTS) {
-      this.#intervalMs *= 2
-      let lastMs = Number.NEGATIVE_INFINITY
-      const kept = this.points.filter(({ atMs }) => {
-        if (atMs - lastMs < this.#intervalMs) return false
-        lastMs = atMs
-        return true
-      })
-      this.points.splice(0, this.points.length, ...kept)
-    }
-    this.#pointAt = this.#now() + this.#intervalMs
+  #takePoint(mostDown: number): Point {
+    // A version that starts next to the old one passes through `activating` without being down.
+    const mostUpgrading = Math.min(this.#mostUpgrading, mostDown)
+    this.#mostUpgrading = this.#upgrading
+    return { ...this.now(), mostDown, mostUpgrading }
   }
 
   /** Returns the index of a reason. Names and numbers are ignored, so that similar reasons are counted together. */

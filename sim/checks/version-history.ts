@@ -4,7 +4,9 @@
  */
 
 export interface VersionCount {
+  /** A scenario counts its versions from 1. `number` is the one in the upgrade file, and results of earlier releases lack it. */
   version: number
+  number?: number
   /** The number of peers that ran the version, and the number that skipped it. */
   ran: number
   skipped: number

@@ -3,7 +3,9 @@
 import { basename, extname, resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
 import { unknownPeers } from '../../src/schedule/limits-of-schedules.ts'
+import { PEER_LABEL } from '../../src/schedule/peer-label.ts'
 import { combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
+import { peerName } from '../names.ts'
 import { type Estimate, estimateRun } from '../runs/estimate.ts'
 import type { Task, Variant } from '../runs/outcome.ts'
 import { isUpgrade, type Scenario, schedulesOf } from '../scenario.ts'
@@ -46,7 +48,7 @@ export interface PlanOptions {
 
 /** The override of a compared schedule brings the code of its custom conditions, if the schedule comes from an upgrade file. */
 type AxisOverride = Override & Pick<ComparedSchedule, 'code'>
-type Axis = { key: string; values: { label: string; override: AxisOverride }[] }
+type Axis = { key: string; values: { label: string; overrides: AxisOverride[] }[] }
 
 /** Converts command-line options into overrides of scenario fields. */
 function collectOverrides(options: PlanOptions): Override[] {
@@ -76,14 +78,16 @@ const around = (ms: number) => [`${ms * 0.75}ms`, `${ms * 1.25}ms`]
 async function loadAxes({ sweep, compare }: PlanOptions): Promise<Axis[]> {
   const axes: Axis[] = sweep.map(([key, values]) => ({
     key,
-    values: values.map((value) => ({ label: value, override: parseOverride('--sweep', key, value) }))
+    values: values.map((value) => ({ label: value, overrides: [parseOverride('--sweep', key, value)] }))
   }))
   if (compare !== undefined) {
     const path = 'upgrades.last.schedule'
     const values = await Promise.all(
       compare.map(async (label) => {
-        const { schedule, code } = await loadSchedule(label)
-        return { label: labelOf(label), override: { option: `--compare ${label}`, path, value: schedule, code } }
+        const { schedule, code, file } = await loadSchedule(label)
+        const option = `--compare ${label}`
+        const packed = file === undefined ? [] : [{ option, path: 'upgrades.last.file', value: file }]
+        return { label: labelOf(label), overrides: [...packed, { option, path, value: schedule, code }] }
       })
     )
     axes.push({ key: 'schedule', values })
@@ -100,9 +104,9 @@ function combinations(axes: readonly Axis[]): { variant: Variant; overrides: Axi
   return axes.reduce<{ variant: Variant; overrides: AxisOverride[] }[]>(
     (all, { key, values }) =>
       all.flatMap(({ variant, overrides }) =>
-        values.map(({ label, override }) => ({
+        values.map(({ label, overrides: own }) => ({
           variant: { ...variant, [key]: label },
-          overrides: [...overrides, override]
+          overrides: [...overrides, ...own]
         }))
       ),
     [{ variant: {}, overrides: [] }]
@@ -130,13 +134,14 @@ function labelNotes({ labels, places, regions, inventory, actions }: Scenario, c
   const named = [...values, ...listed, ...(places?.names ?? regions).map((region) => ({ region }))]
   // Peers get only the inventory labels that the scenario refers to, so add the remaining columns here.
   const others = columns.filter((column) => !named.some((one) => column in one)).map((column) => ({ [column]: '' }))
-  const known = [...named, ...others]
+  const known = [...named, ...others, { [PEER_LABEL]: peerName(0) }]
   const found = schedulesIn(actions).flatMap((schedule) => unknownPeers(schedule, known))
   return found.map((one) => `${one}; check "labels" in the scenario`)
 }
 
 /** Warns if the last group is too small to keep serving during an upgrade, because the user might blame its outage on the roll-out. */
-function groupNotes({ peers, groupSize, unavailable, inventory }: Scenario): string[] {
+function groupNotes({ peers, groupSize, unavailable, inventory, calls }: Scenario): string[] {
+  if (calls.failover === false) return []
   const rest = groupSize > 0 ? peers % groupSize : 0
   if (inventory !== undefined || rest === 0 || rest > unavailable || unavailable >= groupSize || peers < groupSize)
     return []

@@ -3,11 +3,12 @@
  * served by simulation objects, how many are delayed, and how many fail.
  *
  * Calls come either from external clients or from the fleet's own peers. External clients call continuously and fail over to
- * other peers, as `node/client.ts` does. A peer calls at the version that it runs. If the callee does not serve that version
- * yet, the call makes the callee start a simulation object.
+ * other peers, as `node/client.ts` does, unless each stays with its host. A peer calls at the version that its code was written
+ * for. If the callee does not serve that version yet, the call makes the callee start a simulation object.
  */
 
 import type { Generator } from '../../src/prng.ts'
+import type { Point } from '../checks/time-series.ts'
 import { otherMembers } from '../inventory.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import type { Machine } from '../machine/machine.ts'
@@ -31,6 +32,8 @@ export const MOST_SIMULATED = 250
 const MEASURED_MS = 10_000
 /** The caller index of an external client. */
 const OUTSIDE = -1
+/** The version of a call that names none, which any version serves. */
+const ANY_VERSION = -1
 
 export interface Availability {
   calls: number
@@ -41,6 +44,9 @@ export interface Availability {
   disallowed: number
   /** The number of calls that a simulation object served because the callee runs a different version. */
   simulated: number
+  /** Of those, the calls at an older and at a newer version than the callee's. Results of earlier releases lack both. */
+  past: number
+  future: number
   /** The number of calls that were served by a peer other than the first choice. */
   elsewhere: number
   /** The number of calls that succeeded only after a retry or after queueing. */
@@ -58,6 +64,8 @@ interface Call {
   begunAt: number
   /** Whether the call is in a server's queue, in which case it succeeds when the wait is over. */
   isAccepted: boolean
+  /** The adapter that has taken the call. It counts once the call has succeeded. */
+  adapter?: { kind: 'past' | 'future'; costMs: number }
 }
 
 type Outcome = 'answered' | 'disallowed' | 'unavailable'
@@ -70,6 +78,8 @@ export class Clients {
     refused: 0,
     disallowed: 0,
     simulated: 0,
+    past: 0,
+    future: 0,
     elsewhere: 0,
     waited: 0,
     longestMs: 0,
@@ -122,6 +132,7 @@ export class Clients {
     this.#due -= 1
     const call = this.#options.from === 'clients' ? this.#callFromOutside() : this.#callOfPeer()
     if (call === undefined) return
+    if (this.#options.isUnversioned === true) call.version = ANY_VERSION
     this.counts.calls += this.#weight
     this.#try(call)
   }
@@ -146,6 +157,12 @@ export class Clients {
     if (this.#watching.size === 0 || now < this.#measuredMs + MEASURED_MS) return
     this.#measuredMs = now
     for (const machine of this.#watching) machine.load.share(this.load.of(machine.index))
+  }
+
+  /** Returns the running totals for the time series. */
+  totals(): Pick<Point, 'calls' | 'failed' | 'finished' | 'disallowed' | 'past' | 'future'> {
+    const { calls, failed, disallowed, past, future } = this.counts
+    return { calls, failed, finished: this.#answered + failed + disallowed, disallowed, past, future }
   }
 
   /** Checks that every call has succeeded or failed by its deadline (M44). Returns a description of the problem, if any. */
@@ -173,26 +190,28 @@ export class Clients {
 
   /**
    * Creates a call from an external client. Clients upgrade at the same pace as the peers, so the call uses the version that a
-   * random peer most recently served, even if that peer is now down.
+   * random peer most recently served, even if that peer is now down. A client that stays with its host upgrades with that host.
    */
   #callFromOutside(): Call | undefined {
     const { machines, kernel, downtime, measures } = this.#fleet
     const callee = this.#random.below(machines.length)
     const other = this.#random.below(machines.length)
     if (!downtime.isMember(callee)) return undefined
-    const version = this.#options.version ?? measures.servedLast(downtime.isMember(other) ? other : callee)
+    const followsOther = this.#options.failover !== false && downtime.isMember(other)
+    const version = this.#options.version ?? measures.servedLast(followsOther ? other : callee)
     return { version, caller: OUTSIDE, callee, begunAt: kernel.now, isAccepted: false }
   }
 
   #callOfPeer(): Call | undefined {
-    const { machines, kernel } = this.#fleet
+    const { machines, kernel, world } = this.#fleet
     const caller = this.#random.pick(machines)
     const callee = this.#random.below(machines.length)
     const version = this.#served[caller.index]!
     // The caller must be serving. The callee must have started, must not have departed, and must be within its online hours.
     const { process, departed, isSwitchedOff } = machines[callee]!
     if (version === 0 || process === 0 || departed || isSwitchedOff) return undefined
-    return { version, caller: caller.index, callee, begunAt: kernel.now, isAccepted: false }
+    const declared = world.entries[version - 1]?.manifest.classes[0]?.interface.calls[this.#object]
+    return { version: declared ?? version, caller: caller.index, callee, begunAt: kernel.now, isAccepted: false }
   }
 
   #try(call: Call): void {
@@ -226,16 +245,25 @@ export class Clients {
     else {
       this.#answered += this.#weight
       if (passedMs > 0) this.counts.waited += this.#weight
+      if (call.adapter === undefined) return
+      this.counts.simulated += this.#weight
+      this.counts[call.adapter.kind] += this.#weight
+      this.#simulationMs += call.adapter.costMs * this.#weight
     }
   }
 
-  #call({ caller, callee, version }: Call): Outcome {
+  #call(call: Call): Outcome {
+    const { caller, callee, version } = call
+    const { failover } = this.#options
+    if (failover === false) return this.#callAt(call, callee)
+    const triesAnyPeer = failover === true && this.#fleet.scenario.groupSize === 0
+    const choosesPeer = caller === OUTSIDE || triesAnyPeer
     // An external client knows which versions the peers serve, and prefers peers that serve its own version.
-    const isFirst = caller !== OUTSIDE || this.#fits(callee, version)
-    const first = isFirst ? this.#callAt(caller, callee, version) : 'unavailable'
+    const isFirst = !choosesPeer || this.#fits(callee, version)
+    const first = isFirst ? this.#callAt(call, callee) : 'unavailable'
     if (first !== 'unavailable') return first
     for (const node of isFirst ? otherMembers(this.#fleet.scenario, callee) : this.#fittingFirst(callee, version)) {
-      const outcome = this.#callAt(caller, node, version)
+      const outcome = this.#callAt(call, node)
       if (outcome === 'unavailable') continue
       if (node !== callee) this.counts.elsewhere += this.#weight
       return outcome
@@ -260,21 +288,28 @@ export class Clients {
     const { machines, downtime } = this.#fleet
     const current = this.#served[node]!
     if (current === 0 || !downtime.isReachable(node)) return false
+    if (version === ANY_VERSION) return true
     return current === version || hosts(machines[node]!.host.links(this.#object)!, version)
   }
 
-  #callAt(caller: number, callee: number, version: number): Outcome {
+  #callAt(call: Call, callee: number): Outcome {
+    const { caller, version } = call
     if (caller !== callee && !this.#isDelivered(caller, callee)) return 'unavailable'
     const current = this.#served[callee]!
     if (current === 0) return 'unavailable'
-    if (current === version) return 'answered'
+    if (current === version || version === ANY_VERSION) return 'answered'
     const machine = this.#fleet.machines[callee]!
     if (!hosts(machine.host.links(this.#object)!, version)) {
       if (version > current) this.#wantVersion(machine, version)
       return 'unavailable'
     }
-    // The simulation object belongs to the upgrade that follows the older of the two versions.
-    return this.#simulate(Math.min(version, current) + 1)
+    if (version > current) return this.#simulate(call, 'future', current + 1)
+    // A subtype serves the version before it without an adapter.
+    for (let older = version; older < current; older++) {
+      const { past } = this.#fleet.world.entries[older]?.manifest.classes[0] ?? {}
+      if (past !== 'subtype') return this.#simulate(call, 'past', older + 1)
+    }
+    return 'answered'
   }
 
   /** Returns whether both the request and its response are delivered. */
@@ -286,11 +321,10 @@ export class Clients {
   }
 
   /** @param upgrade the version whose upgrade contains the simulation object */
-  #simulate(upgrade: number): Outcome {
+  #simulate(call: Call, kind: 'past' | 'future', upgrade: number): Outcome {
     const simulation = this.#fleet.world.efforts.get(upgrade)?.simulation
     if (this.#random.chance(simulation?.disallows ?? 0)) return 'disallowed'
-    this.counts.simulated += this.#weight
-    this.#simulationMs += (simulation?.costMs ?? 0) * this.#weight
+    call.adapter = { kind, costMs: simulation?.costMs ?? 0 }
     return 'answered'
   }
 

@@ -13,6 +13,7 @@ import { DEFAULT_LIMITS } from '../../src/overlay/protocol/peer-defaults.ts'
 import { type ObjectRecord, PHASES } from '../../src/overlay/protocol/record.ts'
 import { rootKey } from '../../src/overlay/protocol/snapshot.ts'
 import { type NamedPeers, namedPeers } from '../../src/schedule/limits-of-schedules.ts'
+import { withPeerLabel } from '../../src/schedule/peer-label.ts'
 import {
   type Condition,
   combinedCondition,
@@ -26,7 +27,7 @@ import { summarizeReason } from '../checks/reason-summary.ts'
 import { otherMembers } from '../inventory.ts'
 import type { Machine } from '../machine/machine.ts'
 import { storedObject } from '../machine/observer.ts'
-import { indexOfPeer } from '../names.ts'
+import { indexOfPeer, lineageOfObject } from '../names.ts'
 import { labelsOf, matches } from '../network/topology.ts'
 import type { Fleet } from './fleet.ts'
 import type { Operator } from './operator.ts'
@@ -164,7 +165,7 @@ export class Convergence {
     const version = phase.name === 'idle' ? (current?.version ?? 0) : targetOf(phase)
     const step = phase.name === 'idle' ? PHASES.length : PHASES.indexOf(phase.name)
     const reached = version * (PHASES.length + 1) + step
-    const at = node * scenario.lineages.length + Math.max(0, scenario.lineages.indexOf(object.replace(/v1$/, '')))
+    const at = node * scenario.lineages.length + Math.max(0, scenario.lineages.indexOf(lineageOfObject(object)))
     // Starting a future simulation object is not progress. It can happen for as long as clients call at a newer version.
     if (futures.length <= this.#futures[at]!) this.changedMs = kernel.now
     this.#futures[at] = futures.length
@@ -295,13 +296,14 @@ export class Convergence {
 
   findSchedule(object: string, version: number): Schedule | undefined {
     const { scenario, world } = this.#fleet
-    const lineage = scenario.lineages.indexOf(object.replace(/v1$/, ''))
+    const lineage = scenario.lineages.indexOf(lineageOfObject(object))
     return world.entries[version - 1]?.manifest.classes[lineage]?.schedule
   }
 
-  #isForOthers({ index }: Machine, object: string, target: number): boolean {
+  #isForOthers({ index, id }: Machine, object: string, target: number): boolean {
     const schedule = this.findSchedule(object, target)
-    return schedule !== undefined && isForOthers(combinedCondition(schedule), labelsOf(this.#fleet.scenario, index))
+    const labels = withPeerLabel({ peer: id, labels: labelsOf(this.#fleet.scenario, index) })
+    return schedule !== undefined && isForOthers(combinedCondition(schedule), labels)
   }
 
   /**

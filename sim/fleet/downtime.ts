@@ -1,12 +1,13 @@
 /**
  * Measures the downtime of peers and services, whatever its cause: a crash, an upgrade, churn or a partition.
  * Clients are assumed to be outside the fleet, on the larger side of any partition. Each group is one service, which is
- * available as long as any member serves. A fleet without groups is a single service. Each update takes constant time.
+ * available as long as any member serves. A fleet without groups is a single service. If calls do not fail over, each peer is a
+ * service of its own, and its clients are on its side of a partition. Each update takes constant time.
  */
 import { groupCount, groupOf } from '../inventory.ts'
 import { groupName, objectName } from '../names.ts'
 import { roundTo } from '../numbers.ts'
-import type { Scenario } from '../scenario.ts'
+import type { CallOptions, Scenario } from '../scenario.ts'
 
 /** Per-peer flags: has served before, is cut off by a partition, was removed, is permanently lost, is outside its online hours. */
 const ENROLLED = 1
@@ -18,13 +19,22 @@ const OFF = 16
 /** A peer is absent if it has never served, was removed by an operator, or is outside its online hours. Absence is not downtime. */
 type PeerState = 'absent' | 'serving' | 'down'
 
-type Fleet = Pick<Scenario, 'peers' | 'groupSize' | 'lineages' | 'inventory'>
+type Fleet = Pick<Scenario, 'peers' | 'groupSize' | 'lineages' | 'inventory'> & { calls?: CallOptions }
+
+/** A period in which some `peers` could not reach the largest part of the fleet. `untilMs` is absent if it lasted to the end. */
+export interface Partition {
+  peers: number
+  atMs: number
+  untilMs?: number
+}
 
 export interface MostDown {
   /** The peak number of peers down at once, how many of them never came back, and the virtual time at which this peak began. */
   peers: number
   lost: number
   atMs: number
+  /** How many of those peers were running, but cut off by a partition. Absent if there were none. */
+  cutOff?: number
   /** The peak number of members down at once in one group, that group's name, and when the peak began. Absent if there are no groups. */
   ofGroup?: { members: number; group: string; atMs: number }
 }
@@ -52,7 +62,10 @@ export class Downtime {
   weightOf: (node: number) => number = () => 1
   /** Called before the counts of a service change. */
   beforeChange: (service: number) => void = () => {}
+  readonly partitions: Partition[] = []
   readonly #now: () => number
+  readonly #isPerPeer: boolean
+  readonly #hasLocalClients: boolean
   readonly #scenario: Fleet
   /** The number of groups. It is also the index of the service that consists of all peers without a group. */
   readonly #groups: number
@@ -65,10 +78,14 @@ export class Downtime {
   /** For each service, the number of members that are down, and the start time of its current outage. */
   readonly #down: Int32Array
   readonly #outageSince: Float64Array
+  readonly #groupDown: Int32Array
   readonly #most: MostDown = { peers: 0, lost: 0, atMs: 0 }
   #peers = 0
   #peersDown = 0
   #peersLost = 0
+  /** The number of peers that count as down only because of a partition. */
+  #peersCut = 0
+  #recentPeak = 0
   #services = 0
   #servicesDown = 0
   /** The time up to which the totals below have been accumulated. */
@@ -83,7 +100,10 @@ export class Downtime {
   constructor(scenario: Fleet, now: () => number) {
     const { peers, lineages } = scenario
     this.#groups = groupCount(scenario)
-    const services = this.#groups + 1
+    this.#isPerPeer = scenario.calls?.failover === false
+    this.#hasLocalClients = this.#isPerPeer && scenario.calls?.from === 'clients'
+    this.#groupDown = new Int32Array(this.#groups)
+    const services = this.#isPerPeer ? peers : this.#groups + 1
     this.#now = now
     this.#scenario = scenario
     this.#bits = new Map(lineages.map((name, index) => [objectName(name), 1 << index]))
@@ -98,6 +118,7 @@ export class Downtime {
   }
 
   serviceOf(node: number): number {
+    if (this.#isPerPeer) return node
     const group = groupOf(this.#scenario, node)
     return group < 0 ? this.#groups : group
   }
@@ -114,6 +135,19 @@ export class Downtime {
   /** The number of peers that are currently down. */
   get down(): number {
     return this.#peersDown
+  }
+
+  /** The number of peers that a partition currently cuts off. */
+  get cutOff(): number {
+    const last = this.partitions.at(-1)
+    return last === undefined || last.untilMs !== undefined ? 0 : last.peers
+  }
+
+  /** Returns the most peers that were down at once since the previous call. */
+  takePeak(): number {
+    const peak = this.#recentPeak
+    this.#recentPeak = this.#peersDown
+    return peak
   }
 
   onServing(node: number, object: string): void {
@@ -145,7 +179,12 @@ export class Downtime {
   onPartition(cells: Int32Array | undefined): void {
     const sizes = new Map<number, number>()
     for (const cell of cells ?? []) sizes.set(cell, (sizes.get(cell) ?? 0) + 1)
-    const [largest] = [...sizes].reduce((most, one) => (one[1] > most[1] ? one : most), [0, 0])
+    const [largest, size] = [...sizes].reduce((most, one) => (one[1] > most[1] ? one : most), [0, 0])
+    const atMs = Math.round(this.#now())
+    const last = this.partitions.at(-1)
+    if (last !== undefined) last.untilMs ??= atMs
+    if (sizes.size > 1) this.partitions.push({ peers: this.#flags.length - size, atMs })
+    if (this.#hasLocalClients) return
     for (let node = 0; node < this.#flags.length; node++) {
       const isCut = cells !== undefined && cells[node] !== largest
       const flags = this.#flags[node]!
@@ -154,7 +193,8 @@ export class Downtime {
   }
 
   mostDown(): MostDown {
-    return this.#most
+    const { cutOff, ...most } = this.#most
+    return cutOff ? { ...most, cutOff } : most
   }
 
   end(): ServedTime {
@@ -176,15 +216,21 @@ export class Downtime {
     return this.#objects[node] === this.#allBits && (flags & CUT) === 0 ? 'serving' : 'down'
   }
 
+  #isOnlyCut(node: number, state: PeerState): boolean {
+    return state === 'down' && this.#objects[node] === this.#allBits
+  }
+
   #set(node: number, objects: number, flags: number): void {
     const before = this.#stateOf(node)
     const isNewlyLost = (flags & LOST) > (this.#flags[node]! & LOST)
     const isNew = (flags & ENROLLED) > (this.#flags[node]! & ENROLLED)
     const service = this.serviceOf(node)
     const hadOutage = this.#hasOutage(service)
+    const wasCut = this.#isOnlyCut(node, before)
     this.#objects[node] = objects
     this.#flags[node] = flags
     const after = this.#stateOf(node)
+    this.#peersCut += Number(this.#isOnlyCut(node, after)) - Number(wasCut)
     if (isNewlyLost && after === 'down') this.#peersLost += 1
     if (before === after) return
     this.#accumulate()
@@ -203,7 +249,9 @@ export class Downtime {
     if (hasOutage && !hadOutage) this.#outageSince[service] = this.#now()
     if (hadOutage && !hasOutage) this.#endOutage(service)
     this.#servicesDown += Number(hasOutage) - Number(hadOutage)
-    if (after === 'down') this.#noteMost(service)
+    const group = groupOf(this.#scenario, node)
+    if (group >= 0) this.#groupDown[group]! += Number(after === 'down') - Number(before === 'down')
+    if (after === 'down') this.#noteMost(group)
   }
 
   #countMembers(service: number): number {
@@ -220,13 +268,14 @@ export class Downtime {
     this.#outageAtMs = this.#outageSince[service]!
   }
 
-  #noteMost(service: number): void {
+  #noteMost(group: number): void {
     const most = this.#most
     const atMs = Math.round(this.#now())
-    if (this.#peersDown > most.peers) Object.assign(most, { peers: this.#peersDown, lost: this.#peersLost, atMs })
-    const members = this.#down[service]!
-    if (service < this.#groups && members > (most.ofGroup?.members ?? 0))
-      most.ofGroup = { members, group: groupName(service), atMs }
+    const peers = this.#peersDown
+    this.#recentPeak = Math.max(this.#recentPeak, peers)
+    if (peers > most.peers) Object.assign(most, { peers, lost: this.#peersLost, cutOff: this.#peersCut, atMs })
+    const members = group < 0 ? 0 : this.#groupDown[group]!
+    if (members > (most.ofGroup?.members ?? 0)) most.ofGroup = { members, group: groupName(group), atMs }
   }
 
   #accumulate(): void {

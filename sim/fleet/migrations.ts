@@ -3,11 +3,14 @@
  * lost (SPEC M11). Like a person, this operator knows only what one peer reports. A fleet whose releases have no such command does
  * not use this module.
  */
+
 import type { Effect } from '../../src/overlay/protocol/events.ts'
 import type { RunOutcome } from '../../src/overlay/protocol/run-facts.ts'
 import { isUnbegun, type Run, type RunLedger } from '../../src/overlay/rollout/applications/run-ledger.ts'
 import type { Generator } from '../../src/prng.ts'
 import type { RunHost } from '../../src/schedule/markers.ts'
+import type { Condition } from '../../src/schedule/schedule.ts'
+import { selectsPeer } from '../../src/schedule/selected-peers.ts'
 import { DIRECTIVE_KINDS, type DirectiveBody } from '../../src/statements/statement.ts'
 import { runIdOf } from '../../src/upgrade/application/migrate-once.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
@@ -62,6 +65,8 @@ export class Migrations {
   readonly #directives = new Map<string, { bytes: Uint8Array; root: number }>()
   readonly #stopped = new Map<string, string>()
   #previous: Machine | undefined
+  /** The schedule of the newest release, if its run is routine. */
+  #routine: Condition | undefined
   /** The host of the previous run as the signer of the newest release has seen it, and so as the signer of its rival does. */
   #beforeRelease: Machine | undefined
 
@@ -71,6 +76,11 @@ export class Migrations {
     this.#checker = checker
     this.#random = random
     this.#after(LOOK_MS, () => this.#look())
+  }
+
+  /** Called before a release is signed. */
+  prepare({ isRoutine }: MigrationPlan, when: Condition): void {
+    this.#routine = isRoutine && when
   }
 
   /** At least one machine must be up. @param node the peer that the operator prefers to the host of the previous run */
@@ -93,7 +103,8 @@ export class Migrations {
   #choose(node: number | undefined, previous: Machine | undefined): Machine {
     const { machines } = this.#fleet
     const up = machines.filter((one) => one.up)
-    const staying = up.filter(({ peer }) => peer!.leaving === undefined)
+    const hosts = up.filter(({ init }) => this.#routine === undefined || selectsPeer(this.#routine, init))
+    const staying = hosts.filter(({ peer }) => peer!.leaving === undefined)
     const preferred = [machines[node ?? -1], previous].find((one) => one !== undefined && staying.includes(one))
     return preferred ?? this.#random.pick(staying.length > 0 ? staying : up)
   }
@@ -174,6 +185,7 @@ export class Migrations {
   }
 
   #stopIfHanging(machine: Machine, { id }: Run): void {
+    if (this.#routine !== undefined) return
     const beganMs = this.#commands.get(id)?.beganMs ?? Number.POSITIVE_INFINITY
     const isOrdered = this.#directives.get(this.#stopped.get(id) ?? '')?.root === this.#fleet.world.roots.length
     if (isOrdered || this.#fleet.kernel.now - beganMs < PATIENCE_MS) return

@@ -351,6 +351,7 @@ export class Operator {
   #makeUpgrade(action: UpgradeAction): Entry {
     const { world, scenario, measures } = this.#fleet
     const { broken, errors, slowdown, effort, schedule, ...request } = action
+    if (action.migrateOnce !== undefined) this.#fleet.migrations!.prepare(action.migrateOnce, schedule.when)
     const entry = world.makeEntry({
       ...request,
       schedule: atVersion(schedule, world.entries.length + 1),

@@ -6,7 +6,7 @@
 
 import { type Condition, childrenOf, combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
 import { windowAt } from '../../src/schedule/window.ts'
-import { type Fault, isUpgrade, type Scenario, schedulesOf, type UpgradeAction } from '../scenario.ts'
+import { type Fault, isRehearsed, isUpgrade, type Scenario, schedulesOf, type UpgradeAction } from '../scenario.ts'
 
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
@@ -26,7 +26,10 @@ const FETCHES = 10
 /** Returns the longest time for which a healthy fleet may show no progress. */
 export function patienceMs(scenario: Scenario): number {
   const upgrades = scenario.actions.filter(isUpgrade)
-  const quietMs = upgrades.map((one) => scheduleMs(one, scenario) + installMs(one, scenario))
+  // A rehearsal repeats each step of the installation at most twice.
+  const quietMs = upgrades.map(
+    (one) => scheduleMs(one, scenario) + installMs(one, scenario) * (isRehearsed(one) ? 3 : 1)
+  )
   return SLACK_MS + Math.max(0, ...quietMs) + longestOff(scenario)
 }
 
@@ -54,7 +57,7 @@ const lengthOf = (fault: Fault): number => ('downMs' in fault ? fault.downMs : '
 
 /** Returns the time that the slowest peer needs to fetch the bundle and to run the transform function and the other host commands. */
 function installMs(
-  { effort, pieces, pieceBytes = 0, server }: UpgradeAction,
+  { effort, pieces, pieceBytes = 0, server, migrateOnce }: UpgradeAction,
   { bandwidth, faults, host, servers }: Scenario
 ): number {
   const slow = faults.reduce((most, one) => (one.what === 'slow' ? Math.max(most, one.factor) : most), 1)
@@ -62,7 +65,7 @@ function installMs(
   const own = Object.values(effort?.times ?? {}).reduce((sum, curve) => sum + curve.at(-1)![1], 0)
   const slowest = Math.min(...bandwidth.flatMap((one) => [one.upBytesPerMs, one.downBytesPerMs]))
   const readyMs = (servers?.catchUpMs[1] ?? 0) + Math.max(0, ...Object.values(server?.minReady ?? {}))
-  return (usual + own) * slow + readyMs + (FETCHES * pieces * pieceBytes) / slowest
+  return (usual + own) * slow + (migrateOnce?.durationMs ?? 0) + readyMs + (FETCHES * pieces * pieceBytes) / slowest
 }
 
 function scheduleMs(upgrade: UpgradeAction, { startsAtMs, calls }: Scenario): number {

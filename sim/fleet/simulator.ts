@@ -36,12 +36,12 @@ import { Links } from '../network/message-delay.ts'
 import { Network } from '../network/network.ts'
 import type { SitesReport } from '../network/site-traffic.ts'
 import { Introductions, labelsOf } from '../network/topology.ts'
-import type { Scenario } from '../scenario.ts'
+import { isRehearsed, isUpgrade, type Scenario } from '../scenario.ts'
 import { ByzantinePeers } from './byzantine.ts'
 import { type Availability, Clients } from './clients.ts'
 import { Clusters } from './clusters.ts'
 import { CHECK_MS, Convergence, type Halt } from './convergence.ts'
-import { Downtime, type MostDown, type ServedTime } from './downtime.ts'
+import { Downtime, type MostDown, type Partition, type ServedTime } from './downtime.ts'
 import { applyFault } from './fault-injection.ts'
 import type { Fleet } from './fleet.ts'
 import type { LoadReport } from './load.ts'
@@ -101,6 +101,8 @@ export interface Result {
   /** The uptime of peers and services, counting downtime from any cause. */
   served: ServedTime
   mostDown: MostDown
+  /** Absent from results that earlier releases wrote. */
+  partitions?: Partition[]
   load: LoadReport
   /** The mean number of bytes that a peer sent, and the number of duplicate broadcasts that peers received. */
   traffic: { bytesPerPeer: number; duplicates: number }
@@ -221,6 +223,7 @@ export class Simulator implements Fleet {
     this.#random = new Generator(seed, 1)
     this.#workload = new Generator(seed, 2)
     this.world = new SigningWorld(seed, scenario.strict)
+    this.world.packed.numbers = scenario.versionNumbers
     this.world.isPrivate = scenario.private === true
     if (scenario.powerCuts !== undefined) this.power = new PowerCuts(new Generator(seed, 41), scenario.powerCuts)
     this.checkers = new Checkers(this.world, scenario, kernel)
@@ -244,12 +247,17 @@ export class Simulator implements Fleet {
     this.byzantine = new ByzantinePeers(this, new Generator(seed, 9))
     const counts = () => ({
       bytes: this.links.bytes,
-      calls: this.clients.counts.calls,
-      failed: this.clients.counts.failed,
+      ...this.clients.totals(),
+      cutOff: this.downtime.cutOff,
       down: this.downtime.down,
       asked: this.clients.load.fleetAt(kernel.now)
     })
-    this.measures = new Measures(peers, () => kernel.now, counts)
+    this.measures = new Measures(
+      peers,
+      () => kernel.now,
+      counts,
+      () => this.downtime.takePeak()
+    )
     this.downtime = new Downtime(scenario, () => kernel.now)
     this.convergence = new Convergence(this, this.operator)
     if (options.mayWait === true && mayWaitForever(scenario)) this.#waits = new ScheduleWaits(this, this.convergence)
@@ -261,6 +269,7 @@ export class Simulator implements Fleet {
     this.clients = new Clients(this, new Generator(seed, 8))
     this.presence = new Presence(scenario, kernel)
     if (scenario.faults.some(({ what }) => what === 'restart' || what === 'maintain')) this.turns = new Turns(this)
+    this.measures.begin()
     this.#schedule()
   }
 
@@ -268,6 +277,7 @@ export class Simulator implements Fleet {
     const { kernel, checkers, convergence } = this
     const untilMs = () => (convergence.isReached ? convergence.idleUntilMs : convergence.givenUpAtMs)
     while (checkers.violations.length < MAX_VIOLATIONS && kernel.next(untilMs())) {
+      this.measures.beforeEvent(kernel.now)
       this.#dispatch()
       if (kernel.events % WATCH_EVENTS === 0) this.#options.watch?.(this)
     }
@@ -365,7 +375,7 @@ export class Simulator implements Fleet {
       case EventKind.form:
         this.warmStart?.form(() => this.#options.watchForming?.())
         this.warmStart = undefined
-        this.measures.onFormed()
+        this.measures.begin()
         return
       case EventKind.check:
         return this.#check()
@@ -379,6 +389,7 @@ export class Simulator implements Fleet {
     applyFault(this, fault, index)
     this.clusters?.onFault(fault)
     this.turns?.onFault(fault, index)
+    this.measures.onChange()
   }
 
   #id(node: number): string {
@@ -419,6 +430,7 @@ export class Simulator implements Fleet {
     this.convergence.check()
     this.#waits?.check()
     this.clients.measure()
+    this.measures.onTick()
     this.kernel.after(CHECK_MS, EventKind.check, 0)
   }
 
@@ -427,6 +439,7 @@ export class Simulator implements Fleet {
   #makeMachines(context: MachineContext): void {
     const { scenario } = this
     const { limits } = scenario
+    const rehearses = scenario.actions.filter(isUpgrade).some(isRehearsed)
     const introductions = new Introductions(scenario, this.#random)
     for (let index = 0; index < scenario.peers; index++) {
       const peer = peerName(index)
@@ -446,6 +459,7 @@ export class Simulator implements Fleet {
             : contacts.map((node) => ({ peer: peerName(node), addresses: [addressOf(node)] })),
         seed: this.#random.bits(),
         limits,
+        ...(rehearses && { rehearses }),
         ...(this.migrations && MIGRATING_PEER),
         ...(scenario.remembersHosts === true && { remembersHosts: true }),
         ...(scenario.private === true ? { ticket: this.world.admit(peer) } : {})
@@ -507,6 +521,7 @@ export class Simulator implements Fleet {
         clusters?.onStopped(node, object)
         if (this.machines[node]!.isSwitchedOff) downtime.onSwitchedOff(node)
         else downtime.onStopped(node, object)
+        measures.onChange()
       },
       onWatched: (node, isWatched) => this.clients.onWatched(this.machines[node]!, isWatched),
       onServing: (node, version, object) => {
@@ -651,6 +666,7 @@ export class Simulator implements Fleet {
       groupDownMax: checkers.groupDownMax,
       served: this.downtime.end(),
       mostDown: this.downtime.mostDown(),
+      partitions: this.downtime.partitions,
       load: this.clients.load.end(),
       traffic: {
         bytesPerPeer: Math.round(this.links.bytes / scenario.peers),

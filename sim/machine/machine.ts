@@ -36,6 +36,7 @@ import { makeBytes } from './bytes.ts'
 import type { HostClusters } from './cluster-interface.ts'
 import { Disk, detached, type Image, reusedOn, unpackedOn } from './disk.ts'
 import { hasStatement, type MachineObserver, type MachineRule, type ObservedMachine, storedObject } from './observer.ts'
+import type { PackedVersions } from './packed-versions.ts'
 import type { MakePeer, SimulatedPeer } from './peer-interface.ts'
 import { classifyWrite, type PowerCuts } from './power-loss.ts'
 import { type HostContext, SimulatedHost } from './simulated-host.ts'
@@ -316,14 +317,32 @@ export class Machine implements ObservedMachine, HostContext {
         return this.load.watch(effect.thresholds)
       case 'wake':
         return this.#context.timers.set(this.index, effect.at - this.#context.originMs - this.startSkewMs)
+      case 'rehearsal':
+        return this.#rehearse(effect)
       case 'reserve':
       case 'contested':
-      case 'rehearsal':
-        // Simulated peers need no relay, and two processes never share an identity. Only the swarm's daemons rehearse.
+        // Simulated peers need no relay, and two processes never share an identity.
         return
       default:
         effect satisfies never
     }
+  }
+
+  /** The core ignores the result of a rehearsal that it has cancelled. The swarm's daemons perform these effects themselves. */
+  #rehearse(effect: EffectOf<'rehearsal'>): void {
+    const { world, kernel } = this.#context
+    const { request } = effect
+    if (request.step === 'cancel' || this.init.rehearses !== true) return
+    const { version } = world.entryOf(effect.entry)!
+    const startsVersion = request.step === 'run' && request.scope !== 'conversions'
+    const event = world.packed.answerRehearsal(effect, version, startsVersion && this.isBroken(version))
+    if (!startsVersion) return this.#completeLater(event)
+    kernel.after(this.host.drawRehearsalMs(version), EventKind.completion, this.index, this.process, event)
+  }
+
+  #announceAssets(): void {
+    const assets = this.packed.listAssets(this.disk)
+    if (assets !== undefined) this.step({ type: 'annex', fields: { assets } })
   }
 
   #sendPiece({ to: peer, bundle, index }: EffectOf<'send-piece'>): void {
@@ -362,7 +381,9 @@ export class Machine implements ObservedMachine, HostContext {
     if (event.type === 'unpacked' && event.ok) {
       if (!this.#riskCut('unpack a bundle', () => this.disk.unpack(event.bundle))) return
       this.#context.onUnpacked(this.index, event.bundle)
+      this.#announceAssets()
     }
+    if (event.type === 'rehearsal' && event.result?.level !== undefined) this.onFailed(event.result.version)
     this.step(event)
   }
 
@@ -441,6 +462,7 @@ export class Machine implements ObservedMachine, HostContext {
     const boot: Event = { type: 'boot', bundles: this.disk.bundles() }
     if (others.length === 0 && acquaintance === undefined) this.step(boot)
     else this.stepAll([boot, ...others], acquaintance)
+    this.#announceAssets()
   }
 
   crash(): void {
@@ -582,6 +604,9 @@ export class Machine implements ObservedMachine, HostContext {
   }
   get clusters(): HostClusters | undefined {
     return this.#context.clusters
+  }
+  get packed(): PackedVersions {
+    return this.#context.world.packed
   }
   isBroken(version: number): boolean {
     return this.#context.world.breaks(version, this.init)

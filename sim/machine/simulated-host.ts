@@ -17,22 +17,13 @@ import type { Generator } from '../../src/prng.ts'
 import { LEAST_BASELINE_CALLS } from '../../src/schedule/traffic-comparison.ts'
 import type { HostOptions } from '../environment.ts'
 import { type Clock, EventKind } from '../kernel/event-queue.ts'
-import type { Curve } from '../scenario.ts'
+import { sum } from '../numbers.ts'
+import { type Curve, quantile } from '../scenario.ts'
 import type { Course, HostClusters } from './cluster-interface.ts'
 import type { MachineRule } from './observer.ts'
+import type { PackedVersions } from './packed-versions.ts'
 import { Contents, countVersions, lost, type ServedVersions, versionAt } from './reference-object.ts'
 import { type InFlight, ObjectTable, type SimulatedObject } from './simulated-object.ts'
-
-/** Returns the duration at the quantile `point`, which is between 0 and 1. */
-function quantile(curve: Curve, point: number): number {
-  const above = Math.max(
-    1,
-    curve.findIndex(([share]) => share >= point)
-  )
-  const [lowShare, low] = curve[above - 1]!
-  const [highShare, high] = curve[above] ?? curve[above - 1]!
-  return highShare === lowShare ? high : low + ((point - lowShare) / (highShare - lowShare)) * (high - low)
-}
 
 /** The services that a host needs from its machine, and the callbacks through which it reports. */
 export interface HostContext {
@@ -42,6 +33,7 @@ export interface HostContext {
   readonly random: Generator
   /** Undefined in a fleet without servers. */
   readonly clusters: HostClusters | undefined
+  readonly packed: Pick<PackedVersions, 'repeats' | 'overlaps'>
   /** The number of the peer's current process, and the factor by which the machine is slower than normal. */
   readonly process: number
   readonly slowFactor: number
@@ -72,7 +64,15 @@ export interface HostContext {
 }
 
 /** The commands that run in a process and can therefore be killed. */
-const KILLABLE: ReadonlySet<HostCommandName> = new Set(['start', 'copy', 'warm', 'transform', 'prove', 'simulate'])
+const KILLABLE: ReadonlySet<HostCommandName> = new Set([
+  'start',
+  'copy',
+  'warm',
+  'transform',
+  'prove',
+  'overlap',
+  'simulate'
+])
 
 /**
  * The number of writes in one measurement. Writes are rare, and reporting each write separately would cost more events than the
@@ -223,14 +223,26 @@ export class SimulatedHost {
     const course = clusters?.beginCommand?.(index, command)
     if (course !== undefined) inFlight.course = course
     const empty = command.command === 'transform' && (command.from === null || isInPlace(command))
-    const curve = empty ? undefined : this.#context.durationOf(command.command, versionOf(command))
+    const timed = command.command === 'overlap' ? 'prove' : command.command
+    const curve = empty ? undefined : this.#context.durationOf(timed, versionOf(command))
     // Data that stays in place is neither copied nor converted.
     const isInstant = empty && isInPlace(command)
-    const [least, most] = this.#context.hostOptions.durationsMs[isInstant ? 'serve' : timedAs(command.command)]
+    const drawnMs = this.#drawMs(isInstant ? 'serve' : command.command, curve)
+    const durationMs = course?.durationMs ?? drawnMs
+    this.#context.kernel.after(durationMs, EventKind.hostDone, this.#context.index, this.#context.process, inFlight)
+  }
+
+  #drawMs(name: HostCommandName, curve: Curve | undefined): number {
+    const [least, most] = this.#context.hostOptions.durationsMs[timedAs(name)]
     const point = this.#context.random.fraction()
     const baseMs = curve === undefined ? least + point * (most - least) : quantile(curve, point)
-    const durationMs = course?.durationMs ?? baseMs * this.#context.slowFactor
-    this.#context.kernel.after(durationMs, EventKind.hostDone, this.#context.index, this.#context.process, inFlight)
+    return baseMs * this.#context.slowFactor
+  }
+
+  /** A rehearsal starts the old version on a copy, migrates the copy, and starts the new version. */
+  drawRehearsalMs(version: number): number {
+    const steps = ['prove', 'transform', 'prove'] as const
+    return sum(steps.map((name) => this.#drawMs(name, this.#context.durationOf(name, version))))
   }
 
   /** Completes a command whose duration has passed. */
@@ -242,7 +254,7 @@ export class SimulatedHost {
     const { random, hostOptions } = this.#context
     const isRandom = random.chance(hostOptions.failures[command.command as 'start'] ?? 0)
     // If a server's data stays in place, the new version is checked while the old version is still running.
-    const isChecked = command.command === 'prove' || isInPlace(command)
+    const isChecked = timedAs(command.command) === 'prove' || isInPlace(command)
     const fails = isRandom || (isChecked && this.#context.isBroken(versionOf(command)))
     const { cancelled, killed, course } = inFlight
     const failure = cancelled ? 'abandoned' : killed ? 'killed' : fails ? 'failed at random' : course?.reason
@@ -276,6 +288,8 @@ export class SimulatedHost {
       reason: reason ?? '',
       ...(name === 'start' && reason === undefined ? { stale: this.#stale(this.#objects.edit(object)) } : {})
     }
+    if (name === 'warm' && this.#context.packed.overlaps(object, version, this.servedVersion(object)))
+      done.overlaps = true
     if (course?.again === true) done.again = true
     if (course?.killed !== undefined) done.killed = course.killed
     if (done.ok && course?.keepsProcess === true) done.keepsProcess = true
@@ -302,6 +316,8 @@ export class SimulatedHost {
         return this.#beginTransform(hosted, command)
       case 'prove':
         return this.#beginProve(hosted, command)
+      case 'overlap':
+        return this.#beginOverlap(hosted, command)
       case 'serve':
         return this.#beginServe(hosted, command)
       case 'abandon':
@@ -395,7 +411,12 @@ export class SimulatedHost {
   }
 
   /** The code that simulates a past version is in the bundle of the object's next version. */
-  #onRunsChain({ object, version, past, future }: Extract<HostCommand, { command: 'start' | 'prove' }>): void {
+  #onRunsChain({
+    object,
+    version,
+    past,
+    future
+  }: Extract<HostCommand, { command: 'start' | 'prove' | 'overlap' }>): void {
     const bringing = past.flatMap((one) => this.#context.findPastAdapter(object, one) ?? [])
     for (const one of [version, ...bringing, ...future]) this.#context.onRuns(one)
   }
@@ -410,6 +431,8 @@ export class SimulatedHost {
     hosted.open = { attempt, version, past: command.past, future: command.future, state: 'starting' }
     if (transforms) return 'a migration is reading the state'
     if (directory === undefined || !directory.complete) return 'the state in its directory is incomplete'
+    // The peer may have crashed between the commit of a new number and its `renumber`.
+    if (this.#context.packed.repeats(command.object, version) === directory.version) directory.version = version
     return directory.version === version ? undefined : `its state belongs to version ${directory.version}`
   }
 
@@ -461,12 +484,45 @@ export class SimulatedHost {
     return hosted.attempts.get(command.inPlace ?? attempt)?.complete ? undefined : 'its migration has not finished'
   }
 
+  /** The data of such a service is in a database elsewhere, so both directories have the same contents. */
+  #beginOverlap(hosted: SimulatedObject, command: Extract<HostCommand, { command: 'overlap' }>): string | undefined {
+    const { object, attempt, version, past, future } = command
+    this.#onRunsChain(command)
+    hosted.copied = 0
+    const old = hosted.attempts.get(this.#context.committedAttempt(object) ?? 0)
+    if (old === undefined) return 'no version is installed'
+    const standby = { version, past, future: future.filter((one) => one > version) }
+    hosted.attempts.set(attempt, { version, contents: old.contents, complete: true, standby })
+    return undefined
+  }
+
+  /** Lets the running process continue as a rollback to its own code. Only an upgrade file proves that the code is the same. */
+  #renumber(
+    { open, attempts }: SimulatedObject,
+    command: Extract<HostCommand, { command: 'renumber' }>
+  ): string | undefined {
+    const { object, version, past, isTrial } = command
+    if (this.#context.packed.repeats(object, version) === undefined)
+      return 'a simulated object has no code that could keep running'
+    if (open?.state !== 'serving') return 'the object has stopped'
+    if (isTrial) return undefined
+    Object.assign(open, { version, past })
+    attempts.get(open.attempt)!.version = version
+    this.#context.onServing(object, version)
+    return undefined
+  }
+
   #beginServe(hosted: SimulatedObject, command: Extract<HostCommand, { command: 'serve' }>): string | undefined {
     const { attempt, object } = command
     const committed = this.#context.committedAttempt(object)
     const isKept = committed !== undefined && !hosted.attempts.has(attempt) && this.#keepsData(command.version)
     if (committed !== attempt && !isKept) return `the attempt that is committed on disk is ${committed ?? 'none'}`
     if (command.keepsProcess === true) return this.#keepProcess(hosted, command.version)
+    const standby = hosted.attempts.get(attempt)?.standby
+    if (standby !== undefined) {
+      hosted.open = { ...standby, attempt, state: 'serving' }
+      return undefined
+    }
     if (hosted.open === null && hosted.died === attempt) return undefined
     if (hosted.open?.attempt !== attempt || hosted.open.state !== 'proven') return 'it has not passed its health check'
     hosted.open.attempt = committed!
@@ -565,9 +621,8 @@ export class SimulatedHost {
         if (hosted.open?.state !== 'serving') return 'the object has stopped'
         return this.#remove(hosted, hosted.open, command)
       case 'renumber':
-        return 'a simulated object has no code that could keep running'
+        return this.#renumber(hosted, command)
       case 'overlap':
-        return 'a simulated object has data, so its old version stops first'
       case 'copy':
       case 'warm':
       case 'leader':

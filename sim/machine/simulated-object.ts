@@ -17,6 +17,8 @@ export interface Attempt {
   complete: boolean
   /** Set once a server has run on the directory, since clients and other members may then have seen its data. */
   isSeen?: true
+  /** The process that has started on the directory next to the serving one, and waits to take over. */
+  standby?: ServedVersions
 }
 
 /** A command that the host is running. */

@@ -36,6 +36,7 @@ import {
   type SimulatedRoot,
   simulated
 } from './bytes.ts'
+import { PackedVersions } from './packed-versions.ts'
 
 export type AnswerEvent = Extract<Event, { type: 'schedule-answer' }>
 
@@ -205,6 +206,7 @@ export class SigningWorld {
   readonly #tickets = new Map<string, Ticket>()
   /** The acceptances and directives by their text, each with the version of the root whose keys signed it. No simulated root vouches for one. */
   readonly documents = new Map<string, { body: AcceptanceBody | DirectiveBody; under: number }>()
+  readonly packed = new PackedVersions()
   readonly bundles = new Map<string, SimulatedBundle>()
   /** The code of custom schedules, by bundle hash. */
   readonly schedules = new Map<string, ScheduleCode>()
@@ -297,7 +299,8 @@ export class SigningWorld {
     const isOfObject = ({ manifest }: Entry): boolean => manifest.classes.some(({ to }) => objectOfClass(to) === object)
     let next = version + 1
     while (this.entriesOf(next).length > 0 && !this.entriesOf(next).some(isOfObject)) next += 1
-    return this.entries[next - 1]?.manifest.classes[0]?.past === 'subtype' ? undefined : next
+    const upgrade = this.entries[next - 1]?.manifest.classes.find(({ to }) => objectOfClass(to) === object)
+    return upgrade?.past === 'subtype' ? undefined : next
   }
 
   entryOf(hash: string): Entry | undefined {
@@ -314,6 +317,7 @@ export class SigningWorld {
       return piece
     })
     if (request.server !== undefined) this.servers.set(version, request.server)
+    if (request.file !== undefined) this.packed.add(entry, request.file)
     if (request.code !== undefined) this.schedules.set(sha256, request.code)
     this.bundles.set(sha256, { sha256, version, pieces, pieceBytes: entry.manifest.bundle.pieceLength, bytes })
     return entry
@@ -360,7 +364,7 @@ export class SigningWorld {
         return { type: 'schedule-answer', question, failure: (error as Error | undefined)?.message ?? String(error) }
       }
     }
-    const context = contextOf(facts)
+    const context = contextOf(this.packed.presentFacts(facts))
     return this.scheduleObserver?.observe(module, context, ask) ?? ask(context)
   }
 
@@ -536,9 +540,11 @@ export class SigningWorld {
         version,
         parent: parent?.hash ?? this.fleet,
         description: `simulated upgrade ${version}${salt}`,
-        classes: request.lineages.map((lineage) =>
-          withCodeOf(parent, asPacked(this.#classUpgrade(lineage, version, request), request), request)
-        ),
+        classes: request.lineages.map((lineage) => {
+          const described = this.#classUpgrade(lineage, version, request)
+          if (request.file !== undefined) return this.packed.transplant(described, request.file, this.entries[0]!)
+          return withCodeOf(parent, asPacked(described, request), request)
+        }),
         ...(request.replaces === undefined ? {} : { replaces: request.replaces.map((one) => one.hash) }),
         bundle: {
           length: request.pieces * pieceLength,

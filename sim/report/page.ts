@@ -1,6 +1,8 @@
 /** Renders the report as a self-contained HTML page, without scripts, web fonts or other files. */
+
 import { formatCount } from '../../src/format.ts'
-import { formatBriefing } from '../runs/briefing.ts'
+import { formatBriefing, formatTitle } from '../runs/briefing.ts'
+import { isKnownCommit } from '../runs/git-commit.ts'
 import { type MeasureRow, tabulate } from '../runs/measure-table.ts'
 import { isTimeOver, type Outcome, type Run } from '../runs/outcome.ts'
 import { formatVariant, summarize } from '../runs/statistics.ts'
@@ -77,7 +79,9 @@ export interface Report {
 }
 
 export function renderReport(runs: readonly Run[], description: string, command: string): Report {
-  const { scenario, commit } = runs[0]!.outcome
+  const { commit } = runs[0]!.outcome
+  const title = formatTitle(runs.map(({ outcome }) => outcome))
+  const origin = isKnownCommit(commit) ? `; simulator at commit ${commit}` : ''
   const compared = comparisons(runs)
   const single = medianRuns(runs)
   const plots: Record<string, string> = Object.fromEntries(compared.map((plot) => [plot.name, renderSvg(plot)]))
@@ -99,9 +103,9 @@ export function renderReport(runs: readonly Run[], description: string, command:
   const { summary, details } = renderTables(runs)
   const spread =
     runs.length > single.length ? ' Two figures in a cell are the median and the 95th percentile of the runs.' : ''
-  const body = `<h1>${escapeXml(scenario)}</h1>
+  const body = `<h1>${escapeXml(title)}</h1>
 <p>${escapeXml(description)}</p>
-<p class="dim said">${runs.length} run${runs.length === 1 ? '' : 's'}; commit ${escapeXml(commit)}; <code>${escapeXml(command)}</code></p>
+<p class="dim said">${formatCount(runs.length, 'simulated run')}${origin}; <code>${escapeXml(command)}</code></p>
 ${troubles(runs)}
 <h2>Summary</h2><p class="dim">Times count from the injection of the last upgrade, and cover the peers that got that far.${spread}</p>
 ${summary}
@@ -110,7 +114,7 @@ ${compared.length === 0 ? '' : `<h2>Comparison</h2>${gallery(compared)}`}
 ${galleries.join('\n')}
 <h2>Measurements</h2><p class="dim">A round is the mean time that a broadcast takes for one hop. Point at a name to see what <code>--require</code> calls it.</p>
 ${details}`
-  return { html: framed(`${scenario}: simulated roll-out`, body), plots }
+  return { html: framed(`${title} (simulated)`, body), plots }
 }
 
 /** Wraps HTML in a complete page. `body` is not escaped. */

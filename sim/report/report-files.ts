@@ -79,6 +79,8 @@ export const formatCsv = (rows: readonly (readonly (string | number)[])[]): stri
   `${rows.map((row) => row.map(cell).join(',')).join('\n')}\n`
 
 const COUNTS = ['informed', 'fetched', 'upgraded', 'bytes', 'calls', 'failed', 'down', 'asked'] as const
+/** These columns come last, so that the released ones keep their places. */
+const LATER_COUNTS = ['finished', 'disallowed', 'past', 'future', 'cutOff', 'mostDown'] as const
 
 /** Returns a CSV with one row per point of each run, and one column for each version, phase and waiting reason that occurs. */
 export function formatSeriesCsv(runs: readonly Run[]): string {
@@ -98,10 +100,11 @@ export function formatSeriesCsv(runs: readonly Run[]): string {
       ...COUNTS.map((count) => point[count] ?? Number.NaN),
       ...versions.map((one) => point.versions[Number(one)] ?? 0),
       ...phases.map((one) => point.phases[one] ?? 0),
-      ...reasons.map((one) => point.reasons[one] ?? 0)
+      ...reasons.map((one) => point.reasons[one] ?? 0),
+      ...LATER_COUNTS.map((count) => point[count] ?? Number.NaN)
     ])
   )
-  return formatCsv([[...head, ...named], ...rows])
+  return formatCsv([[...head, ...named, ...LATER_COUNTS], ...rows])
 }
 
 export function formatRunsCsv(runs: readonly Run[]): string {

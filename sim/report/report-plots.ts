@@ -1,18 +1,24 @@
 /** Defines the plots in a report. */
 
 import { formatPercent } from '../../src/format.ts'
-import { countUpgrading, type Point, STAGES, type Stage } from '../checks/measures.ts'
+import { countUpgrading, STAGES, type Stage } from '../checks/measures.ts'
+import type { Point } from '../checks/time-series.ts'
 import { formatBytes, formatScaled } from '../format.ts'
 import { sum } from '../numbers.ts'
 import { countDown } from '../runs/earlier-releases.ts'
 import type { Curves, Run } from '../runs/outcome.ts'
 import { formatVariant } from '../runs/statistics.ts'
+import { numberOf } from '../runs/version-numbers.ts'
 import type { Axis, Line, Plot, XY } from './svg-plot.ts'
 
 /** The number of waiting reasons that are drawn separately. Rarer reasons are combined into one area. */
 const MOST_REASONS = 7
 /** The maximum number of runs that one plot compares. */
 const MOST_LINES = 10
+/** A share of fewer calls than this would show mostly chance. */
+const LEAST_CALLS = 40
+/** Neither a rate nor a logarithmic axis can show a time of 0. */
+const SHORTEST_MS = 0.5
 
 const time = (ms: number): string => formatScaled(ms, { d: 86_400_000, h: 3_600_000, min: 60_000, s: 1000, ms: 1 })
 
@@ -32,10 +38,11 @@ export function buildPlots(run: Run): Plot[] {
   if (points.length < 2) return []
   return [
     spread(run),
-    versions(points),
+    versions(run),
     phases(points),
     waiting(points),
     service(points),
+    adapters(points),
     load(points),
     traffic(points),
     perPeer(curves)
@@ -45,11 +52,11 @@ export function buildPlots(run: Run): Plot[] {
 /** The time axis is logarithmic, because gossip takes milliseconds while schedules take hours. */
 const since = { label: 'since the upgrade was accepted (logarithmic)', format: time, time: true, log: true }
 
-/** Plots the fraction of peers that have reached a stage over time. A time of 0 is drawn as 0.5 ms, because the axis is logarithmic. */
+/** Plots the fraction of peers that have reached a stage over time. */
 function reachedLine(name: string, { reached }: Curves, step: Stage): Line {
   const { share, quantilesMs } = reached[step]
   const last = quantilesMs.length - 1
-  return { name, points: quantilesMs.map((ms, index): XY => [Math.max(0.5, ms), (index / last) * share]) }
+  return { name, points: quantilesMs.map((ms, index): XY => [Math.max(SHORTEST_MS, ms), (index / last) * share]) }
 }
 
 function spread({ curves }: Run): Plot {
@@ -73,7 +80,7 @@ const series = (name: string, points: readonly Point[], of: (point: Point) => nu
 
 const simulated = { label: 'simulated time', format: time, time: true }
 
-function versions(points: readonly Point[]): Plot {
+function versions({ outcome, curves: { points } }: Run): Plot {
   const all = [...new Set(points.flatMap((point) => Object.keys(point.versions)))].sort((a, b) => Number(a) - Number(b))
   return {
     name: 'versions',
@@ -81,12 +88,20 @@ function versions(points: readonly Point[]): Plot {
     caption: 'The number of peers on each version.',
     x: simulated,
     y: { label: 'peers' },
-    lines: all.map((version) => series(`version ${version}`, points, (point) => point.versions[Number(version)] ?? 0)),
+    lines: all.map((version) =>
+      series(
+        `version ${numberOf(outcome.versions, Number(version))}`,
+        points,
+        (point) => point.versions[Number(version)] ?? 0
+      )
+    ),
     stacked: true
   }
 }
 
 function phases(points: readonly Point[]): Plot {
+  const upgrading = series('down for the upgrade', points, (point) => Math.min(countUpgrading(point), countDown(point)))
+  const cutOff = series('cut off by a partition', points, (point) => point.cutOff ?? 0)
   return {
     name: 'phases',
     title: 'Upgrade phases',
@@ -97,8 +112,9 @@ function phases(points: readonly Point[]): Plot {
     lines: [
       series('fetching', points, (point) => point.phases['fetching'] ?? 0),
       series('waiting', points, (point) => point.phases['waiting'] ?? 0),
-      series('down for the upgrade', points, countUpgrading),
-      series('down for any reason', points, countDown)
+      withPeaks(upgrading, points, 'mostUpgrading'),
+      downLine('down for any reason', points),
+      ...(points.some((point) => point.cutOff) ? [cutOff] : [])
     ],
     steps: true
   }
@@ -124,28 +140,79 @@ function waiting(points: readonly Point[]): Plot {
   }
 }
 
-/** Applies `of` to each pair of consecutive points, and places the result at the time of the later point. */
-function rates(points: readonly Point[], of: (before: Point, after: Point) => number): XY[] {
-  return points.slice(1).flatMap((after, index): XY[] => {
-    const before = points[index]!
-    return after.atMs > before.atMs ? [[after.atMs, of(before, after)]] : []
+/**
+ * Draws a value for each interval between two points. A step holds until the next one, so each value is placed at the start of its
+ * interval, and the last one is repeated at the end.
+ */
+function overIntervals(name: string, points: readonly Point[], of: (before: Point, after: Point) => number): Line {
+  const steps = points.slice(1).map((after, index): XY => [points[index]!.atMs, of(points[index]!, after)])
+  const last = steps.at(-1)
+  return { name, points: last === undefined ? [] : [...steps, [points.at(-1)!.atMs, last[1]]] }
+}
+
+/** Joins intervals until a running total rises by at least `least` in each. The first and the last point stay, so nothing is lost. */
+function joinIntervals(points: readonly Point[], total: (point: Point) => number, least: number): Point[] {
+  const last = points.at(-1)!
+  const kept = [points[0]!]
+  for (const point of points)
+    if (total(point) - total(kept.at(-1)!) >= least && total(last) - total(point) >= least) kept.push(point)
+  return total(last) > total(kept.at(-1)!) ? [...kept, last] : kept
+}
+
+/** An outage can begin and end between two points. Its peak is then drawn as a spike, which adds no area. */
+function withPeaks(line: Line, points: readonly Point[], peak: 'mostDown' | 'mostUpgrading'): Line {
+  const spiked = line.points.flatMap((step, at): XY[] => {
+    const [atMs, peers] = step
+    const most = points[at]![peak] ?? 0
+    return at > 0 && most > peers ? [[atMs, most], step] : [step]
   })
+  return { ...line, points: spiked }
+}
+
+const downLine = (name: string, points: readonly Point[]): Line =>
+  withPeaks(series(name, points, countDown), points, 'mostDown')
+
+/** Draws which share of the calls that finished in each interval a running total has counted. */
+function shareOfCalls(
+  name: string,
+  points: readonly Point[],
+  counted: 'failed' | 'disallowed' | 'past' | 'future'
+): Line {
+  const finished = (point: Point): number => point.finished ?? point.calls
+  return overIntervals(
+    name,
+    joinIntervals(points, finished, LEAST_CALLS),
+    (before, after) => (after[counted]! - before[counted]!) / (finished(after) - finished(before))
+  )
 }
 
 function service(points: readonly Point[]): Plot {
-  const made = points.at(-1)!.calls > 0
-  const failed = rates(
-    points,
-    (before, after) => (after.failed - before.failed) / Math.max(1, after.calls - before.calls)
-  )
+  const lines = [shareOfCalls('failed', points, 'failed')]
+  if (points.at(-1)!.disallowed) lines.push(shareOfCalls('disallowed by an adapter', points, 'disallowed'))
   return {
     name: 'service',
     title: 'Failed calls',
-    caption: 'The percentage of calls that timed out or were rejected. Each call is made at its caller’s version.',
+    caption: 'The percentage of calls that timed out or were rejected, at the time when they ended.',
     x: simulated,
     y: { label: 'calls', format: formatPercent },
-    lines: made ? [{ name: 'failed', points: failed }] : [],
+    lines,
     steps: true
+  }
+}
+
+/** The plot is empty if no adapter has served a call. */
+function adapters(points: readonly Point[]): Plot {
+  const { past = 0, future = 0 } = points.at(-1)!
+  const kinds = past + future === 0 ? [] : (['past', 'future'] as const)
+  return {
+    name: 'adapters',
+    title: 'Calls through adapters',
+    caption:
+      'The percentage of calls that an adapter served. A past adapter serves older callers, and a future adapter serves newer ones.',
+    x: simulated,
+    y: { label: 'calls', format: formatPercent },
+    lines: kinds.map((kind) => shareOfCalls(`${kind} adapter`, points, kind)),
+    stacked: true
   }
 }
 
@@ -166,14 +233,16 @@ function load(points: readonly Point[]): Plot {
 }
 
 function traffic(points: readonly Point[]): Plot {
-  const perSecond = rates(points, (before, after) => ((after.bytes - before.bytes) / (after.atMs - before.atMs)) * 1000)
+  const intervals = joinIntervals(points, ({ atMs }) => atMs, SHORTEST_MS)
+  const perSecond = (before: Point, after: Point): number =>
+    ((after.bytes - before.bytes) / (after.atMs - before.atMs)) * 1000
   return {
     name: 'traffic',
     title: 'Fleet traffic',
     caption: 'The total number of bytes per second that the peers sent.',
     x: simulated,
     y: { label: 'per second', format: formatBytes },
-    lines: [{ name: 'sent', points: perSecond }],
+    lines: [overIntervals('sent', intervals, perSecond)],
     steps: true
   }
 }
@@ -196,12 +265,14 @@ export function comparisons(runs: readonly Run[]): Plot[] {
   if (shown.length < 2 || shown.some(({ curves }) => curves.points.length < 2)) return []
   const reached = (step: Stage) =>
     shown.map(({ outcome, curves }) => reachedLine(formatVariant(outcome.variant), curves, step))
-  const down = shown.map(({ outcome, curves: { points, acceptedAtMs } }) => ({
-    name: formatVariant(outcome.variant),
-    points: points
-      .filter(({ atMs }) => atMs > acceptedAtMs)
-      .map((point): XY => [point.atMs - acceptedAtMs, countDown(point)])
-  }))
+  const down = shown.map(({ outcome, curves: { points, acceptedAtMs } }): Line => {
+    const first = Math.max(
+      0,
+      points.findLastIndex(({ atMs }) => atMs <= acceptedAtMs)
+    )
+    const { name, points: steps } = downLine(formatVariant(outcome.variant), points.slice(first))
+    return { name, points: steps.map(([atMs, peers]) => [Math.max(SHORTEST_MS, atMs - acceptedAtMs), peers]) }
+  })
   const y = { label: 'peers', format: formatPercent }
   const plot = (name: string, title: string, caption: string, lines: Line[], axis: Axis = y): Plot => ({
     name: `compared-${name}`,

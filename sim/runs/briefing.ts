@@ -1,17 +1,37 @@
 /** Summarises a run in about ten lines for decision makers: what happens, when, and at what risk. */
+
 import { formatCount, formatPercent } from '../../src/format.ts'
 import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
+import { UNNAMED } from '../scenario-file/schema.ts'
+import { describeCallers } from './assumptions.ts'
 import { hasPlanningMeasures } from './earlier-releases.ts'
 import type { Outcome } from './outcome.ts'
+import { numberOf } from './version-numbers.ts'
 
 /** The fraction of peers that the example of a rare bug affects. */
 const RARE = 0.01
 
+/** Names the scenario, if it has a name, and the last upgrade of these runs. */
+export function formatTitle(outcomes: readonly Outcome[]): string {
+  const { scenario } = outcomes[0]!
+  const upgrades = new Set(outcomes.map(nameUpgrade))
+  const subject = upgrades.size === 1 ? [...upgrades][0]! : 'several upgrades'
+  return scenario === UNNAMED ? `Roll-out of ${subject}` : `${scenario}: ${subject}`
+}
+
+function nameUpgrade({ versions, services }: Outcome): string {
+  if (!versions?.length) return 'an upgrade'
+  const version = `version ${numberOf(versions, versions.length)}`
+  return services === undefined ? version : `${version} of ${services.join(', ')}`
+}
+
 /** Returns the summary. It is empty for a run from an earlier release, which lacks the necessary measures. */
 export function formatBriefing(outcome: Outcome): string[] {
   if (!hasPlanningMeasures(outcome)) return []
-  const { peers, sites, scenario, upgraded, availability, mostDown, seed } = outcome
-  const version = `version ${outcome.versions.at(-1)?.version ?? 1}`
+  const { peers, sites, callers, upgraded, availability, mostDown, seed } = outcome
+  const cut =
+    mostDown.cutOff === undefined ? '' : `, ${mostDown.cutOff.toLocaleString('en')} of them only cut off by a partition`
+  const assumed = callers === undefined ? '' : ` This assumes that ${describeCallers(callers)}.`
   const there = sites === undefined ? '' : ` at ${sites.sites.toLocaleString('en')} sites`
   const source = sites?.source === undefined ? 'one peer' : sites.source.site
   const { first, start } = outcome
@@ -27,11 +47,11 @@ export function formatBriefing(outcome: Outcome): string[] {
   const { served, longestOutageMs } = availability
   const outage = longestOutageMs === 0 ? 'no outage' : `the longest outage lasts ${formatElapsed(longestOutageMs)}`
   return [
-    `${scenario}: ${version} for ${peers.toLocaleString('en')} peers${there} (simulated, seed ${seed})`,
+    `${formatTitle([outcome])} for ${peers.toLocaleString('en')} peers${there} (simulated, seed ${seed})`,
     `What happens: the upgrade is injected at ${source}. ${order}`,
     `When: counting from the injection${at(0)}, ${reached}.`,
     `Result: ${resultIn(outcome)}`,
-    `Service: available ${formatPercent(served.time)} of the time; ${outage}; at most ${formatCount(mostDown.peers, 'peer')} down at once.`,
+    `Service: available ${formatPercent(served.time)} of the time; ${outage}; at most ${formatCount(mostDown.peers, 'peer')} down at once${cut}.${assumed}`,
     `Network: ${networkIn(outcome)}`,
     `Risk if the version fails everywhere: ${first === undefined ? `all ${peers.toLocaleString('en')} peers may try it` : `about ${formatCount(first, 'peer')} ${first === 1 ? 'tries' : 'try'} it`}; each peer rolls back automatically.`,
     `Risk if a bug affects 1% of the peers: ${rareFault(first)}`

@@ -1,5 +1,7 @@
 /** Handles the results of earlier releases, which `upstart sim merge` accepts although they lack some measures (SPEC J3). */
-import { countUpgrading, type Point } from '../checks/measures.ts'
+
+import { countUpgrading } from '../checks/measures.ts'
+import type { Point } from '../checks/time-series.ts'
 import type { Outcome } from './outcome.ts'
 
 /** Returns whether a result has the measures of downtime, load and traffic that the planning reports need. */

@@ -27,6 +27,7 @@ const SECTIONS: Readonly<Record<string, readonly Figure[]>> = {
     ['availability.served.calls', 'Successful calls', formatPercent],
     ['availability.longestOutageMs', 'Longest outage', formatElapsed],
     ['mostDown.peers', 'Most down at once', peers],
+    ['mostDown.cutOff', 'Of those, only cut off by a partition', peers],
     ['badVersion.tried', 'Tried the bad version', peers],
     ['stuck', 'Unfinished', peers]
   ],
@@ -50,6 +51,8 @@ const SECTIONS: Readonly<Record<string, readonly Figure[]>> = {
     ['availability.refused', 'Refused because of overload', calls],
     ['availability.disallowed', 'Disallowed by an adapter', calls],
     ['availability.simulated', 'Served by an adapter', calls],
+    ['availability.past', 'Served by a past adapter', calls],
+    ['availability.future', 'Served by a future adapter', calls],
     ['availability.waited', 'Calls that had to wait', calls],
     ['availability.longestMs', 'Longest call', formatElapsed],
     ['mostDown.ofGroup', 'Most down at once in one group', peers],

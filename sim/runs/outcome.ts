@@ -4,7 +4,8 @@
  */
 
 import { type CensusError, censusError } from '../checks/census-error.ts'
-import { type Percentiles, type Point, quantilesOf, type Reached, type Stage } from '../checks/measures.ts'
+import { type Percentiles, quantilesOf, type Reached, type Stage } from '../checks/measures.ts'
+import type { Point } from '../checks/time-series.ts'
 import { type Result, type RunOptions, Simulator } from '../fleet/simulator.ts'
 import { roundTo, sum } from '../numbers.ts'
 import { drawScenario } from '../random/scenario.ts'
@@ -14,9 +15,11 @@ import type { Enclosed } from '../scenario-file/attachments.ts'
 import { compile } from '../scenario-file/compile.ts'
 import { expectedEndMs } from '../scenario-file/expected-duration.ts'
 import type { Document } from '../scenario-file/schema.ts'
+import { type Callers, findCallers, listAssumptions } from './assumptions.ts'
 import { firstPeers } from './first-peers.ts'
 import { withListedNames } from './listed-names.ts'
 import { optimizeFor } from './optimizing.ts'
+import { withVersionNumbers } from './version-numbers.ts'
 
 /** The fields that a sweep varies, with this run's values as the user wrote them. */
 export type Variant = Readonly<Record<string, string>>
@@ -64,6 +67,11 @@ export interface Outcome
   start?: { at: string; timezone: string; injectedMs: number }
   /** The number of peers that try the latest upgrade first. Absent if the schedule has no canaries or waves. */
   first?: number
+  /** The services of the upgrade files, if there are any. */
+  services?: string[]
+  /** What the run has assumed about calls, and about upgrade files. Absent from results that earlier releases wrote. */
+  callers?: Callers
+  assumptions?: string[]
   /** The description of a random scenario, or an empty string for a scenario file. */
   summary: string
   eventsPerSecond: number
@@ -175,7 +183,11 @@ export function reportProgress(
     watchForming: () => report({ atMs: 0, events: 0, upgraded: 0, versions: {} }),
     watch: ({ kernel, measures }) => {
       const { versions, reasons, upgraded } = measures.now()
-      report({ atMs: kernel.now, events: kernel.events, upgraded, versions, reasons })
+      const numbered = Object.entries(versions).map(([version, peers]) => [
+        scenario.versionNumbers?.[Number(version) - 1] ?? version,
+        peers
+      ])
+      report({ atMs: kernel.now, events: kernel.events, upgraded, versions: Object.fromEntries(numbered), reasons })
     }
   }
 }
@@ -197,13 +209,16 @@ function outcomeOf(
   told: Pick<Outcome, 'scenario' | 'variant' | 'run' | 'summary'>
 ): Outcome {
   const listed = { ...result, stuck: result.stuck.slice(0, MAX_STUCK) }
-  const named = withListedNames(listed, scenario)
+  const named = withListedNames(withVersionNumbers(listed, scenario.versionNumbers), scenario)
   const { seed, commit, peers, events, traffic, messages, stuck, informed, fetched, upgraded, ...others } = named
   const { served, ...rest } = others
   const roundMs = roundMsOf(scenario)
   return {
     ...told,
     outcome: endOf(result),
+    ...(scenario.versionNumbers && { services: scenario.lineages }),
+    callers: findCallers(scenario),
+    assumptions: listAssumptions(scenario),
     seed,
     commit,
     peers,

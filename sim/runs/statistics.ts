@@ -69,7 +69,11 @@ export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = 
   'messages.duplicates': (one) => one.messages.duplicates,
   'census.rmsError': (one) => one.census?.rmsError ?? Number.NaN,
   events: (one) => one.events,
-  stuck: (one) => one.stuck.peers
+  stuck: (one) => one.stuck.peers,
+  // These are also the columns of runs.csv, so a new measure goes to the end.
+  'availability.past': (one) => one.availability.past ?? Number.NaN,
+  'availability.future': (one) => one.availability.future ?? Number.NaN,
+  'mostDown.cutOff': (one) => (one.partitions?.length ? (one.mostDown.cutOff ?? 0) : Number.NaN)
 }
 
 /** Returns whether a measure is a time in milliseconds. */

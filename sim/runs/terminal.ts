@@ -1,17 +1,19 @@
 /** Formats the summary of a run for the terminal and the report. */
 
-import { formatPercent } from '../../src/format.ts'
+import { formatCount, formatPercent } from '../../src/format.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
 import type { Peak } from '../network/traffic-meter.ts'
+import { describeCallers } from './assumptions.ts'
 import { hasPlanningMeasures } from './earlier-releases.ts'
 import { isTimeOver, type Outcome } from './outcome.ts'
+import { numberOf } from './version-numbers.ts'
 
 /** Describes how a run ended, and how long the peers took to upgrade. */
 export function formatResult(outcome: Outcome): string {
   const { peers, upgraded } = outcome
   const { version } = outcome.versions?.at(-1) ?? {}
-  const injected = version === undefined ? 'the upgrade' : `version ${version}`
+  const injected = version === undefined ? 'the upgrade' : `version ${numberOf(outcome.versions, version)}`
   const went =
     upgraded.peers === 0
       ? ''
@@ -60,6 +62,9 @@ export function formatFindings(outcome: Outcome): string[] {
   return [
     ...describeBundle(outcome),
     ...describeService(outcome),
+    ...describePartitions(outcome),
+    ...describeAdapters(outcome),
+    ...describeAssumptions(outcome),
     ...describeBadVersions(outcome),
     ...describeTraffic(outcome),
     ...describeSites(outcome),
@@ -87,7 +92,9 @@ function describeVersions({ versions, changed }: Outcome): string[] {
   if (versions.length <= 2) return []
   const ran = versions
     .slice(1)
-    .map((one) => `version ${one.version} ran on ${one.ran} peers and was skipped by ${one.skipped}`)
+    .map(
+      (one) => `version ${numberOf(versions, one.version)} ran on ${one.ran} peers and was skipped by ${one.skipped}`
+    )
   const often = Object.entries(changed).map(([times, count]) => `${count} ${TIMES[Number(times)] ?? `${times} times`}`)
   return [`  ${ran.join('; ')}; peers migrated: ${often.join(', ')}`]
 }
@@ -98,7 +105,9 @@ function describeBadVersions({ versions, peers, gaveUp }: Outcome): string[] {
     if (!isBad || tried === 0) return []
     const isCaught = tried === canaries && gaveUp === undefined
     const first = canaries === 0 ? '' : isCaught ? ': caught by canaries' : `, ${canaries} of them canaries`
-    return [`  bad version ${version}: ${tried} of ${peers} peers tried it${first}; it failed on ${failed}`]
+    return [
+      `  bad version ${numberOf(versions, version)}: ${tried} of ${peers} peers tried it${first}; it failed on ${failed}`
+    ]
   })
 }
 
@@ -142,11 +151,13 @@ function describeService({ availability, mostDown, load }: Outcome): string[] {
   const answered = `${formatPercent(served.calls)} of ${calls} calls (${failed} failed${isRefused}; ${disallowed} disallowed; the longest took ${formatElapsed(longestMs)})`
   const outage =
     longestOutageMs === 0 ? '' : `; longest outage ${formatElapsed(longestOutageMs)} (${after(outageAtMs)})`
-  const { peers, lost, atMs, ofGroup } = mostDown
+  const { peers, lost, cutOff, atMs, ofGroup } = mostDown
+  const cut = cutOff === undefined ? '' : `, ${cutOff} of them only cut off by a partition`
   const gone = lost > 0 ? `, ${lost} of them permanently` : ''
   const group =
     ofGroup === undefined ? '' : `; at most ${ofGroup.members} in one group (${ofGroup.group}, ${after(ofGroup.atMs)})`
-  const down = peers === 0 ? 'no peer was ever down' : `at most ${peers} down at once (${after(atMs)}${gone})${group}`
+  const down =
+    peers === 0 ? 'no peer was ever down' : `at most ${peers} down at once (${after(atMs)}${gone}${cut})${group}`
   const { highest, aboveMs } = load
   const above =
     aboveMs === undefined
@@ -160,6 +171,27 @@ function describeService({ availability, mostDown, load }: Outcome): string[] {
     ...above
   ]
 }
+
+const MAX_PARTITIONS = 3
+
+function describePartitions({ partitions = [], peers: all }: Outcome): string[] {
+  const lines = partitions.slice(0, MAX_PARTITIONS).map(({ peers, atMs, untilMs }) => {
+    const length = untilMs === undefined ? 'until the end' : `for ${formatElapsed(untilMs - atMs)}`
+    return `  partition: ${peers} of ${all} peers were cut off from the others ${after(atMs)}, ${length}`
+  })
+  const more = partitions.length - lines.length
+  return more === 0 ? lines : [...lines, `  and ${formatCount(more, 'more partition')}`]
+}
+
+function describeAdapters({ availability: { calls, past = 0, future = 0 } }: Outcome): string[] {
+  if (past + future === 0) return []
+  return [
+    `  adapters: past adapters served ${formatPercent(past / calls)} of the calls, and future adapters ${formatPercent(future / calls)}`
+  ]
+}
+
+const describeAssumptions = ({ callers, assumptions = [] }: Outcome): string[] =>
+  callers === undefined ? [] : [describeCallers(callers), ...assumptions].map((one) => `  assumed: ${one}`)
 
 const after = (ms: number): string => `after ${formatElapsed(ms)}`
 

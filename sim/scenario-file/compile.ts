@@ -6,8 +6,9 @@ import { deadline, defaultSchedule } from '../../src/schedule/dsl.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { type Constraint, conditionsOf, type Schedule } from '../../src/schedule/schedule.ts'
 import { withWaveGuard } from '../../src/schedule/wave-guards.ts'
+import { independentSchedule } from '../../src/upgrade/application/independent-hosts.ts'
 import { pieceLengthFor } from '../../src/upgrade/piece-table.ts'
-import { decodeMarkers } from '../../src/upgrade/version-facts.ts'
+import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import { bare, takesArguments, type WrittenSchedule } from '../../src/upgrade/written-schedule.ts'
 import {
   calmHost,
@@ -28,16 +29,18 @@ import {
   EPOCH_MS,
   firstRosters,
   immediateSchedule,
+  quantile,
   type Scenario,
   scenario,
   schedulesOf,
   type UpgradeAction
 } from '../scenario.ts'
-import type { Enclosed, RealRehearsal, RealUpgrade } from './attachments.ts'
+import type { Enclosed, RealRehearsal } from './attachments.ts'
 import { expandFaults } from './faults.ts'
 import type { PeerList } from './inventory.ts'
 import { buildInventory } from './inventory-fleet.ts'
-import { checkApprovals, operatorActions } from './operator.ts'
+import { checkApprovals, describeVersions, operatorActions } from './operator.ts'
+import { PackedUpgrades } from './packed-upgrades.ts'
 import { evaluateModule } from './schedule-code.ts'
 import { type Document, type DocumentUpgrade, requestsSchema, upgradesWithPaths } from './schema.ts'
 import { serverOf, serversOf } from './servers.ts'
@@ -59,9 +62,9 @@ const STRICT_PEERS = 300
 export function compile(document: Document, enclosed: Enclosed, seed: number): Scenario {
   const { peers, groups, late, disk } = document
   const start = startingOf(document)
-  const lineages = lineagesOf(document, enclosed)
+  const files = new PackedUpgrades(document, enclosed)
   const times = timesOf(document)
-  const made = times.map((atMs, index) => upgradeAction(document, enclosed, index, lineages, atMs))
+  const made = times.map((atMs, index) => upgradeAction(document, enclosed, index, files, atMs))
   const inventory = enclosed.inventory === undefined ? undefined : buildInventory(enclosed.inventory, peers)
   const places = placesOf(document, enclosed.inventory)
   checkLabels(document, places, enclosed.inventory, new Set(inventory?.rows.map(({ name }) => name)))
@@ -76,7 +79,8 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
     online: document.online,
     groupSize: groups.size,
     unavailable: mostDown(made.slice(1)),
-    lineages,
+    lineages: files.lineages,
+    ...(files.numbers && { versionNumbers: files.numbers }),
     labels: document.labels,
     places,
     topology: document.topology === 'scale-free' ? 'scale-free' : 'random',
@@ -99,7 +103,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
     ...serversOf(document),
     processors: processorsOf(document),
     disk: { syncMs: disk.sync, storeMs: disk.store },
-    calls: callsOf(document),
+    calls: callsOf(document, files),
     writesPerSecond: document.writes,
     ...requestsOf(document, made),
     idleMs: document.idle,
@@ -134,16 +138,21 @@ function requestsOf({ requests }: Document, made: readonly UpgradeAction[]): Pic
   }
 }
 
-function callsOf({ calls, upgrades }: Document): CallOptions {
-  const { deadline: deadlineMs, overDay, version, capacity, ...same } = calls
+function callsOf({ calls, upgrades, groups }: Document, files: PackedUpgrades): CallOptions {
+  const { deadline: deadlineMs, overDay, version, capacity, failover, ...same } = calls
+  const hasGroups = groups.size > 0
+  const hasAlternative = hasGroups || calls.from === 'clients'
+  const isUnversioned = files.isApplication && version === undefined
   if (version !== undefined && version > upgrades.length + 1)
-    throw new FieldError(['calls', 'version'], `this scenario only has versions 1 to ${upgrades.length + 1}`)
+    throw new FieldError(['calls', 'version'], describeVersions(upgrades.length + 1, files.numbers))
   const times = Object.entries(overDay ?? {}).map(([time, factor]): [number, number] => {
     return [parseTimeOfDay(time)! * 60_000, factor]
   })
   return {
     ...same,
     deadlineMs,
+    failover: failover ?? (hasAlternative && !files.hasOwnData(hasGroups)),
+    ...(isUnversioned && { isUnversioned }),
     ...(overDay === undefined ? {} : { overDay: times.sort(([a], [b]) => a - b) }),
     ...(version === undefined ? {} : { version }),
     ...(capacity === undefined ? {} : { capacity })
@@ -157,30 +166,6 @@ function mostDown(made: readonly UpgradeAction[]): number {
     Math.min(...constraints.map((one) => (one.kind === 'rolling' ? one.unavailable : Number.POSITIVE_INFINITY)))
   )
   return Math.max(1, ...bounds)
-}
-
-/** Returns the lineage names. If the scenario uses upgrade files, the names are those of the classes that the first file upgrades. */
-function lineagesOf({ classes, upgrades, install }: Document, { upgrades: real }: Enclosed): string[] {
-  const named = upgrades.flatMap((one, index) => (one.file === undefined ? [] : [{ index, file: real[one.file]! }]))
-  if (install.file !== undefined)
-    throw new FieldError(
-      ['install', 'file'],
-      'an upgrade file cannot install version 1; list the file under "upgrades"'
-    )
-  const first = named[0]
-  if (first === undefined) return classes ?? ['Thing']
-  const names = first.file.classes.map(({ from, to }) => from ?? to)
-  if (classes !== undefined)
-    throw new FieldError(
-      ['classes'],
-      `the upgrade file already defines the classes (${names.join(', ')}); remove this field`
-    )
-  for (const { index, file } of named) {
-    if (file.classes.length === names.length) continue
-    const text = `this file upgrades ${file.classes.length} classes, but the first file upgrades ${names.length}; all upgrades in a scenario must have the same classes, so use a separate scenario for each file`
-    throw new FieldError(['upgrades', index, 'file'], text)
-  }
-  return names
 }
 
 const mapValues = <A, B>(map: Record<string, A>, of: (value: A) => B): Record<string, B> =>
@@ -216,80 +201,86 @@ function upgradeAction(
   document: Document,
   enclosed: Enclosed,
   index: number,
-  lineages: string[],
+  files: PackedUpgrades,
   atMs: number
 ): UpgradeAction {
   const [one, path] = upgradesWithPaths(document)[index]!
-  const real = one.file === undefined ? undefined : enclosed.upgrades[one.file]!
-  if (real?.version === 1)
-    throw new FieldError(
-      [...path, 'file'],
-      'this file installs version 1, which the fleet already runs; use the upgrade file for a later version'
-    )
-  if (real?.classes.some((each) => decodeMarkers(each.schedule).server !== undefined) === true)
-    throw new FieldError(
-      [...path, 'file'],
-      'a packed server cannot be simulated; describe it in a scenario with "servers", as the "cluster" scenario does'
-    )
+  const real = files.at(index)
+  const classes = real?.classes.map(({ upgrade }) => upgrade)
   const { pieces, pieceBytes } = real ?? piecesOf(one.bundle ?? 1024 ** 2)
-  const isRepair = one.replaces !== undefined
-  const own = scheduleOf(document, one.schedule, isRepair, [...path, 'schedule'])
-  const usual = index === 0 ? immediateSchedule : productsDefault(document, isRepair)
-  const ended = ({ when, constraints }: Schedule): Schedule =>
-    one.deadline === undefined ? { when, constraints } : { when: deadline(when, { after: one.deadline }), constraints }
-  const simulate = real?.classes.find((each) => each.simulate !== undefined)?.simulate
-  const code = { ...real?.code, ...(own === undefined ? {} : enclosed.code) }
   if (one.replaces !== undefined && one.replaces > index)
     throw new FieldError([...path, 'replaces'], `version ${index + 1} can only replace versions 1 to ${index}`)
+  const replaces = one.replaces === undefined ? files.findReplaced(index) : one.replaces - 1
+  const defaults = defaultsOf(document, files.isApplication, replaces !== undefined)
+  const written = scheduleOf(document, one.schedule, defaults, [...path, 'schedule'])
+  const own = written && files.translateConditions(written)
+  const packed = own === undefined ? real && files.listSchedules(real) : undefined
+  const usual = index === 0 ? immediateSchedule : defaults.schedule
+  const ended = ({ when, constraints }: Schedule): Schedule =>
+    one.deadline === undefined ? { when, constraints } : { when: deadline(when, { after: one.deadline }), constraints }
+  const simulate = classes?.find((each) => each.simulate !== undefined)?.simulate
+  const code = { ...real?.code, ...(own === undefined ? {} : enclosed.code) }
+  const effort = effortOf(one, enclosed)
+  const migratesOnce = decodeVersion(classes?.[0])?.runHost !== undefined
   return {
     atMs,
     what: 'upgrade',
-    schedule: ended(own ?? real?.classes[0]?.schedule ?? usual),
-    ...(own === undefined && real !== undefined
-      ? { schedules: mapValues(lineageSchedules(real, lineages), ended) }
-      : {}),
+    schedule: ended(own ?? packed?.[files.lineages[0]!] ?? usual),
+    ...(packed && { schedules: mapValues(packed, ended) }),
+    ...(real && { file: files.translate(index) }),
+    ...(files.isApplication && { isRelease: true }),
     ...(simulate === undefined ? {} : { simulate }),
     ...(Object.keys(code).length === 0 ? {} : { code: mapValues(code, evaluateModule) }),
     pieces,
     pieceBytes,
-    future: one.future ?? real?.classes.some((each) => each.future) ?? true,
-    past: one.past ?? real?.classes.some((each) => each.past) ?? true,
+    future: one.future ?? classes?.some((each) => each.future !== null) ?? true,
+    past: one.past ?? classes?.some((each) => each.past !== null) ?? true,
     ...(one.from === undefined ? {} : { from: one.from }),
-    ...(one.replaces === undefined ? {} : { replaces: one.replaces - 1 }),
+    ...(replaces === undefined ? {} : { replaces }),
     ...(one.broken ? { broken: 1 } : {}),
     ...(one.errors === undefined ? {} : { errors: one.errors }),
     ...(one.slowdown === undefined ? {} : { slowdown: one.slowdown }),
-    effort: effortOf(one, enclosed),
+    ...(migratesOnce ? planSharedMigration(document, effort) : { effort }),
     ...serverOf(document, one, path)
   }
 }
 
-const lineageSchedules = ({ classes }: RealUpgrade, lineages: string[]): Record<string, Schedule> =>
-  Object.fromEntries(lineages.map((lineage, index) => [lineage, classes[index]!.schedule]))
+/** A shared database is migrated once, so the median duration of the migration goes to that run instead of each host. */
+function planSharedMigration(document: Document, effort: Effort): Pick<UpgradeAction, 'effort' | 'migrateOnce'> {
+  const { transform = uniform(hostOf(document).durationsMs.transform), ...times } = effort.times ?? {}
+  const durationMs = quantile(transform, 0.5)
+  return { effort: { ...effort, times }, migrateOnce: { durationMs, ending: 'succeeds', isRoutine: true } }
+}
 
 function piecesOf(bundleBytes: number): { pieces: number; pieceBytes: number } {
   const pieceBytes = pieceLengthFor(Math.ceil(bundleBytes))
   return { pieces: Math.ceil(bundleBytes / pieceBytes), pieceBytes }
 }
 
-/** Returns the constraints that `upstart pack` adds to a schedule that specifies none. */
-const usualConstraints = ({ groups }: Document): Constraint[] =>
-  groups.size === 0 ? [] : [{ kind: 'rolling', by: 'group', unavailable: groups.unavailable }]
+/** What the product gives an upgrade without a schedule, and a schedule without constraints. */
+interface ScheduleDefaults {
+  schedule: Schedule
+  constraints: Constraint[]
+}
 
-/** Returns the default schedule from docs/reference/schedules.md, with the scenario's limit on unavailable group members. */
-function productsDefault(document: Document, isRepair: boolean): Schedule {
-  const { when, constraints } = defaultSchedule(isRepair || document.servers !== undefined)
-  return { when, constraints: [...usualConstraints(document), ...constraints.filter(({ kind }) => kind !== 'rolling')] }
+/** Returns the defaults from docs/reference/schedules.md, with the scenario's limit on unavailable group members. */
+function defaultsOf({ groups, servers }: Document, isApplication: boolean, isRepair: boolean): ScheduleDefaults {
+  if (isApplication) return { schedule: independentSchedule(), constraints: independentSchedule().constraints }
+  const rolling: Constraint[] =
+    groups.size === 0 ? [] : [{ kind: 'rolling', by: 'group', unavailable: groups.unavailable }]
+  const { when, constraints } = defaultSchedule(isRepair || servers !== undefined)
+  const others = constraints.filter(({ kind }) => kind !== 'rolling')
+  return { schedule: { when, constraints: [...rolling, ...others] }, constraints: rolling }
 }
 
 function scheduleOf(
   document: Document,
   written: WrittenSchedule | string | undefined,
-  isRepair: boolean,
+  defaults: ScheduleDefaults,
   path: FieldPath
 ): Schedule | undefined {
   if (written === undefined) return undefined
-  if (written === DEFAULT && !(DEFAULT in document.schedules)) return productsDefault(document, isRepair)
+  if (written === DEFAULT && !(DEFAULT in document.schedules)) return defaults.schedule
   if (typeof written === 'string') {
     const names = Object.keys(document.schedules)
     const named = document.schedules[written] ?? written
@@ -301,9 +292,9 @@ function scheduleOf(
         : `there is no schedule "${written}"${there}; use "default", a name under "schedules", or a condition such as "gradual: { over: 1h }"`
       throw new FieldError(path, text)
     }
-    return scheduleOf(document, read, isRepair, path)
+    return scheduleOf(document, read, defaults, path)
   }
-  const { when, constraints = usualConstraints(document) } = written
+  const { when, constraints = defaults.constraints } = written
   // Add the guard for waves, as `upstart pack` does.
   return withWaveGuard({ when, constraints }, [])
 }

@@ -9,12 +9,14 @@ import { didYouMean } from '../../src/did-you-mean.ts'
 import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { FieldError, type FieldPath } from '../../src/field-issues.ts'
+import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import type { Enclosed, RealRehearsal } from './attachments.ts'
 import { malformed, parseJson, readPrefix } from './input-files.ts'
 import { groupSizes, type PeerList, parseInventory } from './inventory.ts'
 import { labelsNamedIn, withLabels } from './inventory-fleet.ts'
+import { isOfApplication } from './packed-upgrades.ts'
 import { customModulesIn, readCode } from './schedule-code.ts'
-import { type Document, upgradesWithPaths } from './schema.ts'
+import { type Document, UNNAMED, upgradesWithPaths } from './schema.ts'
 import { normalText } from './table.ts'
 import { readUpgrade } from './upgrade-file.ts'
 import { type Override, parseOverride, ScenarioText } from './yaml-parser.ts'
@@ -126,7 +128,7 @@ interface Written {
   own?: string
 }
 
-const empty = (): Written => ({ name: 'calm', text: '', folder: process.cwd() })
+const empty = (): Written => ({ name: UNNAMED, text: '', folder: process.cwd() })
 
 /** Attributes an error in a referenced file to the scenario field that refers to the file. */
 async function attributeToField<T>(text: ScenarioText, path: FieldPath, read: Promise<T>): Promise<T> {
@@ -169,14 +171,18 @@ async function readScenario(named: string): Promise<Written> {
 /** A schedule for --compare. If it comes from an upgrade file, `code` has the modules of its custom conditions. */
 export interface ComparedSchedule {
   schedule: unknown
+  /** The file of an application's release, without which peers would apply its schedule differently. */
+  file?: string
   code?: Enclosed['code']
 }
 
 /** Loads a schedule for --compare from an upgrade file, from a YAML file, or from an inline name or condition. */
 export async function loadSchedule(written: string): Promise<ComparedSchedule> {
   if (written.endsWith('.upgrade')) {
-    const { classes, code } = await readUpgrade(resolve(written))
-    return { schedule: classes[0]!.schedule, code }
+    const file = resolve(written)
+    const real = await readUpgrade(file)
+    const { schedule } = decodeVersion(real.classes[0]!.upgrade)
+    return { schedule, code: real.code, ...(isOfApplication(real) && { file }) }
   }
   if (!/\.ya?ml$/.test(written)) return { schedule: parseOverride('--compare', 'schedule', written).value }
   const bytes = await readPrefix(written, MAX_SCENARIO_BYTES, 'specify a file that contains a schedule')

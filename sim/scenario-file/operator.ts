@@ -26,6 +26,13 @@ export function operatorActions(document: Document, fleet: Scenario, upgrades: n
   return operator.map((one, index) => actionOf(one, fleet, upgrades + rosters + lifted(index)))
 }
 
+/** Says which versions the fields of a scenario can name. @param numbers see `Scenario.versionNumbers` */
+export function describeVersions(count: number, numbers: readonly number[] = []): string {
+  const range = `this scenario only has versions 1 to ${count}`
+  const last = numbers.at(-1) ?? count
+  return last === count ? range : `${range}, whatever numbers its files have; write ${count} for version ${last}`
+}
+
 const PAUSES: ReadonlySet<Written['do']> = new Set(['pause', 'hold'])
 const LIFTS: ReadonlySet<Written['do']> = new Set(['resume', 'unhold', 'release'])
 
@@ -36,7 +43,7 @@ function check(
   unfit: (field: string, text: string) => FieldError
 ): void {
   if ('version' in one && one.version !== null && one.version > upgrades)
-    throw unfit('version', `this scenario only has versions 1 to ${upgrades}`)
+    throw unfit('version', describeVersions(upgrades, fleet.versionNumbers))
   if ('node' in one && one.node !== undefined && one.node >= fleet.peers)
     throw unfit('node', `there is no such peer; peers are numbered 0 to ${fleet.peers - 1}`)
   const isOfGroup = one.do === 'roster' || one.do === 'exclude'

@@ -22,6 +22,9 @@ import {
   timeZone
 } from './times-of-day.ts'
 
+/** The name that results give the scenario if the command names none. */
+export const UNNAMED = 'calm'
+
 /** The maximum number of field names that an error lists. A longer list would not help. */
 const MAX_LISTED = 12
 
@@ -103,7 +106,7 @@ export const upgradeSchema = fields({
   from: z
     .union([z.string().min(1), where], 'expected labels such as { region: eu }, or a peer name from the inventory')
     .optional(),
-  /** A file created by `upstart pack`. The simulation uses its classes, schedules, bundle size and adapters. */
+  /** An upgrade file, from which peers take all that they know about the version. */
   file: z.string().min(1).optional(),
   schedule: scheduleOrName.optional(),
   /** The longest time that a peer waits for the schedule's condition after learning of the upgrade. */
@@ -389,6 +392,10 @@ const callsSchema = fields({
   deadline: duration.default(5000),
   /** Whether calls come from external clients, which call continuously, or from peers, which call only while they are serving. */
   from: z.enum(['clients', 'fleet'], 'expected "clients" (external callers) or "fleet"').default('clients'),
+  /** Whether another peer can serve a call if the called one cannot. @default false if each peer has its own data */
+  failover: z
+    .boolean('expected true if another peer can serve a call, or false if each client stays with its host')
+    .optional(),
   /** The version at which clients call. @default clients upgrade at the same pace as the peers */
   version: version.optional(),
   /** Factors for `perSecond` by time of day. The load is interpolated linearly between the given times. */

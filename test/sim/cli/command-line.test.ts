@@ -1,11 +1,14 @@
 /** The simulator's command line, in this process. */
+
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
+import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { createArchive } from '../../../node/bundles/archive.ts'
 import { writeUpgradeFile } from '../../../node/bundles/upgrade-file.ts'
 import { commaSeparated, simulate } from '../../../sim/cli/command-line.ts'
 import type { Outcome } from '../../../sim/runs/outcome.ts'
@@ -241,9 +244,9 @@ describe('sim/cli/command-line', () => {
 
   it('an upgrade file supplies the classes, schedules and bundle, and a rehearsal supplies the times', async () => {
     const upgrade = join(folder, 'v2.upgrade')
-    const bundle = new Uint8Array(700_000)
+    const bundle = await createArchive(new Map([['int-set.js', new Uint8Array(700_000)]]))
     const pieces = Array.from({ length: 3 }, () => 'a'.repeat(64))
-    const table = { length: bundle.length, sha256: 'b'.repeat(64), pieceLength: 262_144, pieces }
+    const table = { length: bundle.length, sha256: hash('sha256', bundle), pieceLength: 262_144, pieces }
     const [first] = testManifest('c'.repeat(64)).classes
     const manifest = testManifest('c'.repeat(64), {
       version: 2,

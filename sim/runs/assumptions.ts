@@ -1,0 +1,46 @@
+/** States what a run has assumed, where its figures would be misread without that. */
+import { namesPeers } from '../../src/schedule/selected-peers.ts'
+import { formatElapsed } from '../format.ts'
+import { isRehearsed, isUpgrade, type Scenario } from '../scenario.ts'
+
+/** Who makes the calls, and which other peers they try if the called one is down. */
+export interface Callers {
+  from: 'clients' | 'fleet'
+  failover: 'none' | 'group' | 'fleet'
+}
+
+export function findCallers({ calls, groupSize }: Scenario): Callers {
+  const { from = 'fleet', failover = groupSize > 0 || from === 'clients' } = calls
+  if (!failover) return { from, failover: 'none' }
+  return { from, failover: groupSize > 0 ? 'group' : 'fleet' }
+}
+
+const CALLERS: Record<Callers['from'], Record<Callers['failover'], string>> = {
+  clients: {
+    none: 'each client stays with its own host, even during a partition',
+    group: 'a client can use any member of its group',
+    fleet: 'a client can use any peer, so the service is up while one peer serves'
+  },
+  fleet: {
+    none: 'peers call each other, and only the called peer can serve a call',
+    group: 'peers call each other, and any member of the called group can serve a call',
+    fleet: 'peers call each other, and any peer can serve a call'
+  }
+}
+
+export const describeCallers = ({ from, failover }: Callers): string =>
+  `${CALLERS[from][failover]} (calls.failover: ${failover !== 'none'})`
+
+/** Lists what the simulator has supplied because an upgrade file cannot say it. */
+export function listAssumptions({ actions, versionNumbers }: Scenario): string[] {
+  if (versionNumbers === undefined) return []
+  const upgrades = actions.filter(isUpgrade)
+  const found = [`all peers start with version ${versionNumbers[0]}`]
+  if (upgrades.some(isRehearsed)) found.push('a rehearsal takes as long as the migration and two starts')
+  if (upgrades.some(({ schedule }) => namesPeers(schedule.when)))
+    found.push('the first simulated peers are the hosts that the schedule names')
+  for (const { migrateOnce } of upgrades)
+    if (migrateOnce !== undefined)
+      found.push(`"migrateOnce" takes ${formatElapsed(migrateOnce.durationMs)}, and an operator repeats a lost run`)
+  return [...new Set(found)]
+}
