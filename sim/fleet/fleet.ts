@@ -2,7 +2,9 @@
  * The interface through which the operator, fault injection, hostile peers and the warm start access the simulator. `Simulator`
  * implements it.
  */
+
 import type { RunHost } from '../../src/schedule/markers.ts'
+import type { Condition } from '../../src/schedule/schedule.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import type { Checkers } from '../checks/checkers.ts'
 import type { Measures } from '../checks/measures.ts'
@@ -32,6 +34,7 @@ export interface Fleet {
   /** Undefined if no release has a `migrateOnce`. */
   readonly migrations:
     | {
+        prepare(plan: MigrationPlan, when: Condition): void
         nameHost(node?: number): RunHost
         nameRivalHost(node?: number): RunHost
         onRelease(entry: Entry, plan: MigrationPlan): void

@@ -3,8 +3,10 @@
  * before the release is approved, and returns after the others have it. Hosts are named by their rank as canaries, which depends on
  * their ids.
  */
+
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
+import { trySandbox } from '../../node/host/sandbox.ts'
 import { Simulator } from '../../sim/fleet/simulator.ts'
 import * as simulatedHashing from '../../sim/names.ts'
 import { compile } from '../../sim/scenario-file/compile.ts'
@@ -127,7 +129,8 @@ describe('M83: the order of events on real and on simulated peers', function () 
     ['is the same for a release that is rehearsed and stops first', 'Till', 'data: [sales.txt]', 'rehearse'],
     ['is the same for a release that overlaps', 'Front', 'overlap: true\nrehearse: none', 'overlap']
   ] as const)
-    it(title, async () => {
+    it(title, async function () {
+      if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
       const file = await ship(name, settings)
       const real = await playReal(name, file)
       assert.deepEqual(await playSimulated(file), real)
