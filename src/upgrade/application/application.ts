@@ -99,7 +99,7 @@ export function checkVolumePlaces(
     if (entry === undefined) continue
     const unlist =
       entry.length < path.length ? `list the other parts of ${entry} in "data"` : `remove ${entry} from "data"`
-    const message = `this volume would hide files in "data"; ${unlist}. If the hosts have files there, ${adviseMove(path, directory)} (docs/tasks/application-data.md#store-uploads)`
+    const message = `this volume would hide files in "data"; ${unlist}. If the hosts have files there, ${adviseMove(path, directory)} (docs/tasks/application-storage.md#store-uploads)`
     context.addIssue({ code: 'custom', path: ['volumes', path], message })
   }
   for (const [prefix, directory] of Object.entries(assets)) {

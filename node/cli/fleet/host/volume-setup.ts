@@ -11,7 +11,7 @@ import { arrangeUnit, chooseWritablePath, inspectVolume, type RemoteVolume } fro
 type NamedHost = { name: string; remote: RemoteHost }
 
 const SAME_ID =
-  'a file server such as NFS needs the same user id on all hosts (docs/tasks/application-data.md#store-uploads)'
+  'a file server such as NFS needs the same user id on all hosts (docs/tasks/application-storage.md#store-uploads)'
 
 /** Arranges the hosts of one command, and compares each of them with the first. */
 export class VolumeSetup {
