@@ -31,8 +31,14 @@ const CALLERS: Record<Callers['from'], Record<Callers['failover'], string>> = {
 export const describeCallers = ({ from, failover }: Callers): string =>
   `${CALLERS[from][failover]} (calls.failover: ${failover !== 'none'})`
 
+export function listAssumptions(scenario: Scenario): string[] {
+  const { perSecond, deadlineMs } = scenario.calls
+  const waiting = `a call waits for up to ${formatElapsed(deadlineMs)}, so a shorter outage fails none (calls.deadline)`
+  return [...(perSecond > 0 ? [waiting] : []), ...listSupplied(scenario)]
+}
+
 /** Lists what the simulator has supplied because an upgrade file cannot say it. */
-export function listAssumptions({ actions, versionNumbers }: Scenario): string[] {
+function listSupplied({ actions, versionNumbers }: Scenario): string[] {
   if (versionNumbers === undefined) return []
   const upgrades = actions.filter(isUpgrade)
   const found = [`all peers start with version ${versionNumbers[0]}`]

@@ -65,7 +65,7 @@ describe('upgrade files in the simulator', function () {
       assert.deepEqual(perform(tasks[0]!).outcome.services, ['Till'])
     })
 
-    it('stay up if a rehearsal or an overlap finds the fault', async () => {
+    it('stay up if a rehearsal or an overlap finds the fault @long', async () => {
       for (const contents of [{ rehearse: 'canaries' as const }, { description: OVERLAPPING }]) {
         await files.write(3, contents)
         const { outcome } = await files.play({ upgrades: [{ ...V3, broken: true }], calls: { perSecond: 0 } })
@@ -89,6 +89,12 @@ describe('upgrade files in the simulator', function () {
       const slow = { host: { prove: '500ms', serve: '200ms' }, disk: { sync: '100ms' } }
       const { outcome } = await files.play({ peers: 40, writes: 200, ...slow, upgrades: [V3], faults })
       assert.equal(outcome.upgraded.peers, 40)
+    })
+
+    it('finish a rehearsed release with assets in a fleet that is larger than a view @long', async () => {
+      await files.write(3, { rehearse: 'canaries', description: { assets: { directories: { '/assets': 'public' } } } })
+      const { outcome } = await files.play({ peers: 30, limits: { view: 16 }, strict: false, upgrades: [V3] })
+      assert.deepEqual([outcome.outcome, outcome.upgraded.peers], ['finished', 30])
     })
 
     it('wait until the other hosts have the assets', async () => {
