@@ -75,21 +75,35 @@ function collectOverrides(options: PlanOptions): Override[] {
 
 const around = (ms: number) => [`${ms * 0.75}ms`, `${ms * 1.25}ms`]
 
-async function loadAxes({ sweep, compare }: PlanOptions): Promise<Axis[]> {
+/** Returns the release to which all compared schedules apply, unless the scenario has a service of its own. */
+async function chooseRelease(
+  scenario: string | undefined,
+  options: PlanOptions,
+  compared: readonly ComparedSchedule[]
+): Promise<string | undefined> {
+  const release = compared.find(({ file }) => file !== undefined)?.file
+  if (release === undefined) return undefined
+  const { classes, servers, upgrades } = (await loadScenario(scenario, collectOverrides(options))).document
+  const hasService = [classes, servers, ...upgrades.map(({ file }) => file)].some((one) => one !== undefined)
+  return hasService ? undefined : release
+}
+
+async function loadAxes(scenario: string | undefined, options: PlanOptions): Promise<Axis[]> {
+  const { sweep, compare } = options
   const axes: Axis[] = sweep.map(([key, values]) => ({
     key,
     values: values.map((value) => ({ label: value, overrides: [parseOverride('--sweep', key, value)] }))
   }))
   if (compare !== undefined) {
     const path = 'upgrades.last.schedule'
-    const values = await Promise.all(
-      compare.map(async (label) => {
-        const { schedule, code, file } = await loadSchedule(label)
-        const option = `--compare ${label}`
-        const packed = file === undefined ? [] : [{ option, path: 'upgrades.last.file', value: file }]
-        return { label: labelOf(label), overrides: [...packed, { option, path, value: schedule, code }] }
-      })
-    )
+    const compared = await Promise.all(compare.map(loadSchedule))
+    const release = await chooseRelease(scenario, options, compared)
+    const values = compare.map((label, at) => {
+      const { schedule, code } = compared[at]!
+      const option = `--compare ${label}`
+      const packed = release === undefined ? [] : [{ option, path: 'upgrades.last.file', value: release }]
+      return { label: labelOf(label), overrides: [...packed, { option, path, value: schedule, code }] }
+    })
     axes.push({ key: 'schedule', values })
   }
   return axes
@@ -163,6 +177,25 @@ function versionNotes({ versions = [] }: Partial<PeerList>, { actions }: Scenari
   ]
 }
 
+/** Warns if a field names a version whose file has another number, and if a file replaces none of the scenario's upgrades. */
+function numberNotes({ document, enclosed }: Loaded, { versionNumbers = [], actions }: Scenario): string[] {
+  const { operator, upgrades, calls } = document
+  const commanded = operator.map((one) => ('version' in one ? one.version : undefined))
+  const named = [...commanded, ...upgrades.map(({ replaces }) => replaces), calls.version].flatMap((one) => one ?? [])
+  const notes = named
+    .filter((version) => (versionNumbers[version - 1] ?? version) !== version)
+    .map(
+      (version) =>
+        `a scenario counts its versions from 1, so its version ${version} is version ${versionNumbers[version - 1]} in the report`
+    )
+  for (const [at, { file }] of upgrades.entries()) {
+    if (file === undefined || enclosed.upgrades[file]!.replaces === undefined) continue
+    if (!('replaces' in actions[at + 1]!))
+      notes.push(`${file} replaces a version that the scenario lacks; add the file of that version`)
+  }
+  return notes
+}
+
 /** Warns about unused inventory columns, which the user may have expected to have an effect. */
 function columnNotes({ labels = [] }: Partial<PeerList>, compiled: Scenario, document: unknown): string[] {
   const used = new Set([...labelsNamedIn([compiled.actions, document])].map(simple))
@@ -213,7 +246,7 @@ export async function planRuns(scenario: string | undefined, options: PlanOption
     const tasks = seeds.map((seed, index) => ({ ...task, seed, run: { number: index + 1, of: seeds.length } }))
     return { tasks, estimates: [], description: 'Each scenario is generated at random from its seed.', notes: [] }
   }
-  const variants = combinations(await loadAxes(options))
+  const variants = combinations(await loadAxes(scenario, options))
   if (variants.length * seeds.length > MAX_RUNS)
     throw new Refusal(
       'Usage',
@@ -234,6 +267,7 @@ export async function planRuns(scenario: string | undefined, options: PlanOption
     const inventory = enclosed.inventory ?? {}
     const limits = [
       ...limitNotes(compiled, loaded.text.plain),
+      ...numberNotes(loaded, compiled),
       ...versionNotes(inventory, compiled),
       ...columnNotes(inventory, compiled, document)
     ]

@@ -14,6 +14,7 @@ import { EventKind } from '../kernel/event-queue.ts'
 import type { Machine } from '../machine/machine.ts'
 import { hosts } from '../machine/reference-object.ts'
 import { objectName } from '../names.ts'
+import { listServiceHosts } from '../network/service-hosts.ts'
 import { roundTo } from '../numbers.ts'
 import type { CallOptions } from '../scenario.ts'
 import type { Fleet } from './fleet.ts'
@@ -103,6 +104,8 @@ export class Clients {
   readonly #weight: number
   /** The tick rate, which matches the day's peak load. When the load is lower, each tick adds only a fraction of a call to `#due`. */
   readonly #ticksPerSecond: number
+  /** The peers that run the service, or undefined if all do. */
+  readonly #hosts: readonly number[] | undefined
   #due = 0
   #answered = 0
   #simulationMs = 0
@@ -119,7 +122,12 @@ export class Clients {
     this.#wanted = new Int32Array(highest > 0 ? peers : 0)
     this.#weight = Math.max(1, Math.ceil(highest / MOST_SIMULATED))
     this.#ticksPerSecond = highest / this.#weight
-    this.load = new Load(fleet.scenario, fleet.downtime, () => fleet.kernel.now)
+    this.#hosts = listServiceHosts(fleet.scenario)
+    this.load = new Load(
+      { ...fleet.scenario, peers: this.#hosts?.length ?? peers },
+      fleet.downtime,
+      () => fleet.kernel.now
+    )
     if (highest > 0) this.#scheduleNext()
   }
 
@@ -184,28 +192,31 @@ export class Clients {
     return this.counts
   }
 
+  #pickHost(): number {
+    return this.#hosts === undefined ? this.#random.below(this.#served.length) : this.#random.pick(this.#hosts)
+  }
+
   #scheduleNext(): void {
     this.#fleet.kernel.after(1000 / this.#ticksPerSecond, EventKind.call, 0, 1)
   }
 
   /**
    * Creates a call from an external client. Clients upgrade at the same pace as the peers, so the call uses the version that a
-   * random peer most recently served, even if that peer is now down. A client that stays with its host upgrades with that host.
+   * random peer most recently served, even if that peer is now down.
    */
   #callFromOutside(): Call | undefined {
-    const { machines, kernel, downtime, measures } = this.#fleet
-    const callee = this.#random.below(machines.length)
-    const other = this.#random.below(machines.length)
+    const { kernel, downtime, measures } = this.#fleet
+    const callee = this.#pickHost()
+    const other = this.#pickHost()
     if (!downtime.isMember(callee)) return undefined
-    const followsOther = this.#options.failover !== false && downtime.isMember(other)
-    const version = this.#options.version ?? measures.servedLast(followsOther ? other : callee)
+    const version = this.#options.version ?? measures.servedLast(downtime.isMember(other) ? other : callee)
     return { version, caller: OUTSIDE, callee, begunAt: kernel.now, isAccepted: false }
   }
 
   #callOfPeer(): Call | undefined {
     const { machines, kernel, world } = this.#fleet
     const caller = this.#random.pick(machines)
-    const callee = this.#random.below(machines.length)
+    const callee = this.#pickHost()
     const version = this.#served[caller.index]!
     // The caller must be serving. The callee must have started, must not have departed, and must be within its online hours.
     const { process, departed, isSwitchedOff } = machines[callee]!
@@ -278,8 +289,7 @@ export class Clients {
   #fittingFirst(callee: number, version: number): number[] {
     const { machines } = this.#fleet
     const others = otherMembers(this.#fleet.scenario, callee)
-    if (machines[callee]!.group < 0)
-      for (let tried = 1; tried < TRIED; tried++) others.push(this.#random.below(machines.length))
+    if (machines[callee]!.group < 0) for (let tried = 1; tried < TRIED; tried++) others.push(this.#pickHost())
     const fitting = others.findIndex((node) => this.#fits(node, version))
     return fitting < 0 ? [callee, ...others] : [others[fitting]!, callee, ...others.toSpliced(fitting, 1)]
   }

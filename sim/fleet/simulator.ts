@@ -34,6 +34,7 @@ import { CpuContention } from '../network/cpu-contention.ts'
 import type { LineBytes } from '../network/line-traffic.ts'
 import { Links } from '../network/message-delay.ts'
 import { Network } from '../network/network.ts'
+import { listServiceHosts } from '../network/service-hosts.ts'
 import type { SitesReport } from '../network/site-traffic.ts'
 import { Introductions, labelsOf } from '../network/topology.ts'
 import { isRehearsed, isUpgrade, type Scenario } from '../scenario.ts'
@@ -474,6 +475,8 @@ export class Simulator implements Fleet {
     const { disk, strict } = scenario
     const behindMs = scenario.faults.map((fault) => (fault.what === 'skew' ? -fault.skewMs : 0))
     const originMs = behindMs.reduce((most, one) => Math.max(most, ORIGIN_MS + one), ORIGIN_MS)
+    const hosts = listServiceHosts(scenario)
+    const serviceHosts = hosts && new Set(hosts)
     const clusters = this.clusters ?? this.#options.makeServers?.(this)
     return {
       kernel,
@@ -526,6 +529,7 @@ export class Simulator implements Fleet {
       onWatched: (node, isWatched) => this.clients.onWatched(this.machines[node]!, isWatched),
       onServing: (node, version, object) => {
         this.#options.witness?.onServing(node, object, version)
+        if (serviceHosts?.has(node) === false) return
         downtime.onServing(node, object)
         this.clients.onServing(node, object, version)
         measures.onServing(node, version)

@@ -189,6 +189,7 @@ export class SimulatedHost {
       hosted.copied = 0
       hosted.rate = undefined
       hosted.inFlight.clear()
+      for (const directory of hosted.attempts.values()) directory.standby &&= undefined
     }
   }
 
@@ -204,6 +205,7 @@ export class SimulatedHost {
       one.killed = true
       this.#context.kernel.after(0, EventKind.hostDone, this.#context.index, this.#context.process, one)
     }
+    if (!isOwnFault) for (const directory of hosted.attempts.values()) directory.standby &&= 'killed'
     if (hosted.copied > 0) this.#context.onEvent({ type: 'copy-lost', object, attempt: hosted.copied })
     if (hosted.open?.state !== 'serving' && hosted.open?.state !== 'proven') return
     const { attempt } = hosted.open
@@ -486,13 +488,12 @@ export class SimulatedHost {
 
   /** The data of such a service is in a database elsewhere, so both directories have the same contents. */
   #beginOverlap(hosted: SimulatedObject, command: Extract<HostCommand, { command: 'overlap' }>): string | undefined {
-    const { object, attempt, version, past, future } = command
+    const { object, attempt, version } = command
     this.#onRunsChain(command)
     hosted.copied = 0
     const old = hosted.attempts.get(this.#context.committedAttempt(object) ?? 0)
     if (old === undefined) return 'no version is installed'
-    const standby = { version, past, future: future.filter((one) => one > version) }
-    hosted.attempts.set(attempt, { version, contents: old.contents, complete: true, standby })
+    hosted.attempts.set(attempt, { version, contents: old.contents, complete: true })
     return undefined
   }
 
@@ -518,9 +519,10 @@ export class SimulatedHost {
     const isKept = committed !== undefined && !hosted.attempts.has(attempt) && this.#keepsData(command.version)
     if (committed !== attempt && !isKept) return `the attempt that is committed on disk is ${committed ?? 'none'}`
     if (command.keepsProcess === true) return this.#keepProcess(hosted, command.version)
-    const standby = hosted.attempts.get(attempt)?.standby
-    if (standby !== undefined) {
-      hosted.open = { ...standby, attempt, state: 'serving' }
+    const directory = hosted.attempts.get(attempt)
+    if (directory?.standby !== undefined) {
+      hosted.open = directory.standby === 'killed' ? null : { ...directory.standby, attempt, state: 'serving' }
+      directory.standby = undefined
       return undefined
     }
     if (hosted.open === null && hosted.died === attempt) return undefined
@@ -622,7 +624,13 @@ export class SimulatedHost {
         return this.#remove(hosted, hosted.open, command)
       case 'renumber':
         return this.#renumber(hosted, command)
-      case 'overlap':
+      case 'overlap': {
+        const { attempt, version, past, future } = command
+        const made = hosted.attempts.get(attempt)
+        if (made === undefined) return 'its directory is gone'
+        made.standby = { version, past, future: future.filter((one) => one > version) }
+        return undefined
+      }
       case 'copy':
       case 'warm':
       case 'leader':

@@ -18,7 +18,7 @@ export interface Attempt {
   /** Set once a server has run on the directory, since clients and other members may then have seen its data. */
   isSeen?: true
   /** The process that has started on the directory next to the serving one, and waits to take over. */
-  standby?: ServedVersions
+  standby?: ServedVersions | 'killed' | undefined
 }
 
 /** A command that the host is running. */

@@ -1,6 +1,8 @@
 /** States what a run has assumed, where its figures would be misread without that. */
+
 import { namesPeers } from '../../src/schedule/selected-peers.ts'
 import { formatElapsed } from '../format.ts'
+import { listServiceHosts } from '../network/service-hosts.ts'
 import { isRehearsed, isUpgrade, type Scenario } from '../scenario.ts'
 
 /** Who makes the calls, and which other peers they try if the called one is down. */
@@ -34,7 +36,18 @@ export const describeCallers = ({ from, failover }: Callers): string =>
 export function listAssumptions(scenario: Scenario): string[] {
   const { perSecond, deadlineMs } = scenario.calls
   const waiting = `a call waits for up to ${formatElapsed(deadlineMs)}, so a shorter outage fails none (calls.deadline)`
-  return [...(perSecond > 0 ? [waiting] : []), ...listSupplied(scenario)]
+  const found = perSecond > 0 ? [describeCalledVersion(scenario), waiting] : []
+  const hosts = listServiceHosts(scenario)
+  if (hosts !== undefined) found.push(`the service runs on ${hosts.length} of the peers, as its schedule says`)
+  return [...found, ...listSupplied(scenario)]
+}
+
+function describeCalledVersion({ calls, versionNumbers }: Scenario): string {
+  const { isUnversioned, from, version } = calls
+  if (isUnversioned) return 'requests name no version, so they need no adapter (calls.version)'
+  if (from !== 'clients') return 'a peer calls at the version that its code was written for'
+  if (version === undefined) return 'clients move to a new version at the same pace as the fleet (calls.version)'
+  return `all clients call at version ${versionNumbers?.[version - 1] ?? version} (calls.version)`
 }
 
 /** Lists what the simulator has supplied because an upgrade file cannot say it. */

@@ -6,6 +6,7 @@ import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
 import type { Peak } from '../network/traffic-meter.ts'
 import { describeCallers } from './assumptions.ts'
 import { hasPlanningMeasures } from './earlier-releases.ts'
+import { isKnownCommit } from './git-commit.ts'
 import { isTimeOver, type Outcome } from './outcome.ts'
 import { numberOf } from './version-numbers.ts'
 
@@ -36,6 +37,7 @@ export function formatSummary(outcome: Outcome): string {
   const variant = Object.entries(outcome.variant)
     .map(([key, value]) => `${key}=${value} `)
     .join('')
+  const origin = isKnownCommit(commit) ? ` commit ${commit}` : ''
   const { components, oneSided, neighbours, known } = overlay
   return [
     `${variant}seed ${seed}: ${formatResult(outcome)}`,
@@ -46,7 +48,7 @@ export function formatSummary(outcome: Outcome): string {
     ...violations
       .filter(({ rule }) => !isTimeOver(outcome) || rule !== 'M18')
       .flatMap((one) => [
-        `  VIOLATION ${one.rule} seed ${seed} commit ${commit} at ${one.atMs.toFixed(1)} ms, ${one.peer}: ${one.text}`,
+        `  VIOLATION ${one.rule} seed ${seed}${origin} at ${one.atMs.toFixed(1)} ms, ${one.peer}: ${one.text}`,
         // If the run was abandoned, one peer's recent events do not explain why, so omit them.
         ...(outcome.gaveUp === undefined ? one.history.map((line) => `    ${line}`) : [])
       ]),

@@ -1,7 +1,7 @@
 /** Compiles a validated scenario file into the `Scenario` for one run. The result depends only on the files and the seed. */
 
 import { FieldError, type FieldPath } from '../../src/field-issues.ts'
-import type { PeerLimits } from '../../src/overlay/protocol/peer-defaults.ts'
+import { DEFAULT_LIMITS, type PeerLimits } from '../../src/overlay/protocol/peer-defaults.ts'
 import { deadline, defaultSchedule } from '../../src/schedule/dsl.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { type Constraint, conditionsOf, type Schedule } from '../../src/schedule/schedule.ts'
@@ -39,7 +39,7 @@ import type { Enclosed, RealRehearsal } from './attachments.ts'
 import { expandFaults } from './faults.ts'
 import type { PeerList } from './inventory.ts'
 import { buildInventory } from './inventory-fleet.ts'
-import { checkApprovals, describeVersions, operatorActions } from './operator.ts'
+import { checkApprovals, describeVersions, nameVersion, operatorActions } from './operator.ts'
 import { PackedUpgrades } from './packed-upgrades.ts'
 import { evaluateModule } from './schedule-code.ts'
 import { type Document, type DocumentUpgrade, requestsSchema, upgradesWithPaths } from './schema.ts'
@@ -69,6 +69,8 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
   const places = placesOf(document, enclosed.inventory)
   checkLabels(document, places, enclosed.inventory, new Set(inventory?.rows.map(({ name }) => name)))
   checkGroups(document, enclosed.inventory, made)
+  // A canary that knows all hosts need not wait for others to appear. No peer of a larger fleet knows them all.
+  const remembersHosts = files.isApplication && peers <= (document.limits.view ?? DEFAULT_LIMITS.view)
   const strict = document.strict ?? peers <= STRICT_PEERS
   const bare = scenario({
     seed,
@@ -94,6 +96,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
     ...(document.sites === undefined ? {} : { sites: document.sites }),
     ...(document.uploadHours === undefined ? {} : { uploadHours: document.uploadHours }),
     limits: limitsOf(document),
+    ...(remembersHosts && { remembersHosts }),
     bootstrap: document.bootstrap,
     ...(start === 'formed' ? { start } : { startMs: start }),
     lateShare: late?.share ?? 0,
@@ -110,7 +113,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
     strict,
     history: strict ? 24 : 0
   })
-  checkApprovals(document, made)
+  checkApprovals(document, made, files.numbers)
   const stated = firstRosters(groupCount(bare))
   const actions = [...made, ...stated, ...operatorActions(document, bare, made.length, stated.length)]
   const faults = expandFaults(document, bare)
@@ -209,7 +212,10 @@ function upgradeAction(
   const classes = real?.classes.map(({ upgrade }) => upgrade)
   const { pieces, pieceBytes } = real ?? piecesOf(one.bundle ?? 1024 ** 2)
   if (one.replaces !== undefined && one.replaces > index)
-    throw new FieldError([...path, 'replaces'], `version ${index + 1} can only replace versions 1 to ${index}`)
+    throw new FieldError(
+      [...path, 'replaces'],
+      `${nameVersion(index + 1, files.numbers)} can only replace versions 1 to ${index}`
+    )
   const replaces = one.replaces === undefined ? files.findReplaced(index) : one.replaces - 1
   const defaults = defaultsOf(document, files.isApplication, replaces !== undefined)
   const written = scheduleOf(document, one.schedule, defaults, [...path, 'schedule'])
@@ -221,6 +227,7 @@ function upgradeAction(
   const simulate = classes?.find((each) => each.simulate !== undefined)?.simulate
   const code = { ...real?.code, ...(own === undefined ? {} : enclosed.code) }
   const effort = effortOf(one, enclosed)
+  const migratesHosts = real?.classes[0]?.description?.migrate !== undefined || 'rehearsal' in (one.transform ?? {})
   const migratesOnce = decodeVersion(classes?.[0])?.runHost !== undefined
   return {
     atMs,
@@ -240,16 +247,23 @@ function upgradeAction(
     ...(one.broken ? { broken: 1 } : {}),
     ...(one.errors === undefined ? {} : { errors: one.errors }),
     ...(one.slowdown === undefined ? {} : { slowdown: one.slowdown }),
-    ...(migratesOnce ? planSharedMigration(document, effort) : { effort }),
+    ...(migratesOnce ? planSharedMigration(document, effort, migratesHosts) : { effort }),
     ...serverOf(document, one, path)
   }
 }
 
-/** A shared database is migrated once, so the median duration of the migration goes to that run instead of each host. */
-function planSharedMigration(document: Document, effort: Effort): Pick<UpgradeAction, 'effort' | 'migrateOnce'> {
-  const { transform = uniform(hostOf(document).durationsMs.transform), ...times } = effort.times ?? {}
-  const durationMs = quantile(transform, 0.5)
-  return { effort: { ...effort, times }, migrateOnce: { durationMs, ending: 'succeeds', isRoutine: true } }
+/** The duration of the migration belongs to the one run of `migrateOnce`, unless each host has a migration of its own. */
+function planSharedMigration(
+  document: Document,
+  effort: Effort,
+  migratesHosts: boolean
+): Pick<UpgradeAction, 'effort' | 'migrateOnce'> {
+  const usual = uniform(hostOf(document).durationsMs.transform)
+  const { transform = usual, ...times } = effort.times ?? {}
+  return {
+    effort: migratesHosts ? effort : { ...effort, times },
+    migrateOnce: { durationMs: quantile(migratesHosts ? usual : transform, 0.5), ending: 'succeeds', isRoutine: true }
+  }
 }
 
 function piecesOf(bundleBytes: number): { pieces: number; pieceBytes: number } {

@@ -182,7 +182,7 @@ export async function loadSchedule(written: string): Promise<ComparedSchedule> {
     const file = resolve(written)
     const real = await readUpgrade(file)
     const { schedule } = decodeVersion(real.classes[0]!.upgrade)
-    return { schedule, code: real.code, ...(isOfApplication(real) && { file }) }
+    return { schedule, code: real.code, ...(isOfApplication(real) && real.version > 1 && { file }) }
   }
   if (!/\.ya?ml$/.test(written)) return { schedule: parseOverride('--compare', 'schedule', written).value }
   const bytes = await readPrefix(written, MAX_SCENARIO_BYTES, 'specify a file that contains a schedule')

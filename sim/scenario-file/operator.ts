@@ -33,6 +33,12 @@ export function describeVersions(count: number, numbers: readonly number[] = [])
   return last === count ? range : `${range}, whatever numbers its files have; write ${count} for version ${last}`
 }
 
+/** Names a version by its real number, and by the scenario's if that differs. */
+export function nameVersion(version: number, numbers: readonly number[] = []): string {
+  const number = numbers[version - 1] ?? version
+  return number === version ? `version ${version}` : `version ${number} (version ${version} in the scenario)`
+}
+
 const PAUSES: ReadonlySet<Written['do']> = new Set(['pause', 'hold'])
 const LIFTS: ReadonlySet<Written['do']> = new Set(['resume', 'unhold', 'release'])
 
@@ -108,7 +114,11 @@ function heldBy({ node, where, class: of }: Extract<Written, { do: 'hold' }>): P
  * Rejects a schedule that needs an approval if the scenario never gives that approval, because the upgrade would wait forever.
  * @throws FieldError
  */
-export function checkApprovals({ operator }: Document, made: readonly UpgradeAction[]): void {
+export function checkApprovals(
+  { operator }: Document,
+  made: readonly UpgradeAction[],
+  numbers?: readonly number[]
+): void {
   made.forEach((upgrade, index) => {
     const version = index + 1
     const awaits = schedulesOf(upgrade).some(({ when }) => needsApproval(when))
@@ -117,7 +127,7 @@ export function checkApprovals({ operator }: Document, made: readonly UpgradeAct
     const fix = `add operator: [{ at: 10m, do: approve, version: ${version} }]`
     throw new FieldError(
       ['operator'],
-      `the schedule of version ${version} waits for a manual approval that the scenario never gives; ${fix}`
+      `the schedule of ${nameVersion(version, numbers)} waits for a manual approval that the scenario never gives; ${fix}`
     )
   })
 }

@@ -96,12 +96,13 @@ export class PackedUpgrades {
     return (description?.data ?? rehearsal.release?.data)?.length !== 0
   }
 
-  /** Returns the index of the first upgrade that a file replaces. The previous upgrade stands for those that the scenario lacks. */
+  /** Returns the index of the first upgrade that a file replaces. A previous upgrade without a file stands for any version. */
   findReplaced(index: number): number | undefined {
     const replaces = this.#files[index]?.replaces
     if (replaces === undefined) return undefined
     const found = this.#files.slice(0, index).findIndex((file) => file !== undefined && replaces.includes(file.hash))
-    return found < 0 ? index - 1 : found
+    if (found >= 0) return found
+    return this.#files[index - 1] === undefined ? index - 1 : undefined
   }
 
   /** Returns the schedules of a file by lineage, without their markers. */

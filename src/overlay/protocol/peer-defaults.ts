@@ -17,7 +17,7 @@ export interface PeerInit {
   allowed?: readonly string[] | undefined
   /** Whether the driver performs `rehearsal` effects. Otherwise no version is rehearsed. */
   rehearses?: boolean
-  /** Whether the peer stores the hosts that it has known, which only the status reads (O31). */
+  /** Whether the peer stores the hosts that it has known, for the status, the choice of canaries and the halts (O31). */
   remembersHosts?: boolean
   /** The hours in which the peer sends bundles to other peers. By default, it sends them at any time. */
   uploadHours?: DailyWindow | undefined

@@ -61,8 +61,12 @@ describe('upgrade files in the simulator', function () {
     it('get the whole release from --compare', async () => {
       await files.write(3)
       const options = { peers: 2, seed: 1, seeds: 1, jobs: 1, faults: false, set: [], sweep: [] }
-      const { tasks } = await planRuns(undefined, { ...options, compare: [join(files.folder, V3.file)] }, '')
-      assert.deepEqual(perform(tasks[0]!).outcome.services, ['Till'])
+      const { tasks } = await planRuns(
+        undefined,
+        { ...options, compare: [join(files.folder, V3.file), 'immediately'] },
+        ''
+      )
+      for (const task of tasks) assert.deepEqual(perform(task).outcome.services, ['Till'])
     })
 
     it('stay up if a rehearsal or an overlap finds the fault @long', async () => {
@@ -149,6 +153,22 @@ describe('upgrade files in the simulator', function () {
           assert.ok(Math.abs(share - (failover === 'none' ? 0.5 : 1)) < 0.07, `${share}`)
         assert.match(formatSummary(outcome), new RegExp(`assumed: .*calls.failover: ${failover !== 'none'}`))
       })
+
+    it('call only the hosts that run the service', async () => {
+      await files.write(3, { schedule: only({ kind: 'where', labels: { [PEER_LABEL]: [PEER] } }) })
+      const { availability, endedAtMs } = (await files.play(outage)).outcome
+      const uptime = 1 - (2 * MINUTE) / endedAtMs
+      for (const share of Object.values(availability.served)) assert.ok(Math.abs(share - uptime) < 0.01, `${share}`)
+    })
+
+    it('use a future adapter that the scenario adds to a file', async () => {
+      const schedule = only({ kind: 'gradual', overMs: MINUTE, shape: 'even' })
+      await files.write(3, { ...CLASS, schedule, past: 'subtype', future: null })
+      for (const from of ['clients', 'fleet']) {
+        const { outcome } = await files.play({ upgrades: [{ ...V3, future: true }], calls: { from } })
+        assert.ok(outcome.availability.future > 0, from)
+      }
+    })
 
     it('are not cut off from their own host by a partition', async () => {
       const faults = [{ at: '1s', what: 'partition', count: 1, for: '10s' }]
