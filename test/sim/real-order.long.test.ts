@@ -24,6 +24,9 @@ const SCHEDULE = 'schedule: { sequence: [manual, { canary: { count: 1, soak: 2s 
 /** The steps of an upgrade. Cleaning up and the restart of the old version run concurrently with them. */
 const STEPS = new Set(['rehearse', 'warm', 'drain', 'transform', 'prove', 'overlap', 'serve'])
 
+/** A returning host rehearses if the approval reaches it before the result of another host does, and either may come first. */
+const isDetermined = (step: string): boolean => step !== 'canary: rehearse'
+
 function nameStep(effect: Effect): string {
   if (effect.type === 'run') return effect.command.command
   return effect.type === 'rehearsal' && effect.request.step === 'run' ? 'rehearse' : ''
@@ -133,7 +136,7 @@ describe('M83: the order of events on real and on simulated peers', function () 
       if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
       const file = await ship(name, settings)
       const real = await playReal(name, file)
-      assert.deepEqual(await playSimulated(file), real)
+      assert.deepEqual((await playSimulated(file)).filter(isDetermined), real.filter(isDetermined))
       assert.ok(real.includes(`substitute: ${typical}`), real.join('\n'))
     })
 })
