@@ -44,8 +44,8 @@ export const peerOption = (): Option =>
 
 /** Selects the peer to ask by the name of its host. `FleetSelection` turns it into `--peer`. */
 export class AskedHostOption extends Option {
-  constructor() {
-    super('--host <name>', 'ask the peer on this host of the context file')
+  constructor(action: string) {
+    super('--host <name>', `${action} the peer on this host of the context file`)
   }
 }
 

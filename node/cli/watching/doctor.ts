@@ -130,7 +130,7 @@ export const doctorCommand = defineCommand<DoctorOptions>({
   asksAnyPeer: true,
   options: (command) =>
     command
-      .addOption(new AskedHostOption())
+      .addOption(new AskedHostOption('examine'))
       .addOption(dataOption())
       .addOption(rootOption())
       .addOption(peerOption())

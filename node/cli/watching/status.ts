@@ -200,7 +200,7 @@ export const statusCommand = defineCommand<StatusOptions>({
   asksAnyPeer: true,
   options: (command) =>
     withFleet(command)
-      .addOption(new AskedHostOption())
+      .addOption(new AskedHostOption('ask'))
       .option('-w, --watch', 'refresh until interrupted')
       .option('-a, --all', 'list every service of every peer; without it, similar rows of a long table are collapsed')
       .option('-v, --verbose', "also show the traffic, releases, backups, alarms and each peer's complete reason")
@@ -221,7 +221,7 @@ export const historyCommand = defineCommand<ConnectionOptions & { last: number }
   asksAnyPeer: true,
   options: (command) =>
     withFleet(command)
-      .addOption(new AskedHostOption())
+      .addOption(new AskedHostOption('ask'))
       .option('--last <n>', 'number of recent items to show', wholeNumber, 40),
   run: (options, _, { connect, terminal }) => history(connect, options, columnsOf(terminal))
 })
