@@ -1,8 +1,8 @@
 /**
  * Reads `init --service`, which names a service (SPEC C82). In earlier releases it meant what `--code` means now, so a value
- * remains a directory wherever it could have been one.
+ * remains a directory in every command line that worked without questions.
  */
-import { existsSync, statSync } from 'node:fs'
+import { existsSync, readdirSync, statSync } from 'node:fs'
 import { printMessage, type Terminal } from '../command-output.ts'
 import type { InitOptions } from './init.ts'
 import { isClassName, isOfService } from './init-service.ts'
@@ -26,19 +26,23 @@ const WITH_NAMES = [
   'replicated'
 ] as const
 
-function isCodeDirectory(value: string): boolean {
+function meansCode(value: string, options: InitOptions): boolean {
   if (value.includes('/')) return true
-  // A directory of numbered versions is what `init` has written, and it may well have the name of its service.
-  return existsSync(value) && statSync(value).isDirectory() && findNewestVersion(value) === 0
+  const isDirectory = existsSync(value) && statSync(value).isDirectory()
+  const expectsCode = isOfService(options) || [options.server, options.one, options.eachHost].includes(true)
+  const writesNext = !expectsCode && (options.running ?? options.parent) !== undefined
+  if (options.class !== undefined) return isDirectory || !writesNext
+  if (!isClassName(value)) return isDirectory || expectsCode
+  // Messages advise `init --running --service NAME`, which must not depend on the directories here.
+  if (writesNext || !isDirectory) return false
+  // The directory into which `init` writes the versions may well have the name of their service.
+  return expectsCode || (findNewestVersion(value) === 0 && readdirSync(value).length > 0)
 }
 
 /** Returns the options with the names of the services in `class`, and the directory of an existing service in `code`. */
 export function separateNames({ service: values = [], ...options }: WrittenOptions, terminal: Terminal): InitOptions {
   const takesOnlyNames = WITH_NAMES.some((name) => options[name] !== undefined)
-  // A word that cannot be a name is more likely a misspelled directory if the command describes an existing service.
-  const expectsCode = options.server === true || isOfService(options)
-  const isDirectory = (value: string): boolean => isCodeDirectory(value) || (expectsCode && !isClassName(value))
-  const directories = takesOnlyNames ? [] : values.filter(isDirectory)
+  const directories = takesOnlyNames ? [] : values.filter((value) => meansCode(value, options))
   const names = [...(options.class ?? []), ...values.filter((value) => !directories.includes(value))]
   const code = directories.at(-1)
   const ambiguous = directories.find(isClassName)

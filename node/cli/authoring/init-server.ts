@@ -52,9 +52,9 @@ const RETITLED =
  * Combines the facts from the systemd unit with the facts from the running process. The unit says how the server is started,
  * and the process shows what the server has opened.
  */
-async function findFacts({ service, pid, unit }: ServiceOptions): Promise<ServiceFacts> {
+async function findFacts({ code, pid, unit }: ServiceOptions): Promise<ServiceFacts> {
   const ofUnit = unit === undefined ? NO_FACTS : await factsOfUnit(unit)
-  const running = pid === undefined ? NO_FACTS : await factsOfProcess(pid, service && resolve(service))
+  const running = pid === undefined ? NO_FACTS : await factsOfProcess(pid, code && resolve(code))
   const { command, ...seen } = running
   return {
     ...(command === undefined || running.isRetitled === true ? {} : { command }),

@@ -183,7 +183,7 @@ async function waitUntilInstallable(data: string, name: string, eachHost: boolea
     // Servers are exempt from this check, because every member of a cluster has its own data.
     if (others.length > 0 && !eachHost && server === undefined)
       throw new Refusal('Usage', `${others.map(shortPeer).join(', ')} already has data for ${name}`, {
-        fix: 'if each host runs its own instance of the service, add --each-host; otherwise limit the services of that peer with "classes" in its configuration file, and restart it'
+        fix: 'if each host runs its own instance of the service, add --each-host; otherwise limit the services of that peer with "upstart host set HOST service=NAME", or with --service if you start it by hand'
       })
     if (ready) return
     if (performance.now() > end)

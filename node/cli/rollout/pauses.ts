@@ -131,21 +131,24 @@ async function findHold(name: string, status: AskStatus): Promise<string> {
 /**
  * Returns the hash of a pause, selected by its hash, a hash prefix, or the paused version. Without a name, it selects the only
  * active pause. A hold can be selected only by its hash.
+ * @param scope limits the choice to the pauses that have exactly this scope
  */
-async function findPause(name: string | undefined, status: AskStatus): Promise<string> {
-  if (name !== undefined && /^[0-9a-f]{64}$/.test(name)) return name
+async function findPause(name: string | undefined, scope: Scope | undefined, status: AskStatus): Promise<string> {
+  if (scope === undefined && /^[0-9a-f]{64}$/.test(name ?? '')) return name!
   const known = await status()
   const { pauses } = known
-  const named = pauses.filter((one) => name !== undefined && name.length >= 8 && one.hash.startsWith(name))
+  const candidates = scope === undefined ? pauses : listAlike(known, scope)
+  const named = candidates.filter((one) => name !== undefined && name.length >= 8 && one.hash.startsWith(name))
   if (named.length === 1) return named[0]!.hash
   const target = known.log.find((one) => String(one.version) === name)?.hash
-  const found = pauses.filter((one) => !isHold(one) && (name === undefined || one.target === target))
+  const found = candidates.filter((one) => !isHold(one) && (name === undefined || one.target === target))
   if (found.length === 1) return found[0]!.hash
   if (pauses.length === 0)
     throw new Refusal('Usage', 'no pause is active, so there is nothing to lift', { fix: SEE_STATUS })
   if (found.length > 1)
     throw new Refusal('Usage', `${found.length} pauses are active`, { fix: liftEach(pauses, known) })
-  const what = name === undefined ? 'there are active holds, but no pauses' : `no active pause matches ${name}`
+  const wanted = scope === undefined ? name : 'exactly these options'
+  const what = wanted === undefined ? 'there are active holds, but no pauses' : `no active pause matches ${wanted}`
   throw new Refusal('Usage', what, { fix: liftEach(pauses, known) })
 }
 
@@ -234,7 +237,7 @@ export const pauseCommand = defineStatement<PauseOptions>({
   })
 })
 
-export const resumeCommand = defineStatement({
+export const resumeCommand = defineStatement<PauseOptions>({
   name: 'resume',
   summary: 'lift a pause',
   description: 'lift a pause; "upstart unhold" ends holds',
@@ -243,13 +246,17 @@ export const resumeCommand = defineStatement({
     'resume 2 --sign operator': 'lift the pause of version 2'
   },
   options: (command) =>
-    command.argument(
-      '[pause]',
-      'the paused version, or the hash of the pause, which may be shortened to 8 or more characters (default: the only active pause)'
-    ),
-  run: sendStatement(async ({ peer }, [pause], status, making) => {
-    const lifts = await findPause(pause, status)
-    if (peer !== undefined) describeLifted(lifts, await status(), making)
+    command
+      .argument(
+        '[pause]',
+        'the paused version, or the hash of the pause, which may be shortened to 8 or more characters (default: the only active pause)'
+      )
+      .option('--host <name>', 'lift the pause that was limited to this peer')
+      .option('--label <k=v>', 'lift the pause that was limited to this label (repeatable)', collect)
+      .option('--service <name>', 'lift the pause that was limited to this service'),
+  run: sendStatement(async (options, [pause], status, making) => {
+    const lifts = await findPause(pause, await readScope(options, status), status)
+    if (options.peer !== undefined) describeLifted(lifts, await status(), making)
     return { what: 'resume', lifts }
   })
 })

@@ -1,10 +1,13 @@
 /** Tests that users are shown one spelling for each thing, and that the spellings of earlier releases keep their meaning. */
+
 import assert from 'node:assert/strict'
 import { globSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { selectService } from '../../../node/cli/applications/secrets/secrets-input.ts'
+import { separateNames, type WrittenOptions } from '../../../node/cli/authoring/init-names.ts'
 import { commandsOf } from '../../../node/cli/command.ts'
 import { programOf, respell } from '../../../node/cli/command-line.ts'
+import { processTerminal } from '../../../node/cli/command-output.ts'
 import { readConfiguration, usage } from '../../../node/config/configuration-loader.ts'
 import { FleetContext } from '../../../node/fleet/context-file.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
@@ -35,7 +38,7 @@ describe('the spellings that users are shown (SPEC C82)', () => {
   it('C82: no message, dashboard, alert rule, example or page of the manual has one', () => {
     const files = globSync(
       ['{node,src,sim}/**/*.{ts,tsx}', '{scripts/deploy,examples,docs}/**/*.{md,yaml,json,sh,service}', 'README.md'],
-      { cwd: ROOT, exclude: ['docs/internals/**', '**/node_modules'] }
+      { cwd: ROOT, exclude: ['docs/internals/**', 'docs/tasks/upgrading.md', '**/node_modules'] }
     )
     const found = files.flatMap((path) => {
       const lines = readFileSync(join(ROOT, path), 'utf8').split('\n')
@@ -109,6 +112,7 @@ describe('--service and --host in the directory of a fleet (SPEC C82)', function
 
   it('C82: init takes a directory for the code of a service, and any other word for its name', async () => {
     write('Blog', 'server.js', '')
+    mkdirSync(context.path('Cart'))
     const existing = '--command ./server.js --port 8123 --writes nothing --one'
     for (const [line, name, copiesCode] of [
       ['Cart --service Cart', 'Cart', false],
@@ -126,6 +130,27 @@ describe('--service and --host in the directory of a fleet (SPEC C82)', function
     const { error } = await inProcess(context.directory, ['init', 'g', '--service', 'Blog'], 'upstart')
     assert.match(error, /Blog is a directory.*--class Blog/)
     assert.match((await context.upstart(`init g --service blgo ${existing}`, 2)).error.message, /no such directory/)
+  })
+
+  it('C82: the advice for a next version names a service whatever directories exist, and former lines keep their path', () => {
+    write('Blog', 'server.js', '')
+    const rows: [WrittenOptions, string[] | undefined, string | undefined][] = [
+      [{ service: ['Blog'], running: true }, ['Blog'], undefined],
+      [{ service: ['Mail'], class: ['Blog'], running: true }, ['Blog', 'Mail'], undefined],
+      [{ service: ['Blog'], running: true, port: 1 }, undefined, 'Blog'],
+      [{ service: ['Missing'], class: ['News'] }, ['News'], 'Missing'],
+      [{ service: ['.'], running: true }, undefined, '.']
+    ]
+    const before = process.cwd()
+    process.chdir(context.directory)
+    try {
+      for (const [written, ...expected] of rows) {
+        const options = separateNames(written, { ...processTerminal, error: () => undefined })
+        assert.deepEqual([options.class, options.code], expected, JSON.stringify(written))
+      }
+    } finally {
+      process.chdir(before)
+    }
   })
 
   it('C82: secrets takes a path before a name', async () => {
@@ -168,5 +193,10 @@ describe('--service and --host in the directory of a fleet (SPEC C82)', function
       assert.deepEqual((await run(line)).statement.of, { peer, class: 'IntSet' })
     const hold = Object.assign(fleet.status.pauses[0]!, { of: { peer } })
     for (const name of ['release', 'unhold']) assert.equal((await run(`${name} ${peer}`)).statement.lifts, hold.hash)
+    const ofService = { ...hold, hash: 'e'.repeat(64), of: { class: 'IntSet' } }
+    fleet.status.pauses = [hold, ofService]
+    assert.equal((await run(`resume --host ${peer}`)).statement.lifts, hold.hash)
+    assert.equal((await run('resume --service IntSet')).statement.lifts, ofService.hash)
+    assert.equal((await run('resume --service Other')).error.name, 'Usage')
   })
 })

@@ -25,7 +25,7 @@ import { probePort } from '../../../os/listening-ports.ts'
 import { ownDirectory } from '../../../store/data-directory.ts'
 import { admit } from '../../members/membership.ts'
 import { awaitLabels } from '../host/host-labels.ts'
-import { findUnopened, isOfRemoved, judgeListeners } from '../host/host-set.ts'
+import { findUnopened, isOfRemoved, judgeListeners } from '../host/host-listeners.ts'
 import type { OpenListener } from '../service-urls.ts'
 import type { Steps } from '../steps.ts'
 

@@ -341,6 +341,10 @@ describe('upstart init of an existing service', function () {
       await fetch(`http://127.0.0.1:${port}/`)
       const after = await upstart('init', 'other', '--pid', String(service.pid))
       assert.match(after.error, /--writes last.json --writes data /)
+      // The data of a server is searched for in its code directory, and not where it runs.
+      await write('elsewhere/changed.json', '{}')
+      const server = await upstart('init', 'other', '--server', '--pid', String(service.pid), '--code', 'elsewhere')
+      assert.match(server.error, /--writes \S*changed\.json/)
     } finally {
       service.kill()
     }
