@@ -143,8 +143,9 @@ const COMPONENTS: readonly Component[] = Object.values(BY_NAME)
 /** The components that each change may wake, in the order of `CHANGES`. */
 const READERS = CHANGES.map((change) =>
   COMPONENTS.flatMap(({ wokenBy, wokenIf }, place) => {
-    const isConcerned = wokenIf?.[change]
-    return wokenBy.includes(change) || isConcerned !== undefined ? [{ place, isConcerned }] : []
+    const isAlways = wokenBy.includes(change)
+    const isConcerned = isAlways ? undefined : wokenIf?.[change]
+    return isAlways || isConcerned !== undefined ? [{ place, isConcerned }] : []
   })
 )
 /** The components that may run before they are due. */

@@ -234,7 +234,8 @@ export class BundleRetention {
     const counters = log.size + statements.size + removed.size + this.pieces.arrivals
     // States are immutable, so an unchanged part is the same object.
     const parts: unknown[] = annex.releases === undefined ? [] : [annex.releases]
-    for (const { state } of hosted) parts.push(state.current, pendingVersion(state), state.futures)
+    for (const { state } of hosted)
+      parts.push(state.current, pendingVersion(state), state.futures, state.simulated, state.handedOver?.entry)
     if (runCode !== undefined) parts.push(...runCode)
     const seen = this.#seenObjects
     if (counters === this.#seenCounters && parts.length === seen.length && parts.every((part, at) => part === seen[at]))
