@@ -113,12 +113,12 @@ try {
   }
   if (values.json) console.log(JSON.stringify({ peers, ours, bare, memoryMib, ratio }))
   else {
-    console.log('| of one process in a minute | ours | bare libp2p | ratio |\n|---|---|---|---|')
-    console.log(`| CPU time | ${ours.cpuMs} ms | ${bare.cpuMs} ms | ${ratio.cpu} |`)
-    console.log(`| wake-ups | ${ours.wakeups} | ${bare.wakeups} | ${ratio.wakeups} |`)
-    console.log(`| sent | ${ours.bytes} B | ${bare.bytes} B | ${ratio.bytes} |`)
+    console.log('| per peer | ours | bare libp2p | ratio |\n|---|---|---|---|')
+    console.log(`| CPU time per minute | ${ours.cpuMs} ms | ${bare.cpuMs} ms | ${ratio.cpu} |`)
+    console.log(`| wake-ups per minute | ${ours.wakeups} | ${bare.wakeups} | ${ratio.wakeups} |`)
+    console.log(`| sent per minute | ${ours.bytes} B | ${bare.bytes} B | ${ratio.bytes} |`)
     console.log(`| memory of the daemon | ${memoryMib.daemon} MiB | ${memoryMib.bare} MiB | ${ratio.memory} |`)
-    console.log(`| memory of its object | ${memoryMib.object} MiB | | |`)
+    console.log(`| memory of its child processes | ${memoryMib.object} MiB | | |`)
   }
 } finally {
   await Promise.all(workers.map((worker) => worker.end()))

@@ -48,7 +48,7 @@ const { values, positionals } = parseArgs({
     json: { type: 'boolean', default: false }
   }
 })
-const SIZES = [1000, 10_000, 100_000, 1_000_000]
+const SIZES = values.against === undefined ? [1000, 10_000, 100_000, 1_000_000] : [10_000]
 /** Returns the time at which a fleet has settled, in milliseconds. */
 const restedMs = (peers: number) => (values.join ? 10 * 60_000 + 10 * peers : 2 * 60_000)
 const HOUR_MS = 3_600_000
@@ -233,13 +233,17 @@ function inItsOwnProcess(peers: number, script = import.meta.filename): Figures 
 }
 
 function compareWith(commit: string, peers: number): Row[] {
+  const length = Number(values.rounds)
+  if (!Number.isInteger(length) || length < 1) throw new Error('--rounds needs a whole number of at least 1')
   const directory = mkdtempSync(join(tmpdir(), 'upstart-bench-'))
   try {
     const script = join(checkOut(commit, directory), 'scripts/src/bench/sim.ts')
-    const rounds = Array.from({ length: Number(values.rounds) }, () => ({
-      other: inItsOwnProcess(peers, script),
-      ours: inItsOwnProcess(peers)
-    }))
+    const rounds = Array.from({ length }, (_, round) =>
+      // The order alternates, so that a drift in the machine's speed favours neither commit.
+      round % 2 === 0
+        ? { other: inItsOwnProcess(peers, script), ours: inItsOwnProcess(peers) }
+        : { ours: inItsOwnProcess(peers), other: inItsOwnProcess(peers, script) }
+    )
     const [violation] = rounds.flatMap(({ ours, other }) => [...ours.violations, ...other.violations])
     if (violation !== undefined) throw new Error(`violation at ${peers} peers: ${violation}`)
     const row = (what: string, key: 'cpuS' | 'bytesPerPeer' | 'rssMb'): Row => ({
@@ -322,8 +326,10 @@ function exponentOf(all: readonly Figures[]): number {
 const sizes = positionals.length > 0 ? positionals.map(Number) : SIZES
 if (values.one) console.log(JSON.stringify(measure(sizes[0]!)))
 else if (values.against !== undefined) {
-  const rows = sizes.flatMap((peers) => compareWith(values.against!, peers))
-  console.log(values.json ? JSON.stringify(rows) : printed(rows, []))
+  for (const peers of sizes) {
+    const rows = compareWith(values.against, peers)
+    console.log(values.json ? JSON.stringify(rows) : printed(rows, []))
+  }
 } else {
   const all: Figures[] = []
   if (!values.json) console.log(`| ${HEAD.join(' | ')} |\n|${'---|'.repeat(HEAD.length)}`)
