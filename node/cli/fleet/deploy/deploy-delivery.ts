@@ -203,12 +203,10 @@ export class Delivery {
   async awaitOutcome(manifest: Manifest, injection?: Injection): Promise<Answer> {
     const { version } = this.#init
     const asks = this.#init.offersAcceptance === true && this.#steps.options.undoOnFailure !== true
+    const acceptedIds = new Set<string>()
     let waited = await this.#waitAndCopy(manifest, injection)
-    while (
-      asks &&
-      waited.json.outcome !== 'done' &&
-      (await offerToAccept(this.#steps, version, this.#steps.options.for))
-    )
+    const offer = () => offerToAccept(this.#steps, version, this.#steps.options.for, acceptedIds)
+    while (asks && waited.json.outcome !== 'done' && (await offer()))
       waited = await this.#init.report.waitAndWatch(manifest, this.#steps.options)
     const { outcome, reason, remedy } = waited.json
     const json = { outcome, version, path: this.#keptFile, reason, next: [], remedy }

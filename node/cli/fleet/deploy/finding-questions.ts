@@ -1,5 +1,6 @@
 /** Lets the operator of `deploy` accept the findings of a rehearsal on the spot, if there is a terminal to ask in (SPEC Q40). */
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
+import { nameOf } from '../../../operator/status/peer-status.ts'
 import {
   countUnlisted,
   isAboutRollback,
@@ -58,13 +59,27 @@ export async function askAboutFindings(
   return open.map(({ id }) => id)
 }
 
-/** Returns whether findings have been accepted, so that the roll-out may continue. */
-export async function offerToAccept(steps: Steps, version: number, forMs: number): Promise<boolean> {
+/**
+ * Returns whether findings have been accepted, so that the roll-out may continue.
+ * @param acceptedIds the findings that this command has accepted so far, to which the function adds
+ */
+export async function offerToAccept(
+  steps: Steps,
+  version: number,
+  forMs: number,
+  acceptedIds: Set<string>
+): Promise<boolean> {
   const { root, peer, sign, signWith, as } = steps.options
   const status = await steps.statusAt(peer ?? [])
   if (status instanceof Refusal) return false
-  const [first] = listHalting(status, version)
+  const halting = listHalting(status, version)
+  const [first] = halting
   if (first === undefined) return false
+  const open = listOpenFindings(halting)
+  if (open.length > 0 && open.every(({ id }) => acceptedIds.has(id))) {
+    steps.say(`the findings are accepted, but ${nameOf(first.peer)} has not confirmed that yet`)
+    return false
+  }
   const isWatched = steps.terminal.screen?.() !== undefined
   const quoted = isWatched ? await quoteRehearsal(steps, first.peer.peer, version) : []
   const only = await askAboutFindings(steps.terminal, status, version, quoted)
@@ -76,6 +91,7 @@ export async function offerToAccept(steps: Steps, version: number, forMs: number
   const accepted = await accept(steps.connect, String(version), options, steps.terminal).catch(toRefusal)
   if (accepted instanceof Refusal) steps.say(`the findings were not accepted: ${accepted.message}`)
   if (accepted instanceof Refusal || accepted.json['injected'] !== true) return false
+  for (const id of only) acceptedIds.add(id)
   await awaitConfirmation(steps.connect, { version, ids: only }, options, steps.terminal)
   return true
 }

@@ -5,6 +5,7 @@ import { mkdtempDisposableSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { failureNotes } from '../../../../node/cli/authoring/init-history.ts'
+import { offerToAccept } from '../../../../node/cli/fleet/deploy/finding-questions.ts'
 import { remedyLines } from '../../../../node/cli/remedy-text.ts'
 import { awaitConfirmation, narrowIds } from '../../../../node/cli/rollout/accept.ts'
 import { REHEARSAL_KINDS } from '../../../../node/operator/problems/rehearsal-kinds.ts'
@@ -89,6 +90,18 @@ describe('the advice after a finding', () => {
     outdated.peers[0]!.missed = true
     assert.equal(await countPolls(outdated), 1)
   }).timeout(60_000)
+
+  it('Q40: deploy does not ask again about findings that it has accepted', async () => {
+    const said: string[] = []
+    const steps = {
+      options: {},
+      terminal: { ask: assert.fail },
+      statusAt: async () => statusReporting(['a']),
+      say: (line: string) => said.push(line)
+    }
+    assert.equal(await offerToAccept(steps as never, 2, 0, new Set(['a'])), false)
+    assert.match(said.join(), /accepted, but .* has not confirmed/)
+  })
 
   const printAcceptance = (status: Status): string => remedyLines(offerAcceptance(status, 2), 200, '').join()
 
