@@ -54,6 +54,7 @@ async function stopJobs(jobs: readonly ChildProcess[], signal: NodeJS.Signals): 
 export class Reader {
   /** The page that is being followed, for error messages. */
   #page: string
+  #previousDirectory = '.'
   /** Matches the commands whose expected output appears only after a while. They are retried until it appears. */
   readonly #awaited: RegExp
   readonly #ports: Map<string, string>
@@ -127,7 +128,9 @@ export class Reader {
     for (const { command: shown, output } of commandsOf(block)) {
       const command = this.#withRealPorts(shown)
       if (command.startsWith('cd ')) {
-        this.workingDirectory = resolve(this.workingDirectory, command.slice(3))
+        const target = command === 'cd -' ? this.#previousDirectory : command.slice(3)
+        this.#previousDirectory = this.workingDirectory
+        this.workingDirectory = resolve(this.workingDirectory, target)
         continue
       }
       if (command.endsWith(' &')) {

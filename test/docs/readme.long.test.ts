@@ -15,12 +15,12 @@ describe(PAGE, function () {
   let reader: Reader
   beforeEach(async () => {
     reader = await Reader.begin(PAGE, { awaited: /^$/, ports: ['4101', '4102'] })
+    await reader.enterClone()
   })
   afterEach(() => reader.close())
 
   it('its application is released, migrated and rolled back, and the fleet starts again with its data', async () => {
     assert.equal(blocksOf(page).filter(({ language }) => language === 'sh').length, release.length + 3)
-    await reader.enterClone()
     await reader.followBlocks(release)
     const [again] = commandsOf(release.at(-1)!).filter(({ command }) => command.startsWith('curl '))
     const stopped = { ...release[0]!, info: 'exits 1', text: '$ upstart status\n…' }
@@ -31,6 +31,7 @@ describe(PAGE, function () {
   it('its peers install the injected upgrade, and its simulation writes the plot, here for a smaller fleet', async () => {
     await reader.followBlocks([launch!, injection!])
     await reader.run({ ...simulation!, text: simulation!.text.replace('\n', ' --peers 12\n') })
-    assert(existsSync(join(reader.workingDirectory, 'report/compared-upgraded.svg')))
+    assert(existsSync(join(reader.directory, 'trial/report/compared-upgraded.svg')))
+    assert(existsSync(join(reader.workingDirectory, 'examples/notes')), 'the next section begins in the clone')
   })
 })
