@@ -118,6 +118,8 @@ export interface PackedUpgrade {
   hash: string
   /** The classes by the names of their simulated objects. */
   classes: Record<string, PackedClass>
+  /** The services that its schedules wait for, but that are not simulated. */
+  absent: string[]
 }
 
 /** The functions of custom schedules, keyed by module name. They must be pure, so that a run is reproducible from its seed. */

@@ -16,6 +16,9 @@ import type { Disk } from './disk.ts'
 
 type RehearsalEffect = Extract<Effect, { type: 'rehearsal' }>
 
+/** The scenario names its own host for `migrateOnce`, and simulated hosts keep no earlier data that they could restore. */
+const OMITTED_MARKERS: ReadonlySet<string> = new Set(['migrateOnce', 'restore'])
+
 /** Knows which entries of a run stand for upgrade files. For any other version, its methods report no facts. */
 export class PackedVersions {
   /** See `Scenario.versionNumbers`. */
@@ -48,7 +51,7 @@ export class PackedVersions {
     const renameAdapter = (one: Simulation | null): Simulation | null => one && { ...one, module: rename(one.module) }
     const transform = real.transform && rename(real.transform)
     const past = real.past === 'subtype' ? real.past : renameAdapter(real.past)
-    const markers = real.schedule.constraints.filter((one) => isMarker(one) && one.kind !== 'migrateOnce')
+    const markers = real.schedule.constraints.filter((one) => isMarker(one) && !OMITTED_MARKERS.has(one.kind))
     // The scenario may remove adapters, or add a kind that the file lacks.
     const has = (kind: 'past' | 'future'): boolean =>
       Object.values(file.classes).some((one) => one.upgrade[kind] !== null)

@@ -1,6 +1,7 @@
 /** States what a run has assumed, where its figures would be misread without that. */
 
 import { namesPeers } from '../../src/schedule/selected-peers.ts'
+import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import { formatElapsed } from '../format.ts'
 import { listServiceHosts } from '../network/service-hosts.ts'
 import { isRehearsed, isUpgrade, type Scenario } from '../scenario.ts'
@@ -58,6 +59,11 @@ function listSupplied({ actions, versionNumbers }: Scenario): string[] {
   if (upgrades.some(isRehearsed)) found.push('a rehearsal takes as long as the migration and two starts')
   if (upgrades.some(({ schedule }) => namesPeers(schedule.when)))
     found.push('the first simulated peers are the hosts that the schedule names')
+  const classes = upgrades.flatMap(({ file }) => Object.values(file?.classes ?? {}))
+  if (classes.some(({ upgrade }) => decodeVersion(upgrade).restoreTo !== undefined))
+    found.push('every host can restore its earlier data, which takes as long as an ordinary rollback')
+  for (const name of upgrades.flatMap(({ file }) => file?.absent ?? []))
+    found.push(`the schedule does not wait for ${name}, because that service is not in the upgrade file`)
   for (const { migrateOnce } of upgrades)
     if (migrateOnce !== undefined)
       found.push(`"migrateOnce" takes ${formatElapsed(migrateOnce.durationMs)}, and an operator repeats a lost run`)

@@ -6,7 +6,7 @@ import { getOrInsert } from '../../src/caches.ts'
 import { FieldError, type FieldPath } from '../../src/field-issues.ts'
 import { isMarker } from '../../src/schedule/markers.ts'
 import { PEER_LABEL } from '../../src/schedule/peer-label.ts'
-import type { Condition, Schedule } from '../../src/schedule/schedule.ts'
+import { type Condition, combinedCondition, conditionsOf, type Schedule } from '../../src/schedule/schedule.ts'
 import type { ClassUpgrade } from '../../src/upgrade/manifest.ts'
 import { decodeModule, encodeModule } from '../../src/upgrade/module-names.ts'
 import { decodeVersion, findApplicationRole } from '../../src/upgrade/version-facts.ts'
@@ -66,11 +66,6 @@ export class PackedUpgrades {
         path,
         'a packed server cannot be simulated; describe it in a scenario with "servers", as the "cluster" scenario does'
       )
-    if (facts.some(({ restoreTo }) => restoreTo !== undefined))
-      throw new FieldError(
-        path,
-        'this rollback restores kept data, which simulated peers do not have; use a release or an ordinary rollback'
-      )
     if (classes.length !== this.lineages.length) {
       const text = `this file upgrades ${classes.length} classes, but the first file upgrades ${this.lineages.length}; all upgrades in a scenario must have the same classes, so use a separate scenario for each file`
       throw new FieldError(path, text)
@@ -120,7 +115,11 @@ export class PackedUpgrades {
       this.#findObject(one.upgrade.to)!,
       { ...one, upgrade: this.#translateClass(one.upgrade, index) }
     ])
-    return { hash, classes: Object.fromEntries(entries) }
+    const absent = classes
+      .flatMap(({ upgrade }) => [...conditionsOf(combinedCondition(upgrade.schedule))])
+      .flatMap((one) => (one.kind === 'afterClass' ? one.class : []))
+      .filter((name) => !this.#lineageOf.has(name))
+    return { hash, classes: Object.fromEntries(entries), absent }
   }
 
   #translateClass(upgrade: ClassUpgrade, index: number): ClassUpgrade {

@@ -116,12 +116,27 @@ describe('upgrade files in the simulator', function () {
       assert.equal((await files.play({ upgrades: [{ file: 'v4.upgrade' }] })).outcome.upgraded.peers, 4)
     })
 
+    it('take a rollback that restores data like any other, and the report says so', async () => {
+      const schedule = only({ kind: 'immediately' }, { kind: 'restore', to: 2 })
+      await files.write(4, { schedule, object: 'Till.as-2.object.js', transform: 'Till.upstart-restore.js' })
+      const { outcome } = await files.play({ upgrades: [{ file: 'v4.upgrade' }] })
+      assert.equal(outcome.upgraded.peers, 4)
+      assert.match(formatSummary(outcome), /every host can restore its earlier data/)
+    })
+
     it('obey a schedule that names a real peer or class', async () => {
       const named: Condition = { kind: 'where', labels: { [PEER_LABEL]: [PEER] } }
       const byClass: Condition = { kind: 'byClass', classes: { Till: AT_ONCE.when }, otherwise: { kind: 'never' } }
       await files.write(3, { schedule: only({ kind: 'all', of: [named, byClass] }) })
       const { outcome } = await files.play({ upgrades: [V3], calls: { perSecond: 0 } })
       assert.deepEqual([outcome.outcome, outcome.upgraded.peers], ['finished', 1])
+    })
+
+    it('do not wait for a service that the file lacks, and the report says so', async () => {
+      await files.write(3, { schedule: only({ kind: 'afterClass', class: 'Stock', version: 2, success: 1_000_000 }) })
+      const { outcome } = await files.play({ upgrades: [V3], calls: { perSecond: 0 } })
+      assert.equal(outcome.upgraded.peers, 4)
+      assert.match(formatSummary(outcome), /the schedule does not wait for Stock/)
     })
 
     it('show a scheduling function the real name and numbers', async () => {
