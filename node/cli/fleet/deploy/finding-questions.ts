@@ -23,17 +23,19 @@ const LOSE_DATA = 'lose data'
  * Returns the ids of all findings that halt a version if the operator accepts them all, and otherwise no id. An acceptance cannot be
  * withdrawn, and a part of the findings would not let the roll-out continue.
  * @param quoted the error that the version has printed
+ * @param acceptedIds the findings that the operator has accepted already, although a peer may still report them
  */
 export async function askAboutFindings(
   terminal: Terminal,
   status: Status,
   version: number,
-  quoted: readonly string[] = []
+  quoted: readonly string[] = [],
+  acceptedIds: ReadonlySet<string> = new Set()
 ): Promise<string[]> {
   const halting = listHalting(status, version)
   // Nobody can accept a finding that they have not seen.
   if (halting.some((one) => countUnlisted(one) > 0)) return []
-  const open = listOpenFindings(halting)
+  const open = listOpenFindings(halting).filter(({ id }) => !acceptedIds.has(id))
   const { lost = [], others = [] } = Object.groupBy(open, ({ rank }) => (rank === 'data' ? 'lost' : 'others'))
   const ask = async (title: string, texts: readonly string[], question: string): Promise<string> => {
     const lines = [title, ...texts.map((text) => `  ${text}`), question]
@@ -82,7 +84,7 @@ export async function offerToAccept(
   }
   const isWatched = steps.terminal.screen?.() !== undefined
   const quoted = isWatched ? await quoteRehearsal(steps, first.peer.peer, version) : []
-  const only = await askAboutFindings(steps.terminal, status, version, quoted)
+  const only = await askAboutFindings(steps.terminal, status, version, quoted, acceptedIds)
   if (only.length === 0) return false
   // The keys that `deploy` takes from the context file are those of the release role.
   const listed = steps.context?.keysOf('operator') ?? []

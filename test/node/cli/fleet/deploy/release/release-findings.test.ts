@@ -21,11 +21,19 @@ function statusWith(result: object, runs = 1, more = {}): Status {
 }
 
 describe('Q40 the questions about the findings of a rehearsal', () => {
-  async function answer(ranked: object[], answers: (string | undefined)[], open = ranked.length) {
+  async function answer(
+    ranked: object[],
+    answers: (string | undefined)[],
+    open = ranked.length,
+    accepted = new Set<string>()
+  ) {
     const questions: string[] = []
     const ask = async (question: string) => answers[questions.push(question) - 1]
     const status = statusWith({ level: 'data', ranked, totals: { open, accepted: 0, notCompared: 0 } })
-    return { ids: await askAboutFindings({ out: () => undefined, error: () => undefined, ask }, status, 2), questions }
+    return {
+      ids: await askAboutFindings({ out: () => undefined, error: () => undefined, ask }, status, 2, [], accepted),
+      questions
+    }
   }
 
   it('show each finding, and accept it for a yes', async () => {
@@ -51,6 +59,12 @@ describe('Q40 the questions about the findings of a rehearsal', () => {
     const { ids, questions } = await answer([LOST, FAILS], ['lose data', 'yes'])
     assert.deepEqual(ids, [LOST.id, FAILS.id])
     assert.match(questions[0]!, /would lose data:\n {2}table orders: 3 of 9 rows went missing\nTo install/)
+  })
+
+  it('leave out what the operator has accepted already', async () => {
+    const { ids, questions } = await answer([LOST, FAILS], ['yes'], 2, new Set([LOST.id]))
+    assert.deepEqual(ids, [FAILS.id])
+    assert.equal(questions.length, 1)
   })
 
   it('are not asked if the status omits a finding', async () => {
