@@ -221,8 +221,7 @@ async function follow(
   if (options.json !== true) printMessage(terminal, accepted.text)
   const timeLeft = countdown(options.for)
   await awaitConfirmation(connect, { version, ids }, options, terminal)
-  const rest = { ...options, for: Math.max(0, Math.ceil(timeLeft())) }
-  const waited = await waitForExpected(connect, String(version), rest, terminal)
+  const waited = await waitForExpected(connect, String(version), { ...options, timeLeft }, terminal)
   const answer = { ...waited, json: { ...accepted.json, wait: waited.json, remedy: waited.json['remedy'] } }
   if (waited.code === 0) return answer
   const status = await fetchStatus(connect, options).catch(toUnreachable)

@@ -40,6 +40,8 @@ import { describeStage, listOtherProblems, listPeerLines } from './wait-progress
 
 export interface WaitOptions extends ConnectionOptions {
   for: number
+  /** What is left of `for`, if an earlier step of the command has used a part of it. */
+  timeLeft?: () => number
   interval: number
   /** Whether the peer is asked to end an interval as soon as something has changed. @default false */
   followsChanges?: boolean
@@ -216,7 +218,7 @@ export async function pollOutcome<Read extends Reading>(
   read: (status: Status, isLast: boolean) => Read | Promise<Read>,
   show = ({ reading: { text, done, of } }: Poll<Read>): void => terminal.progress?.(text, of === 0 ? 0 : done / of)
 ): Promise<Read & { outcome: Outcome }> {
-  const timeLeft = countdown(options.for)
+  const { timeLeft = countdown(options.for) } = options
   return await withConnection(connect, options, async (connection) => {
     const settling = new Settling(options.settle)
     let silence: string | undefined
