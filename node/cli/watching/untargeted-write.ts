@@ -16,7 +16,8 @@ export async function warnAboutUntargetedWrite(
   if ((await isStrayWrite(connection, status, request)) !== true) return undefined
   const { class: className, version, method } = request
   const args = words.some((word) => word.startsWith('-')) ? ['--', ...words] : words
-  const command = upstart`call ${className} ${method} --at ${version} --host HOST ${args}`
+  // Scripts fill in the blank by its released name.
+  const command = upstart`call ${className} ${method} --at ${version} --host PEER ${args}`
   const remedy = [
     option('repair', null, step('name the peer in future calls', command)),
     option('replace', DECLARE_INTERCHANGEABLE.when, step(DECLARE_INTERCHANGEABLE.text))

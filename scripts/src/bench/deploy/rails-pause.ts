@@ -128,7 +128,7 @@ async function createProject(project: Project, fleet: Fleet, isRehearsed: boolea
   })
   await project.run('cp', '--archive', `${made}/.`, '.')
   project.secrets['RAILS_MASTER_KEY'] = project.read('config/master.key')
-  await fleet.run('init', '--app', '--one', '--class', 'Desk')
+  await fleet.run('init', '--app', '--one', '--service', 'Desk')
   const file = new ServiceFile(project.path('upstart-service.yaml'))
   if (!isRehearsed) file.set('rehearse', 'none')
   return file
