@@ -16,6 +16,10 @@ export const objectOfClass = (className: string): string => objectName(className
 export const lineageOfObject = (object: string): string => object.slice(0, -'v1'.length)
 export const addressOf = (index: number): string => `/sim/${index}`
 
+/** Returns the number that a scenario's version has in the upgrade files. @param numbers see `Scenario.versionNumbers` */
+export const realVersion = (numbers: readonly number[] | undefined, version: number): number =>
+  numbers?.[version - 1] ?? version
+
 /** Returns the index of the peer with this name, or NaN if the string is not a peer name. */
 export function indexOfPeer(name: string): number {
   if (name.charCodeAt(0) !== 0x50 || name.length < 8) return Number.NaN

@@ -5,7 +5,7 @@ import { Refusal } from '../../src/errors.ts'
 import { unknownPeers } from '../../src/schedule/limits-of-schedules.ts'
 import { PEER_LABEL } from '../../src/schedule/peer-label.ts'
 import { combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
-import { peerName } from '../names.ts'
+import { peerName, realVersion } from '../names.ts'
 import { type Estimate, estimateRun } from '../runs/estimate.ts'
 import type { Task, Variant } from '../runs/outcome.ts'
 import { isUpgrade, type Scenario, schedulesOf } from '../scenario.ts'
@@ -183,10 +183,10 @@ function numberNotes({ document, enclosed }: Loaded, { versionNumbers = [], acti
   const commanded = operator.map((one) => ('version' in one ? one.version : undefined))
   const named = [...commanded, ...upgrades.map(({ replaces }) => replaces), calls.version].flatMap((one) => one ?? [])
   const notes = named
-    .filter((version) => (versionNumbers[version - 1] ?? version) !== version)
+    .filter((version) => realVersion(versionNumbers, version) !== version)
     .map(
       (version) =>
-        `a scenario counts its versions from 1, so its version ${version} is version ${versionNumbers[version - 1]} in the report`
+        `a scenario counts its versions from 1, so its version ${version} is version ${realVersion(versionNumbers, version)} in the report`
     )
   for (const [at, { file }] of upgrades.entries()) {
     if (file === undefined || enclosed.upgrades[file]!.replaces === undefined) continue

@@ -10,7 +10,7 @@ import { asksForOverlap, deriveRehearsalWish } from '../../src/upgrade/bundle-fa
 import type { ClassUpgrade, Entry, Simulation } from '../../src/upgrade/manifest.ts'
 import type { RehearsalResult } from '../../src/upgrade/peer-rehearsal.ts'
 import { decodeVersion } from '../../src/upgrade/version-facts.ts'
-import { lineageOfObject, objectOfClass } from '../names.ts'
+import { lineageOfObject, objectOfClass, realVersion } from '../names.ts'
 import type { PackedClass, PackedUpgrade } from '../scenario.ts'
 import type { Disk } from './disk.ts'
 
@@ -115,7 +115,7 @@ export class PackedVersions {
   presentFacts(facts: ScheduleFacts): ScheduleFacts {
     const { numbers } = this
     if (numbers === undefined) return facts
-    const numberOf = (version: number): number => numbers[version - 1] ?? version
+    const numberOf = (version: number): number => realVersion(numbers, version)
     const present = (peer: ScheduledPeer): ScheduledPeer => ({
       ...peer,
       version: numberOf(peer.version),

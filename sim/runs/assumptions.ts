@@ -3,6 +3,7 @@
 import { namesPeers } from '../../src/schedule/selected-peers.ts'
 import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import { formatElapsed } from '../format.ts'
+import { realVersion } from '../names.ts'
 import { listServiceHosts } from '../network/service-hosts.ts'
 import { isRehearsed, isUpgrade, type Scenario } from '../scenario.ts'
 
@@ -48,7 +49,7 @@ function describeCalledVersion({ calls, versionNumbers }: Scenario): string {
   if (isUnversioned) return 'requests name no version, so they need no adapter (calls.version)'
   if (from !== 'clients') return 'a peer calls at the version that its code was written for'
   if (version === undefined) return 'clients move to a new version at the same pace as the fleet (calls.version)'
-  return `all clients call at version ${versionNumbers?.[version - 1] ?? version} (calls.version)`
+  return `all clients call at version ${realVersion(versionNumbers, version)} (calls.version)`
 }
 
 /** Lists what the simulator has supplied because an upgrade file cannot say it. */

@@ -7,6 +7,7 @@ import { type CensusError, censusError } from '../checks/census-error.ts'
 import { type Percentiles, quantilesOf, type Reached, type Stage } from '../checks/measures.ts'
 import type { Point } from '../checks/time-series.ts'
 import { type Result, type RunOptions, Simulator } from '../fleet/simulator.ts'
+import { realVersion } from '../names.ts'
 import { roundTo, sum } from '../numbers.ts'
 import { drawScenario } from '../random/scenario.ts'
 import { drawServerScenario } from '../random/servers.ts'
@@ -184,7 +185,7 @@ export function reportProgress(
     watch: ({ kernel, measures }) => {
       const { versions, reasons, upgraded } = measures.now()
       const numbered = Object.entries(versions).map(([version, peers]) => [
-        scenario.versionNumbers?.[Number(version) - 1] ?? version,
+        realVersion(scenario.versionNumbers, Number(version)),
         peers
       ])
       report({ atMs: kernel.now, events: kernel.events, upgraded, versions: Object.fromEntries(numbered), reasons })

@@ -1,6 +1,7 @@
 /** A scenario counts its versions from 1. Whatever people read shows the numbers of the upgrade files instead. */
 import type { VersionCount } from '../checks/version-history.ts'
 import type { Result } from '../fleet/simulator.ts'
+import { realVersion } from '../names.ts'
 
 /** Results of earlier releases may lack the versions. */
 export const numberOf = (versions: readonly VersionCount[] | undefined, version: number): number =>
@@ -11,7 +12,7 @@ const MENTION = / says: .*|\b(version|served|target) (\d+)/g
 
 /** Adds the real numbers to a result, and puts them into the sentences that simulated peers wrote. */
 export function withVersionNumbers(result: Result, numbers: readonly number[] = []): Result {
-  const versions = result.versions.map((one) => ({ ...one, number: numbers[one.version - 1] ?? one.version }))
+  const versions = result.versions.map((one) => ({ ...one, number: realVersion(numbers, one.version) }))
   const renumber = (text: string): string =>
     text.replace(MENTION, (all, word?: string, version?: string) =>
       word === undefined ? all : `${word} ${numberOf(versions, Number(version))}`

@@ -3,7 +3,7 @@
 import { FieldError } from '../../src/field-issues.ts'
 import type { Condition } from '../../src/schedule/schedule.ts'
 import { groupOf, membersOf } from '../inventory.ts'
-import { peerName } from '../names.ts'
+import { peerName, realVersion } from '../names.ts'
 import { type Action, type PausedOf, type Scenario, schedulesOf, type UpgradeAction } from '../scenario.ts'
 import type { Document } from './schema.ts'
 
@@ -35,7 +35,7 @@ export function describeVersions(count: number, numbers: readonly number[] = [])
 
 /** Names a version by its real number, and by the scenario's if that differs. */
 export function nameVersion(version: number, numbers: readonly number[] = []): string {
-  const number = numbers[version - 1] ?? version
+  const number = realVersion(numbers, version)
   return number === version ? `version ${version}` : `version ${number} (version ${version} in the scenario)`
 }
 
