@@ -271,13 +271,13 @@ export async function planRuns(scenario: string | undefined, options: PlanOption
       ...versionNotes(inventory, compiled),
       ...columnNotes(inventory, compiled, document)
     ]
-    for (const note of [...labelNotes(compiled, columns), ...groupNotes(compiled), ...limits, ...windowNotes(compiled)])
-      notes.add(note)
+    const warnings = [...labelNotes(compiled, columns), ...groupNotes(compiled), ...limits, ...windowNotes(compiled)]
+    for (const note of warnings) notes.add(note)
     const estimate = estimateRun(compiled)
     description = document.description
     for (const seed of seeds) {
       const run = { number: tasks.length + 1, of: variants.length * seeds.length }
-      tasks.push({ variant, seed, commit, scenario: name, run, document, enclosed })
+      tasks.push({ variant, seed, commit, scenario: name, run, document, enclosed, warnings })
       estimates.push(estimate)
     }
   }

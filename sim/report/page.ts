@@ -1,12 +1,12 @@
 /** Renders the report as a self-contained HTML page, without scripts, web fonts or other files. */
 
 import { formatCount } from '../../src/format.ts'
-import { formatBriefing, formatTitle } from '../runs/briefing.ts'
+import { formatOutline, formatTitle } from '../runs/briefing.ts'
 import { isKnownCommit } from '../runs/git-commit.ts'
 import { type MeasureRow, tabulate } from '../runs/measure-table.ts'
 import { isTimeOver, type Outcome, type Run } from '../runs/outcome.ts'
 import { formatVariant, summarize } from '../runs/statistics.ts'
-import { formatFindings, formatResult } from '../runs/terminal.ts'
+import { formatFigures, formatFindings, formatResult } from '../runs/terminal.ts'
 import { buildPlots, comparisons, medianRuns } from './report-plots.ts'
 import { escapeXml, type Plot, renderSvg } from './svg-plot.ts'
 
@@ -18,7 +18,8 @@ p { max-width: 75ch; } .dim { color: #666; }
 .plots { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(520px, 100%), 1fr)); gap: 16px; }
 figure { margin: 0; overflow-x: auto; background: #fff; border: 1px solid #ddd; border-radius: 6px; padding: 8px; }
 figure svg { display: block; width: 100%; height: auto; } figcaption { font-size: 13px; color: #666; padding: 4px 8px; }
-code { white-space: nowrap; } .said, .wide { overflow-x: auto; }
+code { white-space: nowrap; } .said code { display: block; white-space: pre-wrap; overflow-wrap: anywhere; }
+.said { max-width: none; } summary { color: #666; cursor: pointer; } .wide { overflow-x: auto; }
 @media (max-width: 600px) { body { padding: 12px 8px; } figure { padding: 4px; } ul { padding-left: 20px; } }
 table { border-collapse: collapse; background: #fff; font-variant-numeric: tabular-nums; }
 th, td { border: 1px solid #ddd; padding: 3px 10px; text-align: right; } th:first-child, td:first-child { text-align: left; }
@@ -53,6 +54,14 @@ function renderTables(runs: readonly Run[]): { summary: string; details: string 
     summary: table([head(''), `<tr>${cellsOf(['Result', ...ends])}</tr>`, ...first!.rows.map(row)]),
     details: table(others.flatMap(({ title, rows }) => [head(title), ...rows.map(row)]))
   }
+}
+
+const renderList = (lines: readonly string[]): string =>
+  `<ul>${lines.map((line) => `<li>${escapeXml(line.trim())}</li>`).join('')}</ul>`
+
+function renderWarnings(runs: readonly Run[]): string {
+  const warnings = new Set(runs.flatMap(({ outcome }) => outcome.warnings ?? []))
+  return warnings.size === 0 ? '' : `<h2 class="bad">Warnings</h2>${renderList([...warnings])}`
 }
 
 function troubles(runs: readonly Run[]): string {
@@ -95,9 +104,9 @@ export function renderReport(runs: readonly Run[], description: string, command:
   const findings = single.map((run) => {
     const { seed, peers, trace } = run.outcome
     const said = `Seed ${seed}, ${formatCount(peers, 'peer')}, trace ${trace}${runs.length > single.length ? '; this is the median run across all seeds' : ''}.`
-    const answers = [formatResult(run.outcome), ...formatFindings(run.outcome)]
-    const brief = `<p>${formatBriefing(run.outcome).slice(1).map(escapeXml).join('<br>')}</p>`
-    const told = `<ul>${answers.map((line) => `<li>${escapeXml(line.trim())}</li>`).join('')}</ul>`
+    const figures = renderList([formatResult(run.outcome), ...formatFigures(run.outcome)])
+    const brief = `<p>${formatOutline(run.outcome).map(escapeXml).join('<br>')}</p>`
+    const told = `${renderList(formatFindings(run.outcome))}<details><summary>The figures of this run in detail</summary>${figures}</details>`
     return `<h2>${escapeXml(titleOf(run))}</h2><p class="dim">${escapeXml(said)}</p>${brief}${told}`
   })
   const { summary, details } = renderTables(runs)
@@ -105,8 +114,9 @@ export function renderReport(runs: readonly Run[], description: string, command:
     runs.length > single.length ? ' Two figures in a cell are the median and the 95th percentile of the runs.' : ''
   const body = `<h1>${escapeXml(title)}</h1>
 <p>${escapeXml(description)}</p>
-<p class="dim said">${formatCount(runs.length, 'simulated run')}${origin}; <code>${escapeXml(command)}</code></p>
+<p class="dim said">${formatCount(runs.length, 'simulated run')}${origin} <code>${escapeXml(command)}</code></p>
 ${troubles(runs)}
+${renderWarnings(runs)}
 <h2>Summary</h2><p class="dim">Times count from the injection of the last upgrade, and cover the peers that got that far.${spread}</p>
 ${summary}
 ${findings.join('\n')}

@@ -7,6 +7,7 @@ import { formatBytes, formatScaled } from '../format.ts'
 import { sum } from '../numbers.ts'
 import { countDown } from '../runs/earlier-releases.ts'
 import type { Curves, Run } from '../runs/outcome.ts'
+import { countByName } from '../runs/reason-names.ts'
 import { formatVariant } from '../runs/statistics.ts'
 import { numberOf } from '../runs/version-numbers.ts'
 import type { Axis, Line, Plot, XY } from './svg-plot.ts'
@@ -17,6 +18,10 @@ const MOST_REASONS = 7
 const MOST_LINES = 10
 /** A share of fewer calls than this would show mostly chance. */
 const LEAST_CALLS = 40
+/** Chance moves a share of this many calls by less than two percentage points, so a longer interval would only hide changes. */
+const ENOUGH_CALLS = 1000
+/** The period in which adapters serve is divided into about this many intervals, within those two limits. */
+const ADAPTER_INTERVALS = 20
 /** Neither a rate nor a logarithmic axis can show a time of 0. */
 const SHORTEST_MS = 0.5
 
@@ -120,7 +125,8 @@ function phases(points: readonly Point[]): Plot {
   }
 }
 
-function waiting(points: readonly Point[]): Plot {
+function waiting(sampled: readonly Point[]): Plot {
+  const points = sampled.map((point) => ({ ...point, reasons: countByName(point.reasons) }))
   const weights = new Map<string, number>()
   for (const { reasons } of points)
     for (const [reason, count] of Object.entries(reasons)) weights.set(reason, (weights.get(reason) ?? 0) + count)
@@ -172,13 +178,14 @@ function withPeaks(line: Line, points: readonly Point[], peak: 'mostDown' | 'mos
 const downLine = (name: string, points: readonly Point[]): Line =>
   withPeaks(series(name, points, countDown), points, 'mostDown')
 
+const finished = (point: Point): number => point.finished ?? point.calls
+
 /** Draws which share of the calls that finished in each interval a running total has counted. */
 function shareOfCalls(
   name: string,
   points: readonly Point[],
   counted: 'failed' | 'disallowed' | 'past' | 'future'
 ): Line {
-  const finished = (point: Point): number => point.finished ?? point.calls
   return overIntervals(
     name,
     joinIntervals(points, finished, LEAST_CALLS),
@@ -200,6 +207,16 @@ function service(points: readonly Point[]): Plot {
   }
 }
 
+/** Joins the intervals in which adapters served. The times before and after stay apart, so that they do not dilute a short roll-out. */
+function joinAdapterIntervals(points: readonly Point[]): Point[] {
+  const adapted = points.map(({ past = 0, future = 0 }) => past + future)
+  const period = points.slice(adapted.lastIndexOf(adapted[0]!), adapted.indexOf(adapted.at(-1)!) + 1)
+  if (period.length === 0) return [...points]
+  const calls = finished(period.at(-1)!) - finished(period[0]!)
+  const least = Math.min(ENOUGH_CALLS, calls / ADAPTER_INTERVALS)
+  return [points[0]!, ...joinIntervals(period, finished, least), points.at(-1)!]
+}
+
 /** The plot is empty if no adapter has served a call. */
 function adapters(points: readonly Point[]): Plot {
   const { past = 0, future = 0 } = points.at(-1)!
@@ -208,11 +225,11 @@ function adapters(points: readonly Point[]): Plot {
     name: 'adapters',
     title: 'Calls through adapters',
     caption:
-      'The percentage of calls that an adapter served. A past adapter serves older callers, and a future adapter serves newer ones.',
+      'The percentage of calls that each kind of adapter served. A past adapter serves older callers, and a future adapter serves newer ones.',
     x: simulated,
     y: { label: 'calls', format: formatPercent },
-    lines: kinds.map((kind) => shareOfCalls(`${kind} adapter`, points, kind)),
-    stacked: true
+    lines: kinds.map((kind) => shareOfCalls(`${kind} adapter`, joinAdapterIntervals(points), kind)),
+    steps: true
   }
 }
 

@@ -41,7 +41,25 @@ export function listAssumptions(scenario: Scenario): string[] {
   const found = perSecond > 0 ? [describeCalledVersion(scenario), waiting] : []
   const hosts = listServiceHosts(scenario)
   if (hosts !== undefined) found.push(`the service runs on ${hosts.length} of the peers, as its schedule says`)
-  return [...found, ...listSupplied(scenario)]
+  return [...found, ...listDurations(scenario), ...listSupplied(scenario)]
+}
+
+const formatRange = (range: readonly number[]): string => [...new Set(range.map(formatElapsed))].join(' to ')
+
+/** Lists the durations that make up an outage, unless each upgrade has its own. A server's data stays in place by default. */
+function listDurations({ actions, host: { durationsMs } }: Scenario): string[] {
+  const [, ...upgrades] = actions.filter(isUpgrade)
+  const lacking = (step: 'transform' | 'prove'): typeof upgrades =>
+    upgrades.filter(({ server, effort }) => server === undefined && effort?.times?.[step] === undefined)
+  const found: string[] = []
+  const untimed = lacking('transform')
+  // With `migrateOnce`, the flag may set the duration of that run instead.
+  const setting = untimed.some(({ migrateOnce }) => migrateOnce !== undefined) ? 'host.transform' : '--transform-ms'
+  if (untimed.length > 0)
+    found.push(`a migration takes ${formatRange(durationsMs.transform)} on each peer (${setting})`)
+  if (lacking('prove').length > 0)
+    found.push(`a new version takes ${formatRange(durationsMs.prove)} to start and become healthy (--rehearsal)`)
+  return found
 }
 
 function describeCalledVersion({ calls, versionNumbers }: Scenario): string {

@@ -33,12 +33,7 @@ export function formatBriefing(outcome: Outcome): string[] {
     mostDown.cutOff === undefined ? '' : `, ${mostDown.cutOff.toLocaleString('en')} of them only cut off by a partition`
   const assumed = callers === undefined ? '' : ` This assumes that ${describeCallers(callers)}.`
   const there = sites === undefined ? '' : ` at ${sites.sites.toLocaleString('en')} sites`
-  const source = sites?.source === undefined ? 'one peer' : sites.source.site
-  const { first, start } = outcome
-  const order =
-    first === undefined
-      ? 'There are no canaries.'
-      : `${formatCount(first, 'peer')} ${first === 1 ? 'upgrades' : 'upgrade'} first, and the others follow if that succeeds.`
+  const { start } = outcome
   const at = (ms: number) => (start === undefined ? '' : ` (${momentOf(start, start.injectedMs + ms)})`)
   const reached =
     upgraded.peers === 0
@@ -48,15 +43,46 @@ export function formatBriefing(outcome: Outcome): string[] {
   const outage = longestOutageMs === 0 ? 'no outage' : `the longest outage lasts ${formatElapsed(longestOutageMs)}`
   return [
     `${formatTitle([outcome])} for ${peers.toLocaleString('en')} peers${there} (simulated, seed ${seed})`,
-    `What happens: the upgrade is injected at ${source}. ${order}`,
+    describeOrder(outcome),
     `When: counting from the injection${at(0)}, ${reached}.`,
     `Result: ${resultIn(outcome)}`,
     `Service: available ${formatPercent(served.time)} of the time; ${outage}; at most ${formatCount(mostDown.peers, 'peer')} down at once${cut}.${assumed}`,
     `Network: ${networkIn(outcome)}`,
-    `Risk if the version fails everywhere: ${first === undefined ? `all ${peers.toLocaleString('en')} peers may try it` : `about ${formatCount(first, 'peer')} ${first === 1 ? 'tries' : 'try'} it`}; each peer rolls back automatically.`,
-    `Risk if a bug affects 1% of the peers: ${rareFault(first)}`
+    ...describeRisks(outcome)
   ]
 }
+
+/** Returns those parts of the summary that the tables of the report lack. */
+export function formatOutline(outcome: Outcome): string[] {
+  if (!hasPlanningMeasures(outcome)) return []
+  const isComplete = outcome.upgraded.peers === outcome.peers
+  return [
+    describeOrder(outcome),
+    ...describeDates(outcome),
+    ...(isComplete ? [] : [`Result: ${resultIn(outcome)}`]),
+    `Network: ${networkIn(outcome)}`,
+    ...describeRisks(outcome)
+  ]
+}
+
+function describeDates({ start, upgraded }: Outcome): string[] {
+  if (start === undefined || upgraded.peers === 0) return []
+  return [`When: from ${momentOf(start, start.injectedMs)} to ${momentOf(start, start.injectedMs + upgraded.max)}.`]
+}
+
+function describeOrder({ sites, first }: Outcome): string {
+  const source = sites?.source === undefined ? 'one peer' : sites.source.site
+  const order =
+    first === undefined
+      ? 'There are no canaries.'
+      : `${formatCount(first, 'peer')} ${first === 1 ? 'upgrades' : 'upgrade'} first, and the others follow if that succeeds.`
+  return `What happens: the upgrade is injected at ${source}. ${order}`
+}
+
+const describeRisks = ({ first, peers }: Outcome): string[] => [
+  `Risk if the version fails everywhere: ${first === undefined ? `all ${peers.toLocaleString('en')} peers may try it` : `about ${formatCount(first, 'peer')} ${first === 1 ? 'tries' : 'try'} it`}; each peer rolls back automatically.`,
+  `Risk if a bug affects 1% of the peers: ${rareFault(first)}`
+]
 
 function resultIn({ outcome, halted, waits, peers, upgraded, gaveUp, versions }: Outcome): string {
   const { failed = 0 } = versions.at(-1) ?? {}

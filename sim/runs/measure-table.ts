@@ -1,7 +1,7 @@
 /** Names the measures for readers, gives them units, and arranges them in the tables of the terminal and the report. */
 import { formatPercent } from '../../src/format.ts'
 import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
-import { aligned, formatVariant, type Summary, shortenVariant } from './statistics.ts'
+import { aligned, formatVariant, isAdapterShare, type Summary, shortenVariant } from './statistics.ts'
 
 type Format = (value: number) => string
 
@@ -25,6 +25,8 @@ const SECTIONS: Readonly<Record<string, readonly Figure[]>> = {
     ['upgraded.max', 'Time until the last had upgraded', formatElapsed],
     ['availability.served.time', 'Service uptime', formatPercent],
     ['availability.served.calls', 'Successful calls', formatPercent],
+    ['adapters.past', 'Calls through past adapters', formatPercent],
+    ['adapters.future', 'Calls through future adapters', formatPercent],
     ['availability.longestOutageMs', 'Longest outage', formatElapsed],
     ['mostDown.peers', 'Most down at once', peers],
     ['mostDown.cutOff', 'Of those, only cut off by a partition', peers],
@@ -71,7 +73,7 @@ const SECTIONS: Readonly<Record<string, readonly Figure[]>> = {
   Simulation: [
     ['endedAtMs', 'Simulated time', formatElapsed],
     ['events', 'Simulated events', counting('event')],
-    ['census.rmsError', 'Error of the census', formatPercent]
+    ['census.rmsError', 'Error of the census when the run ended', formatPercent]
   ]
 }
 
@@ -85,9 +87,11 @@ export interface MeasureRow {
 
 /** Returns the measures that any run has, by section. A cell shows the p50 and, if that differs, the p95 of the runs. */
 export function tabulate(summaries: readonly Summary[]): { title: string; rows: MeasureRow[] }[] {
+  const usesAdapters = summaries.some(({ measures }) => (measures['availability.simulated']?.most ?? 0) > 0)
   return Object.entries(SECTIONS).map(([title, figures]) => ({
     title,
     rows: figures
+      .filter(([measure]) => usesAdapters || !isAdapterShare(measure))
       .map(([measure, name, format]) => ({
         measure,
         name,

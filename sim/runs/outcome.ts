@@ -33,7 +33,7 @@ export interface Place {
 
 /** The description of a run, which can be sent to a worker thread. */
 export type Task = { variant: Variant; seed: number; commit: string; scenario: string; run?: Place } & (
-  | { document: Document; enclosed: Enclosed }
+  | { document: Document; enclosed: Enclosed; warnings?: string[] }
   /**
    * A random scenario that is generated from the seed. If `peers` is undefined, the size is random too. For `rechecks`, see
    * `RunOptions`.
@@ -73,6 +73,8 @@ export interface Outcome
   /** What the run has assumed about calls, and about upgrade files. Absent from results that earlier releases wrote. */
   callers?: Callers
   assumptions?: string[]
+  /** The settings of the run that are probably mistakes. Absent if there are none. */
+  warnings?: string[]
   /** The description of a random scenario, or an empty string for a scenario file. */
   summary: string
   eventsPerSecond: number
@@ -168,7 +170,8 @@ export function perform(task: Task, watch?: (progress: RunProgress) => void): Ru
   const first = firstPeers(scenario)
   const census = censusError(machines, scenario, world.entries[operator.lastVersion - 1])
   const found = { start, ...(first === undefined ? {} : { first }), ...(census === undefined ? {} : { census }) }
-  return { outcome: { ...outcome, ...found }, curves: curvesOf(simulator) }
+  const warned = 'document' in task && task.warnings?.length ? { warnings: task.warnings } : {}
+  return { outcome: { ...outcome, ...found, ...warned }, curves: curvesOf(simulator) }
 }
 
 /** Returns the options with which a run that starts now reports its progress. */

@@ -5,6 +5,7 @@ import { formatCount } from '../../src/format.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { formatElapsed } from '../format.ts'
 import type { RunProgress } from './outcome.ts'
+import { countByName } from './reason-names.ts'
 
 const BAR_WIDTH = 24
 const REDRAW_MS = 100
@@ -86,7 +87,7 @@ function describeProgress(progress: RunProgress): string {
 
 /** Names the most common reason for which peers wait. */
 function describeWait({ reasons = {} }: RunProgress): string {
-  const [most] = Object.entries(reasons).toSorted(([, a], [, b]) => b - a)
+  const [most] = Object.entries(countByName(reasons)).toSorted(([, a], [, b]) => b - a)
   return most === undefined ? '' : ` · ${most[1].toLocaleString('en')} waiting: ${most[0]}`
 }
 

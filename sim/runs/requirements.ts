@@ -4,7 +4,7 @@ import { Refusal } from '../../src/errors.ts'
 import { parseDuration } from '../../src/schedule/duration.ts'
 import { formatElapsed } from '../format.ts'
 import type { Outcome } from './outcome.ts'
-import { isTime, MEASURES } from './statistics.ts'
+import { isShare, isTime, MEASURES } from './statistics.ts'
 
 /** Short names for the most common measures: service uptime, the fraction of successful calls, and the fraction of upgraded peers. */
 const ALIASES: ReadonlyMap<string, string> = new Map([
@@ -67,10 +67,10 @@ export function unmetBy(outcome: Outcome, requirements: readonly Requirement[]):
   return requirements.flatMap(({ text, measure, of, holds }) => {
     const value = of(outcome)
     if (holds(value)) return []
-    const isShare = ALIASES.has(measure) || measure.includes('served')
+    const isPercent = ALIASES.has(measure) || isShare(measure)
     const found = Number.isNaN(value)
       ? 'it was not measured'
-      : `the actual value is ${isShare ? `${Number((value * 100).toPrecision(6))}%` : isTime(measure) ? formatElapsed(value) : value}`
+      : `the actual value is ${isPercent ? `${Number((value * 100).toPrecision(6))}%` : isTime(measure) ? formatElapsed(value) : value}`
     return [`${text}: ${found}`]
   })
 }

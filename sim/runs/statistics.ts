@@ -73,8 +73,15 @@ export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = 
   // These are also the columns of runs.csv, so a new measure goes to the end.
   'availability.past': (one) => one.availability.past ?? Number.NaN,
   'availability.future': (one) => one.availability.future ?? Number.NaN,
-  'mostDown.cutOff': (one) => (one.partitions?.length ? (one.mostDown.cutOff ?? 0) : Number.NaN)
+  'mostDown.cutOff': (one) => (one.partitions?.length ? (one.mostDown.cutOff ?? 0) : Number.NaN),
+  'adapters.past': ({ availability }) => (availability.past ?? Number.NaN) / availability.calls,
+  'adapters.future': ({ availability }) => (availability.future ?? Number.NaN) / availability.calls
 }
+
+export const isAdapterShare = (measure: string): boolean => measure.startsWith('adapters.')
+
+/** Returns whether a measure is a fraction of the calls or of the time. */
+export const isShare = (measure: string): boolean => measure.includes('served') || isAdapterShare(measure)
 
 /** Returns whether a measure is a time in milliseconds. */
 export const isTime = (measure: string): boolean => /Ms$|^(informed|fetched|upgraded)\.(p\d+|max)$/.test(measure)

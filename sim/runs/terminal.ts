@@ -8,6 +8,7 @@ import { describeCallers } from './assumptions.ts'
 import { hasPlanningMeasures } from './earlier-releases.ts'
 import { isKnownCommit } from './git-commit.ts'
 import { isTimeOver, type Outcome } from './outcome.ts'
+import { countByName } from './reason-names.ts'
 import { numberOf } from './version-numbers.ts'
 
 /** Describes how a run ended, and how long the peers took to upgrade. */
@@ -41,6 +42,7 @@ export function formatSummary(outcome: Outcome): string {
   const { components, oneSided, neighbours, known } = overlay
   return [
     `${variant}seed ${seed}: ${formatResult(outcome)}`,
+    ...formatFigures(outcome),
     ...formatFindings(outcome),
     `  overlay: ${components} component${components === 1 ? '' : 's'}, ${oneSided} one-sided links; ${neighbours.least} to ${neighbours.most} neighbours per peer (mean ${neighbours.mean}); each peer is in ${known.least} to ${known.most} passive sets (mean ${known.mean}, deviation ${known.deviation})`,
     ...describeVersions(outcome),
@@ -58,14 +60,29 @@ export function formatSummary(outcome: Outcome): string {
   ].join('\n')
 }
 
-/** Returns the report lines that matter for planning a roll-out. A run from an earlier release lacks the measures and gets no lines. */
+/** Returns the figures that the report also has in its tables. A run from an earlier release lacks them and gets no lines. */
+export function formatFigures(outcome: Outcome): string[] {
+  if (!hasPlanningMeasures(outcome)) return []
+  return [
+    ...describeOrigins(outcome),
+    ...describeBundle(outcome),
+    ...describeService(outcome),
+    ...describeAdapters(outcome)
+  ]
+}
+
+function describeOrigins({ start }: Outcome): string[] {
+  if (start === undefined || start.injectedMs <= 0) return []
+  return [
+    `  times: "after" counts from the start of the run, and "within" from the last injection, ${formatElapsed(start.injectedMs)} later`
+  ]
+}
+
+/** Returns what else matters for planning a roll-out. A run from an earlier release gets no lines here either. */
 export function formatFindings(outcome: Outcome): string[] {
   if (!hasPlanningMeasures(outcome)) return []
   return [
-    ...describeBundle(outcome),
-    ...describeService(outcome),
     ...describePartitions(outcome),
-    ...describeAdapters(outcome),
     ...describeAssumptions(outcome),
     ...describeBadVersions(outcome),
     ...describeTraffic(outcome),
@@ -228,7 +245,7 @@ function describeAbandonment({ gaveUp, endedAtMs, stuck, peers }: Outcome): stri
 function describeStragglers({ peers, upgraded, waiting, alarms }: Outcome): string[] {
   if (upgraded.peers === peers) return []
   const told = (all: Record<string, number>) => Object.entries(all).map(([what, count]) => `${what} (${count})`)
-  const waits = told(waiting).length === 0 ? '' : `; reasons: ${told(waiting).join(', ')}`
+  const waits = told(waiting).length === 0 ? '' : `; reasons: ${told(countByName(waiting)).join(', ')}`
   const said = told(alarms).length === 0 ? '' : `; alarms: ${told(alarms).join(', ')}`
   return [`  ${peers - upgraded.peers} of ${peers} peers never served the newest version${waits}${said}`]
 }

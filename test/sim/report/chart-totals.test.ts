@@ -100,6 +100,8 @@ describe('M84: the charts of a report', function () {
       assertNear(integrate(lineOf(plot, 'past adapter'), finishedAt), past, 0.01)
       assertNear(integrate(lineOf(plot, 'future adapter'), finishedAt), future, 0.01)
       assert.equal(past + future, simulated)
+      assert.ok(!plot.stacked)
+      assert.ok(plot.lines.every(({ points }) => points.length <= 23))
     },
     load: (plot) => assertNear(integrate(lineOf(plot, 'calls')), outcome.availability.calls, 0.01),
     traffic: (plot) => assertNear(integrate(lineOf(plot, 'sent')), outcome.messages.bytesPerPeer * PEERS),
@@ -134,6 +136,22 @@ describe('M84: the charts of a report', function () {
     const { html } = renderReport([run], '', '')
     assert.match(html, /at most 5 down at once \(after 2m 10s, 3 of them only cut off by a partition\)/)
     assert.match(html, /partition: 3 of 12 peers were cut off from the others after 2m, for 30s/)
+  })
+
+  it('come with both shares of the adapters in the summary, and have no ellipsis in a legend', () => {
+    const { html } = renderReport([run], '', '')
+    const summary = html.slice(0, html.indexOf('</table>'))
+    for (const kind of ['past', 'future'] as const) {
+      const [, percent] = new RegExp(`through ${kind} adapters</td><td>([\\d.]+)%`).exec(summary)!
+      assertNear(Number(percent) / 100, outcome.availability[kind] / outcome.availability.calls, 0.01)
+    }
+    assert.doesNotMatch(html, /…/)
+  })
+
+  it('come with the duration of the migration, unless the scenario gives it', async () => {
+    assert.match(outcome.assumptions!.join(), /a migration takes \d+ms to \d+ms/)
+    const timed = await files.play({ peers: 1, upgrades: [{ schedule: 'immediately', transform: '1s' }] })
+    assert.doesNotMatch(timed.outcome.assumptions!.join(), /migration/)
   })
 
   it('can be drawn from the points of earlier releases', () => {

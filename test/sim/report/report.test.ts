@@ -8,8 +8,10 @@ import { simulate } from '../../../sim/cli/command-line.ts'
 import { formatCsv } from '../../../sim/report/report-files.ts'
 import { type Plot, renderSvg } from '../../../sim/report/svg-plot.ts'
 import { tabulate } from '../../../sim/runs/measure-table.ts'
+import { countByName, nameReason } from '../../../sim/runs/reason-names.ts'
 import { MEASURES } from '../../../sim/runs/statistics.ts'
 
+const WARNING = /Warnings<\/h2><ul><li>the last group has only 1 of 3 members[^<]*<\/li><\/ul>/
 const quiet = { out: () => undefined, error: () => undefined, screen: process.stderr, environment: {} }
 
 describe('sim/report', () => {
@@ -86,6 +88,14 @@ describe('sim/report', () => {
     for (const measure of Object.keys(MEASURES)) assert.ok(!html.includes(`>${measure}<`), measure)
   })
 
+  it('it has each warning of the terminal once', () => assert.match(files['report.html']!, WARNING))
+
+  it('it says where its times count from', () =>
+    assert.match(files['report.html']!, /times: [^<]* start of the run, [^<]* last injection, 5s later/))
+
+  it('it repeats the summary only on request', () =>
+    assert.doesNotMatch(files['report.html']!.replace(/<details>.*?<\/details>/g, ''), /% of the time|finished after/))
+
   it('every measure has one row, and a share of 1 is 100%', () => {
     const spread = { p50: 1, p95: 1, least: 1, most: 1 }
     const measures = Object.fromEntries(Object.keys(MEASURES).map((name) => [name, spread]))
@@ -120,6 +130,7 @@ describe('sim/report', () => {
     assert.equal(await simulate(['merge', join(folder, 'runs.jsonl'), '--out', again], quiet), 0)
     for (const name of ['series.csv', 'runs.csv', 'compared-upgraded.svg', '1-spread.svg'])
       assert.equal(await readFile(join(again, name), 'utf8'), files[name], name)
+    assert.match(await readFile(join(again, 'report.html'), 'utf8'), WARNING)
   })
 
   it('a time axis has ticks at round durations, within its frame', () => {
@@ -188,6 +199,19 @@ describe('sim/report', () => {
     )
     const none = 'this node never upgrades by this schedule'
     assert.equal(summarizeReason(`any of these: ${other}; ${none}`), 'is for peers with region=eu')
+  })
+
+  it('readers get words in place of the ellipses of a summary', () => {
+    const until = 'waits until 2027-01-15T08:05:00Z'
+    for (const [sentence, name] of [
+      [`${until}, the time assigned to this peer within 1h 30m`, 'waits for its turn in a gradual roll-out'],
+      [`${until}, 5m in all`, 'waits for a delay to pass'],
+      ['waits for wave 1 of 3: 0 of 2 run version 2', 'waits for an earlier wave'],
+      ['waits until …000012 has rehearsed version 2', 'waits until another peer has rehearsed the version'],
+      ['./mine.ts says: waits for 3', './mine.ts says: waits for N']
+    ] as const)
+      assert.equal(nameReason(summarizeReason(sentence)), name)
+    assert.deepEqual(countByName({ 'waits for …, …': 1, 'waits for …, …, …': 2 }), { 'waits for other peers': 3 })
   })
 
   it('CSV cells are quoted where necessary', () => {
