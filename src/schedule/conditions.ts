@@ -13,7 +13,9 @@ import { describeUnknown } from './forward-compatibility.ts'
 import { PEER_LABEL, withPeerLabel } from './peer-label.ts'
 import type { PeerSample } from './peer-sample.ts'
 import { branchOf, type Condition, type ConditionOf, hasDeadline } from './schedule.ts'
+import { selectsPeer } from './selected-peers.ts'
 import {
+  awaitsApproval,
   awaitsOperator,
   countTime,
   type Evaluation,
@@ -255,11 +257,16 @@ function evaluateAny(children: readonly Condition[], evaluation: Evaluation, fac
   if (met !== undefined) return { ...met, progress }
   const inMs = waits.reduce((first: number | undefined, one) => earlier(first, one.inMs), undefined)
   const unsure = waits.some((one) => one.unsure) ? { unsure: true as const } : {}
-  return { go: false, progress, reason: eitherOf(children, waits, evaluation), inMs, ...unsure }
+  return { go: false, progress, reason: eitherOf(children, waits, evaluation, facts), inMs, ...unsure }
 }
 
 /** Combines the reasons of alternatives. For `deadline`, the result is the reason of its condition, followed by the deadline. */
-function eitherOf(children: readonly Condition[], waits: readonly Wait[], { path, now }: Evaluation): Reason {
+function eitherOf(
+  children: readonly Condition[],
+  waits: readonly Wait[],
+  { path, now }: Evaluation,
+  facts: Facts
+): Reason {
   const [first, latest] = waits
   if (waits.length === 2 && hasDeadline(children) && latest!.inMs !== undefined) {
     const deadline = now + latest!.inMs
@@ -277,8 +284,23 @@ function eitherOf(children: readonly Condition[], waits: readonly Wait[], { path
     sentence: `any of these: ${reasons.map(({ sentence }) => sentence).join('; ')}`,
     until: reasons.map(({ until }) => until).reduce(earlier, undefined),
     deadline: reasons.map(({ deadline }) => deadline).reduce(earlier, undefined),
-    endedBy: reasons.every(awaitsOperator) ? 'operator' : undefined
+    endedBy: reasons.every(awaitsOperator) ? 'operator' : undefined,
+    ...(needsApproval(children, reasons, facts) && { endedBy: 'operator', needsApproval: true })
   }
+}
+
+/**
+ * Whether alternatives wait for an approval, apart from those that are meant for other peers, as in `byLabel`. The kind of the
+ * wait remains `any`, because a leader would wait without a limit for a member that reports `manual`.
+ */
+function needsApproval(
+  children: readonly Condition[],
+  reasons: readonly Reason[],
+  { peer = '', labels }: Facts
+): boolean {
+  if (!reasons.some(awaitsApproval)) return false
+  const own = reasons.filter((_, at) => selectsPeer(children[at]!, { peer, labels }))
+  return own.some(awaitsApproval) && own.every(awaitsOperator)
 }
 
 function evaluateAll(children: readonly Condition[], evaluation: Evaluation, facts: Facts): Verdict {

@@ -122,7 +122,7 @@ function alternatives(children: readonly Condition[], classes: readonly string[]
   const isDeadline = hasDeadline(children)
   const main = children.find(dependsOnPeers)
   if (main === undefined) {
-    const text = children.map((one) => conditionText(one, classes)).join(', or ')
+    const text = children.map((one) => conditionText(one, classes)).join(separatorOf(children))
     return [{ kind: isDeadline ? children[0]!.kind : 'any', text, cohort: null, soakMs: 0 }]
   }
   const steps = stepsIn(main, classes)
@@ -130,9 +130,23 @@ function alternatives(children: readonly Condition[], classes: readonly string[]
   return steps.map((step, at) => ({
     ...step,
     kind: isDeadline ? step.kind : 'any',
-    text: at === steps.length - 1 ? [step.text, ...others].join(', or ') : step.text
+    text: at === steps.length - 1 ? [step.text, ...others].join(separatorOf(children)) : step.text
   }))
 }
+
+const isSelection = (condition: Condition): boolean =>
+  (condition.kind === 'not' ? condition.of : condition).kind === 'where'
+
+/** Whether a condition selects peers and then says when they upgrade, as each branch of `byLabel` does. */
+const isBranch = (condition: Condition): boolean =>
+  condition.kind === 'all' && condition.of.length > 1 && isSelection(condition.of[0]!)
+
+const separatorOf = (alternatives: readonly Condition[]): string => (alternatives.every(isBranch) ? '; ' : ', or ')
+
+const labelsText = (labels: Readonly<Record<string, string[]>>): string =>
+  Object.entries(labels)
+    .map(([label, values]) => `${label}=${values.join('|')}`)
+    .join(', ')
 
 function conditionText(condition: Condition, classes: readonly string[]): string {
   const text = (one: Condition): string => conditionText(one, classes)
@@ -159,9 +173,7 @@ function conditionText(condition: Condition, classes: readonly string[]): string
       return `while no program on the host holds a lock, or after ${formatDuration(condition.timeoutMs)}`
     case 'where':
       if (PEER_LABEL in condition.labels) return `only on ${peersInReason(...condition.labels[PEER_LABEL]!)}`
-      return `on peers with ${Object.entries(condition.labels)
-        .map(([label, values]) => `${label}=${values.join('|')}`)
-        .join(', ')}`
+      return `on peers with ${labelsText(condition.labels)}`
     case 'signalled':
       return `${formatPercent(condition.share / 1e6)} of the peers are ready to upgrade`
     case 'custom':
@@ -169,11 +181,14 @@ function conditionText(condition: Condition, classes: readonly string[]): string
     case 'unknown':
       return `a condition from a later release: ${condition.strategy}`
     case 'not':
+      if (condition.of.kind === 'where' && !(PEER_LABEL in condition.of.labels))
+        return `on all peers except those with ${labelsText(condition.of.labels)}`
       return `not: ${text(condition.of)}`
     case 'any':
-      return condition.of.map(text).join(', or ')
+      return condition.of.map(text).join(separatorOf(condition.of))
     case 'all':
     case 'sequence':
+      if (isBranch(condition)) return `${text(condition.of[0]!)}: ${condition.of.slice(1).map(text).join(', then ')}`
       return condition.of.map(text).join(', then ')
     case 'byClass':
       return text(branchOf(condition, classes)[1])

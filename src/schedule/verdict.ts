@@ -24,6 +24,8 @@ export interface Reason {
   deadline?: number | undefined
   /** Set if only an operator can end this wait, although other waits of its kind end by themselves. */
   endedBy?: 'operator' | undefined
+  /** Set if the wait is for one of several alternatives, and those that apply to this peer cannot go on without an approval. */
+  needsApproval?: true | undefined
   /** Set while a server is being installed or started, before its first readiness probe. */
   isLaunching?: true | undefined
   /** Set if the last attempt to adopt the service has failed. */
@@ -31,11 +33,14 @@ export interface Reason {
 }
 
 /** The facts of a reason for which a record has no field. A peer publishes them in its annex. */
-export type ReasonFacts = Pick<Reason, 'until' | 'deadline' | 'endedBy' | 'isLaunching' | 'hasFailed'>
+export type ReasonFacts = Pick<Reason, 'until' | 'deadline' | 'endedBy' | 'needsApproval' | 'isLaunching' | 'hasFailed'>
 
 /** Whether only an operator can end a wait. */
 export const awaitsOperator = (reason: ReasonFacts & { kind: string }): boolean =>
   reason.deadline === undefined && (reason.endedBy ?? propertiesOf(reason).endedBy) === 'operator'
+
+export const awaitsApproval = (reason: ReasonFacts & { kind: string }): boolean =>
+  reason.kind === 'manual' || reason.needsApproval === true
 
 export type Wait = {
   go: false

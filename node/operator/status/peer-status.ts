@@ -70,6 +70,8 @@ export function waitOf({ objects, waits }: Pick<PeerStatus, 'objects' | 'waits'>
   const facts = waits?.[object]
   const published = facts?.kind === kind && facts.peers === undefined ? inMilliseconds(facts) : {}
   const wait = { kind, peers, ...(waits === undefined && record !== undefined ? readEarlierWait(record) : published) }
+  // To an operator, an approval is the same wait wherever the schedule asks for it.
+  if (wait.needsApproval === true) wait.kind = 'manual'
   wait.deadline ??= record && findFinishDeadline(record)
   return { ...wait, endedBy: awaitsOperator(wait) ? 'operator' : undefined }
 }

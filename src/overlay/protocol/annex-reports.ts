@@ -206,6 +206,7 @@ const waitSchema = z.object({
   until: lenient(count.max(Date.UTC(9999, 0) / 1000)),
   deadline: lenient(count.max(Date.UTC(9999, 0) / 1000)),
   endedBy: lenient(z.literal('operator')),
+  needsApproval: lenient(z.literal(true)),
   isLaunching: lenient(z.literal(true)),
   hasFailed: lenient(z.literal(true)),
   /** The awaited peers. This is present only if the record states the fault of a server instead of the wait. */

@@ -202,6 +202,17 @@ describe('schedules (SPEC S)', () => {
     assert.ok(!verdictAt(night, '2026-07-01T02:30:00Z').go)
   })
 
+  it('alternatives need an approval only on a peer that has no other way, and only once it is due', () => {
+    const later = after({ delay: '1h' })
+    const rings = byLabel('ring', { a: manual(), b: any(later, manual()), c: sequence(later, manual()) }, later)
+    const needs = ['a', 'b', 'c', 'd'].map((ring) => {
+      const verdict = evaluate(rings, {}, 0, { ...FACTS, labels: { ring } })
+      assert.ok(!verdict.go && verdict.reason.kind === 'any')
+      return verdict.reason.needsApproval === true
+    })
+    assert.deepEqual(needs, [true, false, false, false])
+  })
+
   it('`any`, `not`, `deadline` and `byLabel` combine other conditions', () => {
     const night = window({ cron: '0 2 * * *', duration: '2h' })
     const closed = verdictAt(not(night), '2026-11-24T02:30:00Z')

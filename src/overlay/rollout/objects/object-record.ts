@@ -89,7 +89,7 @@ export function withWaits(annex: AnnexFields, objects: readonly WaitOwner[]): An
     const isHidden = typeof publishedReason !== 'object'
     const reason = isHidden ? why : publishedReason
     if (reason === undefined) continue
-    const { kind, until, deadline, isLaunching, hasFailed } = reason
+    const { kind, until, deadline, needsApproval, isLaunching, hasFailed } = reason
     // This is published even if it follows from the kind, because the reader's release may not know the kind.
     const isHeld = awaitsOperator(reason)
     const awaits = state.phase.name === 'waiting' ? decision.awaitedMembers : undefined
@@ -97,6 +97,7 @@ export function withWaits(annex: AnnexFields, objects: readonly WaitOwner[]): An
       ...(until !== undefined && { until: toSeconds(until) }),
       ...(deadline !== undefined && { deadline: toSeconds(deadline) }),
       ...(isHeld && { endedBy: 'operator' }),
+      ...(needsApproval && { needsApproval }),
       ...(isLaunching && { isLaunching }),
       ...(hasFailed && { hasFailed }),
       ...(isHidden && { peers: reason.peers?.slice(0, MAX_AWAITED) ?? [] }),

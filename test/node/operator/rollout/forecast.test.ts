@@ -78,6 +78,7 @@ describe('C51: the forecast', () => {
       ['needs-operator', null, null, true]
     ],
     ['an approval is missing', [DONE, waits('manual')], NEEDED],
+    ['an approval is missing in a branch', [DONE, waits('any', { needsApproval: true })], NEEDED],
     ['an approval has a deadline', [DONE, waits('manual', { deadline: SOON_S })], ['waiting', null, SOON, true]],
     [
       'an approval will follow the soak',

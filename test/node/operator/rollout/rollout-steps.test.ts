@@ -5,6 +5,7 @@ import {
   all,
   any,
   byClass,
+  byLabel,
   canary,
   deadline,
   defaultSchedule,
@@ -98,6 +99,13 @@ describe('the steps of a schedule', () => {
       'in a window: 0 2 * * * UTC, for 2h, or 7d have passed',
       'all peers'
     ])
+  })
+
+  it('say to which peers each branch of byLabel applies', () => {
+    assert.equal(
+      textsOf(byLabel('ring', { first: immediately(), last: manual() }, after({ delay: '10m' })))[0],
+      'on peers with ring=first: at once; on peers with ring=last: an operator approves it; on all peers except those with ring=first|last: 10m have passed'
+    )
   })
 
   const canaries: Schedule = { when: canary({ count: 2, soak: '1h' }), constraints: [guard({ failedAbove: 0 })] }
