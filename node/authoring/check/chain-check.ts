@@ -3,6 +3,7 @@
  * generated arguments, so it runs in a child process that cannot write outside its directory, start programs or use the
  * network. The network is blocked only if the permission model of the installed version of Node covers it.
  */
+
 import { fork } from 'node:child_process'
 import { mkdir, realpath } from 'node:fs/promises'
 import { getCompileCacheDir } from 'node:module'
@@ -13,9 +14,10 @@ import { LOADING } from '../../startup/loading.ts'
 import type { ChainOutcome, ChainWork } from './chain-child.ts'
 import { type ChainInput, type ChainPlan, planChains } from './chain-input.ts'
 import { awaitOutcome, type Progress } from './child-process.ts'
+import { describePeerCalls, type PeerCalls } from './peer-calls.ts'
 import { stuckIn } from './watchdog.ts'
 
-export interface ChainReport extends InvisibilityReport {
+export interface ChainReport extends InvisibilityReport, PeerCalls {
   className: string
   version: number
   /** The methods that `upgrade.ts` lists under `changes`. */
@@ -39,7 +41,8 @@ export async function checkChains(input: ChainInput, effort: ChainEffort, progre
     for (const plan of await planChains(input, directory)) {
       const { className, version, changes } = plan
       const found = plan.versions.length === 0 ? undefined : await checkChain(plan, directory, effort, progress)
-      reports.push({ className, version, changes, ...NOTHING, ...found, gaps: [...plan.gaps, ...(found?.gaps ?? [])] })
+      const gaps = [...plan.gaps, ...(found?.gaps ?? [])]
+      reports.push({ className, version, changes, ...NOTHING, ...found, ...describePeerCalls(plan), gaps })
     }
     return reports
   })

@@ -105,7 +105,14 @@ export class ChainCode {
       })
       const skipping = ways.map(([from]) => versions.findIndex((one) => one.version === from))
       const reachedFrom = level === 0 ? [] : [level - 1, ...skipping]
-      return { version, methods, reachedFrom, hasFuture: upgrade.future !== null, hasPast: upgrade.past !== null }
+      return {
+        version,
+        methods,
+        reachedFrom,
+        hasFuture: upgrade.future !== null,
+        hasPast: upgrade.past !== null,
+        hasMigration: upgrade.transform !== null
+      }
     })
   }
 

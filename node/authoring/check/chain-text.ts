@@ -92,9 +92,16 @@ export function evidenceLines(report: ChainReport): string[] {
   ].map((line) => `${report.className}: ${line}`)
 }
 
-export const chainLines = (report: ChainReport): string[] => [
+/** @param isSpecified whether the class was also checked against a specification, which covers its calls */
+export const chainLines = (report: ChainReport, isSpecified: boolean): string[] => [
   ...report.findings.flatMap((finding) => findingLines(report, finding)),
-  ...evidenceLines(report)
+  ...evidenceLines(report),
+  ...(report.callsPeers && !isSpecified
+    ? [
+        `${report.className}: not checked: calls to other peers, because each peer runs alone and context.members() is empty`
+      ]
+    : []),
+  ...report.notes.map((note) => `note: ${note}`)
 ]
 
 /**
@@ -125,5 +132,8 @@ export function verdictText(
   const methods = reports.flatMap((one) => one.methods)
   const exercised = methods.filter(({ gap }) => gap === null).length
   const compared = reports.reduce((sum, one) => sum + one.compared, 0)
-  return `no undeclared difference was found in ${formatCount(compared, 'response')}, covering ${exercised} of ${formatCount(methods.length, 'method')} (counted once per version)`
+  const limit = reports.some(({ callsPeers }) => callsPeers)
+    ? ' on a single peer; calls to other peers were not checked'
+    : ''
+  return `no undeclared difference was found in ${formatCount(compared, 'response')}, covering ${exercised} of ${formatCount(methods.length, 'method')} (counted once per version)${limit}`
 }

@@ -18,8 +18,11 @@ export function reportText(report: ClassReport, replay: string): string {
     ]),
     ''
   )
-  for (const { method, what } of differences.filter((one) => one.what !== 'added'))
-    lines.push(`for callers of version ${from}: ${method} ${what}`)
+  for (const { method, what } of differences.filter((one) => one.what !== 'added')) {
+    const isServed = matrix.some((row) => row.version === from && row.method === method && row.after === 'delegated')
+    const served = what === 'gone' && isServed ? `, but the past adapter serves it for callers of version ${from}` : ''
+    lines.push(`in version ${to}, ${method} ${what === 'gone' ? 'is gone' : what}${served}`)
+  }
   const missing = matrix.filter((row) => row.before === 'missing' || row.after === 'missing')
   for (const row of missing)
     lines.push(`MISSING: ${row.method}@${row.version}: the adapter for that version does not implement this method`)

@@ -138,7 +138,8 @@ async function chainOutcome(packed: ChainReport[] | Refusal, there: readonly Cla
     }
   }
   const wrong = packed.filter((one) => failuresOf(one, isStrict).length > 0).map((one) => one.className)
-  return { chains: packed, lines: packed.flatMap(chainLines), wrong, verdict: verdictText(packed, specified) }
+  const lines = packed.flatMap((one) => chainLines(one, specified(one.className)))
+  return { chains: packed, lines, wrong, verdict: verdictText(packed, specified) }
 }
 
 export async function checkCommand(source: string, options: CheckOptions, terminal: Terminal): Promise<Answer> {

@@ -2,6 +2,7 @@
 
 import { basename, dirname } from 'node:path'
 import { attempt, Refusal } from '../../../src/errors.ts'
+import { formatCount } from '../../../src/format.ts'
 import { formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import { blindSpots, namedPeers } from '../../../src/schedule/limits-of-schedules.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
@@ -261,13 +262,19 @@ export function describePacked(packed: CheckedUpgrade): Answer {
       `checked: ${checked.classes.join(', ')}, ${checked.histories} histories, ${checked.calls} calls, nothing wrong`,
       ...hints
     )
-  lines.push(...chains.flatMap(chainLines), contentsText(contents), ...noteLines([...warnings, ...packed.oldClients]))
+  lines.push(...chains.flatMap((one) => chainLines(one, checked?.classes.includes(one.className) === true)))
+  lines.push(contentsText(contents), ...noteLines([...warnings, ...packed.oldClients]))
   const { errors: typeErrors, unchecked } = types
   for (const text of typeErrors.slice(0, SHOWN_TYPE_ERRORS)) lines.push(`type error: ${text}`)
   if (typeErrors.length > SHOWN_TYPE_ERRORS) lines.push(`and ${typeErrors.length - SHOWN_TYPE_ERRORS} more type errors`)
   if (unchecked !== undefined && types.isOptional !== true) lines.push(`types were not checked: ${unchecked}`)
   const schedules = scheduleNotes(manifest)
   for (const text of schedules) lines.push(`schedule: ${text}`)
+  const differences = chains.flatMap((one) => failuresOf(one, true)).length
+  if (differences > 0)
+    lines.push(
+      `warning: ${path} was packed despite ${formatCount(differences, 'difference')} that callers can notice (see above); with --strict, it would be refused`
+    )
   return {
     json: {
       path,

@@ -22,6 +22,7 @@ export interface ChainVersion {
   readonly hasFuture: boolean
   /** Whether this version serves callers of the previous version. */
   readonly hasPast: boolean
+  readonly hasMigration: boolean
 }
 
 export interface ChainCall {

@@ -85,12 +85,43 @@ export async function judgeDifference(
     rule: 'response',
     text: `${callText(setup, call)} depends on when the peer ${rollsBack ? 'upgrades or rolls back' : 'upgrades'}: it ${outcome(a)} on one peer, and ${outcome(b)} on another`,
     history: historyRows(setup, short, runs),
-    ...(isSameCode && {
-      fix: `The same code ran on both peers, so the state differs. Correct the form or the migration${rollsBack ? ' of the rollback' : ''}. If the classes of older versions can no longer read the stored entries, write adapters for them (see "past" and withOlderAdapters in docs/tasks/migrations.md). If those versions are retired, pass --retired.`
-    }),
+    fix: isSameCode
+      ? `The same code ran on both peers, so the state differs. Correct the form or the migration${rollsBack ? ' of the rollback' : ''}. If the classes of older versions can no longer read the stored entries, write adapters for them (see "past" and withOlderAdapters in docs/tasks/migrations.md). If those versions are retired, pass --retired.`
+      : `If this is a bug, look at ${listInvolvedCode(setup, short, runs).join('; ')}.`,
     declare: [...new Set([...replaced.filter(isMutator), call].map((one) => one.method.name))]
   }
   return { call, finding }
+}
+
+/** Names the code that can explain a difference. A migration comes first, because the shortest history could not do without it. */
+function listInvolvedCode(
+  { versions, target }: ChainSetup,
+  { first, steps }: PairedHistory,
+  runs: readonly Response[][]
+): string[] {
+  const migrations = new Set<string>()
+  const adapters = new Set<string>()
+  for (const [side, run] of runs.entries()) {
+    let level = first
+    let hasWritten = false
+    for (const [at, step] of steps.entries()) {
+      if (step.do === 'move' && step.levels[side] !== level) {
+        level = step.levels[side]!
+        const { version, hasMigration } = versions[level]!
+        const owner = level > target ? 'the rollback' : `version ${version}`
+        if (hasWritten && level >= target)
+          migrations.add(
+            hasMigration ? `the migration ("transform") of ${owner}` : `whether ${owner} needs a migration`
+          )
+      }
+      if (step.do !== 'call') continue
+      hasWritten ||= isMutator(step)
+      if (!routeOf(run[at]).includes(WRITTEN_ADAPTER)) continue
+      const role = step.level > level ? 'future' : 'past'
+      adapters.add(`${step.method.name} in the ${role} adapter for callers of version ${versions[step.level]!.version}`)
+    }
+  }
+  return [...migrations, ...adapters, `the class of version ${versions[target]!.version}`]
 }
 
 /**

@@ -54,14 +54,15 @@ export function summarizeChecks({ manifest, chains, types, hints, oldClients }: 
   if (runHost !== undefined) evidence.unchecked.push('the database, which is not copied or rehearsed')
   if (runHost?.takesOver === true)
     evidence.unchecked.push('whether the unreachable host of the previous "migrateOnce" runs that of another deploy')
-  for (const { className, compared, methods, gaps, findings } of chains) {
+  for (const { className, compared, methods, gaps, findings, callsPeers, notes } of chains) {
     if (manifest.classes.some((one) => one.to === className && decodeVersion(one).isProgram)) continue
     const specified = manifest.checked?.classes.includes(className) === true ? ', and its specification' : ''
     if (compared > 0) evidence.checked.push(`${formatCount(compared, 'response')} of ${className}${specified}`)
     const missed = new Set(methods.flatMap(({ method, gap }) => (gap === null ? [] : `${method}()`)))
     if (missed.size > 0) evidence.unchecked.push(`${formatSome([...missed])} of ${className}`)
     evidence.unchecked.push(...gaps)
-    evidence.notes.push(...findings.map(({ text }) => `${className}: ${text}`))
+    if (callsPeers && specified === '') evidence.unchecked.push(`the calls of ${className} to other peers`)
+    evidence.notes.push(...notes, ...findings.map(({ text }) => `${className}: ${text}`))
   }
   if (types.unchecked !== undefined && types.isOptional !== true)
     evidence.unchecked.push(`the types, because ${types.unchecked}`)

@@ -327,6 +327,42 @@ describe('the check without a specification', function () {
     assert.equal(existsSync(outside), false)
   })
 
+  it('Q39: the report admits that calls to members were not checked, and notes an outdated number in "calls"', async () => {
+    const calling = (method: string, version: number) =>
+      classOf(
+        { tell: 'observer', ping: 'observer', [method]: 'observer' },
+        `static calls = { Store: ${version} }
+        ping(): void {}
+        pong(): void {}
+        async tell(): Promise<void> { for (const _ of this.context.members()) await this.context.call('Store', '${method}', []) }`
+      )
+    await project.release({ code: calling('ping', 1) })
+    const report = await project.check({ code: calling('pong', 1), fields: "past: 'subtype'" }, '--strict')
+    assert.equal(report.ok, true)
+    assert.match(report.verdict, /calls to other peers were not checked$/)
+    assert.match(report.notes.join(), /at version 1, which lacks pong\. .*Store: 2/)
+    assert.deepEqual((await project.check({ code: calling('pong', 2), fields: "past: 'subtype'" })).notes, [])
+  })
+
+  it('the report names the adapter or the migration behind a difference, and pack warns of it', async () => {
+    await project.release({ code: LINES })
+    const future = classOf(
+      { add: 'mutator', lines: 'observer' },
+      'add(text) { return this.context.delegate.append(text) }\nlines() { return this.context.delegate.lines() }'
+    )
+    const files = { 'future.ts': future, 'convert.ts': converting('lines') }
+    const { findings } = await project.check({ code: SAME, fields: "past: 'subtype', future: './future.ts'", files })
+    assert.match(findings[0]!.fix!, /look at add in the future adapter for callers of version 2/)
+    const code = LINES.replaceAll("('lines'", "('log'")
+    await project.write({ code, fields: "past: 'subtype', transform: './convert.ts'" })
+    const packed = await project.run('pack')
+    assert.equal(packed.code, 0)
+    assert.match(
+      packed.out,
+      /look at the migration \("transform"\) of version 2.*^warning: .* packed despite 2 differences/ms
+    )
+  })
+
   it('a run that compared nothing says so in its verdict', async () => {
     await project.release({ code: LINES })
     const report = await project.check({ code: SAME })

@@ -125,7 +125,7 @@ describe('upstart check', function () {
     const bare = await changed('upgrade.ts', "spec: './spec.ts',", '')
     const { code, out } = await upstart('check', bare, '--parent', parent, '--effort', 'short')
     assert.equal(code, 0)
-    assert.match(out, /for callers of version 1: insert gone/)
+    assert.match(out, /in version 2, insert is gone, but the past adapter serves it/)
     assert.match(out, /no specification/)
     assert.match(out, /no undeclared difference was found in [\d,]+ responses, covering 7 of 7 methods/)
   })
