@@ -26,7 +26,7 @@ export function offerRuntime(
     stopMs,
     stopSignal,
     ...hooks,
-    slowStartFix: 'if it needs longer, raise "startsWithin" in upstart-service.yaml'
+    slowStartFix: 'if it logs no error, raise "startsWithin" in upstart-service.yaml'
   }
   const runtime: ApplicationRuntime = {
     applicationOf: (compiled, bundle, packed) =>

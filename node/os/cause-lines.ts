@@ -37,7 +37,7 @@ const STATEMENT = anyOf(
   /(?:^|: |" )(?:[a-z_]\w*\.)+[A-Z][\w$]*(?:Error|Exception)$/,
   /\blevel"?[=:]"?(?:fatal|FATAL)\b/
 )
-const MENTION = /\[E\] |⨯|\b(?:errors?|fatal|failed|cannot|could not|unable to)\b/i
+const MENTION = /\[E\] |\] ALERT: |⨯|\b(?:errors?|fatal|failed|cannot|could not|unable to)\b/i
 /** A line whose level says that the program goes on, whatever its message mentions. */
 const HARMLESS = /\[(?:debug|info|notice|warn)\] |\] (?:NOTICE|DEBUG): |^(?:PHP )?(?:Notice|Deprecated): /
 
@@ -53,9 +53,12 @@ const REMARK = anyOf(
 /** The peer's own lines about a failure, which the cause of a halt repeats. */
 const OF_PEER = anyOf(
   /^(?:start|health|the migration|the installation) failed$|^the program ended: /,
-  /^\s*Error: .*\b(?:exited with code \d|was killed by SIG|did not become healthy within )/,
+  /^\s*Error: .*\b(?:exited with code \d|was killed by SIG)/,
   /^\s*\[cause\]: Error: the program responded to |^\s*\.\.\. \d+ lines matching cause stack trace/
 )
+/** The causes that are printed below this error of the peer are those of its health check, and say nothing about the program. */
+const START_TIMEOUT = /\bthe program did not become healthy within /
+const NESTED = /^\s|^\}$/
 
 const FRAME = anyOf(/^\s|^[\])}]*$/, /:\d+:in [`']/, /^#\d+ /, /^goroutine \d+ \[|^created by |^[\w./*()[\]-]+\(.*\)$/)
 const LIBRARY = anyOf(
@@ -114,6 +117,14 @@ function toPlainLines(text: string): string[] {
   })
 }
 
+function toProgramLines(output: readonly string[]): string[] {
+  let isOfPeer = false
+  return output.flatMap(toPlainLines).filter((line) => {
+    isOfPeer = START_TIMEOUT.test(line) || (isOfPeer && NESTED.test(line))
+    return !isOfPeer
+  })
+}
+
 const withoutDecoration = (line: string): string => line.split(DECORATION).join('')
 
 /** Returns a string that is equal for the copies of one message. */
@@ -149,7 +160,7 @@ export function quoteCause(output: readonly PrintedLine[]): string {
 
 /** Returns the latest error of a program that is still running, as one line without its time, or undefined if it has printed none. */
 export function quoteError(output: readonly string[]): string | undefined {
-  const lines = output.flatMap(toPlainLines)
+  const lines = toProgramLines(output)
   const statement = findStatement(lines)
   if (statement >= 0) return quoteStatement(lines.slice(statement, statement + 1 + MESSAGE_LINES))
   const mention = lines.findLast(mentionsError)
@@ -184,7 +195,7 @@ export const hasError = (output: readonly string[]): boolean => quoteError(outpu
 
 /** Returns the lines that are worth showing, and the index of the last error among them, or -1. */
 function locateError(output: readonly string[]): { lines: string[]; error: number } {
-  const all = output.flatMap(toPlainLines)
+  const all = toProgramLines(output)
   const lines = withoutRepeats(withoutNoise(all))
   // The frames of libraries may be all that marks a line as an exception, so the search includes them.
   const statement = all[findStatement(all)]
@@ -209,8 +220,11 @@ export function excerptError(output: readonly string[]): string[] {
 export function excerptCause(output: readonly string[], most: number): string[] {
   const { lines, error } = locateError(output)
   if (error === -1) return lines.slice(-most)
+  // A server that gives up logs a series of errors, of which the first is the most specific.
+  const isSeries = !STATEMENT.test(lines[error]!)
+  const leadsUp = (line: string): boolean => /^\s/.test(line) || (isSeries && mentionsError(line))
   let first = error
-  while (first > Math.max(0, error - LEADING_LINES) && /^\s/.test(lines[first - 1]!)) first -= 1
+  while (first > Math.max(0, error - LEADING_LINES) && leadsUp(lines[first - 1]!)) first -= 1
   if (lines.length - first <= most) return withoutEarlierRecords(lines, first).slice(-most)
   return [...lines.slice(first, first + most - FINAL_LINES - 1), GAP, ...lines.slice(-FINAL_LINES)]
 }

@@ -227,6 +227,26 @@ describe('the cause in the output of a program', () => {
     assert.deepEqual(excerptCause(times(30, 'waiting for the storage'), 10), ['waiting for the storage'])
   })
 
+  it('is what a program has printed that never listens, and not the failed health check', () => {
+    const stack = [
+      'Error: the program did not become healthy within 60 s: the program did not respond to GET /health',
+      '  [cause]: OutcomeUnknown: the program did not respond to GET /health',
+      '    [cause]: Error: connect ECONNREFUSED 127.0.0.1:45071',
+      "      code: 'ECONNREFUSED'",
+      '    }',
+      '}'
+    ]
+    const ofFpm = [
+      'ALERT: [pool wiki] user has not been defined',
+      'ERROR: failed to post process the configuration',
+      'ERROR: FPM initialization failed'
+    ].map((text) => `[05-Jan-2026 10:00:00] ${text}`)
+    for (const own of [ofFpm, ['10:00:00 listening on port 3000'], []])
+      for (const ofPeer of [stack, [stack.join('\n')]])
+        assert.deepEqual(excerptCause([...own, 'start failed', ...ofPeer], 10), own)
+    assert.equal(hasError(stack), false)
+  })
+
   it('is the end of the output if no line mentions an error', () => {
     const lines = Array.from({ length: 30 }, (_, at) => `step ${at}`)
     assert.deepEqual(excerptCause(lines, 10), lines.slice(20))
