@@ -6,7 +6,7 @@ import { sha256 } from '../../src/canonical-json.ts'
 import { formatCount, formatSome } from '../../src/format.ts'
 import { FINDING_RANKS, type FindingRank, MAX_FINDING_ID } from '../../src/upgrade/peer-rehearsal.ts'
 import type { Declared } from '../../src/upgrade/rehearsal-settings.ts'
-import { joinPaths } from './responses/fields.ts'
+import { joinPaths, ROOT } from './responses/fields.ts'
 
 export type FindingKind =
   /** A step failed, such as the migration. The subject is the step. */
@@ -67,6 +67,8 @@ export interface Finding {
   /** The finding applies to `count` of the `of` things that were compared. */
   count: number
   of: number
+  /** How many of the changed files had contents, and now have none. */
+  emptied?: number
   unit: Unit
   halts: boolean
   /** The reason why a finding does not halt, if its kind usually does. */
@@ -179,11 +181,13 @@ export function mergeFindings(findings: readonly Finding[]): Finding[] {
 function mergeGroup(group: readonly Finding[]): Finding {
   const lists = group.map(({ fields }) => fields)
   const statuses = [...new Set(group.flatMap((one) => one.statuses ?? []))].sort()
+  const emptied = group.reduce((sum, one) => sum + (one.emptied ?? 0), 0)
   return {
     // What one comparison has confirmed is a difference in any case.
     ...(group.find(({ unconfirmed }) => unconfirmed === undefined) ?? group[0]!),
     fields: lists.some(({ length }) => length > 0) ? [...new Set(joinPaths(lists))] : [],
     ...(statuses.length > 0 && { statuses }),
+    ...(emptied > 0 && { emptied }),
     count: group.reduce((sum, { count }) => sum + count, 0),
     of: group.reduce((sum, { of }) => sum + of, 0),
     examples: [...new Set(group.flatMap(({ examples }) => examples))].slice(0, MAX_EXAMPLES)
@@ -222,8 +226,16 @@ export function summarize(finding: Finding): string {
   return `unconfirmed: ${describe(finding, `; ${UNCONFIRMED[unconfirmed]}${why}`)}`
 }
 
+/** Ids and declarations write `ROOT` for whatever has no name, but a reader does not know that symbol. */
+function describeFields({ fields, unit }: Finding): string {
+  const isBody = unit === 'request' && fields.every((one) => one === ROOT || one.startsWith('header.'))
+  const unnamed = isBody ? 'the body' : 'other content'
+  const names = fields.map((one) => (one === ROOT ? unnamed : one))
+  return formatSome(names, SHOWN_FIELDS)
+}
+
 function describe(finding: Finding, why: string): string {
-  const { kind, after, subject, fields, statuses, count, of, unit, cause } = finding
+  const { kind, after, subject, fields, statuses, count, of, unit, cause, emptied } = finding
   if (kind === 'irreversible')
     return `this release cannot be rolled back, because ${formatSome(fields, SHOWN_ROUTES)} would then fail`
   if (kind === 'failure' && cause !== undefined) return cause
@@ -235,12 +247,13 @@ function describe(finding: Finding, why: string): string {
     return `${describeSubject(subject, unit)}: the upgrade drops ${formatSome(fields, SHOWN_FIELDS) || 'a constraint'}${why}`
   const moment = after === 'upgrade' ? 'the upgrade' : 'the upgrade and its rollback'
   const when = kind === 'round trip' || kind === 'law' ? '' : ` after ${moment}`
-  const where = fields.length === 0 ? '' : ` (${formatSome(fields, SHOWN_FIELDS)})`
+  const where = fields.length === 0 ? '' : ` (${describeFields(finding)})`
   if (kind === 'stored')
     return `${describeSubject(subject, unit)}: the same writes now store other values${where}${why}`
   const amount = `${count.toLocaleString('en')} of ${formatUnits(of, unit)}`
   const now = statuses === undefined ? '' : ` (now ${statuses.join(', ')})`
-  return `${describeSubject(subject, unit)}: ${amount} ${EFFECTS[kind]}${when}${where}${now}${why}`
+  const empty = emptied === undefined ? '' : ` (${formatUnits(emptied, unit)} emptied)`
+  return `${describeSubject(subject, unit)}: ${amount} ${EFFECTS[kind]}${when}${where}${now}${empty}${why}`
 }
 
 /** Returns the field of `upgrade.ts` that can declare a finding as intended, or undefined if it cannot be intended. */

@@ -89,6 +89,8 @@ export interface Compared {
   rows: number
   entries: number
   files: number
+  /** The number of all files, if only some of them were compared. */
+  allFiles?: number
   /** The number of entries that a form converted and converted back. */
   converted: number
   rollback: boolean
@@ -166,7 +168,7 @@ export interface RehearsalReport {
 
 /** Says what was compared, without users' data. */
 export function describeCompared({ compared }: Pick<RehearsalReport, 'compared'>): string {
-  const { reads, writes, refusedReads, refusedWrites, rows, entries, files, converted, rollback } = compared
+  const { reads, writes, refusedReads, refusedWrites, rows, entries, files, allFiles, converted, rollback } = compared
   const sent = (count: number, refused: number, noun: string) =>
     `${formatCount(count, noun)}${refused === 0 ? '' : ` (${refused} tested nothing, because the old version also refused)`}`
   const parts: [number, string][] = [
@@ -174,7 +176,10 @@ export function describeCompared({ compared }: Pick<RehearsalReport, 'compared'>
     [writes, sent(writes, refusedWrites, 'write')],
     [rows, formatUnits(rows, 'row')],
     [entries, formatUnits(entries, 'entry')],
-    [files, formatUnits(files, 'file')],
+    [
+      files,
+      allFiles ? `${files.toLocaleString('en')} of ${formatUnits(allFiles, 'file')}` : formatUnits(files, 'file')
+    ],
     [converted, `the round trip of ${formatUnits(converted, 'entry')}`]
   ]
   const listed = parts.flatMap(([count, text]) => (count === 0 ? [] : [text]))

@@ -102,7 +102,8 @@ const hasOneBody = (runs: readonly Observation[]): boolean =>
 function toDifference(sample: Sample, changes: readonly Change[], excuse?: string): Difference | undefined {
   if (changes.length === 0) return undefined
   const { path, was = 'nothing', now = 'nothing' } = changes[0]!
-  const place = path === ROOT ? '' : ` in ${path}`
+  const name = path === '[]' ? 'a line or item of the response' : path
+  const place = path === ROOT ? '' : ` in ${name}`
   const shown = { was: shortened(was), now: shortened(now) + place }
   return { kind: 'response', sample, paths: pathsOf(changes), ...shown, ...(excuse !== undefined && { excuse }) }
 }

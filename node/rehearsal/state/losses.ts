@@ -373,7 +373,7 @@ class Tally {
     example: () => string,
     paths: readonly string[] = [],
     excuse?: string
-  ): void {
+  ): Finding {
     const subject = this.#sizes.has(group) ? group : ''
     const key = [kind, excuse, subject].join('\n')
     const fresh = findingOf({ kind, subject, unit: this.#unit, count: 0, of: this.#sizes.get(subject) ?? 0 })
@@ -382,6 +382,7 @@ class Tally {
     finding.fields = namedPaths(finding.count === 0 ? paths : joinPaths([finding.fields, paths]))
     finding.count += 1
     if (finding.examples.length < MAX_EXAMPLES) finding.examples.push(example())
+    return finding
   }
 }
 
@@ -419,6 +420,12 @@ function compareEntries(before: Inventory, after: Inventory): Outcome {
 const isLegacyJson = (path: string): boolean =>
   statSync(path).size <= LEGACY_JSON_BYTES && readStart(path, 1)[0]! < 0x80
 
+/** An emptied file does not halt, because a journal or a queue may have any name, and is emptied without a loss. */
+function noteEmptied(finding: Finding, example: string): void {
+  finding.emptied = (finding.emptied ?? 0) + 1
+  finding.examples = [...new Set([example, ...finding.examples])].slice(0, MAX_EXAMPLES)
+}
+
 function compareFiles(before: Inventory, after: Inventory, isLegacy: boolean): Outcome {
   const tally = new Tally(before, 'file')
   const compareFile = (file: string): void => {
@@ -429,9 +436,11 @@ function compareFiles(before: Inventory, after: Inventory, isLegacy: boolean): O
     const areJournalsSame = hasSameJournals(was, now)
     if (areJournalsSame && sha256OfFile(was) === sha256OfFile(now)) return
     const paths = compareJsonFiles(was, now)
-    const example = () => `the file ${file} has changed`
+    const isEmptied = statSync(now).size === 0 && statSync(was).size > 0
+    const example = () => `the file ${file} ${isEmptied ? 'was emptied' : 'has changed'}`
     if (paths === undefined || (paths.length === 0 && !areJournalsSame)) {
-      tally.add('changed', groupOf(file), example, [], UNREADABLE)
+      const finding = tally.add('changed', groupOf(file), example, [], UNREADABLE)
+      if (isEmptied) noteEmptied(finding, example())
       if ([was, now].some(seemsDatabase)) tally.skip(groupOf(file), { ...UNREADABLE_DATABASE, element: CONTENT })
     } else if (paths.length > 0)
       tally.add('changed', groupOf(file), example, paths, isLegacy && !isLegacyJson(was) ? LEGACY : undefined)

@@ -223,6 +223,19 @@ describe('the comparison of stored data', () => {
     assert.deepEqual(listGaps({ 'app.sqlite': '\x01other' }), [`app.sqlite ${because}`])
   })
 
+  it('says which unreadable files were emptied', () => {
+    const pages = (...texts: string[]) =>
+      state({ files: Object.fromEntries(texts.map((one, at) => [`pages/${at}`, one])) })
+    const [finding] = restored(pages('a', 'b', 'c', 'd', ''), pages('x', 'x', 'x', '', ''))
+    assert.match(summarize(finding!), /4 of 5 files changed .* \(1 file emptied\)/)
+    assert.deepEqual([finding!.halts, finding!.examples[0]], [false, 'the file pages/3 was emptied'])
+  })
+
+  it('halts for an emptied JSON file', () => {
+    const [before, after] = ['[1]', ''].map((text) => state({ files: { 'a.json': text } }))
+    assert.deepEqual(brief(restored(before!, after!)), ['changed a.json 1'])
+  })
+
   it('compares a file whose name leaves no room for a journal', () => {
     const files = { ['x'.repeat(255)]: '1' }
     assert.deepEqual(restored(state({ files }), state({ files })), [])
