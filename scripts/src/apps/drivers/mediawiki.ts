@@ -15,7 +15,7 @@ const START = `set -e
 sed "s/PORT/$PORT/" nginx.conf > /tmp/nginx.conf
 export MW_CONFIG_FILE=$PWD/LocalSettings.php
 /usr/sbin/php-fpm[0-9]* --nodaemonize -d opcache.optimization_level=0 --allow-to-run-as-root --fpm-config "$PWD/php-fpm.conf" &
-until [ -S /tmp/php.sock ]; do sleep 0.05; done
+until [ -S /tmp/php.sock ]; do kill -0 $! 2>/dev/null || exit 1; sleep 0.05; done
 exec /usr/sbin/nginx -e stderr -c /tmp/nginx.conf
 `
 
@@ -35,6 +35,7 @@ events {}
 http {
   include /etc/nginx/mime.types;
   access_log off;
+  absolute_redirect off;
 ${['client_body', 'fastcgi', 'proxy', 'scgi', 'uwsgi'].map((one) => `  ${one}_temp_path /tmp/${one};`).join('\n')}
   server {
     listen 127.0.0.1:PORT;
