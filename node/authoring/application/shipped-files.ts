@@ -96,7 +96,7 @@ function listNotes(
       `not shipped, because git ignores them behind a symlink: ${selection.ignored.join(', ')}. List each of them in "include" or in "exclude"`,
     broken.length > 0 && `the targets of these symlinks are not shipped: ${broken.join(', ')}`,
     databases.length > 0 &&
-      `every release replaces the SQLite database ${databases.map(({ path }) => path).join(', ')}. If the service writes to it, add it to "data"`
+      `every release replaces the SQLite database ${databases.map(({ path }) => path).join(', ')}. If the service writes to it, add it to "data". If the service does not need it, add it to "exclude"`
   ].filter((note) => note !== false)
 }
 

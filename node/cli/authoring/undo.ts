@@ -402,7 +402,9 @@ async function send(
   const { hash, bytes } = file.envelope
   const { version, classes } = manifest
   const { first, mayRevert } = outlook
-  const effect = `restores the code from before version ${first} (${classes.map(({ to }) => to).join(', ')})`
+  const { kind, repeats } = decodeVersion(classes[0]!)
+  const code = kind === 'rollback' ? `of version ${repeats}` : `from before version ${first}`
+  const effect = `restores the code ${code} (${classes.map(({ to }) => to).join(', ')})`
   const json = {
     path,
     version,

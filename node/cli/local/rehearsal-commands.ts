@@ -31,7 +31,7 @@ export const checkDirectory = (data: string): Promise<void> =>
 async function readLocalFindings(data: string | undefined): Promise<RehearsalDetails[]> {
   if (data === undefined)
     throw new Refusal('Usage', 'the command does not specify whose findings to read', {
-      fix: 'name a peer and pass --sign KEYFILE, or pass --data DIR for a peer on this host'
+      fix: `name the host that has rehearsed, as in "${formatCommand(upstart`findings HOST`)}", or pass --data DIR for a peer on this host`
     })
   await checkDirectory(data)
   return await readFindings(data).catch(unreadable(`the findings in ${data}`, FIX))

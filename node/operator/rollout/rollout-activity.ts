@@ -188,6 +188,7 @@ export class Activities {
     const upgrade = this.#status.log.find((one) => one.version === (target || version))
     const { servers = [], migrates, application } = upgrade ?? {}
     const isServer = servers.some((one) => one.object === object)
+    if (phase === 'returning' && version === 0) return 'giving up the installation'
     // The manifest of an application does not say whether "migrate" exists, and the host may skip it.
     if (phase === 'transforming' && application !== undefined) return 'switching versions, and migrating if necessary'
     // Every upgrade passes through this phase, even if it leaves the data as it is.

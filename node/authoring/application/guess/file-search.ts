@@ -11,7 +11,7 @@ const MAX_SOURCES = 2_000
 const OPENS_SQLITE = /\bsqlite(\+\w+)?:\/\/\/(?!:memory:)|\bsqlite3\.connect\(|\binstance_path\b/
 const QUOTED_DATABASE = /(?<=['"`](?:sqlite(?:\+\w+)?:\/\/\/|file:)?)(?!django\.)[\w./-]*\w\.(sqlite3?|db)(?=['"`])/g
 const NOT_FOR_PRODUCTION = /(^|[/._-])(dev|development|tests?|spec)[._-]/
-const DIRECTORIES = /^(data|storage|media|(public\/)?uploads)$/
+const USUAL_DIRECTORIES = ['data', 'storage', 'media', 'uploads', 'public/uploads']
 const UPLOADS = /(^|\/)(media|uploads)\w*\/?$/
 
 const toFile = (path: string): Database => ({ kind: 'file', path })
@@ -51,7 +51,7 @@ export function searchData(project: Project, isConfigured: boolean, locate?: Loc
   const existing = isConfigured ? [] : project.list('{,*/}*.{sqlite,sqlite3,db}')
   const found = [...named, { source: 'the files here', paths: existing }]
   const skipped = [...new Set(found.flatMap(({ paths }) => paths))].filter((path) => !isForProduction(path))
-  const directories = project.listIgnored().filter((pattern) => DIRECTORIES.test(pattern))
+  const directories = project.listIgnored().filter((pattern) => USUAL_DIRECTORIES.includes(pattern))
   return [
     ...found.map(({ source, paths }) => keepDatabases(source, paths.filter(isForProduction).map(toFile))),
     {
@@ -63,4 +63,11 @@ export function searchData(project: Project, isConfigured: boolean, locate?: Loc
       )
     }
   ]
+}
+
+/** A directory that git does not ignore may as well belong to the code, so it is only suggested. */
+export function explainMissingData(project: Project): string {
+  const present = USUAL_DIRECTORIES.filter((path) => project.has(`${path}/`))
+  const doubt = present.length === 0 ? 'no data was found' : `the service may keep data in ${present.join('/ and ')}/`
+  return `${doubt}. List the files and directories that the service writes in "data"`
 }

@@ -8,7 +8,7 @@ import { nameSchema } from '../../../../src/names.ts'
 import { applicationSchema } from '../../../../src/upgrade/application/application.ts'
 import { ApplicationPaths } from '../../../../src/upgrade/application/application-paths.ts'
 import { noteEnvironmentFiles } from './environment-files.ts'
-import { asDatabases, searchData } from './file-search.ts'
+import { asDatabases, explainMissingData, searchData } from './file-search.ts'
 import {
   combine,
   type Database,
@@ -167,9 +167,10 @@ export function guessService(directory: string, given: Values): GuessedService {
   const notes = [
     ...noteUnignored(project, values),
     ...[...findings, noteEnvironmentFiles(project, values)].flatMap((one) => one.notes ?? []),
+    ...noteIf(values.data === undefined && migrated !== 'server', explainMissingData(project)),
     ...noteIf(
-      values.data === undefined && migrated !== 'server',
-      'no data was found. List the files and directories that the service writes in "data"'
+      values.command === undefined,
+      'docs/tasks/frameworks.md has service files for PHP, Go and other programs'
     ),
     ...(migrated === 'file' ? noteOtherServers(framework.data) : []),
     ...(migrationKey === undefined ? [] : noteReplacedMigration(commands, migrationKey)),

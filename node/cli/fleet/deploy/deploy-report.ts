@@ -149,13 +149,14 @@ export class DeployReport {
   }
 
   packed(packed: CheckedUpgrade): void {
-    const { manifest, warnings, rollback } = packed
+    const { manifest, warnings, rollback, lack } = packed
     const { version, classes } = manifest
     this.#evidence.push(summarizeChecks(packed))
     if (this.#steps.options.verbose === true) this.#steps.say(describePacked(packed).text)
     else this.#warn(warnings.filter((one) => !classes.flatMap((each) => describeRoutine(each, version)).includes(one)))
+    const why = lack === undefined || warnings.some((one) => one.includes(lack)) ? '' : `: ${lack}`
     if (!rollback && classes.some(({ from }) => from !== null))
-      this.#warn([`version ${version} has no rollback, so "upstart undo" will be refused`])
+      this.#warn([`version ${version} has no rollback, so "upstart undo" will be refused${why}`])
     this.#warn(warnOfMissingGuards(this.#definition, manifest))
     this.endStep()
   }

@@ -80,7 +80,8 @@ export class ReleaseDelivery {
         fix: [option('force', 'to release it without a rollback', step('pass --no-undo'))]
       })
     const types = { errors: [], unchecked: 'the application has a build of its own', isOptional: true as const }
-    return { ...packed, hints: [], chains: [], types, signatures: signers.length }
+    const lack = undo ? 'no earlier version has worked and is still available' : '--no-undo is set'
+    return { ...packed, ...(!packed.rollback && { lack }), hints: [], chains: [], types, signatures: signers.length }
   }
 
   /** Describes what the peers would do with the packed release. */

@@ -146,3 +146,11 @@ describe('the files that tools put in places of their own', () => {
     assert.ok(new ApplicationPaths({ data: [], scratch: [] }).isScratch('.config/prisma-nodejs/commands.json'))
   })
 })
+
+describe('init --app without a known framework', () => {
+  it('suggests a usual directory as data, and points to the examples', () => {
+    const { data, notes } = guess({ 'index.php': '', 'data/pages/start.txt': 'Hello' })
+    assert.deepEqual(data ?? [], [])
+    assert.match(notes, /may keep data in data\/.*frameworks\.md/s)
+  })
+})
