@@ -768,6 +768,7 @@ export class Peer {
 
   /** Handles a current record that a peer has sent about itself. Such a record counts as a report of that peer's grants (P12). */
   #onReport(record: PeerRecord): void {
+    if (record.group === null) return
     const known = this.view.get(record.peer)
     // If the sender's clock was behind at startup, this peer may hold an old record from the sender that appears newer. The
     // sender will supersede that record when it sees it.

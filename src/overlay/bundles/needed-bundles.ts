@@ -7,6 +7,7 @@
  * simulation object for that version.
  */
 
+import { getOrInsert, memoize, setBounded } from '../../caches.ts'
 import { PHRASES } from '../../earlier-releases.ts'
 import { formatTime } from '../../schedule/duration.ts'
 import { listSharedEntries } from '../../upgrade/application/shared-code.ts'
@@ -180,12 +181,37 @@ function findRollbackSource(log: UpgradeLog, lineage: string, newest: LineageVer
  * upgrades that contain the past simulation objects that the object will serve. A node on another branch of a fork goes directly
  * to `target` (SPEC R3), so it needs all past simulation objects.
  */
-export function upgradePath(object: NeedingObject, target: LineageVersion, log: UpgradeLog): LineageVersion[] {
+export function upgradePath(object: NeedingObject, target: LineageVersion, log: UpgradeLog): readonly LineageVersion[] {
+  const paths = getOrInsert(knownPaths(log.schema), target, () => new Map())
+  const start = object.state.current?.entry
+  const served = object.pastOf(target.version)
+  const known = paths.get(start)
+  if (known?.served.length === served.length && served.every((one, at) => one === known.served[at])) return known.path
+  const path = findPath(object.state, served, target, log)
+  setBounded(paths, start, { served, path }, MAX_STARTS)
+  return path
+}
+
+interface KnownPath {
+  served: readonly number[]
+  path: readonly LineageVersion[]
+}
+
+const MAX_STARTS = 4
+/** The paths by their target, and by the entry from which they start. A waiting object needs its path in every step. */
+const knownPaths = memoize((_: Schema) => new Map<LineageVersion, Map<string | undefined, KnownPath>>())
+
+function findPath(
+  state: ObjectState,
+  served: readonly number[],
+  target: LineageVersion,
+  log: UpgradeLog
+): LineageVersion[] {
   const { schema } = log
-  const { current, object: lineage } = object.state
+  const { current, object: lineage } = state
   const versions = schema.versions(lineage)
   const stops = current === null ? NONE : listStops(schema, lineage, current, target.version)
-  const past = bringingPast(versions, object.pastOf(target.version), hasPastCode)
+  const past = bringingPast(versions, served, hasPastCode)
   const needed = stops.concat(past, listShared(schema, lineage, target.version, log))
   for (const { version } of stops) needed.push(...listShared(schema, lineage, version, log))
   return versions.filter((one) => one.version === target.version || needed.includes(one))

@@ -4,6 +4,11 @@ const NONE: never[] = []
 /** Peer ids share a prefix, so only their last characters are hashed. */
 const LAST_CHARACTERS = 8
 const HASHES = 2 ** 21
+/** The cells of a row. The time is in seconds, because small integers need no allocation. */
+const HASH = 0
+const PEER = 1
+const SEEN = 2
+const CELLS = 3
 
 /** A hash of a peer's id, below `HASHES`. */
 export function hashOf(peer: string): number {
@@ -17,21 +22,21 @@ export function hashOf(peer: string): number {
  * A map from peers to values, with the time of each peer's last sign of life. It takes much less memory than a `Map` of objects, which
  * matters in a simulated fleet of a million peers.
  *
- * A row is one index into four arrays, which are sorted by the hash of the peer's id. The order therefore does not depend on when a peer
- * was added. The arrays are replaced when a peer is added or deleted, so callers may change the table while they iterate over it.
+ * The rows are sorted by the hash of the peer's id, so their order does not depend on when a peer was added. They share one array,
+ * because each further array would cost a lookup two cache misses. Only the values have their own, which callers read as a whole. The
+ * arrays are replaced when a peer is added or deleted, so callers may change the table while they iterate over it.
  */
 export class PeerTable<Known> {
-  #hashes: readonly number[] = NONE
-  #peers: readonly string[] = NONE
+  #cells: (number | string)[] = NONE
   #known: Known[] = NONE
-  /** The times are in seconds, because small integers need no allocation. */
-  #lastSeen: number[] = NONE
 
   get size(): number {
-    return this.#peers.length
+    return this.#cells.length / CELLS
   }
   get peers(): readonly string[] {
-    return this.#peers
+    const peers = new Array<string>(this.size)
+    for (let at = 0; at < peers.length; at++) peers[at] = this.#peerAt(at)
+    return peers
   }
   /** The values, in the same order as `peers`. */
   get values(): readonly Known[] {
@@ -48,7 +53,7 @@ export class PeerTable<Known> {
   /** Returns milliseconds, rounded down to a whole second, or 0 for an unknown peer. */
   lastSeenAt(peer: string): number {
     const at = this.#find(peer)
-    return at < 0 ? 0 : this.#lastSeen[at]! * 1000
+    return at < 0 ? 0 : this.#seenAt(at) * 1000
   }
 
   /**
@@ -61,10 +66,10 @@ export class PeerTable<Known> {
   ): Known | undefined {
     let found: Known | undefined
     let highest = -1
-    for (let at = 0; at < this.#hashes.length; at++) {
-      const bound = boundOf(this.#hashes[at]!)
+    for (let at = 0; at < this.size; at++) {
+      const bound = boundOf(this.#hashAt(at))
       if (bound <= highest) continue
-      const score = scoreOf(this.#peers[at]!, this.#known[at]!, bound)
+      const score = scoreOf(this.#peerAt(at), this.#known[at]!, bound)
       if (score === undefined || score <= highest) continue
       found = this.#known[at]
       highest = score
@@ -74,42 +79,42 @@ export class PeerTable<Known> {
 
   /** @param seenAt the time of a sign of life, in milliseconds. It is ignored if a later time is known. */
   set(peer: string, known: Known, seenAt: number): void {
-    const at = this.#find(peer)
-    if (at < 0) return this.#insert(peer, known, seenAt)
+    const hash = hashOf(peer)
+    const at = this.#find(peer, hash)
+    if (at < 0) return this.#insert(peer, hash, known, seenAt)
     this.#known[at] = known
-    this.#lastSeen[at] = Math.max(this.#lastSeen[at]!, secondsOf(seenAt))
+    this.#cells[at * CELLS + SEEN] = Math.max(this.#seenAt(at), secondsOf(seenAt))
   }
 
   /** Records a sign of life like `set`, and returns the peer's value. */
   markSeen(peer: string, seenAt: number): Known | undefined {
     const at = this.#find(peer)
     if (at < 0) return undefined
-    this.#lastSeen[at] = Math.max(this.#lastSeen[at]!, secondsOf(seenAt))
+    this.#cells[at * CELLS + SEEN] = Math.max(this.#seenAt(at), secondsOf(seenAt))
     return this.#known[at]
   }
 
   delete(peer: string): void {
     const at = this.#find(peer)
     if (at < 0) return
-    this.#hashes = this.#hashes.toSpliced(at, 1)
-    this.#peers = this.#peers.toSpliced(at, 1)
+    this.#cells = this.#cells.toSpliced(at * CELLS, CELLS)
     this.#known = this.#known.toSpliced(at, 1)
-    this.#lastSeen = this.#lastSeen.toSpliced(at, 1)
   }
 
-  #insert(peer: string, known: Known, seenAt: number): void {
-    const hash = hashOf(peer)
+  /** Deletes the peers whose last sign of life is earlier than `before`, in milliseconds. */
+  expire(before: number): void {
+    for (let at = this.size - 1; at >= 0; at--) if (this.#seenAt(at) * 1000 < before) this.delete(this.#peerAt(at))
+  }
+
+  #insert(peer: string, hash: number, known: Known, seenAt: number): void {
     const at = this.#firstFrom(hash)
-    this.#hashes = this.#hashes.toSpliced(at, 0, hash)
-    this.#peers = this.#peers.toSpliced(at, 0, peer)
+    this.#cells = this.#cells.toSpliced(at * CELLS, 0, hash, peer, secondsOf(seenAt))
     this.#known = this.#known.toSpliced(at, 0, known)
-    this.#lastSeen = this.#lastSeen.toSpliced(at, 0, secondsOf(seenAt))
   }
 
-  #find(peer: string): number {
-    const hash = hashOf(peer)
-    for (let at = this.#firstFrom(hash); at < this.size && this.#hashes[at] === hash; at++)
-      if (this.#peers[at] === peer) return at
+  #find(peer: string, hash = hashOf(peer)): number {
+    for (let at = this.#firstFrom(hash); at < this.size && this.#hashAt(at) === hash; at++)
+      if (this.#peerAt(at) === peer) return at
     return -1
   }
 
@@ -118,11 +123,21 @@ export class PeerTable<Known> {
    * interpolated index.
    */
   #firstFrom(hash: number): number {
-    const hashes = this.#hashes
-    let at = Math.floor((hash / HASHES) * hashes.length)
-    while (at > 0 && hashes[at - 1]! >= hash) at -= 1
-    while (at < hashes.length && hashes[at]! < hash) at += 1
+    const { size } = this
+    let at = Math.floor((hash / HASHES) * size)
+    while (at > 0 && this.#hashAt(at - 1) >= hash) at -= 1
+    while (at < size && this.#hashAt(at) < hash) at += 1
     return at
+  }
+
+  #hashAt(at: number): number {
+    return this.#cells[at * CELLS + HASH] as number
+  }
+  #peerAt(at: number): string {
+    return this.#cells[at * CELLS + PEER] as string
+  }
+  #seenAt(at: number): number {
+    return this.#cells[at * CELLS + SEEN] as number
   }
 }
 

@@ -206,8 +206,9 @@ export class View {
   fill(neighbours: readonly SignedRecord[], strangers: readonly SignedRecord[], seenAt: number): void {
     const { limits } = this.#context
     const room = Math.max(0, Math.min(limits.strangers, limits.view - 1 - neighbours.length))
-    const ranked = strangers.toSorted((a, b) => evictionRankOf(a, this.#salt) - evictionRankOf(b, this.#salt))
-    const preferred = ranked.slice(0, room)
+    const ranked = strangers.map((one) => ({ one, rank: evictionRankOf(one, this.#salt) }))
+    ranked.sort((a, b) => a.rank - b.rank)
+    const preferred = ranked.slice(0, room).map(({ one }) => one)
     for (const one of [...neighbours, ...preferred]) {
       this.#records.set(one.record.peer, one, seenAt)
       this.#digest.add(one.weight)

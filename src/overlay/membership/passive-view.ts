@@ -54,7 +54,7 @@ export class PassiveView {
 
   /** Removes the contacts that have shown no sign of life since the time `before`. */
   expire(before: number): void {
-    for (const peer of this.peers()) if (this.#addresses.lastSeenAt(peer) < before) this.drop(peer)
+    this.#addresses.expire(before)
   }
 
   /**

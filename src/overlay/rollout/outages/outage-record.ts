@@ -64,7 +64,9 @@ export const toStorable = (stored: StoredOutage): StoredOutage =>
 
 function containsUndefined(value: unknown): boolean {
   if (typeof value !== 'object' || value === null) return value === undefined
-  return Array.isArray(value) ? value.some(containsUndefined) : Object.values(value).some(containsUndefined)
+  if (Array.isArray(value)) return value.some(containsUndefined)
+  for (const key in value) if (containsUndefined(value[key as keyof typeof value])) return true
+  return false
 }
 
 export const BLANK = { objects: [], trials: {}, id: '', note: '' } as const
