@@ -14,14 +14,17 @@ const HUGE = 50_000
  */
 const GROWTH_PERCENT = 80
 const HUGE_GROWTH_PERCENT = 300
+const IS_NODE_24 = Number.parseInt(process.versions.v8, 10) < 14
 /**
  * The census sketches live outside the heap. By default, each 30% growth of external memory triggers a full garbage collection,
  * which takes a minute with a million peers. The second flag is omitted on Node 24, where V8 would print an error for it.
  */
 const OUTSIDE_OF_HEAP = [
   '--external-memory-accounted-in-global-limit',
-  ...(Number.parseInt(process.versions.v8, 10) < 14 ? [] : ['--external-memory-max-growing-factor=4'])
+  ...(IS_NODE_24 ? [] : ['--external-memory-max-growing-factor=4'])
 ]
+/** Most of a peer's code never reaches TurboFan, so the cheaper compiler Maglev has to inline its many small methods. */
+const MORE_INLINING = IS_NODE_24 ? [] : ['--min-maglev-inlining-frequency=0.3', '--max-maglev-inline-depth=2']
 
 /**
  * Sets the V8 flags for a fleet size.
@@ -36,7 +39,9 @@ export function optimizeFor(peers: number): void {
   for (const option of OUTSIDE_OF_HEAP) setFlagsFromString(option)
   setFlagsFromString(`--semi-space-growth-factor=${peers < HUGE ? 1 : 16}`)
   setFlagsFromString(`--heap-growing-percent=${peers < HUGE ? GROWTH_PERCENT : HUGE_GROWTH_PERCENT}`)
-  if (peers >= LARGE) delayOptimization()
+  if (peers < LARGE) return
+  delayOptimization()
+  for (const option of MORE_INLINING) setFlagsFromString(option)
 }
 
 export const delayOptimization = (): void => setFlagsFromString(`--invocation-count-for-turbofan=${RUNS}`)
