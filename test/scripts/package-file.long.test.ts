@@ -10,8 +10,8 @@ import { testFleet } from '../src/upgrade/fleet.ts'
 import { copyLibraries, copySources, FLAGS, manifestOf, ROOT, UNREACHED } from './package-sources.ts'
 
 /** The bounds keep tests, sources and libraries that are already bundled out of the package. The two prebuilt programs take 5.4 MB. */
-const MOST_BYTES = 5_600_000
-const MOST_UNPACKED_BYTES = 19_600_000
+const MOST_BYTES = 5_800_000
+const MOST_UNPACKED_BYTES = 20_400_000
 
 interface Packed {
   filename: string
