@@ -16,7 +16,7 @@ const WORDINGS: readonly (readonly [RegExp, string])[] = [
   [/reach … other hosts?/, 'reach other hosts'],
   [/for …, the next/, 'for the next'],
   [/has … of the … grants.*/, 'collects the grants for a permit'],
-  [/because ….*/, 'because other members of its group are unavailable'],
+  [/because ….*/, 'because of other members of its group'],
   [/group …/g, 'its group'],
   [/(version|roster) …/g, 'the $1'],
   [/…(?:, …)+/g, 'other peers'],

@@ -128,12 +128,11 @@ export function verdictText(
   ]
   if (open.length > 0) return `inconclusive: ${open.join('; ')}`
   if (reports.length === 0) return 'nothing was compared, since all classes are new'
-  if (reports.some(({ className }) => specified(className))) return undefined
+  const hasUncheckedCalls = reports.some(({ callsPeers, className }) => callsPeers && !specified(className))
+  if (!hasUncheckedCalls && reports.some(({ className }) => specified(className))) return undefined
   const methods = reports.flatMap((one) => one.methods)
   const exercised = methods.filter(({ gap }) => gap === null).length
   const compared = reports.reduce((sum, one) => sum + one.compared, 0)
-  const limit = reports.some(({ callsPeers }) => callsPeers)
-    ? ' on a single peer; calls to other peers were not checked'
-    : ''
+  const limit = hasUncheckedCalls ? ' on a single peer; calls to other peers were not checked' : ''
   return `no undeclared difference was found in ${formatCount(compared, 'response')}, covering ${exercised} of ${formatCount(methods.length, 'method')} (counted once per version)${limit}`
 }

@@ -273,7 +273,7 @@ export function describePacked(packed: CheckedUpgrade): Answer {
   const differences = chains.flatMap((one) => failuresOf(one, true)).length
   if (differences > 0)
     lines.push(
-      `warning: ${path} was packed despite ${formatCount(differences, 'difference')} that callers can notice (see above); with --strict, it would be refused`
+      `warning: ${path} was packed despite ${formatCount(differences, 'difference')} that callers can notice (see above); "pack --strict" would refuse it`
     )
   return {
     json: {

@@ -80,7 +80,9 @@ export class ReleaseDelivery {
         fix: [option('force', 'to release it without a rollback', step('pass --no-undo'))]
       })
     const types = { errors: [], unchecked: 'the application has a build of its own', isOptional: true as const }
-    const lack = undo ? 'no earlier version has worked and is still available' : '--no-undo is set'
+    const lack = undo
+      ? 'no earlier version has worked, or the code of the last one that did is lost'
+      : '--no-undo is set'
     return { ...packed, ...(!packed.rollback && { lack }), hints: [], chains: [], types, signatures: signers.length }
   }
 
