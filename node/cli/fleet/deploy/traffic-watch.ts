@@ -245,7 +245,7 @@ export class TrafficWatch {
 function describeCalls({ served, recent }: TrafficReport, name: string, watchedMs: number): Evidence {
   if (served === 0) {
     const period = formatDuration(1000 * Math.floor(watchedMs / 1000))
-    return { unchecked: [`real traffic, because ${name} reported no response within ${period}`] }
+    return { unchecked: [`real traffic, because ${name} reported none within ${period}`] }
   }
   const failures = `warning: ${recent.failed} of the last ${formatCount(recent.calls, 'call')} on ${name} failed`
   return { checked: [`${formatCount(served, 'real call')} on ${name}`], urgent: recent.failed > 0 ? [failures] : [] }

@@ -100,14 +100,14 @@ describe('the watch of the last peer (SPEC C61)', () => {
 
   it('is over once the requests have stopped, and claims no check then', () => {
     const found = follow(BUSY, (seconds) => ({ probes: 9 * seconds, perSecond: 9 }))
-    assert.equal(found.said, 'real traffic, because web reported no response within 10s')
+    assert.equal(found.said, 'real traffic, because web reported none within 10s')
   })
 
   it('waits for a late report on the new version, and claims no check if none comes', () => {
     const stale = { ...BUSY, version: 1 }
     const late = follow(BUSY, (seconds) => (seconds < 5 ? stale : { served: 20 }))
     assert.deepEqual(late, { seconds: 5, outcome: 'done', said: '20 real calls on web' })
-    assert.equal(follow(BUSY, () => stale).said, 'real traffic, because web reported no response within 10s')
+    assert.equal(follow(BUSY, () => stale).said, 'real traffic, because web reported none within 10s')
   })
 
   it('takes more calls if some of them fail, and reports those', () => {
