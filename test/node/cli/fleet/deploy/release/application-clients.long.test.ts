@@ -112,7 +112,10 @@ createServer(({ url, headers }, response) => {
 
   it('Y8: a request to a service that keeps failing is refused, and only the operator learns why', async () => {
     writeFileSync(fleet.path('broken'), '')
+    rmSync(fleet.path('start-begun'))
     await ask(ports.own, '/crash')
+    // An exiting process closes its sockets one by one. A request that still reaches one of them has an unknown outcome.
+    await until('its next start has begun', () => existsSync(fleet.path('start-begun')))
     const refusal = await ask(ports.own)
     assert.match(refusal, /^503 .*"detail":"the service is unavailable; not executed"/)
     assert.doesNotMatch(refusal, /hunter2/)
