@@ -52,6 +52,9 @@ export type Wait = {
   unsure?: true
 }
 
+/** Why an object waits, and when to look again. */
+export type Delay = Pick<Wait, 'reason' | 'inMs'>
+
 export type Verdict =
   | {
       go: true

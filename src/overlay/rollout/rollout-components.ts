@@ -4,7 +4,7 @@
  */
 
 import type { ConstraintFacts } from '../../schedule/constraints.ts'
-import type { Reason, Wait } from '../../schedule/verdict.ts'
+import type { Delay, Reason } from '../../schedule/verdict.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
 import { listApplications } from '../../upgrade/application/standing-releases.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
@@ -164,7 +164,7 @@ export class ObjectHost {
   }
 
   /** Returns a wait if a neighbour has versions that this peer has not received yet (L47). */
-  awaitLog(now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
+  awaitLog(now: number): Delay | undefined {
     return this.#observing().releaseMemory?.awaitLog(now)
   }
 

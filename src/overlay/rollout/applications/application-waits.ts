@@ -1,7 +1,7 @@
-/** The waits that only the versions of an application have (SPEC L31, L41, S54 to S56). `Decision` asks for each at its place. */
+/** The waits that only the versions of an application have (SPEC L31, L41, S54 to S56). `scheduling/checks.ts` has their order. */
 
 import { restartSpreadingTimers } from '../../../schedule/spreading-timers.ts'
-import { earlier, type Reason, type Verdict, type Wait } from '../../../schedule/verdict.ts'
+import { type Delay, earlier, type Reason } from '../../../schedule/verdict.ts'
 import { hasIndependentHosts, isPaced } from '../../../upgrade/application/independent-hosts.ts'
 import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
@@ -15,20 +15,20 @@ import { awaitRun } from './run-waits.ts'
 /** The key in the progress that shows that the timers have been restarted after the run of `migrateOnce`. */
 const MIGRATED = 'migrated'
 
-type WaitingObject = Pick<FutureSosOwner, 'state' | 'host' | 'updateState'> & Pick<OutageObject, 'isUp'>
+type Owner = Pick<FutureSosOwner, 'state' | 'host' | 'updateState'> & Pick<OutageObject, 'isUp'>
 
 /**
- * What one object waits for before it takes one version, in the order in which the waits apply. Each method returns undefined, or
- * leaves the verdict as it is, if the version does not have the feature. Nothing here holds a permit.
+ * What one object waits for before it takes one version. Each method returns undefined if the version does not have the feature.
+ * Nothing here holds a permit.
  */
 export class ApplicationWaits {
-  readonly #object: WaitingObject
+  readonly #object: Owner
   /** This is undefined until only the assets of the target are in the way. */
   #assetWait: AssetWait | undefined
   /** This is undefined until the object has to take turns with independent hosts. */
   #pace: Pace | undefined
 
-  constructor(object: WaitingObject) {
+  constructor(object: Owner) {
     this.#object = object
   }
 
@@ -41,7 +41,7 @@ export class ApplicationWaits {
   reviewTimers(target: LineageVersion): void {
     const { state } = this.#object
     if (decodeVersion(target.upgrade).runHost === undefined || MIGRATED in state.progress) return
-    if (this.awaitRun(target) !== undefined) return
+    if (awaitRun(this.#object.host, state.object, target) !== undefined) return
     const progress = {
       ...restartSpreadingTimers(decodeVersion(target.upgrade).schedule.when, state.progress),
       [MIGRATED]: 1
@@ -49,7 +49,7 @@ export class ApplicationWaits {
     this.#object.updateState({ ...state, progress }, true)
   }
 
-  awaitLog({ upgrade }: LineageVersion, now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
+  awaitLog({ upgrade }: LineageVersion, now: number): Delay | undefined {
     return isApplication(decodeVersion(upgrade).kind) ? this.#object.host.awaitLog(now) : undefined
   }
 
@@ -60,7 +60,7 @@ export class ApplicationWaits {
     return choice.data === 'none' ? UNCOVERED : undefined
   }
 
-  awaitAssets(target: LineageVersion, now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
+  awaitAssets(target: LineageVersion, now: number): Delay | undefined {
     const { host, state, isUp } = this.#object
     const { object } = state
     // A release for a host that does not serve may be its repair.
@@ -73,28 +73,22 @@ export class ApplicationWaits {
     return { ...awaited, inMs: earlier(awaited.inMs, checkInMs) }
   }
 
-  awaitRun(target: LineageVersion): Reason | undefined {
-    return awaitRun(this.#object.host, this.#object.state.object, target)
+  /** Claims a turn among the neighbours. A host that does not serve interrupts nothing, and needs no turn. */
+  awaitPace(target: LineageVersion, now: number): Delay | undefined {
+    const { host, state, isUp } = this.#object
+    if (!isUp || !isPaced(target.upgrade)) return undefined
+    this.#pace ??= new Pace(host.context, state.object)
+    return this.#pace.awaited(target, host.listHostingNeighbours(state.object), now)
   }
 
   /**
-   * Applies the rules for independent hosts to the final verdict. A host that waits checks whether the awaited hosts are still
-   * online. A host that may go takes turns with its neighbours.
-   * @param keepsProcess whether the version is a rollback that stops nothing here (L27)
+   * Gives up the claim to a turn while the host waits for something else, and checks whether the awaited hosts are still online.
+   * Returns the delay until the next such check.
    */
-  pace(verdict: Verdict, target: LineageVersion, keepsProcess: boolean, now: number): Verdict {
-    if (!hasIndependentHosts(target.upgrade)) return verdict
-    const { host, state, isUp } = this.#object
-    if (!verdict.go) {
-      this.#pace?.withdraw()
-      const checkInMs = host.checkOnHosts(verdict.reason.peers ?? [], target.entry, state.object, now)
-      return { ...verdict, inMs: earlier(verdict.inMs, checkInMs) }
-    }
-    const interruptsService = state.current !== null && isUp && !keepsProcess
-    if (!interruptsService || !isPaced(target.upgrade)) return verdict
-    this.#pace ??= new Pace(host.context, state.object)
-    const awaited = this.#pace.awaited(target, host.listHostingNeighbours(state.object), now)
-    if (awaited === undefined) return verdict
-    return { go: false, progress: verdict.progress, reason: awaited.reason, inMs: earlier(awaited.inMs, verdict.forMs) }
+  standBy(target: LineageVersion, awaited: readonly string[], now: number): number | undefined {
+    if (!hasIndependentHosts(target.upgrade)) return undefined
+    const { host, state } = this.#object
+    this.#pace?.withdraw()
+    return host.checkOnHosts(awaited, target.entry, state.object, now)
   }
 }

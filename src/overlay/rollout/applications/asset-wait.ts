@@ -3,7 +3,7 @@
  * files that a page names. An offline host is not awaited, and a slow one only for a while.
  */
 import { formatCount } from '../../../format.ts'
-import type { Wait } from '../../../schedule/verdict.ts'
+import type { Delay } from '../../../schedule/verdict.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { AnnexFields } from '../../protocol/annex.ts'
@@ -42,11 +42,7 @@ export class AssetWait {
   }
 
   /** Returns what the upgrade waits for, or undefined if it may begin. */
-  awaited(
-    hosts: readonly OtherHost[],
-    context: Pick<PeerContext, 'timeAt'>,
-    now: number
-  ): Pick<Wait, 'reason' | 'inMs'> | undefined {
+  awaited(hosts: readonly OtherHost[], context: Pick<PeerContext, 'timeAt'>, now: number): Delay | undefined {
     const object = this.#object
     const version = this.#version
     // Once a host serves the release, its pages exist anyway, and a slow host must not delay each further one.

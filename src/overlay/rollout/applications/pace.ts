@@ -6,7 +6,7 @@
  * each other, and the lowest place goes first. This is no guarantee: a slow link or a partition lets more hosts go at once.
  */
 import { formatCount } from '../../../format.ts'
-import type { Wait } from '../../../schedule/verdict.ts'
+import type { Delay } from '../../../schedule/verdict.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { placeOf } from '../../gossip/places.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
@@ -42,11 +42,7 @@ export class Pace {
    * Returns what the upgrade waits for, or undefined if it may begin.
    * @param hosts the records of the neighbours that run the service
    */
-  awaited(
-    target: LineageVersion,
-    hosts: readonly PeerRecord[],
-    now: number
-  ): Pick<Wait, 'reason' | 'inMs'> | undefined {
+  awaited(target: LineageVersion, hosts: readonly PeerRecord[], now: number): Delay | undefined {
     const limit = Math.min(MOST_AT_ONCE, Math.max(1, Math.floor((hosts.length + 1) / HOSTS_PER_SLOT)))
     const patienceLeft = this.#watchWorking(hosts, now)
     const ahead = patienceLeft.length + hosts.filter((one) => this.#claimsEarlier(one)).length

@@ -6,7 +6,7 @@ import { evaluate } from '../../../schedule/conditions.ts'
 import type { ConstraintFacts } from '../../../schedule/constraints.ts'
 import { countFirstHosts, gatesOf } from '../../../schedule/gates.ts'
 import { selectsPeer } from '../../../schedule/selected-peers.ts'
-import type { Progress, Wait } from '../../../schedule/verdict.ts'
+import type { Delay, Progress } from '../../../schedule/verdict.ts'
 import { listApplications, walkStanding } from '../../../upgrade/application/standing-releases.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
@@ -101,7 +101,7 @@ export class ReleaseMemory {
   }
 
   /** A long upgrade log arrives in parts, and the last release of a part may be years old (L47). */
-  awaitLog(now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
+  awaitLog(now: number): Delay | undefined {
     const { log, context } = this.#host
     const head = log.head.version
     const ahead = context.neighbours.find((peer) => (this.#view.get(peer)?.head.version ?? 0) > head)
@@ -206,12 +206,10 @@ export class ReleaseMemory {
       return NEVER
     }
     const facts = this.#host.facts(entry, object)
-    const count = (passedMs: number) => evaluate({ kind: 'after', delayMs: soakMs }, soak.progress, passedMs, facts)
-    const verdict = soak.timer.evaluate(soak.progress, now, count, (progress, isDurable) => {
-      soak.progress = progress
-      if (isDurable) this.#storedRevision = -1
-    })
-    return verdict.go ? now : now + Math.max(1, soak.timer.nextEvaluation(verdict, now) ?? NEVER)
+    const verdict = evaluate({ kind: 'after', delayMs: soakMs }, soak.progress, soak.timer.passedMs(now), facts)
+    if (soak.timer.advance(soak.progress, verdict.progress, now) === 'durable') this.#storedRevision = -1
+    soak.progress = verdict.progress
+    return verdict.go ? now : now + Math.max(1, soak.timer.nextEvaluation(verdict.inMs, now) ?? NEVER)
   }
 
   #endSoak(hash: string): void {

@@ -346,14 +346,11 @@ class FutureSoSchedule {
     this.#timers.set(one.entry.hash, timer)
     const known = state.simulations?.[one.entry.hash] ?? {}
     const facts = host.facts(one.entry, state.object)
-    const verdict = timer.evaluate(
-      known,
-      now,
-      (passedMs) => evaluate(simulate, known, passedMs, facts),
-      (progress, durable) => this.#keep(one, progress, durable)
-    )
+    const verdict = evaluate(simulate, known, timer.passedMs(now), facts)
+    const change = timer.advance(known, verdict.progress, now)
+    if (change !== undefined) this.#keep(one, verdict.progress, change === 'durable')
     const pause = findPause(one, host, now)
-    if (pause === undefined) return verdict.go ? verdict : { ...verdict, inMs: timer.nextEvaluation(verdict, now) }
+    if (pause === undefined) return verdict.go ? verdict : { ...verdict, inMs: timer.nextEvaluation(verdict.inMs, now) }
     const inMs = earlier(pause.expires - host.fleetTime(now), verdict.go ? undefined : verdict.inMs)
     return wait('pause', verdict.progress, `paused by statement ${pause.hash.slice(0, 12)}`, inMs)
   }

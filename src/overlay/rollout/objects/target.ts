@@ -5,10 +5,10 @@
  * considers what has become of the earlier releases (`release-choice.ts`).
  */
 
-import { evaluate } from '../../../schedule/conditions.ts'
-import { type ConstraintFacts, evaluateConstraints } from '../../../schedule/constraints.ts'
+import type { ConstraintFacts } from '../../../schedule/constraints.ts'
 import type { RealSchedule } from '../../../schedule/schedule.ts'
-import type { Wait } from '../../../schedule/verdict.ts'
+import { evaluateSchedulingFunction, firstDelayOf } from '../../../schedule/scheduling-function.ts'
+import type { Delay } from '../../../schedule/verdict.ts'
 import type { PauseSubject, Statement } from '../../../statements/statement.ts'
 import type { StatementSet } from '../../../statements/statement-set.ts'
 import { type HeldVersion, listStops } from '../../../upgrade/application/skipping.ts'
@@ -54,7 +54,7 @@ interface ScheduleContext extends Knowledge, Pick<RunKnowledge, 'runs' | 'releas
   /** Returns the wall-clock time, or the neighbours' time if this peer's clock is far ahead of theirs (S27). */
   fleetTime(now: number): number
   /** Returns a wait if a neighbour has versions that this peer has not received yet. */
-  awaitLog(now: number): Pick<Wait, 'reason' | 'inMs'> | undefined
+  awaitLog(now: number): Delay | undefined
   /** Returns the inputs of an upgrade's schedule. */
   facts(entry: Entry, object: string): ConstraintFacts
 }
@@ -174,12 +174,10 @@ function isForOtherHosts({ upgrade, entry }: LineageVersion, object: string, con
   return findOtherPlace(decodeVersion(upgrade).schedule, () => context.facts(entry, object)) !== undefined
 }
 
+type PausedPeer = Pick<ScheduleContext, 'statements' | 'self' | 'labels' | 'fleetTime'>
+
 /** Returns the pause that prevents this object from upgrading on this peer, if there is one. */
-export function findPause(
-  { upgrade, entry }: LineageVersion,
-  context: Pick<ScheduleContext, 'statements' | 'self' | 'labels' | 'fleetTime'>,
-  now: number
-): Statement | undefined {
+export function findPause({ upgrade, entry }: LineageVersion, context: PausedPeer, now: number): Statement | undefined {
   const { statements, self, labels } = context
   if (!statements.mayHave('pause')) return undefined
   return statements.pauses(entry.hash, context.fleetTime(now), {
@@ -187,6 +185,14 @@ export function findPause(
     labels,
     classes: [upgrade.from, upgrade.to]
   })[0]
+}
+
+export function awaitPause(target: LineageVersion, context: PausedPeer, now: number): Delay | undefined {
+  const pause = findPause(target, context, now)
+  if (pause === undefined) return undefined
+  const note = pause.body.note === '' ? '' : ` (${pause.body.note})`
+  const sentence = `paused by statement ${pause.hash.slice(0, 12)}${note}`
+  return { reason: { kind: 'pause', sentence, statement: pause.hash }, inMs: pause.expires - context.fleetTime(now) }
 }
 
 /** Returns the schedule by which this object installs a version. */
@@ -204,7 +210,7 @@ export const scheduleFor = (
  */
 function waitFor(
   one: LineageVersion,
-  { when, constraints }: RealSchedule,
+  schedule: RealSchedule,
   object: string,
   context: ScheduleContext,
   now: number,
@@ -213,13 +219,16 @@ function waitFor(
   // Such a run begins as soon as a host waits for it.
   const startsRun = running !== undefined && context.releases?.isRunHastened(one) === true
   if (!startsRun && awaitRun(context, object, one) !== undefined) return Number.POSITIVE_INFINITY
-  const pause = findPause(one, context, now)
-  if (pause !== undefined) return pause.expires - context.fleetTime(now)
-  const facts = { ...context.facts(one.entry, object), ...(running && { random: () => 1 }) }
-  const progress = running?.progressOf === one.entry.hash ? running.progress : {}
-  const condition = context.statements.hastened(one.entry.hash) ? undefined : evaluate(when, progress, 0, facts)
-  const verdict = condition?.go === false ? condition : evaluateConstraints(constraints, progress, 0, facts, false)
-  return verdict.go ? 0 : (verdict.inMs ?? Number.POSITIVE_INFINITY)
+  const result = evaluateSchedulingFunction(schedule, {
+    facts: { ...context.facts(one.entry, object), ...(running && { random: () => 1 }) },
+    progress: running?.progressOf === one.entry.hash ? running.progress : {},
+    passedMs: undefined,
+    pause: awaitPause(one, context, now),
+    isHastened: context.statements.hastened(one.entry.hash),
+    stopsService: false,
+    isRepair: false
+  })
+  return firstDelayOf(result)
 }
 
 /**

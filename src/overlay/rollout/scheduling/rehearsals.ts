@@ -9,7 +9,7 @@ import { peersInReason, shortenAtWord } from '../../../format.ts'
 import { firstWave } from '../../../schedule/canaries-and-waves.ts'
 import type { Facts } from '../../../schedule/conditions.ts'
 import { type Condition, conditionsOf, filtersOf, MILLION } from '../../../schedule/schedule.ts'
-import type { Reason, Wait } from '../../../schedule/verdict.ts'
+import type { Delay, Reason } from '../../../schedule/verdict.ts'
 import { hasIndependentHosts } from '../../../upgrade/application/independent-hosts.ts'
 import {
   type HaltingFinding,
@@ -45,7 +45,6 @@ const READING: Reason = { kind: 'turn', sentence: 'the new version is being prep
 const REHEARSING: Reason = { kind: 'rehearsal', sentence: 'the upgrade is being rehearsed on a copy of its data' }
 
 type Stored = NonNullable<ObjectState['rehearsal']>
-type Waiting = Pick<Wait, 'reason' | 'inMs'>
 type Request = Extract<Effect, { type: 'rehearsal' }>['request']
 
 interface RehearsedObject {
@@ -93,7 +92,7 @@ export class Rehearsals {
   }
 
   /** Starts the rehearsal if one is due. Returns what the upgrade waits for, or undefined if it may continue. */
-  awaited(state: ObjectState, target: LineageVersion, facts: Facts, now: number): Waiting | undefined {
+  awaited(state: ObjectState, target: LineageVersion, facts: Facts, now: number): Delay | undefined {
     const { statements, self } = this.#context
     const { hash } = target.entry
     if (state.current === null || decodeVersion(target.upgrade).server !== undefined || this.#isWaived(hash))
@@ -189,7 +188,7 @@ export class Rehearsals {
    * Waits while other peers rehearse a version that no peer runs yet, even if the deadline of the schedule has passed. The wait
    * is limited, because the record of a peer that has died during its rehearsal never changes.
    */
-  #hold(object: string, { version, upgrade }: LineageVersion, plan: Plan, now: number): Waiting | undefined {
+  #hold(object: string, { version, upgrade }: LineageVersion, plan: Plan, now: number): Delay | undefined {
     const { self, statements } = this.#context
     const rehearsing = this.#view.all().flatMap(({ record }) => {
       const other = record.objects[object]
@@ -213,7 +212,7 @@ export class Rehearsals {
     return this.#plans.get(object)!
   }
 
-  #ask(object: string, plan: Plan, request: Request, reason: Reason): Waiting {
+  #ask(object: string, plan: Plan, request: Request, reason: Reason): Delay {
     const { statements, self, outbox } = this.#context
     if (plan.pending === undefined) {
       const { entry } = plan

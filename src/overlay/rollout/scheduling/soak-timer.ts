@@ -3,7 +3,7 @@
  * the start and then every 15 minutes, so a crash loses at most 15 minutes of soak time. More frequent writes would wake every
  * waiting peer for a disk sync.
  */
-import type { Progress, Verdict } from '../../../schedule/verdict.ts'
+import type { Progress } from '../../../schedule/verdict.ts'
 
 const PERSIST_INTERVAL_MS = 15 * 60_000
 
@@ -37,31 +37,26 @@ export class SoakTimer {
     this.#isDirty = false
   }
 
-  /** @param keep stores the changed progress, and writes it to disk if `durable` is true */
-  evaluate(
-    known: Progress,
-    now: number,
-    judge: (passedMs: number) => Verdict,
-    keep: (progress: Progress, durable: boolean) => void
-  ): Verdict {
-    const passedMs = this.#lookedAt === undefined ? 0 : Math.max(0, now - this.#lookedAt)
-    this.#lookedAt = now
-    const verdict = judge(passedMs)
-    const { progress } = verdict
+  /** Returns the time that the next evaluation adds to the progress. */
+  passedMs(now: number): number {
+    return this.#lookedAt === undefined ? 0 : Math.max(0, now - this.#lookedAt)
+  }
+
+  /** Takes the progress of an evaluation. Returns how the caller has to keep it, or undefined if `known` will do. */
+  advance(known: Progress, progress: Progress, now: number): 'durable' | 'volatile' | undefined {
     const grown = progress !== known && countKeys(progress) !== countKeys(known)
     const changed = grown || hasMoved(known, progress)
-    if (grown || passedMs > 0) this.#counts = changed
-    if (changed || this.#isDirty) {
-      const durable = grown || now - this.#persistedAt >= PERSIST_INTERVAL_MS
-      if (durable) this.#persistedAt = now
-      this.#isDirty = !durable
-      if (changed || durable) keep(progress, durable)
-    }
-    return verdict
+    if (grown || this.passedMs(now) > 0) this.#counts = changed
+    this.#lookedAt = now
+    if (!changed && !this.#isDirty) return undefined
+    this.#isDirty = !grown && now - this.#persistedAt < PERSIST_INTERVAL_MS
+    if (this.#isDirty) return changed ? 'volatile' : undefined
+    this.#persistedAt = now
+    return 'durable'
   }
 
   /** Returns the delay until the next evaluation. It is the verdict's delay, unless the progress has to be persisted sooner. */
-  nextEvaluation({ inMs }: Extract<Verdict, { go: false }>, now: number): number | undefined {
+  nextEvaluation(inMs: number | undefined, now: number): number | undefined {
     if (inMs === undefined || !(this.#counts || this.#isDirty)) return inMs
     return Math.min(inMs, Math.max(0, this.#persistedAt + PERSIST_INTERVAL_MS - now))
   }

@@ -1,6 +1,6 @@
 /** Takes one object from the choice of its next version to the commit or the rollback (SPEC L). `lifecycle.ts` defines the phases. */
 import { shortenAtWord } from '../../../format.ts'
-import { earlier, type Reason, type Wait } from '../../../schedule/verdict.ts'
+import { type Delay, earlier, type Reason } from '../../../schedule/verdict.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { missingBundle, refusedPermission } from '../../bundles/needed-bundles.ts'
 import type { Done, HostCommand, HostCommandName } from '../../protocol/events.ts'
@@ -19,7 +19,8 @@ import { type CurrentObject, NO_VERSIONS } from '../objects/current-object.ts'
 import type { FutureSos, FutureSosOwner } from '../objects/future-sos.ts'
 import { chooseTarget, countRetries, findOvertaking, forbidden } from '../objects/target.ts'
 import type { Claim, ImmediateWork, OutageObject, Work } from '../outages/outage-work.ts'
-import type { Decision } from '../scheduling/decision.ts'
+import { type Decision, hasCode } from '../scheduling/decision.ts'
+import type { Approach } from '../scheduling/live-situation.ts'
 import type { ServerMember } from '../servers/server-member.ts'
 import { Preparation } from './preparation.ts'
 import { RenumberingSwitch } from './renumbering.ts'
@@ -91,14 +92,16 @@ export class Upgrade implements SwitchControls {
     this.#reviewCopy(target)
     const { phase } = owner.state
     if (!('entry' in phase) || phase.entry !== entry.hash) this.#aimAt(target, now)
-    const missing = missingBundle(owner, target, owner.host)
-    const refused = refusedPermission(target, owner.host.context.allowed)
-    if (missing !== undefined || refused !== undefined) {
-      owner.waitFor(owner.decision.findOtherPlace(target) ?? missing ?? { kind: 'allow', sentence: refused! })
-      return NEVER
+    const approach: Approach = {
+      target,
+      missingBundle: missingBundle(owner, target, owner.host),
+      refusedPermission: refusedPermission(target, owner.host.context.allowed),
+      attempt: this.#preparation?.attempt,
+      keepsProcess: owner.current.canRenumber(target)
     }
-    if (owner.state.phase.name === 'fetching') this.enter({ name: 'waiting', target: version, entry: entry.hash })
-    return this.#decide(target, now)
+    if (owner.state.phase.name === 'fetching' && hasCode(approach))
+      this.enter({ name: 'waiting', target: version, entry: entry.hash })
+    return this.#decide(approach, now)
   }
 
   #aimAt({ version, entry }: LineageVersion, now: number): void {
@@ -111,26 +114,26 @@ export class Upgrade implements SwitchControls {
     this.#owner.decision.begin(now)
   }
 
-  /** Leaves `waiting` if the schedule's condition, its constraints and the permit all allow it. */
-  #decide(target: LineageVersion, now: number): number {
-    const { decision, current } = this.#owner
-    const isRenumbered = current.canRenumber(target)
-    const verdict = decision.consider(target, now, this.#preparation?.attempt, isRenumbered)
+  /** Leaves `waiting` if all checks allow it. */
+  #decide(approach: Approach, now: number): number {
+    const { decision } = this.#owner
+    const { target, keepsProcess } = approach
+    const verdict = decision.consider(approach, now)
     const unprepared = decision.needsPreparation(verdict) ? this.#prepare(target, now) : undefined
     this.wish = unprepared === undefined ? verdict.wish : undefined
-    const waits = unprepared ?? (verdict.go ? undefined : verdict)
+    const waits = unprepared ?? verdict.obstacle
     if (waits !== undefined) {
       this.#owner.waitFor(waits.reason)
-      return now + (earlier(waits.inMs, verdict.go ? undefined : verdict.inMs) ?? NEVER)
+      return now + (earlier(waits.inMs, verdict.obstacle?.inMs) ?? NEVER)
     }
     this.#owner.reason = undefined
-    if (isRenumbered) this.#renumber(target, now)
+    if (keepsProcess) this.#renumber(target, now)
     else this.#warm(target, now)
     return NEVER
   }
 
   /** Takes the steps that precede the request for a permit. Returns what they are waiting for, or undefined if all are done. */
-  #prepare(target: LineageVersion, now: number): Pick<Wait, 'reason' | 'inMs'> | undefined {
+  #prepare(target: LineageVersion, now: number): Delay | undefined {
     // A copy cannot follow an object that is failing, and the upgrade may be the repair, so do not wait for a copy.
     if (!this.#owner.isServing) return undefined
     this.#preparation ??= new Preparation(this.#owner, target)

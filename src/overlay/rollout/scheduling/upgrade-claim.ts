@@ -1,0 +1,62 @@
+/** Says what an upgrade asks of its peer's outage and permit, and whether it is a repair (SPEC P, X5). */
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
+import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import type { FutureSosOwner } from '../objects/future-sos.ts'
+import { type Claim, needsRepair, type OutageObject } from '../outages/outage-work.ts'
+import type { ServerMember } from '../servers/server-member.ts'
+
+/** The parts of a hosted object that the decision to upgrade reads. */
+export interface WaitingObject extends OutageObject, Pick<FutureSosOwner, 'host'> {
+  /** This is undefined unless the object is a server or is about to become one. */
+  readonly server: ServerMember | undefined
+  /** Whether a later version replaces the current one. */
+  readonly isReplaced: boolean
+  readonly isUnstable: boolean
+}
+
+export const isReplacement = ({ entry }: LineageVersion): boolean => entry.manifest.replaces !== undefined
+
+export const isForced = ({ host, state }: WaitingObject, target: LineageVersion): boolean =>
+  isReplacement(target) && host.forced?.order?.object === state.object
+
+/** Whether the version replaces another on a server that does not become ready, or the operator has forced it. */
+export function isRepair(object: WaitingObject, target: LineageVersion, now: number): boolean {
+  const { server } = object
+  if (isForced(object, target)) return true
+  if (server?.recipe === undefined || !isReplacement(target)) return false
+  return server.trial?.hasBeenReady === false || needsRepair(object, now)
+}
+
+/** Whether the members that the schedule lets go first cannot get the permit until this member has installed a version. */
+export function isInTheWay(object: WaitingObject, { upgrade }: LineageVersion): boolean {
+  const { host, state, busy, isReplaced, isUp, isUnstable } = object
+  const takesTurns = decodeVersion(upgrade).schedule.constraints.some(({ kind }) => kind === 'rolling')
+  if (state.current === null) return state.failures.length > 0 && takesTurns
+  const isUnhealthy = !isUp || isUnstable
+  const needsReplacement = isReplaced && isUnhealthy
+  if (takesTurns && needsReplacement) return true
+  if (!host.outage.affects(object)) return false
+  return host.outage.stall !== undefined || busy
+}
+
+/** Returns undefined for a first installation, which stops nothing. */
+export function claimOf(object: WaitingObject, target: LineageVersion, now: number): Claim | undefined {
+  const { state, host, server } = object
+  if (state.current === null) return undefined
+  const most = decodeVersion(target.upgrade).schedule.constraints.flatMap((one) =>
+    one.kind === 'rolling' ? [one.unavailable] : []
+  )
+  const isAffected = host.outage.affects(object)
+  // After an attempt that did not commit, waiting for the old version to become ready could take forever.
+  const mayTakeOver = isReplacement(target) || host.outage.record?.work === 'upgrade'
+  return {
+    id: `${state.object} ${target.entry.hash}`,
+    kind: 'upgrade',
+    objects: [object],
+    limit: most.length === 0 || host.isPermitNeedless ? null : Math.min(...most),
+    isAlwaysCounted: server?.recipe === undefined && !isAffected,
+    isRepair: isRepair(object, target, now),
+    supersedes: isAffected && mayTakeOver,
+    isForced: isForced(object, target)
+  }
+}
