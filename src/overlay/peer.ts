@@ -16,6 +16,7 @@ import type { StatementSet } from '../statements/statement-set.ts'
 import type { UpgradeLog } from '../upgrade/log.ts'
 import type { Entry } from '../upgrade/manifest.ts'
 import type { Acceptance } from '../upgrade/peer-rehearsal.ts'
+import { findWaiver } from '../upgrade/standing/choice.ts'
 import { decodeVersion } from '../upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../upgrade/version-schema.ts'
 import type { PieceTransfer } from './bundles/transfer.ts'
@@ -42,7 +43,6 @@ import { entriesUnder, HALT_KEYS, hostedStates, keptBytes, keptObjects } from '.
 import type { LocalTurnState, OrderMark } from './protocol/turn.ts'
 import { type ComponentName, Reconciler } from './reconcile.ts'
 import { hasApplication } from './rollout/applications/release-faults.ts'
-import type { Releases } from './rollout/applications/releases.ts'
 import type { RunLedger } from './rollout/applications/run-ledger.ts'
 import { withWorkerCrashes } from './rollout/applications/worker-crashes.ts'
 import { type Resolved, resolveClass } from './rollout/hosted-objects.ts'
@@ -53,6 +53,7 @@ import type { OutageRecord } from './rollout/outages/outage-record.ts'
 import type { PermitState } from './rollout/permits/permits.ts'
 import type { ObjectHost } from './rollout/rollout-components.ts'
 import type { Lock } from './rollout/scheduling/upgrade-locks.ts'
+import type { Standings } from './rollout/standing/standings.ts'
 import { acceptSubmission, checkSubmittedEntry } from './submissions.ts'
 
 type ObjectEvent = EventOf<
@@ -128,9 +129,13 @@ export class Peer {
   get runs(): RunLedger | undefined {
     return this.#host.runs?.ledger
   }
-  /** What has become of the releases of applications, or undefined if the fleet has none. */
-  get releases(): Releases | undefined {
-    return this.#host.releases
+  get standings(): Standings {
+    return this.#host.standings
+  }
+  /** Whether a later release has corrected one that it could not replace (L46). */
+  isCorrected(object: string, version: number): boolean {
+    const release = this.log.schema.at(object, version)
+    return release !== undefined && this.#host.releaseMemory?.ledger.isCorrected(object, release) === true
   }
   /** The objects that an operator has removed. Each change creates a new set. */
   get removed(): ReadonlySet<string> {
@@ -257,9 +262,15 @@ export class Peer {
   annexOf(peer: string): AnnexFields {
     return peer === this.id ? this.#context.annex : (this.view.annexes.get(peer)?.annex ?? NO_FIELDS)
   }
-  /** Returns why a guard has halted the rollout of a version, or undefined if no guard has. */
-  haltOf({ entry, upgrade }: LineageVersion, object: string): (Halt & { waiting: number }) | undefined {
-    return this.#host.guards.halt(entry, object, decodeVersion(upgrade), this.knownRecords())
+  /** Returns why the rollout of a version is halted, or undefined if no peer is held back. */
+  haltOf(one: LineageVersion, object: string): (Halt & { waiting: number }) | undefined {
+    const { guards, standings } = this.#host
+    const halt = guards.findHalt(one.entry, object, decodeVersion(one.upgrade)) ?? standings.findHalt(object, one, 0)
+    if (halt === undefined) return undefined
+    const sparesNewHosts = findWaiver(standings.of(object), standings.at(object, one), 0) === 'timing and guard'
+    const guarded = this.knownRecords().filter(({ objects }) => !sparesNewHosts || objects[object]?.version !== 0)
+    const waiting = guards.countHeld(halt, one, object, guarded)
+    return waiting === 0 ? undefined : { ...halt, waiting }
   }
   /** The addresses of other live processes with this peer's identity, or undefined if none is known. */
   get duplicates(): readonly string[] | undefined {

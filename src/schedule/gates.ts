@@ -53,6 +53,16 @@ export const withoutPace = memoize((schedule: RealSchedule) => waiveInSchedule(s
 /** Returns a schedule without its delays, canaries and windows. Labels, approvals, locks, guards and custom code remain. */
 export const withoutTiming = memoize((schedule: RealSchedule) => waiveInSchedule(withoutPace(schedule), CLOCK))
 
+/** The other constraints keep their positions. */
+export const withoutGuards = memoize(
+  ({ when, constraints }: RealSchedule): RealSchedule => ({
+    when,
+    constraints: constraints.map((one) =>
+      one.kind === 'guard' ? { kind: 'notWhile', condition: { kind: 'never' } } : one
+    )
+  })
+)
+
 const isForAllHosts = (condition: Condition): boolean => placesOf(condition).kind === 'immediately'
 
 /** Whether some host needs an approval, for however long it waits. */

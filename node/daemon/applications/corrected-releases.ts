@@ -12,10 +12,10 @@ import type { RunningCore } from '../running-core.ts'
 
 /** Returns an event for each such release of which the core does not know it yet. */
 export function listCorrected(
-  { log, releases }: Pick<Peer, 'log' | 'releases'>,
+  peer: Pick<Peer, 'log' | 'isCorrected'>,
   recordIn: (manifest: Manifest) => string | null | undefined
 ): EventOf<'corrected'>[] {
-  const { schema } = log
+  const { schema } = peer.log
   return listApplications(schema).flatMap((object) => {
     const recent = schema.versions(object).slice(-MAX_WAYS)
     const corrected = recent.flatMap(({ version: by, entry }) => {
@@ -23,7 +23,7 @@ export function listCorrected(
       return recent.filter(({ version }) => first <= version && version < by)
     })
     return [...new Set(corrected)]
-      .filter((one) => !schema.replaced.has(one.entry.hash) && releases?.ledger.isCorrected(object, one) === false)
+      .filter((one) => !schema.replaced.has(one.entry.hash) && !peer.isCorrected(object, one.version))
       .map(({ version, entry }) => ({ type: 'corrected' as const, version, entry: entry.hash }))
   })
 }

@@ -2,9 +2,11 @@
 
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { PeerRecord } from '../../../src/overlay/protocol/record.ts'
-import type { Releases } from '../../../src/overlay/rollout/applications/releases.ts'
 import { findEarlierRun } from '../../../src/overlay/rollout/applications/run-waits.ts'
+import { abortOf } from '../../../src/overlay/rollout/objects/aborts.ts'
 import type { Entry } from '../../../src/upgrade/manifest.ts'
+import { findOutdating } from '../../../src/upgrade/standing/migration-order.ts'
+import { keepsItsTurn } from '../../../src/upgrade/standing/standing.ts'
 import { findApplicationRole } from '../../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
 import type { LoggedUpgrade, PeerStatus } from '../status/status.ts'
@@ -13,38 +15,45 @@ import type { ReleaseStatus } from './run-status.ts'
 /** How many versions count as recent while no current release is known. */
 const RECENT = 32
 
-function describeUnserved(peer: Peer, releases: Releases, object: string, release: LineageVersion): ReleaseStatus {
-  const supersededBy = releases.findSuperseding(object, release)?.version
+function isUnderWay(peer: Peer, object: string, release: LineageVersion): boolean {
+  const { standings } = peer
+  if (abortOf(peer, release.entry) !== undefined) return false
+  if (standings.judge(object, release).standing === 'faulty') return false
+  return keepsItsTurn(standings.of(object), standings.at(object, release))
+}
+
+function describeUnserved(peer: Peer, object: string, release: LineageVersion): ReleaseStatus {
+  const { standings } = peer
+  const supersededBy = standings.findSuperseding(object, release)
   if (supersededBy !== undefined) return { stage: 'superseded', supersededBy }
-  const known = { statements: peer.statements, releases, runs: peer.runs && { ledger: peer.runs } }
-  const earlierRun = findEarlierRun(known, object, release)?.id
-  const lagging = peer.runs?.runsOf(release.entry.hash).length ? releases.findLagging(object, release) : undefined
+  const earlierRun = findEarlierRun({ standings, runs: peer.runs && { ledger: peer.runs } }, object, release)?.id
+  const lagging = peer.runs?.runsOf(release.entry.hash).length ? standings.findLagging(object, release) : undefined
   return {
-    stage: releases.isUnderWay(object, release) ? 'under way' : 'waiting',
+    stage: isUnderWay(peer, object, release) ? 'under way' : 'waiting',
     ...(lagging && { lagging }),
     ...(earlierRun && { earlierRun })
   }
 }
 
 export function describeRelease(peer: Peer, { manifest, version, hash }: Entry): Pick<LoggedUpgrade, 'release'> {
-  const { releases, log } = peer
-  if (releases === undefined || log.schema.replaced.has(hash)) return {}
+  const { standings, log } = peer
+  if (log.schema.replaced.has(hash)) return {}
   if (findApplicationRole(manifest.classes) === undefined) return {}
   const { object, ...release } = log.schema.find(manifest.classes[0]!.to, version)!
-  const { ledger } = releases
-  if (!ledger.mayBeServed(object, release)) {
+  const evidence = standings.at(object, release)
+  if (!evidence.isOfApplication) return {}
+  if (!evidence.mayBeServed) {
     // An older release may have run before the peers began to remember.
-    const isRecent = version > (releases.findCurrent(object)?.version ?? log.head.version - RECENT)
-    return isRecent ? { release: describeUnserved(peer, releases, object, release) } : {}
+    const isRecent = version > (standings.findCurrent(object) ?? log.head.version - RECENT)
+    return isRecent ? { release: describeUnserved(peer, object, release) } : {}
   }
-  if (!ledger.isCleared(object, release))
-    return ledger.isServed(object, release) ? { release: { stage: 'served' } } : {}
-  return { release: { stage: releases.findCurrent(object)?.version === version ? 'current' : 'cleared' } }
+  if (!evidence.isCleared) return evidence.isServed ? { release: { stage: 'served' } } : {}
+  return { release: { stage: standings.findCurrent(object) === version ? 'current' : 'cleared' } }
 }
 
-export function describeOutdated({ releases }: Peer, objects: PeerRecord['objects']): Pick<PeerStatus, 'outdatedBy'> {
+export function describeOutdated({ standings }: Peer, objects: PeerRecord['objects']): Pick<PeerStatus, 'outdatedBy'> {
   const found = Object.entries(objects).flatMap(([object, { version }]) => {
-    const migrated = version === 0 ? undefined : releases?.findOutdating(object, version)
+    const migrated = version === 0 ? undefined : findOutdating(standings.of(object), version)
     return migrated === undefined ? [] : [[object, migrated.version] as const]
   })
   return found.length === 0 ? {} : { outdatedBy: Object.fromEntries(found) }

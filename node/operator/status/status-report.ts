@@ -321,7 +321,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     ...independenceOf(manifest),
     ...describeRunOf(peer, entry),
     ...describeRelease(peer, entry),
-    ...(isCorrected(peer, objects[0], version) && { corrected: true as const }),
+    ...(objects.some((object) => peer.isCorrected(object, version)) && { corrected: true as const }),
     ...(isAvailable(peer, entry) && { available: true as const }),
     ...(isStored(peer, entry) && { stored: true as const }),
     rehearsed: manifest.rehearsed ?? [],
@@ -333,12 +333,6 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
       ...(peer.removed.has(objectOf(to)) && { removed: true as const })
     }))
   }
-}
-
-function isCorrected({ log, releases }: Peer, object: string | undefined, version: number): boolean {
-  if (releases === undefined || object === undefined) return false
-  const release = log.schema.at(object, version)
-  return release !== undefined && releases.ledger.isCorrected(object, release)
 }
 
 function isStored({ pieces }: Peer, { manifest: { bundle } }: Entry): boolean {

@@ -30,7 +30,6 @@ import { HaltReports } from './applications/halt-reports.ts'
 import { MigrationRuns } from './applications/migration-runs.ts'
 import { hasApplication, listFaults } from './applications/release-faults.ts'
 import { RELEASE_FACTS, ReleaseMemory, type StoredMemory } from './applications/release-memory.ts'
-import type { Releases } from './applications/releases.ts'
 import { Acceptances } from './documents/acceptances.ts'
 import { Directives } from './documents/directives.ts'
 import { AdoptedClasses } from './objects/adoptions.ts'
@@ -45,6 +44,8 @@ import { CustomSchedules } from './scheduling/custom-schedules.ts'
 import { Guards, type Kill } from './scheduling/guard-evidence.ts'
 import { LocalConditions } from './scheduling/local-conditions.ts'
 import { Rehearsals } from './scheduling/rehearsals.ts'
+import { HostReports } from './standing/host-reports.ts'
+import { Standings } from './standing/standings.ts'
 import { ObjectTraffic, storedHistories } from './traffic/own-traffic.ts'
 import type { TrafficHistory } from './traffic/traffic-history.ts'
 
@@ -90,6 +91,7 @@ export class ObjectHost {
   halts: HaltReports | undefined
   #customSchedules: CustomSchedules | undefined
   #releaseMemory: ReleaseMemory | undefined
+  #standings: Standings | undefined
   readonly #histories: ReadonlyMap<string, TrafficHistory> | undefined
 
   /** @param snapshot the key-value pairs that earlier steps persisted */
@@ -121,7 +123,7 @@ export class ObjectHost {
     this.runs = context.annex.startId === undefined ? undefined : new MigrationRuns(this, view, membership, snapshot)
     this.#histories = storedHistories(snapshot)
     const remembered = snapshot.get(RELEASE_FACTS) as StoredMemory | undefined
-    this.#releaseMemory = remembered && new ReleaseMemory(this, view, membership, remembered)
+    this.#releaseMemory = remembered && new ReleaseMemory(this, view, remembered)
   }
 
   get census(): Census {
@@ -156,11 +158,20 @@ export class ObjectHost {
   /** This is undefined until the upgrade log has an application. */
   get releaseMemory(): ReleaseMemory | undefined {
     if (this.#releaseMemory === undefined && listApplications(this.log.schema).length > 0)
-      this.#releaseMemory = new ReleaseMemory(this, this.#gossip.view, this.#membership, undefined)
+      this.#releaseMemory = new ReleaseMemory(this, this.#gossip.view, undefined)
     return this.#releaseMemory
   }
-  get releases(): Releases | undefined {
-    return this.releaseMemory?.releases
+  /** This is created on demand, because a peer needs no standing to take the versions of a class in order. */
+  get standings(): Standings {
+    this.#standings ??= new Standings(this, new HostReports(this, this.#gossip.view, this.#membership))
+    return this.#standings
+  }
+
+  /** Returns why a faulty release is not for a host at version `held`, or undefined if it may be installed (L52). */
+  awaitStanding(object: string, target: LineageVersion, held: number): Reason | undefined {
+    if (!listApplications(this.log.schema).includes(object)) return undefined
+    const halt = this.#observing().standings.findHalt(object, target, held)
+    return halt && { kind: 'guard', sentence: `halted: ${halt.sentence}`, peers: halt.peers }
   }
 
   /** Returns a wait if a neighbour has versions that this peer has not received yet (L47). */

@@ -1,7 +1,6 @@
-/** Reads from the upgrade log which versions of an application have been neither replaced nor rolled back (SPEC L46). */
+/** Reads from the upgrade log which services are applications, and what their rollbacks have undone (SPEC L46). */
 import { memoize } from '../../caches.ts'
 import { decodeVersion, isApplication } from '../version-facts.ts'
-import { countBelow } from '../version-order.ts'
 import type { LineageVersion, Schema } from '../version-schema.ts'
 
 /** Lists the objects whose newest version belongs to an application. */
@@ -11,56 +10,38 @@ export const listApplications = memoize((schema: Schema): readonly string[] =>
   )
 )
 
-/**
- * Yields those versions, newest first, back to the last version that is no application's. A rollback that follows a version of another
- * service replaces nothing, so only the version that it restores shows what it takes back.
- */
-export function* walkStanding(schema: Schema, object: string): Generator<LineageVersion> {
-  const versions = schema.versions(object)
-  let restored = Number.POSITIVE_INFINITY
-  for (let at = versions.length - 1; at >= 0; at--) {
-    const one = versions[at]!
-    const { kind, repeats } = decodeVersion(one.upgrade)
-    if (!isApplication(kind)) return
-    if (one.version <= restored && !schema.replaced.has(one.entry.hash)) yield one
-    if (kind === 'rollback') restored = Math.min(restored, repeats ?? restored)
-  }
+interface ApplicationLog {
+  /** The version from which on all versions of the object belong to an application. */
+  readonly first: number
+  readonly undone: ReadonlySet<number>
 }
 
-/** The standing versions of each application, oldest first. */
-const listStanding = memoize(
-  (schema: Schema) =>
-    new Map(listApplications(schema).map((object) => [object, [...walkStanding(schema, object)].reverse()]))
+const NO_APPLICATION: ApplicationLog = { first: Number.POSITIVE_INFINITY, undone: new Set() }
+
+/** A rollback that follows a version of another service replaces nothing, so only the version that it restores shows what it undoes. */
+function readVersions(versions: readonly LineageVersion[]): ApplicationLog {
+  const undone = new Set<number>()
+  let first = Number.POSITIVE_INFINITY
+  let restored = Number.POSITIVE_INFINITY
+  for (const { version, upgrade } of versions.toReversed()) {
+    const { kind, repeats = restored } = decodeVersion(upgrade)
+    if (!isApplication(kind)) break
+    first = version
+    if (version > restored) undone.add(version)
+    if (kind === 'rollback') restored = Math.min(restored, repeats)
+  }
+  return { first, undone }
+}
+
+const applicationLogs = memoize(
+  (schema: Schema) => new Map(listApplications(schema).map((object) => [object, readVersions(schema.versions(object))]))
 )
 
-/** Like `findStanding`, for the versions below `version`. Its cost does not depend on the number of later versions. */
-export function findStandingBefore(
-  schema: Schema,
-  object: string,
-  version: number,
-  fits: (one: LineageVersion) => boolean
-): LineageVersion | undefined {
-  const standing = listStanding(schema).get(object) ?? []
-  for (let at = countBelow(standing, version) - 1; at >= 0; at--) if (fits(standing[at]!)) return standing[at]
-  return undefined
-}
-
-/** Returns the newest standing version that has a property. */
-export function findStanding(
-  schema: Schema,
-  object: string,
-  fits: (one: LineageVersion) => boolean
-): LineageVersion | undefined {
-  for (const one of walkStanding(schema, object)) if (fits(one)) return one
-  return undefined
-}
+export const readApplicationLog = (schema: Schema, object: string): ApplicationLog =>
+  applicationLogs(schema).get(object) ?? NO_APPLICATION
 
 /** Returns the version whose code a rollback has restored. Any other version is its own origin. */
 export function originOf(schema: Schema, object: string, version: number): number {
   const { kind, repeats = version } = decodeVersion(schema.at(object, version)?.upgrade) ?? {}
   return kind === 'rollback' && repeats < version ? originOf(schema, object, repeats) : version
 }
-
-/** Whether a host at version `held` has yet to get the code of version `wanted`. */
-export const lacksCodeOf = (schema: Schema, object: string, held: number, wanted: number): boolean =>
-  held < wanted && originOf(schema, object, held) !== originOf(schema, object, wanted)

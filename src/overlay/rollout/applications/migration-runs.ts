@@ -29,8 +29,8 @@ import { crashesOf } from '../../protocol/recorded-kill.ts'
 import { MAX_HAND_OVERS, MAX_RUN_REASON, type RunFacts, type RunState } from '../../protocol/run-facts.ts'
 import type { Directives } from '../documents/directives.ts'
 import { findPause, forbidden } from '../objects/target.ts'
+import type { Standings } from '../standing/standings.ts'
 import { OldCodeSuspects } from './old-code-suspects.ts'
-import type { Releases } from './releases.ts'
 import { compareRuns, isUnbegun, type Run, RunLedger } from './run-ledger.ts'
 import { RUN_WILL, Succession } from './succession.ts'
 
@@ -48,7 +48,7 @@ const HEARING_MS = 10_000
 interface RunsHost extends Pick<PeerContext, 'self' | 'log' | 'statements' | 'removed' | 'outbox'> {
   readonly context: PeerContext
   readonly pieces: PieceTransfer
-  readonly releases: Releases | undefined
+  readonly standings: Standings
   readonly directives: Directives | undefined
   readonly departure: { readonly isRequested: boolean }
   readonly outage: { readonly isHostAtWork: boolean }
@@ -199,8 +199,7 @@ export class MigrationRuns {
 
   /** Returns `now` if all reachable hosts run the preceding release (L50), and otherwise when to check whether they are still online. */
   #awaitLagging({ object, entry }: Run, now: number): number {
-    const { releases, log } = this.#host
-    const lagging = releases?.findLagging(object, log.schema.at(object, entry.version)!)
+    const lagging = this.#host.standings.findLagging(object, entry)
     if (lagging === undefined) return now
     return Math.min(...lagging.peers.map((peer) => this.#membership.checkOn(peer, shortened(ALIVE_MS), now)))
   }
@@ -266,12 +265,12 @@ export class MigrationRuns {
 
   /** A pause or the next release may have reached this peer before it has changed the record of the host. */
   #isReady(record: PeerRecord, run: Run, now: number): boolean {
-    const { log, statements, self, releases } = this.#host
+    const { log, statements, self, standings } = this.#host
     const { peer, labels, head, objects } = record
     const target = this.#findWaitingTarget(objects[run.object], run)
     if (peer === self || target === undefined) return false
     if (log.at(head.version)?.hash !== head.hash || isWrittenOff(record, statements)) return false
-    if (head.version < (releases?.findSuperseding(run.object, target)?.version ?? 0)) return false
+    if (head.version < (standings.findSuperseding(run.object, target) ?? 0)) return false
     const fleetTime = (at: number): number => this.#host.fleetTime(at)
     return findPause(target, { statements, self: peer, labels, fleetTime }, now) === undefined
   }

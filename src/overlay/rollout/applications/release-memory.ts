@@ -7,20 +7,21 @@ import type { ConstraintFacts } from '../../../schedule/constraints.ts'
 import { countFirstHosts, gatesOf } from '../../../schedule/gates.ts'
 import { selectsPeer } from '../../../schedule/selected-peers.ts'
 import type { Delay, Progress } from '../../../schedule/verdict.ts'
-import { listApplications, walkStanding } from '../../../upgrade/application/standing-releases.ts'
+import { listApplications } from '../../../upgrade/application/standing-releases.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { View } from '../../gossip/view.ts'
-import type { Membership } from '../../membership/membership.ts'
 import { changedFields } from '../../protocol/annex.ts'
 import type { EventOf } from '../../protocol/events.ts'
+import type { PeerContext } from '../../protocol/peer-context.ts'
 import { CLEARED, CORRECTED, type ReleaseFact, SERVED, showsCleared } from '../../protocol/release-facts.ts'
 import { statusIn } from '../../protocol/version-status.ts'
 import { abortOf } from '../objects/aborts.ts'
 import { SoakTimer } from '../scheduling/soak-timer.ts'
+import type { KnownHost, ReportSources } from '../standing/host-reports.ts'
+import type { Standings } from '../standing/standings.ts'
 import { ReleaseLedger, type StoredReleases } from './release-ledger.ts'
-import { type KnownHost, Releases, type ReleasesHost } from './releases.ts'
 
 export const RELEASE_FACTS = 'release-facts'
 
@@ -36,7 +37,8 @@ export interface StoredMemory {
   soaks: Record<string, Progress>
 }
 
-interface MemoryHost extends ReleasesHost {
+interface MemoryHost extends ReportSources, Pick<PeerContext, 'log' | 'statements' | 'removed'> {
+  readonly standings: Standings
   facts(entry: Entry, object: string): ConstraintFacts
 }
 
@@ -51,12 +53,11 @@ interface Soak {
  * the run of `migrateOnce` and the guard themselves before they install that release.
  */
 export class ReleaseMemory {
-  readonly releases: Releases
+  readonly ledger: ReleaseLedger
   /** Whether some application has a version that is not confirmed, so that news from other peers can matter. */
   isListening = true
   readonly #host: MemoryHost
   readonly #view: View
-  readonly #ledger: ReleaseLedger
   readonly #soaks: Map<string, Soak>
   /** The facts of other peers that have been merged since the upgrade log had this size. */
   #merged = { logSize: 0, facts: new WeakSet<readonly ReleaseFact[]>() }
@@ -67,11 +68,10 @@ export class ReleaseMemory {
   #storedRevision = 0
   #publishedRevision = -1
 
-  constructor(host: MemoryHost, view: View, membership: Membership, stored: StoredMemory | undefined) {
+  constructor(host: MemoryHost, view: View, stored: StoredMemory | undefined) {
     this.#host = host
     this.#view = view
-    this.#ledger = new ReleaseLedger(host.log, stored?.facts)
-    this.releases = new Releases(host, this.#ledger, view, membership)
+    this.ledger = new ReleaseLedger(host.log, stored?.facts)
     const soaks = Object.entries(stored?.soaks ?? {})
     this.#soaks = new Map(soaks.map(([hash, progress]) => [hash, { timer: new SoakTimer(), progress }]))
   }
@@ -97,7 +97,7 @@ export class ReleaseMemory {
   }
 
   onCorrected({ version, entry }: EventOf<'corrected'>): void {
-    this.#ledger.learn(version, entry, CORRECTED)
+    this.ledger.learn(version, entry, CORRECTED)
   }
 
   /** A long upgrade log arrives in parts, and the last release of a part may be years old (L47). */
@@ -119,14 +119,14 @@ export class ReleaseMemory {
       const facts = this.#view.annexes.get(record.peer)?.annex.releases
       if (facts === undefined || this.#merged.facts.has(facts)) continue
       this.#merged.facts.add(facts)
-      for (const fact of facts) this.#ledger.learn(...fact)
+      for (const fact of facts) this.ledger.learn(...fact)
     }
   }
 
   /** A returning peer may clear the newest release from a record alone, and has yet to learn what became of those before it. */
   #confirm(object: string): void {
     const newest = this.#host.log.schema.versions(object).at(-1)!
-    if (!this.#ledger.isCleared(object, newest)) return
+    if (!this.ledger.isCleared(object, newest)) return
     const others = this.#view.all().filter(({ record }) => record.peer !== this.#host.context.self)
     const hosts = others.filter(({ record }) => (record.objects[object]?.version ?? 0) > 0)
     const serving = hosts.filter(({ record }) => record.objects[object]!.version === newest.version)
@@ -138,15 +138,18 @@ export class ReleaseMemory {
 
   /** @param soaking receives the hashes of the releases whose soak goes on */
   #observe(object: string, soaking: Set<string>, now: number): number {
-    const ledger = this.#ledger
-    const hosts = this.releases.listHosts(object)
+    const ledger = this.ledger
+    const { standings, log } = this.#host
+    const hosts = standings.hosts.list(object)
     const installed = new Map(hosts.map(({ objects }) => [objects[object]!.entry, objects[object]!.version]))
     for (const [hash, version] of installed) ledger.learn(version, hash, SERVED)
     const horizon = ledger.horizonOf(object) || NEVER
     let next = NEVER
-    for (const release of walkStanding(this.#host.log.schema, object)) {
-      if (ledger.isCorrected(object, release)) continue
-      if (release.version < horizon || ledger.isCleared(object, release)) break
+    for (const release of log.schema.versions(object).toReversed()) {
+      const evidence = standings.at(object, release)
+      if (release.version < horizon || !evidence.isOfApplication) break
+      if (evidence.isTakenBack) continue
+      if (evidence.isCleared) break
       const clearedAt = ledger.isServed(object, release) ? this.#judge(object, release, hosts, now) : undefined
       if (clearedAt === undefined) continue
       if (clearedAt <= now) {
@@ -161,26 +164,25 @@ export class ReleaseMemory {
 
   /** Returns `now` if a served release is cleared, when to look again if it is soaking here, and otherwise undefined. */
   #judge(object: string, release: LineageVersion, hosts: readonly KnownHost[], now: number): number | undefined {
-    const { statements, guards } = this.#host
+    const { statements, guards, standings } = this.#host
     const { entry, upgrade, version } = release
     const { schedule, kind } = decodeVersion(upgrade)
     const gates = gatesOf(schedule)
     // Right after an update from upstart-peer 0.6.0, the release of a host that is far behind must not become the current one.
     const further = hosts.filter((one) => one.objects[object]!.version > version)
-    if (2 * further.length > hosts.length && this.releases.findCurrent(object) === undefined) return undefined
+    if (2 * further.length > hosts.length && standings.findCurrent(object) === undefined) return undefined
     if (kind === 'first') return now
     const isHastened = statements.hastened(entry.hash)
     const isApproved = statements.approved(entry.hash)
     if (gates.hasApproval && !isApproved && !isHastened) return undefined
     if (gates.cohorts.length === 0) return now
-    // A command skips the soak, but not the guard.
-    const skipsSoak = isHastened || (isApproved && !gates.hasCohortsIfApproved)
-    if (skipsSoak) return guards.findHalt(entry, object, decodeVersion(upgrade)) === undefined ? now : undefined
+    const isOnTrial = (): boolean => standings.judge(object, release).standing === 'on trial'
+    if (standings.hosts.skipsCanaries(release)) return isOnTrial() ? now : undefined
     const witnesses = hosts.filter((one) => one.objects[object]!.version === version && this.#isWatched(one))
     if (witnesses.length === 0) return undefined
-    if (abortOf(this.#host, entry) !== undefined || this.releases.isHalted(object, release)) return undefined
+    if (abortOf(this.#host, entry) !== undefined || !isOnTrial()) return undefined
     const running = hosts.filter((one) => statusIn(one, object, entry).state === 'runs')
-    const eligible = hosts.filter((one) => this.releases.isReachable(one) && selectsPeer(schedule.when, one))
+    const eligible = hosts.filter((one) => standings.hosts.isReachable(one) && selectsPeer(schedule.when, one))
     const needed = countFirstHosts(gates, eligible)
     const isServing = running.length >= needed && witnesses.some((one) => running.includes(one))
     const isEverywhere = running.length > needed && eligible.every((one) => running.includes(one))
@@ -195,7 +197,7 @@ export class ReleaseMemory {
   /** The peers of earlier releases measure no soak, so their neighbours do it for them. */
   #isWatched(host: KnownHost): boolean {
     const { context } = this.#host
-    return host.peer === context.self || (context.isNeighbour(host.peer) && !this.releases.remembers(host))
+    return host.peer === context.self || (context.isNeighbour(host.peer) && !this.#host.standings.hosts.remembers(host))
   }
 
   /** Returns `now` once the soak is over, and otherwise when to look again. A soak pauses while its hosts restart. */
@@ -219,13 +221,13 @@ export class ReleaseMemory {
 
   #commit(): void {
     const { context } = this.#host
-    const { revision } = this.#ledger
+    const { revision } = this.ledger
     if (revision !== this.#storedRevision) {
       const soaks = Object.fromEntries([...this.#soaks].map(([hash, { progress }]) => [hash, progress]))
-      context.outbox.persist(RELEASE_FACTS, { facts: this.#ledger.stored, soaks } satisfies StoredMemory)
+      context.outbox.persist(RELEASE_FACTS, { facts: this.ledger.stored, soaks } satisfies StoredMemory)
     }
     if (revision !== this.#publishedRevision)
-      context.annex = changedFields(context.annex, { releases: this.#ledger.published })
+      context.annex = changedFields(context.annex, { releases: this.ledger.published })
     this.#storedRevision = revision
     this.#publishedRevision = revision
   }

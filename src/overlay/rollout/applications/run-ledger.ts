@@ -17,6 +17,7 @@ import { type Directive, runOrderOf, stoppedRunOf } from '../../../statements/st
 import { runIdOf } from '../../../upgrade/application/migrate-once.ts'
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
+import type { RunStage } from '../../../upgrade/standing/evidence.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { abbreviateHash, jsonBytes } from '../../protocol/annex.ts'
@@ -188,6 +189,21 @@ export class RunLedger {
 
   stateOf(run: Run): RunState | undefined {
     return this.factOf(run)?.state
+  }
+
+  /** Sums up the runs of a release. @param isAborted whether an abort explains why its run was renounced */
+  stageOf(entry: Entry, isAborted: boolean): RunStage {
+    const run = this.runsOf(entry.hash).at(-1)
+    if (run === undefined) return 'pending'
+    // The success of a later run says nothing about a release that it has overtaken.
+    if (this.findSuccess(entry)?.entry === entry) return 'succeeded'
+    const state = this.stateOf(run)
+    const isOpen = this.isOpen(run)
+    if (isOpen && isUnbegun(state)) return 'pending'
+    if (isOpen && state === 'running') return 'running'
+    if (this.#overridden.has(run.id) || this.findNewestBegun(run.object) > entry.version) return 'overtaken'
+    if (state === 'renounced' && !isAborted) return 'overtaken'
+    return BEGUN.has(state) ? 'failed' : 'stuck'
   }
 
   isStopOrdered({ id }: Run): boolean {

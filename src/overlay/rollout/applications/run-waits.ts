@@ -4,13 +4,12 @@ import { formatCount, peersInReason } from '../../../format.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
-import type { PeerContext } from '../../protocol/peer-context.ts'
-import type { Releases } from './releases.ts'
+import type { LaggingHosts, Standings } from '../standing/standings.ts'
 import { isUnbegun, type Run, type RunLedger } from './run-ledger.ts'
 
-export interface RunKnowledge extends Pick<PeerContext, 'statements'> {
+export interface RunKnowledge {
   readonly runs?: { readonly ledger: RunLedger } | undefined
-  readonly releases?: Releases | undefined
+  readonly standings: Standings
 }
 
 const UNSUPPORTED: Reason = { kind: 'unknown', sentence: 'this peer cannot learn whether "migrateOnce" has succeeded' }
@@ -25,20 +24,17 @@ export function awaitRun(known: RunKnowledge, object: string, target: LineageVer
     return earlier && { kind: 'migrateOnce', sentence: describeEarlier(earlier) }
   }
   if (ledger.hasSucceeded(needed)) return undefined
-  const lagging = known.releases?.findLagging(object, target)
+  const lagging = known.standings.findLagging(object, target)
   return { kind: 'migrateOnce', sentence: describeWait(ledger, ledger.runsOf(needed.hash).at(-1)!, lagging) }
 }
 
 /** Returns the run that is still changing the database on which a release without `migrateOnce` would start. */
-export function findEarlierRun(
-  { runs, statements, releases }: RunKnowledge,
-  object: string,
-  release: LineageVersion
-): Run | undefined {
+export function findEarlierRun(known: RunKnowledge, object: string, release: LineageVersion): Run | undefined {
+  const { runs } = known
   const { kind, runHost } = decodeVersion(release.upgrade)
   if (runs === undefined || kind !== 'release' || runHost !== undefined) return undefined
-  if (statements.hastened(release.entry.hash) || releases?.ledger.mayBeServed(object, release) === true)
-    return undefined
+  const { isHastened, mayBeServed } = known.standings.at(object, release)
+  if (isHastened || mayBeServed) return undefined
   const earlier = runs.ledger.open.filter((run) => run.object === object && run.entry.version < release.version)
   return earlier.find((run) => runs.ledger.stateOf(run) === 'running')
 }
@@ -46,7 +42,7 @@ export function findEarlierRun(
 const describeEarlier = ({ entry, peer }: Run): string =>
   `waits until "migrateOnce" of version ${entry.version} is over on ${peersInReason(peer)}`
 
-function describeWait(ledger: RunLedger, run: Run, lagging: ReturnType<Releases['findLagging']>): string {
+function describeWait(ledger: RunLedger, run: Run, lagging: LaggingHosts | undefined): string {
   const state = ledger.stateOf(run)
   const host = peersInReason(run.peer)
   if (state === 'running') return `waits while "migrateOnce" runs on ${host}`

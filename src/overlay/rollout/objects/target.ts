@@ -2,10 +2,11 @@
  * Chooses the version that an object upgrades to (SPEC L1, L5, L11). An installed object takes the next version that it may not
  * skip (L26). A new object takes the newest version that its schedule allows now (S10). There is no target if the version is in a
  * disputed fork, has failed on this peer, is aborted, or builds on an aborted version. The host of an application also
- * considers what has become of the earlier releases (`release-choice.ts`).
+ * considers what has become of the earlier releases (`src/upgrade/standing/choice.ts`).
  */
 
 import type { ConstraintFacts } from '../../../schedule/constraints.ts'
+import { withoutPace } from '../../../schedule/gates.ts'
 import type { RealSchedule } from '../../../schedule/schedule.ts'
 import { evaluateSchedulingFunction, firstDelayOf } from '../../../schedule/scheduling-function.ts'
 import type { Delay } from '../../../schedule/verdict.ts'
@@ -16,13 +17,19 @@ import { listApplications } from '../../../upgrade/application/standing-releases
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from '../../../upgrade/peer-rehearsal.ts'
+import {
+  type ChoosingHost,
+  type ChosenVersion,
+  chooseFirst,
+  chooseVersion,
+  LEAST_FIRST_WAIT_MS
+} from '../../../upgrade/standing/choice.ts'
+import { isWithdrawn } from '../../../upgrade/standing/standing.ts'
 import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { refusedPermission } from '../../bundles/needed-bundles.ts'
 import { type Failure, type ObjectState, targetOf } from '../../protocol/lifecycle.ts'
 import { MAX_DELTA_ENTRIES } from '../../protocol/messages.ts'
-import { chooseRelease, listForNewHost, type RunningHost } from '../applications/release-choice.ts'
-import type { Prerequisites } from '../applications/releases.ts'
 import { awaitRun, type RunKnowledge } from '../applications/run-waits.ts'
 import { findOtherPlace } from '../scheduling/placement.ts'
 import { abortOf } from './aborts.ts'
@@ -33,12 +40,6 @@ export type Choice = ({ target: LineageVersion } | { target: undefined; reason: 
   inMs?: number
 }
 
-/**
- * The minimum delay before the choice is made again. Time conditions restart at 0 for each choice, so without a minimum a short
- * delay would cause an endless stream of retries.
- */
-const LEAST_WAIT_MS = 60_000
-
 interface Knowledge extends Accepted {
   log: UpgradeLog
   statements: StatementSet
@@ -46,7 +47,7 @@ interface Knowledge extends Accepted {
   readonly removed: ReadonlySet<string>
 }
 
-interface ScheduleContext extends Knowledge, Pick<RunKnowledge, 'runs' | 'releases'> {
+interface ScheduleContext extends Knowledge, RunKnowledge {
   readonly labels: Readonly<Record<string, string>>
   readonly adopted: Pick<AdoptedClasses, 'all'>
   readonly context: { readonly allowed: readonly string[] | undefined }
@@ -72,11 +73,12 @@ export function forbidden(knowledge: Knowledge, entry: string): string | undefin
 
 /** Returns why a first installation must not continue. Its host may have been off for weeks since it began (L47). */
 export function findOvertaking(
-  { releases, adopted }: Pick<ScheduleContext, 'releases' | 'adopted'>,
+  context: Pick<ScheduleContext, 'log' | 'standings' | 'adopted'>,
   { object, current, phase }: ObjectState
 ): string | undefined {
-  if (current !== null || adopted.all.has(object)) return undefined
-  const version = releases?.findCurrent(object)?.version ?? 0
+  if (current !== null || context.adopted.all.has(object)) return undefined
+  if (!listApplications(context.log.schema).includes(object)) return undefined
+  const version = context.standings.findCurrent(object) ?? 0
   return version > targetOf(phase) ? `version ${version} has become the current release` : undefined
 }
 
@@ -119,7 +121,7 @@ export function chooseTarget(state: ObjectState, knowledge: ScheduleContext, now
   if (knowledge.removed.has(state.object)) return { target: undefined, reason: 'it is being removed' }
   const incomplete = isFarBehind(state, knowledge) ? knowledge.awaitLog(now) : undefined
   if (incomplete !== undefined)
-    return { target: undefined, reason: incomplete.reason.sentence, inMs: incomplete.inMs ?? LEAST_WAIT_MS }
+    return { target: undefined, reason: incomplete.reason.sentence, inMs: incomplete.inMs ?? LEAST_FIRST_WAIT_MS }
   if (state.current !== null) return nextTarget(state, state.current, knowledge, now)
   return knowledge.adopted.all.has(state.object) ? adoptionTarget(state, knowledge) : firstTarget(state, knowledge, now)
 }
@@ -135,38 +137,38 @@ function adoptionTarget({ object }: ObjectState, knowledge: Knowledge): Choice {
   return { target: undefined, reason: `no version of ${object} can read the service's data; replace version 1` }
 }
 
-/** Chooses the newest version that its schedule allows now, or else the newest version that is not aborted or failed (L1, S10). */
+/** A class passes only the versions that were replaced, and may begin with any other (L1, S10). */
 function firstTarget(state: ObjectState, knowledge: ScheduleContext, now: number): Choice {
   const { schema } = knowledge.log
-  let reason: string | undefined
-  let newest: LineageVersion | undefined
-  let inMs = Number.POSITIVE_INFINITY
-  const releases = listApplications(schema).includes(state.object) ? knowledge.releases : undefined
-  const candidates = releases
-    ? listForNewHost(releases, schema, state.object)
-    : schema.versions(state.object).toReversed()
-  const prerequisites: Prerequisites = new Map()
-  const offered = new Set<LineageVersion | undefined>(candidates)
-  for (const one of candidates) {
-    if (schema.replaced.has(one.entry.hash)) continue
-    const obstacle = obstacleTo(one, state, knowledge)
-    if (obstacle !== undefined) {
-      reason ??= obstacle
-      continue
-    }
-    // The host waits for an earlier release whose migration has to come first.
-    const prerequisite = releases?.findPrerequisite(state.object, one, 0, prerequisites)
-    const isElsewhere = isForOtherHosts(one, state.object, knowledge)
-    if (!isElsewhere && offered.has(prerequisite)) continue
-    const waitMs = waitFor(one, scheduleFor(one, state, knowledge), state.object, knowledge, now)
-    if (waitMs === 0) return { target: one }
-    // Only older versions need a timer here, because the object evaluates the newest version's schedule itself.
-    if (newest !== undefined) inMs = Math.min(inMs, Math.max(LEAST_WAIT_MS, waitMs))
-    newest ??= one
-    // An earlier release must not bring an application to a host that a later one leaves out.
-    if (isElsewhere) break
+  const host = describeHost(state, knowledge, now)
+  if (listApplications(schema).includes(state.object))
+    return toChoice(chooseVersion(knowledge.standings.of(state.object), host), state, knowledge)
+  const candidates = schema.versions(state.object).filter(({ entry }) => !schema.replaced.has(entry.hash))
+  return toChoice(chooseFirst(candidates.reverse(), host), state, knowledge)
+}
+
+function describeHost(state: ObjectState, knowledge: ScheduleContext, now: number): ChoosingHost {
+  const { self: peer, labels, pieces, context, log } = knowledge
+  const { object, current } = state
+  const at = (version: number): LineageVersion => log.schema.at(object, version)!
+  const hasFailed = ({ entry }: LineageVersion): boolean => failureOf(knowledge, state, entry.hash) !== undefined
+  return {
+    held: current?.version ?? 0,
+    stepTo: (goal) =>
+      listNextStops(knowledge, object, current!, { peer, labels }, knowledge.fleetTime(now), hasFailed, goal)[0]
+        ?.version,
+    isBarred: (version) => obstacleTo(at(version), state, knowledge) !== undefined,
+    isPermitted: (version) => refusedPermission(at(version), context.allowed) === undefined,
+    isForOtherHosts: (version) => isForOtherHosts(at(version), object, knowledge),
+    hasCode: (version) => pieces.isReady(at(version).entry.manifest.bundle.sha256),
+    delayOf: (version, ignoresPace = false) => delayOf(at(version), state, knowledge, now, ignoresPace)
   }
-  return newest === undefined ? { target: undefined, reason } : { target: newest, inMs }
+}
+
+function toChoice({ version = 0, inMs }: ChosenVersion, state: ObjectState, knowledge: Knowledge): Choice {
+  const target = knowledge.log.schema.at(state.object, version)
+  const reason = target && obstacleTo(target, state, knowledge)
+  return target !== undefined && reason === undefined ? { target, inMs } : { target: undefined, reason, inMs }
 }
 
 function isForOtherHosts({ upgrade, entry }: LineageVersion, object: string, context: ScheduleContext): boolean {
@@ -196,30 +198,36 @@ export function awaitPause(target: LineageVersion, context: PausedPeer, now: num
 }
 
 /** Returns the schedule by which this object installs a version. */
-export const scheduleFor = (
+export function scheduleFor(
   target: LineageVersion,
   { object, current }: ObjectState,
-  { releases }: Pick<ScheduleContext, 'releases'>
-): RealSchedule =>
-  releases?.scheduleFor(object, target, current?.version ?? 0) ?? decodeVersion(target.upgrade).schedule
+  context: Pick<ScheduleContext, 'standings'>
+): RealSchedule {
+  const { schedule, installsCode } = decodeVersion(target.upgrade)
+  return installsCode ? context.standings.scheduleFor(object, target, current?.version ?? 0) : schedule
+}
 
-/**
- * Returns how long pauses and the schedule delay a version. 0 means that the version may be installed now. Infinity means that
- * the end of the delay is not known.
- * @param running the state of the object if it runs a version. Its timers then count, and no random delay is drawn.
- */
-function waitFor(
+/** Whether an operator has let the run of a release go ahead, so that it begins as soon as a host waits for it. */
+function isRunHastened(one: LineageVersion, object: string, { standings }: ScheduleContext): boolean {
+  const { run, isHastened } = standings.at(object, one)
+  return run === 'pending' && isHastened
+}
+
+/** Returns 0 if the version may be installed now, and Infinity if the end of the delay is not known. */
+function delayOf(
   one: LineageVersion,
-  schedule: RealSchedule,
-  object: string,
+  state: ObjectState,
   context: ScheduleContext,
   now: number,
-  running?: ObjectState
+  ignoresPace: boolean
 ): number {
-  // Such a run begins as soon as a host waits for it.
-  const startsRun = running !== undefined && context.releases?.isRunHastened(one) === true
+  const { object, current } = state
+  // The timers of an object that runs a version count, and it draws no random delay.
+  const running = current === null ? undefined : state
+  const startsRun = running !== undefined && isRunHastened(one, object, context)
   if (!startsRun && awaitRun(context, object, one) !== undefined) return Number.POSITIVE_INFINITY
-  const result = evaluateSchedulingFunction(schedule, {
+  const schedule = scheduleFor(one, state, context)
+  const result = evaluateSchedulingFunction(ignoresPace ? withoutPace(schedule) : schedule, {
     facts: { ...context.facts(one.entry, object), ...(running && { random: () => 1 }) },
     progress: running?.progressOf === one.entry.hash ? running.progress : {},
     passedMs: undefined,
@@ -235,22 +243,23 @@ function waitFor(
  * Returns the versions that a peer will install, in order, as far as no abort applies. A peer does not skip a version that has a
  * pause of its own, because later releases contain the changes that the operator wants to hold back.
  * @param time the fleet's time, in Unix milliseconds
- * @param goal the highest version to consider. @default the newest that is neither aborted nor superseded
+ * @param goal the highest version to consider. @default the newest that is neither aborted nor withdrawn
  */
 export function listNextStops(
-  knowledge: Pick<ScheduleContext, 'log' | 'statements' | 'removed' | 'releases'>,
+  knowledge: Pick<ScheduleContext, 'log' | 'statements' | 'removed' | 'standings'>,
   object: string,
   held: HeldVersion,
   peer: Omit<PauseSubject, 'classes'>,
   time: number,
   hasFailed: (one: LineageVersion) => boolean,
-  goal?: LineageVersion
+  goal?: number
 ): LineageVersion[] {
-  const { log, statements, releases } = knowledge
+  const { log, statements, standings } = knowledge
   const isOpen = ({ entry }: LineageVersion): boolean => abortOf(knowledge, entry) === undefined
   const isWanted = (one: LineageVersion): boolean =>
-    isOpen(one) && !log.schema.replaced.has(one.entry.hash) && releases?.findSuperseding(object, one) === undefined
-  const last = goal ?? log.schema.versions(object).findLast((one) => one.version <= held.version || isWanted(one))
+    isOpen(one) && !isWithdrawn(standings.of(object), standings.at(object, one))
+  const last =
+    goal ?? log.schema.versions(object).findLast((one) => one.version <= held.version || isWanted(one))?.version
   const isPaused = ({ entry, upgrade }: LineageVersion): boolean =>
     statements.mayHave('pause') &&
     statements
@@ -260,7 +269,7 @@ export function listNextStops(
   const awaitsRestore = ({ entry, upgrade }: LineageVersion): boolean =>
     held.version > (decodeVersion(upgrade).restoreTo ?? held.version) && !statements.approved(entry.hash)
   const mustStop = (one: LineageVersion): boolean => (isPaused(one) || awaitsRestore(one)) && isOpen(one)
-  return listStops(log.schema, object, held, last?.version ?? 0, mustStop, hasFailed, (one) => !isOpen(one))
+  return listStops(log.schema, object, held, last ?? 0, mustStop, hasFailed, (one) => !isOpen(one))
 }
 
 function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleContext, now: number): Choice {
@@ -280,44 +289,23 @@ function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleCo
   }
   // A future simulation object hands its state to the migration of its own version, unless that migration will never run (R5).
   const maySkip = decodeVersion(target.upgrade).installsCode && state.futures.every(isAborted)
-  if (maySkip) return nextRelease(state, held, target, knowledge, now)
+  if (maySkip) return nextRelease(state, target, knowledge, now)
   const obstacle = obstacleTo(target, state, knowledge)
   return obstacle === undefined ? { target } : { target: undefined, reason: obstacle }
 }
 
-/** @param following the first version after `held` that has not been replaced */
-function nextRelease(
-  state: ObjectState,
-  held: HeldVersion,
-  following: LineageVersion,
-  knowledge: ScheduleContext,
-  now: number
-): Choice {
-  const { self: peer, labels, releases, statements, pieces, context, log } = knowledge
-  const { object } = state
-  const time = knowledge.fleetTime(now)
-  const hasFailed = ({ entry }: LineageVersion): boolean => failureOf(knowledge, state, entry.hash) !== undefined
-  const stepTo = (goal?: LineageVersion): LineageVersion | undefined =>
-    listNextStops(knowledge, object, held, { peer, labels }, time, hasFailed, goal)[0]
-  const newest = stepTo()
-  if (newest === undefined) {
-    const last = log.schema.versions(object).at(-1)!
+/** @param following the first version after the current one that has not been replaced */
+function nextRelease(state: ObjectState, following: LineageVersion, knowledge: ScheduleContext, now: number): Choice {
+  const { standings, statements, log } = knowledge
+  const { version, inMs } = chooseVersion(standings.of(state.object), describeHost(state, knowledge, now))
+  if (version === undefined) {
+    const last = log.schema.versions(state.object).at(-1)!
     return { target: undefined, reason: obstacleTo(following, state, knowledge) ?? obstacleTo(last, state, knowledge) }
   }
-  const host: RunningHost = {
-    object,
-    held: held.version,
-    stepTo,
-    isBarred: (one) => (obstacleTo(one, state, knowledge) ?? refusedPermission(one, context.allowed)) !== undefined,
-    hasCode: ({ entry }) => pieces.isReady(entry.manifest.bundle.sha256),
-    delayOf: (one, schedule) => waitFor(one, schedule, object, knowledge, now, state)
-  }
-  const chosen = releases && chooseRelease(releases, host, newest)
-  const next = chosen?.next ?? newest
-  const obstacle = obstacleTo(next, state, knowledge)
   // A release with a pause of its own is not skipped, so the choice may change when such a pause expires.
-  const inMs = Math.min(statements.findNextExpiryOfVersionPause(time) - time, chosen?.inMs ?? Number.POSITIVE_INFINITY)
-  return obstacle === undefined ? { target: next, inMs } : { target: undefined, reason: obstacle, inMs }
+  const time = knowledge.fleetTime(now)
+  const expiresInMs = statements.findNextExpiryOfVersionPause(time) - time
+  return toChoice({ version, inMs: Math.min(expiresInMs, inMs ?? expiresInMs) }, state, knowledge)
 }
 
 function obstacleTo(one: LineageVersion, state: ObjectState, knowledge: Knowledge): string | undefined {

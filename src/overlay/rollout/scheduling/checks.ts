@@ -30,6 +30,7 @@ export interface Situation {
   readonly localWork?: string | undefined
   readonly server?: Reason | undefined
   readonly restoreOrder?: Reason | undefined
+  readonly fault?: Reason | undefined
   readonly callee?: Reason | undefined
   readonly adoption?: Reason | undefined
   readonly dataUse?: Reason | undefined
@@ -119,6 +120,9 @@ export const CHECKS = [
 
   // A constraint of the scheduling function, such as a guard, forbids the upgrade. Only a host that could go reports a halt.
   { name: 'constraints', stage: 'schedule', isRepeated: true, find: (one) => one.schedule.constraints },
+
+  // The release is cleared, but has proved faulty (L52). A guard gives more details, so this speaks only where no guard does.
+  { name: 'standing', stage: 'schedule', isRepeated: true, find: (one) => untilChanged(one.fault) },
 
   // A class that the new version calls has to upgrade first (S49). That wait ends by itself, so it must not hide a halt.
   {

@@ -17,7 +17,8 @@ import {
 import { describeFailures, MOST_WEIGHT } from '../../../schedule/traffic-comparison.ts'
 import { SmallMap } from '../../../small-map.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
-import type { VersionFacts } from '../../../upgrade/version-facts.ts'
+import { decodeVersion, type VersionFacts } from '../../../upgrade/version-facts.ts'
+import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { Census } from '../../gossip/census.ts'
 import type { Gossip } from '../../gossip/gossip-components.ts'
 import type { View } from '../../gossip/view.ts'
@@ -72,31 +73,17 @@ export class Guards {
     return this.#withCensus({ ...known, behind, repairs: this.#repaired(own, report, entry, object) }, entry, object)
   }
 
-  /**
-   * Returns the halt that the evidence of all known peers calls for, including that of this peer.
-   * @param blamesLater whether the faults of later releases count against a release that is unproven
-   */
-  findHalt(entry: Entry, object: string, { schedule }: VersionFacts, blamesLater = true): Halt | undefined {
+  /** Returns the halt that the evidence of all known peers calls for, including this peer's. Faults of later releases do not count. */
+  findHalt(entry: Entry, object: string, { schedule }: VersionFacts): Halt | undefined {
     const guards = schedule.constraints.filter((one) => one.kind === 'guard')
     if (guards.length === 0) return undefined
-    const evidence = this.#withCensus(this.#count(entry, object, undefined, blamesLater), entry, object)
+    const evidence = this.#withCensus(this.#count(entry, object, undefined, false), entry, object)
     return guards.map((guard) => findHalt(guard, evidence)).find((one) => one !== undefined)
   }
 
-  /**
-   * Returns the halt that would apply to the known peers, and the number of peers that it holds back. Returns undefined if no
-   * peer is held back.
-   */
-  halt(
-    entry: Entry,
-    object: string,
-    facts: VersionFacts,
-    known: readonly PeerRecord[]
-  ): (Halt & { waiting: number }) | undefined {
-    // The status reports a crash for the release that has it, and `deploy` corrects only that one.
-    const halt = this.findHalt(entry, object, facts, false)
-    if (halt === undefined) return undefined
-    const isServer = facts.server !== undefined
+  /** Counts the known peers that a halt holds back. */
+  countHeld(halt: Halt, { entry, upgrade }: LineageVersion, object: string, known: readonly PeerRecord[]): number {
+    const isServer = decodeVersion(upgrade).server !== undefined
     const held = known.filter((record) => {
       const own = record.objects[object]
       if (own === undefined || own.version >= entry.version || isWrittenOff(record, this.#context.statements))
@@ -106,7 +93,7 @@ export class Guards {
       // A stranded member of a cluster installs a replacement regardless of the guard (X5).
       return repaired === undefined || !(halt.spares(repaired) || (isServer && !repaired.isHealthy))
     })
-    return held.length === 0 ? undefined : { ...halt, waiting: held.length }
+    return held.length
   }
 
   /** Returns the other peers whose server was killed at the stop for a version that has not been retried or replaced (X4). */

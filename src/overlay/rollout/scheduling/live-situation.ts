@@ -83,6 +83,10 @@ export class LiveSituation implements Situation {
   get restoreOrder(): Reason | undefined {
     return this.#application.awaitRestoreOrder(this.#target)
   }
+  get fault(): Reason | undefined {
+    const { host, state } = this.#object
+    return host.awaitStanding(state.object, this.#target, state.current?.version ?? 0)
+  }
   get callee(): Reason | undefined {
     return this.#object.host.awaitedCallee(this.#target, this.#object.state.object)
   }

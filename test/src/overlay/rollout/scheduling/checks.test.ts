@@ -36,6 +36,7 @@ const TABLE: [name: string, trouble: Trouble, sentence: string][] = [
   ['server', { server: reason('three versions') }, 'three versions'],
   ['restore order', { restoreOrder: reason('not covered') }, 'not covered'],
   ['constraints', { schedule: { constraints: delay('halted') } }, 'halted'],
+  ['standing', { fault: reason('faulty') }, 'faulty'],
   ['callee', { callee: reason('callee first') }, 'callee first'],
   ['adoption', { adoption: reason('no data') }, 'no data'],
   ['rehearsal', { awaitRehearsal: () => delay('rehearses') }, 'rehearses'],

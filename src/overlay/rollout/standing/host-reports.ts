@@ -1,0 +1,131 @@
+/** Collects what the hosts of a service report about its versions, from the view and from the stored reports (SPEC L52, S58). */
+import { countFirstHosts, gatesOf } from '../../../schedule/gates.ts'
+import { MILLION } from '../../../schedule/schedule.ts'
+import { selectsPeer } from '../../../schedule/selected-peers.ts'
+import type { HostEvidence } from '../../../upgrade/standing/evidence.ts'
+import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
+import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import type { View } from '../../gossip/view.ts'
+import type { Membership } from '../../membership/membership.ts'
+import { type ObservedHost, readHostEvidence } from '../../protocol/host-evidence.ts'
+import type { PeerContext } from '../../protocol/peer-context.ts'
+import { isWrittenOff, type PeerRecord } from '../../protocol/record.ts'
+import { trafficAt } from '../../protocol/traffic-report.ts'
+import { statusIn } from '../../protocol/version-status.ts'
+import type { HaltReports } from '../applications/halt-reports.ts'
+import type { Guards } from '../scheduling/guard-evidence.ts'
+
+export type KnownHost = Pick<PeerRecord, 'peer' | 'labels' | 'head' | 'objects'>
+
+export interface ReportSources {
+  readonly context: PeerContext
+  readonly guards: Pick<Guards, 'findHalt' | 'served'>
+  readonly halts: Pick<HaltReports, 'listReported'> | undefined
+}
+
+export class HostReports {
+  readonly #sources: ReportSources
+  readonly #view: View
+  readonly #membership: Membership
+
+  constructor(sources: ReportSources, view: View, membership: Membership) {
+    this.#sources = sources
+    this.#view = view
+    this.#membership = membership
+  }
+
+  /** Lists the peers that have the object. This peer's part is current, although its signed record may not be. */
+  list(object: string): KnownHost[] {
+    const { self, objects, labels, log, statements } = this.#sources.context
+    const hosts: KnownHost[] = []
+    for (const { record } of this.#view.all()) {
+      if (record.peer === self || record.objects[object] === undefined) continue
+      if (!isWrittenOff(record, statements)) hosts.push(record)
+    }
+    const own = objects.get(object)?.record()
+    if (own === undefined) return hosts
+    // Only the signed record says when a phase began.
+    const signed = this.#view.get(self)?.objects[object]
+    const since = signed?.phase === own.phase ? signed.since : undefined
+    hosts.push({ peer: self, labels, head: log.head, objects: { [object]: { ...own, since } } })
+    return hosts
+  }
+
+  isReachable({ peer }: KnownHost): boolean {
+    return !this.#membership.isSilent(peer)
+  }
+
+  /** Whether a host may remember releases (L46). The annex of upstart-peer 0.6.0 or earlier shows that it does not. */
+  remembers({ peer }: KnownHost): boolean {
+    const annex = this.#view.annexes.get(peer)?.annex
+    return annex === undefined || annex.releases !== undefined
+  }
+
+  /** A stored fault counts in place of the host's record. */
+  #observe(object: string, { entry, version }: LineageVersion): ObservedHost[] {
+    const { context, halts } = this.#sources
+    const reported = halts?.listReported(entry, object)
+    const live = new Map(this.list(object).map((one) => [one.peer, one]))
+    const hosts = new Map(live)
+    for (const [peer, { record }] of reported ?? []) if (object in record.objects) hosts.set(peer, record)
+    return [...hosts].map(([peer, host]) => {
+      const annex = peer === context.self ? context.annex : this.#view.annexes.get(peer)?.annex
+      return {
+        peer,
+        isReachable: live.has(peer) && this.isReachable(host),
+        record: host.objects[object]!,
+        state: statusIn(host, object, entry).state,
+        traffic: reported?.get(peer)?.traffic ?? trafficAt(annex, object, version)
+      }
+    })
+  }
+
+  listEvidence(object: string, one: LineageVersion): HostEvidence[] {
+    const { kind, schedule } = decodeVersion(one.upgrade)
+    const [slower] = schedule.constraints.flatMap((limit) => (limit.kind === 'guard' && limit.slower) || [])
+    const judged = { version: one.version, isOfApplication: isApplication(kind), slower }
+    const time = this.#sources.context.unixTime()
+    return this.#observe(object, one).flatMap((host) => readHostEvidence(host, judged, time) ?? [])
+  }
+
+  /** Whether a command has skipped the canaries of a version. No command skips its guard. */
+  skipsCanaries({ entry, upgrade }: LineageVersion): boolean {
+    const { statements } = this.#sources.context
+    const { cohorts, hasCohortsIfApproved } = gatesOf(decodeVersion(upgrade).schedule)
+    if (cohorts.length === 0 || statements.hastened(entry.hash)) return true
+    return statements.approved(entry.hash) && !hasCohortsIfApproved
+  }
+
+  /** Whether the version's guard stops the roll-out, or more hosts have failed than its canaries may. */
+  exceedLimits(object: string, one: LineageVersion): boolean {
+    const facts = decodeVersion(one.upgrade)
+    if (this.#sources.guards.findHalt(one.entry, object, facts) !== undefined) return true
+    if (this.skipsCanaries(one)) return false
+    const states = this.#observe(object, one).map(({ state }) => state)
+    const well = states.filter((state) => state === 'runs').length
+    const tried = well + states.filter((state) => state === 'failed' || state === 'sick').length
+    return gatesOf(facts.schedule).cohorts.some(({ success = MILLION }) => well * MILLION < tried * success)
+  }
+
+  /** Whether a host has run the version, by its record or by a stored report. */
+  haveServed(object: string, one: LineageVersion): boolean {
+    return this.#observe(object, one).some(({ record }) => record.version >= one.version)
+  }
+
+  /**
+   * Whether the roll-out has gone beyond the hosts that the schedule lets go first. Peers measure the soak of an application
+   * themselves (L46), so this is asked only about classes and servers, whose hosts skip no version.
+   */
+  havePassedFirstHosts(object: string, one: LineageVersion): boolean {
+    const { schedule } = decodeVersion(one.upgrade)
+    const gates = gatesOf(schedule)
+    const eligible = this.list(object).filter((host) => selectsPeer(schedule.when, host))
+    const reached = eligible.filter(({ objects }) => objects[object]!.version >= one.version).length
+    if (reached === 0) return false
+    if (reached === eligible.length) return true
+    const { statements } = this.#sources.context
+    const isApproved = statements.approved(one.entry.hash) || statements.hastened(one.entry.hash)
+    if (gates.hasApproval && !isApproved) return false
+    return gates.cohorts.length === 0 || reached > countFirstHosts(gates, eligible)
+  }
+}

@@ -1,0 +1,134 @@
+/** Says how a version stands (SPEC L46, L49, L52). The peers, the status and the commands all use this answer. */
+import {
+  findNewest,
+  findNext,
+  type HostEvidence,
+  type RunStage,
+  type ServiceEvidence,
+  type VersionEvidence
+} from './evidence.ts'
+
+export type Standing = 'on trial' | 'good' | 'faulty' | 'withdrawn'
+
+export type FaultCause = 'aborted' | 'halted' | 'migration' | 'long migration' | 'installation' | 'crashes' | 'requests'
+
+/** Why a version is faulty. */
+export interface VersionFault {
+  readonly cause: FaultCause
+  /** The hosts that show the fault. */
+  readonly peers: readonly string[]
+}
+
+export interface Judgement {
+  readonly standing: Standing
+  readonly fault?: VersionFault
+}
+
+const NO_LIMIT = Number.POSITIVE_INFINITY
+const BEGUN: ReadonlySet<RunStage> = new Set(['running', 'succeeded', 'failed'])
+const UNSUCCESSFUL: ReadonlySet<RunStage> = new Set(['failed', 'stuck', 'overtaken'])
+
+export function judgeVersion(service: ServiceEvidence, one: VersionEvidence): Judgement {
+  if (isWithdrawn(service, one)) return { standing: 'withdrawn' }
+  const fault = findFault(one)
+  if (fault !== undefined) return { standing: 'faulty', fault }
+  return { standing: one.isCleared ? 'good' : 'on trial' }
+}
+
+// ---- faulty
+
+const faultOn = (cause: FaultCause, hosts: readonly HostEvidence[]): VersionFault | undefined =>
+  hosts.length === 0 ? undefined : { cause, peers: hosts.map(({ peer }) => peer) }
+
+const inState = (hosts: readonly HostEvidence[], wanted: HostEvidence['state']): HostEvidence[] =>
+  hosts.filter(({ state }) => state === wanted)
+
+function findFault(one: VersionEvidence): VersionFault | undefined {
+  if (one.isAborted) return { cause: 'aborted', peers: [] }
+  const unfinished = one.mayBeServed ? undefined : findInstallationFault(one)
+  if (unfinished !== undefined) return unfinished
+  if (one.isCleared) return findUnexplainedFault(one)
+  return one.exceedsLimits ? { cause: 'halted', peers: [] } : undefined
+}
+
+/** Once a host has served a version, its migration and its installation have shown that they can succeed. */
+function findInstallationFault({ run, hosts }: VersionEvidence): VersionFault | undefined {
+  if (UNSUCCESSFUL.has(run)) return { cause: 'migration', peers: [] }
+  const migrating = inState(hosts, 'migrating').filter(({ isReachable }) => isReachable)
+  return faultOn('installation', inState(hosts, 'failed')) ?? faultOn('long migration', migrating)
+}
+
+/** The fault of a cleared version belongs to its host, or to what the hosts share, if the very thing that fails is known to work. */
+function findUnexplainedFault({ hosts, hasBeenSteady }: VersionEvidence): VersionFault | undefined {
+  const witnesses = inState(hosts, 'serving').filter(({ isReachable }) => isReachable)
+  const canStayUp = hasBeenSteady || witnesses.length > 0
+  const crashing = canStayUp ? [] : inState(hosts, 'crashing')
+  const failing = hosts.filter((host) => hasUnprovenRequests(host, witnesses))
+  return faultOn('crashes', crashing) ?? faultOn('requests', failing)
+}
+
+function hasUnprovenRequests({ state, badRequests }: HostEvidence, witnesses: readonly HostEvidence[]): boolean {
+  if (badRequests === undefined || badRequests.hadWorked) return false
+  // A crash fails the requests of every route, so such a host is judged by its crashes.
+  if (state === 'crashing') return false
+  const { route } = badRequests
+  if (route !== undefined) return !witnesses.some(({ provenRoutes }) => provenRoutes.includes(route))
+  return !witnesses.some((other) => other.isBusy && other.badRequests === undefined)
+}
+
+// ---- withdrawn
+
+/** No fault withdraws a version, so this part of the standing needs no evidence about faults. */
+export const isWithdrawn = (service: ServiceEvidence, one: VersionEvidence): boolean =>
+  one.isTakenBack || findSuperseding(service, one) !== undefined
+
+/**
+ * Returns the release that has taken the place of one that no host is known to have served.
+ * @param below hosts that have passed the release count only if they run a version below this one
+ */
+export function findSuperseding(
+  service: ServiceEvidence,
+  one: VersionEvidence,
+  below = NO_LIMIT
+): VersionEvidence | undefined {
+  const next = findNext(service, one)
+  if (one.kind !== 'release' || next?.kind !== 'release') return undefined
+  if (one.mayBeServed) return undefined
+  const sharesDatabase = one.run !== 'none' || leadsToRun(service, next, below)
+  return sharesDatabase && keepsItsTurn(service, one, below) ? undefined : next
+}
+
+/** Whether a release has `migrateOnce`, and no release without that key has taken its place. */
+function leadsToRun(service: ServiceEvidence, release: VersionEvidence, below: number): boolean {
+  let one: VersionEvidence | undefined = release
+  while (one !== undefined && one.run !== 'none') one = findSuperseding(service, one, below)
+  return one === undefined
+}
+
+/**
+ * Whether a later migration has to wait for a version that no host has served. A fault does not cost the version its turn, because
+ * that would start a migration that was not signed as its correction.
+ */
+export function keepsItsTurn(service: ServiceEvidence, one: VersionEvidence, below = NO_LIMIT): boolean {
+  if (one.isTakenBack || one.run === 'overtaken') return false
+  if (awaitsGate(one)) return false
+  const hasPassed = (version: number): boolean => one.version < version && version < below
+  return !service.served.some(hasPassed) && !service.installed.some(({ version }) => hasPassed(version))
+}
+
+/** A release with a window counts as waiting until its run begins. */
+function awaitsGate({ run, isHastened, hasWindow, hasApproval, isApproved }: VersionEvidence): boolean {
+  if (BEGUN.has(run) || isHastened) return false
+  const lacksApproval = hasApproval && !isApproved
+  return hasWindow || lacksApproval
+}
+
+// ---- the releases that have a role
+
+/** Returns the newest cleared release that has not been undone or corrected. A fault makes no older release current. */
+export const findCurrent = (service: ServiceEvidence): VersionEvidence | undefined =>
+  findNewest(service, NO_LIMIT, ({ isCleared }) => isCleared)
+
+/** Returns the release that the rollback of a new version restores. */
+export const findRollbackTarget = (service: ServiceEvidence): VersionEvidence | undefined =>
+  findNewest(service, NO_LIMIT, (one) => one.mayBeServed && judgeVersion(service, one).standing !== 'faulty')
