@@ -712,6 +712,7 @@ export class Peer {
   /** Called when the view has stored a record or an annex. */
   #onHeard(peer: string): void {
     if (peer === this.id) return
+    this.#host.successes?.read(this.annexOf(peer))
     this.#gossip.hosts?.onHeard(peer)
     this.#host.readFaultsOf(peer)
   }
@@ -854,6 +855,8 @@ export class Peer {
     this.#host.halts?.onLogChange()
     if (hasApplication(this.log.schema)) for (const { record } of this.view.all()) this.#host.readFaultsOf(record.peer)
     this.#components.retention.register()
+    const { successes } = this.#host
+    if (successes !== undefined) for (const { record } of this.view.all()) successes.read(this.annexOf(record.peer))
     this.#gossip.antiEntropy.wakeAfterBroadcast(this.now)
   }
 

@@ -25,6 +25,7 @@ interface Component {
 
 const collectsFacts = ({ host }: Components): boolean =>
   host.runs?.ledger.isEmpty === false || host.releaseMemory?.isListening === true
+const provesRoutes = ({ host }: Components): boolean => host.halts !== undefined && host.successes !== undefined
 const readsOthers = (peer: Components): boolean =>
   peer.context.group !== null || peer.host.observesPeers || collectsFacts(peer)
 const takesAcceptances = ({ host }: Components): boolean => host.acceptances !== undefined
@@ -75,7 +76,7 @@ const BY_NAME = {
   objects: {
     wokenBy: ['signed', 'objectEvent', 'conditions', 'grants', 'bundles', 'stalledTransfer'],
     wokenIf: {
-      view: readsOthers,
+      view: (peer) => readsOthers(peer) || provesRoutes(peer),
       contacts: readsOthers,
       // The list of ended objects is stored again for each incarnation.
       identity: ({ context }) => context.removed.size > 0,

@@ -180,7 +180,8 @@ describe('migrateOnce on simulated hosts', function () {
     shop.hosts[0].crash()
     shop.hosts[0].boot()
     assert.deepEqual([shop.pass(10 * MINUTE_MS).begun, shop.stateOf(2)], [2, 'interrupted'])
-    assert.deepEqual([shop.attend().begun, shop.versions], [3, [3, 3, 3]])
+    // Version 3 is no correction, so its run follows the repeated run of version 2 (L50).
+    assert.deepEqual([shop.attend().begun, shop.versions], [4, [3, 3, 3]])
   })
 
   it('L43: a partition of the host changes nothing, and its success spreads afterwards', () => {
@@ -194,7 +195,8 @@ describe('migrateOnce on simulated hosts', function () {
   /** The runs of the first two releases fail, and the operator rolls the second one back. */
   function undoUnmigrated(): Shop {
     const { migrateOnce: _, ...rollback } = release(RELEASED + 20_000, {}, { replaces: 1, repeats: 1 }) as UpgradeAction
-    return new Shop(release(2000, { ending: 'fails' }), release(RELEASED, { ending: 'fails' }), rollback)
+    const hasten = { atMs: RELEASED + 1000, what: 'hasten', upgrade: 1 } as const
+    return new Shop(release(2000, { ending: 'fails' }), release(RELEASED, { ending: 'fails' }), hasten, rollback)
   }
 
   it('L40: a rollback waits for the run of the release whose code it restores', () => {

@@ -17,6 +17,7 @@ export interface ObservedHost extends Pick<HostEvidence, 'peer' | 'isReachable'>
   /** The host's state with respect to the version. */
   readonly state: VersionState
   readonly traffic: TrafficReport | undefined
+  readonly proven?: { readonly version: number; readonly routes: readonly string[] } | undefined
 }
 
 export interface JudgedVersion {
@@ -39,7 +40,7 @@ export function readHostEvidence(host: ObservedHost, judged: JudgedVersion, time
     state,
     badRequests: findErrors(host) ?? findSlowness(traffic, judged.slower),
     isBusy: calls - failed >= PROVING_SUCCESSES,
-    provenRoutes: []
+    provenRoutes: host.proven?.version === judged.version ? host.proven.routes : []
   }
 }
 

@@ -1,6 +1,7 @@
 /** What a peer stores, and publishes in its annex, about the releases that hosts have served (SPEC L46). */
 import { z } from 'zod'
 import { versionSchema } from '../../names.ts'
+import { byObjectSchema } from './record.ts'
 
 export const MAX_RELEASE_FACTS = 48
 export const RELEASE_HASH_LENGTH = 8
@@ -25,3 +26,16 @@ export const showsCleared = (
   facts: readonly ReleaseFact[] | undefined,
   { version, hash }: { version: number; hash: string }
 ): boolean => facts?.some((fact) => fact[0] === version && hash.startsWith(fact[1]) && fact[2] === CLEARED) === true
+
+export const MAX_STEADY = 3
+export const MAX_PROVEN_ROUTES = 4
+
+const steadyReleaseSchema = z.tuple([versionSchema, z.string().length(RELEASE_HASH_LENGTH)])
+
+export type SteadyRelease = z.infer<typeof steadyReleaseSchema>
+
+export const steadyReleasesSchema = byObjectSchema(z.array(steadyReleaseSchema).max(MAX_STEADY))
+
+export const provenRoutesSchema = byObjectSchema(
+  z.object({ version: versionSchema, routes: z.array(z.string().max(200)).max(MAX_PROVEN_ROUTES) })
+)

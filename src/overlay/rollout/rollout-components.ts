@@ -46,6 +46,7 @@ import { LocalConditions } from './scheduling/local-conditions.ts'
 import { Rehearsals } from './scheduling/rehearsals.ts'
 import { HostReports } from './standing/host-reports.ts'
 import { Standings } from './standing/standings.ts'
+import { STEADY_RELEASES, Successes } from './standing/successes.ts'
 import { ObjectTraffic, storedHistories } from './traffic/own-traffic.ts'
 import type { TrafficHistory } from './traffic/traffic-history.ts'
 
@@ -92,6 +93,7 @@ export class ObjectHost {
   #customSchedules: CustomSchedules | undefined
   #releaseMemory: ReleaseMemory | undefined
   #standings: Standings | undefined
+  #successes: Successes | undefined
   readonly #histories: ReadonlyMap<string, TrafficHistory> | undefined
 
   /** @param snapshot the key-value pairs that earlier steps persisted */
@@ -121,6 +123,8 @@ export class ObjectHost {
     this.rehearsals =
       context.init.rehearses === true ? new Rehearsals(context, view, this.acceptances, membership) : undefined
     this.runs = context.annex.startId === undefined ? undefined : new MigrationRuns(this, view, membership, snapshot)
+    if (snapshot.has(STEADY_RELEASES))
+      this.#successes = new Successes(context, this.standings.hosts, snapshot.get(STEADY_RELEASES))
     this.#histories = storedHistories(snapshot)
     const remembered = snapshot.get(RELEASE_FACTS) as StoredMemory | undefined
     this.#releaseMemory = remembered && new ReleaseMemory(this, view, remembered)
@@ -165,6 +169,13 @@ export class ObjectHost {
   get standings(): Standings {
     this.#standings ??= new Standings(this, new HostReports(this, this.#gossip.view, this.#membership))
     return this.#standings
+  }
+
+  /** This is undefined until the upgrade log has an application. */
+  get successes(): Successes | undefined {
+    if (this.releaseMemory !== undefined)
+      this.#successes ??= new Successes(this.context, this.standings.hosts, undefined)
+    return this.#successes
   }
 
   /** Returns why a faulty release is not for a host at version `held`, or undefined if it may be installed (L52). */

@@ -19,7 +19,7 @@ const PROMPT_MS = 5_000
 /** After this many consecutive crashes, the object counts as unstable. */
 const UNSTEADY = 2
 /** This long after an object has first been ready, its earlier crashes are forgotten. */
-const STEADY_MS = 60_000
+export const STEADY_MS = 60_000
 const NEVER = Number.POSITIVE_INFINITY
 
 /** Why a process exited: it crashed, another program killed it, or the disk was full. */

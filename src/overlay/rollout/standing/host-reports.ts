@@ -75,7 +75,8 @@ export class HostReports {
         isReachable: live.has(peer) && this.isReachable(host),
         record: host.objects[object]!,
         state: statusIn(host, object, entry).state,
-        traffic: reported?.get(peer)?.traffic ?? trafficAt(annex, object, version)
+        traffic: reported?.get(peer)?.traffic ?? trafficAt(annex, object, version),
+        proven: annex?.provenRoutes?.[object]
       }
     })
   }

@@ -8,9 +8,11 @@ import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { ReleaseLedger } from '../applications/release-ledger.ts'
 import type { RunLedger } from '../applications/run-ledger.ts'
 import type { HostReports } from './host-reports.ts'
+import type { Successes } from './successes.ts'
 
 export interface EvidenceSources extends Pick<PeerContext, 'log' | 'statements'> {
   readonly releaseMemory: { readonly ledger: ReleaseLedger } | undefined
+  readonly successes: Pick<Successes, 'hasBeenSteady'> | undefined
   readonly runs: { readonly ledger: RunLedger } | undefined
 }
 
@@ -124,7 +126,7 @@ class LiveVersion implements VersionEvidence {
     return ledger.horizonOf(this.#object) === 0 ? this.kind === 'first' : ledger.isCleared(this.#object, this.logged)
   }
   get hasBeenSteady(): boolean {
-    return false
+    return this.#sources.successes?.hasBeenSteady(this.#object, this.logged) === true
   }
   get exceedsLimits(): boolean {
     return this.#service.hosts.exceedLimits(this.#object, this.logged)

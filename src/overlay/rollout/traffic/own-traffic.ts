@@ -41,7 +41,7 @@ import type { Baseline, TrafficReport } from '../../protocol/traffic-report.ts'
 import type { MigrationRuns } from '../applications/migration-runs.ts'
 import { addResponses, describeJump } from './client-errors.ts'
 import { dismissRoutes, followRoutes, showsFailures } from './incident.ts'
-import { expireRoutes, findOpenRoute, hadWorked } from './route-history.ts'
+import { expireRoutes, findOpenRoute, hadWorked, isProven, NO_ROUTES } from './route-history.ts'
 import {
   addOldCodeWindow,
   addWindow,
@@ -308,6 +308,15 @@ export class ObjectTraffic {
       ...(incident?.state === 'recovered' && { hasRecovered: true }),
       ...(baseline === undefined ? {} : { baseline })
     }
+  }
+
+  /** The number of calls at the current version, without health checks. */
+  get served(): number {
+    return this.#history.served - (this.#history.probes ?? 0)
+  }
+
+  hasProven(route: string): boolean {
+    return isProven(this.#history.routes ?? NO_ROUTES, route)
   }
 
   /** The figures that other peers know. */

@@ -1,0 +1,114 @@
+/** The standing of a release on simulated hosts, one of which has a fault (SPEC L50, L52). */
+import assert from 'node:assert/strict'
+import type { Machine } from '../../sim/machine/machine.ts'
+import { storedObject } from '../../sim/machine/observer.ts'
+import type { UpgradeAction } from '../../sim/scenario.ts'
+import type { Peer } from '../../src/overlay/peer.ts'
+import { guard, immediately } from '../../src/schedule/dsl.ts'
+import { MINUTE_MS, RELEASED, release, Shop } from './shop.ts'
+
+const OBJECT = 'Thingv1'
+const GUARDED = {
+  schedule: { when: immediately(), constraints: [guard({ unhealthyAbove: 0, worseThanBaseline: true })] }
+}
+
+const standingOn = ({ peer }: Machine) => (peer as Peer).standings.judge(OBJECT, { version: 2 }).standing
+
+const crash = (host: Machine) =>
+  host.step({ type: 'workers', object: OBJECT, version: 2, crashing: { names: ['jobs'], crashes: 3, reason: 'exit' } })
+
+function request(host: Machine, route: string, calls: number, failed: number): void {
+  const { attempt } = storedObject(host, OBJECT)!.current!
+  const routes = [{ route, calls, failed, leading: calls - failed }]
+  host.step({ type: 'measured', object: OBJECT, attempt, calls, failed, routes })
+}
+
+/** Two hosts have just started version 2, which is cleared at once. The third has never run the service. */
+function justCleared(more: Partial<UpgradeAction> = GUARDED) {
+  const shop = new Shop(release(RELEASED, {}, more)).at(1500)
+  // The spare host knows only the address of the host before it.
+  const [second, first, spare] = shop.hosts
+  spare.crash()
+  assert.deepEqual(shop.at(RELEASED + 25_000).versions, [2, 2, 0])
+  const startSpare = () => {
+    spare.boot()
+    return shop.pass(2 * MINUTE_MS).versions[2]
+  }
+  return { shop, first, second, startSpare }
+}
+
+describe('the standing of a cleared release on simulated hosts', () => {
+  it('L47: the replacement of a host that crashed and died starts the release that works elsewhere', () => {
+    const { shop, first, second, startSpare } = justCleared()
+    crash(second)
+    shop.pass(5000)
+    second.crash()
+    assert.deepEqual([standingOn(first), startSpare()], ['good', 2])
+  })
+
+  for (const [name, more] of Object.entries({ with: GUARDED, without: {} }))
+    it(`L52: a release that has stayed up nowhere keeps a new host waiting, ${name} a guard`, () => {
+      const { shop, first, second, startSpare } = justCleared(more)
+      for (const host of [first, second]) crash(host)
+      shop.pass(5000)
+      assert.deepEqual([startSpare(), standingOn(first)], [0, 'faulty'])
+    })
+
+  it('L52: a minute of service keeps a release good through an outage, also after a restart of all hosts', () => {
+    const { shop, first, second, startSpare } = justCleared()
+    shop.pass(MINUTE_MS)
+    for (const host of [first, second]) crash(host)
+    shop.pass(5000)
+    for (const host of [first, second]) host.crash()
+    first.boot()
+    assert.deepEqual([startSpare(), standingOn(first)], [2, 'good'])
+  })
+
+  for (const [calls, standing] of [
+    [99, 'faulty'],
+    [100, 'good']
+  ] as const)
+    it(`L52: a release that crashes everywhere after ${calls} requests is ${standing}`, () => {
+      const { shop, first, second } = justCleared()
+      request(first, 'GET /', calls, 0)
+      for (const host of [first, second]) crash(host)
+      shop.pass(5000)
+      assert.equal(standingOn(second), standing)
+    })
+
+  it('L52: only ten successes of the failing route, on a reachable host, keep a release good', () => {
+    const { shop, first, second } = justCleared()
+    const after = (...traffic: Parameters<typeof request>) => {
+      request(...traffic)
+      shop.pass(10_000)
+      return standingOn(first)
+    }
+    assert.equal(after(first, 'GET /books', 9, 9), 'good')
+    assert.equal(after(first, 'GET /books', 30, 30), 'faulty')
+    assert.equal(after(second, 'GET /', 200, 0), 'faulty')
+    assert.equal(after(second, 'GET /books', 9, 0), 'faulty')
+    assert.equal(after(second, 'GET /books', 1, 0), 'good')
+    second.crash()
+    shop.pass(5 * MINUTE_MS)
+    assert.equal(standingOn(first), 'faulty')
+  })
+
+  it('L52: a route that had worked on the same host keeps a release good', () => {
+    const { shop, first, second } = justCleared()
+    request(first, 'GET /books', 10, 0)
+    shop.pass(5000)
+    request(first, 'GET /books', 30, 30)
+    shop.pass(10_000)
+    assert.equal(standingOn(second), 'good')
+  })
+
+  for (const [fault, faulty] of Object.entries({
+    migration: release(RELEASED, { ending: 'fails' }),
+    installation: release(RELEASED, {}, { broken: 1 })
+  }))
+    it(`L50: a failed ${fault} does not free the waiting migration, but hasten does`, () => {
+      const shop = new Shop(faulty, release(RELEASED + 5000), { atMs: 6 * MINUTE_MS, what: 'hasten', upgrade: 2 })
+      assert.deepEqual([shop.at(5 * MINUTE_MS).begun, standingOn(shop.hosts[1])], [2, 'faulty'])
+      assert.deepEqual(shop.at(9 * MINUTE_MS).versions, [3, 3, 3])
+    })
+})
