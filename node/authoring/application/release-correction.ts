@@ -2,14 +2,16 @@
  * Finds the faulty versions that the next release of a service corrects (SPEC U34). Peers that never installed them skip them, and
  * the rollback of the correction restores the last good version.
  */
+
 import { Refusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import { MAX_REPLACED, MAX_WAYS, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
-import { isFaulty, leaveVersion, needsReplacement, replaceVersion } from '../../operator/remedies/version-remedies.ts'
+import { leaveVersion, needsReplacement, replaceVersion } from '../../operator/remedies/version-remedies.ts'
 import { findOpenAbort } from '../../operator/rollout/upgrade-end.ts'
+import { standingOf } from '../../operator/status/logged-standing.ts'
 import { findLogged } from '../../operator/status/logged-versions.ts'
 import { hostsService, isGone, nameOf } from '../../operator/status/peer-status.ts'
 import { findRestored } from '../pack/rollback/restored-class.ts'
@@ -30,23 +32,15 @@ export interface Correction {
 /** Only the application's own tool converts the data of any earlier version, so no other migration may be skipped. */
 const isHandWritten = ({ upgrade }: ServiceVersion): boolean => decodeVersion(upgrade).migration === 'hand-written'
 
-/** A release with `migrateOnce` is not superseded while it is under way, so one that no host permits would hold up its own fix. */
-function isPermittedNowhere({ fleet: { status }, object }: ReleaseHistory, version: number): boolean {
-  if (findLogged(status, version)!.migrateOnce === undefined) return false
-  const records = status.peers
-    .filter((peer) => !peer.missed && !isGone(peer))
-    .flatMap(({ objects }) => objects[object] ?? [])
-    .filter((record) => record.version > 0)
-  return records.length > 0 && records.every(({ target, why }) => target === version && why?.kind === 'allow')
-}
-
 /** Returns the oldest version that holds up the service. A fault in a version that the fleet has moved beyond holds up nothing. */
 function findStopped(history: ReleaseHistory): ServiceVersion | undefined {
   const { status, firstFaulty = Number.POSITIVE_INFINITY } = history.fleet
   const standing = history.versions.filter(({ entry }) => !history.replaced.has(entry.hash))
   const isStopped = ({ version }: ServiceVersion): boolean =>
-    version >= firstFaulty || isFaulty(status, findLogged(status, version)!) || isPermittedNowhere(history, version)
-  const reached = standing.findLastIndex((one) => history.isInstalled(one))
+    version >= firstFaulty || standingOf(status, version) === 'faulty'
+  const reached = standing.findLastIndex(
+    (one) => history.isInstalled(one) || findLogged(status, one.version)?.standing === 'good'
+  )
   const stopped = standing.findIndex((one, at) => one.version >= firstFaulty || (at >= reached && isStopped(one)))
   if (stopped < 0) return undefined
   return standing[standing.findLastIndex((one, at) => at < stopped && !isStopped(one)) + 1]

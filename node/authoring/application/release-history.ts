@@ -1,4 +1,5 @@
 /** What the fleet already has of a service: the versions that a release follows, and the commits that they came from. */
+
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { cached } from '../../../src/caches.ts'
@@ -12,6 +13,8 @@ import { toEntries } from '../../bundles/archive-stages.ts'
 import { download, type RemoteUpgrade } from '../../bundles/remote-upgrade.ts'
 import type { FileList } from '../../library/program/archived-files.ts'
 import { findUncorrectedAbort } from '../../operator/rollout/upgrade-end.ts'
+import { findAwaitedFaulty } from '../../operator/status/logged-standing.ts'
+import { findLogged } from '../../operator/status/logged-versions.ts'
 import { isGone } from '../../operator/status/peer-status.ts'
 import type { Status } from '../../operator/status/status.ts'
 import { findRestored } from '../pack/rollback/restored-class.ts'
@@ -31,7 +34,7 @@ export interface FleetUpgrades {
   chain: readonly RemoteUpgrade[]
   /** The upgrades on the other branches of an unresolved fork. */
   rivals: readonly RemoteUpgrade[]
-  /** The first version that is aborted, forked, or works on no peer. */
+  /** The first version that is aborted or forked, or has failed to adopt a service. */
   firstFaulty: number | undefined
 }
 
@@ -170,9 +173,11 @@ export class ReleaseHistory {
     return this.fleet.status.peers.some((peer) => !isGone(peer) && (peer.objects[this.object]?.version ?? 0) >= version)
   }
 
-  /** Whether an abort or a fork keeps peers from the newest version, so that deploying its contents again has an effect. */
+  /** Whether an abort, a fork or an earlier fault keeps peers from the newest version, so that deploying it again has an effect. */
   get isBarred(): boolean {
     const { status } = this.fleet
+    const newest = findLogged(status, this.newest?.version ?? 0)
+    if (newest !== undefined && findAwaitedFaulty(status, newest) !== undefined) return true
     return status.fork.length > 0 || findUncorrectedAbort(status, this.object) !== undefined
   }
 

@@ -5,25 +5,38 @@
 
 import { formatSome } from '../../../src/format.ts'
 import { BEGUN } from '../../../src/overlay/protocol/lifecycle.ts'
-import { hasNeverRun, isServed } from '../../operator/applications/served-releases.ts'
+import type { ServiceEvidence, VersionEvidence } from '../../../src/upgrade/standing/evidence.ts'
+import { findRollbackTarget, findSuperseding, judgeVersion } from '../../../src/upgrade/standing/standing.ts'
+import { findLogged } from '../../operator/status/logged-versions.ts'
 import { isGone } from '../../operator/status/peer-status.ts'
-import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
-
-type Known = Pick<Status, 'log' | 'peers'>
+import type { LoggedUpgrade } from '../../operator/status/status.ts'
+import { type Observed, readServiceEvidence } from '../../operator/status/status-evidence.ts'
 
 /** A host that has stopped its old version for a release commits that release, whatever is deployed meanwhile. */
-function isBeingInstalled({ peers }: Known, object: string, { version }: LoggedUpgrade): boolean {
+function isBeingInstalled({ peers }: Observed, object: string, version: number): boolean {
   const records = peers.flatMap((peer) => (peer.missed || isGone(peer) ? [] : (peer.objects[object] ?? [])))
   return records.some((one) => one.target === version && one.phase !== 'returning' && BEGUN.has(one.phase))
 }
 
-function isSuperseded(status: Known, object: string, upgrade: LoggedUpgrade, isNextMigrating: boolean): boolean {
-  const { application, release, migrateOnce } = upgrade
-  if (application !== 'release' || isServed(upgrade) || isBeingInstalled(status, object, upgrade)) return false
-  // A peer of upstart-peer 0.6.0 remembers nothing.
-  if (release === undefined) return hasNeverRun(status, upgrade)
-  const sharesDatabase = isNextMigrating || migrateOnce !== undefined
-  return !(sharesDatabase && release.stage === 'under way')
+/** Returns the evidence as it will be once the next release follows the version `good`. */
+function foreseeRelease(status: Observed, object: string, good: number, hasMigrateOnce: boolean): ServiceEvidence {
+  const service = readServiceEvidence(status, object)
+  const foresee = (one: VersionEvidence): VersionEvidence => {
+    if (one.mayBeServed || isBeingInstalled(status, object, one.version)) return { ...one, mayBeServed: true }
+    // A peer of upstart-peer 0.6.0 remembers nothing, and lets no release keep its turn.
+    const isPassed = one.kind === 'release' && findLogged(status, one.version)!.release === undefined
+    return isPassed ? { ...one, run: 'overtaken' } : one
+  }
+  const kept = service.versions.filter(({ version }) => version <= good).map(foresee)
+  // Only the kind and the run of a release bear on the releases before it.
+  const run = hasMigrateOnce ? 'pending' : 'none'
+  return { ...service, versions: [...kept, { ...kept.at(-1)!, version: good + 1, kind: 'release', run }] }
+}
+
+/** A version that keeps its turn is served before the next release, and so before the rollback of that release. */
+function foreseeServing(service: ServiceEvidence, one: VersionEvidence): VersionEvidence {
+  const { standing } = judgeVersion(service, one)
+  return standing === 'on trial' || standing === 'good' ? { ...one, mayBeServed: true } : one
 }
 
 /**
@@ -32,25 +45,19 @@ function isSuperseded(status: Known, object: string, upgrade: LoggedUpgrade, isN
  * @param hasMigrateOnce whether the next release has that key
  */
 export function listSuperseded(
-  status: Known,
+  status: Observed,
   object: string,
   good: number,
   hasMigrateOnce: boolean
 ): { superseded: LoggedUpgrade[]; restored: number } {
-  const own = status.log.filter(({ classes }) => classes.some((one) => one.object === object))
-  const superseded: LoggedUpgrade[] = []
-  let restored = own.find(({ version }) => version === good)
-  while (restored !== undefined && isSuperseded(status, object, restored, hasMigrateOnce)) {
-    const { version, corrects = version } = restored
-    // A peer knows `corrects` only while it has the bundle, but it remembers what was corrected.
-    const earlier = own.findLast((one) => one.version < corrects && !one.aborted && one.corrected !== true)
-    // Peers never supersede a first release, but they do supersede its correction.
-    if (restored === own[0] && corrects === version) break
-    superseded.unshift(restored)
-    if (earlier === undefined) return { superseded, restored: 0 }
-    restored = earlier
-  }
-  return { superseded, restored: restored?.version ?? good }
+  if (good === 0) return { superseded: [], restored: 0 }
+  const service = foreseeRelease(status, object, good, hasMigrateOnce)
+  const earlier = service.versions.slice(0, -1).filter(({ isTakenBack }) => !isTakenBack)
+  const target = findRollbackTarget({ ...service, versions: earlier.map((one) => foreseeServing(service, one)) })
+  // No rollback can pass a version with a hand-written definition.
+  const restored = (target ?? earlier.findLast((one) => !one.isOfApplication))?.version ?? 0
+  const superseded = earlier.filter((one) => one.version > restored && findSuperseding(service, one) !== undefined)
+  return { superseded: superseded.map(({ version }) => findLogged(status, version)!), restored }
 }
 
 /** @param restored the version that the rollback restores, if there is a rollback */

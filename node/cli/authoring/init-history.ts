@@ -7,7 +7,7 @@ import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { changesOnlyCode } from '../../authoring/pack/rollback/former-code.ts'
 import { readKind } from '../../operator/applications/logged-kind.ts'
-import { findNewestOf, needsReplacement, replaceVersion } from '../../operator/remedies/version-remedies.ts'
+import { findNewestOf, mayStay, needsReplacement, replaceVersion } from '../../operator/remedies/version-remedies.ts'
 import { findOpenAbort, findUncorrectedAbort, listRemoved } from '../../operator/rollout/upgrade-end.ts'
 import { waitOf } from '../../operator/status/peer-status.ts'
 import { listHalting } from '../../operator/status/rehearsal-status.ts'
@@ -105,9 +105,11 @@ export function replacementFor(
     : findOpenAbort(status, { classes })
   const failed = listInForce(status, names).flatMap(({ version }): Replacement[] => {
     const { isAdopted, isBarred, hasFailed, works } = summarizeHealth(status, version)
-    return hasFailed && !works && (isBarred || version === status.log.at(-1)!.version)
-      ? [{ version, cause: 'failed', isAdopted }]
-      : []
+    if (!hasFailed || works) return []
+    // The standing decides what a release corrects. It does not cover a failed adoption, which leaves the host waiting.
+    const isLeftAlone = isRelease || mayStay(status, version)
+    if (isLeftAlone && !isAdopted) return []
+    return isBarred || version === status.log.at(-1)!.version ? [{ version, cause: 'failed', isAdopted }] : []
   })
   const stop = (one: { version: number } | undefined, cause: Replacement['cause']): Replacement[] =>
     one === undefined ? [] : [{ version: one.version, cause, isAdopted: false }]

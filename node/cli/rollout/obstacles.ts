@@ -13,6 +13,7 @@ import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { removePeer } from '../../operator/remedies/peer-remedies.ts'
 import { findRepairObstacle, forceRestart, skipsPermit } from '../../operator/remedies/repairs.ts'
 import { findMembers } from '../../operator/remedies/server-rollback.ts'
+import { mayStay } from '../../operator/remedies/version-remedies.ts'
 import { forecast } from '../../operator/rollout/forecast.ts'
 import { isHeldBy, listInstallations } from '../../operator/rollout/installations.ts'
 import {
@@ -277,9 +278,8 @@ function findUnpaused({ target, of }: Command<'pause'>, status: Status): Obstacl
     ...[...Map.groupBy(begun, ({ upgrade }) => upgrade.version)].map(([version, some]): Obstacle => {
       const peers = [...new Set(some.map(({ peer }) => peer.peer))]
       const text = `the upgrade to version ${version} has already begun on ${namesIn(status, peers)}, and continues there`
-      const remedy = [
-        option('abort', 'if the version is faulty', step('stop it permanently', upstart`abort ${version}`))
-      ]
+      const abort = option('abort', 'if the version is faulty', step('stop it permanently', upstart`abort ${version}`))
+      const remedy = mayStay(status, version) ? advise('inspect', 'follow it', upstart`status`) : [abort]
       return { kind: 'begun', text, peers, remedy }
     }),
     ...findUnreachable(status, [...new Set(held.map(({ peer }) => peer))], NOT_RECEIVED)

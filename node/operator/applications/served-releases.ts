@@ -4,7 +4,8 @@ import type { LoggedUpgrade, PeerStatus, Status } from '../status/status.ts'
 
 type Known = Pick<Status, 'log' | 'peers'>
 
-const isCleared = ({ release }: LoggedUpgrade): boolean => release?.stage === 'cleared' || release?.stage === 'current'
+export const isCleared = ({ release }: LoggedUpgrade): boolean =>
+  release?.stage === 'cleared' || release?.stage === 'current'
 
 export const isServed = (upgrade: LoggedUpgrade): boolean => isCleared(upgrade) || upgrade.release?.stage === 'served'
 
@@ -45,18 +46,4 @@ export function hasNeverRun({ log, peers }: Known, upgrade: LoggedUpgrade): bool
   const earlier = peers.map(findEarlierVersion)
   // Hosts that have joined since then say nothing about the hosts that they have replaced.
   return !earlier.includes(undefined) && earlier.some((one) => one !== 0)
-}
-
-/** Says why the rollback of a release would not return to the newest earlier release that has run (SPEC U41). */
-export function findWrongRollback(
-  status: Known,
-  upgrade: LoggedUpgrade
-): { restored: LoggedUpgrade; passed?: LoggedUpgrade } | undefined {
-  const restored = upgrade.application === 'release' ? findRestoredBy(status, upgrade) : undefined
-  if (restored === undefined) return undefined
-  if (hasNeverRun(status, restored)) return { restored }
-  const { version, corrects = version } = upgrade
-  const between = listEarlier(status, upgrade).filter((one) => restored.version < one.version && one.version < corrects)
-  const passed = between.findLast((one) => isCleared(one) && !one.aborted)
-  return passed && { restored, passed }
 }

@@ -15,10 +15,12 @@ import type { RunStatus } from '../applications/run-status.ts'
 import { findCase } from '../health/fleet-health.ts'
 import { mayBeOutage } from '../health/shared-outage.ts'
 import { hostOf, seeOutput } from '../remedies/peer-remedies.ts'
-import { isFaulty, replaceVersion } from '../remedies/version-remedies.ts'
+import { goOnAtOnce, IF_OLD_CODE_WORKS, replaceVersion, signAsCorrection } from '../remedies/version-remedies.ts'
 import { endOf, listOpen } from '../rollout/upgrade-end.ts'
-import { isGone, nameIn, namesIn } from '../status/peer-status.ts'
-import type { PeerStatus, Status } from '../status/status.ts'
+import { findAwaitedFaulty, standingOf } from '../status/logged-standing.ts'
+import { findLogged } from '../status/logged-versions.ts'
+import { isGone, isHalted, nameIn, namesIn } from '../status/peer-status.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from '../status/status.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 
 /** No peer can tell a slow run from one that hangs. After this long, the operator learns how to end it. */
@@ -38,7 +40,7 @@ function isWorthReporting(status: Known, { id, version, since }: RunStatus): boo
 /** The old code goes away when the roll-out ends, so the remedy is to end it soon, provided that the new version is sound. */
 function remedyForOldCode(status: Known, version: number): Remedy {
   const upgrade = listOpen(status).find((one) => one.version === version)
-  if (upgrade === undefined || isFaulty(status, upgrade))
+  if (upgrade === undefined || standingOf(status, version) === 'faulty')
     return [replaceVersion(status, version, 'to get code that works on the new schema')]
   if (upgrade.ordered?.includes('hasten') === true)
     return [option('wait', null, step('wait for the hastened roll-out', upstart`wait ${version}`))]
@@ -96,8 +98,34 @@ function awaitsSkippingHost(
   })
 }
 
-const goOnAtOnce = (when: string, version: number): RemedyOption =>
-  option('force', when, step('go on, which also skips the schedule of the release', upstart`hasten ${version}`))
+interface MigrationWait {
+  facts: { preceding: number; isFaulty?: boolean }
+  peers: string[]
+  detail?: string
+}
+
+/** Returns why a release waits for the preceding one, unless that wait ends in the normal course of the roll-out. */
+function findMigrationWait(status: Known, upgrade: LoggedUpgrade): MigrationWait | undefined {
+  const { object } = upgrade.classes[0]!
+  const { preceding = 0, peers: lagging = [] } = upgrade.release?.lagging ?? {}
+  const faulty = findAwaitedFaulty(status, upgrade)
+  if (faulty !== undefined) return { facts: { preceding: faulty, isFaulty: true }, peers: lagging }
+  const isHeld = (one: PeerStatus): boolean =>
+    isHeldBefore(one, object, preceding) || awaitsSkippingHost(status, one, object, preceding)
+  const held = status.peers
+    .filter((one) => lagging.includes(one.peer))
+    .filter((one) => isHalted(status, object, preceding) || isHeld(one))
+  if (upgrade.migrateOnce?.state !== 'pending' || held.length === 0) return undefined
+  const detail = `${nameIn(status, held[0]!.peer)}: ${held[0]!.objects[object]!.reason}`
+  return { facts: { preceding }, peers: held.map(({ peer }) => peer), detail }
+}
+
+/** A release without `migrateOnce` can wait too, because it builds on the schema of the one before it. */
+function listWaitingReleases(status: Known): LoggedUpgrade[] {
+  if (status.migrationRuns === undefined) return []
+  const awaited = listAwaitedRuns(status).map(({ upgrade }) => upgrade)
+  return listOpen(status).filter((one) => one.standing === 'on trial' || awaited.includes(one))
+}
 
 export const MIGRATION_KINDS = {
   'migration-failed': derivedKind<{ state: string }>({
@@ -189,25 +217,24 @@ export const MIGRATION_KINDS = {
     example: { subject: { object: 'Cart', version: 2 }, severity: 'bad', facts: {}, peers: ['PEER'] }
   }),
 
-  'migration-waits': derivedKind<{ preceding: number }>({
+  'migration-waits': derivedKind<MigrationWait['facts']>({
     title: '"migrateOnce" waits for a host that is two releases behind',
     concern: 'held',
     find: ({ status }) =>
-      listAwaitedRuns(status).flatMap(({ upgrade, run: { object, version, state } }) => {
-        const { preceding = 0, peers: lagging = [] } = upgrade.release?.lagging ?? {}
-        const held = status.peers
-          .filter((one) => lagging.includes(one.peer))
-          .filter((one) => isHeldBefore(one, object, preceding) || awaitsSkippingHost(status, one, object, preceding))
-        if (state !== 'pending' || held.length === 0) return []
-        const detail = `${nameIn(status, held[0]!.peer)}: ${held[0]!.objects[object]!.reason}`
-        const peers = held.map(({ peer }) => peer)
-        return [{ subject: { object, version }, severity: 'asks', facts: { preceding }, peers, detail }]
+      listWaitingReleases(status).flatMap((upgrade) => {
+        const wait = findMigrationWait(status, upgrade)
+        const subject = { object: upgrade.classes[0]!.object, version: upgrade.version }
+        return wait === undefined ? [] : [{ subject, severity: 'asks', ...wait }]
       }),
-    text: ({ subject: { object, version }, facts: { preceding } }, { status, peers }) =>
-      `"migrateOnce" of ${object} ${version} waits until version ${preceding} has reached ${namesIn(status, peers)}, because older code may still use what the migration drops`,
-    remedy: ({ subject: { version }, facts: { preceding } }) => [
+    text: ({ subject: { object, version }, facts: { preceding, isFaulty } }, { status, peers }) =>
+      isFaulty === true
+        ? `${object} ${version} waits for the faulty version ${preceding}, because only a correction may pass it on a shared database`
+        : `"migrateOnce" of ${object} ${version} waits until version ${preceding} has reached ${namesIn(status, peers)}, because older code may still use what the migration drops`,
+    remedy: ({ subject: { version }, facts: { preceding, isFaulty } }, { status }) => [
       option('wait', null, step(`see what holds version ${preceding} back`, upstart`wait ${preceding}`)),
-      goOnAtOnce('if the older code works on the new schema', version!)
+      isFaulty === true
+        ? signAsCorrection(status, findLogged(status, version!)!, IF_OLD_CODE_WORKS)
+        : goOnAtOnce(IF_OLD_CODE_WORKS, version!)
     ],
     example: { subject: { object: 'Cart', version: 3 }, severity: 'asks', facts: { preceding: 2 }, peers: ['PEER'] }
   }),

@@ -4,9 +4,10 @@
  */
 
 import { formatCount } from '../../../src/format.ts'
+import { isLongMigration } from '../../../src/overlay/protocol/host-evidence.ts'
 import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { option, type Remedy, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
-import { mayBeApplication } from '../applications/logged-kind.ts'
+import { mayBeApplication, readKind } from '../applications/logged-kind.ts'
 import { isOldCodeCrashing } from '../applications/migration-runs.ts'
 import { readTimeoutSetting } from '../earlier-releases.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../health/fleet-health.ts'
@@ -14,15 +15,17 @@ import { findSharedOutage, mayBeOutage } from '../health/shared-outage.ts'
 import { suspectPatch } from '../remedies/patch-remedies.ts'
 import { hostOf, placeOn, removePeer, searchHost, seeOutput } from '../remedies/peer-remedies.ts'
 import { IF_FAULTY, remedyForKill } from '../remedies/remedies.ts'
+import { findMembers } from '../remedies/server-rollback.ts'
 import {
   findNewestOf,
   isCorrectedByDeploy,
   leaveVersion,
-  listLongMigrations,
-  mayHang,
+  mayStay,
   replaceVersion,
   stepToDeploy
 } from '../remedies/version-remedies.ts'
+import { standingOf } from '../status/logged-standing.ts'
+import { findLogged } from '../status/logged-versions.ts'
 import {
   findFailure,
   findFrontPageFault,
@@ -258,14 +261,16 @@ export const VERSION_KINDS = {
     title: 'the service is down during a long migration or first start',
     concern: 'version',
     find: ({ status }) =>
-      status.log
-        .filter(({ aborted }) => !aborted)
-        .flatMap((upgrade) =>
-          listLongMigrations(status, upgrade).map((one) => ({
-            subject: { ...one, version: upgrade.version },
-            severity: 'poor',
-            facts: {}
-          }))
+      status.peers
+        .filter((one) => !isGone(one) && !one.missed)
+        .flatMap(({ peer, objects }) =>
+          Object.entries(objects)
+            .filter(([, record]) => isDownForLong(status, record))
+            .map(([object, { target: version }]) => ({
+              subject: { peer, object, version },
+              severity: 'poor',
+              facts: {}
+            }))
         ),
     groupBy: byVersion,
     text: (problem, { status, peers }) => describeLongMigration(status, versionIn(problem), peers),
@@ -315,7 +320,8 @@ export const VERSION_KINDS = {
     },
     remedy: (problem, { status, peers: [first], findHostFix }) => {
       const { object, version } = versionIn(problem)
-      if (first === undefined || !problem.facts.isOfHosts)
+      const isOfHosts = problem.facts.isOfHosts || mayStay(status, version)
+      if (first === undefined || !isOfHosts)
         return [
           seeOutput(status, object, first),
           ...leaveVersion(status, version, IF_FAULTY),
@@ -346,6 +352,18 @@ export const VERSION_KINDS = {
   })
 }
 
+function isDownForLong(status: Known, record: PeerStatus['objects'][string]): boolean {
+  const upgrade = findLogged(status, record.target)
+  if (upgrade === undefined || upgrade.aborted) return false
+  if (!isLongMigration(record, upgrade.version, Date.parse(status.at))) return false
+  if (readKind(status.log, upgrade) === undefined) return false
+  // A first start may well be slow if the version works elsewhere.
+  const { object } = upgrade.classes[0]!
+  return (
+    record.version > 0 || findMembers(status, object).every(({ objects }) => objects[object]!.version < upgrade.version)
+  )
+}
+
 /** The status does not tell whether a first start includes a `migrate`, so the text claims none. */
 function describeLongMigration(status: Known, { object, version }: OfVersion, peers: string[]): string {
   const isFirst = status.peers.some(({ peer, objects }) => peers.includes(peer) && objects[object]?.version === 0)
@@ -357,10 +375,19 @@ function describeLongMigration(status: Known, { object, version }: OfVersion, pe
 
 /** A peer abandons a version that is aborted or replaced. A correction is certain to replace only the newest version, and only a faulty one. */
 function remedyForLongMigration(status: Known, { object, version }: OfVersion, peer: string | undefined): Remedy {
+  if (mayStay(status, version)) {
+    const end = step('end the process of "migrate", which keeps the earlier data', null, hostOf(status, peer!))
+    return [
+      seeOutput(status, object, peer),
+      option('retry', 'if it hangs', end, step('retry', upstart`retry ${version}`))
+    ]
+  }
   const newest = status.log.at(-1)
   const abort = option('abort', 'if it hangs', step('stop it, which keeps the earlier data', upstart`abort ${version}`))
   const corrections =
-    newest?.version === version && mayHang(status, newest) ? [stepToDeploy(status, newest, 'deploy a correction')] : []
+    newest?.version === version && standingOf(status, version) === 'faulty'
+      ? [stepToDeploy(status, newest, 'deploy a correction')]
+      : []
   return [
     seeOutput(status, object, peer),
     abort,
@@ -417,6 +444,7 @@ function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string
     case 'changed':
       return [...search('since this version worked there before'), ...otherwise]
     case 'version':
+      if (mayStay(status, version)) return [...search(null), ...otherwise]
       return [
         ...leaveVersion(status, version, null),
         ...restartIfHung(status, object, peer),

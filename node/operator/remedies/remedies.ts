@@ -18,7 +18,7 @@ import {
 } from '../status/rehearsal-status.ts'
 import type { PauseStatus, PeerStatus, Status } from '../status/status.ts'
 import { peerArgument } from './peer-remedies.ts'
-import { leaveVersion, replaceVersion } from './version-remedies.ts'
+import { leaveVersion, mayStay, replaceVersion } from './version-remedies.ts'
 
 export const IF_FAULTY = 'if the version is faulty'
 
@@ -156,7 +156,8 @@ export function remediesOf(
     })
   remedy.push(...problems.flatMap(remedyOf))
   // A migration has no time limit, because the state may be large.
-  if (phase === 'transforming' && !missed)
+  const isMigrating = phase === 'transforming' && !missed
+  if (isMigrating && !mayStay(status, target))
     remedy.push(option('abort', 'if it does not finish', step('roll back', upstart`abort ${target}`)))
   for (const member of why?.kind === 'leader' ? why.peers : []) {
     const when = `if ${peerArgument(status, member)} cannot upgrade`

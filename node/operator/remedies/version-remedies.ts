@@ -3,12 +3,12 @@
  * that the status shows. `init` and `deploy` find the directory of the service themselves.
  */
 
-import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
 import { readKind } from '../applications/logged-kind.ts'
-import { findBrokenPredecessor, isRunHalted } from '../applications/migration-runs.ts'
-import { findWrongRollback } from '../applications/served-releases.ts'
+import { findBrokenPredecessor } from '../applications/migration-runs.ts'
 import { findOpenAbort, findUncorrectedAbort, listAbortsOf } from '../rollout/upgrade-end.ts'
+import { findAwaitedFaulty, findWrongRollback, standingOf } from '../status/logged-standing.ts'
+import { findLogged } from '../status/logged-versions.ts'
 import { findFailure, isGone, isSwitching } from '../status/peer-status.ts'
 import { listHalting } from '../status/rehearsal-status.ts'
 import type { LoggedUpgrade, Status } from '../status/status.ts'
@@ -37,42 +37,6 @@ export const hasFailed = (status: Known, upgrade: LoggedUpgrade): boolean =>
 
 const hasHalt = ({ halts = [] }: Known, upgrade: LoggedUpgrade): boolean =>
   halts.some(({ version }) => version === upgrade.version)
-
-/** `migrate` has no time limit, and no peer can tell a slow run from one that hangs. After this long, the operator may decide. */
-const LONG_MIGRATION_MS = 10_000
-
-/** Lists the peers that have not served an application for a long time, because they are migrating to this version or first starting it. */
-export function listLongMigrations(status: Known, upgrade: LoggedUpgrade): { peer: string; object: string }[] {
-  if (readKind(status.log, upgrade) === undefined) return []
-  const { object } = upgrade.classes[0]!
-  const isLong = ({ version, phase, target, since }: ObjectRecord): boolean => {
-    // A first installation runs `migrate` as a part of the start, which may well be slow if the version works elsewhere.
-    const isFirst = version === 0 && phase === 'proving'
-    const isMigrating = isFirst ? !isInstalled(status, upgrade) : phase === 'transforming'
-    const sinceMs = since === undefined ? 0 : Date.parse(status.at) - 1000 * since
-    return target === upgrade.version && isMigrating && sinceMs >= LONG_MIGRATION_MS
-  }
-  return status.peers
-    .filter((one) => !isGone(one) && !one.missed)
-    .filter(({ objects }) => objects[object] !== undefined && isLong(objects[object]))
-    .map(({ peer }) => ({ peer, object }))
-}
-
-const isInstalled = (status: Known, upgrade: LoggedUpgrade): boolean =>
-  listRecords(status, upgrade).some(({ version }) => version >= upgrade.version)
-
-/** A version that some peer has installed has shown that its migration can finish, so a long one elsewhere may be merely slow. */
-export const mayHang = (status: Known, upgrade: LoggedUpgrade): boolean =>
-  listLongMigrations(status, upgrade).length > 0 && !isInstalled(status, upgrade)
-
-/** Whether a version has halted, failed or been aborted, or may hang in its migration. */
-export const isFaulty = (status: Known, upgrade: LoggedUpgrade): boolean =>
-  upgrade.aborted ||
-  hasFailed(status, upgrade) ||
-  listHalting(status, upgrade.version).length > 0 ||
-  hasHalt(status, upgrade) ||
-  isRunHalted(status, upgrade) ||
-  mayHang(status, upgrade)
 
 /** Whether a version is the rollback of a server, and the rules of the undone version keep members from installing it. */
 export function isRefusedRollback(status: Known, { servers = [], replaces, version }: LoggedUpgrade): boolean {
@@ -216,14 +180,37 @@ function listStepsToReplace(status: Known, upgrade: LoggedUpgrade): RemedyStep[]
   if (aborted !== undefined || status.log.at(-1) === upgrade || needsReplacement(status, upgrade))
     return [stepToAbort(upgrade), GENERATE, deploy]
   // An abort would also hit the later versions of other services.
+  return [stepToGenerateNext(status, upgrade), deploy]
+}
+
+function stepToGenerateNext(status: Known, { classes }: LoggedUpgrade): RemedyStep {
   const flags = classes.flatMap(({ object }) => ['--service', currentNameOf(status, object)])
-  return [step('generate the next version', upstart`init --running ${flags}`), deploy]
+  return step('generate the next version', upstart`init --running ${flags}`)
+}
+
+/**
+ * Whether a version is good, and an ordinary version can follow it. A class or a server cannot skip a version, so only a replacement
+ * helps a host that is unable to get through it.
+ */
+export function mayStay(status: Known, version: number): boolean {
+  if (standingOf(status, version) !== 'good') return false
+  const upgrade = findLogged(status, version)!
+  if (isCorrectedByDeploy(status, upgrade)) return true
+  return findOpenAbort(status, upgrade) === undefined && !needsReplacement(status, upgrade)
+}
+
+/** Even the fault of a host may need other code, which then ships as an ordinary version. */
+function shipNext(status: Known, good: LoggedUpgrade): RemedyOption {
+  const steps = isCorrectedByDeploy(status, good)
+    ? [stepToDeploy(status, good, 'deploy the next release')]
+    : [stepToGenerateNext(status, good), stepToDeploy(status, good, 'deploy it')]
+  return option('repair', 'if the code has to change', ...steps)
 }
 
 const addsClass = ({ log }: Known, { version, classes }: LoggedUpgrade): boolean =>
   classes.some(({ object }) => findNewestOf({ log: log.filter((one) => one.version < version) }, object) === undefined)
 
-/** Returns the option that ships a corrected version in place of a faulty, aborted or forked one. */
+/** Returns the option that ships a corrected version in place of a faulty, aborted or forked one, or the next one after a good one. */
 export function replaceVersion(status: Known, version: number, when: string | null): RemedyOption {
   const newest = status.log.at(-1)
   if (status.fork.length > 0 && newest?.fromServiceFile === true && !hasOtherClasses(status, newest))
@@ -236,6 +223,7 @@ export function replaceVersion(status: Known, version: number, when: string | nu
       step('merge their changes into it and deploy it', upstart`deploy`)
     )
   const upgrade = status.log.find((one) => one.version === version)
+  if (mayStay(status, version)) return shipNext(status, upgrade!)
   const steps =
     upgrade === undefined ? [GENERATE, DEPLOY] : listStepsToReplace(status, findLastReplacement(status, upgrade))
   return option('replace', when, ...steps)
@@ -266,6 +254,15 @@ function offerRelief(status: Known, release: LoggedUpgrade): Remedy {
   return [option('roll-back', 'if clients cannot wait for that', stepToUndo(status, release))]
 }
 
+export const IF_OLD_CODE_WORKS = 'if the older code works on the new schema'
+
+export const goOnAtOnce = (when: string, version: number): RemedyOption =>
+  option('force', when, step('go on, which also skips the schedule of the release', upstart`hasten ${version}`))
+
+/** A release that waits for a faulty one may already contain the fix, so its contents need not change. */
+export const signAsCorrection = (status: Known, waiting: LoggedUpgrade, when: string | null): RemedyOption =>
+  option('replace', when, stepToDeploy(status, waiting, 'deploy again, which signs the release as a correction'))
+
 /** Returns the ways on from a faulty version: its successor if that is on its way, or else a rollback where that is possible, and a correction. */
 export function leaveVersion(status: Known, version: number, when: string | null): Remedy {
   const faulty = status.log.find((one) => one.version === version)
@@ -274,14 +271,17 @@ export function leaveVersion(status: Known, version: number, when: string | null
   // Peers skip a release for any later one.
   const last = isRelease ? findNewestOf(status, faulty.classes[0]!.object)! : findLastReplacement(status, faulty)
   if (last !== faulty) {
-    const awaitsFaulty = last.release?.lagging?.preceding === version
-    if (awaitsFaulty || isStopped(status, last)) return leaveVersion(status, last.version, when)
+    const isAwaited = last.release?.lagging?.preceding === version
+    if (findAwaitedFaulty(status, last) !== undefined) return [signAsCorrection(status, last, when)]
+    if (isStopped(status, last)) return leaveVersion(status, last.version, when)
+    if (isAwaited) return [goOnAtOnce(IF_OLD_CODE_WORKS, last.version)]
     return advise('wait', `wait for version ${last.version}, which replaces it`, upstart`wait ${last.version}`)
   }
+  if (mayStay(status, version)) return [shipNext(status, faulty)]
   if (isRelease) return [replaceVersion(status, version, when), ...offerRelief(status, faulty)]
   // The rollback of a version that no peer has installed would only be a detour.
   const isDirect = (faulty.servers ?? []).length === 0 && isWithdrawable(status, faulty)
-  if (isDirect && isFaulty(status, faulty)) return [replaceVersion(status, version, when)]
+  if (isDirect && standingOf(status, version) === 'faulty') return [replaceVersion(status, version, when)]
   const instead = replaceVersion(status, version, 'to ship a correction')
   if (mayUndo(status, faulty)) return [option('roll-back', when, stepToUndo(status, faulty)), instead]
   const isCurrent = faulty.classes.every(({ object }) => findNewestOf(status, object) === faulty)

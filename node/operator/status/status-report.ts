@@ -23,7 +23,7 @@ import { type FailedAddress, mostTelling } from '../../network/dial-failure.ts'
 import type { RelaysReport } from '../../network/relays.ts'
 import { describeRunOf, describeRuns } from '../applications/migration-runs.ts'
 import { independenceOf } from '../applications/offline-hosts.ts'
-import { describeOutdated, describeRelease } from '../applications/release-status.ts'
+import { describeOutdated, describeRelease, describeStanding } from '../applications/release-status.ts'
 import { headlineOf } from '../health/headline.ts'
 import { findUnobserved } from '../health/unobserved.ts'
 import { assess, withFaultFixes } from '../problems/assessment.ts'
@@ -39,6 +39,7 @@ import { withAllowedAbsences } from './absent-hosts.ts'
 import { accessPathOf } from './access-paths.ts'
 import { signedIn } from './history.ts'
 import { readLastCalls } from './last-calls.ts'
+import { withStuckRuns } from './logged-standing.ts'
 import { isHalted, isStayingReady, namer, readableObjects, waitOf, waitsIn, workersIn } from './peer-status.ts'
 import { readRehearsals } from './rehearsal-status.ts'
 import { listDirectives, withoutRemoved } from './removed-services.ts'
@@ -102,7 +103,7 @@ export interface StatusInit
 
 export function statusOf(init: StatusInit, request: StatusRequest = {}): Status {
   const logged = withLog(withoutRemoved(plainStatus(init), init.peer), init, request)
-  const status = withFaultFixes(withReadableReasons(applyUndoRules(withAllowedAbsences(logged))))
+  const status = withFaultFixes(withReadableReasons(applyUndoRules(withAllowedAbsences(withStuckRuns(logged)))))
   const assessed = { ...status, ...assess(status, init.problems, init.onsets) }
   const complete = { ...assessed, ...forecastFields(assessed) }
   const rollouts = rolloutSteps(init.peer, status)
@@ -321,6 +322,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     ...independenceOf(manifest),
     ...describeRunOf(peer, entry),
     ...describeRelease(peer, entry),
+    ...describeStanding(peer, entry, objects),
     ...(objects.some((object) => peer.isCorrected(object, version)) && { corrected: true as const }),
     ...(isAvailable(peer, entry) && { available: true as const }),
     ...(isStored(peer, entry) && { stored: true as const }),

@@ -28,6 +28,8 @@ import type { Schedule } from '../../../src/schedule/schedule.ts'
 import type { StatementBody } from '../../../src/statements/statement.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import type { RankedFinding, RehearsalResult } from '../../../src/upgrade/peer-rehearsal.ts'
+import type { VersionFault } from '../../../src/upgrade/standing/evidence.ts'
+import type { Standing } from '../../../src/upgrade/standing/standing.ts'
 import type { SettingProblem } from '../../config/setting-problems.ts'
 import type { DialCause } from '../../network/dial-failure.ts'
 import type { Relayed } from '../../network/relay-server.ts'
@@ -323,6 +325,10 @@ export interface LoggedUpgrade {
   supersedes?: number | undefined
   /** What has become of a recent version of an application, unless it is replaced. Releases up to 0.6.0 omit this field. */
   release?: ReleaseStatus
+  /** How the version stands. It is omitted for an old version whose facts are forgotten, and by releases up to 0.7.0. */
+  standing?: Standing
+  /** Why the version is faulty, with up to 8 of the hosts that show it. */
+  fault?: VersionFault
   /** The newest earlier release of the service whose rollback has failed in a rehearsal. */
   irreversible?: number | undefined
   /** Whether the peer or one of its neighbours has the whole bundle. Releases up to 0.4.0 omit this field. */

@@ -1,7 +1,7 @@
 /** Chooses the version that a host installs, from the standings of that service alone (SPEC L47, L48). */
-import { findNewest, findVersion, type ServiceEvidence, type VersionEvidence } from './evidence.ts'
+import { findNewest, findVersion, type ServiceEvidence, type VersionEvidence, type VersionFault } from './evidence.ts'
 import { findAwaited, findOutdating, findPrerequisite } from './migration-order.ts'
-import { findCurrent, isWithdrawn, judgeVersion, type VersionFault } from './standing.ts'
+import { findCurrent, isWithdrawn, judgeVersion } from './standing.ts'
 
 /** Only the target has timers, so the delay of any other version never gets shorter. These minimums keep a host from spinning. */
 const LEAST_WAIT_MS = 5_000

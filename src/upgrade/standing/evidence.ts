@@ -32,6 +32,15 @@ export interface BadRequests {
  */
 export type RunStage = 'none' | 'pending' | 'running' | 'succeeded' | 'failed' | 'stuck' | 'overtaken'
 
+export type FaultCause = 'aborted' | 'halted' | 'migration' | 'long migration' | 'installation' | 'crashes' | 'requests'
+
+/** Why a version is faulty. */
+export interface VersionFault {
+  readonly cause: FaultCause
+  /** The hosts that show the fault. */
+  readonly peers: readonly string[]
+}
+
 export interface VersionEvidence {
   // ---- from the upgrade log
   readonly version: number
@@ -61,6 +70,8 @@ export interface VersionEvidence {
   /** Whether the hosts' faults exceed the limits of the schedule's guard or canaries. */
   readonly exceedsLimits: boolean
   readonly hosts: readonly HostEvidence[]
+  /** A status gives the fault that its peer has found, in place of that peer's stored evidence. */
+  readonly reportedFault?: VersionFault | undefined
 }
 
 export interface ServiceEvidence {

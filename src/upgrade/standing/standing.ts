@@ -1,23 +1,16 @@
 /** Says how a version stands (SPEC L46, L49, L52). The peers, the status and the commands all use this answer. */
 import {
+  type FaultCause,
   findNewest,
   findNext,
   type HostEvidence,
   type RunStage,
   type ServiceEvidence,
-  type VersionEvidence
+  type VersionEvidence,
+  type VersionFault
 } from './evidence.ts'
 
 export type Standing = 'on trial' | 'good' | 'faulty' | 'withdrawn'
-
-export type FaultCause = 'aborted' | 'halted' | 'migration' | 'long migration' | 'installation' | 'crashes' | 'requests'
-
-/** Why a version is faulty. */
-export interface VersionFault {
-  readonly cause: FaultCause
-  /** The hosts that show the fault. */
-  readonly peers: readonly string[]
-}
 
 export interface Judgement {
   readonly standing: Standing
@@ -30,7 +23,7 @@ const UNSUCCESSFUL: ReadonlySet<RunStage> = new Set(['failed', 'stuck', 'overtak
 
 export function judgeVersion(service: ServiceEvidence, one: VersionEvidence): Judgement {
   if (isWithdrawn(service, one)) return { standing: 'withdrawn' }
-  const fault = findFault(one)
+  const fault = one.reportedFault ?? findFault(one)
   if (fault !== undefined) return { standing: 'faulty', fault }
   return { standing: one.isCleared ? 'good' : 'on trial' }
 }

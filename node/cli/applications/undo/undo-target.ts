@@ -1,7 +1,10 @@
-/** Keeps `undo` from starting other code than that of the newest earlier release which has run (SPEC U41). */
+/** Keeps `undo` from starting other code than that of the newest earlier release which has run and is not faulty (SPEC U41). */
+
 import { UsageRefusal } from '../../../../src/errors.ts'
 import { option, type RemedyOption, step, upstart } from '../../../../src/remedy.ts'
-import { findRestoredBy, findWrongRollback, hasNeverRun } from '../../../operator/applications/served-releases.ts'
+import { findRestoredBy, hasNeverRun } from '../../../operator/applications/served-releases.ts'
+import { replaceVersion } from '../../../operator/remedies/version-remedies.ts'
+import { findWrongRollback } from '../../../operator/status/logged-standing.ts'
 import type { LoggedUpgrade, Status } from '../../../operator/status/status.ts'
 
 function deployAgain({ version }: LoggedUpgrade): RemedyOption {
@@ -17,16 +20,25 @@ function findLastRun(status: Status, unserved: LoggedUpgrade): LoggedUpgrade {
 
 /** @throws Refusal NoRollback */
 export function checkRestoredCode(status: Status, undone: LoggedUpgrade, isForced: boolean): void {
-  const { restored, passed } = findWrongRollback(status, undone) ?? {}
-  if (restored === undefined) return
+  const wrong = findWrongRollback(status, undone)
+  if (wrong === undefined) return
+  const { restored } = wrong
   const fact = `nothing was sent, because the rollback of version ${undone.version} has the code of version ${restored.version}`
-  if (passed === undefined) {
+  if (wrong.cause === 'never run') {
     const abort = option('roll-back', 'since no host runs it yet', step('stop it', upstart`abort ${undone.version}`))
     const fix = hasNeverRun(status, undone) ? abort : deployAgain(findLastRun(status, restored))
     throw new UsageRefusal('NoRollback', `${fact}, which no known host has ever run`, { fix: [fix] })
   }
   if (isForced) return
   const force = step('roll back', upstart`undo ${undone.classes[0]!.name} --force`)
+  if (wrong.cause !== 'passes')
+    throw new UsageRefusal('NoRollback', `${fact}, which has become faulty since`, {
+      fix: [
+        replaceVersion(status, undone.version, null),
+        option('force', `to return to version ${restored.version} anyway`, force)
+      ]
+    })
+  const { passed } = wrong
   throw new UsageRefusal('NoRollback', `${fact}, but hosts have since served version ${passed.version}`, {
     fix: [deployAgain(passed), option('force', `to take back version ${passed.version} too`, force)]
   })

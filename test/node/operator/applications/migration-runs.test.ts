@@ -1,4 +1,5 @@
 /** What the status and the commands make of the runs of `migrateOnce` (SPEC L40, L44, L45). */
+
 import assert from 'node:assert/strict'
 import { orderRun, orderStop } from '../../../../node/cli/applications/migration-orders.ts'
 import { checkOldCode } from '../../../../node/cli/applications/undo/undo-schema.ts'
@@ -6,8 +7,9 @@ import { listRunWaits } from '../../../../node/cli/watching/wait-progress.ts'
 import { nameRunHost } from '../../../../node/operator/applications/run-hosts.ts'
 import type { RunStatus } from '../../../../node/operator/applications/run-status.ts'
 import { assess } from '../../../../node/operator/problems/assessment.ts'
-import { isFaulty, leaveVersion } from '../../../../node/operator/remedies/version-remedies.ts'
+import { leaveVersion } from '../../../../node/operator/remedies/version-remedies.ts'
 import { forecast } from '../../../../node/operator/rollout/forecast.ts'
+import { standingOf } from '../../../../node/operator/status/logged-standing.ts'
 import type { Status } from '../../../../node/operator/status/status.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
 import { FakeFleet, MEMBERS } from '../../cli/fake-fleet.ts'
@@ -54,7 +56,7 @@ const order = (status: Status, version: number, node?: string) =>
 describe('the runs of migrateOnce in the status', () => {
   it('L40: a run in progress needs no operator, and is no reason for a correction', () => {
     const status = statusWith({ state: 'running' })
-    assert.deepEqual([predict(status).state, isFaulty(status, status.log[1]!)], ['moving', false])
+    assert.deepEqual([predict(status).state, standingOf(status, 2)], ['moving', 'on trial'])
   })
 
   it('L50: a run that waits for a held host names that host, and the command that goes on without it', () => {
@@ -102,7 +104,7 @@ describe('the runs of migrateOnce in the status', () => {
   it('L44: a failure waits for the operator, and the next release corrects that version', () => {
     const status = statusWith({ state: 'failed', reason: 'the table is locked' })
     const { outcome, cause, remedy } = predict(status)
-    assert.deepEqual([outcome, cause, isFaulty(status, status.log[1]!)], ['waits for you', 'the table is locked', true])
+    assert.deepEqual([outcome, cause, standingOf(status, 2)], ['waits for you', 'the table is locked', 'faulty'])
     assert.match(formatRemedy(remedy), /upstart deploy.*upstart migrate-again 2/)
   })
 

@@ -59,7 +59,7 @@ async function findCandidate({ service, fleet }: Rebuilding): Promise<ServiceVer
 function rewind({ status, chain }: FleetUpgrades, { version, upgrade }: ServiceVersion): FleetUpgrades {
   const log = status.log.filter((one) => one.version < version)
   const earlier = { ...status, log, fork: [], head: log.at(-1) ?? { version: 0, hash: status.fleet } }
-  const firstFaulty = replacementFor(earlier, [upgrade.to])?.version
+  const firstFaulty = replacementFor(earlier, [upgrade.to], true)?.version
   return { status: earlier, chain: chain.slice(0, log.length), rivals: [], firstFaulty }
 }
 

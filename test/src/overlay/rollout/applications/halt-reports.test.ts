@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict'
 import { predictEffect } from '../../../../../node/cli/rollout/command-effect.ts'
 import { inVersion } from '../../../../../node/network/earlier-releases.ts'
-import { isFaulty } from '../../../../../node/operator/remedies/version-remedies.ts'
 import type { AnnexFields } from '../../../../../src/overlay/protocol/annex.ts'
 import type { MessageOf } from '../../../../../src/overlay/protocol/messages.ts'
 import type { PeerInit } from '../../../../../src/overlay/protocol/peer-defaults.ts'
@@ -119,7 +118,7 @@ describe('reports of a halt', () => {
       const status = hosts.status()
       const canary = status.peers.find(({ peer }) => peer === 'canary')!
       assert.deepEqual([canary.name, canary.missed, canary.remembered], ['till', true, true])
-      assert.ok(isFaulty(status, status.log.at(-1)!))
+      assert.equal(status.log.at(-1)!.standing, 'faulty')
       const problem = status.fleetProblems!.find(({ kind }) => kind === 'halted' || kind === 'rolled-back')!
       assert.match(formatRemedy(problem.remedy ?? []), command)
     })

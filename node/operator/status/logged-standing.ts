@@ -1,0 +1,62 @@
+/** Says how the versions of a status stand (SPEC U34, U41). Every answer comes from `judgeVersion`, on the peer or here. */
+import { findVersion } from '../../../src/upgrade/standing/evidence.ts'
+import { findAwaited } from '../../../src/upgrade/standing/migration-order.ts'
+import { type Judgement, judgeVersion, type Standing } from '../../../src/upgrade/standing/standing.ts'
+import { findRestoredBy, hasNeverRun, isCleared } from '../applications/served-releases.ts'
+import { findLogged, listLoggedAfter } from './logged-versions.ts'
+import type { LoggedUpgrade, Status } from './status.ts'
+import { type Observed, readRunStage, readServiceEvidence } from './status-evidence.ts'
+
+const PRECEDENCE: readonly Standing[] = ['withdrawn', 'faulty', 'on trial', 'good']
+
+/** A version that has several classes stands as its worst class does. */
+export const findWorst = (judgements: readonly Judgement[]): Judgement | undefined =>
+  judgements.toSorted((a, b) => PRECEDENCE.indexOf(a.standing) - PRECEDENCE.indexOf(b.standing))[0]
+
+function judgeByStatus(status: Observed, { version, classes }: LoggedUpgrade): Judgement | undefined {
+  const services = classes.map(({ object }) => readServiceEvidence(status, object))
+  return findWorst(services.map((service) => judgeVersion(service, findVersion(service, version)!)))
+}
+
+/** Returns the peer's answer, or derives one if the peer gives none. It is undefined if the status does not list the version. */
+export function standingOf(status: Observed, version: number): Standing | undefined {
+  const upgrade = findLogged(status, version)
+  return upgrade && (upgrade.standing ?? judgeByStatus(status, upgrade)?.standing)
+}
+
+/** Judges the releases again whose runs are stuck, because the core of a peer lacks that evidence. */
+export function withStuckRuns(status: Status): Status {
+  const isStuck = (one: LoggedUpgrade): boolean =>
+    (one.standing === 'on trial' || one.standing === 'good') && readRunStage(status, one) === 'stuck'
+  return { ...status, log: status.log.map((one) => (isStuck(one) ? { ...one, ...judgeByStatus(status, one) } : one)) }
+}
+
+/** Returns the faulty release for which a later one waits, because that one was not signed as its correction (L50). */
+export function findAwaitedFaulty(status: Observed, upgrade: LoggedUpgrade): number | undefined {
+  // A peer that reports no standing does not wait for a faulty release.
+  if (upgrade.standing !== 'on trial' || upgrade.application !== 'release') return undefined
+  if (!status.log.some(({ standing }) => standing === 'faulty')) return undefined
+  const service = readServiceEvidence(status, upgrade.classes[0]!.object)
+  const awaited = findAwaited(service, findVersion(service, upgrade.version)!)
+  if (awaited === undefined) return undefined
+  if (awaited.mayBeServed && upgrade.release?.lagging === undefined) return undefined
+  const preceding = findLogged(status, awaited.version)!
+  return preceding.standing === 'faulty' ? preceding.version : findAwaitedFaulty(status, preceding)
+}
+
+export type WrongRollback =
+  | { cause: 'never run' | 'faulty'; restored: LoggedUpgrade }
+  | { cause: 'passes'; restored: LoggedUpgrade; passed: LoggedUpgrade }
+
+/** The code of a rollback is fixed when its release is packed. This says why that code is no longer the one to return to. */
+export function findWrongRollback(status: Observed, upgrade: LoggedUpgrade): WrongRollback | undefined {
+  const restored = upgrade.application === 'release' ? findRestoredBy(status, upgrade) : undefined
+  if (restored === undefined) return undefined
+  if (hasNeverRun(status, restored)) return { cause: 'never run', restored }
+  if (standingOf(status, restored.version) === 'faulty') return { cause: 'faulty', restored }
+  const { version, corrects = version, classes } = upgrade
+  const passed = listLoggedAfter(status, restored.version)
+    .filter((one) => one.version < corrects && one.classes[0]?.object === classes[0]!.object)
+    .findLast((one) => isCleared(one) && standingOf(status, one.version) === 'good')
+  return passed && { cause: 'passes', restored, passed }
+}
