@@ -34,7 +34,7 @@ export type VersionKind =
   | 'program'
   /**
    * The first version of a plain HTTP service. Its manifest is the same whether it came from a service file or was written by
-   * hand, and a service file can continue either. Only its bundle can tell (`settleKind`).
+   * hand, and a service file can continue either. Only its bundle can tell (`isFromServiceFile`).
    */
   | 'first'
   /** A later version of an application. */
@@ -42,14 +42,22 @@ export type VersionKind =
   /** The rollback of an application's release. */
   | 'rollback'
 
-/** Whether a version belongs to an application, which shares nothing with other hosts or other services. */
+/**
+ * Whether a version belongs to an application, which shares nothing with other hosts or other services. A first version always does,
+ * because a release may follow it, and peers without its bundle have to decide alike.
+ */
 export const isApplication = (kind: VersionKind): boolean =>
   kind === 'first' || kind === 'release' || kind === 'rollback'
 
-/** Refines a kind with the bundle, which has a release record exactly if `deploy` has packed it from a service file. */
-export function settleKind(kind: VersionKind, hasReleaseRecord: boolean): VersionKind {
-  if (kind !== 'first' && kind !== 'release') return kind
-  return hasReleaseRecord ? 'release' : 'program'
+/**
+ * Whether a version is known to have been generated from a service file. Ask this before doing what a hand-written definition does
+ * not expect, such as adding a header to its requests, or going on without its offline hosts.
+ * @param hasReleaseRecord whether the bundle has the record that `deploy` writes, or undefined if the bundle has not been read
+ */
+export function isFromServiceFile(kind: VersionKind | undefined, hasReleaseRecord?: boolean): boolean {
+  if (kind === 'first') return hasReleaseRecord ?? false
+  if (kind === 'release') return hasReleaseRecord ?? true
+  return kind === 'rollback'
 }
 
 /** The facts that a signed schedule holds. */

@@ -11,7 +11,7 @@ import { HTTP_METHOD } from '../../../src/http-method.ts'
 import { BEGUN } from '../../../src/overlay/protocol/lifecycle.ts'
 import type { Resolved } from '../../../src/overlay/rollout/hosted-objects.ts'
 import type { HostedObject } from '../../../src/overlay/rollout/objects/hosted-object.ts'
-import { decodeVersion, isApplication } from '../../../src/upgrade/version-facts.ts'
+import { decodeVersion, isFromServiceFile } from '../../../src/upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../../../src/upgrade/version-schema.ts'
 import type { CallCounter } from '../../calls/call-counter.ts'
 import { RequestWatch } from '../../calls/request-watch.ts'
@@ -50,7 +50,7 @@ export interface HttpRoutesInit
  */
 type Plan =
   | Route
-  | { by: 'direct'; object: string; isTranslated: boolean; isApplication: boolean }
+  | { by: 'direct'; object: string; isTranslated: boolean; addsForwardedFor: boolean }
   | { by: 'returning'; object: string }
 
 /** Computes a route for each class and version, and caches the decision until the core's next step. */
@@ -90,7 +90,8 @@ export class HttpRoutes {
       service = new ConnectedObject(this.#init, running, called, plan.isTranslated)
       this.#services.set(key, service)
     }
-    return { by: 'connection', service, isApplication: plan.isApplication || running.process.application !== undefined }
+    const addsForwardedFor = plan.addsForwardedFor || running.process.application !== undefined
+    return { by: 'connection', service, addsForwardedFor }
   }
 
   /** Returns the route, waiting up to `waitMs` if the object is changing versions or restarting. */
@@ -144,8 +145,8 @@ export class HttpRoutes {
     if (hosts.length === 0) return unavailable(`no known peer hosts ${className}`)
     const { object } = resolved
     const versions = hosts.map(({ peer }) => core.view.get(peer)?.objects[object]?.version ?? 0)
-    const isApplication = versions.every((one) => isKnownApplication(core.log.schema, object, one))
-    return { by: 'calls', peer: null, isApplication }
+    const addsForwardedFor = versions.every((one) => expectsForwardedFor(core.log.schema, object, one))
+    return { by: 'calls', peer: null, addsForwardedFor }
   }
 
   /** Routes to this peer's own object. There is no fallback to other peers, because each peer may hold different state. */
@@ -168,8 +169,8 @@ export class HttpRoutes {
     // After a fork, the same version number may mean one upgrade to the object and a different upgrade to its clients.
     const isReplaced = version === current.version && resolved.entry.hash !== current.entry
     if (isReplaced) return { by: 'calls', peer: core.id }
-    const isApplication = isKnownApplication(core.log.schemaOf(current.entry), object, current.version)
-    return { by: 'direct', object, isTranslated: this.#isTranslated(resolved, current), isApplication }
+    const addsForwardedFor = expectsForwardedFor(core.log.schemaOf(current.entry), object, current.version)
+    return { by: 'direct', object, isTranslated: this.#isTranslated(resolved, current), addsForwardedFor }
   }
 
   /** With `overlap`, requests wait neither for the switch nor for the removal of a failed attempt (SPEC Y38). */
@@ -289,10 +290,9 @@ function serveInProcess(answer: Answer): Upstream {
   return { connect }
 }
 
-/** The requests to a hand-written program pass through unchanged, and the manifest of a first version does not rule one out. */
-function isKnownApplication(schema: Schema, object: string, version: number): boolean {
-  const facts = decodeVersion(schema.at(object, version)?.upgrade)
-  return facts !== undefined && facts.kind !== 'first' && isApplication(facts.kind)
+/** The requests to a hand-written program pass through unchanged. */
+function expectsForwardedFor(schema: Schema, object: string, version: number): boolean {
+  return isFromServiceFile(decodeVersion(schema.at(object, version)?.upgrade)?.kind)
 }
 
 /** Few of the thousands of releases of a service have an adapter. */

@@ -58,11 +58,11 @@ export interface PassedRequest {
   cut(): void
 }
 
-/** Describes how a request currently reaches its object. `isApplication` is true if that is known to come from a service file. */
+/** Describes how a request currently reaches its object. `addsForwardedFor` is true if that is known to come from a service file. */
 export type Route =
-  | { by: 'connection'; service: Service; isApplication?: boolean }
+  | { by: 'connection'; service: Service; addsForwardedFor?: boolean }
   /** The request is sent as calls to the `http` method. `peer` is the only peer that may respond, or null if any peer may. */
-  | { by: 'calls'; peer: string | null; isApplication?: boolean }
+  | { by: 'calls'; peer: string | null; addsForwardedFor?: boolean }
   /** The object is changing versions or restarting. If that takes longer than `maxMs`, the client gets `refusal`. */
   | { by: 'waiting'; maxMs: number; refusal: CallError }
   | { by: 'refusal'; refusal: CallError }
@@ -394,7 +394,7 @@ export class ProxyConnection implements PassedRequest {
     }
     this.#unread = this.#unread.subarray(length)
     if (this.#listener.overwritesForwardedFor) head.text = overwriteForwardedFor(head.text, this.#address)
-    else if (route.isApplication === true) head.text = addForwardedFor(head.text, this.#address)
+    else if (route.addsForwardedFor === true) head.text = addForwardedFor(head.text, this.#address)
     if (route.by === 'calls') return this.#begin(this.#listener.calledService(route.peer), head, turn)
     this.#begin(route.service, head, turn, joinTaps(this.#listener.tap?.(head), route.service.tap?.(head)))
   }

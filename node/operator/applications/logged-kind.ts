@@ -1,10 +1,7 @@
 /** Reads the kind of a version from the released fields of a status. The dashboard uses it too, so it imports no schemas. */
 import type { LoggedUpgrade } from '../status/status.ts'
 
-/**
- * Returns what a version is known to be to an application. A first version counts only if the peer has seen from its bundle that it
- * came from a service file, because the advice for a hand-written program is different.
- */
+/** Returns the kind of a version for which the peer has found `isFromServiceFile`. The advice for a hand-written program is different. */
 export function readKind(log: readonly LoggedUpgrade[], upgrade: LoggedUpgrade): 'release' | 'rollback' | undefined {
   const { fromServiceFile, application, replaces, classes } = upgrade
   if (classes.length !== 1) return undefined
@@ -18,6 +15,6 @@ export function readKind(log: readonly LoggedUpgrade[], upgrade: LoggedUpgrade):
 export const isRelease = (log: readonly LoggedUpgrade[], version: number): boolean =>
   log.some((one) => one.version === version && readKind(log, one) === 'release')
 
-/** Whether a version belongs to an application, or is a first version that may. */
-export const mayBeApplication = (log: readonly LoggedUpgrade[], version: number): boolean =>
+/** Reads the result of `isApplication` from a status. Release 0.5.0 reports only `fromServiceFile`. */
+export const belongsToApplication = (log: readonly LoggedUpgrade[], version: number): boolean =>
   isRelease(log, version) || log.some((one) => one.version === version && one.application !== undefined)

@@ -6,7 +6,7 @@
 import { formatCount } from '../../../src/format.ts'
 import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { option, type Remedy, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
-import { mayBeApplication } from '../applications/logged-kind.ts'
+import { belongsToApplication } from '../applications/logged-kind.ts'
 import { isOldCodeCrashing } from '../applications/migration-runs.ts'
 import { readTimeoutSetting } from '../earlier-releases.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../health/fleet-health.ts'
@@ -105,7 +105,7 @@ function withPatch(remedy: Remedy, fault: Fault, status: Known): Remedy {
 function withRestore(remedy: Remedy, fault: Fault, status: Known): Remedy {
   const host = findFailingHost(status, fault)
   const { object, version } = versionIn(fault)
-  if (host?.turn?.hasFailed !== true || !mayBeApplication(status.log, version)) return remedy
+  if (host?.turn?.hasFailed !== true || !belongsToApplication(status.log, version)) return remedy
   const restore = { ...returnToBackup(object), when: 'if its data is damaged, and you have a backup' }
   return [...remedy, ...placeOn([restore], hostOf(status, host.peer))]
 }
@@ -145,7 +145,7 @@ function isExplained(status: Known, halt: HaltStatus, cases: number, failed: num
   if (halt.cause === 'rolled-back') return failed > 0 || status.tally.by !== 'records'
   const isRestored = ({ objects }: PeerStatus): boolean => (objects[halt.object]?.version ?? 0) < halt.version
   const isLost = (one: PeerStatus): boolean => (one.missed ? !isAwayAsPlanned(one, status.at) : isRestored(one))
-  const isOfApplication = mayBeApplication(status.log, halt.version)
+  const isOfApplication = belongsToApplication(status.log, halt.version)
   if (cases > 0 || !isOfApplication) return true
   return !status.peers.some((one) => halt.peers.includes(one.peer) && isLost(one))
 }
@@ -392,7 +392,7 @@ const retryOrLeave = (status: Known, { version }: OfVersion): Remedy => [
  */
 function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string[], hasExited = false): Remedy {
   const { object, version } = subject
-  const isApplication = mayBeApplication(status.log, version)
+  const isApplication = belongsToApplication(status.log, version)
   const search = (evidence: string | null): Remedy => searchHost(status, object, peer, evidence, isApplication)
   const host = status.peers.find((one) => one.peer === peer)
   if (host?.objects[object]?.version === version) {

@@ -14,7 +14,7 @@ import { finishTarget } from '../../../src/statements/statement.ts'
 import { parseRoot } from '../../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../../src/trust/rotation.ts'
 import type { Entry, Manifest } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion, findApplicationRole, settleKind } from '../../../src/upgrade/version-facts.ts'
+import { decodeVersion, findApplicationRole, isFromServiceFile } from '../../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
 import { readRollbackFacts } from '../../bundles/release-record.ts'
 import { canRollBack } from '../../bundles/rollback.ts'
@@ -293,11 +293,12 @@ function describeKind({ classes }: Manifest, record: string | null | undefined):
   const application = findApplicationRole(classes)
   if (application === undefined) return {}
   const { kind, repeats } = decodeVersion(classes[0]!)
-  const settled = record === undefined ? kind : settleKind(kind, record !== null)
+  const hasReleaseRecord = record === undefined ? undefined : record !== null
+  const isDeployed = application === 'release' && isFromServiceFile(kind, hasReleaseRecord)
   return {
     application,
     ...(kind === 'rollback' && { restores: repeats }),
-    ...(settled === 'release' && { fromServiceFile: true })
+    ...(isDeployed && { fromServiceFile: true })
   }
 }
 

@@ -9,7 +9,7 @@ import { type Filter, filterKey, MAX_PANELS, type ReadinessScope } from '../../s
 import { selectsPeer } from '../../schedule/selected-peers.ts'
 import { SmallMap } from '../../small-map.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
-import { decodeVersion, isApplication } from '../../upgrade/version-facts.ts'
+import { decodeVersion, isFromServiceFile } from '../../upgrade/version-facts.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isLeaving, isWrittenOff, type PeerRecord } from '../protocol/record.ts'
 import { isReadyFor, statusIn } from '../protocol/version-status.ts'
@@ -268,8 +268,7 @@ export class JudgedPeers implements PanelListener {
     const { log, objects } = this.#context
     if (hosts === undefined || objects.get(object)?.state.current == null) return false
     const { kind } = decodeVersion(log.schemaOf(entry.hash).at(object, entry.version)!.upgrade)
-    if (kind === 'first' || !isApplication(kind)) return false
-    return hosts.haveAllAnswered()
+    return isFromServiceFile(kind) && hosts.haveAllAnswered()
   }
 
   /** Returns the peers of a panel for display. Unlike `others`, this does not start the panel's settling time. */

@@ -6,7 +6,7 @@ import { defaultSchedule } from '../../schedule/dsl.ts'
 import type { Schedule } from '../../schedule/schedule.ts'
 import { namesPeers } from '../../schedule/selected-peers.ts'
 import type { ClassUpgrade } from '../manifest.ts'
-import { decodeVersion, isApplication } from '../version-facts.ts'
+import { decodeVersion, isFromServiceFile } from '../version-facts.ts'
 
 /** The default schedule of a release from a service file. Its hosts form no quorum, so they need no permit. */
 export function independentSchedule(): Schedule {
@@ -17,8 +17,8 @@ export function independentSchedule(): Schedule {
 /** A service for a single host has no other host that could go on, and `rolling` asks the hosts to wait for each other. */
 export function hasIndependentHosts(upgrade: ClassUpgrade): boolean {
   const { kind, schedule } = decodeVersion(upgrade)
-  // A first version may be that of a hand-written program, whose hosts can depend on each other.
-  if (!isApplication(kind) || kind === 'first') return false
+  // The hosts of a hand-written program can depend on each other.
+  if (!isFromServiceFile(kind)) return false
   const { when, constraints } = schedule
   if (constraints.some(({ kind }) => kind === 'rolling')) return false
   return !namesPeers(when)

@@ -5,7 +5,13 @@ import type { Marker } from '../../../src/schedule/markers.ts'
 import { type Constraint, constraintSchema } from '../../../src/schedule/schedule.ts'
 import { defineUpgrade } from '../../../src/upgrade/define.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion, findApplicationRole, isApplication, settleKind } from '../../../src/upgrade/version-facts.ts'
+import {
+  decodeVersion,
+  findApplicationRole,
+  isApplication,
+  isFromServiceFile,
+  type VersionKind
+} from '../../../src/upgrade/version-facts.ts'
 
 const adapter = (module: string) => ({ module, interface: { methods: {}, calls: {} }, intercepts: [] })
 const serving = (...names: string[]) => ({
@@ -62,9 +68,12 @@ describe('the facts of a version', () => {
   })
 
   it('leave it to the bundle whether a first version came from a service file', () => {
-    assert.equal(settleKind('first', true), 'release')
-    assert.equal(settleKind('first', false), 'program')
-    assert.equal(settleKind('rollback', false), 'rollback')
+    const ask = (kind: VersionKind): boolean[] =>
+      [undefined, true, false].map((hasReleaseRecord) => isFromServiceFile(kind, hasReleaseRecord))
+    assert.deepEqual(ask('first'), [false, true, false])
+    assert.deepEqual(ask('release'), [true, true, false])
+    assert.deepEqual(ask('rollback'), [true, true, true])
+    for (const kind of ['class', 'server', 'program'] as const) assert.deepEqual(ask(kind), [false, false, false], kind)
   })
 
   it('give an entry with several classes no role for an application', () => {

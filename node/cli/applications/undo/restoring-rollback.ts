@@ -4,7 +4,7 @@ import { Refusal } from '../../../../src/errors.ts'
 import { advise, upstart } from '../../../../src/remedy.ts'
 import { withRestore } from '../../../../src/upgrade/application/restore.ts'
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
-import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
+import { decodeVersion, isFromServiceFile } from '../../../../src/upgrade/version-facts.ts'
 import { readPackedRollback } from '../../../authoring/pack/rollback/rollback-file.ts'
 import { adviseOnLostRollback } from '../../../operator/remedies/lost-code.ts'
 import { findMembers } from '../../../operator/remedies/server-rollback.ts'
@@ -69,7 +69,7 @@ export async function findRestoringRollback(
   }
   const restored = decodeVersion(content.classes[0]!).restoreTo
   if (restored !== undefined) return build(content, restored, { hash: logged.hash })
-  if (content.classes.length > 1 || (kind !== 'release' && kind !== 'rollback')) throw refuseOtherKind(status, logged)
+  if (content.classes.length > 1 || !isFromServiceFile(kind)) throw refuseOtherKind(status, logged)
   if (kind === 'rollback') {
     const manifest = withRestore(repeatRollback(status, logged, upgrade), repeats!)
     return { ...build(manifest, repeats!, { bundle }), plainRollback: logged.version }

@@ -398,7 +398,7 @@ describe('requests that pass through', () => {
     const own = 'X-Forwarded-For: 127.0.0.1\r\n'
     const claimed = 'x-forwarded-FOR: 198.51.100.7\r\n'
     assert.equal(await pass(), head())
-    Object.assign(route, { isApplication: true })
+    Object.assign(route, { addsForwardedFor: true })
     assert.equal(await pass(), head(own))
     assert.equal(await pass(claimed), head(claimed))
     assert.equal(await pass(`Connection: x-forwarded-for\r\n${claimed}`), head(own))
