@@ -279,7 +279,7 @@ const isUnsettled = ({ target, serving, why }: ObjectRecord): boolean =>
 function isRollingOut(core: Below['core'], object: string): boolean {
   const others = core.members().flatMap(({ peer, self }) => (self ? [] : (core.view.get(peer)?.objects[object] ?? [])))
   if (core.members().some(({ peer }) => core.annexOf(peer).turn !== undefined)) return true
-  return [core.objectRecords[object], ...others].some(
+  return [core.versionVector[object], ...others].some(
     (one) => one !== undefined && !isPlacedElsewhere(one) && isUnsettled(one)
   )
 }

@@ -206,8 +206,8 @@ export class OperatorEndpoints {
 
   /** Returns a string that changes with every step of a roll-out, on this peer or on another one. */
   #markProgress(): string {
-    const { view, log, statements, objectRecords } = this.#below.core
-    return JSON.stringify([view.changes, log.size, statements.size, objectRecords])
+    const { view, log, statements, versionVector } = this.#below.core
+    return JSON.stringify([view.changes, log.size, statements.size, versionVector])
   }
 
   #forceRestart(bytes: Uint8Array): void {

@@ -9,7 +9,7 @@ import { Peer } from '../../src/overlay/peer.ts'
 import type { Authority, Effect, Event, Topic } from '../../src/overlay/protocol/events.ts'
 import { type ObjectState, targetOf } from '../../src/overlay/protocol/lifecycle.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
-import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
+import type { VersionVector } from '../../src/overlay/protocol/record.ts'
 import { COMPONENT_NAMES, type ComponentName } from '../../src/overlay/reconcile.ts'
 import type { Generator } from '../../src/prng.ts'
 
@@ -168,7 +168,7 @@ function missedBy(replay: () => Peer): string[] {
 /** Runs components again and describes what they do. */
 function whatFollows(peer: Peer, components: readonly ComponentName[]): string[] {
   const planned = peer.plannedRuns
-  const records = peer.objectRecords
+  const records = peer.versionVector
   const states = new Map([...peer.objects].map(([name, { state }]) => [`object/${name}`, withoutProgress(state)]))
   const firstVersions = firstVersionsOf(peer)
   const effects = peer.recheck(components)
@@ -181,7 +181,7 @@ function whatFollows(peer: Peer, components: readonly ComponentName[]): string[]
   if (components.some(isEarlier)) missed.push('run earlier')
   if (components.includes('rounds') && peer.view.judged.takeChanged().length > 0)
     missed.push('report changes to the peers that it evaluates')
-  if (components.includes('announcer') && shown(records) !== shown(peer.objectRecords))
+  if (components.includes('announcer') && shown(records) !== shown(peer.versionVector))
     missed.push('publish a different status')
   return missed
 }
@@ -191,7 +191,7 @@ const firstVersionsOf = (peer: Peer): number[] =>
   [...peer.objects.values()].map(({ state }) => (state.current === null ? targetOf(state.phase) : 0))
 
 /** Serialises the published status of objects. Numbers in reasons are removed, because they are allowed to be stale. */
-const shown = (objects: Readonly<Record<string, ObjectRecord>>): string =>
+const shown = (objects: VersionVector): string =>
   JSON.stringify(
     Object.values(objects).map(({ phase, target, version, serving, reason }) => [
       phase,

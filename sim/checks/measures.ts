@@ -3,7 +3,7 @@
  * it, and a time series for the whole fleet. Every callback takes constant time and never iterates over the fleet.
  */
 
-import { type ObjectRecord, PHASES, type PhaseName } from '../../src/overlay/protocol/record.ts'
+import { PHASES, type PhaseName, type VersionVector } from '../../src/overlay/protocol/record.ts'
 import { roundTo, sum } from '../numbers.ts'
 import { summarizeReason } from './reason-summary.ts'
 import { type Point, TimeSeries } from './time-series.ts'
@@ -130,7 +130,7 @@ export class Measures {
     this.onChange()
   }
   /** Called when a peer publishes the status of its objects. Only the reason of the first waiting object is counted. */
-  onShown(node: number, objects: Readonly<Record<string, ObjectRecord>>): void {
+  onShown(node: number, objects: VersionVector): void {
     let reason = -1
     for (const name in objects) {
       if (objects[name]!.phase !== 'waiting') continue

@@ -18,7 +18,7 @@ import type {
 } from '../../src/overlay/protocol/events.ts'
 import { MOST_INTERRUPTIONS, type ObjectState, targetOf } from '../../src/overlay/protocol/lifecycle.ts'
 import { DEFAULT_LIMITS, type PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
-import type { ObjectRecord, PeerRecord, PhaseName, SignedRecord } from '../../src/overlay/protocol/record.ts'
+import type { PeerRecord, PhaseName, SignedRecord, VersionVector } from '../../src/overlay/protocol/record.ts'
 import { isAwayIn } from '../../src/overlay/rollout/permits/departure.ts'
 import { staysQuiet } from '../../src/overlay/rollout/scheduling/load-thresholds.ts'
 import { type Acquaintance, assumeRest } from '../../src/overlay/warm-start.ts'
@@ -79,7 +79,7 @@ export interface MachineContext {
   onUnpacked(node: number, bundle: string): void
   onServing(node: number, version: number, object: string): void
   /** Called when the status that the peer publishes for its objects has changed. */
-  onShown(node: number, objects: ObjectRecords): void
+  onShown(node: number, objects: VersionVector): void
   /** Called when an object has stopped serving. `object` is undefined if all of the machine's objects have stopped. */
   onStopped(node: number, object: string | undefined): void
   /** Called when the peer's schedules start or stop depending on its load. */
@@ -88,10 +88,8 @@ export interface MachineContext {
 
 type EffectOf<Type extends Effect['type']> = Extract<Effect, { type: Type }>
 
-type ObjectRecords = Readonly<Record<string, ObjectRecord>>
-
 const NO_FAILURES: ReadonlySet<number> = new Set()
-const NO_OBJECTS: ObjectRecords = {}
+const NO_OBJECTS: VersionVector = {}
 const NO_EFFECTS: readonly Effect[] = []
 const NO_EVENTS: readonly Event[] = []
 
@@ -191,7 +189,7 @@ export class Machine implements ObservedMachine, HostContext {
     }
     this.#context.checkers.onStep(this, event, effects)
     if (effects.length === 0) return effects
-    const objects = this.peer?.objectRecords ?? this.record?.objects ?? NO_OBJECTS
+    const objects = this.peer?.versionVector ?? this.record?.objects ?? NO_OBJECTS
     if (objects !== this.#shown) {
       this.#shown = objects
       this.#context.onShown(this.index, objects)
@@ -552,8 +550,8 @@ export class Machine implements ObservedMachine, HostContext {
     return this.signed?.record
   }
   /** The status that the peer publishes for its objects, signed or not. For a machine that is down, this is the last known status. */
-  get objects(): ObjectRecords {
-    return this.peer?.objectRecords ?? this.#shown
+  get objects(): VersionVector {
+    return this.peer?.versionVector ?? this.#shown
   }
   /** Whether the wait of an object has an end time. For a machine that is down, this is the last known state. */
   isWaitTimed(object: string): boolean {

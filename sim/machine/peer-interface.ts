@@ -8,7 +8,7 @@ import type { View } from '../../src/overlay/gossip/view.ts'
 import type { AnnexFields } from '../../src/overlay/protocol/annex.ts'
 import type { Authority, Effect, Event, Topic } from '../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
-import type { ObjectRecord, PeerRecord } from '../../src/overlay/protocol/record.ts'
+import type { PeerRecord, VersionVector } from '../../src/overlay/protocol/record.ts'
 import type { RunLedger } from '../../src/overlay/rollout/applications/run-ledger.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 
@@ -24,8 +24,8 @@ export interface SimulatedPeer {
   annexOf?(peer: string): AnnexFields
   readonly leaving?: string | undefined
   readonly log?: { readonly head: { readonly version: number } }
-  /** The object status that the peer's next record will contain. */
-  readonly objectRecords?: Readonly<Record<string, ObjectRecord>>
+  /** The version vector that the peer's next record will contain. */
+  readonly versionVector?: VersionVector
   readonly objects?: ReadonlyMap<string, { readonly decision: { readonly isWaitTimed: boolean } }>
   readonly neighbours?: { all(): Iterable<string>; has(peer: string): boolean }
   readonly census?: { read(entry: Entry, object: string, now: number): CensusReading | undefined }

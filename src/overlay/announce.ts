@@ -2,7 +2,8 @@
 import type { Components } from './components.ts'
 import { countsOf } from './gossip/census-line.ts'
 import type { RecordContent } from './gossip/self-record.ts'
-import type { ObjectRecord } from './protocol/record.ts'
+import type { PeerContext } from './protocol/peer-context.ts'
+import type { ObjectRecord, VersionVector } from './protocol/record.ts'
 import { paceStageOf } from './protocol/version-status.ts'
 import { withLastFailures } from './rollout/applications/release-faults.ts'
 import type { HostedObject } from './rollout/objects/hosted-object.ts'
@@ -48,9 +49,14 @@ function buildContent(peer: Components): RecordContent {
   // Only a daemon publishes its waits, because an annex for each of a million simulated peers would cost too much memory.
   if (context.annex.publishesWaits === true) context.annex = withWaits(context.annex, peer.objects.all)
   context.annex = withLastFailures(context)
-  const { log, labels, addresses, annex, hosted } = context
-  const objects: Record<string, ObjectRecord> = {}
-  for (const object of hosted) objects[object.state.object] = object.record()
+  const { log, labels, addresses, annex } = context
+  const objects = buildVersionVector(context)
   const { isGone: left, obeyed } = host.departure
   return { head: log.head, labels, addresses, annex, objects, permit: host.permit.record, left, obeyed }
+}
+
+function buildVersionVector({ hosted }: PeerContext): VersionVector {
+  const vector: Record<string, ObjectRecord> = {}
+  for (const object of hosted) vector[object.state.object] = object.record()
+  return vector
 }

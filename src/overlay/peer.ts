@@ -18,7 +18,7 @@ import type { Entry } from '../upgrade/manifest.ts'
 import type { Acceptance } from '../upgrade/peer-rehearsal.ts'
 import { decodeVersion } from '../upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../upgrade/version-schema.ts'
-import type { PieceTransfer } from './bundles/transfer.ts'
+import type { BundleTransfer } from './bundles/transfer.ts'
 import { Components } from './components.ts'
 import type { Census } from './gossip/census.ts'
 import type { Gossip } from './gossip/gossip-components.ts'
@@ -37,7 +37,7 @@ import type { Message, MessageOf } from './protocol/messages.ts'
 import { MAX_DELTA_ENTRIES } from './protocol/messages.ts'
 import type { PeerContext } from './protocol/peer-context.ts'
 import type { PeerInit, PeerLimits } from './protocol/peer-defaults.ts'
-import { hasLeft, isWrittenOff, type ObjectRecord, type PeerRecord } from './protocol/record.ts'
+import { hasLeft, isWrittenOff, type PeerRecord, type VersionVector } from './protocol/record.ts'
 import { entriesUnder, HALT_KEYS, hostedStates, keptBytes, keptObjects } from './protocol/snapshot.ts'
 import type { LocalTurnState, OrderMark } from './protocol/turn.ts'
 import { type ComponentName, Reconciler } from './reconcile.ts'
@@ -76,7 +76,7 @@ export class Peer {
   readonly #gossip: Gossip
   readonly #reconciler: Reconciler
   /** This is a shortcut too, because half of all events concern pieces. */
-  readonly pieces: PieceTransfer
+  readonly pieces: BundleTransfer
   /** The stored states of objects that are not hosted yet. */
   readonly #states: SmallMap<string, ObjectState>
   /** The time of the pending `wake` event, or undefined if there is none. */
@@ -197,9 +197,9 @@ export class Peer {
   get locks(): readonly Lock[] {
     return this.#host.conditions.locks(this.now)
   }
-  /** The state of this peer's objects, as its next record will show it. */
-  get objectRecords(): Readonly<Record<string, ObjectRecord>> {
-    return this.#gossip.ownRecord.objects
+  /** This peer's version vector, as its next record will show it. */
+  get versionVector(): VersionVector {
+    return this.#gossip.ownRecord.versionVector
   }
   /** The classes that start with the data of an existing service on this host, by name. */
   get adoptions(): ReadonlyMap<string, Adoption> {

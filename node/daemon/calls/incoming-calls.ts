@@ -70,7 +70,7 @@ export class IncomingCalls {
     checkMethod(resolved, call)
     this.checkAccess(resolved, call)
     this.#checkAdoption(resolved.object)
-    if (served === undefined) await this.#startVersion(resolved.object, call, deadline)
+    if (served === undefined) await this.#awaitSimulationObject(resolved.object, call, deadline)
     const { peer, objects } = this.#init
     const { object } = resolved
     const { from, by } = call
@@ -163,7 +163,7 @@ export class IncomingCalls {
   }
 
   /** Asks the core to fetch and start the future simulation object for the version, and waits until it is running. */
-  async #startVersion(object: string, call: ReceivedCall, deadline: number): Promise<void> {
+  async #awaitSimulationObject(object: string, call: ReceivedCall, deadline: number): Promise<void> {
     const { peer, changes, post } = this.#init
     const { version, signal } = call
     const hosted = peer.objects.get(object)!

@@ -25,7 +25,7 @@ export function candidates(
     if (typeof to === 'object' && 'group' in to && to.group !== record.group) continue
     if (hasLeft(record)) continue
     // Use this peer's live state, because the view only has the record that was last published.
-    const hosted = (record.peer === peer.id ? peer.objectRecords : record.objects)[object]
+    const hosted = (record.peer === peer.id ? peer.versionVector : record.objects)[object]
     if (hosted === undefined || hosted.version === 0) continue
     const next = schema.next(object, hosted.version)
     const highest = Math.max(hosted.highest, next !== undefined && next.upgrade.future !== null ? next.version : 0)

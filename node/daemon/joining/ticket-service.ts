@@ -122,7 +122,7 @@ export class TicketService {
     checkTicket(ticket, {
       peer: core.id,
       labels,
-      objects: [...Object.keys(core.objectRecords), ...(options.classes ?? [])]
+      objects: [...Object.keys(core.versionVector), ...(options.classes ?? [])]
     })
     await writeWhole(deliveredTicketFile(options.data), Buffer.from(ticket.text), 0o600)
     post({ type: 'ticket', ticket: ticket.text })

@@ -223,7 +223,7 @@ export const findPostponed = (core: Below['core']): OwnProblem[] =>
 /** Returns for how long an object has been waiting in vain for a bundle. The survivor of two peers has nobody whom it could ask. */
 function measureSearch(core: Below['core'], object: string, bundle: string): number {
   const [held, all] = core.pieces.pieceCounts(bundle)
-  const { since } = core.objectRecords[object] ?? {}
+  const { since } = core.versionVector[object] ?? {}
   const isAlone = core.neighbours.size === 0
   if (isAlone && held < all && since !== undefined) return core.timeAt(core.now) - 1000 * since
   return core.now - (core.pieces.soughtSince(bundle) ?? core.now)

@@ -328,7 +328,7 @@ function describeRun(
 
 function observe({ core, objects }: Pick<Below, 'core' | 'objects'>): Services {
   const { turn } = core.annexOf(core.id)
-  const installed = Object.entries(readableObjects(core.objectRecords)).filter(([, { version }]) => version > 0)
+  const installed = Object.entries(readableObjects(core.versionVector)).filter(([, { version }]) => version > 0)
   const after = turn?.hasFailed === true ? 'stalled' : 'recovering'
   const held = core.outage?.stage === 'handing over' ? 'handing over' : after
   return {

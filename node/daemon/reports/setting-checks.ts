@@ -286,7 +286,7 @@ function isSuperseded(text: string, own: Ticket): boolean {
 /** Returns the reason why a new ticket cannot be used, or undefined if it is valid. */
 function validateTicket(core: Peer, text: string): Refusal | undefined {
   const labels = core.view.get(core.id)?.labels ?? {}
-  const objects = Object.keys(core.objectRecords)
+  const objects = Object.keys(core.versionVector)
   const result = attempt(() => checkTicket(core.roots.trust.openTicket(text), { peer: core.id, labels, objects }))
   return result instanceof Refusal ? result : undefined
 }

@@ -3,7 +3,7 @@
 import { formatCount, formatSome, shortPeer } from '../../../src/format.ts'
 import type { AnnexFields, ReportedWait, WorkerReport } from '../../../src/overlay/protocol/annex.ts'
 import type { FrontPage } from '../../../src/overlay/protocol/annex-reports.ts'
-import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
+import type { ObjectRecord, VersionVector } from '../../../src/overlay/protocol/record.ts'
 import { crashesOf, findKill } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { awaitsOperator, type ReasonFacts } from '../../../src/schedule/verdict.ts'
@@ -190,10 +190,7 @@ const withTimeLeft = (reason: string, now: number): string =>
   })
 
 /** Prepares reasons for display next to the object's name. It removes the redundant name prefix and adds the remaining times. */
-export function readableObjects(
-  objects: Readonly<Record<string, ObjectRecord>>,
-  now = Date.now()
-): Record<string, ObjectRecord> {
+export function readableObjects(objects: VersionVector, now = Date.now()): Record<string, ObjectRecord> {
   return Object.fromEntries(
     Object.entries(objects).map(([object, record]) => {
       const { crashes: _, ...shown } = record

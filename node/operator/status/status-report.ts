@@ -7,7 +7,13 @@ import { isAllRemoved } from '../../../src/overlay/bundles/needed-bundles.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { TrustedRoot } from '../../../src/overlay/protocol/events.ts'
 import { targetOf } from '../../../src/overlay/protocol/lifecycle.ts'
-import { hasLeft, isLeaving, type ObjectRecord, type PeerRecord } from '../../../src/overlay/protocol/record.ts'
+import {
+  hasLeft,
+  isLeaving,
+  type ObjectRecord,
+  type PeerRecord,
+  type VersionVector
+} from '../../../src/overlay/protocol/record.ts'
 import { abortOf } from '../../../src/overlay/rollout/objects/aborts.ts'
 import { listNextStops } from '../../../src/overlay/rollout/objects/target.ts'
 import { finishTarget } from '../../../src/statements/statement.ts'
@@ -410,7 +416,7 @@ function listPauses(peer: Peer): PauseStatus[] {
 }
 
 /** @param own the up-to-date records of this peer's own objects */
-function peerStatus(init: StatusInit, record: PeerRecord, own: Readonly<Record<string, ObjectRecord>>): PeerStatus {
+function peerStatus(init: StatusInit, record: PeerRecord, own: VersionVector): PeerStatus {
   const { peer, failure, relaying } = init
   const { group, labels, addresses, head, objects } = record
   const self = record.peer === peer.id
@@ -537,7 +543,7 @@ const failureOf = (record: PeerRecord, failure: FailedAddress | undefined): Fail
 function ownObjects(peer: Peer): Record<string, ObjectRecord> {
   const objects: Record<string, ObjectRecord> = {}
   for (const [name, object] of peer.objects) {
-    const since = peer.objectRecords[name]?.since
+    const since = peer.versionVector[name]?.since
     objects[name] = { ...object.record(), ...(since === undefined ? {} : { since }) }
   }
   return readableObjects(objects)

@@ -21,7 +21,7 @@ import type { LineageVersion, Schema } from '../../upgrade/version-schema.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { ObjectView, PeerContext } from '../protocol/peer-context.ts'
 import { CLEARED } from '../protocol/release-facts.ts'
-import type { PieceTransfer } from './transfer.ts'
+import type { BundleTransfer } from './transfer.ts'
 
 /** The upgrade log, and the objects that have been removed. A removed service needs no bundle (SPEC L30). */
 type Logged = Pick<PeerContext, 'log' | 'removed'>
@@ -254,7 +254,7 @@ function bringingPast(
 export const findUnready = (
   object: NeedingObject,
   target: LineageVersion,
-  { log, pieces }: { log: UpgradeLog; pieces: PieceTransfer }
+  { log, pieces }: { log: UpgradeLog; pieces: BundleTransfer }
 ): LineageVersion | undefined =>
   upgradePath(object, target, log).find(({ entry }) => !pieces.isReady(entry.manifest.bundle.sha256))
 
@@ -262,7 +262,7 @@ export const findUnready = (
 export function missingBundle(
   object: NeedingObject,
   target: LineageVersion,
-  host: { log: UpgradeLog; pieces: PieceTransfer }
+  host: { log: UpgradeLog; pieces: BundleTransfer }
 ): string | undefined {
   const unready = findUnready(object, target, host)
   if (unready === undefined) return undefined

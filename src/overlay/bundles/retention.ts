@@ -29,7 +29,7 @@ import {
   neededByEarlierReleases,
   pendingVersion
 } from './needed-bundles.ts'
-import { PieceTransfer } from './transfer.ts'
+import { BundleTransfer } from './transfer.ts'
 
 /**
  * If only the view has changed, the peer waits at least this long before it decides again which bundles to keep. This decision
@@ -46,7 +46,7 @@ const NO_BUNDLES: ReadonlySet<string> = new Set()
 const KEEPER_PRIORITY = 2_000_000
 
 export class BundleRetention {
-  readonly pieces: PieceTransfer
+  readonly pieces: BundleTransfer
   readonly #context: PeerContext
   readonly #view: View
   /** The inputs of the last assignment, which are used to detect changes, and the time of that assignment. */
@@ -69,7 +69,7 @@ export class BundleRetention {
   constructor(context: PeerContext, view: View, membership: Membership) {
     this.#context = context
     this.#view = view
-    this.pieces = new PieceTransfer(context, view, membership)
+    this.pieces = new BundleTransfer(context, view, membership)
   }
 
   /** Whether the view has changed in a way that may affect which bundles this peer keeps, and no assignment is scheduled yet. */

@@ -44,7 +44,7 @@ const LATE_MS = 1_000
 const NEVER = Number.POSITIVE_INFINITY
 
 /** Tracks which pieces of each bundle are on disk. A downloaded piece is announced only after it has been verified and stored. */
-export class PieceTransfer {
+export class BundleTransfer {
   readonly #context: PeerContext
   readonly #view: View
   readonly #bundles: Bundles = new SmallMap()

@@ -8,7 +8,7 @@ import { SmallMap } from '../../small-map.ts'
 import type { SignedAnnex } from '../protocol/annex.ts'
 import type { Stamp } from '../protocol/record.ts'
 
-/** An annex in a version vector: the index of its peer among the records of the same digest, and the annex's counter. */
+/** An annex in a digest: the index of its peer among the records of the same digest, and the annex's counter. */
 export type AnnexStamp = [index: number, counter: number]
 
 const NONE: never[] = []
@@ -44,7 +44,7 @@ export class Annexes {
   }
 
   /** Lists the stored annexes for a digest. @param records the records of that digest, to which the indexes refer */
-  vector(records: readonly Stamp[]): AnnexStamp[] {
+  stamps(records: readonly Stamp[]): AnnexStamp[] {
     if (this.#byPeer.size === 0) return NONE
     const stamps: AnnexStamp[] = []
     for (const [index, [peer]] of records.entries()) {

@@ -1,6 +1,6 @@
 /**
  * Anti-entropy between neighbours, which guarantees that roots, entries, statements, records and annexes reach every peer (SPEC O4 to O6).
- * As in Scuttlebutt, two peers exchange version vectors and deltas. A round starts with hashes of whole sets, so it takes one message if
+ * As in Scuttlebutt, two peers exchange digests and deltas. A round starts with hashes of whole sets, so it takes one message if
  * the peers agree:
  *
  *     A → B   summary   the hashes of what A has
@@ -244,14 +244,14 @@ export class AntiEntropy {
   /** @param answer whether the receiver sends its own digest back if it lacks something */
   #sendDigest(to: string, scope: Scope, { answer }: { answer: boolean }): void {
     this.#ownRecord.seal()
-    const records = this.#view.vector()
+    const records = this.#view.stamps()
     this.#context.outbox.sendMessage(to, {
       kind: 'digest',
       ...this.#roots.headField,
       tips: this.#listTips(),
       ...this.#listStatements(scope),
       records,
-      annexes: this.#view.annexes.vector(records),
+      annexes: this.#view.annexes.stamps(records),
       room: scope.records === 'known' ? 0 : Math.min(1024, this.#view.room),
       answer
     })

@@ -11,7 +11,7 @@ import type { Entry } from '../../upgrade/manifest.ts'
 import type { Schema } from '../../upgrade/version-schema.ts'
 import { checksum, EMPTY, type Sketch, union } from '../protocol/hyperloglog.ts'
 import { MAX_COUNTED_VERSIONS, type MessageOf } from '../protocol/messages.ts'
-import type { ObjectRecord } from '../protocol/record.ts'
+import type { VersionVector } from '../protocol/record.ts'
 
 export const HOUR_MS = 3_600_000
 /** A neighbour's `called` hour is ignored if it is more than this far ahead of this peer's clock. */
@@ -82,10 +82,7 @@ export const countedVersions = memoize((schema: Schema): CountedVersions => {
 })
 
 /** Returns the sketches that a peer with this record belongs in. */
-export function countsOf(
-  record: { objects: Readonly<Record<string, ObjectRecord>>; left?: boolean | undefined },
-  log: UpgradeLog
-): Count[] {
+export function countsOf(record: { objects: VersionVector; left?: boolean | undefined }, log: UpgradeLog): Count[] {
   if (record.left === true) return []
   const counts: Count[] = []
   for (const object in record.objects) {

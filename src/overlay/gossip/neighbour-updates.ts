@@ -3,13 +3,11 @@
  * ordinary records only every few hours, and in a small fleet a round reaches only one neighbour.
  */
 import type { PeerContext } from '../protocol/peer-context.ts'
-import type { ObjectRecord } from '../protocol/record.ts'
+import type { ObjectRecord, VersionVector } from '../protocol/record.ts'
 import type { AntiEntropy } from './anti-entropy.ts'
 import type { SelfRecord } from './self-record.ts'
 import type { View } from './view.ts'
 import { hasCustomCondition } from './watched-upgrades.ts'
-
-type Objects = Readonly<Record<string, ObjectRecord>>
 
 /** `version` means that an upgrade has succeeded or failed. `state` is any other change that a custom schedule can read. */
 type News = 'none' | 'state' | 'version'
@@ -23,7 +21,7 @@ const HANDSHAKE_MS = 10_000
 const NEVER = Number.POSITIVE_INFINITY
 
 /**
- * Pushes this peer's record to all neighbours after its objects have changed. A peer whose objects do not change sends nothing.
+ * Pushes this peer's record to all neighbours after its version vector has changed. A peer whose vector does not change sends nothing.
  *
  * A change stays pending until it is pushed, even if it is reverted, because a round may have told a neighbour of it. It also
  * stays pending while nobody needs it, because a custom schedule may arrive later, or the fleet may turn out to be large.
@@ -33,8 +31,8 @@ export class NeighbourUpdates {
   readonly #view: View
   readonly #ownRecord: SelfRecord
   readonly #antiEntropy: AntiEntropy
-  /** The objects at the last `tick`. A neighbour gets the first state with the handshake, so that state is not news. */
-  #seen: Objects | undefined
+  /** The version vector at the last `tick`. A neighbour gets the first state with the handshake, so that state is not news. */
+  #seen: VersionVector | undefined
   #news: News = 'none'
   #dueAt: number | undefined
   #pushedAt: number | undefined
@@ -70,12 +68,12 @@ export class NeighbourUpdates {
   }
 
   #collectNews(): void {
-    const { objects } = this.#ownRecord
-    const before = this.#seen ?? objects
-    this.#seen = objects
-    if (objects === before || this.#news === 'version') return
-    if (differ(before, objects, isSameVersion)) this.#news = 'version'
-    else if (differ(before, objects, isSameState)) this.#news = 'state'
+    const { versionVector } = this.#ownRecord
+    const before = this.#seen ?? versionVector
+    this.#seen = versionVector
+    if (versionVector === before || this.#news === 'version') return
+    if (differ(before, versionVector, isSameVersion)) this.#news = 'version'
+    else if (differ(before, versionVector, isSameState)) this.#news = 'state'
   }
 
   /** Returns undefined if anti-entropy is fast enough for the pending change. */
@@ -92,7 +90,11 @@ export class NeighbourUpdates {
   }
 }
 
-function differ(before: Objects, after: Objects, isSame: (a: ObjectRecord, b: ObjectRecord) => boolean): boolean {
+function differ(
+  before: VersionVector,
+  after: VersionVector,
+  isSame: (a: ObjectRecord, b: ObjectRecord) => boolean
+): boolean {
   for (const name in before) if (after[name] === undefined) return true
   for (const name in after) if (before[name] === undefined || !isSame(before[name], after[name]!)) return true
   return false

@@ -13,11 +13,12 @@ import { type AnnexFields, isNews, NO_FIELDS } from '../protocol/annex.ts'
 import { BEGUN } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import {
-  boundedObjects,
+  boundVersionVector,
   type ObjectRecord,
   type PeerRecord,
   type PermitRecord,
-  type SignedRecord
+  type SignedRecord,
+  type VersionVector
 } from '../protocol/record.ts'
 import { callsGotWorse } from '../protocol/version-status.ts'
 import type { View } from './view.ts'
@@ -59,8 +60,8 @@ export class SelfRecord {
   /** The earliest time of the next refutation, and the current back-off. */
   #refutesAt = 0
   #backoffMs = 0
-  /** The objects at the last `update`. */
-  #objects: Readonly<Record<string, ObjectRecord>> = {}
+  /** The version vector at the last `update`. */
+  #versionVector: VersionVector = {}
   /** The offset of the wall clock from `now` at the last `update`, in seconds. */
   #aheadS = 0
 
@@ -87,9 +88,9 @@ export class SelfRecord {
     return this.#incarnation
   }
 
-  /** The current state of this peer's objects, including changes that have not been signed yet. */
-  get objects(): Readonly<Record<string, ObjectRecord>> {
-    return this.#objects
+  /** This peer's version vector, including changes that have not been signed yet. */
+  get versionVector(): VersionVector {
+    return this.#versionVector
   }
 
   /** Starts an incarnation that exceeds both the current one and `incarnation`, so that its records supersede all earlier records. */
@@ -150,8 +151,8 @@ export class SelfRecord {
     const aheadS = time - Math.floor(this.#context.startTimeAt(now) / 1000)
     const movedS = Math.abs(aheadS - this.#aheadS) < MIN_CLOCK_STEP_S ? 0 : aheadS - this.#aheadS
     this.#aheadS += movedS
-    const objects = withSince(content.objects, this.#objects, time, movedS)
-    this.#objects = objects
+    const objects = withSince(content.objects, this.#versionVector, time, movedS)
+    this.#versionVector = objects
     // The caller created `content` for this call, so it can be modified in place.
     const next: RecordContent = content
     next.objects = objects
@@ -184,7 +185,7 @@ export class SelfRecord {
       labels,
       // The list is not copied, so that all records of this peer share it.
       addresses: addresses.length > 8 ? addresses.slice(0, 8) : (addresses as string[]),
-      objects: boundedObjects(objects),
+      objects: boundVersionVector(objects),
       permit,
       ...(left ? { left } : {}),
       ...(obeyed > 0 ? { obeyed } : {}),
@@ -328,10 +329,10 @@ const isSameObject = (a: ObjectRecord, b: ObjectRecord): boolean =>
  */
 function withSince(
   objects: Record<string, ObjectRecord>,
-  before: Readonly<Record<string, ObjectRecord>>,
+  before: VersionVector,
   time: number,
   movedS: number
-): Readonly<Record<string, ObjectRecord>> {
+): VersionVector {
   const names = Object.keys(objects)
   let isSame = names.length === Object.keys(before).length
   for (const name of names) {

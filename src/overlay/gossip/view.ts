@@ -1,5 +1,5 @@
 /**
- * The view holds the newest signed record of each known peer, and is reconciled with version vectors as in Scuttlebutt (SPEC
+ * The view holds the newest signed record of each known peer, and is reconciled with digests as in Scuttlebutt (SPEC
  * O3). It holds every record of a small fleet. In a larger fleet it is bounded, and `eviction.ts` decides which records are
  * evicted. A *stranger* is a peer that is not a neighbour, not in this peer's group, and not pinned for a schedule.
  */
@@ -360,8 +360,8 @@ export class View {
 
   // ---- what neighbours exchange
 
-  /** Returns the version vector, which lists ⟨peer, incarnation, counter⟩ for every record. */
-  vector(): SignedRecord['stamp'][] {
+  /** Lists ⟨peer, incarnation, counter⟩ of every record, for a digest. */
+  stamps(): SignedRecord['stamp'][] {
     return this.all().map(({ stamp }) => stamp)
   }
 
@@ -373,11 +373,11 @@ export class View {
   }
 
   /**
-   * Returns the records to send in response to a neighbour's vector: all newer records, and a sample of at most `room` unlisted
+   * Returns the records to send in response to a neighbour's digest: all newer records, and a sample of at most `room` unlisted
    * peers. Pinned records are always included. If `room` is 0, records with failures are included too.
    */
-  newerThan(vector: readonly Stamp[], room: number, generator: Generator): SignedRecord[] {
-    const theirs = new Map(vector.map((stamp) => [stamp[0], stamp]))
+  newerThan(stamps: readonly Stamp[], room: number, generator: Generator): SignedRecord[] {
+    const theirs = new Map(stamps.map((stamp) => [stamp[0], stamp]))
     const fresher: SignedRecord[] = []
     const pinned: SignedRecord[] = []
     const others: SignedRecord[] = []
@@ -433,17 +433,17 @@ export class View {
     return [...found]
   }
 
-  /** Whether a neighbour's vector names a newer record that this view would store. */
-  lacks(vector: readonly Stamp[]): boolean {
+  /** Whether a neighbour's digest names a newer record that this view would store. */
+  lacks(stamps: readonly Stamp[]): boolean {
     const { keepsEveryRecord } = this.#context.fleet
-    return vector.some((theirs) => {
+    return stamps.some((theirs) => {
       const known = this.signed(theirs[0])
       if (known === undefined) return keepsEveryRecord && !this.#isTombstoned(theirs)
       return isNewer(theirs, known.stamp)
     })
   }
 
-  /** Whether a neighbour's vector names a newer annex that this view would store. */
+  /** Whether a neighbour's digest names a newer annex that this view would store. */
   lacksAnnex(records: readonly Stamp[], annexes: readonly AnnexStamp[]): boolean {
     return this.#annexes.lacks(records, annexes, ([peer, incarnation]) => this.get(peer)?.incarnation === incarnation)
   }

@@ -166,7 +166,7 @@ export class TicketAdmission implements Admission {
 
   #openOwn(text: string | undefined): Ticket {
     const { init, labels } = this.#context
-    const objects = Object.keys(this.#gossip.ownRecord.objects)
+    const objects = Object.keys(this.#gossip.ownRecord.versionVector)
     if (text === undefined) {
       const fix = [
         option('repair', null, step('create a ticket', upstart`admit ${init.peer}`), step('pass it with --ticket'))

@@ -1,5 +1,5 @@
 /**
- * A record is the signed state that a peer publishes about itself: its versions, phases, addresses and permit (SPEC O3, P).
+ * A record is the signed state that a peer publishes about itself: its version vector, addresses and permit (SPEC O3, P).
  * Only the record with the highest ⟨incarnation, counter⟩ counts, so lost, duplicated and reordered records are harmless.
  */
 
@@ -136,6 +136,7 @@ export const recordSchema = z.strictObject({
   group: groupSchema.nullable(),
   labels: labelsSchema,
   addresses: addressesSchema,
+  /** The peer's version vector. */
   objects: byObjectSchema(objectRecordSchema),
   permit: permitRecordSchema.nullable(),
   /** The peer has left the fleet. This is its last record unless it returns (SPEC O12). */
@@ -151,6 +152,8 @@ export const recordSchema = z.strictObject({
 
 export type PhaseName = z.infer<typeof phaseSchema>
 export type ObjectRecord = z.infer<typeof objectRecordSchema>
+/** Says for each object of a peer which version it runs, which versions it serves, and how far its upgrade has come. */
+export type VersionVector = Readonly<Record<string, ObjectRecord>>
 export type Grant = z.infer<typeof grantSchema>
 export type PermitRecord = z.infer<typeof permitRecordSchema>
 export type PeerRecord = z.infer<typeof recordSchema>
@@ -208,9 +211,7 @@ export function signedRecord(record: PeerRecord, bytes: Uint8Array, hash53: (tex
  * Truncates reasons so that the record stays within its limits, starting with the reasons of the oldest failures (O3). Returns
  * `objects` itself if everything clearly fits.
  */
-export function boundedObjects(
-  objects: Readonly<Record<string, ObjectRecord>>
-): Readonly<Record<string, ObjectRecord>> {
+export function boundVersionVector(objects: VersionVector): VersionVector {
   const names = Object.keys(objects)
   const most = MAX_REASONS_BYTES / names.length
   if (names.every((name) => isShort(objects[name]!, most))) return objects

@@ -11,7 +11,7 @@ import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { shortened } from '../../waiting-times.ts'
-import type { PieceTransfer } from '../bundles/transfer.ts'
+import type { BundleTransfer } from '../bundles/transfer.ts'
 import type { Census } from '../gossip/census.ts'
 import type { ClockSkew } from '../gossip/clock-skew.ts'
 import type { Gossip } from '../gossip/gossip-components.ts'
@@ -73,7 +73,7 @@ export class ObjectHost {
   readonly directives: Directives | undefined
   readonly rehearsals: Rehearsals | undefined
   readonly runs: MigrationRuns | undefined
-  readonly pieces: PieceTransfer
+  readonly pieces: BundleTransfer
   readonly history: PeerHistory
   readonly #gossip: Gossip
   readonly #membership: Membership
@@ -97,7 +97,7 @@ export class ObjectHost {
     context: PeerContext,
     gossip: Gossip,
     membership: Membership,
-    pieces: PieceTransfer,
+    pieces: BundleTransfer,
     snapshot: ReadonlyMap<string, unknown>
   ) {
     const { view, census, clock, ownRecord, history } = gossip

@@ -86,7 +86,7 @@ describe('the work of a peer in a fleet larger than its view (SPEC O4, O5, O21)'
     assert.ok(simulator.world.statements.some(({ body }) => body.what === 'forget'))
     for (let ms = 3 * MINUTE; ms < 4 * MINUTE; ms += 250) {
       simulator.advance(ms)
-      for (const { objects, peer } of simulator.machines) assert.equal(objects, (peer as Peer).objectRecords)
+      for (const { objects, peer } of simulator.machines) assert.equal(objects, (peer as Peer).versionVector)
     }
   })
 })

@@ -34,7 +34,7 @@ function factsOf({ machines, world }: Simulator) {
   return {
     neighbours: peers.map(({ neighbours }) => [...neighbours.all()].sort()),
     census: peers.map((peer) => peer.census.read(entry!, 'Thingv1', peer.now)?.run),
-    objects: peers.map((peer) => Object.values(peer.objectRecords).map(({ since: _, ...object }) => object)),
+    objects: peers.map((peer) => Object.values(peer.versionVector).map(({ since: _, ...object }) => object)),
     view: mean(({ view }) => view.size),
     passive: mean(({ membership }) => membership.passive.size)
   }

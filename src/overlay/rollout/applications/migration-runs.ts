@@ -18,7 +18,7 @@ import type { Entry } from '../../../upgrade/manifest.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { listShared, refusedPermission } from '../../bundles/needed-bundles.ts'
-import type { PieceTransfer } from '../../bundles/transfer.ts'
+import type { BundleTransfer } from '../../bundles/transfer.ts'
 import type { View } from '../../gossip/view.ts'
 import type { Membership } from '../../membership/membership.ts'
 import { changedFields } from '../../protocol/annex.ts'
@@ -47,7 +47,7 @@ const HEARING_MS = 10_000
 /** The parts of the peer that its runs depend on. */
 interface RunsHost extends Pick<PeerContext, 'self' | 'log' | 'statements' | 'removed' | 'outbox'> {
   readonly context: PeerContext
-  readonly pieces: PieceTransfer
+  readonly pieces: BundleTransfer
   readonly releases: Releases | undefined
   readonly directives: Directives | undefined
   readonly departure: { readonly isRequested: boolean }

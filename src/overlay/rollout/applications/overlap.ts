@@ -3,12 +3,12 @@ import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { Done } from '../../protocol/events.ts'
 import { MOST_INTERRUPTIONS } from '../../protocol/lifecycle.ts'
 import type { CurrentObject } from '../objects/current-object.ts'
-import type { FutureSos, FutureSosOwner } from '../objects/future-sos.ts'
+import type { FutureSimulationObjects, FutureSosOwner } from '../objects/future-sos.ts'
 import type { Switch, SwitchControls } from '../switching/switch.ts'
 
 interface OverlappingObject extends Pick<FutureSosOwner, 'updateState'> {
   readonly current: Pick<CurrentObject, 'handOver'>
-  readonly futureSos: Pick<FutureSos, 'loaded'>
+  readonly futureSos: Pick<FutureSimulationObjects, 'loaded'>
 }
 
 /**

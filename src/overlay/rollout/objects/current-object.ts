@@ -8,7 +8,7 @@ import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../../../upgrade/version-schema.ts'
 import type { Done, EventOf, HostCommand } from '../../protocol/events.ts'
 import type { ServerReadiness } from '../servers/server-readiness.ts'
-import type { FutureSos, FutureSosOwner } from './future-sos.ts'
+import type { FutureSimulationObjects, FutureSosOwner } from './future-sos.ts'
 import { RestartBackoff } from './restart-backoff.ts'
 
 /** Whether the current object serves calls. It is `stopped` during an upgrade, and after its data was given back to a service. */
@@ -43,7 +43,7 @@ interface Owner extends FutureSosOwner {
  */
 export class CurrentObject {
   readonly #owner: Owner
-  readonly #futures: FutureSos
+  readonly #futures: FutureSimulationObjects
   #deaths: RestartBackoff
   #state = NONE
   /** The past versions that the object's process hosts. */
@@ -55,7 +55,7 @@ export class CurrentObject {
   /** The entry of a rollback that needs a restart, because its trial in the running process has failed. */
   #restartsFor: string | undefined
 
-  constructor(owner: Owner, futures: FutureSos) {
+  constructor(owner: Owner, futures: FutureSimulationObjects) {
     this.#owner = owner
     this.#futures = futures
     const { crashing, current } = owner.state

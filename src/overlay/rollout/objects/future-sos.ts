@@ -33,7 +33,7 @@ export interface FutureSosOwner {
   reason: string | undefined
 }
 
-export class FutureSos {
+export class FutureSimulationObjects {
   readonly #owner: FutureSosOwner
   readonly #schedule: FutureSoSchedule
   /** The reason why the next scheduled simulation object has not started yet. */
@@ -135,7 +135,7 @@ export class FutureSos {
     const next = this.#considerSchedules(current, now)
     if (this.#wanted === 0) return next
     if (now < this.#againAt) return Math.min(next, this.#againAt)
-    this.#considerSimulation(current)
+    this.#startNextSimulationObject(current)
     return next
   }
 
@@ -156,7 +156,7 @@ export class FutureSos {
   }
 
   /** Starts the next simulation object that a call or a schedule needs. The start is durable before the object serves a call (L8). */
-  #considerSimulation(current: { version: number; entry: string }): void {
+  #startNextSimulationObject(current: { version: number; entry: string }): void {
     const { host, state } = this.#owner
     const next = this.#next(current)
     if (next === undefined) {

@@ -19,7 +19,7 @@ import { Upgrade, type UpgradeOwner } from '../switching/upgrade.ts'
 import { type ObjectTraffic, storedBaseline } from '../traffic/own-traffic.ts'
 import type { AdoptedObject } from './adoptions.ts'
 import { CurrentObject, type Failure, pastOf, type Service } from './current-object.ts'
-import { FutureSos } from './future-sos.ts'
+import { FutureSimulationObjects } from './future-sos.ts'
 import { recordOf } from './object-record.ts'
 import { chooseTarget, countRetries } from './target.ts'
 
@@ -36,7 +36,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
   state: ObjectState
   readonly host: ObjectHost
   readonly decision: Decision
-  readonly futureSos: FutureSos
+  readonly futureSos: FutureSimulationObjects
   readonly current: CurrentObject
   /** This is created on demand, because few objects are servers and a simulated fleet has a million objects. */
   server: ServerMember | undefined
@@ -52,7 +52,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
     this.state = state
     this.host = host
     this.decision = new Decision(this)
-    this.futureSos = new FutureSos(this)
+    this.futureSos = new FutureSimulationObjects(this)
     this.current = new CurrentObject(this, this.futureSos)
     if (state.phase.name !== 'idle') this.upgrade = new Upgrade(this)
   }

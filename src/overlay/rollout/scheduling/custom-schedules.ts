@@ -9,7 +9,7 @@ import type { ScheduledPeer, ScheduleFacts } from '../../../schedule/custom-api.
 import { type CustomAnswer, MAX_PEERS_LISTED, MIN_INTERVAL_MS, readAnswer } from '../../../schedule/custom-condition.ts'
 import { SmallMap } from '../../../small-map.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
-import type { PieceTransfer } from '../../bundles/transfer.ts'
+import type { BundleTransfer } from '../../bundles/transfer.ts'
 import type { Gossip } from '../../gossip/gossip-components.ts'
 import type { EventOf } from '../../protocol/events.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
@@ -37,13 +37,13 @@ interface Question {
 export class CustomSchedules {
   readonly #context: PeerContext
   readonly #gossip: Gossip
-  readonly #pieces: PieceTransfer
+  readonly #pieces: BundleTransfer
   readonly #questions = new SmallMap<string, Question>()
   /** The run that is in progress. */
   #pending: { number: number; question: Question } | undefined
   #number = 0
 
-  constructor(context: PeerContext, gossip: Gossip, pieces: PieceTransfer) {
+  constructor(context: PeerContext, gossip: Gossip, pieces: BundleTransfer) {
     this.#context = context
     this.#gossip = gossip
     this.#pieces = pieces

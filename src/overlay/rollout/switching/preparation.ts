@@ -3,7 +3,7 @@ import type { Reason } from '../../../schedule/verdict.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { HostCommand } from '../../protocol/events.ts'
 import type { CurrentObject } from '../objects/current-object.ts'
-import type { FutureSos, FutureSosOwner } from '../objects/future-sos.ts'
+import type { FutureSimulationObjects, FutureSosOwner } from '../objects/future-sos.ts'
 import type { ServerMember } from '../servers/server-member.ts'
 
 /** The copy may take minutes, so it is made before the permit is requested. Otherwise the rest of the group would have to wait. */
@@ -16,7 +16,7 @@ const CHECKING: Reason = {
 /** The parts of a hosted object that a preparation needs. */
 interface PreparedObject extends Pick<FutureSosOwner, 'state' | 'isServing' | 'persistState' | 'run'> {
   readonly current: Pick<CurrentObject, 'hosted'>
-  readonly futureSos: Pick<FutureSos, 'loaded'>
+  readonly futureSos: Pick<FutureSimulationObjects, 'loaded'>
   readonly server: Pick<ServerMember, 'inPlace'> | undefined
 }
 

@@ -2,7 +2,7 @@
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { attemptOf } from '../../protocol/lifecycle.ts'
 import type { CurrentObject } from '../objects/current-object.ts'
-import type { FutureSos } from '../objects/future-sos.ts'
+import type { FutureSimulationObjects } from '../objects/future-sos.ts'
 import type { Claim } from '../outages/outage-work.ts'
 import { UNCONFIRMED } from '../permits/own-permit.ts'
 import type { ObjectHost } from '../rollout-components.ts'
@@ -14,7 +14,7 @@ const NEVER = Number.POSITIVE_INFINITY
 export interface StoppingObject {
   readonly host: Pick<ObjectHost, 'adopted' | 'permit'>
   readonly current: Pick<CurrentObject, 'service' | 'stop' | 'drainCommand'>
-  readonly futureSos: Pick<FutureSos, 'loaded'>
+  readonly futureSos: Pick<FutureSimulationObjects, 'loaded'>
   reason: string | undefined
   pastOf(version: number): readonly number[]
 }

@@ -16,7 +16,7 @@ import {
 } from '../../protocol/lifecycle.ts'
 import { OverlapSwitch } from '../applications/overlap.ts'
 import { type CurrentObject, NO_VERSIONS } from '../objects/current-object.ts'
-import type { FutureSos, FutureSosOwner } from '../objects/future-sos.ts'
+import type { FutureSimulationObjects, FutureSosOwner } from '../objects/future-sos.ts'
 import { chooseTarget, countRetries, findOvertaking, forbidden } from '../objects/target.ts'
 import type { Claim, ImmediateWork, OutageObject, Work } from '../outages/outage-work.ts'
 import { type Decision, hasCode } from '../scheduling/decision.ts'
@@ -36,7 +36,7 @@ const SHORT_WARMING_MS = 2_000
 export interface UpgradeOwner extends FutureSosOwner, OutageObject {
   readonly current: CurrentObject
   readonly decision: Decision
-  readonly futureSos: FutureSos
+  readonly futureSos: FutureSimulationObjects
   readonly server: ServerMember | undefined
   waitFor(reason: string | Reason): void
   pastOf(version: number): readonly number[]

@@ -1,6 +1,6 @@
 /** Tests requests for pieces that neighbours do not send at once, because their links are slow or they lie (SPEC O7). */
 import assert from 'node:assert/strict'
-import { PieceTransfer } from '../../../../src/overlay/bundles/transfer.ts'
+import { BundleTransfer } from '../../../../src/overlay/bundles/transfer.ts'
 import { Membership } from '../../../../src/overlay/membership/membership.ts'
 import { gossipOf } from '../context.ts'
 
@@ -19,7 +19,7 @@ const { sha256: bundle } = TABLE
  */
 function fetching(...neighbours: string[]) {
   const { context, gossip } = gossipOf('self', {}, { neighbours })
-  const pieces = new PieceTransfer(context, gossip.view, new Membership(context, gossip, undefined))
+  const pieces = new BundleTransfer(context, gossip.view, new Membership(context, gossip, undefined))
   pieces.register(TABLE, 1)
   pieces.setPriority(bundle, 1, true)
   const all = new Uint8Array(COUNT / 8).fill(255)

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { PieceTransfer } from '../../../../src/overlay/bundles/transfer.ts'
+import { BundleTransfer } from '../../../../src/overlay/bundles/transfer.ts'
 import { Membership } from '../../../../src/overlay/membership/membership.ts'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
 import type { PeerContext } from '../../../../src/overlay/protocol/peer-context.ts'
@@ -21,7 +21,7 @@ const wakesObjects = ({ changes }: PeerContext) => changes.has('bundles') || cha
 function fetching() {
   const { context, gossip } = gossipOf('self', {}, { neighbours: NEIGHBOURS })
   const { outbox } = context
-  const pieces = new PieceTransfer(context, gossip.view, new Membership(context, gossip, undefined))
+  const pieces = new BundleTransfer(context, gossip.view, new Membership(context, gossip, undefined))
   pieces.register(TABLE, 1)
   pieces.setPriority(TABLE.sha256, 1, true)
   const ask = (now: number) => pieces.ask(now)

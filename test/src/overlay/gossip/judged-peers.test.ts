@@ -531,7 +531,7 @@ describe('the peers furthest behind', () => {
     const generator = new Generator(3)
     for (let round = 0; round < 14; round++)
       for (const { view } of peers)
-        for (const one of generator.pick(peers).view.newerThan(view.vector(), view.room, generator)) view.put(one, 1)
+        for (const one of generator.pick(peers).view.newerThan(view.stamps(), view.room, generator)) view.put(one, 1)
     const pinned = peers.map(pinnedAt)
     assert.equal(pinned[0]!.length, 8)
     for (const furthest of [7, 47, 87, 127, 167]) assert.ok(pinned[0]!.includes(furthest))

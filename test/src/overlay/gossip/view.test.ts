@@ -135,8 +135,8 @@ describe('view (SPEC O3)', () => {
     assert.equal(put(viewOf(), left('peer-a', null)), false)
     assert.equal(put(viewOf(), left('peer-own', 'own')), true)
     assert.ok(put(view, left('peer-a', null)) && put(view, left('peer-own', 'own')))
-    const offered = (vector: [string, number, number][]) =>
-      view.newerThan(vector, 16, new Generator(1)).map((one) => one.record.peer)
+    const offered = (stamps: [string, number, number][]) =>
+      view.newerThan(stamps, 16, new Generator(1)).map((one) => one.record.peer)
     assert.deepEqual(offered([]), ['peer-own'])
     assert.deepEqual(
       [...view.forGroup()].map((one) => one.record.peer),

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import fc from 'fast-check'
 import { Refusal } from '../../../../src/errors.ts'
 import { MAX_GROUP_MEMBERS } from '../../../../src/names.ts'
-import { boundedObjects, MAX_RECORD_BYTES, type PeerRecord } from '../../../../src/overlay/protocol/record.ts'
+import { boundVersionVector, MAX_RECORD_BYTES, type PeerRecord } from '../../../../src/overlay/protocol/record.ts'
 import { authority, hash53 } from '../../../../src/overlay/protocol/record-signing.ts'
 import { peerIdOf, publicKeyOfPeer } from '../../../../src/trust/keys.ts'
 import { MAX_CLASSES } from '../../../../src/upgrade/manifest.ts'
@@ -71,7 +71,7 @@ describe('sealed records', () => {
       failed
     }
     const names = Array.from({ length: MAX_CLASSES }, (_, i) => `C${String(i).padStart(40, 'x')}`)
-    const objects = boundedObjects(Object.fromEntries(names.map((name) => [name, object])))
+    const objects = boundVersionVector(Object.fromEntries(names.map((name) => [name, object])))
     const grant = { holder: one.peer, attempt: 1_000_000, roster: 1_000_000, unavailable: 64, own: false }
     const permit = {
       ...{ group: 'g1', adopted: 1, active: 1, asking: 1, askedUnder: 1, unavailable: 1, holding: false, released: 1 },
@@ -81,7 +81,7 @@ describe('sealed records', () => {
     const opened = two.openRecord(one.sealRecord(record)).record
     assert.deepEqual(opened, record)
     assert.equal(opened.objects[names[0]!]?.failed.at(-1)?.version, 13)
-    assert.equal(boundedObjects({ A: { ...object, reason: 'it waits' } }).A?.reason, 'it waits')
+    assert.equal(boundVersionVector({ A: { ...object, reason: 'it waits' } }).A?.reason, 'it waits')
   })
 
   it('T11: any flipped bit is refused', () => {

@@ -57,7 +57,7 @@ export class ClusterMember extends LonePeer {
   }
 
   get shown(): ObjectRecord {
-    return this.peer.objectRecords[OBJECT]!
+    return this.peer.versionVector[OBJECT]!
   }
   get pending(): HostCommandName[] {
     return this.commands.map(({ command }) => command)

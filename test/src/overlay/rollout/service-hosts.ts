@@ -92,7 +92,7 @@ export class ServiceHosts {
   }
 
   record(host: Host, object: string): ObjectRecord {
-    return this.network.peer(host).objectRecords[object]!
+    return this.network.peer(host).versionVector[object]!
   }
 
   /** Returns the version of a service on each host. */

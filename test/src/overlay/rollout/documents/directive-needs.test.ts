@@ -109,7 +109,7 @@ class Fleet extends PeerNetwork {
   }
 
   get versions(): number[] {
-    return this.peers.map(({ objectRecords }) => objectRecords[OBJECT]!.version)
+    return this.peers.map(({ versionVector }) => versionVector[OBJECT]!.version)
   }
 }
 

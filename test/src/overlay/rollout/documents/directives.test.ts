@@ -84,7 +84,7 @@ describe('T18: how directives spread', () => {
     fleet.run(10_000)
     fleet.addUpdated('late')
     fleet.run(60_000)
-    assert.deepEqual([fleet.peer('a').directives, fleet.peer('late').objectRecords[OBJECT]!.version], [[], 1])
+    assert.deepEqual([fleet.peer('a').directives, fleet.peer('late').versionVector[OBJECT]!.version], [[], 1])
   })
 
   it('still apply once their keys are replaced, but spread no further', () => {

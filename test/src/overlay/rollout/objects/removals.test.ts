@@ -28,7 +28,7 @@ function settle(lone: LonePeer): HostCommandName[] {
 function assertEnded(lone: LonePeer): void {
   const { peer, durable } = lone
   assert.deepEqual(
-    [peer.objectRecords, peer.annexOf(peer.id).removing, endedObjects(durable)],
+    [peer.versionVector, peer.annexOf(peer.id).removing, endedObjects(durable)],
     [{}, undefined, [OBJECT]]
   )
 }
@@ -177,7 +177,7 @@ describe('L30: the removal of a service', () => {
     remove(lone)
     settle(lone)
     assert.deepEqual(
-      Object.entries(lone.peer.objectRecords).map(([name, { version }]) => [name, version]),
+      Object.entries(lone.peer.versionVector).map(([name, { version }]) => [name, version]),
       [['Bv1', 3]]
     )
   })

@@ -618,7 +618,7 @@ describe('an outage: what follows the work (SPEC X21)', () => {
       const member = new ClusterMember()
       const versionOfOther = (): number => {
         for (member.exchange(); member.pending.length > 0; member.exchange()) member.answerNext()
-        return Object.entries(member.peer.objectRecords).find(([name]) => name !== OBJECT)![1].version
+        return Object.entries(member.peer.versionVector).find(([name]) => name !== OBJECT)![1].version
       }
       const releaseOther = (schedule: Schedule): number => {
         const { bytes, version, manifest } = member.world.makeEntry({
@@ -652,6 +652,6 @@ describe('an outage: what follows the work (SPEC X21)', () => {
     lone.durable.delete(OUTAGE)
     lone.restart()
     lone.answerAll('abandon', 'transform', 'prove', 'serve')
-    assert.equal(lone.peer.objectRecords[OBJECT]!.version, 2)
+    assert.equal(lone.peer.versionVector[OBJECT]!.version, 2)
   })
 })

@@ -198,7 +198,7 @@ describe('a peer whose clock was wrong at the start, or is set (SPEC D21, S27)',
   it('D21: the time since which an object has been in its phase is adjusted', () => {
     const lone = early()
     lone.step({ type: 'clock', aheadMs: RIGHT })
-    assert.equal(lone.peer.objectRecords[OBJECT]!.since, Math.floor(NOW / 1000))
+    assert.equal(lone.peer.versionVector[OBJECT]!.since, Math.floor(NOW / 1000))
   })
 
   /** Creates a serving peer whose neighbours' clocks are ahead by the given offsets. */

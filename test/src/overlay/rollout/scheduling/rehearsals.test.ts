@@ -42,7 +42,7 @@ class RehearsingPeer extends LonePeer {
   }
 
   get shown(): ObjectRecord {
-    return this.peer.objectRecords[OBJECT]!
+    return this.peer.versionVector[OBJECT]!
   }
   get pending(): string[] {
     const requests = this.asked.map(({ request }) => (request.step === 'run' ? request.scope : request.step))

@@ -36,7 +36,7 @@ describe('overlay/rollout: the downgrade of a server', () => {
     member.restart()
     member.answerAll('abandon', 'transform', 'prove', 'serve', 'clean')
     member.inject({ when, constraints: [{ kind: 'server' }, { kind: 'downgrade', to: 1 }] }, [undone])
-    assert.deepEqual([member.commands, member.peer.objectRecords[OBJECT]!.why?.kind], [[], 'downgrade'])
+    assert.deepEqual([member.commands, member.peer.versionVector[OBJECT]!.why?.kind], [[], 'downgrade'])
   })
 
   it('X8: "while-mixed" needs a member that knows the rollback and has not run the version', () => {
