@@ -1,24 +1,33 @@
-/** How long the slow files of each suite took when `scripts/test --record` last ran. The figures only decide the order. */
-import { readFileSync, writeFileSync } from 'node:fs'
+/**
+ * The wall time and the CPU time of each file when `scripts/test --record` last ran it. The figures decide the order, the shards
+ * and the displayed progress, but never whether a suite runs a file.
+ */
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { FileResult } from './reporter.ts'
 
 /** The quick and the long suite use fixed seeds. The search uses new seeds, and sizes that are too large for the long suite. */
 export type Suite = 'quick' | 'long' | 'search'
 
-const FILE = join(import.meta.dirname, 'durations.json')
-/** In the quick suite, files that take less time are not recorded. A file without a record is assumed to be fast. */
-const LEAST_QUICK_SECONDS = 5
+/** The file that records each measurement of a result, in seconds. */
+export const RECORDS = {
+  wallMs: join(import.meta.dirname, 'durations.json'),
+  cpuMs: join(import.meta.dirname, 'cpu-times.json')
+}
 
-const read = (): Partial<Record<Suite, Record<string, number>>> => JSON.parse(readFileSync(FILE, 'utf8'))
+const read = (path: string): Partial<Record<Suite, Record<string, number>>> => JSON.parse(readFileSync(path, 'utf8'))
 
 /** @returns the duration of each file in seconds, by path */
-export const durationsOf = (suite: Suite): Record<string, number> => read()[suite] ?? {}
+export const durationsOf = (suite: Suite): Record<string, number> => read(RECORDS.wallMs)[suite] ?? {}
 
-export function recordDurations(suite: Suite, results: readonly FileResult[]): void {
-  const seconds = results
-    .map(({ file, wallMs }) => [file, Math.round(wallMs / 1000)] as const)
-    .filter(([, one]) => suite !== 'quick' || one >= LEAST_QUICK_SECONDS)
-    .sort(([a], [b]) => a.localeCompare(b))
-  writeFileSync(FILE, `${JSON.stringify({ ...read(), [suite]: Object.fromEntries(seconds) }, null, 2)}\n`)
+/** A file that has failed or did not run keeps its earlier figures. */
+export function recordTimes(suite: Suite, results: readonly FileResult[]): void {
+  for (const measurement of ['wallMs', 'cpuMs'] as const) {
+    const record = read(RECORDS[measurement])
+    const seconds = { ...record[suite] }
+    for (const one of results) if (one.failed === 0) seconds[one.file] = Math.round(one[measurement] / 100) / 10
+    const entries = Object.entries(seconds).filter(([file]) => existsSync(file))
+    record[suite] = Object.fromEntries(entries.sort(([a], [b]) => a.localeCompare(b)))
+    writeFileSync(RECORDS[measurement], `${JSON.stringify(record, null, 2)}\n`)
+  }
 }

@@ -4,60 +4,31 @@
  * tests, the type checker and the linter are skipped.
  */
 import { existsSync } from 'node:fs'
-import { relative, resolve } from 'node:path'
 import { freshSeed } from '../../../sim/random/scenario.ts'
-import { batchesOf, searchExclusion } from './batches.ts'
+import { batchesOf } from './batches.ts'
 import { describeChangedSources } from './changed-sources.ts'
-import { durationsOf, recordDurations, type Suite } from './durations.ts'
+import { recordTimes, type Suite } from './durations.ts'
 import { type LastRun, readLastRun, storeLastRun } from './last-run.ts'
+import { parseOptions, refuse } from './options.ts'
+import { describeSkipped, lineOf, progressOf, timesOf } from './output.ts'
 import { type Phase, phasesOf } from './phases.ts'
 import { Pool } from './pool.ts'
 import type { FileResult } from './reporter.ts'
 import { findUntestedSandbox } from './required-sandbox.ts'
 import { checkSources, UNCHECKED } from './source-checks.ts'
-
-/** Converts paths from the user's working directory to the repository root, where mocha runs. Other arguments are unchanged. */
-const fromRoot = (given: string, args: string[]): string[] =>
-  args.map((arg) => {
-    const isPath = !arg.startsWith('-') && (arg.includes('*') || existsSync(resolve(given, arg)))
-    return isPath ? relative('', resolve(given, arg)) || '.' : arg
-  })
-
-const seconds = (ms: number): string => `${(ms / 1000).toFixed(1).padStart(7)} s`
-
-function lineOf({ file, passed, failed, skipped, wallMs }: FileResult): string {
-  const counts = [`${passed} passed`]
-  if (failed > 0) counts.push(`${failed} failed`)
-  if (skipped.length > 0) counts.push(`${skipped.length} skipped`)
-  return `${failed > 0 ? 'FAIL' : 'ok  '}${seconds(wallMs)}  ${file}: ${counts.join(', ')}`
-}
-
-/** A table of the files by their CPU time, the most expensive first. */
-function timesOf(results: readonly FileResult[], loadingCpuMs: number): string {
-  const cpuMs = results.reduce((total, one) => total + one.cpuMs, loadingCpuMs)
-  return [
-    '\n      CPU     wall',
-    ...results
-      .toSorted((a, b) => b.cpuMs - a.cpuMs)
-      .map((one) => `${seconds(one.cpuMs)}${seconds(one.wallMs)}  ${one.file}`),
-    `${seconds(loadingCpuMs)}           starting processes and loading files`,
-    `${seconds(cpuMs)}           all tests`
-  ].join('\n')
-}
-
-function refuse(message: string): never {
-  console.error(message)
-  process.exit(2)
-}
+import { StoredPasses } from './stored-passes.ts'
+import { COSTLY, filesOf, searchExclusion } from './suites.ts'
 
 let pool: Pool | undefined
 const results: FileResult[] = []
 let loadingCpuMs = 0
 
+/** A failure that no single file caused names the whole command line of its process. */
+const failedFilesOf = ({ file, failed }: FileResult): string[] => (failed > 0 ? file.split(' ').filter(existsSync) : [])
+
 /** Stores what `--failed` will repeat. A repeated file stays on the list until it has passed. */
 function rememberFailures(hasSourceErrors: boolean): string[] {
-  // A failure that no single file caused names the whole command line of its process.
-  const failedNow = results.filter((one) => one.failed > 0).flatMap((one) => one.file.split(' ').filter(existsSync))
+  const failedNow = results.flatMap(failedFilesOf)
   const notRun = repeated?.files.filter((file) => existsSync(file) && !results.some((one) => one.file === file)) ?? []
   const files = [...new Set([...failedNow, ...notRun])]
   storeLastRun({ suite, seed, files, hasSourceErrors })
@@ -68,10 +39,17 @@ function rememberFailures(hasSourceErrors: boolean): string[] {
 async function runPhase({ batches, ...concurrency }: Phase): Promise<void> {
   const onFile = (result: FileResult): void => {
     results.push(result)
+    for (const file of failedFilesOf(result)) passes?.forget(file)
     // The long suite and the search take many minutes, so their failures are shown at once, and again at the end.
-    if (!isSelected) console.log(lineOf(result) + (suite === 'quick' ? '' : result.failures))
+    if (!isSelected)
+      console.log(lineOf(result, progressOf(files, results)) + (suite === 'quick' ? '' : result.failures))
   }
-  pool = new Pool({ ...concurrency, onFile, print: isSelected ? (text) => process.stdout.write(text) : undefined })
+  pool = new Pool({
+    ...concurrency,
+    onFile,
+    onPass: (result) => passes?.store(result),
+    print: isSelected ? (text) => process.stdout.write(text) : undefined
+  })
   try {
     await pool.run(batches)
     loadingCpuMs += pool.loadingCpuMs
@@ -81,13 +59,24 @@ async function runPhase({ batches, ...concurrency }: Phase): Promise<void> {
 }
 
 function findRepeatedRun(): LastRun {
-  if (isSelected || has('--long') || has('--search') || has('--record'))
-    refuse('--failed repeats the failures of the last suite that ran. Leave out the paths and the other options.')
   const last =
     readLastRun() ?? refuse('No suite has run in this checkout yet. Run scripts/test without --failed first.')
   if (last.files.length === 0 && !last.hasSourceErrors)
     refuse(`Nothing failed in the last run of the ${last.suite} suite.`)
   return last
+}
+
+/** Of several shards, only the first one runs the type checker and the linter. */
+function checksSources(): boolean {
+  if (repeated !== undefined) return repeated.hasSourceErrors
+  if (isSelected || under !== undefined) return false
+  return suite !== 'search' && (shard?.number ?? 1) === 1
+}
+
+function announceSuite(): void {
+  console.log(`Running ${remaining.length} of the ${suite} suite's files.`)
+  if (suite === 'quick' && !all) console.log(`With --all, ${COSTLY.length} costly files run too.`)
+  if (has('--resume')) console.log(`The totals include ${results.length} more that passed earlier with the same code.`)
 }
 
 function chooseSearchSeed(): number {
@@ -97,17 +86,9 @@ function chooseSearchSeed(): number {
 }
 
 const SEED = 'UPSTART_SEARCH_SEED'
-const OWN = ['--times', '--long', '--search', '--record', '--failed', '--require-sandbox'] as const
 const [given = process.cwd(), ...words] = process.argv.slice(2)
-const has = (option: (typeof OWN)[number]): boolean => words.includes(option)
-const chosen = fromRoot(
-  given,
-  words.filter((word) => !OWN.some((option) => option === word))
-)
+const { has, shard, under, chosen } = parseOptions(given, words)
 const isSelected = chosen.length > 0
-if (has('--record') && isSelected)
-  refuse('--record stores the durations of a whole suite. Leave out the paths and the options of mocha.')
-if (has('--long') && has('--search')) refuse('The search is not part of the long suite. Leave out --long.')
 const repeated = has('--failed') ? findRepeatedRun() : undefined
 const suite: Suite = repeated?.suite ?? (has('--search') ? 'search' : has('--long') ? 'long' : 'quick')
 const seed = suite === 'search' ? (repeated?.seed ?? chooseSearchSeed()) : undefined
@@ -127,6 +108,13 @@ for (const [signal, number] of [
     process.exit(128 + number)
   })
 
+const all = has('--all') || repeated !== undefined
+const files = isSelected ? [] : filesOf(suite, { all, shard, under: repeated?.files ?? under })
+const passes = suite === 'long' && !isSelected ? new StoredPasses() : undefined
+if (has('--resume')) results.push(...files.flatMap(({ path }) => passes?.find(path) ?? []))
+const remaining = files.filter(({ path }) => !results.some(({ file }) => file === path))
+if (!isSelected) announceSuite()
+
 const selection = {
   files: [],
   options: [...(suite === 'search' ? [] : searchExclusion(chosen)), ...chosen],
@@ -134,9 +122,8 @@ const selection = {
 }
 const [first, ...later] = isSelected
   ? [{ lanes: 1, batches: [selection] }]
-  : phasesOf(suite, batchesOf(suite, durationsOf(suite), repeated?.files))
-const checksSources = repeated?.hasSourceErrors ?? (!isSelected && suite !== 'search')
-const [{ types, style }] = await Promise.all([checksSources ? checkSources() : UNCHECKED, runPhase(first!)])
+  : phasesOf(suite, batchesOf(suite, remaining))
+const [{ types, style }] = await Promise.all([checksSources() ? checkSources() : UNCHECKED, runPhase(first!)])
 for (const phase of later) await runPhase(phase)
 
 const typeErrors = types.reduce((total, one) => total + one.count, 0)
@@ -147,12 +134,8 @@ const failed = results.reduce((total, one) => total + one.failed, sourceErrors +
 const skipped = results.flatMap((one) => one.skipped)
 const failedFiles = isSelected ? [] : rememberFailures(sourceErrors > 0)
 if (has('--times')) console.log(timesOf(results, loadingCpuMs))
-if (has('--record'))
-  recordDurations(
-    suite,
-    results.filter((one) => one.failed === 0)
-  )
-if (!isSelected && skipped.length > 0) console.log(`\nSkipped:\n  ${skipped.join('\n  ')}`)
+if (has('--record')) recordTimes(suite, results)
+for (const line of describeSkipped(results)) console.log(line)
 for (const { file, failures } of results) if (failures !== '') console.log(`\nFailed: ${file}\n${failures}`)
 for (const { text } of [...types, style]) process.stdout.write(text)
 if (sourceErrors > 0) console.log(`${typeErrors} type errors, ${style.count} style errors`)

@@ -23,6 +23,8 @@ export interface PoolInit {
   lanes: number
   /** Receives each file as soon as it is complete. */
   onFile: (result: FileResult) => void
+  /** Receives each file again once its process has exited cleanly. Until then, the file may still turn out to leak or crash. */
+  onPass?: (result: FileResult) => void
   /** Receives the titles of the tests and all other output as it arrives. @default output is shown only for failures */
   print?: ((text: string) => void) | undefined
   /** How long a process may be silent beyond the timeout of its current test, or while it loads. @default 5 minutes */
@@ -118,6 +120,7 @@ export class Pool {
       this.#report(result)
     })
     this.loadingCpuMs += exit.loadingCpuMs ?? 0
+    if (exit.isComplete && exit.problem === undefined) for (const result of results) this.#init.onPass?.(result)
     const output = exit.output.trim() === '' ? '' : `\nThe output of the process ends with:\n${exit.output}\n`
     const failed = results.findLast((one) => one.failed > 0)
     if (exit.isComplete && failed !== undefined) failed.failures += output

@@ -5,15 +5,16 @@
 import { appendFileSync, readFileSync } from 'node:fs'
 import { enableCompileCache, flushCompileCache } from 'node:module'
 import { join, relative } from 'node:path'
-import { format } from 'node:util'
+import { fileURLToPath } from 'node:url'
+import { format, getCallSites } from 'node:util'
 import Mocha from 'mocha'
 
 export interface FileResult {
   file: string
   passed: number
   failed: number
-  /** The titles of the skipped tests. */
-  skipped: string[]
+  /** The skipped tests, each with what the machine lacks for it. */
+  skipped: { title: string; lacks?: string | undefined }[]
   /** The details of the failures, or an empty string. */
   failures: string
   wallMs: number
@@ -52,6 +53,13 @@ function cpuMs(): number {
   return fields.slice(11, 15).reduce((sum, ticks) => sum + Number(ticks) * TICK_MS, 0)
 }
 
+/** Reads the `// lacks:` comment that `test/style.test.ts` demands of each skip, without a clause that explains the need. */
+function readLack(script: string, lineNumber: number): string | undefined {
+  const path = script.startsWith('file:') ? fileURLToPath(script) : script
+  const line = readFileSync(path, 'utf8').split('\n')[lineNumber - 1] ?? ''
+  return /\/\/ lacks: (.+?)(?:, (?:by )?wh(?:o|ose|ich|ere) .*)?$/.exec(line)?.[1]
+}
+
 /** Prints every title, but leaves the failures and the totals to the runner. */
 class Titles extends Spec {
   override epilogue(): void {}
@@ -67,6 +75,8 @@ export default class ProgressReporter {
   readonly #suitesLeft: Set<Mocha.Suite>
   #file = ''
   #step: Mocha.Runnable | undefined
+  /** The reason for the latest skip. A skip in a hook applies to all tests that mocha then reports as pending. */
+  #lacks: string | undefined
   #wallMs = performance.now()
   #cpuMs = cpuMs()
 
@@ -77,6 +87,7 @@ export default class ProgressReporter {
     ;new (options.reporterOptions?.titles === undefined ? Base : Titles)(runner, options)
     this.#suitesLeft = new Set(runner.suite.suites.filter((suite) => runner.grepTotal(suite) > 0))
     this.#stretchTimeouts()
+    this.#watchSkips()
     this.#send({ type: 'loaded', cpuMs: this.#cpuMs })
 
     const events = Mocha.Runner.constants
@@ -95,7 +106,10 @@ export default class ProgressReporter {
     })
     runner.on(events.EVENT_TEST_PENDING, (test: Mocha.Test) => {
       this.#enter(test.file)
-      this.#current().result.skipped.push(test.fullTitle())
+      this.#current().result.skipped.push({
+        title: test.fullTitle(),
+        lacks: test.body === '' ? undefined : this.#lacks
+      })
     })
     runner.on(events.EVENT_TEST_FAIL, (test: Mocha.Test) => this.#current().failed.push(test))
     runner.once(events.EVENT_RUN_END, () => {
@@ -121,6 +135,18 @@ export default class ProgressReporter {
       timeout.call(this, ms)
       changed(this)
       return this
+    }
+  }
+
+  #watchSkips(): void {
+    const { skip } = Mocha.Context.prototype
+    const note = (lacks: string | undefined): void => {
+      this.#lacks = lacks
+    }
+    Mocha.Context.prototype.skip = function () {
+      const { scriptName, lineNumber } = getCallSites(2)[1]!
+      note(readLack(scriptName, lineNumber))
+      return skip.call(this)
     }
   }
 

@@ -16,5 +16,5 @@ export async function findUntestedSandbox(results: readonly FileResult[]): Promi
   const [skipped] = results.find(({ file }) => file === CONFINEMENT_TESTS)?.skipped ?? []
   return skipped === undefined
     ? undefined
-    : `The confinement test "${skipped}" was skipped. Its condition in ${CONFINEMENT_TESTS} says what this machine lacks.`
+    : `The confinement test "${skipped.title}" was skipped. Its condition in ${CONFINEMENT_TESTS} says what this machine lacks.`
 }

@@ -26,17 +26,18 @@ async function errorsOf(tool: string, args: string[], error: RegExp): Promise<Er
 }
 
 /**
- * Runs the type checker and then the linter. Browser code has different types, so it is checked as
+ * Runs the type checker concurrently with the linter. Browser code has different types, so it is checked as
  * separate projects. The checker uses one thread, because several threads would check the same types repeatedly.
  */
 export async function checkSources(): Promise<Sources> {
+  const pattern = /^\S+:\d+:\d+ .*━|^\S+ (?:format|assist\S*) ━/gm
+  const style = errorsOf('biome', ['check', '--colors=off', '.'], pattern)
   const types: Errors[] = []
   for (const project of ['.', 'node/http/page', 'examples/box-office/page'])
     types.push(
       await errorsOf('tsc', ['--noEmit', '--singleThreaded', '--pretty', 'false', '-p', project], /error TS\d+/g)
     )
-  const pattern = /^\S+:\d+:\d+ .*━|^\S+ (?:format|assist\S*) ━/gm
-  return { types, style: await errorsOf('biome', ['check', '--colors=off', '.'], pattern) }
+  return { types, style: await style }
 }
 
 export const UNCHECKED: Sources = { types: [], style: { count: 0, text: '' } }

@@ -55,7 +55,7 @@ describe('the test runner', () => {
 
   it('counts what passed, failed and was skipped in each file, and says why', () => {
     assert.deepEqual(counts(results), { good: [2, 0], bad: [1, 1] })
-    assert.deepEqual([results['good']!.failures, results['bad']!.skipped], ['', ['three']])
+    assert.deepEqual([results['good']!.failures, results['bad']!.skipped], ['', [{ title: 'three' }]])
     assert.match(results['bad']!.failures, /two:\s+Error: as it must/)
   })
 

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { playApplication } from '../../../../../scripts/src/swarm/application/play.ts'
 import { type DaemonHost, SimulatedDaemon } from '../../../../../scripts/src/swarm/daemon.ts'
-import { type ApplicationEpisode, drawApplicationEpisode } from '../../../../../sim/swarm/application-episode.ts'
+import type { ApplicationEpisode } from '../../../../../sim/swarm/application-episode.ts'
 import { shrinkApplicationEpisode } from '../../../../../sim/swarm/shrink.ts'
 import type { Authority } from '../../../../../src/overlay/protocol/events.ts'
 import { HALT_KEYS } from '../../../../../src/overlay/protocol/snapshot.ts'
@@ -29,10 +29,6 @@ describe('scripts/swarm --application', function () {
   this.timeout(120_000)
   for (const { story, ...episode } of EPISODES)
     it(story, async () => assert.deepEqual((await playApplication(episode)).breaches, []))
-
-  for (const seed of [3, 4, 5])
-    it(`seed ${seed} breaks no law`, async () =>
-      assert.deepEqual((await playApplication(drawApplicationEpisode(seed))).breaches, []))
 
   it('a peer that loses its stored halts breaks law 1', async () => {
     const { breaches } = await playApplication(EPISODES[0]!, ForgetfulDaemon)
