@@ -7,14 +7,20 @@ import { isAllRemoved } from '../../../src/overlay/bundles/needed-bundles.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { TrustedRoot } from '../../../src/overlay/protocol/events.ts'
 import { targetOf } from '../../../src/overlay/protocol/lifecycle.ts'
-import { hasLeft, isLeaving, type ObjectRecord, type PeerRecord } from '../../../src/overlay/protocol/record.ts'
+import {
+  hasLeft,
+  isLeaving,
+  type ObjectRecord,
+  type PeerRecord,
+  type VersionVector
+} from '../../../src/overlay/protocol/record.ts'
 import { abortOf } from '../../../src/overlay/rollout/objects/aborts.ts'
 import { listNextStops } from '../../../src/overlay/rollout/objects/target.ts'
 import { finishTarget } from '../../../src/statements/statement.ts'
 import { parseRoot } from '../../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../../src/trust/rotation.ts'
 import type { Entry, Manifest } from '../../../src/upgrade/manifest.ts'
-import { decodeVersion, findApplicationRole, settleKind } from '../../../src/upgrade/version-facts.ts'
+import { decodeVersion, findApplicationRole, isFromServiceFile } from '../../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
 import { readRollbackFacts } from '../../bundles/release-record.ts'
 import { canRollBack } from '../../bundles/rollback.ts'
@@ -294,11 +300,12 @@ function describeKind({ classes }: Manifest, record: string | null | undefined):
   const application = findApplicationRole(classes)
   if (application === undefined) return {}
   const { kind, repeats } = decodeVersion(classes[0]!)
-  const settled = record === undefined ? kind : settleKind(kind, record !== null)
+  const hasReleaseRecord = record === undefined ? undefined : record !== null
+  const isDeployed = application === 'release' && isFromServiceFile(kind, hasReleaseRecord)
   return {
     application,
     ...(kind === 'rollback' && { restores: repeats }),
-    ...(settled === 'release' && { fromServiceFile: true })
+    ...(isDeployed && { fromServiceFile: true })
   }
 }
 
@@ -405,7 +412,7 @@ function listPauses(peer: Peer): PauseStatus[] {
 }
 
 /** @param own the up-to-date records of this peer's own objects */
-function peerStatus(init: StatusInit, record: PeerRecord, own: Readonly<Record<string, ObjectRecord>>): PeerStatus {
+function peerStatus(init: StatusInit, record: PeerRecord, own: VersionVector): PeerStatus {
   const { peer, failure, relaying } = init
   const { group, labels, addresses, head, objects } = record
   const self = record.peer === peer.id
@@ -532,7 +539,7 @@ const failureOf = (record: PeerRecord, failure: FailedAddress | undefined): Fail
 function ownObjects(peer: Peer): Record<string, ObjectRecord> {
   const objects: Record<string, ObjectRecord> = {}
   for (const [name, object] of peer.objects) {
-    const since = peer.objectRecords[name]?.since
+    const since = peer.versionVector[name]?.since
     objects[name] = { ...object.record(), ...(since === undefined ? {} : { since }) }
   }
   return readableObjects(objects)
