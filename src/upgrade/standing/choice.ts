@@ -1,4 +1,5 @@
 /** Chooses the version that a host installs, from the standings of that service alone (SPEC L47, L48). */
+import { isFromServiceFile } from '../version-facts.ts'
 import { findNewest, findVersion, type ServiceEvidence, type VersionEvidence, type VersionFault } from './evidence.ts'
 import { findAwaited, findOutdating, findPrerequisite } from './migration-order.ts'
 import { findCurrent, isWithdrawn, judgeVersion } from './standing.ts'
@@ -146,7 +147,7 @@ export function findBarringFault(
   held: number
 ): VersionFault | undefined {
   // A first version may be that of a hand-written program, which can fail until its other hosts have started.
-  if (!one.isOfApplication || one.kind === 'first') return undefined
+  if (!one.isOfApplication || !isFromServiceFile(one.kind)) return undefined
   // The version may be the only repair for a host whose own has been taken back, so its guard weighs the two.
   if (findVersion(service, held)?.isTakenBack === true) return undefined
   return one.isCleared ? judgeVersion(service, one).fault : undefined
