@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { unlessCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
-import { HOST_KEYS, isReplaceable, keptBytes } from '../../src/overlay/protocol/snapshot.ts'
+import { discardDamaged, isReplaceable, keptBytes } from '../../src/overlay/protocol/snapshot.ts'
 import { openTrust, type Trust } from '../../src/trust/trust.ts'
 import { DESCRIPTION_FILE } from '../../src/upgrade/application/application-description.ts'
 import { type Bundles, openBundles } from '../bundles/bundles.ts'
@@ -176,13 +176,13 @@ async function openPeerStore(options: PeerOptions, opened: CloseStack): Promise<
     const unignored = await describeUnignored(join(data, 'peer.key'), data)
     if (unignored !== undefined) log.warn(unignored)
   }
-  const damagedHosts = [...store.damaged].filter((name) => name.startsWith(HOST_KEYS))
-  if (damagedHosts.length > 0) {
+  const discarding = discardDamaged([...store.damaged], Date.now())
+  if (discarding.put.length + discarding.delete.length > 0) {
     log.warn(
-      { damaged: damagedHosts },
-      'stored records of other hosts are damaged; those hosts are listed again when they are online'
+      { damaged: [...store.damaged] },
+      'stored records of other hosts are damaged; they are fetched again when other peers are online'
     )
-    store.commit({ put: [], delete: damagedHosts })
+    store.commit(discarding)
   }
   if (store.damaged.size > 0) {
     const bootstrap = contactsOf(options.bootstrap)

@@ -29,6 +29,7 @@ const KINDS = [
   'entry',
   'statement',
   'halt',
+  'fault',
   'left',
   'peer',
   'locks',

@@ -5,9 +5,9 @@ import type { RecordContent } from './gossip/self-record.ts'
 import type { PeerContext } from './protocol/peer-context.ts'
 import type { ObjectRecord, VersionVector } from './protocol/record.ts'
 import { paceStageOf } from './protocol/version-status.ts'
-import { withLastFailures } from './rollout/applications/release-faults.ts'
 import type { HostedObject } from './rollout/objects/hosted-object.ts'
 import { withWaits } from './rollout/objects/object-record.ts'
+import { withRetries } from './rollout/standing/report-retries.ts'
 
 /** Immediately pushes a change to the group members if they act on it. Other changes are sent in the next round, which may start early. */
 export function announce(peer: Components, now: number): void {
@@ -31,6 +31,7 @@ export function announce(peer: Components, now: number): void {
   // In a large fleet, other peers wait only for failures, new addresses, and the records that schedules depend on.
   const isAwaited = change.forAll || (change.isMinor !== true && view.judged.isAwaited(context.self))
   if (isAwaited || fleet.awaitsEveryChange) antiEntropy.wake(now, isAwaited ? [context.self] : [])
+  peer.host.halts?.onOwnChange()
 }
 
 /** Independent hosts take turns with their neighbours (SPEC S55). */
@@ -48,7 +49,7 @@ function buildContent(peer: Components): RecordContent {
   const { context, host } = peer
   // Only a daemon publishes its waits, because an annex for each of a million simulated peers would cost too much memory.
   if (context.annex.publishesWaits === true) context.annex = withWaits(context.annex, peer.objects.all)
-  context.annex = withLastFailures(context)
+  context.annex = withRetries(context)
   const { log, labels, addresses, annex } = context
   const objects = buildVersionVector(context)
   const { isGone: left, obeyed } = host.departure

@@ -39,10 +39,9 @@ import { MAX_DELTA_ENTRIES } from './protocol/messages.ts'
 import type { PeerContext } from './protocol/peer-context.ts'
 import type { PeerInit, PeerLimits } from './protocol/peer-defaults.ts'
 import { hasLeft, isWrittenOff, type PeerRecord, type VersionVector } from './protocol/record.ts'
-import { entriesUnder, HALT_KEYS, hostedStates, keptBytes, keptObjects } from './protocol/snapshot.ts'
+import { entriesUnder, hostedStates, keptBytes, keptObjects, REPORT_KEYS } from './protocol/snapshot.ts'
 import type { LocalTurnState, OrderMark } from './protocol/turn.ts'
 import { type ComponentName, Reconciler } from './reconcile.ts'
-import { hasApplication } from './rollout/applications/release-faults.ts'
 import type { RunLedger } from './rollout/applications/run-ledger.ts'
 import { withWorkerCrashes } from './rollout/applications/worker-crashes.ts'
 import { type Resolved, resolveClass } from './rollout/hosted-objects.ts'
@@ -54,6 +53,7 @@ import type { PermitState } from './rollout/permits/permits.ts'
 import type { ObjectHost } from './rollout/rollout-components.ts'
 import type { Lock } from './rollout/scheduling/upgrade-locks.ts'
 import type { Standings } from './rollout/standing/standings.ts'
+import { findStoredHalt } from './rollout/standing/stored-halts.ts'
 import { acceptSubmission, checkSubmittedEntry } from './submissions.ts'
 
 type ObjectEvent = EventOf<
@@ -237,7 +237,7 @@ export class Peer {
     const { halts } = this.#host
     const records = [...this.records(), ...(this.#gossip.hosts?.listRemembered() ?? [])]
     if (halts === undefined) return records
-    return records.map((one) => (this.neighbours.isConnected(one.peer) ? one : halts.withoutClearedFailures(one)))
+    return records.map((one) => (this.neighbours.isConnected(one.peer) ? one : halts.withoutDismissed(one)))
   }
   /** Whether this peer knows a host only from earlier, so that its view has no record of it. */
   isRemembered(peer: string): boolean {
@@ -263,14 +263,19 @@ export class Peer {
     return peer === this.id ? this.#context.annex : (this.view.annexes.get(peer)?.annex ?? NO_FIELDS)
   }
   /** Returns why the rollout of a version is halted, or undefined if no peer is held back. */
-  haltOf(one: LineageVersion, object: string): (Halt & { waiting: number }) | undefined {
-    const { guards, standings } = this.#host
-    const halt = guards.findHalt(one.entry, object, decodeVersion(one.upgrade)) ?? standings.findHalt(object, one, 0)
+  haltOf(one: LineageVersion, object: string): (Halt & { waiting: number; unconfirmed: string[] }) | undefined {
+    const { guards, standings, halts } = this.#host
+    const halt =
+      guards.findHalt(one.entry, object, decodeVersion(one.upgrade)) ??
+      standings.findHalt(object, one, 0) ??
+      findStoredHalt(this.#host, object, one)
     if (halt === undefined) return undefined
     const sparesNewHosts = findWaiver(standings.of(object), standings.at(object, one), 0) === 'timing and guard'
     const guarded = this.knownRecords().filter(({ objects }) => !sparesNewHosts || objects[object]?.version !== 0)
     const waiting = guards.countHeld(halt, one, object, guarded)
-    return waiting === 0 ? undefined : { ...halt, waiting }
+    const reporters = halts?.listUnconfirmed(one.entry, object).map(({ peer }) => peer) ?? []
+    const unconfirmed = [...new Set([...reporters, ...(halts?.listDamagedPeers(one.version) ?? [])])]
+    return waiting === 0 ? undefined : { ...halt, waiting, unconfirmed }
   }
   /** The addresses of other live processes with this peer's identity, or undefined if none is known. */
   get duplicates(): readonly string[] | undefined {
@@ -600,6 +605,7 @@ export class Peer {
     this.#hasBooted = true
     this.#host.departure.join()
     this.#host.adopted.boot()
+    this.#host.expectReports(this.now)
     // Take the incarnation from the clock, so that it also exceeds the incarnations of any earlier runs that this disk has no
     // record of (P12).
     this.#gossip.ownRecord.startIncarnation(Math.floor(this.#context.unixTime() / 1000) - 1)
@@ -631,6 +637,7 @@ export class Peer {
     if (message.kind === 'neighbour' && message.record !== undefined)
       this.admission.onIntroduction(from, message.record)
     if (!this.admission.mayReceive(from, message.kind)) return
+    if (message.kind === 'summary' || message.kind === 'digest') this.#host.onExchange()
     switch (message.kind) {
       case 'ticket':
         return this.admission.onTicket(from, message.ticket, message.root)
@@ -690,6 +697,7 @@ export class Peer {
 
   /** Sends a new neighbour a summary and the list of pieces that this peer has. */
   #greet(peer: string): void {
+    this.#host.halts?.remind(peer)
     // A group member may have missed records that were pushed before it became a neighbour.
     if (this.membership.isGroupMember(peer))
       for (const signed of this.view.forGroup()) this.#gossip.antiEntropy.push([peer], signed)
@@ -704,7 +712,7 @@ export class Peer {
   }
 
   #onHalt(from: string, message: MessageOf<'halt'>): void {
-    const learned = this.#gossip.ingest.receiveSighting(message)
+    const learned = this.#gossip.ingest.receiveSighting(from, message)
     if (this.#isAcceptable(from, learned) && learned.sighting !== undefined)
       this.#host.openHalts().onOffered(from, learned.sighting, message.ageMs)
   }
@@ -714,7 +722,8 @@ export class Peer {
     if (peer === this.id) return
     this.#host.successes?.read(this.annexOf(peer))
     this.#gossip.hosts?.onHeard(peer)
-    this.#host.readFaultsOf(peer)
+    const signed = this.view.signed(peer)
+    if (signed !== undefined) this.#host.readFaults(signed)
   }
 
   #onDelta(from: string, delta: Extract<Message, { kind: 'delta' }>): void {
@@ -853,7 +862,7 @@ export class Peer {
     }
     // A record may arrive before the release that it reports on.
     this.#host.halts?.onLogChange()
-    if (hasApplication(this.log.schema)) for (const { record } of this.view.all()) this.#host.readFaultsOf(record.peer)
+    for (const signed of this.view.all()) this.#host.readFaults(signed)
     this.#components.retention.register()
     const { successes } = this.#host
     if (successes !== undefined) for (const { record } of this.view.all()) successes.read(this.annexOf(record.peer))
@@ -867,7 +876,8 @@ export class Peer {
     this.#gossip.ingest.restore(keptBytes(snapshot, 'entry/'), entriesUnder(snapshot, 'statement/'))
     this.#host.acceptances?.restore(snapshot)
     this.#host.directives?.restore(snapshot)
-    if (entriesUnder(snapshot, HALT_KEYS).length > 0) this.#host.openHalts().restore(snapshot)
+    if (REPORT_KEYS.some((prefix) => entriesUnder(snapshot, prefix).length > 0))
+      this.#host.openHalts().restore(snapshot)
     // Discard the resulting writes, because the restored data is already durable.
     this.#context.outbox.drain()
   }

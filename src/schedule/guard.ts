@@ -42,6 +42,8 @@ export interface Evidence {
   /** The number of peers that run the version or a later one. */
   readonly run: number
   readonly unhealthy: number
+  /** Like `failedOutsideSample`, but for unhealthy peers. */
+  readonly unhealthyOutsideSample?: number
   /** The calls of the peers that run exactly this version and have a baseline from before their upgrade. */
   readonly calls: ComparedCalls
   /** The peers that run exactly this version, and the peers that still run an older version. Peers without calls are omitted. */
@@ -161,7 +163,10 @@ function tooManyFailed(evidence: Evidence, limit: number | undefined): Halt | un
 }
 
 function tooManyUnhealthy(evidence: Evidence, limit: number | undefined): Halt | undefined {
-  const { of, unhealthy, run } = evidence
+  const { of, unhealthyOutsideSample = 0 } = evidence
+  const beside = limit === 0 ? unhealthyOutsideSample : 0
+  const unhealthy = evidence.unhealthy + beside
+  const run = evidence.run + beside
   if (limit === undefined || !isAbove(unhealthy, run, limit)) return undefined
   const finding = `${unhealthy} of ${run} ${of} that run the version are unhealthy (limit ${formatPercent(limit / MILLION)})`
   return halt('unhealthy', finding, culpritsOf(evidence, 'unhealthy'), sparesNone)

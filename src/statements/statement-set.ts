@@ -157,6 +157,10 @@ export class StatementSet {
     return countRetriesFor(this.#about('retry', entryHash), peer)
   }
 
+  listRetries(entryHash: string, peer: string): StatementOf<'retry'>[] {
+    return this.#about('retry', entryHash).filter(({ body }) => (body.peer ?? peer) === peer)
+  }
+
   /** Returns the orders of `upstart restart` for a peer, in the order of their arrival. */
   restartOrders(peer: string): readonly StatementOf<'retry'>[] {
     return this.#about('retry', peer)
@@ -226,7 +230,7 @@ export class StatementSet {
  * Derives the signing time from the sequence number, which `upstart` sets to the time in microseconds. Other tools may number
  * statements differently, so a time after the expiry is treated as unknown.
  */
-const signedAt = ({ body, expires }: Statement): number =>
+export const signedAt = ({ body, expires }: Statement): number =>
   body.sequence / 1000 < expires ? Math.floor(body.sequence / 1000) : 0
 
 const countRetriesFor = (retries: readonly StatementOf<'retry'>[], peer: string): number =>

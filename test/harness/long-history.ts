@@ -3,9 +3,8 @@ import { readSigners } from '../../node/cli/options.ts'
 import { changeCopy, readCopy } from '../../node/store/store.ts'
 import { sha256 } from '../../src/canonical-json.ts'
 import { CLEARED, RELEASE_HASH_LENGTH } from '../../src/overlay/protocol/release-facts.ts'
-import { entryKey, keptBytes, statementKey } from '../../src/overlay/protocol/snapshot.ts'
+import { entryKey, keptBytes, RELEASE_FACTS, statementKey } from '../../src/overlay/protocol/snapshot.ts'
 import { RUN_FACTS } from '../../src/overlay/rollout/applications/migration-runs.ts'
-import { RELEASE_FACTS } from '../../src/overlay/rollout/applications/release-memory.ts'
 import type { Signer } from '../../src/trust/keys.ts'
 import {
   type Envelope,

@@ -191,10 +191,12 @@ function retryEffect({ peer }: Command<'retry'>, upgrade: LoggedUpgrade, status:
     status.tally.objects.some(
       ({ object, versions }) => names.has(object) && versions.some((one) => one.version === version && one.failed > 0)
     )
-  // A host that was restored from a backup has lost the failure that the other peers remember.
-  const isRemembered = status.halts?.some(
-    (one) => one.version === version && one.cause === 'rolled-back' && (peer === null || one.peers.includes(peer))
-  )
+  // The other peers remember the fault of a host that is absent, was removed, or was restored from a backup.
+  const isRemembered = status.halts?.some((one) => {
+    if (one.version !== version) return false
+    if (one.unconfirmed?.some((reporter) => (peer ?? reporter) === reporter)) return true
+    return one.cause === 'rolled-back' && (peer === null || one.peers.includes(peer))
+  })
   if (hasFailed || isCounted || isRemembered === true || (peer !== null && known.length === 0)) return ACTS
   if (isRunHalted(status, upgrade)) {
     const remedy = advise('retry', 'run that command again', upstart`migrate-again ${version}`)

@@ -138,10 +138,11 @@ const haltOf = ({ halts = [] }: Known, { object, version }: OfVersion): HaltStat
   halts.find((one) => one.object === object && one.version === version)
 
 const listAbsent = (status: Known, peers: readonly string[]): string[] =>
-  peers.filter((id) => status.peers.some(({ peer, missed }) => peer === id && missed))
+  peers.filter((id) => status.peers.some((one) => one.peer === id && one.missed && !isGone(one)))
 
 /** Whether another problem reports the cause of a halt. The crashes of a host that is off, or was restored, show in no other problem. */
 function isExplained(status: Known, halt: HaltStatus, cases: number, failed: number): boolean {
+  if (halt.unconfirmed !== undefined && cases + failed === 0) return false
   if (cases > 0 && isAboutCalls(halt))
     return halt.blamesVersion || findSharedOutage(status.peers, halt.object) !== undefined
   if (isAboutCalls(halt)) return false
@@ -234,7 +235,8 @@ export const VERSION_KINDS = {
     text: ({ subject, facts }) => `the roll-out of ${facts.className} ${subject.version} is halted`,
     remedy: (problem, { status, peers }) => {
       const [absent] = listAbsent(status, peers)
-      if (absent === undefined && isFailureLost(status, versionIn(problem)))
+      const isStored = haltOf(status, versionIn(problem))?.unconfirmed !== undefined
+      if (absent === undefined && (isStored || isFailureLost(status, versionIn(problem))))
         return retryOrLeave(status, versionIn(problem))
       if (absent === undefined) return chooseRemedy(status, versionIn(problem), peers)
       return [
@@ -244,7 +246,14 @@ export const VERSION_KINDS = {
           'if the fault has passed',
           step('start the host that reported it', null, hostOf(status, absent))
         ),
-        removePeer(status, absent, 'if that host was at fault and does not come back')
+        // A peer of upstart-peer 0.7.0 ends such a report only when its host is removed.
+        isStored
+          ? option(
+              'retry',
+              'if that host was at fault',
+              step('end its report', upstart`retry ${versionIn(problem).version}`)
+            )
+          : removePeer(status, absent, 'if that host was at fault and does not come back')
       ]
     },
     affectsClients: () => true,

@@ -71,6 +71,11 @@ export interface HaltStatus {
   peers: string[]
   /** The number of known peers that the guard holds back. */
   waiting: number
+  /**
+   * The peers for which only a stored report speaks, because they are absent, were removed or have forgotten their fault, and the peers
+   * whose copy of a report is damaged. `upstart retry` ends such reports. The field is omitted if there are none.
+   */
+  unconfirmed?: string[]
 }
 
 export interface TrafficStatus {
@@ -112,7 +117,7 @@ export function trafficStatusOf(peer: Peer): TrafficStatus {
       if (canaries !== undefined) status.canaries.push(canaries)
       const halt = one.version > oldest ? peer.haltOf(one, object) : undefined
       if (halt === undefined) continue
-      const { cause, sentence: text, peers, waiting } = halt
+      const { cause, sentence: text, peers, waiting, unconfirmed } = halt
       status.halts.push({
         object,
         version: one.version,
@@ -120,7 +125,8 @@ export function trafficStatusOf(peer: Peer): TrafficStatus {
         blamesVersion: blamesVersion(cause),
         text,
         peers: [...peers],
-        waiting
+        waiting,
+        ...(unconfirmed.length > 0 && { unconfirmed })
       })
     }
   }

@@ -13,7 +13,7 @@ import type { Entry, Manifest } from '../../upgrade/manifest.ts'
 import { checkSchedules } from '../../upgrade/schedule-checks.ts'
 import type { Topic, Trusted } from '../protocol/events.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import type { SignedRecord } from '../protocol/record.ts'
+import { isWrittenOff, type SignedRecord } from '../protocol/record.ts'
 import { entryKey, statementKey } from '../protocol/snapshot.ts'
 import type { PeerHistory } from './peer-history.ts'
 import type { Roots } from './roots.ts'
@@ -106,12 +106,15 @@ export class Ingest {
   }
 
   /** Verifies a sighting that another peer has stored. It is no sign of life, so it does not enter the view (SPEC S58). */
-  receiveSighting(encoded: EncodedSighting): Ingested & { sighting?: Sighting } {
-    const { authority, admission, self } = this.#context
+  receiveSighting(from: string, encoded: EncodedSighting): Ingested & { sighting?: Sighting } {
+    const { authority, admission, statements } = this.#context
     const sighting = attempt(() => openSighting(authority, encoded))
     if (sighting instanceof Refusal) return { what: 'forged', refusal: sighting }
-    if (!admission.covers(sighting.signed)) return { what: 'stranger' }
-    return sighting.signed.record.peer === self ? { what: 'known' } : { what: 'new', sighting }
+    // The sender vouches that it has stored the sighting while its host was a member, so the sender has to be one.
+    const { record } = sighting.signed
+    const sender = this.#view.get(from) ?? (record.peer === from ? record : undefined)
+    if (sender !== undefined && isWrittenOff(sender, statements)) return { what: 'stranger' }
+    return admission.hasCovered(sighting.signed) ? { what: 'new', sighting } : { what: 'stranger' }
   }
 
   /**

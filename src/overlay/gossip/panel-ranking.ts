@@ -99,7 +99,7 @@ export class PanelRanking extends Ranking {
     if (reported === undefined || this.#filter.by === 'class') return this.members
     let { members } = this
     for (const [peer, { record }] of reported) {
-      const place = this.rank(record)
+      const place = this.#placeIn(record)
       if (place === undefined) continue
       const candidate = this.candidateOf(record, place)
       const others = members.filter((one) => one.peer !== peer)
@@ -115,9 +115,13 @@ export class PanelRanking extends Ranking {
   }
 
   protected rank(record: PeerRecord): number | undefined {
+    const counts = this.#subject !== undefined && countsFor(this.#subject.object, record, this.context.statements)
+    return counts ? this.#placeIn(record) : undefined
+  }
+
+  /** Returns the place of a host that matches the filter, whether or not it is still a member. */
+  #placeIn(record: PeerRecord): number | undefined {
     const filter = this.#filter
-    if (this.#subject === undefined || !countsFor(this.#subject.object, record, this.context.statements))
-      return undefined
     if (filter.by === 'label' && !filter.values.includes(record.labels[filter.label] ?? '')) return undefined
     if (this.#independent !== undefined && !selectsPeer(this.#independent.schedule.when, record)) return undefined
     const place = this.ownPlaceOf(record.peer)

@@ -75,6 +75,11 @@ export class TicketAdmission implements Admission {
     return !(opened instanceof Refusal) && this.isGood(opened)
   }
 
+  hasCovered({ record: { peer, labels, objects, ticket } }: SignedRecord): boolean {
+    if (ticket === undefined) return false
+    return !(this.#open(ticket, { peer, labels, objects: Object.keys(objects) }) instanceof Refusal)
+  }
+
   maySend(to: string, kind: Message['kind']): boolean {
     return TO_STRANGERS.has(kind) || this.admits(to)
   }

@@ -16,6 +16,8 @@ export interface Admission {
   isGood(ticket: Ticket): boolean
   /** Whether a record may be stored and forwarded. */
   covers(signed: SignedRecord): boolean
+  /** Whether a record has a ticket of this fleet, even one that has expired or was revoked. */
+  hasCovered(signed: SignedRecord): boolean
   maySend(to: string, kind: Message['kind']): boolean
   mayReceive(from: string, kind: Message['kind']): boolean
   /** Charges one entry or statement to the budget that all unadmitted peers share. Returns false if the budget is used up. */
@@ -38,6 +40,7 @@ export const OPEN_FLEET: Admission = {
   admits: () => true,
   isGood: () => true,
   covers: () => true,
+  hasCovered: () => true,
   maySend: () => true,
   mayReceive: () => true,
   spend: () => true,

@@ -57,10 +57,14 @@ const safetyFields = {
   /** The turn that the peer holds or waits for, and the results from which `upstart restart` continues (SPEC X21, X22). */
   turn: lenient(turnSchema),
   restarts: lenient(z.array(restartResultSchema).max(MAX_RESTART_RESULTS)),
-  /** For each application, the last release that failed here, with the retries before it and its rehearsal's finding (SPEC S58). */
+  /** For each object, the last version that failed here, with the retries before it and its rehearsal's finding (SPEC S58). */
   lastFailures: lenient(
     byObjectSchema(z.object({ version: versionSchema, retries: count, finding: z.enum(FINDING_LEVELS).optional() }))
   ),
+  /** How many retries the peer knows for the versions that it runs or awaits, if any. Releases up to 0.7.0 lack this field (SPEC S58). */
+  retries: lenient(z.array(z.object({ version: versionSchema, count }))),
+  /** The versions against which the peer had stored a report that is now damaged (SPEC S58). */
+  lostReports: lenient(z.array(versionSchema)),
   /** The removed objects that the record no longer lists, but whose processes may not have ended yet (SPEC L30). */
   removing: lenient(z.array(nameSchema)),
   /** The newest releases that hosts have served (SPEC L46). Releases up to 0.6.0 lack this field. */

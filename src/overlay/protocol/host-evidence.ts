@@ -38,7 +38,7 @@ export function readHostEvidence(host: ObservedHost, judged: JudgedVersion, time
     peer,
     isReachable,
     state,
-    badRequests: findErrors(host) ?? findSlowness(traffic, judged.slower),
+    badRequests: findBadRequests(host, judged.slower),
     isBusy: calls - failed >= PROVING_SUCCESSES,
     provenRoutes: host.proven?.version === judged.version ? host.proven.routes : []
   }
@@ -65,7 +65,12 @@ export function isLongMigration(record: ObjectRecord, version: number, time: num
   return isMigrating && time - 1000 * since >= LONG_MIGRATION_MS
 }
 
-function findErrors({ record, traffic }: ObservedHost): BadRequests | undefined {
+type HostFigures = Pick<ObservedHost, 'record' | 'traffic'>
+
+export const findBadRequests = (host: HostFigures, slower: Slower | undefined): BadRequests | undefined =>
+  findErrors(host) ?? findSlowness(host.traffic, slower)
+
+function findErrors({ record, traffic }: HostFigures): BadRequests | undefined {
   const now = traffic?.recent ?? record.calls?.now
   // Any visitor can cause a few failures.
   if (now === undefined || now.failed < DECISIVE_FAILURES) return undefined

@@ -9,10 +9,33 @@ export const rootKey = ({ version, hash }: Head): string => `root/${padded(versi
 export const statementKey = (hash: string): string => `statement/${hash}`
 /** The prefixes of signed data, which can be fetched again from other peers. Roots come first, because they verify the rest. */
 export const SIGNED_KEYS = ['root/', 'entry/', 'statement/']
-/** The evidence against releases (SPEC S58), and the known hosts, whose loss allows nothing (O31). */
+/** The reports of other hosts against releases, all other reports, and the times at which reports were found damaged (SPEC S58). */
 export const HALT_KEYS = 'halt/'
+export const FAULT_KEYS = 'fault/'
+export const LOST_REPORT_KEYS = 'lost-report/'
+export const REPORT_KEYS = [HALT_KEYS, FAULT_KEYS, LOST_REPORT_KEYS]
+/** The known hosts (O31) and the served and cleared releases (L46). Gossip brings both back. */
 export const HOST_KEYS = 'known-hosts/'
-export const isReplaceable = (key: string): boolean => [...SIGNED_KEYS, HOST_KEYS].some((kind) => key.startsWith(kind))
+export const RELEASE_FACTS = 'release-facts'
+const isUnder = (prefixes: readonly string[], key: string): boolean => prefixes.some((one) => key.startsWith(one))
+const isHearsay = (key: string): boolean => isUnder([...REPORT_KEYS, HOST_KEYS, RELEASE_FACTS], key)
+export const isReplaceable = (key: string): boolean => isUnder(SIGNED_KEYS, key) || isHearsay(key)
+
+/**
+ * Returns the write that discards the damaged values which a running peer learns again. A report leaves a note of its loss.
+ * @param time the Unix time in milliseconds
+ */
+export function discardDamaged(
+  damaged: readonly string[],
+  time: number
+): { put: [string, number][]; delete: string[] } {
+  const notes = damaged.filter((key) => isUnder(REPORT_KEYS, key)).map((key) => key.replace(/^.*?\//, LOST_REPORT_KEYS))
+  return {
+    put: notes.map((key) => [key, time]),
+    delete: damaged.filter((key) => isHearsay(key) && !notes.includes(key))
+  }
+}
+
 export const TRAFFIC_KEYS = 'traffic/'
 /** Whether a peer with a full disk may skip writing a key. That is the case if no effect depends on the key's value being durable. */
 export const isExpendable = (key: string): boolean => key.startsWith(TRAFFIC_KEYS) || key.startsWith(HOST_KEYS)

@@ -4,6 +4,7 @@
  */
 
 import type { ConstraintFacts } from '../../schedule/constraints.ts'
+import { SETTLE_MS } from '../../schedule/peer-sample.ts'
 import type { Delay, Reason } from '../../schedule/verdict.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
 import { listApplications } from '../../upgrade/application/standing-releases.ts'
@@ -17,19 +18,17 @@ import type { ClockSkew } from '../gossip/clock-skew.ts'
 import type { Gossip } from '../gossip/gossip-components.ts'
 import type { PeerHistory } from '../gossip/peer-history.ts'
 import { placeOf } from '../gossip/places.ts'
-import { findSighting } from '../gossip/sighting.ts'
 import type { Membership } from '../membership/membership.ts'
 import { type AnnexFields, changedFields, type FinishStep, NO_FIELDS } from '../protocol/annex.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { isWrittenOff, MAX_AWAITED, type PeerRecord } from '../protocol/record.ts'
+import { isWrittenOff, MAX_AWAITED, type PeerRecord, type SignedRecord } from '../protocol/record.ts'
+import { RELEASE_FACTS } from '../protocol/snapshot.ts'
 import { explainsAbsence, hasBegun } from '../protocol/turn.ts'
 import type { OtherHost } from './applications/asset-wait.ts'
-import { HaltReports } from './applications/halt-reports.ts'
 import { MigrationRuns } from './applications/migration-runs.ts'
-import { hasApplication, listFaults } from './applications/release-faults.ts'
-import { RELEASE_FACTS, ReleaseMemory, type StoredMemory } from './applications/release-memory.ts'
+import { ReleaseMemory, type StoredMemory } from './applications/release-memory.ts'
 import { Acceptances } from './documents/acceptances.ts'
 import { Directives } from './documents/directives.ts'
 import { AdoptedClasses } from './objects/adoptions.ts'
@@ -44,8 +43,11 @@ import { CustomSchedules } from './scheduling/custom-schedules.ts'
 import { Guards, type Kill } from './scheduling/guard-evidence.ts'
 import { LocalConditions } from './scheduling/local-conditions.ts'
 import { Rehearsals } from './scheduling/rehearsals.ts'
+import { HaltReports } from './standing/halt-reports.ts'
+import { heedsFaults, listFaults, mayHaveFault } from './standing/host-faults.ts'
 import { HostReports } from './standing/host-reports.ts'
 import { Standings } from './standing/standings.ts'
+import { awaitForgotten } from './standing/stored-halts.ts'
 import { STEADY_RELEASES, Successes } from './standing/successes.ts'
 import { ObjectTraffic, storedHistories } from './traffic/own-traffic.ts'
 import type { TrafficHistory } from './traffic/traffic-history.ts'
@@ -88,8 +90,10 @@ export class ObjectHost {
   forced: Work['request']
   /** This is undefined until the driver reports a deleted file. */
   deletedFiles: DeletedFiles | undefined
-  /** This is undefined until another host reports a fault of a release. */
+  /** This is undefined until another host reports a fault. */
   halts: HaltReports | undefined
+  /** The newest version that was on disk at the boot, and the end of the wait for its reports. The first exchange clears it. */
+  #unchecked: { readonly version: number; readonly until: number } | undefined
   #customSchedules: CustomSchedules | undefined
   #releaseMemory: ReleaseMemory | undefined
   #standings: Standings | undefined
@@ -167,7 +171,7 @@ export class ObjectHost {
   }
   /** This is created on demand, because a peer needs no standing to take the versions of a class in order. */
   get standings(): Standings {
-    this.#standings ??= new Standings(this, new HostReports(this, this.#gossip.view, this.#membership))
+    this.#standings ??= new Standings(this, new HostReports(this, this.#gossip, this.#membership))
     return this.#standings
   }
 
@@ -180,6 +184,8 @@ export class ObjectHost {
 
   /** Returns why a faulty release is not for a host at version `held`, or undefined if it may be installed (L52). */
   awaitStanding(object: string, target: LineageVersion, held: number): Reason | undefined {
+    const forgotten = this.halts && awaitForgotten(this.#observing(), object, target, held)
+    if (forgotten !== undefined) return forgotten
     if (!listApplications(this.log.schema).includes(object)) return undefined
     const halt = this.#observing().standings.findHalt(object, target, held)
     return halt && { kind: 'guard', sentence: `halted: ${halt.sentence}`, peers: halt.peers }
@@ -190,17 +196,51 @@ export class ObjectHost {
     return this.#observing().releaseMemory?.awaitLog(now)
   }
 
+  /** A peer cannot tell whether its disk was restored from a backup that has a version, but not its own fault on it (S58). */
+  expectReports(now: number): void {
+    const { version } = this.log.head
+    if (version > 1) this.#unchecked = { version, until: now + shortened(SETTLE_MS) }
+  }
+
+  /** A neighbour returns this peer's reports before its first summary or digest. */
+  onExchange(): void {
+    if (this.#unchecked === undefined) return
+    this.#unchecked = undefined
+    this.context.report('view')
+  }
+
+  /** Returns a wait if this peer has just started, and no neighbour has yet had the chance to tell it of a halt. */
+  awaitReports(target: LineageVersion, now: number): Delay | undefined {
+    if (this.#unchecked === undefined) return undefined
+    const { version, until } = this.#unchecked
+    if (target.version > version || now >= until) return undefined
+    if (!heedsFaults(target) || this.#observing().#membership.isAlone) return undefined
+    const sentence = 'has just started, and waits to hear from another peer whether the version is halted'
+    return { reason: { kind: 'turn', sentence }, inMs: until - now }
+  }
+
   openHalts(): HaltReports {
-    this.halts ??= new HaltReports(this.context, this.#gossip, this.acceptances)
+    this.halts ??= new HaltReports(this, this.#gossip)
     return this.halts
   }
 
-  /** Stores what the view's record and annex of a peer say about the faults of releases (S58). */
-  readFaultsOf(peer: string): void {
-    if (peer === this.self || !hasApplication(this.log.schema)) return
-    const sighting = findSighting(this.#gossip.view, peer)
-    if (sighting === undefined) return
-    if (this.halts !== undefined || listFaults(sighting, this.log).length > 0) this.openHalts().read(sighting)
+  /** Stores what a record in the view and its annex say about the faults of versions (S58). */
+  readFaults(signed: SignedRecord): void {
+    const { peer } = signed.record
+    if (peer === this.self) return
+    const annex = this.#gossip.view.annexes.get(peer)
+    const hasFault = mayHaveFault(signed, annex) && listFaults({ signed, annex }, this.log).length > 0
+    if (hasFault || annex?.annex.lostReports !== undefined) this.openHalts()
+    this.halts?.onHeard({ signed, annex })
+  }
+
+  /** A version on a disputed branch of a fork has no standing. */
+  isCleared(object: string, one: LineageVersion): boolean {
+    return this.log.schema.at(object, one.version)?.entry === one.entry && this.standings.at(object, one).isCleared
+  }
+
+  isSilent(peer: string): boolean {
+    return this.#membership.isSilent(peer)
   }
 
   createTraffic(owner: { readonly state: ObjectState }): ObjectTraffic {

@@ -16,14 +16,13 @@ import { changedFields } from '../../protocol/annex.ts'
 import type { EventOf } from '../../protocol/events.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { CLEARED, CORRECTED, type ReleaseFact, SERVED, showsCleared } from '../../protocol/release-facts.ts'
+import { RELEASE_FACTS } from '../../protocol/snapshot.ts'
 import { statusIn } from '../../protocol/version-status.ts'
 import { abortOf } from '../objects/aborts.ts'
 import { SoakTimer } from '../scheduling/soak-timer.ts'
 import type { KnownHost, ReportSources } from '../standing/host-reports.ts'
 import type { Standings } from '../standing/standings.ts'
 import { ReleaseLedger, type StoredReleases } from './release-ledger.ts'
-
-export const RELEASE_FACTS = 'release-facts'
 
 const NEVER = Number.POSITIVE_INFINITY
 /** A neighbour that claims a longer upgrade log, and sends no entry for this long, holds nothing back any more. */

@@ -31,6 +31,7 @@ export interface Situation {
   readonly server?: Reason | undefined
   readonly restoreOrder?: Reason | undefined
   readonly fault?: Reason | undefined
+  readonly missingReports?: Delay | undefined
   readonly callee?: Reason | undefined
   readonly adoption?: Reason | undefined
   readonly dataUse?: Reason | undefined
@@ -123,6 +124,9 @@ export const CHECKS = [
 
   // The release is cleared, but has proved faulty (L52). A guard gives more details, so this speaks only where no guard does.
   { name: 'standing', stage: 'schedule', isRepeated: true, find: (one) => untilChanged(one.fault) },
+
+  // The peer has just started, and may have forgotten a halt in a restore (S58). A halt that it knows of says more.
+  { name: 'reports', stage: 'schedule', isRepeated: true, find: (one) => one.missingReports },
 
   // A class that the new version calls has to upgrade first (S49). That wait ends by itself, so it must not hide a halt.
   {

@@ -3,7 +3,7 @@
  * view. In a fleet larger than the view, the census estimates them too (O24).
  *
  * This file only counts. `findHalt` in `schedule/guard.ts` compares the counts with the guard's limits. Peers that have left
- * the fleet or were excluded are not counted.
+ * the fleet or were excluded count only through their stored reports (S58).
  */
 
 import {
@@ -29,7 +29,7 @@ import { findKill } from '../../protocol/recorded-kill.ts'
 import { showsCleared } from '../../protocol/release-facts.ts'
 import { type TrafficReport, trafficAt } from '../../protocol/traffic-report.ts'
 import { callsGotWorse, statusIn } from '../../protocol/version-status.ts'
-import type { HaltReports, ReportedHost } from '../applications/halt-reports.ts'
+import type { HaltReports, ReportedHost } from '../standing/halt-reports.ts'
 
 /** The maximum number of peers that a verdict names for each kind of problem. */
 const MAX_CULPRITS = 8
@@ -52,8 +52,6 @@ export class Guards {
   readonly #host: Reporting
   /** The cached evidence for each object. It is valid until the view or the statements change. */
   #counted: SmallMap<string, { entry: Entry; seen: number; evidence: Evidence }> | undefined
-  /** The cached kills of each server, which are valid until the view, the statements or the upgrade log change. */
-  #kills: SmallMap<string, { seen: number; kills: readonly Kill[] }> | undefined
 
   constructor(context: PeerContext, { view, census }: Pick<Gossip, 'view' | 'census'>, host: Reporting) {
     this.#host = host
@@ -96,22 +94,10 @@ export class Guards {
     return held.length
   }
 
-  /** Returns the other peers whose server was killed at the stop for a version that has not been retried or replaced (X4). */
+  /** Returns the peers whose server was killed at the stop for a version that has not been retried or replaced (X4). */
   kills(object: string): readonly Kill[] {
-    const { self, statements, log } = this.#context
-    const seen = this.#view.changes + statements.size + log.head.version
-    const known = this.#kills?.get(object)
-    if (known?.seen === seen) return known.kills
-    const kills = this.#view.all().flatMap(({ record, hasFailed }) => {
-      const own = hasFailed && record.peer !== self ? record.objects[object] : undefined
-      const kill = own && findKill(own)
-      const entry = kill && log.at(kill.version)
-      if (entry === undefined || log.schema.replaced.has(entry.hash) || isWrittenOff(record, statements)) return []
-      return [{ peer: record.peer, ...kill! }]
-    })
-    this.#kills ??= new SmallMap()
-    this.#kills.set(object, { seen, kills })
-    return kills
+    const reports = this.#host.halts?.listInForce(object).filter(({ kind }) => kind === 'killed') ?? []
+    return reports.map(({ peer, sighting }) => ({ peer, ...findKill(sighting.signed.record.objects[object]!)! }))
   }
 
   /** Returns the number of calls that a peer has served at the version, or Infinity if the peer has moved on to a later version. */
@@ -194,7 +180,15 @@ export class Guards {
 
   /** @param except the peer that the evidence is for, which is left out of the counts */
   #count(entry: Entry, object: string, except: string | undefined, blamesLater = true): Evidence {
-    const counts = { tried: 0, mayRun: 0, failed: 0, failedOutsideSample: 0, run: 0, unhealthy: 0 }
+    const counts = {
+      tried: 0,
+      mayRun: 0,
+      failed: 0,
+      failedOutsideSample: 0,
+      run: 0,
+      unhealthy: 0,
+      unhealthyOutsideSample: 0
+    }
     const culprits: Culprit[] = []
     const upgraded: PeerTraffic[] = []
     const behind: PeerTraffic[] = []
@@ -209,11 +203,19 @@ export class Guards {
     const isUnproven = blamesLater && this.#isUnproven(entry, object)
     const outsideSample = this.#view.knownAsFailed()
     const reported = this.#host.halts?.listReported(entry, object)
-    for (const { record } of withReported(this.#view, reported)) {
+    for (const { record, isOutsideSample } of withReported(this.#view, reported)) {
       // Skip the peer that the evidence is for. If it has rolled back, it needs evidence only after a retry, but its record may
       // still show the failure.
-      if (record.peer === except || record.objects[object] === undefined || isWrittenOff(record, statements)) continue
+      if (record.peer === except || record.objects[object] === undefined) continue
+      if (isWrittenOff(record, statements) && reported?.has(record.peer) !== true) continue
       const { state, reason } = statusIn(record, object, entry, isUnproven)
+      const what = state === 'failed' ? 'failed' : 'unhealthy'
+      if (isOutsideSample === true || (state === 'failed' && outsideSample.has(record.peer))) {
+        if (state === 'runs') continue
+        counts[`${what}OutsideSample`] += 1
+        blame(record.peer, what, reason)
+        continue
+      }
       const runs = state === 'runs' || state === 'sick'
       const own = record.objects[object]
       const traffic = withCalls(
@@ -230,11 +232,6 @@ export class Guards {
         if (timely?.has(record.peer) === false) counts.mayRun += 1
         continue
       }
-      if (!runs && outsideSample.has(record.peer)) {
-        counts.failedOutsideSample += 1
-        blame(record.peer, 'failed', reason)
-        continue
-      }
       counts.tried += 1
       if (runs) counts.run += 1
       const worse =
@@ -242,7 +239,6 @@ export class Guards {
         compare(own, traffic[0]?.reason ?? describeFailures(own.reason, undefined), calls)
       if (worse) blame(record.peer, 'worse', worse)
       if (state === 'runs') continue
-      const what = state === 'failed' ? 'failed' : 'unhealthy'
       counts[what] += 1
       blame(record.peer, what, reason)
     }

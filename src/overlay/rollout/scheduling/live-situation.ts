@@ -68,6 +68,11 @@ export class LiveSituation implements Situation {
     const { duplicates } = this.#object.host.context
     return duplicates && describeDuplicates(duplicates)
   }
+  get missingReports(): Delay | undefined {
+    // A service that is down has nothing to lose, and the version may be its repair.
+    if (this.isFirstInstallation || isRepair(this.#object, this.#target, this.#now)) return undefined
+    return this.#object.host.awaitReports(this.#target, this.#now)
+  }
   get forcedWork(): string | undefined {
     return this.#object.host.forced?.purpose
   }

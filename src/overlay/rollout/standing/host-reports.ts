@@ -5,6 +5,7 @@ import { selectsPeer } from '../../../schedule/selected-peers.ts'
 import type { HostEvidence } from '../../../upgrade/standing/evidence.ts'
 import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import type { Gossip } from '../../gossip/gossip-components.ts'
 import type { View } from '../../gossip/view.ts'
 import type { Membership } from '../../membership/membership.ts'
 import { type ObservedHost, readHostEvidence } from '../../protocol/host-evidence.ts'
@@ -12,8 +13,8 @@ import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isWrittenOff, type PeerRecord } from '../../protocol/record.ts'
 import { trafficAt } from '../../protocol/traffic-report.ts'
 import { statusIn } from '../../protocol/version-status.ts'
-import type { HaltReports } from '../applications/halt-reports.ts'
 import type { Guards } from '../scheduling/guard-evidence.ts'
+import type { HaltReports } from './halt-reports.ts'
 
 export type KnownHost = Pick<PeerRecord, 'peer' | 'labels' | 'head' | 'objects'>
 
@@ -26,11 +27,13 @@ export interface ReportSources {
 export class HostReports {
   readonly #sources: ReportSources
   readonly #view: View
+  readonly #known: Gossip['hosts']
   readonly #membership: Membership
 
-  constructor(sources: ReportSources, view: View, membership: Membership) {
+  constructor(sources: ReportSources, { view, hosts }: Pick<Gossip, 'view' | 'hosts'>, membership: Membership) {
     this.#sources = sources
     this.#view = view
+    this.#known = hosts
     this.#membership = membership
   }
 
@@ -120,7 +123,10 @@ export class HostReports {
   havePassedFirstHosts(object: string, one: LineageVersion): boolean {
     const { schedule } = decodeVersion(one.upgrade)
     const gates = gatesOf(schedule)
-    const eligible = this.list(object).filter((host) => selectsPeer(schedule.when, host))
+    // Hosts that vanish from the view, as after a restart, must not make the roll-out look complete.
+    const absent = this.#known?.listRemembered() ?? []
+    const behind = absent.filter(({ objects }) => (objects[object]?.version ?? one.version) < one.version)
+    const eligible = [...this.list(object), ...behind].filter((host) => selectsPeer(schedule.when, host))
     const reached = eligible.filter(({ objects }) => objects[object]!.version >= one.version).length
     if (reached === 0) return false
     if (reached === eligible.length) return true

@@ -108,8 +108,8 @@ describe('reports of a halt', () => {
 
   for (const [name, said, fields, command] of [
     ['a failed start', FAILED, {}, /upstart retry 2/],
-    ['crashes', { crashes: 3 }, {}, /upstart (leave|host remove)/],
-    ['failing requests', {}, withTraffic(400, 150), /upstart (leave|host remove)/]
+    ['crashes', { crashes: 3 }, {}, /upstart retry 2/],
+    ['failing requests', {}, withTraffic(400, 150), /upstart retry 2/]
   ] as const)
     it(`S58: the status shows ${name} of an absent host with a command, and the release counts as faulty`, () => {
       const { hosts, lone, sign, offer } = release()

@@ -1,0 +1,84 @@
+/** Decides whether an operator's command came after a reported fault, and publishes what other peers need for that (SPEC S58). */
+import { signedAt } from '../../../statements/statement-set.ts'
+import { isAccepted } from '../../../upgrade/peer-rehearsal.ts'
+import type { PeerHistory } from '../../gossip/peer-history.ts'
+import { type AnnexFields, changedFields } from '../../protocol/annex.ts'
+import { targetOf } from '../../protocol/lifecycle.ts'
+import type { PeerContext } from '../../protocol/peer-context.ts'
+import type { Acceptances } from '../documents/acceptances.ts'
+import { isFailure } from './host-faults.ts'
+import type { DatedFault, HaltReport } from './report-store.ts'
+
+export interface KnownCommands extends Pick<PeerContext, 'statements'> {
+  readonly acceptances: Acceptances | undefined
+  readonly history: PeerHistory
+}
+
+/** Whether a retry or an acceptance has ended a report. The other peers need not wait until its host has learned of that. */
+export function isDismissed(report: HaltReport, commands: KnownCommands): boolean {
+  if (report.kind === 'failed' && isFindingAccepted(report, commands)) return true
+  const earlier = countEarlierRetries(report)
+  if (earlier === undefined) return isRetriedSince(report, commands)
+  return earlier < commands.statements.retries(report.release.entry.hash, report.peer)
+}
+
+/** Returns undefined if the host has not signed that number, as peers of earlier releases do not. */
+export function countEarlierRetries(report: HaltReport): number | undefined {
+  const { lastFailures, retries } = report.sighting.annex?.annex ?? {}
+  const { version } = report.release
+  if (!isFailure(report)) return retries && (retries.find((one) => one.version === version)?.count ?? 0)
+  const failure = lastFailures?.[report.object]
+  return failure?.version === version ? failure.retries : undefined
+}
+
+/** A retry may arrive late, and its signer's clock may be ahead, so both of its times must be later than the fault's. */
+export function isRetriedSince({ release, peer, seenAt }: DatedFault, { statements, history }: KnownCommands): boolean {
+  return statements.listRetries(release.entry.hash, peer).some((retry) => {
+    const times = [signedAt(retry), history.receivedAt(retry.hash) ?? 0].filter((time) => time > 0)
+    return times.length > 0 && Math.min(...times) > seenAt
+  })
+}
+
+function isFindingAccepted({ sighting, object, release: { entry } }: HaltReport, commands: KnownCommands): boolean {
+  const { lastFailures, rehearsals, findings = [] } = sighting.annex?.annex ?? {}
+  const failure = lastFailures?.[object]
+  if (failure?.version !== entry.version || failure.finding === undefined) return false
+  if (isAccepted(commands.statements, entry.hash, failure.finding)) return true
+  const result = rehearsals?.[object]
+  const open = findings.filter((one) => one.object === object && one.accepted !== true)
+  const areAllListed = result?.version === entry.version && result.totals?.open === open.length
+  if (!areAllListed || open.length === 0) return false
+  return open.every(({ id }) => commands.acceptances?.has(entry.hash, id) === true)
+}
+
+/** Returns this peer's annex with the facts that `isDismissed` reads, or the same annex if they have not changed. */
+export function withRetries(context: PeerContext): AnnexFields {
+  const { annex } = context
+  const lastFailures = findLastFailures(context)
+  const retries = countOwnRetries(context)
+  if (lastFailures === annex.lastFailures && retries === annex.retries) return annex
+  const isSame = JSON.stringify([lastFailures, retries]) === JSON.stringify([annex.lastFailures, annex.retries])
+  return isSame ? annex : changedFields(annex, { lastFailures, retries })
+}
+
+function findLastFailures({ hosted }: PeerContext): AnnexFields['lastFailures'] {
+  let lastFailures: AnnexFields['lastFailures']
+  for (const { state } of hosted) {
+    const failure = state.failures.at(-1)
+    if (failure === undefined || failure.version < (state.current?.version ?? 0)) continue
+    const { version, retries, finding } = failure
+    lastFailures = { ...lastFailures, [state.object]: { version, retries, ...(finding && { finding }) } }
+  }
+  return lastFailures
+}
+
+/** Targets are included, because the first record with a fault may arrive before its annex. */
+function countOwnRetries({ annex, hosted, log, statements, self }: PeerContext): AnnexFields['retries'] {
+  // An annex for each of a million simulated peers would cost too much memory.
+  if (annex.publishesWaits !== true) return undefined
+  const versions = new Set([...hosted].flatMap(({ state }) => [state.current?.version ?? 0, targetOf(state.phase)]))
+  return [...versions].flatMap((version) => {
+    const count = statements.retries(log.at(version)?.hash ?? '', self)
+    return count === 0 ? [] : { version, count }
+  })
+}
