@@ -263,17 +263,22 @@ export class Peer {
     return peer === this.id ? this.#context.annex : (this.view.annexes.get(peer)?.annex ?? NO_FIELDS)
   }
   /** Returns why the rollout of a version is halted, or undefined if no peer is held back. */
-  haltOf(one: LineageVersion, object: string): (Halt & { waiting: number; unconfirmed: string[] }) | undefined {
+  haltOf(
+    one: LineageVersion,
+    object: string,
+    isAbsent = (peer: string): boolean => this.neighbours.isUnreachable(peer)
+  ): (Halt & { waiting: number; unconfirmed: string[] }) | undefined {
     const { guards, standings, halts } = this.#host
+    const reports = halts?.listUnconfirmed(one.entry, object, isAbsent) ?? []
     const halt =
       guards.findHalt(one.entry, object, decodeVersion(one.upgrade)) ??
       standings.findHalt(object, one, 0) ??
-      findStoredHalt(this.#host, object, one)
+      findStoredHalt(this.#host, object, one, reports)
     if (halt === undefined) return undefined
     const sparesNewHosts = findWaiver(standings.of(object), standings.at(object, one), 0) === 'timing and guard'
     const guarded = this.knownRecords().filter(({ objects }) => !sparesNewHosts || objects[object]?.version !== 0)
     const waiting = guards.countHeld(halt, one, object, guarded)
-    const reporters = halts?.listUnconfirmed(one.entry, object).map(({ peer }) => peer) ?? []
+    const reporters = reports.map(({ peer }) => peer)
     const unconfirmed = [...new Set([...reporters, ...(halts?.listDamagedPeers(one.version) ?? [])])]
     return waiting === 0 ? undefined : { ...halt, waiting, unconfirmed }
   }

@@ -16,6 +16,7 @@ import { findMembers } from '../../operator/remedies/server-rollback.ts'
 import { mayStay } from '../../operator/remedies/version-remedies.ts'
 import { forecast } from '../../operator/rollout/forecast.ts'
 import { isHeldBy, listInstallations } from '../../operator/rollout/installations.ts'
+import { findLastingHalts } from '../../operator/rollout/lasting-halts.ts'
 import {
   findOutage,
   findUnreachable,
@@ -184,11 +185,12 @@ export async function findObstacles(
           : (status.peers.find(({ peer }) => peer === command.peer)?.group ?? undefined)
       const others = status.peers.filter((one) => one.group === group && one.peer !== command.peer)
       const unreachable = findUnreachable(status, others, NOT_RECEIVED)
-      return command.what === 'exclude' ? findAgainstExclusion(command, status, unreachable) : unreachable
+      const found = command.what === 'exclude' ? findAgainstExclusion(command, status, unreachable) : unreachable
+      return [...found, ...findLastingHalts(status, command.peer)]
     }
     case 'revoke': {
       const others = status.peers.filter(({ peer }) => peer !== command.peer)
-      return findUnreachable(status, others, NOT_RECEIVED)
+      return [...findUnreachable(status, others, NOT_RECEIVED), ...findLastingHalts(status, command.peer)]
     }
     // A peer that is unreachable obeys when it returns, and `remove` says so itself.
     case 'remove':
@@ -232,8 +234,11 @@ async function findAfterDecision(
     const addressed = status.peers.filter(({ peer }) => (command.peer ?? peer) === peer)
     if (command.discardFuture === true) return findUnreachable(status, addressed, NOT_RECEIVED)
     const retried = selectUpgrades(status, target)[0]?.version
-    const isCleared = ({ kind, version, peers }: Obstacle): boolean =>
-      RETRIED.has(kind) && version === retried && peers.every((peer) => (command.peer ?? peer) === peer)
+    const unconfirmed = status.halts?.flatMap((one) => (one.version === retried && one.unconfirmed) || []) ?? []
+    const isCleared = ({ kind, version, peers }: Obstacle): boolean => {
+      if (version !== retried || peers.some((peer) => (command.peer ?? peer) !== peer)) return false
+      return RETRIED.has(kind) || (peers.length > 0 && peers.every((peer) => unconfirmed.includes(peer)))
+    }
     return (await findOnTheWay(source, status, target)).filter((one) => !isCleared(one))
   }
   const order: 'hasten' | 'approve' = what === 'hasten' ? what : 'approve'

@@ -230,7 +230,7 @@ function plainStatus(init: StatusInit): Status {
     ...listDirectives(peer),
     ...describeRuns(peer),
     tally: init.tally,
-    ...trafficStatusOf(peer),
+    ...trafficStatusOf(peer, init.isUnreachable),
     locks: peer.locks.map(({ name, reason, until }) => ({ name, reason, until: new Date(until).toISOString() })),
     rosters: listRosters(peer),
     objects,

@@ -99,7 +99,7 @@ export function peerTraffic(peer: Peer, record: PeerRecord): Record<string, Traf
   return Object.fromEntries(reports.filter((one): one is [string, TrafficReport] => one[1] !== undefined))
 }
 
-export function trafficStatusOf(peer: Peer): TrafficStatus {
+export function trafficStatusOf(peer: Peer, isUnreachable?: (peer: string) => boolean): TrafficStatus {
   const known = peer.knownRecords().filter((record) => !peer.isGone(record))
   const present = known.filter((record) => !peer.isRemembered(record.peer))
   const { lineages, replaced } = peer.log.schema
@@ -115,7 +115,7 @@ export function trafficStatusOf(peer: Peer): TrafficStatus {
       if (replaced.has(one.entry.hash) || abortOf(peer, one.entry) !== undefined) continue
       const canaries = findCanaries(peer, object, one, records)
       if (canaries !== undefined) status.canaries.push(canaries)
-      const halt = one.version > oldest ? peer.haltOf(one, object) : undefined
+      const halt = one.version > oldest ? peer.haltOf(one, object, isUnreachable) : undefined
       if (halt === undefined) continue
       const { cause, sentence: text, peers, waiting, unconfirmed } = halt
       status.halts.push({

@@ -13,7 +13,7 @@ const MAX_SKEW_MS = 300_000
 /** The number of neighbours that must disagree with this peer's clock before it is considered wrong. */
 const QUORUM = 3
 /** A clock that shows an earlier time must be wrong, because this software did not exist yet. */
-const EARLIEST = Date.UTC(2026, 0)
+export const EARLIEST = Date.UTC(2026, 0)
 /** The tolerance for the clock of an operator who signs. The operator's machine may mistake local time for UTC. */
 const MAX_SIGNER_SKEW_MS = 24 * 3_600_000
 /** A peer that has any neighbours receives the time from one of them within this long after startup. */

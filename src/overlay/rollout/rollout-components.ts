@@ -239,10 +239,6 @@ export class ObjectHost {
     return this.log.schema.at(object, one.version)?.entry === one.entry && this.standings.at(object, one).isCleared
   }
 
-  isSilent(peer: string): boolean {
-    return this.#membership.isSilent(peer)
-  }
-
   createTraffic(owner: { readonly state: ObjectState }): ObjectTraffic {
     const stored = this.#histories?.get(owner.state.object)
     return new ObjectTraffic(owner, this.context, this.#gossip.view.judged, stored, this.runs)

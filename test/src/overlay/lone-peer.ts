@@ -40,7 +40,7 @@ export interface Surroundings {
 
 /** `Signers` recognizes signed bytes by their identity, so the stored records of other peers must keep it. */
 const copyStored = (key: string, value: unknown): unknown =>
-  /^(halt|known-hosts\/record)\//.test(key) ? { ...(value as object) } : structuredClone(value)
+  /^(halt|fault|known-hosts\/record)\//.test(key) ? { ...(value as object) } : structuredClone(value)
 
 export class LonePeer {
   readonly world: Signers

@@ -4,7 +4,7 @@
  */
 
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
-import { option, step, upstart } from '../../../../src/remedy.ts'
+import { formatRemedy, option, step, upstart } from '../../../../src/remedy.ts'
 import { type FleetHost, peerOfHost } from '../../../fleet/context-file.ts'
 import { warnOfLastHost } from '../../../operator/applications/unplaced-workers.ts'
 import {
@@ -12,6 +12,7 @@ import {
   predictLostMajority,
   remedyForLostMajority
 } from '../../../operator/health/lost-majority.ts'
+import { findLastingHalts } from '../../../operator/rollout/lasting-halts.ts'
 import { isGone } from '../../../operator/status/peer-status.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import type { Invocation } from '../../command.ts'
@@ -55,7 +56,8 @@ export async function removeHost(invocation: Invocation, name: string, options: 
   const record = status.peers.find((one) => one.peer === id)
   if (options.failed === true && options.force !== true)
     requireMajority(status, id, host.name, await findSilent(setup, host))
-  const warnings = warnOfLastHost(status, id)
+  const halts = findLastingHalts(status, id).map(({ text, remedy }) => `${text}; ${formatRemedy(remedy)}`)
+  const warnings = [...warnOfLastHost(status, id), ...halts]
   for (const warning of warnings) steps.say(`warning: ${warning}`)
   const isRunning = record?.left !== true && !((await setup.statusOf(host).catch(toRefusal)) instanceof Refusal)
   if (isRunning && options.failed !== true) await letLeave(setup, host, status, options.force === true)

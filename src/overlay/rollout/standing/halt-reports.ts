@@ -14,7 +14,6 @@ import { type DatedFault, type HaltReport, nameOfReport, ReportStore, toReport }
 interface ReportOwner extends KnownCommands {
   readonly context: PeerContext
   isCleared(object: string, one: HostFault['release']): boolean
-  isSilent(peer: string): boolean
 }
 
 /** What guards and cohorts judge in place of a host's record in the view. */
@@ -266,10 +265,10 @@ export class HaltReports {
   }
 
   /** Lists the reports in force whose hosts are absent, were removed, or have forgotten the fault. */
-  listUnconfirmed(entry: Entry, object: string): HaltReport[] {
+  listUnconfirmed(entry: Entry, object: string, isAbsent: (peer: string) => boolean): HaltReport[] {
     return this.listInForce(object).filter((report) => {
       if (report.release.entry !== entry) return false
-      const live = this.#owner.isSilent(report.peer) ? undefined : findSighting(this.#gossip.view, report.peer)
+      const live = isAbsent(report.peer) ? undefined : findSighting(this.#gossip.view, report.peer)
       return live === undefined || !isEvidenceOf(live, report) || this.#isOfFormerHost(report)
     })
   }

@@ -1,6 +1,7 @@
 /** Decides whether an operator's command came after a reported fault, and publishes what other peers need for that (SPEC S58). */
 import { signedAt } from '../../../statements/statement-set.ts'
 import { isAccepted } from '../../../upgrade/peer-rehearsal.ts'
+import { EARLIEST } from '../../gossip/clock-skew.ts'
 import type { PeerHistory } from '../../gossip/peer-history.ts'
 import { type AnnexFields, changedFields } from '../../protocol/annex.ts'
 import { targetOf } from '../../protocol/lifecycle.ts'
@@ -34,7 +35,8 @@ export function countEarlierRetries(report: HaltReport): number | undefined {
 /** A retry may arrive late, and its signer's clock may be ahead, so both of its times must be later than the fault's. */
 export function isRetriedSince({ release, peer, seenAt }: DatedFault, { statements, history }: KnownCommands): boolean {
   return statements.listRetries(release.entry.hash, peer).some((retry) => {
-    const times = [signedAt(retry), history.receivedAt(retry.hash) ?? 0].filter((time) => time > 0)
+    // Other tools may number their statements from 1, and the history is bounded, so either time may be unknown.
+    const times = [signedAt(retry), history.receivedAt(retry.hash) ?? 0].filter((time) => time > EARLIEST)
     return times.length > 0 && Math.min(...times) > seenAt
   })
 }

@@ -51,12 +51,12 @@ export function awaitForgotten(
 export function findStoredHalt(
   { halts, standings }: HaltSources,
   object: string,
-  one: LineageVersion
+  one: LineageVersion,
+  unconfirmed: readonly DatedFault[]
 ): Halt | undefined {
   if (halts === undefined) return undefined
   const spares = (): boolean => false
-  const { exceedsLimits } = standings.at(object, one)
-  const report = halts.listUnconfirmed(one.entry, object).find(({ kind }) => exceedsLimits || kind === 'killed')
+  const report = unconfirmed.find(({ kind }) => kind === 'killed' || standings.at(object, one).exceedsLimits)
   if (report !== undefined) {
     const cause = report.kind === 'failed' ? 'rolled-back' : 'unhealthy'
     return { cause, sentence: describeReport(report), peers: [report.peer], spares }

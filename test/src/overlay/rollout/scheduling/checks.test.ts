@@ -37,6 +37,7 @@ const TABLE: [name: string, trouble: Trouble, sentence: string][] = [
   ['restore order', { restoreOrder: reason('not covered') }, 'not covered'],
   ['constraints', { schedule: { constraints: delay('halted') } }, 'halted'],
   ['standing', { fault: reason('faulty') }, 'faulty'],
+  ['reports', { missingReports: { reason: reason('just started'), inMs: 5 } }, 'just started'],
   ['callee', { callee: reason('callee first') }, 'callee first'],
   ['adoption', { adoption: reason('no data') }, 'no data'],
   ['rehearsal', { awaitRehearsal: () => delay('rehearses') }, 'rehearses'],

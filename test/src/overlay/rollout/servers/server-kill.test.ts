@@ -80,6 +80,20 @@ describe('overlay/rollout: a server that is killed at a planned stop', () => {
     assert.equal(statusIn({ head: entry, objects: { [OBJECT]: member.shown } }, OBJECT, entry).state, 'runs')
   })
 
+  it('S58: a kill on another peer is remembered across a restart and the exclusion of that peer, until a retry', () => {
+    const member = new ClusterMember()
+    member.others({ version: 2, failed: [{ version: 2, reason: 'killed' }] }, [B])
+    const entry = member.release()
+    member.state({ what: 'exclude', group: member.record!.group, peer: B, roster: 1 })
+    member.reboot()
+    member.probe(true)
+    member.assertWaits('guard')
+    assert.deepEqual(member.peer.haltOf(member.peer.log.schema.at(OBJECT, 2)!, OBJECT)?.unconfirmed, [B])
+    member.now += 1000
+    member.state({ what: 'retry', target: entry.hash, peer: null })
+    assert.notEqual(member.shown.why?.kind, 'guard')
+  })
+
   it('X4: a kill on another peer halts this member, even without a guard and a held permit', () => {
     const member = new ClusterMember()
     member.others({ version: 2, failed: [{ version: 2, reason: 'killed' }] }, [B])

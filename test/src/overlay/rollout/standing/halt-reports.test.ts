@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { predictEffect } from '../../../../../node/cli/rollout/command-effect.ts'
 import { inVersion } from '../../../../../node/network/earlier-releases.ts'
+import { findLastingHalts } from '../../../../../node/operator/rollout/lasting-halts.ts'
 import type { AnnexFields } from '../../../../../src/overlay/protocol/annex.ts'
 import type { MessageOf } from '../../../../../src/overlay/protocol/messages.ts'
 import type { PeerInit } from '../../../../../src/overlay/protocol/peer-defaults.ts'
@@ -10,6 +11,7 @@ import type { ObjectRecord } from '../../../../../src/overlay/protocol/record.ts
 import { formatRemedy } from '../../../../../src/remedy.ts'
 import { guard } from '../../../../../src/schedule/dsl.ts'
 import { acceptanceTarget } from '../../../../../src/upgrade/peer-rehearsal.ts'
+import { LonePeer, OBJECT } from '../../lone-peer.ts'
 import { ServiceHosts } from '../service-hosts.ts'
 
 const FAILED = { version: 1, failed: [{ version: 2, reason: 'its rehearsal found a lost row' }] }
@@ -123,6 +125,66 @@ describe('reports of a halt', () => {
       assert.match(formatRemedy(problem.remedy ?? []), command)
     })
 
+  it('S58: a release is never sent without its halt', () => {
+    const { lone, sign, offer } = release()
+    offer(sign({ crashes: 3 }))
+    const { version, hash } = lone.peer.log.at(1)!
+    const digest = { tips: [{ version, hash }], statements: [], records: [], room: 0, answer: false }
+    const effects = lone.step({ type: 'message', from: 'peer-b', message: { kind: 'digest', ...digest } })
+    const sent = effects.flatMap((one) => (one.type === 'send' ? one.message.kind : []))
+    assert.deepEqual(sent.slice(0, 2), ['halt', 'delta'])
+  })
+
+  it('S58: the signed number of earlier retries decides which retry ends crashes', () => {
+    const { lone, entry, sign, offer, isHalted } = release()
+    offer(sign({ crashes: 3 }, { retries: [{ version: 2, count: 1 }] }))
+    lone.now += 1000
+    lone.state({ what: 'retry', target: entry.hash, peer: null })
+    lone.state({ what: 'retry', target: entry.hash, peer: 'peer-b' })
+    assert.ok(isHalted())
+    lone.state({ what: 'retry', target: entry.hash, peer: null })
+    assert.ok(!isHalted())
+    assert.deepEqual(lone.peer.annexOf('peer-a').retries, [{ version: 2, count: 2 }])
+  })
+
+  it('S58: only a retry that is signed and received later ends the report of an earlier release', () => {
+    const { lone, entry, sign, offer, isHalted } = release()
+    const retry = (aheadMs: number) =>
+      lone.state({ what: 'retry', target: entry.hash, peer: null, sequence: 1000 * (lone.now + aheadMs) })
+    retry(5000)
+    lone.now += 1000
+    offer(sign({ crashes: 3 }))
+    lone.now += 1000
+    retry(-5000)
+    lone.restart()
+    assert.ok(isHalted())
+    retry(0)
+    lone.restart()
+    assert.ok(!isHalted())
+  })
+
+  it('S58: the removal of a reporter warns of the halt, which the status then shows with a retry that has an effect', () => {
+    const { hosts, lone, entry, sign, offer } = release()
+    offer(sign({ crashes: 3 }))
+    assert.deepEqual(findLastingHalts(hosts.status(), 'peer-b'), [])
+    assert.match(formatRemedy(findLastingHalts(hosts.status(), 'canary')[0]!.remedy), /upstart retry 2/)
+    lone.state({ what: 'leave', peer: 'canary' })
+    lone.restart()
+    const status = hosts.status()
+    assert.match(formatRemedy(status.fleetProblems!.find(({ kind }) => kind === 'halted')!.remedy!), /upstart retry 2/)
+    assert.deepEqual(predictEffect({ what: 'retry', target: entry.hash, peer: null }, status), {})
+  })
+
+  it('S58: a former member halts nothing new', () => {
+    const { lone, sign, isHalted } = release()
+    lone.state({ what: 'leave', peer: 'canary' })
+    const message = sign({ crashes: 3 })
+    lone.step({ type: 'message', from: 'canary', message })
+    const delta = { entries: [], statements: [], records: [message.record], more: false }
+    lone.step({ type: 'message', from: 'peer-b', message: { kind: 'delta', ...delta } })
+    assert.ok(!isHalted())
+  })
+
   it('S58: an unsigned report halts nothing, and the annex of another host does not count', () => {
     const { sign, offer, isHalted } = release()
     offer({ ...sign({}), annex: sign({}, withTraffic(400, 150), 'other').annex })
@@ -141,5 +203,87 @@ describe('reports of a halt', () => {
     const message = { kind: 'halt', record: new Uint8Array(), ageMs: 0 } as const
     const sent = (['1.1.0', '1.2.0', '1.3.0'] as const).map((version) => inVersion(message, version))
     assert.deepEqual(sent, [undefined, undefined, message])
+  })
+})
+
+/** Version 2 of a class waits for an approval. */
+function upgradeClass(lone: LonePeer, unhealthyAbove = 0) {
+  lone.inject()
+  while (lone.commands.length > 0) lone.answerNext()
+  const entry = lone.inject({ when: { kind: 'manual' }, constraints: [guard({ unhealthyAbove })] })
+  const show = (said: Partial<ObjectRecord> = {}) => {
+    const running = { version: 2, entry: entry.hash.slice(0, 16), lowest: 1, highest: 2, serving: true }
+    const own = { ...running, phase: 'idle' as const, target: 0, reason: '', failed: [], ...said }
+    return { head: lone.peer.log.head, objects: { [OBJECT]: own } }
+  }
+  const offer = (peer: string, ticket?: string): void => {
+    const content = { ...lone.record!, peer, ticket, ...show({ crashes: 3 }) }
+    const record = lone.world.authorityOf().sealRecord(content)
+    lone.step({ type: 'message', from: 'peer-n', message: { kind: 'halt', record, ageMs: 0 } })
+  }
+  const isHalted = (): boolean => lone.peer.haltOf(lone.peer.log.schema.at(OBJECT, 2)!, OBJECT) !== undefined
+  const isCleared = (): boolean => lone.peer.standings.at(OBJECT, entry).isCleared
+  return { entry, show, offer, isHalted, isCleared }
+}
+
+describe('reports against the version of a class', () => {
+  for (const [name, said, lasts] of [
+    ['crashes leaves a halt', { crashes: 3 }, true],
+    ['is merely down leaves no halt', { serving: false, reason: 'it is not ready' }, false]
+  ] as const)
+    it(`S58: a member that ${name} after a restart`, () => {
+      const lone = new LonePeer()
+      const { show, isHalted } = upgradeClass(lone)
+      lone.hear('canary', show(said))
+      assert.ok(isHalted())
+      lone.restart()
+      assert.equal(isHalted(), lasts)
+    })
+
+  it('S58: the report of a removed host ends once the version is cleared', () => {
+    const lone = new LonePeer()
+    const { entry, show, isHalted } = upgradeClass(lone)
+    lone.hear('canary', show({ crashes: 3 }))
+    lone.state({ what: 'leave', peer: 'canary' })
+    lone.state({ what: 'pause', target: null })
+    lone.state({ what: 'approve', target: entry.hash })
+    assert.ok(isHalted())
+    lone.hear('other', show())
+    assert.ok(!isHalted())
+  })
+
+  it('S58: a version is not cleared because the hosts that lack it have vanished from the view', () => {
+    const lone = new LonePeer({ remembersHosts: true, classes: [] })
+    const { show, isCleared } = upgradeClass(lone)
+    lone.hear('behind', show({ version: 1 }))
+    lone.hear('canary', show())
+    lone.peer.view.drop('behind')
+    assert.ok(!isCleared())
+  })
+
+  it('S58: a report whose ticket has ended counts from an admitted peer, and one without a ticket never does', () => {
+    const lone = new LonePeer({}, {})
+    const { offer, isHalted } = upgradeClass(lone)
+    const expired = lone.world.admit('canary', { expires: lone.now - 1 })
+    offer('canary', expired)
+    lone.step({ type: 'message', from: 'peer-n', message: { kind: 'ticket', ticket: lone.world.admit('peer-n') } })
+    offer('stranger')
+    assert.ok(!isHalted())
+    offer('canary', expired)
+    lone.state({ what: 'revoke', peer: 'canary', upTo: 1 })
+    lone.restart()
+    assert.ok(isHalted())
+  })
+
+  it('S58: reports from outside the sample of a large fleet count only if the guard allows no fault', () => {
+    const halted = [0, 0.1].map((limit) => {
+      const lone = new LonePeer({ limits: { view: 16, strangers: 8 } })
+      const { show, offer, isHalted } = upgradeClass(lone, limit)
+      for (let at = 0; at < 20; at++) lone.hear(`well-${at}`, show())
+      for (let at = 0; at < 20; at++) offer(`crashing-${at}`)
+      assert.ok([...lone.durable.keys()].filter((key) => key.startsWith('fault/')).length > 2)
+      return isHalted()
+    })
+    assert.deepEqual(halted, [true, false])
   })
 })
