@@ -14,11 +14,12 @@ export const HALT_KEYS = 'halt/'
 export const FAULT_KEYS = 'fault/'
 export const LOST_REPORT_KEYS = 'lost-report/'
 export const REPORT_KEYS = [HALT_KEYS, FAULT_KEYS, LOST_REPORT_KEYS]
-/** The known hosts (O31) and the served and cleared releases (L46). Gossip brings both back. */
+/** The known hosts (O31) and the served, cleared and steady releases (L46, L52). Gossip brings them back. */
 export const HOST_KEYS = 'known-hosts/'
 export const RELEASE_FACTS = 'release-facts'
+export const STEADY_RELEASES = 'steady-releases'
 const isUnder = (prefixes: readonly string[], key: string): boolean => prefixes.some((one) => key.startsWith(one))
-const isHearsay = (key: string): boolean => isUnder([...REPORT_KEYS, HOST_KEYS, RELEASE_FACTS], key)
+const isHearsay = (key: string): boolean => isUnder([...REPORT_KEYS, HOST_KEYS, RELEASE_FACTS, STEADY_RELEASES], key)
 export const isReplaceable = (key: string): boolean => isUnder(SIGNED_KEYS, key) || isHearsay(key)
 
 /**

@@ -3,6 +3,7 @@ import { readdirSync, readFileSync, statSync, truncateSync, writeFileSync } from
 import { join } from 'node:path'
 import { generateKeyFiles, readSeed } from '../../../node/keys/operator-keys.ts'
 import { createPeerKey } from '../../../node/keys/peer-key.ts'
+import { openStore } from '../../../node/store/store.ts'
 import { allAt, FIXTURES, LiveFleet, until } from '../../harness/fleet.ts'
 
 describe('damaged bundles and log entries (SPEC D8, D10, D32; real peers)', function () {
@@ -91,6 +92,34 @@ describe('damaged bundles and log entries (SPEC D8, D10, D32; real peers)', func
       assert.equal(well.status().pauses.length, 1)
       assert.equal(await client.call({ ...call, method: 'contains', args: [7] }), true)
     })
+
+  it('S58: with a damaged report the peer serves, and takes the version only after a retry', async () => {
+    const ill = await fleet.embed('p0', 'g0')
+    const client = await fleet.client()
+    await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'v1')))
+    await until('version 1 serves', () => allAt(ill.status(), 'IntSet', 1, 1))
+    await client.injectStatement(fleet.statement({ what: 'pause', target: null }))
+    await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'direct')))
+    const { head, pauses } = ill.status()
+    await ill.close()
+    fleet.peers.pop()
+    const keys = [`halt/${head.hash.slice(0, 16)}/IntSet/canary/sick`, 'release-facts', 'known-hosts/record/canary']
+    const store = openStore(join(fleet.directory, 'p0'))
+    store.commit({ put: keys.map((key) => [key, 'a value that rots']), delete: [] })
+    store.close()
+    assert.ok((await fleet.rot('p0', 'a value that rots')) >= keys.length)
+
+    const well = await fleet.embed('p0', 'g0')
+    const next = await fleet.client()
+    await next.injectStatement(fleet.statement({ what: 'resume', lifts: pauses[0]!.hash }))
+    await until('it serves and waits', () => {
+      const { serving, why } = well.status().peers[0]!.objects['IntSet']!
+      return serving && why?.kind === 'guard'
+    })
+    assert.match(well.status().fleetProblems!.find(({ kind }) => kind === 'halted')!.fix!, /upstart retry 2/)
+    await next.injectStatement(fleet.statement({ what: 'retry', target: head.hash, peer: null }))
+    await until('version 2 serves', () => allAt(well.status(), 'IntSet', 2, 1))
+  })
 
   it('D32: if no peer can supply the damaged values, the peer lists them, does not start, and changes nothing', async () => {
     const alone = await fleet.embed('p0', 'g0')

@@ -12,12 +12,11 @@ import {
   type SteadyRelease,
   steadyReleasesSchema
 } from '../../protocol/release-facts.ts'
+import { STEADY_RELEASES } from '../../protocol/snapshot.ts'
 import { awaitsEarlierWorkers, findCrashingWorkers } from '../applications/worker-crashes.ts'
 import { STEADY_MS } from '../objects/restart-backoff.ts'
 import type { ObjectTraffic } from '../traffic/own-traffic.ts'
 import type { HostReports } from './host-reports.ts'
-
-export const STEADY_RELEASES = 'steady-releases'
 
 const NEVER = Number.POSITIVE_INFINITY
 const STEADY_REQUESTS = 100
