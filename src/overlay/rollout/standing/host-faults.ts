@@ -98,7 +98,6 @@ export function tellsAbout(later: Sighting, fault: HostFault, reported?: Sightin
   const { record } = later.signed
   const own = record.objects[fault.object]
   if (own === undefined || hasLeft(record)) return false
-  if (record.head.version < fault.release.version) return false
   if (own.version > fault.release.version) return true
   if (fault.kind === 'calls') return hasStarted(record, fault) && tellsAboutCalls(later, fault, reported)
   if (isEvidenceOf(later, fault)) return true

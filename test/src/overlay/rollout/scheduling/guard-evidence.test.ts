@@ -60,16 +60,17 @@ describe('constraints cannot be overridden (SPEC S5, S22)', () => {
     const { peer, entry } = halted([guard({ failedAbove: 0 })])
     const roster = (number: number): void => {
       const common = { format: 1 as const, fleet: peer.world.fleet, sequence: 100 + number, note: '' }
-      const body = { ...common, what: 'roster' as const, group: 'other', number, members: ['peer-2'] }
+      const body = { ...common, what: 'roster' as const, group: 'other', number, members: ['peer-3'] }
       const { bytes } = peer.world.makeStatement(body, peer.now + 1e9)
       peer.step({ type: 'published', from: 'peer-n', topic: 'statement', bytes })
     }
-    peer.state({ what: 'exclude', group: 'other', peer: 'peer-2', roster: 1 })
+    peer.state({ what: 'exclude', group: 'other', peer: 'peer-3', roster: 1 })
+    hear(peer, 'peer-3', 1, { failed })
     roster(2)
     peer.state({ what: 'approve', target: entry.hash })
-    assert.match(object(peer).reason, /^halted: 1 of 1 /)
-    roster(1)
     assert.match(object(peer).reason, /^halted: 2 of 2 /)
+    roster(1)
+    assert.match(object(peer).reason, /^halted: 3 of 3 /)
   })
 
   it('S5: hasten, any, not and deadline do not override a constraint', () => {

@@ -151,6 +151,7 @@ describe('reports of a halt', () => {
     const { lone, entry, sign, offer, isHalted } = release()
     const retry = (aheadMs: number) =>
       lone.state({ what: 'retry', target: entry.hash, peer: null, sequence: 1000 * (lone.now + aheadMs) })
+    lone.now = Math.max(lone.now, Date.UTC(2027, 0))
     retry(5000)
     lone.now += 1000
     offer(sign({ crashes: 3 }))
