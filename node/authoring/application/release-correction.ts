@@ -150,7 +150,7 @@ export async function findIrreversibleRelease(history: ReleaseHistory): Promise<
 /** Says what the correction does on each kind of peer. @param irreversible the result of `findIrreversibleRelease` */
 export function describeCorrection(
   { fleet, object }: ReleaseHistory,
-  { good, faulty }: Correction,
+  { faulty }: Correction,
   irreversible = 0
 ): string[] {
   const versions = [...new Set(faulty.map(({ version }) => version))]
@@ -162,9 +162,8 @@ export function describeCorrection(
   })
   const unknown = peers.filter(({ missed, objects }) => missed && !versions.includes(objects[object]!.version))
   const corrected = `${versions.length === 1 ? 'version' : 'versions'} ${formatSome(versions.map(String))}`
-  const rollback = good === undefined ? '' : `, and its rollback restores version ${good.version}`
   return [
-    `this release corrects ${corrected}${rollback}`,
+    `this release corrects ${corrected}`,
     ...(versions.includes(irreversible) && reached.length > 0
       ? [
           `version ${irreversible} cannot be rolled back, so neither can this release, unless a rehearsal shows otherwise`

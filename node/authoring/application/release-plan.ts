@@ -269,12 +269,8 @@ export async function planRelease(
   checkNativeCode(contents.files, listArchitectures(hosts))
   const { own, texts, notes, ...modules } = await planAdapters(service, given, history, correction)
   const irreversible = await findIrreversibleRelease(history)
-  const corrected = correction && describeCorrection(history, { ...correction, good: restored }, irreversible)
-  const overtaken = describeSuperseded(
-    superseded,
-    correction ? undefined : restored?.version,
-    migrateOnce !== undefined
-  )
+  const corrected = correction && describeCorrection(history, correction, irreversible)
+  const overtaken = describeSuperseded(superseded, migrateOnce !== undefined)
   return {
     ...release,
     isUnchanged: false,

@@ -60,17 +60,11 @@ export function listSuperseded(
   return { superseded: superseded.map(({ version }) => findLogged(status, version)!), restored }
 }
 
-/** @param restored the version that the rollback restores, if there is a rollback */
-export function describeSuperseded(
-  superseded: readonly LoggedUpgrade[],
-  restored: number | undefined,
-  hasMigrateOnce: boolean
-): string[] {
+export function describeSuperseded(superseded: readonly LoggedUpgrade[], hasMigrateOnce: boolean): string[] {
   if (superseded.length === 0) return []
   const name = (some: readonly LoggedUpgrade[]): string =>
     `${some.length === 1 ? 'version' : 'versions'} ${formatSome(some.map(({ version }) => String(version)))}`
-  const rollback = restored === undefined ? '' : `, and its rollback restores version ${restored}`
-  const fact = `this release supersedes ${name(superseded)}, which no reachable host has installed${rollback}`
+  const fact = `this release supersedes ${name(superseded)}, which no reachable host has installed`
   const unmigrated = superseded.filter(({ migrateOnce }) => migrateOnce && migrateOnce.state !== 'succeeded')
   if (unmigrated.length === 0) return [fact]
   const migrations = hasMigrateOnce

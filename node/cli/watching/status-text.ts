@@ -15,7 +15,12 @@ import { Activities, compareNames, figureOf } from '../../operator/rollout/rollo
 import { findNewestInUse } from '../../operator/rollout/upgrade-end.ts'
 import { areOffAsAllowed, isOffAsAllowed } from '../../operator/status/absent-hosts.ts'
 import { describeWorker, isGone, listWorkers, nameOf, namesIn } from '../../operator/status/peer-status.ts'
-import { describePatches, findRestored, lacksRollback } from '../../operator/status/service-summary.ts'
+import {
+  describePatches,
+  describeStandings,
+  findRestored,
+  lacksRollback
+} from '../../operator/status/service-summary.ts'
 import type { Concern, LoggedUpgrade, PeerStatus, Status } from '../../operator/status/status.ts'
 import { describeRebootNeeds, describeTurns } from '../../operator/status/turns.ts'
 import { inOneLine, wrapped, wrappedTable } from '../../os/text-layout.ts'
@@ -60,8 +65,9 @@ function newestLines(status: Status): string[] {
     .filter(({ removed }) => !removed)
     .map(({ name }) => name)
     .join(', ')
+  const title = `version ${newest.version}: ${newest.description} (${classes})${remarkOnRollback(status, newest)}`
   return [
-    `version ${newest.version}: ${newest.description} (${classes})${remarkOnRollback(status, newest)}`,
+    [title, ...describeStandings(status, newest)].join('; '),
     ...(areOffAsAllowed(status, status.forecast?.following ?? []) ? [] : [status.forecast!.text]),
     ...removedLines(status)
   ]

@@ -9,6 +9,7 @@ import type { StatementBody } from '../../../src/statements/statement.ts'
 import { isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import { type KeyNames, keyNamesFor, signersText } from '../../keys/key-names.ts'
 import type { AcceptedFindings, HistoryItem, ReceivedDirective } from '../../operator/status/history.ts'
+import { formatStanding, withStandings } from '../../operator/status/service-summary.ts'
 import type { Status } from '../../operator/status/status.ts'
 import { cut, heightCut, inOneLine, wrapped } from '../../os/text-layout.ts'
 import { defineCommand } from '../command.ts'
@@ -113,7 +114,10 @@ async function history(
     events = [],
     acceptances,
     directives
-  } = await withConnection(connect, options, (connection) => connection.history())
+  } = await withConnection(connect, options, async (connection) => {
+    const told = await connection.history()
+    return { ...told, items: withStandings(told.items, await connection.status()) }
+  })
   const all = [...items, ...(acceptances ?? []), ...(directives ?? []), ...events].sort((a, b) =>
     (a.at ?? '').localeCompare(b.at ?? '')
   )
@@ -154,8 +158,10 @@ function itemText(
   names: KeyNames
 ): string {
   switch (item.kind) {
-    case 'entry':
-      return `entry ${item.version} ${shortHash(item.hash)}: ${item.description.split('\n')[0]}${keysText(item.keys, names)}`
+    case 'entry': {
+      const standing = item.standing === undefined ? '' : ` (${formatStanding(item)})`
+      return `entry ${item.version} ${shortHash(item.hash)}: ${item.description.split('\n')[0]}${standing}${keysText(item.keys, names)}`
+    }
     case 'statement': {
       const { note } = item.statement
       const text =

@@ -12,7 +12,7 @@ import { takeSnapshot } from '../objects/snapshot.ts'
 import type { Writers } from '../rescue/state-watch.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
-import { findEarlierStarts } from './earlier-starts.ts'
+import { findEarlierStarts, needsRepair } from './earlier-starts.ts'
 import { type PeerRehearsalInit, rehearseOnPeer, subjectOf } from './peer-rehearsal.ts'
 import { describeInterrupted, type Rehearsed } from './results.ts'
 
@@ -52,8 +52,8 @@ export async function rehearseHosted(
   const hasStarts = current !== null && order.settings.release !== undefined
   const earlierStarts = hasStarts ? findEarlierStarts(core, object, current.version, entry.version) : undefined
   const subject = subjectOf({ ...order, entry, hasSandbox, earlierStarts })
-  // The correction of a release that is down must not wait for an operator. The peer keeps the old state.
-  const isRepair = subject.isRelease === true && hosted.isReplaced
+  // The repair of a release that is down must not wait for an operator, whatever its standing is. The peer keeps the old state.
+  const isRepair = subject.isRelease === true && needsRepair(hosted)
   if (running === undefined || current === null)
     return describeInterrupted(subject, { why: 'the old version is not serving', obstacle: isRepair ? null : 'error' })
   if (core.log.at(current.version)?.hash !== current.entry)

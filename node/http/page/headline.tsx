@@ -8,7 +8,13 @@ import { remedyForPause } from '../../operator/remedies/remedies.ts'
 import type { ObjectTally } from '../../operator/rollout/rollout-timeline.ts'
 import { findNewestInUse } from '../../operator/rollout/upgrade-end.ts'
 import { isOffAsAllowed } from '../../operator/status/absent-hosts.ts'
-import { byUrgency, describePatches, findRestored, lacksRollback } from '../../operator/status/service-summary.ts'
+import {
+  byUrgency,
+  describePatches,
+  describeStandings,
+  findRestored,
+  lacksRollback
+} from '../../operator/status/service-summary.ts'
 import type { Alarm, Concern, Status } from '../../operator/status/status.ts'
 import { colourOf } from './colours.ts'
 import { Ago, Fix, sentence } from './parts.tsx'
@@ -53,6 +59,7 @@ export function Headline({ status }: { status: Status }) {
           Version {newest.version}: {newest.description.split('\n')[0]}
           {restored !== undefined && ` · it restores ${restored.description.split('\n')[0]}`}
           {restored === undefined && lacksRollback(status) && ' · this version has no rollback'}
+          {describeStandings(status, newest).map((one) => ` · ${one}`)}
           {tally.by === 'census' && ` · counts are estimates for the whole fleet, ± 5 %`}
           {tally.by === 'sample' && ` · counts cover only the ${peers(tally.known)} known here`}
         </p>

@@ -1,8 +1,10 @@
 /** Shows the history, newest first: signed upgrades, operator commands, trust roots, this peer's upgrades, and problems. */
+
 import { useState } from 'preact/hooks'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeDirective, describeStatement } from '../../../src/statements/describe.ts'
 import type { FleetEvent, History } from '../../operator/status/history.ts'
+import { formatStanding } from '../../operator/status/service-summary.ts'
 import { Ago, Card, sentence, Version } from './parts.tsx'
 import { mergeHistory, shortHash } from './status-summary.ts'
 
@@ -60,6 +62,7 @@ function itemText(item: Exclude<Item, FleetEvent>, versions: ReadonlyMap<string,
             Upgrade to <Version version={item.version} />
           </b>{' '}
           {item.description.split('\n')[0]}
+          {item.standing !== undefined && ` (${formatStanding(item)})`}
         </>
       )
     case 'statement':

@@ -8,7 +8,7 @@ import { useEffect, useState } from 'preact/hooks'
 import { countsOf, type Sample } from '../../operator/rollout/rollout-timeline.ts'
 import type { History } from '../../operator/status/history.ts'
 import { nameOf } from '../../operator/status/peer-status.ts'
-import { byUrgency } from '../../operator/status/service-summary.ts'
+import { byUrgency, withStandings } from '../../operator/status/service-summary.ts'
 import type { Status } from '../../operator/status/status.ts'
 import { Calls } from './calls.tsx'
 import { Alarms, Headline, headlineOf, OtherConcerns, Patches, Pauses, Unobserved } from './headline.tsx'
@@ -86,7 +86,7 @@ function Fleet({ live: { history, samples }, status }: { live: Live; status: Sta
       <Peers rows={rows} now={now} several={objects.length > 1} />
       <div class="pair">
         <Versions status={status} object={object} />
-        <HistoryList history={history} now={now} />
+        <HistoryList history={history && { ...history, items: withStandings(history.items, status) }} now={now} />
       </div>
       <div class="pair">
         <OverTime samples={samples} object={object} now={now} since={heard === null ? null : Date.parse(heard)} />

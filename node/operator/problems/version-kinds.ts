@@ -329,7 +329,8 @@ export const VERSION_KINDS = {
     },
     remedy: (problem, { status, peers: [first], findHostFix }) => {
       const { object, version } = versionIn(problem)
-      const isOfHosts = problem.facts.isOfHosts || mayStay(status, version)
+      const isGood = mayStay(status, version)
+      const isOfHosts = problem.facts.isOfHosts || isGood
       if (first === undefined || !isOfHosts)
         return [
           seeOutput(status, object, first),
@@ -340,6 +341,9 @@ export const VERSION_KINDS = {
       const repair = known?.[0]?.steps ?? [step('fix that cause', null, hostOf(status, first))]
       const retry =
         problem.facts.count === 1 ? upstart`retry ${version} --host ${first.slice(-8)}` : upstart`retry ${version}`
+      // The data differs between peers, and so does the migration if they come from different versions.
+      const when = 'if its migration fails on this data'
+      const otherCode = isGood ? leaveVersion(status, version, when) : [replaceVersion(status, version, when)]
       return [
         option(
           'retry',
@@ -347,8 +351,7 @@ export const VERSION_KINDS = {
           ...repair,
           step('retry', retry)
         ),
-        // The data differs between peers, and so does the migration if they come from different versions.
-        ...(known === undefined ? [replaceVersion(status, version, 'if its migration fails on this data')] : [])
+        ...(known === undefined ? otherCode : [])
       ]
     },
     example: {

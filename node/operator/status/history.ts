@@ -5,6 +5,8 @@ import type { Peer } from '../../../src/overlay/peer.ts'
 import type { DirectiveBody, Statement, StatementBody } from '../../../src/statements/statement.ts'
 import { finishTarget } from '../../../src/statements/statement.ts'
 import { signedKindOf } from '../../../src/trust/trust.ts'
+import type { VersionFault } from '../../../src/upgrade/standing/evidence.ts'
+import type { Standing } from '../../../src/upgrade/standing/standing.ts'
 import { findApplicationRole } from '../../../src/upgrade/version-facts.ts'
 import type { SignedItem } from '../../network/operator-protocol.ts'
 
@@ -20,7 +22,16 @@ export type HistoryItem = {
   /** When this peer first received the item or finished the upgrade, or null if it no longer remembers. */
   at: string | null
 } & (
-  | { kind: 'entry'; version: number; hash: string; description: string; keys: string[] }
+  | {
+      kind: 'entry'
+      version: number
+      hash: string
+      description: string
+      keys: string[]
+      /** `upstart history` adds this field and `fault` from the status. A peer sends neither. */
+      standing?: Standing
+      fault?: VersionFault
+    }
   | {
       kind: 'statement'
       hash: string

@@ -1,8 +1,12 @@
 /** The summaries that the dashboard and `status` share: which service comes first, its traffic by version, and the patches of its hosts. */
+
 import { formatPercent, formatSome } from '../../../src/format.ts'
 import type { PatchTimer } from '../../../src/overlay/protocol/annex-reports.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
+import type { FaultCause } from '../../../src/upgrade/standing/evidence.ts'
 import type { ObjectTally } from '../rollout/rollout-timeline.ts'
+import type { HistoryItem } from './history.ts'
+import { findLogged } from './logged-versions.ts'
 import { isGone, nameOf } from './peer-status.ts'
 import type { Concern, LoggedUpgrade, PeerStatus, RolloutStep, Status } from './status.ts'
 import type { Figures, VersionTraffic } from './traffic-status.ts'
@@ -67,6 +71,44 @@ export function findRestored({ log }: Pick<Status, 'log'>, { restores }: LoggedU
   let restored = log.find(({ version }) => version === restores)
   for (const one of log.toReversed()) if (one.version === restored?.restores) restored = one
   return restored
+}
+
+const FAULTS: Readonly<Record<FaultCause, string>> = {
+  aborted: 'it was aborted',
+  halted: 'its roll-out is halted',
+  migration: '"migrateOnce" has not succeeded',
+  'long migration': 'its migration may hang',
+  installation: 'no host could install it',
+  crashes: 'it crashes',
+  requests: 'requests fail or are slow'
+}
+
+/** Returns words such as "faulty, because it crashes". A later release of upstart-peer may report a cause that is not known here. */
+export function formatStanding({ standing, fault }: Pick<LoggedUpgrade, 'standing' | 'fault'>): string | undefined {
+  const cause = fault && FAULTS[fault.cause]
+  return cause === undefined ? standing : `${standing}, because ${cause}`
+}
+
+/** Adds to each upgrade of a history the standing that a status gives it. */
+export function withStandings(items: readonly HistoryItem[], status: Pick<Status, 'log'>): HistoryItem[] {
+  return items.map((item) => {
+    if (item.kind !== 'entry') return item
+    const { hash, standing, fault } = findLogged(status, item.version) ?? {}
+    return hash === item.hash ? { ...item, ...(standing && { standing }), ...(fault && { fault }) } : item
+  })
+}
+
+/** Names the standing of the newest version, and of the others that are faulty or on trial and still concern a host. */
+export function describeStandings({ log, peers }: Pick<Status, 'log' | 'peers'>, newest: LoggedUpgrade): string[] {
+  const records = peers.flatMap((peer) => (isGone(peer) ? [] : Object.values(peer.objects)))
+  const inUse = new Set(
+    records.flatMap(({ version, target, failed }) => [version, target, ...failed.map((one) => one.version)])
+  )
+  const isNotable = ({ version, standing }: LoggedUpgrade): boolean =>
+    inUse.has(version) && (standing === 'faulty' || standing === 'on trial')
+  const others = log.filter((one) => one !== newest && isNotable(one))
+  const own = newest.standing === undefined ? [] : [`it is ${formatStanding(newest)}`]
+  return [...own, ...others.map((one) => `version ${one.version} is ${formatStanding(one)}`)]
 }
 
 /** Returns words such as "every Sun 03:00 UTC within 2h". */

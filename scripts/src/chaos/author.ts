@@ -22,9 +22,9 @@ export interface Draft {
   again?: number | undefined
 }
 
-/** Whether an option is "correct it, and deploy again", which is offered only for a service file. */
+/** Whether an option is "correct it, and deploy again" or "deploy the next release", which are offered only for a service file. */
 export const isCorrection = ({ action, steps }: RemedyOption): boolean =>
-  action === 'replace' && steps.length === 1 && steps[0]!.command?.argv[1] === 'deploy'
+  ['replace', 'repair'].includes(action) && steps.length === 1 && steps[0]!.command?.argv[1] === 'deploy'
 
 const directoryOf = (version: number): string => join(SERVICE_DIRECTORY, `v${version}`)
 

@@ -30,7 +30,7 @@ describe('releases that never ran, on real peers', function () {
     await fleet.switchOff(second, 'SIGTERM')
     await deploy(2, 'immediately')
     await deploy(3, 'manual')
-    assert.match(await deploy(4, 'manual'), /supersedes version 3, .* restores version 2/)
+    assert.match(await deploy(4, 'manual'), /restores version 2.*supersedes version 3,/s)
     await fleet.switchOn(second)
     await fleet.untilServes(second, 2)
     const stages = (await fleet.status([first])).log.map(({ release }) => release?.stage)
@@ -39,7 +39,7 @@ describe('releases that never ran, on real peers', function () {
 
   it('U40: undo passes both of them, also on a host that has missed the undone release', async () => {
     await fleet.switchOff(second, 'SIGTERM')
-    assert.match(await deploy(5, 'immediately'), /supersedes versions 3.*4, .* restores version 2/)
+    assert.match(await deploy(5, 'immediately'), /restores version 2.*supersedes versions 3.*4,/s)
     await fleet.untilServes(first, 5)
     await fleet.sell(first)
     assert.equal((await fleet.sign('undo')).code, 0)

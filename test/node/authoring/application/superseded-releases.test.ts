@@ -45,10 +45,8 @@ describe('superseded releases', () => {
     const status = statusWith('waiting')
     status.log[1]!.migrateOnce = { id: '', object: 'IntSet', version: 2, peer: '', state: 'pending' }
     const { superseded, restored } = choose(status, true)
-    assert.match(
-      describeSuperseded(superseded, restored, true).join(),
-      /supersedes version 2.*restores version 1.*run together/
-    )
+    assert.equal(restored, 1)
+    assert.match(describeSuperseded(superseded, true).join(), /supersedes version 2.*run together/)
   })
 
   it('U40: a release counts as installed once a reachable host has stopped for it', () => {

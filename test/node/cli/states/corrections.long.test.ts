@@ -1,7 +1,9 @@
 /** What a correction and its rollback do on each kind of peer, which the table of states does not look at. */
+
 import assert from 'node:assert/strict'
 import { globSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { trySandbox } from '../../../../node/host/sandbox.ts'
 import { freePort } from '../../../harness/free-port.ts'
 import { CLASS, correctSources, NOTE, PROGRAM, RELEASE } from './services.ts'
 import { StuckFleet } from './stuck-fleet.ts'
@@ -87,7 +89,7 @@ describe('a correction', function () {
     await deploy(release('fixed', { columns: 'id due' }), '--for 1s')
     assert.match(
       fleet.said,
-      /corrects versions 2.*3.*rollback restores version 1.*version 2 on a \S+ c \S+; note: without a sandbox/s
+      /rollback restores version 1.*corrects versions 2.*3.*version 2 on a \S+ c \S+; note: without a sandbox/s
     )
     await fleet.upstart('unhold b')
     await untilRuns(4, 'a', 'b')
@@ -134,6 +136,24 @@ describe('a correction', function () {
     assert.equal(versionOn('c'), 1)
     await fleet.upstart('unhold a')
     await untilRuns(3, 'a', 'c')
+  })
+
+  it('U34: is not needed to repair a good release that is down, although nothing can be rehearsed', async function () {
+    if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
+    const port = await freePort()
+    await fleet.start('a', { sandbox: undefined, proxy: [`Web=127.0.0.1:${port}`] })
+    await deploy(release('good', { exits: 'later' }))
+    await fleet.until('the release has been steady', async () => {
+      for (let count = 0; count < 20; count++) await get(port)
+      return (fleet.status().peers[0]!.traffic?.['Web']?.served ?? 0) >= 100
+    })
+    await get(port, '/poison')
+    await fleet.until('it keeps crashing', () => fleet.status().objects['Web']!.crashes! > 2)
+    assert.equal(fleet.status().log[0]!.standing, 'good')
+    const sources = release('fixed', { columns: 'id' })
+    const rehearsed = sources['upstart-service.yaml'].replace('rehearse: none', '')
+    assert.equal(await deploy({ ...sources, 'upstart-service.yaml': rehearsed }), 'done')
+    assert.deepEqual([await get(port), fleet.status().log[1]!.replaces], ['fixed', []])
   })
 
   it("U34: gets past a faulty version that another service's version follows", async () => {

@@ -1,8 +1,10 @@
 /** A group of two real cores, `peer-a` and `peer-b`, to which a test ships the versions of several services. */
+
 import { RolloutProgress } from '../../../../node/operator/rollout/rollout-progress.ts'
 import type { Status, StatusRequest } from '../../../../node/operator/status/status.ts'
 import { statusOf } from '../../../../node/operator/status/status-report.ts'
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
+import type { Peer } from '../../../../src/overlay/peer.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import type { Condition, Constraint } from '../../../../src/schedule/schedule.ts'
 import { type ClassUpgrade, type Entry, MIN_PIECE_BYTES } from '../../../../src/upgrade/manifest.ts'
@@ -112,25 +114,29 @@ export class ServiceHosts {
   }
 
   status(host: Host = 'peer-a', request?: StatusRequest): Status {
-    const peer = this.network.peer(host)
-    return statusOf(
-      {
-        ...{ peer, now: this.network.now, upMs: 3_600_000, tally: new RolloutProgress().of(peer), problems: [] },
-        ...{
-          release: this.#releases[host]!,
-          http: null,
-          sandbox: { bwrap: 'bwrap' },
-          joined: true,
-          relaying: undefined
-        },
-        ...{ alarms: [], sent: {}, calls: [], answered: [], guests: [] },
-        bundles: { usedBytes: 0, quotaBytes: 1, sentBytes: 0 },
-        rollbackIn: () => '',
-        failure: () => undefined,
-        unavailable: () => ({ unavailableMs: [], unavailableAt: [], cutCalls: 0 }),
-        progress: () => 0
-      },
-      request
-    )
+    return statusOfCore(this.network.peer(host), this.network.now, this.#releases[host]!, request)
   }
+}
+
+/** Returns the status of a core that has no daemon. */
+export function statusOfCore(peer: Peer, now: number, release: string, request?: StatusRequest): Status {
+  return statusOf(
+    {
+      ...{ peer, now, upMs: 3_600_000, tally: new RolloutProgress().of(peer), problems: [] },
+      ...{
+        release,
+        http: null,
+        sandbox: { bwrap: 'bwrap' },
+        joined: true,
+        relaying: undefined
+      },
+      ...{ alarms: [], sent: {}, calls: [], answered: [], guests: [] },
+      bundles: { usedBytes: 0, quotaBytes: 1, sentBytes: 0 },
+      rollbackIn: () => '',
+      failure: () => undefined,
+      unavailable: () => ({ unavailableMs: [], unavailableAt: [], cutCalls: 0 }),
+      progress: () => 0
+    },
+    request
+  )
 }

@@ -67,7 +67,8 @@ export class ReleaseDelivery {
   async pack(scratch: string): Promise<CheckedUpgrade> {
     const { undo } = this.#steps.options
     const { definition, restored, contents, notes } = this.#release
-    this.#report.begin(contents.description, notes)
+    const rollback = undo && restored !== undefined ? `; its rollback restores version ${restored.version}` : ''
+    this.#report.begin(`${contents.description}${rollback}`, notes)
     const signers = this.#isDryRun || existsSync(this.#keptFile) ? [] : await readSigners(this.#steps.options)
     this.#report.packing()
     const out = join(scratch, 'release.upgrade')
