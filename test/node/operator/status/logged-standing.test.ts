@@ -1,4 +1,5 @@
 /** What the commands make of the standing of a release, on simulated hosts with a shared database (SPEC U34, U40, U41). */
+
 import assert from 'node:assert/strict'
 import { findCorrection } from '../../../../node/authoring/application/release-correction.ts'
 import { ReleaseHistory } from '../../../../node/authoring/application/release-history.ts'
@@ -14,6 +15,7 @@ import type { Action } from '../../../../sim/scenario.ts'
 import type { Peer } from '../../../../src/overlay/peer.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
 import { guard, immediately } from '../../../../src/schedule/dsl.ts'
+import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { MANUAL, MINUTE_MS, RELEASED, release, Shop } from '../../../sim/shop.ts'
 import { ServiceHosts, statusOfCore } from '../../../src/overlay/rollout/service-hosts.ts'
 import { loadPageText } from '../../http/page-text.ts'
@@ -36,7 +38,12 @@ const withoutStandings = (status: Status): Status => ({
   log: status.log.map(({ standing, fault, ...rest }) => rest)
 })
 
-const HTTP_SERVICE = { to: OBJECT, object: `${OBJECT}.object.js`, interface: { methods: { http: {} } } }
+const HTTP_SERVICE = {
+  to: OBJECT,
+  transform: encodeModule(OBJECT, { role: 'install' }).slice(2),
+  object: `${OBJECT}.object.js`,
+  interface: { methods: { http: {} } }
+}
 
 /** Simulated bundles have no contents, and each simulated version has methods and a name of its own. */
 class UnrecordedHistory extends ReleaseHistory {
