@@ -65,7 +65,10 @@ function fleetAt(versions: number, when = immediately()) {
       fleetTime: (now: number) => now,
       context: { allowed: undefined },
       pieces: { isReady: () => true },
-      adopted: { all: new Map() }
+      adopted: { all: new Map() },
+      get standings(): never {
+        return assert.fail('a class takes its versions in order')
+      }
     }
     const choice = chooseTarget(object, sight, 0)
     return choice.target === undefined ? choice.reason : choice.target.version
