@@ -3,6 +3,7 @@
  * a condition with constraints, as the operators have amended it with `pause` and `hasten`.
  *
  * The result depends only on the arguments, and nothing is stored here. A caller whose timers run stores the returned progress.
+ * Reading a fact may cost its provider something, such as a random draw or a run of custom code, so no fact is read needlessly.
  */
 import { evaluate } from './conditions.ts'
 import { type ConstraintFacts, evaluateConstraints } from './constraints.ts'

@@ -1,7 +1,9 @@
 /**
- * Lists every reason for which an object waits before it upgrades, in order (SPEC S). The first check that finds a reason decides,
- * and operators see that reason. If no check finds one, the upgrade begins. The version has been chosen before, in
- * `objects/target.ts`.
+ * Lists the checks at which an object may wait before it upgrades, in order (SPEC S). The first check that fails decides, and
+ * operators see its reason. The version has been chosen before, in `objects/target.ts`.
+ *
+ * One step is work instead of a check. Between `outage` and `permit`, `Upgrade` copies the state and lets the leader of a cluster wait
+ * for its followers, because a permit would hold the other members back meanwhile.
  */
 import type { SchedulingResult } from '../../../schedule/scheduling-function.ts'
 import { type Delay, earlier, type Reason } from '../../../schedule/verdict.ts'
@@ -22,6 +24,7 @@ export interface Situation {
   readonly missingBundle?: string | undefined
   readonly refusedPermission?: string | undefined
   readonly duplicates?: string | undefined
+  /** It is not looked up while `duplicates` or `pause` fails. */
   readonly missingVersions?: Delay | undefined
   readonly postponement?: Delay | undefined
   /** The purpose of the forced work that is waiting on this peer. */
@@ -52,9 +55,9 @@ export interface Obstacle {
 
 interface Check {
   readonly name: string
-  /** `arrival` asks whether the version can run here, `schedule` whether it may go now, and `turn` gets the host ready to stop. */
-  readonly stage: 'arrival' | 'schedule' | 'turn'
-  /** Whether the check is made again when the new version has been prepared, just before the old one stops. */
+  /** `arrival` asks whether the version can run here, `schedule` whether it may go now, and `stop` whether the service may stop. */
+  readonly stage: 'arrival' | 'schedule' | 'stop'
+  /** Whether the check is made again just before the old version stops. The switch confirms the outage and the permit itself. */
   readonly isRepeated: boolean
   readonly find: (situation: Situation) => Obstacle | undefined
 }
@@ -116,8 +119,8 @@ export const CHECKS = [
   // The rules of a cluster forbid the step. They name the cause, of which a constraint would show only the effect.
   { name: 'server', stage: 'schedule', isRepeated: true, find: (one) => untilChanged(one.server) },
 
-  // A rollback would drop this host's data without an order (L31). The host needs that order even if a constraint lets it go.
-  { name: 'restore order', stage: 'schedule', isRepeated: true, find: (one) => untilChanged(one.restoreOrder) },
+  // A rollback would drop this host's data without a command (L31). The host needs that command even if a constraint lets it go.
+  { name: 'restore command', stage: 'schedule', isRepeated: true, find: (one) => untilChanged(one.restoreOrder) },
 
   // A constraint of the scheduling function, such as a guard, forbids the upgrade. Only a host that could go reports a halt.
   { name: 'constraints', stage: 'schedule', isRepeated: true, find: (one) => one.schedule.constraints },
@@ -142,7 +145,7 @@ export const CHECKS = [
   // The version is rehearsed on a copy. That is expensive, so it begins only for a due version. It may halt the steps below.
   {
     name: 'rehearsal',
-    stage: 'turn',
+    stage: 'stop',
     isRepeated: false,
     find: (one) => (one.keepsProcess ? undefined : one.awaitRehearsal())
   },
@@ -150,30 +153,29 @@ export const CHECKS = [
   // Other hosts lack the release's assets (S56). This wait has a time limit, which must not run out during the rehearsal.
   {
     name: 'assets',
-    stage: 'turn',
+    stage: 'stop',
     isRepeated: false,
     find: (one) => (one.keepsProcess ? undefined : one.awaitAssets())
   },
 
   // A task or another process uses the data (Y40, Y41). The rehearsal need not wait for it, and no permit may be held meanwhile.
-  { name: 'data in use', stage: 'turn', isRepeated: true, find: (one) => untilChanged(one.dataUse) },
+  { name: 'data in use', stage: 'stop', isRepeated: true, find: (one) => untilChanged(one.dataUse) },
 
   // The shared database has not been migrated. This reason starts the run, which cannot be taken back, so only the turn comes later.
-  { name: 'migrateOnce', stage: 'turn', isRepeated: false, find: (one) => untilChanged(one.migrateOnce) },
+  { name: 'migrateOnce', stage: 'stop', isRepeated: false, find: (one) => untilChanged(one.migrateOnce) },
 
   // This host is in another planned stop, which has to release the permit first.
   {
     name: 'outage',
-    stage: 'turn',
+    stage: 'stop',
     isRepeated: false,
     find: (one) => (one.keepsProcess ? undefined : untilChanged(one.outage))
   },
 
-  // The group has not granted the permit. A permit holds the other members back, so it is requested last. For the same reason,
-  // `Upgrade` first copies the state, and lets a leader wait for its followers.
+  // The group has not granted the permit. A permit holds the other members back, so it is requested last.
   {
     name: 'permit',
-    stage: 'turn',
+    stage: 'stop',
     isRepeated: false,
     find: (one) => (one.keepsProcess ? undefined : untilChanged(one.awaitPermit()))
   },
@@ -181,7 +183,7 @@ export const CHECKS = [
   // Independent hosts take turns without a permit (S55). This reason claims a turn, so the host must be able to use it at once.
   {
     name: 'pace',
-    stage: 'turn',
+    stage: 'stop',
     isRepeated: false,
     find: (one) => (one.keepsProcess || one.isFirstInstallation ? undefined : one.awaitPace())
   }
@@ -209,6 +211,7 @@ export function findFailedCheck(
 
 /** Returns when the scheduling function has to be evaluated again while the object waits at a check (S3). */
 function findNextChange({ name, stage }: ListedCheck, { dueMs, forMs }: SchedulingResult): number | undefined {
-  if (stage === 'turn') return forMs
+  if (stage === 'stop') return forMs
+  // A constraint is reached only once the condition no longer matters, and it names its own time.
   return name === 'constraints' ? undefined : dueMs
 }

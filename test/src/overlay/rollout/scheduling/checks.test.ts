@@ -34,7 +34,7 @@ const TABLE: [name: string, trouble: Trouble, sentence: string][] = [
   ['deleted files', { deletedFiles: 'deleted' }, 'deleted'],
   ['local work', { localWork: 'busy' }, 'busy'],
   ['server', { server: reason('three versions') }, 'three versions'],
-  ['restore order', { restoreOrder: reason('not covered') }, 'not covered'],
+  ['restore command', { restoreOrder: reason('not covered') }, 'not covered'],
   ['constraints', { schedule: { constraints: delay('halted') } }, 'halted'],
   ['standing', { fault: reason('faulty') }, 'faulty'],
   ['reports', { missingReports: { reason: reason('just started'), inMs: 5 } }, 'just started'],
