@@ -6,9 +6,13 @@ import type { PeerHistory } from '../../gossip/peer-history.ts'
 import { type AnnexFields, changedFields } from '../../protocol/annex.ts'
 import { targetOf } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
-import type { Acceptances } from '../documents/acceptances.ts'
 import { isFailure } from './host-faults.ts'
 import type { DatedFault, HaltReport } from './report-store.ts'
+
+interface Acceptances {
+  readonly revision: number
+  has(entry: string, id: string): boolean
+}
 
 export interface KnownCommands extends Pick<PeerContext, 'statements'> {
   readonly acceptances: Acceptances | undefined
