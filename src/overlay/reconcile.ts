@@ -3,6 +3,7 @@
  * run in the order of the table `BY_NAME`, repeatedly, until none is due.
  */
 
+import { listApplications } from '../upgrade/application/standing-releases.ts'
 import { announce } from './announce.ts'
 import { PATIENCE_MS } from './bundles/retention.ts'
 import type { Components } from './components.ts'
@@ -25,7 +26,8 @@ interface Component {
 
 const collectsFacts = ({ host }: Components): boolean =>
   host.runs?.ledger.isEmpty === false || host.releaseMemory?.isListening === true
-const provesRoutes = ({ host }: Components): boolean => host.halts !== undefined && host.successes !== undefined
+const provesRoutes = ({ host }: Components): boolean =>
+  host.halts !== undefined && listApplications(host.log.schema).some((object) => host.halts!.listInForce(object).length)
 const readsOthers = (peer: Components): boolean =>
   peer.context.group !== null || peer.host.observesPeers || collectsFacts(peer)
 const takesAcceptances = ({ host }: Components): boolean => host.acceptances !== undefined

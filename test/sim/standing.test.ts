@@ -4,7 +4,7 @@ import type { Machine } from '../../sim/machine/machine.ts'
 import { storedObject } from '../../sim/machine/observer.ts'
 import type { UpgradeAction } from '../../sim/scenario.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
-import { guard, immediately } from '../../src/schedule/dsl.ts'
+import { canary, guard, immediately } from '../../src/schedule/dsl.ts'
 import { MINUTE_MS, RELEASED, release, Shop } from './shop.ts'
 
 const OBJECT = 'Thingv1'
@@ -76,7 +76,7 @@ describe('the standing of a cleared release on simulated hosts', () => {
       assert.equal(standingOn(second), standing)
     })
 
-  it('L52: only ten successes of the failing route, on a reachable host, keep a release good', () => {
+  it('L52: only ten successes of the failing route keep a release good, and that proof outlasts its host', () => {
     const { shop, first, second } = justCleared()
     const after = (...traffic: Parameters<typeof request>) => {
       request(...traffic)
@@ -90,7 +90,27 @@ describe('the standing of a cleared release on simulated hosts', () => {
     assert.equal(after(second, 'GET /books', 1, 0), 'good')
     second.crash()
     shop.pass(5 * MINUTE_MS)
+    assert.equal(standingOn(first), 'good')
+  })
+
+  it('L52: a host that was off before a route failed proves nothing about it', () => {
+    const { shop, first, second } = justCleared()
+    request(second, 'GET /books', 50, 0)
+    shop.pass(5000)
+    second.crash()
+    request(first, 'GET /books', 30, 30)
     assert.equal(standingOn(first), 'faulty')
+  })
+
+  it('L52: the current release stays proven while many later ones reach only their canary', () => {
+    const schedule = { when: canary({ count: 1, soak: '1h' }), constraints: [] }
+    const later = [2, 4, 6, 8, 10].map((at) => ({
+      ...release(at * MINUTE_MS, {}, { schedule }),
+      migrateOnce: undefined
+    }))
+    const { standings } = new Shop(release(RELEASED), ...later).at(13 * MINUTE_MS).hosts[0].peer as Peer
+    const steady = standings.of(OBJECT).versions.filter((one) => one.hasBeenSteady)
+    assert.deepEqual([standings.findCurrent(OBJECT), steady.map(({ version }) => version)], [2, [2, 5, 6, 7]])
   })
 
   it('L52: a route that had worked on the same host keeps a release good', () => {

@@ -198,6 +198,9 @@ function retryEffect({ peer }: Command<'retry'>, upgrade: LoggedUpgrade, status:
     return one.cause === 'rolled-back' && (peer === null || one.peers.includes(peer))
   })
   if (hasFailed || isCounted || isRemembered === true || (peer !== null && known.length === 0)) return ACTS
+  // Such a report also keeps a version faulty when it holds no host back.
+  const isAbsent = (id: string): boolean => !status.peers.some((one) => one.peer === id && !one.missed && !isGone(one))
+  if (upgrade.fault?.peers.some((id) => (peer ?? id) === id && isAbsent(id))) return ACTS
   if (isRunHalted(status, upgrade)) {
     const remedy = advise('retry', 'run that command again', upstart`migrate-again ${version}`)
     return { none: `version ${version} waits for its "migrateOnce", which a retry does not run`, remedy }

@@ -47,7 +47,9 @@ export const skipsPermit = (status: Fleet, peer: PeerStatus, object: string): bo
   !peer.objects[object]!.serving
 
 export const awaitsReplacement = ({ log }: Fleet, { objects }: PeerStatus, object: string): boolean =>
-  log.some(({ version, replaces }) => version === objects[object]?.target && replaces.length > 0)
+  log
+    .filter(({ version }) => version === objects[object]?.target)
+    .some((one) => one.replaces.length > 0 || (one.application === 'release' && one.standing !== 'faulty'))
 
 /**
  * Returns the members that wait for a correction on which another member does not stay ready. If `ready` asks about the whole cluster,

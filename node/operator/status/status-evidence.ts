@@ -2,7 +2,7 @@
  * Presents a status as the input of `judgeVersion` and its relatives (SPEC U34). It judges nothing itself. The dashboard uses it too,
  * so it imports no schemas.
  */
-import { readHostEvidence } from '../../../src/overlay/protocol/host-evidence.ts'
+import { readHostEvidence, STEADY_REQUESTS } from '../../../src/overlay/protocol/host-evidence.ts'
 import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import type { VersionState } from '../../../src/schedule/peer-sample.ts'
 import type {
@@ -22,8 +22,6 @@ import type { LoggedUpgrade, PeerStatus, Status, VersionHealth } from './status.
 export type Observed = Pick<Status, 'at' | 'log' | 'peers' | 'health' | 'halts' | 'migrationRuns'>
 
 type Faults = Pick<VersionEvidence, 'hosts' | 'exceedsLimits' | 'hasBeenSteady' | 'reportedFault'>
-
-const STEADY_REQUESTS = 100
 
 const listHosts = ({ peers }: Observed, object: string): PeerStatus[] =>
   peers.filter((peer) => !isGone(peer) && object in peer.objects)
@@ -143,6 +141,7 @@ export function readServiceEvidence(status: Observed, object: string): ServiceEv
       isServed: isServed(upgrade),
       mayBeServed: mayBeServed(status, upgrade, reached),
       isCleared: standing === 'good' || isCleared(upgrade),
+      provenRoutes: [],
       ...readFaults(status, object, upgrade)
     }
   })

@@ -11,13 +11,14 @@ import type { TrafficReport } from './traffic-report.ts'
 const LONG_MIGRATION_MS = 10_000
 /** This many successes show that requests work. */
 const PROVING_SUCCESSES = 10
+/** A process that has served this many requests has shown that its version can stay up. */
+export const STEADY_REQUESTS = 100
 
 export interface ObservedHost extends Pick<HostEvidence, 'peer' | 'isReachable'> {
   readonly record: ObjectRecord
   /** The host's state with respect to the version. */
   readonly state: VersionState
   readonly traffic: TrafficReport | undefined
-  readonly proven?: { readonly version: number; readonly routes: readonly string[] } | undefined
 }
 
 export interface JudgedVersion {
@@ -32,15 +33,14 @@ export function readHostEvidence(host: ObservedHost, judged: JudgedVersion, time
   const { peer, isReachable, record, traffic } = host
   const state = readState(host, judged, time)
   if (state === undefined) return undefined
-  if (record.version < judged.version) return { peer, isReachable, state, isBusy: false, provenRoutes: [] }
+  if (record.version < judged.version) return { peer, isReachable, state, isBusy: false }
   const { calls = 0, failed = 0 } = traffic?.recent ?? record.calls?.now ?? {}
   return {
     peer,
     isReachable,
     state,
     badRequests: findBadRequests(host, judged.slower),
-    isBusy: calls - failed >= PROVING_SUCCESSES,
-    provenRoutes: host.proven?.version === judged.version ? host.proven.routes : []
+    isBusy: calls - failed >= PROVING_SUCCESSES
   }
 }
 

@@ -27,15 +27,17 @@ export const showsCleared = (
   { version, hash }: { version: number; hash: string }
 ): boolean => facts?.some((fact) => fact[0] === version && hash.startsWith(fact[1]) && fact[2] === CLEARED) === true
 
-export const MAX_STEADY = 3
+export const MAX_PROVEN_RELEASES = 4
 export const MAX_PROVEN_ROUTES = 4
 
-const steadyReleaseSchema = z.tuple([versionSchema, z.string().length(RELEASE_HASH_LENGTH)])
+/** What is known to have worked on a release, on any host (SPEC L52). */
+const provenReleaseSchema = z.object({
+  version: versionSchema,
+  hash: z.string().length(RELEASE_HASH_LENGTH),
+  isSteady: z.boolean(),
+  routes: z.array(z.string().max(200)).max(MAX_PROVEN_ROUTES)
+})
 
-export type SteadyRelease = z.infer<typeof steadyReleaseSchema>
+export type ProvenRelease = z.infer<typeof provenReleaseSchema>
 
-export const steadyReleasesSchema = byObjectSchema(z.array(steadyReleaseSchema).max(MAX_STEADY))
-
-export const provenRoutesSchema = byObjectSchema(
-  z.object({ version: versionSchema, routes: z.array(z.string().max(200)).max(MAX_PROVEN_ROUTES) })
-)
+export const provenReleasesSchema = byObjectSchema(z.array(provenReleaseSchema).max(MAX_PROVEN_RELEASES))

@@ -128,7 +128,7 @@ export class ObjectHost {
       context.init.rehearses === true ? new Rehearsals(context, view, this.acceptances, membership) : undefined
     this.runs = context.annex.startId === undefined ? undefined : new MigrationRuns(this, view, membership, snapshot)
     if (snapshot.has(STEADY_RELEASES))
-      this.#successes = new Successes(context, this.standings.hosts, snapshot.get(STEADY_RELEASES))
+      this.#successes = new Successes(context, this.standings, snapshot.get(STEADY_RELEASES))
     this.#histories = storedHistories(snapshot)
     const remembered = snapshot.get(RELEASE_FACTS) as StoredMemory | undefined
     this.#releaseMemory = remembered && new ReleaseMemory(this, view, remembered)
@@ -177,8 +177,7 @@ export class ObjectHost {
 
   /** This is undefined until the upgrade log has an application. */
   get successes(): Successes | undefined {
-    if (this.releaseMemory !== undefined)
-      this.#successes ??= new Successes(this.context, this.standings.hosts, undefined)
+    if (this.releaseMemory !== undefined) this.#successes ??= new Successes(this.context, this.standings, undefined)
     return this.#successes
   }
 

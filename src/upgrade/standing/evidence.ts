@@ -15,8 +15,6 @@ export interface HostEvidence {
   readonly badRequests?: BadRequests | undefined
   /** Whether the host has recently had enough successful requests to show that the version works in general. */
   readonly isBusy: boolean
-  /** Routes that have had ten successes on this version here, and do not fail now. */
-  readonly provenRoutes: readonly string[]
 }
 
 export interface BadRequests {
@@ -67,6 +65,8 @@ export interface VersionEvidence {
   readonly isCleared: boolean
   /** Whether a process of this version has served for a minute or 100 requests, on any host. */
   readonly hasBeenSteady: boolean
+  /** The routes that were failing on one host while another had ten successes. */
+  readonly provenRoutes: readonly string[]
   /** Whether the hosts' faults exceed the limits of the schedule's guard or canaries. */
   readonly exceedsLimits: boolean
   readonly hosts: readonly HostEvidence[]

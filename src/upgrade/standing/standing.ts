@@ -41,7 +41,9 @@ function findFault(one: VersionEvidence): VersionFault | undefined {
   const unfinished = one.mayBeServed ? undefined : findInstallationFault(one)
   if (unfinished !== undefined) return unfinished
   if (one.isCleared) return findUnexplainedFault(one)
-  return one.exceedsLimits ? { cause: 'halted', peers: [] } : undefined
+  if (!one.exceedsLimits) return undefined
+  const troubled = one.hosts.filter(({ state, badRequests }) => state !== 'serving' || badRequests !== undefined)
+  return { cause: 'halted', peers: troubled.map(({ peer }) => peer) }
 }
 
 /** Once a host has served a version, its migration and its installation have shown that they can succeed. */
@@ -52,20 +54,24 @@ function findInstallationFault({ run, hosts }: VersionEvidence): VersionFault | 
 }
 
 /** The fault of a cleared version belongs to its host, or to what the hosts share, if the very thing that fails is known to work. */
-function findUnexplainedFault({ hosts, hasBeenSteady }: VersionEvidence): VersionFault | undefined {
+function findUnexplainedFault({ hosts, hasBeenSteady, provenRoutes }: VersionEvidence): VersionFault | undefined {
   const witnesses = inState(hosts, 'serving').filter(({ isReachable }) => isReachable)
   const canStayUp = hasBeenSteady || witnesses.length > 0
   const crashing = canStayUp ? [] : inState(hosts, 'crashing')
-  const failing = hosts.filter((host) => hasUnprovenRequests(host, witnesses))
+  const failing = hosts.filter((host) => hasUnprovenRequests(host, witnesses, provenRoutes))
   return faultOn('crashes', crashing) ?? faultOn('requests', failing)
 }
 
-function hasUnprovenRequests({ state, badRequests }: HostEvidence, witnesses: readonly HostEvidence[]): boolean {
+function hasUnprovenRequests(
+  { state, badRequests }: HostEvidence,
+  witnesses: readonly HostEvidence[],
+  provenRoutes: readonly string[]
+): boolean {
   if (badRequests === undefined || badRequests.hadWorked) return false
   // A crash fails the requests of every route, so such a host is judged by its crashes.
   if (state === 'crashing') return false
   const { route } = badRequests
-  if (route !== undefined) return !witnesses.some(({ provenRoutes }) => provenRoutes.includes(route))
+  if (route !== undefined) return !provenRoutes.includes(route)
   return !witnesses.some((other) => other.isBusy && other.badRequests === undefined)
 }
 

@@ -16,8 +16,18 @@ export interface WaitingObject extends OutageObject, Pick<FutureSosOwner, 'host'
 
 export const isReplacement = ({ entry }: LineageVersion): boolean => entry.manifest.replaces !== undefined
 
-export const isForced = ({ host, state }: WaitingObject, target: LineageVersion): boolean =>
-  isReplacement(target) && host.forced?.order?.object === state.object
+const isUnhealthy = ({ isUp, isUnstable }: WaitingObject): boolean => !isUp || isUnstable
+
+/** Nothing replaces a good release, so an application that is down is repaired by the next ordinary one (L52). */
+function mayRepairApplication(object: WaitingObject, target: LineageVersion): boolean {
+  if (decodeVersion(target.upgrade).kind !== 'release' || !isUnhealthy(object)) return false
+  return object.host.standings.judge(object.state.object, target).standing !== 'faulty'
+}
+
+export function isForced(object: WaitingObject, target: LineageVersion): boolean {
+  if (object.host.forced?.order?.object !== object.state.object) return false
+  return isReplacement(target) || mayRepairApplication(object, target)
+}
 
 /** Whether the version replaces another on a server that does not become ready, or the operator has forced it. */
 export function isRepair(object: WaitingObject, target: LineageVersion, now: number): boolean {
@@ -28,13 +38,12 @@ export function isRepair(object: WaitingObject, target: LineageVersion, now: num
 }
 
 /** Whether the members that the schedule lets go first cannot get the permit until this member has installed a version. */
-export function isInTheWay(object: WaitingObject, { upgrade }: LineageVersion): boolean {
-  const { host, state, busy, isReplaced, isUp, isUnstable } = object
-  const takesTurns = decodeVersion(upgrade).schedule.constraints.some(({ kind }) => kind === 'rolling')
+export function isInTheWay(object: WaitingObject, target: LineageVersion): boolean {
+  const { host, state, busy, isReplaced } = object
+  const takesTurns = decodeVersion(target.upgrade).schedule.constraints.some(({ kind }) => kind === 'rolling')
   if (state.current === null) return state.failures.length > 0 && takesTurns
-  const isUnhealthy = !isUp || isUnstable
-  const needsReplacement = isReplaced && isUnhealthy
-  if (takesTurns && needsReplacement) return true
+  const awaitsRepair = isReplaced ? isUnhealthy(object) : mayRepairApplication(object, target)
+  if (takesTurns && awaitsRepair) return true
   if (!host.outage.affects(object)) return false
   return host.outage.stall !== undefined || busy
 }

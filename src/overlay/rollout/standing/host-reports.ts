@@ -16,6 +16,8 @@ import { statusIn } from '../../protocol/version-status.ts'
 import type { Guards } from '../scheduling/guard-evidence.ts'
 import type { HaltReports } from './halt-reports.ts'
 
+const TRIED: ReadonlySet<ObservedHost['state']> = new Set(['runs', 'failed', 'sick'])
+
 export type KnownHost = Pick<PeerRecord, 'peer' | 'labels' | 'head' | 'objects'>
 
 export interface ReportSources {
@@ -78,8 +80,7 @@ export class HostReports {
         isReachable: live.has(peer) && this.isReachable(host),
         record: host.objects[object]!,
         state: statusIn(host, object, entry).state,
-        traffic: reported?.get(peer)?.traffic ?? trafficAt(annex, object, version),
-        proven: annex?.provenRoutes?.[object]
+        traffic: reported?.get(peer)?.traffic ?? trafficAt(annex, object, version)
       }
     })
   }
@@ -105,10 +106,15 @@ export class HostReports {
     const facts = decodeVersion(one.upgrade)
     if (this.#sources.guards.findHalt(one.entry, object, facts) !== undefined) return true
     if (this.skipsCanaries(one)) return false
-    const states = this.#observe(object, one).map(({ state }) => state)
-    const well = states.filter((state) => state === 'runs').length
-    const tried = well + states.filter((state) => state === 'failed' || state === 'sick').length
-    return gatesOf(facts.schedule).cohorts.some(({ success = MILLION }) => well * MILLION < tried * success)
+    const tried = this.#observe(object, one).filter(({ state }) => TRIED.has(state))
+    // A large fleet knows some hosts only because they have failed, and those would bias a share.
+    const reported = this.#sources.halts?.listReported(one.entry, object)
+    const outside = this.#view.knownAsFailed()
+    const sample = tried.filter(({ peer }) => !outside.has(peer) && reported?.get(peer)?.isOutsideSample !== true)
+    const well = tried.filter(({ state }) => state === 'runs').length
+    return gatesOf(facts.schedule).cohorts.some(
+      ({ success = MILLION }) => well * MILLION < (success === MILLION ? tried : sample).length * success
+    )
   }
 
   /** Whether a host has run the version, by its record or by a stored report. */

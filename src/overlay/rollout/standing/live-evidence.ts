@@ -12,7 +12,7 @@ import type { Successes } from './successes.ts'
 
 export interface EvidenceSources extends Pick<PeerContext, 'log' | 'statements'> {
   readonly releaseMemory: { readonly ledger: ReleaseLedger } | undefined
-  readonly successes: Pick<Successes, 'hasBeenSteady'> | undefined
+  readonly successes: Pick<Successes, 'find'> | undefined
   readonly runs: { readonly ledger: RunLedger } | undefined
 }
 
@@ -126,7 +126,10 @@ class LiveVersion implements VersionEvidence {
     return ledger.horizonOf(this.#object) === 0 ? this.kind === 'first' : ledger.isCleared(this.#object, this.logged)
   }
   get hasBeenSteady(): boolean {
-    return this.#sources.successes?.hasBeenSteady(this.#object, this.logged) === true
+    return this.#sources.successes?.find(this.#object, this.logged)?.isSteady === true
+  }
+  get provenRoutes(): readonly string[] {
+    return this.#sources.successes?.find(this.#object, this.logged)?.routes ?? []
   }
   get exceedsLimits(): boolean {
     return this.#service.hosts.exceedLimits(this.#object, this.logged)

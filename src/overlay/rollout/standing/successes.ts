@@ -3,23 +3,24 @@ import { listApplications } from '../../../upgrade/application/standing-releases
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { type AnnexFields, changedFields } from '../../protocol/annex.ts'
+import { STEADY_REQUESTS } from '../../protocol/host-evidence.ts'
 import type { ObjectState } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import {
+  MAX_PROVEN_RELEASES,
   MAX_PROVEN_ROUTES,
-  MAX_STEADY,
-  RELEASE_HASH_LENGTH,
-  type SteadyRelease,
-  steadyReleasesSchema
+  type ProvenRelease,
+  provenReleasesSchema,
+  RELEASE_HASH_LENGTH
 } from '../../protocol/release-facts.ts'
 import { STEADY_RELEASES } from '../../protocol/snapshot.ts'
 import { awaitsEarlierWorkers, findCrashingWorkers } from '../applications/worker-crashes.ts'
 import { STEADY_MS } from '../objects/restart-backoff.ts'
 import type { ObjectTraffic } from '../traffic/own-traffic.ts'
-import type { HostReports } from './host-reports.ts'
+import type { HaltReports } from './halt-reports.ts'
+import type { Standings } from './standings.ts'
 
 const NEVER = Number.POSITIVE_INFINITY
-const STEADY_REQUESTS = 100
 
 interface ServingObject {
   readonly state: ObjectState
@@ -34,67 +35,91 @@ interface Uptime {
   readonly servedBefore: number
 }
 
+type Proof = Partial<Pick<ProvenRelease, 'isSteady' | 'routes'>>
+
+const publishesProofs = ({ release = '0.8' }: AnnexFields): boolean =>
+  release.localeCompare('0.8', 'en', { numeric: true }) >= 0
+
 /**
- * A release is *steady* once one of its processes has served for a minute or 100 requests. Every peer stores and repeats that fact, so
- * it outlives the host. A working route is published only by its own host, and only while another host reports that route as failing.
+ * A release is *steady* once one of its processes has served for a minute or 100 requests. A host *proves* a route that works for it
+ * while another host reports that route as failing. Every peer stores and repeats both facts, so they outlast the host's next upgrade.
  */
 export class Successes {
   readonly #context: PeerContext
-  readonly #hosts: HostReports
+  readonly #standings: Standings
   readonly #uptimes = new Map<string, Uptime>()
-  /** The newest steady releases of each application, newest first. */
-  #steady: Readonly<Record<string, SteadyRelease[]>>
+  #proven: Readonly<Record<string, ProvenRelease[]>>
   #isPublished = false
 
   /** @param stored it is ignored if it is damaged, because the other peers repeat it */
-  constructor(context: PeerContext, hosts: HostReports, stored: unknown) {
+  constructor(context: PeerContext, standings: Standings, stored: unknown) {
     this.#context = context
-    this.#hosts = hosts
-    this.#steady = steadyReleasesSchema.catch({}).parse(stored)
+    this.#standings = standings
+    this.#proven = provenReleasesSchema.catch({}).parse(stored)
   }
 
-  #listSteady(object: string): SteadyRelease[] {
-    return Object.hasOwn(this.#steady, object) ? this.#steady[object]! : []
+  #list(object: string): ProvenRelease[] {
+    return Object.hasOwn(this.#proven, object) ? this.#proven[object]! : []
   }
 
-  hasBeenSteady(object: string, { version, entry }: LineageVersion): boolean {
-    return this.#listSteady(object).some((fact) => fact[0] === version && entry.hash.startsWith(fact[1]))
+  find(object: string, { version, entry }: LineageVersion): ProvenRelease | undefined {
+    return this.#list(object).find((one) => one.version === version && entry.hash.startsWith(one.hash))
+  }
+
+  #findRelease(object: string, version: number, hash: string): LineageVersion | undefined {
+    const { schema } = this.#context.log
+    const release = listApplications(schema).includes(object) ? schema.at(object, version) : undefined
+    return release?.entry.hash.startsWith(hash) === true ? release : undefined
   }
 
   /** Takes in the annex of another peer. */
-  read({ steady = {} }: AnnexFields): void {
-    for (const [object, facts] of Object.entries(steady)) for (const fact of facts) this.#learn(object, fact)
+  read(annex: AnnexFields): void {
+    for (const [object, facts] of Object.entries(annex.proven ?? {}))
+      for (const fact of facts) this.#learn(object, this.#findRelease(object, fact.version, fact.hash), fact)
+    if (annex.proven !== undefined || publishesProofs(annex)) return
+    for (const [object, { version, served }] of Object.entries(annex.traffic ?? {}))
+      if (served >= STEADY_REQUESTS) this.#learn(object, this.#findRelease(object, version, ''), { isSteady: true })
   }
 
-  #learn(object: string, fact: SteadyRelease): void {
-    const { log, outbox } = this.#context
-    const release = log.schema.at(object, fact[0])
-    if (release?.entry.hash.startsWith(fact[1]) !== true || this.hasBeenSteady(object, release)) return
-    const kept = [fact, ...this.#listSteady(object)].sort((a, b) => b[0] - a[0]).slice(0, MAX_STEADY)
+  #learn(object: string, release: LineageVersion | undefined, proof: Proof): void {
+    if (release === undefined) return
+    const known = this.find(object, release)
+    const isSteady = known?.isSteady === true || proof.isSteady === true
+    const routes = [...new Set([...(known?.routes ?? []), ...(proof.routes ?? [])])].sort().slice(0, MAX_PROVEN_ROUTES)
+    if (known?.isSteady === isSteady && known.routes.join() === routes.join()) return
+    const fact = { version: release.version, hash: release.entry.hash.slice(0, RELEASE_HASH_LENGTH), isSteady, routes }
+    const kept = this.#selectKept(object, [fact, ...this.#list(object).filter((one) => one !== known)])
     if (!kept.includes(fact)) return
-    this.#steady = { ...this.#steady, [object]: kept }
+    this.#proven = { ...this.#proven, [object]: kept }
     this.#isPublished = false
-    outbox.persist(STEADY_RELEASES, this.#steady)
+    this.#context.outbox.persist(STEADY_RELEASES, this.#proven)
     this.#context.report('conditions')
   }
 
-  /**
-   * Returns the time of the next call.
-   * @param hasReports whether any host has reported a fault, without which no route needs a proof
-   */
-  tick(objects: readonly ServingObject[], hasReports: boolean, now: number): number {
-    const { schema } = this.#context.log
+  /** A series of failed canaries must not push out the current release. */
+  #selectKept(object: string, facts: readonly ProvenRelease[]): ProvenRelease[] {
+    const current = this.#standings.findCurrent(object)
+    const rank = ({ version }: ProvenRelease): number => (version === current ? Number.MAX_SAFE_INTEGER : version)
+    return facts
+      .filter(({ version, hash }) => this.#findRelease(object, version, hash) !== undefined)
+      .filter((one) => !this.#standings.at(object, one).isTakenBack)
+      .sort((a, b) => rank(b) - rank(a))
+      .slice(0, MAX_PROVEN_RELEASES)
+  }
+
+  /** Returns the time of the next call. */
+  tick(objects: readonly ServingObject[], halts: Pick<HaltReports, 'listInForce'> | undefined, now: number): number {
     let next = NEVER
-    let provenRoutes: AnnexFields['provenRoutes']
     for (const hosted of objects) {
       const { object, current } = hosted.state
-      const release = listApplications(schema).includes(object) ? schema.at(object, current?.version ?? 0) : undefined
-      if (release === undefined || release.entry.hash !== current!.entry) continue
+      const release = current === null ? undefined : this.#findRelease(object, current.version, current.entry)
+      if (release === undefined) continue
       next = Math.min(next, this.#watch(hosted, release, now))
-      const routes = hasReports ? this.#listProvenRoutes(hosted, release) : []
-      if (routes.length > 0) provenRoutes = { ...provenRoutes, [object]: { version: release.version, routes } }
+      if (halts?.listInForce(object).length) this.#proveRoutes(hosted, release)
     }
-    this.#publish(provenRoutes)
+    if (!this.#isPublished && Object.keys(this.#proven).length > 0)
+      this.#context.annex = changedFields(this.#context.annex, { proven: this.#proven })
+    this.#isPublished = true
     return next
   }
 
@@ -103,7 +128,7 @@ export class Successes {
     const { object } = state
     const { annex } = this.#context
     const { hash: entry } = release.entry
-    if (this.hasBeenSteady(object, release)) return NEVER
+    if (this.find(object, release)?.isSteady === true) return NEVER
     const areWorkersUp = findCrashingWorkers(state) === undefined && !awaitsEarlierWorkers(state, annex)
     if (!isServing || !areWorkersUp) {
       this.#uptimes.delete(object)
@@ -117,22 +142,13 @@ export class Successes {
     const requests = annex.workers?.[object] === undefined ? served - servedBefore : 0
     const steadyAt = since + shortened(STEADY_MS)
     if (now < steadyAt && requests < STEADY_REQUESTS) return steadyAt
-    this.#learn(object, [release.version, entry.slice(0, RELEASE_HASH_LENGTH)])
+    this.#learn(object, release, { isSteady: true })
     return NEVER
   }
 
-  #listProvenRoutes({ state, traffic }: ServingObject, release: LineageVersion): string[] {
-    if (traffic === undefined) return []
-    const failing = this.#hosts.listEvidence(state.object, release).flatMap((host) => host.badRequests?.route ?? [])
-    const proven = [...new Set(failing)].filter((route) => traffic.hasProven(route))
-    return proven.sort().slice(0, MAX_PROVEN_ROUTES)
-  }
-
-  #publish(provenRoutes: AnnexFields['provenRoutes']): void {
-    const context = this.#context
-    if (this.#isPublished && JSON.stringify(provenRoutes) === JSON.stringify(context.annex.provenRoutes)) return
-    this.#isPublished = true
-    const steady = Object.keys(this.#steady).length === 0 ? undefined : this.#steady
-    context.annex = changedFields(context.annex, { steady, provenRoutes })
+  #proveRoutes({ state, traffic }: ServingObject, release: LineageVersion): void {
+    const others = this.#standings.at(state.object, release).hosts.filter(({ peer }) => peer !== this.#context.self)
+    const routes = others.flatMap((host) => host.badRequests?.route ?? []).filter((route) => traffic?.hasProven(route))
+    if (routes.length > 0) this.#learn(state.object, release, { routes })
   }
 }

@@ -17,7 +17,15 @@ export type WorldEvent = [name: string, apply: (world: World) => void]
 
 const MAX_HOSTS = 3
 const MAX_VERSIONS = 3
-const UNTRIED = { takenBack: false, aborted: false, opened: false, hastened: false, served: false, steady: false }
+const UNTRIED = {
+  takenBack: false,
+  aborted: false,
+  opened: false,
+  hastened: false,
+  served: false,
+  steady: false,
+  vouched: false
+}
 
 export const newHost = (): Host => ({ state: 'on', held: 0, worked: false, reports: [] })
 
@@ -105,6 +113,9 @@ function* listOfHost(world: World, at: number, plan: Plan): Generator<WorldEvent
   const backup = world.versions.find(({ served }) => served)!.number
   if (backup < host.held) yield event('is restored', (one) => Object.assign(one, { held: backup, worked: false }))
   if (reportOf(host, host.held) !== undefined) return
+  const failsElsewhere = listReports(world, versionAt(world, host.held)!).some(({ symptom }) => symptom === 'route')
+  if (host.worked && failsElsewhere)
+    yield event('vouches for the route', (one, next) => Object.assign(versionAt(next, one.held)!, { vouched: true }))
   for (const symptom of ['crash', 'route'] as const)
     yield event(`has its own fault (${symptom})`, (one) => report(one, one.held, symptom))
 }

@@ -71,7 +71,7 @@ function expectStanding(world: World, one: Version): string {
   const isKnownToWork = {
     installation: true,
     crash: one.steady || healthy.length > 0 || isUpWithErrors,
-    route: healthy.some(({ worked }) => worked)
+    route: one.vouched
   }
   return reports.every(({ symptom, hadWorked }) => hadWorked || isKnownToWork[symptom]) ? 'good' : 'faulty'
 }

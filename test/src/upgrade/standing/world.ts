@@ -32,6 +32,8 @@ export interface Version {
   served: boolean
   cleared: boolean
   steady: boolean
+  /** Whether the route has worked on an online host while it failed on another. */
+  vouched: boolean
 }
 
 export interface Report {
@@ -86,8 +88,7 @@ function observeHost(host: Host, peer: string, version: number): HostEvidence[] 
     isReachable: host.state === 'on',
     record,
     state: report ? STATES[report.symptom] : ('runs' as const),
-    traffic: { version, served: 50, perSecond: 1, recent, ...cause },
-    proven: { version: host.held, routes: host.worked && !report ? ['GET /', ROUTE] : ['GET /'] }
+    traffic: { version, served: 50, perSecond: 1, recent, ...cause }
   }
   return [readHostEvidence(observed, { version, isOfApplication: true }, 0) ?? []].flat()
 }
@@ -112,6 +113,7 @@ export function observe(world: World): ServiceEvidence {
       isServed: one.served,
       mayBeServed: one.served,
       isCleared: one.cleared,
+      provenRoutes: one.vouched ? ['GET /', ROUTE] : ['GET /'],
       hasBeenSteady: one.steady,
       exceedsLimits: isGuardUp(world, one),
       hosts: world.hosts.flatMap((host, peer) => observeHost(host, String(peer), one.number))
