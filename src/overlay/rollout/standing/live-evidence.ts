@@ -5,14 +5,14 @@ import type { HostEvidence, RunStage, ServiceEvidence, VersionEvidence } from '.
 import { decodeVersion, type VersionKind } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../../../upgrade/version-schema.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
+import type { ProvenRelease } from '../../protocol/release-facts.ts'
 import type { ReleaseLedger } from '../applications/release-ledger.ts'
 import type { RunLedger } from '../applications/run-ledger.ts'
 import type { HostReports } from './host-reports.ts'
-import type { Successes } from './successes.ts'
 
 export interface EvidenceSources extends Pick<PeerContext, 'log' | 'statements'> {
   readonly releaseMemory: { readonly ledger: ReleaseLedger } | undefined
-  readonly successes: Pick<Successes, 'find'> | undefined
+  readonly successes: { find(object: string, release: LineageVersion): ProvenRelease | undefined } | undefined
   readonly runs: { readonly ledger: RunLedger } | undefined
 }
 
