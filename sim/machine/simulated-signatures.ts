@@ -214,6 +214,8 @@ export class SigningWorld {
   scheduleObserver: ScheduleObserver | undefined
   /** For each version, the fraction of peers on which it fails its health check. */
   readonly broken = new Map<number, number>()
+  /** For a peer, a version that fails its health check there because of the host. */
+  readonly brokenOn = new Map<string, number>()
   /** The versions that are servers. */
   readonly servers = new Map<number, ServerVersion>()
   readonly efforts = new Map<number, Effort>()
@@ -380,6 +382,7 @@ export class SigningWorld {
 
   /** Returns whether a version fails its health check on a peer. */
   breaks(version: number, { peer, labels }: Pick<PeerInit, 'peer' | 'labels'>): boolean {
+    if (this.brokenOn.get(peer) === version) return true
     const rule = this.efforts.get(version)?.fails?.find(({ where }) => matches(labels, where))
     // The fleet id depends on the seed, so a `fails` rule affects different peers in each run.
     if (rule !== undefined) return hashFraction(`${this.fleet} ${peer} ${version}`) < rule.share

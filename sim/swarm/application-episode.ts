@@ -24,70 +24,220 @@ export interface ReleasePlan {
   migrateOnce?: MigrationPlan | undefined
 }
 
-/** A host is given by its index, or is the host that last began to try a faulty release. */
-export type HostChoice = number | 'reporter'
+/** The faults that a host, or something that all hosts share, can cause in any release. */
+export type TroubleKind = Extract<ReleaseFault, 'broken' | 'errors' | 'crashes'>
+
+/** The `reporter` is the canary, or the host that last began to try a faulty release. A `bystander` is another host. */
+export type HostChoice = number | 'reporter' | 'bystander'
+
+/** A change in the standing of the newest release. It is `proven` once it is good, and has worked on every running host. */
+export type Moment = 'served' | 'halted' | 'cleared' | 'proven'
 
 export type ApplicationDeed =
   | ({ what: 'deploy' } & ReleasePlan)
   /** `back` counts the releases from the newest one. */
   | { what: 'approve' | 'abort' | 'retry' | 'hasten' | 'pause-release'; back: number }
-  | { what: 'undo' | 'pause' | 'resume' | 'deploy-side' | 'add' | 'all-on' }
+  | { what: 'undo' | 'pause' | 'resume' | 'deploy-side' | 'add' | 'all-on' | 'back-up' }
   /** The cause of all faults so far goes away, as if it had been a dependency. */
   | { what: 'mend' }
   | { what: 'on' | 'hold' | 'lose'; host: HostChoice }
+  /** `remove` loses a host and tells the fleet so. `restore` restarts it from the last `back-up`, and `damage` with unreadable reports. */
+  | { what: 'remove' | 'restore' | 'damage'; host: HostChoice }
+  | { what: 'trouble'; kind: TroubleKind; host: HostChoice | 'all'; lastsMs: number }
   | { what: 'off'; host: HostChoice; isClean: boolean }
   /** No request arrives for `quietMs`, so the hosts that return have nothing to report at first. */
   | { what: 'all-off'; isClean: boolean; quietMs: number }
 
-/** `thenMs` passes before the next step. */
-export type ApplicationStep = ApplicationDeed & { thenMs: number }
+/** `thenMs` passes before the next step, unless the moment `until` comes first. */
+export type ApplicationStep = ApplicationDeed & { thenMs: number; until?: Moment }
 
 export interface ApplicationEpisode {
   seed: number
   hosts: number
   steps: ApplicationStep[]
+  /** Leaves out the release that follows the recovery, to save CPU time. */
+  endsWhenHealthy?: boolean
 }
 
 /** This is long enough for a roll-out, and for the laws that judge a fleet at rest. */
 const LONG_MS = 200_000
 const SCHEDULES: readonly ScheduleName[] = ['default', 'default', 'manual', 'window', 'gradual', 'immediate']
 const FAULTS: readonly ReleaseFault[] = ['broken', 'fragile', 'errors', 'errors', 'crashes', 'loses-data']
+const TROUBLES: readonly TroubleKind[] = ['broken', 'errors', 'crashes']
+const MOMENTS: readonly Moment[] = ['served', 'halted', 'cleared']
+const MIGRATION: MigrationPlan = { durationMs: 3000, ending: 'succeeds' }
 const ENDINGS: readonly MigrationPlan['ending'][] = ['fails', 'fails', 'hangs']
 
 class Stories {
-  readonly hosts: number
+  hosts: number
   readonly steps: ApplicationStep[] = []
   readonly #random: Generator
   readonly #usual: ScheduleName
   readonly #migratingShare: number
+  /** The chance that a step is cut short, and also that a step from outside the story follows it. */
+  #noise: number
 
   constructor(seed: number) {
     const random = new Generator(seed, 90)
     this.#random = random
-    this.hosts = random.pick([1, 2, 2, 3, 3, 3, 4])
+    this.hosts = random.pick([1, 2, 2, 2, 3, 3, 3, 3, 3, 3, 4, 4])
     this.#usual = random.pick(SCHEDULES)
     this.#migratingShare = random.pick([0, 0, 0.6, 1])
     this.steps.push({ what: 'deploy', ...this.#plan(), thenMs: random.chance(0.9) ? 60_000 : this.#gap() })
-    const stories = [this.#haltedNight, this.#newHost, this.#lateHost, this.#overtaking, this.#heldHost, this.#jumble]
-    for (let left = random.pick([1, 1, 2]); left > 0; left--) random.pick(stories).call(this)
+    const stories = [
+      this.#jumble,
+      this.#haltedNight,
+      this.#haltedSoak,
+      this.#troubledHost,
+      this.#removedReporter,
+      this.#waitingRun,
+      this.#restoredReporter,
+      this.#lateHost,
+      this.#outage,
+      this.#overtaking,
+      this.#newHost,
+      this.#outdatedHost,
+      this.#failingEverywhere
+    ]
+    // Consecutive seeds take the stories in turn, and disturb them little, so that a small batch meets the premise of every law.
+    this.#noise = 0.04
+    stories[seed % stories.length]!.call(this)
+    this.#noise = 0.2
+    if (random.chance(0.6)) random.pick(stories).call(this)
+  }
+
+  #halt(fault = this.#random.pick(FAULTS)): void {
+    this.#add({ what: 'deploy', ...this.#plan(), schedule: 'default', fault }, 90_000, 'halted')
   }
 
   #haltedNight(): void {
     const random = this.#random
-    this.#add({ what: 'deploy', ...this.#plan(), schedule: 'default', fault: random.pick(FAULTS) }, 60_000)
-    const fate = random.pick(['lost', 'rebooted', 'kept'])
-    if (fate === 'lost') this.#add({ what: 'lose', host: 'reporter' })
-    if (fate === 'rebooted') {
-      this.#add({ what: 'off', host: 'reporter', isClean: random.chance(0.5) })
-      this.#add({ what: 'on', host: 'reporter' })
-    }
-    this.#night()
+    this.#halt()
+    if (random.chance(0.4)) this.#add({ what: 'lose', host: 'reporter' })
+    this.#night('bystander')
+    this.#add({ what: 'damage', host: 'bystander' }, 40_000)
   }
 
-  #night(): void {
+  /** The canary keeps serving a halted release, a host that has not heard of it arrives, and the fault may go away. */
+  #haltedSoak(): void {
+    const random = this.#random
+    this.#halt('errors')
+    this.#add({ what: 'add' }, 80_000)
+    if (random.chance(0.5)) this.#add({ what: 'damage', host: 'bystander' })
+    if (random.chance(0.6)) this.#add({ what: 'mend' }, LONG_MS)
+  }
+
+  #removedReporter(): void {
+    this.#needSecondHost()
+    const random = this.#random
+    this.#add({ what: 'back-up' }, 0)
+    this.#halt()
+    this.#add({ what: 'remove', host: 'reporter' }, 30_000)
+    if (random.chance(0.3)) this.#add({ what: 'restore', host: 'bystander' }, 30_000)
+    if (random.chance(0.5)) this.#add({ what: 'add' }, 30_000)
+    if (random.chance(0.3)) this.#night()
+    this.#retry()
+  }
+
+  #restoredReporter(): void {
+    this.#needSecondHost()
+    const random = this.#random
+    this.#add({ what: 'back-up' }, 0)
+    this.#halt()
+    this.#add({ what: 'restore', host: 'reporter' }, 40_000)
+    if (random.chance(0.3)) this.#night()
+    if (random.chance(0.6)) this.#add({ what: random.pick(['lose', 'remove'] as const), host: 'reporter' }, 20_000)
+    if (random.chance(0.7)) this.#retry()
+  }
+
+  #needSecondHost(): void {
+    this.hosts = Math.max(2, this.hosts)
+  }
+
+  #retry(): void {
+    if (this.#random.chance(0.6)) this.#add({ what: 'mend' }, 0)
+    this.#add({ what: 'retry', back: 0 }, 60_000)
+  }
+
+  /** A release without a soak is cleared before its fault shows. */
+  #failingEverywhere(): void {
+    const random = this.#random
+    this.#add({ what: 'back-up' }, 0)
+    this.#add(
+      { what: 'deploy', schedule: 'gradual', fault: random.pick(['errors', 'crashes'] as const) },
+      90_000,
+      'halted'
+    )
+    this.#add({ what: 'add' }, 30_000)
+    this.#add({ what: random.pick(['lose', 'remove', 'restore'] as const), host: 'reporter' })
+    if (random.chance(0.5)) this.#night()
+  }
+
+  /** A good release fails on one host. */
+  #troubledHost(): void {
+    const random = this.#random
+    const host = this.#host()
+    const kind = random.pick(TROUBLES)
+    const isLate = kind === 'broken' || random.chance(0.2)
+    if (isLate) this.#add({ what: 'off', host, isClean: true })
+    this.#prove()
+    this.#add({ what: 'trouble', kind, host, lastsMs: 2 * LONG_MS }, isLate ? 0 : 50_000)
+    if (isLate) this.#add({ what: 'on', host }, 70_000)
+    if (random.chance(0.4)) this.#add({ what: 'lose', host })
+    this.#relyOnRelease()
+  }
+
+  #outage(): void {
+    const random = this.#random
+    const kind = random.pick(['errors', 'crashes'] as const)
+    this.#prove()
+    this.#add({ what: 'trouble', kind, host: 'all', lastsMs: 60_000 }, 60_000)
+    this.#relyOnRelease()
+  }
+
+  #prove(): void {
+    const schedule = this.#random.pick(['default', 'default', 'gradual'] as const)
+    this.#add({ what: 'deploy', ...this.#plan(), schedule }, 2 * LONG_MS, 'proven')
+  }
+
+  /** A new host and a rollback both need the good release. */
+  #relyOnRelease(): void {
+    const random = this.#random
+    if (random.chance(0.3)) this.#night()
+    if (random.chance(0.8)) this.#add({ what: 'add' }, random.pick([10_000, LONG_MS]))
+    this.#add({ what: 'deploy', ...this.#plan() })
+    if (random.chance(0.5)) this.#add({ what: 'undo' })
+  }
+
+  /** A migration waits for a host that lacks the preceding release, which then fails. */
+  #waitingRun(): void {
+    this.#needSecondHost()
+    const random = this.#random
+    this.#add({ what: 'deploy', ...this.#plan(), schedule: 'default' }, 90_000, 'served')
+    this.#add({ what: 'hold', host: 'bystander' }, random.pick([0, 100_000]))
+    if (random.chance(0.9)) this.#add({ what: 'deploy-side' }, 2000)
+    this.#add({ what: 'deploy', schedule: 'default', migrateOnce: MIGRATION }, 10_000)
+    const kind = random.pick(['errors', 'crashes'] as const)
+    this.#add({ what: 'trouble', kind, host: random.pick(['reporter', 'all'] as const), lastsMs: 60_000 }, 80_000)
+  }
+
+  /** A host returns after the database has moved on by two releases. */
+  #outdatedHost(): void {
+    this.#needSecondHost()
+    const host = this.#host()
+    this.#add({ what: 'hold', host }, 1000)
+    this.#add({ what: 'off', host, isClean: true })
+    this.#add({ what: 'deploy', schedule: 'immediate' }, 50_000)
+    this.#rollOut({ ...this.#plan(), migrateOnce: MIGRATION })
+    this.#add({ what: 'on', host }, LONG_MS)
+    this.#stall()
+    this.#add({ what: 'resume' })
+  }
+
+  #night(first: HostChoice = this.#host()): void {
     const random = this.#random
     this.#add({ what: 'all-off', isClean: random.chance(0.5), quietMs: random.pick([0, 2 * LONG_MS]) })
-    this.#add({ what: 'on', host: this.#host() }, 100_000)
+    this.#add({ what: 'on', host: first }, 100_000)
     this.#add({ what: 'all-on' })
   }
 
@@ -100,7 +250,8 @@ class Stories {
 
   #lateHost(): void {
     const host = this.#host()
-    this.#add({ what: 'off', host, isClean: this.#random.chance(0.5) })
+    const isHeld = this.#random.chance(0.25)
+    this.#add(isHeld ? { what: 'hold', host } : { what: 'off', host, isClean: this.#random.chance(0.5) })
     this.#rollOut()
     if (this.#random.chance(0.5)) this.#rollOut()
     if (this.#random.chance(0.7)) this.#stall()
@@ -118,19 +269,12 @@ class Stories {
     if (random.chance(0.7)) this.#add({ what: 'undo' })
   }
 
-  #heldHost(): void {
-    this.#add({ what: 'hold', host: this.#host() })
-    this.#rollOut()
-    this.#rollOut()
-  }
-
   #jumble(): void {
     for (let left = 6; left > 0; left--) this.#add(this.#anyDeed())
   }
 
   /** Ships a healthy release, and usually gives it the time to reach the hosts. */
-  #rollOut(): void {
-    const plan = this.#plan()
+  #rollOut(plan = this.#plan()): void {
     const times = { default: 130_000, manual: 2000, window: 600_000, gradual: 100_000, immediate: 50_000 }
     this.#add({ what: 'deploy', ...plan }, times[plan.schedule])
     if (plan.schedule === 'manual') this.#add({ what: 'approve', back: 0 }, times.immediate)
@@ -166,18 +310,33 @@ class Stories {
       { what: random.pick(['approve', 'retry', 'hasten'] as const), back: random.pick([0, 0, 1]) },
       { what: random.pick(['abort', 'abort', 'pause-release'] as const), back: random.pick([0, 0, 1]) },
       { what: random.pick(['undo', 'undo', 'pause', 'resume', 'mend'] as const) },
-      { what: random.pick(['deploy-side', 'all-on'] as const) },
+      { what: random.pick(['deploy-side', 'all-on', 'back-up'] as const) },
       { what: 'add' },
+      { what: random.pick(['remove', 'restore', 'damage'] as const), host: this.#host() },
+      {
+        what: 'trouble',
+        kind: random.pick(TROUBLES),
+        host: random.pick([this.#host(), 'all'] as const),
+        lastsMs: 60_000
+      },
       { what: random.pick(['on', 'on', 'hold', 'lose'] as const), host: this.#host() },
       random.chance(0.7) ? { what: 'off', host: this.#host(), isClean } : { what: 'all-off', isClean, quietMs: 0 }
     ])
   }
 
   /** Any step may be cut short, or be followed by one that does not belong to the story. */
-  #add(deed: ApplicationDeed, usualMs = this.#gap()): void {
-    const thenMs = this.#random.chance(0.8) ? usualMs : this.#gap()
-    if (this.#random.chance(0.8)) this.steps.push({ ...deed, thenMs })
-    else this.steps.push({ ...deed, thenMs: this.#gap() }, { ...this.#anyDeed(), thenMs })
+  #add(deed: ApplicationDeed, usualMs = this.#gap(), until?: Moment): void {
+    const random = this.#random
+    const wait = random.chance(this.#noise) ? this.#interruption(deed) : { thenMs: usualMs, ...(until && { until }) }
+    if (random.chance(this.#noise))
+      this.steps.push({ ...deed, ...this.#interruption(deed) }, { ...this.#anyDeed(), ...wait })
+    else this.steps.push({ ...deed, ...wait })
+  }
+
+  /** A roll-out is usually interrupted just when its release changes its standing. */
+  #interruption({ what }: ApplicationDeed): Pick<ApplicationStep, 'thenMs' | 'until'> {
+    const isAimed = what === 'deploy' && this.#random.chance(0.7)
+    return isAimed ? { thenMs: 90_000, until: this.#random.pick(MOMENTS) } : { thenMs: this.#gap() }
   }
 
   #gap(): number {
@@ -191,5 +350,5 @@ class Stories {
 
 export function drawApplicationEpisode(seed: number): ApplicationEpisode {
   const { hosts, steps } = new Stories(seed)
-  return { seed, hosts, steps }
+  return { seed, hosts, steps, endsWhenHealthy: new Generator(seed, 92).chance(0.5) }
 }

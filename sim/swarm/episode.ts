@@ -20,7 +20,7 @@ export const TICK_MS = 1000
 export interface Code extends VersionQuirks {
   /** The migration of a class drops writes, which a rehearsal finds. */
   losesData?: true
-  /** A class fails its health check. */
+  /** It fails its health check. */
   isBroken?: true
   /** It was written after the faults had stopped, so its hooks work on the hosts as they are now. */
   isCorrected?: true
@@ -230,7 +230,27 @@ export function drawEpisode(seed: number): Episode {
   drawReceiverKills(new Generator(seed, 71), steps)
   const removal = drawRemoval(random, setting)
   const side = removal.removal === undefined ? drawSide(seed, countHosts(setting)) : {}
-  return { seed, ...setting, assessing, ...side, first, steps, ...removal }
+  return { seed, ...setting, assessing, ...side, first, steps: withHalt(seed, setting, steps), ...removal }
+}
+
+/** Some episodes open with a halt, during which all peers restart. One of them returns long before the others. */
+function withHalt(seed: number, { service, members }: Setting, steps: Step[]): Step[] {
+  const random = new Generator(seed, 66)
+  if (members === 1 || !random.chance(service === 'class' ? 0.9 : 0.3)) return steps
+  const isBroken = random.chance(0.6)
+  const code: Code = isBroken ? { isBroken } : { defect: { kind: 'crashes-late', afterMs: 3 * TICK_MS } }
+  const early = random.below(members)
+  const kills = Array.from(
+    { length: members },
+    (_, node): Step => ({ atMs: 120_000, what: 'kill-peer', node, downMs: node === early ? 500 : 15_000 })
+  )
+  return [
+    { atMs: 30_000, what: 'deploy', code, replaces: false, isInterrupted: false },
+    ...kills,
+    // The other steps should not all meet a halted group.
+    { atMs: 150_000, what: 'deploy', code: {}, replaces: true, isInterrupted: false },
+    ...steps.map((step) => ({ ...step, atMs: step.atMs + 300_000 }))
+  ]
 }
 
 /** It has a generator of its own, so that the rest of an episode does not depend on it. */

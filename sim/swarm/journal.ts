@@ -1,4 +1,5 @@
 /** What happened in an episode, and which laws were broken. */
+import type { Premise } from './premises.ts'
 
 export interface Breach {
   /** A law such as `law 2`, or a rule of the simulator such as `M13`. */
@@ -13,6 +14,7 @@ export class Journal {
   readonly lines: string[] = []
   /** The first breach of each rule. Later ones are usually its consequences. */
   readonly breaches: Breach[] = []
+  readonly premises = new Set<Premise>()
   readonly #now: () => number
 
   constructor(now: () => number) {
@@ -21,6 +23,11 @@ export class Journal {
 
   note(text: string): void {
     this.lines.push(`${(this.#now() / 1000).toFixed(1).padStart(7)} s  ${text}`)
+  }
+
+  /** Records that the premise of a law has occurred. */
+  meet(premise: Premise): void {
+    this.premises.add(premise)
   }
 
   /** @param pattern the part of the failure that determines its kind */

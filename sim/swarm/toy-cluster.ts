@@ -107,6 +107,8 @@ export class ToyCluster {
   start(node: number, version: number): void {
     const member = this.members[node]!
     const { defect, losesData } = this.codes.get(version)!
+    if (version > member.version && member.hasWrites)
+      this.#journal.meet('law 1: a member with acknowledged writes changes its version')
     if (losesData && version > member.version && member.hasWrites && !this.announcedLosses.has(version))
       this.#journal.report(
         'law 1',
@@ -213,6 +215,7 @@ export class ToyCluster {
       this.#isSound(one) && this.predict(one.node, 'alive', one.version).outcome === 'succeeds'
     if (what === 'stop' && this.quirks.readiness === 'primary')
       this.isPrimaryAway = node === this.listed[0]!.node && !isExempt && this.listed.every(isExcusable)
+    if (this.members[node]!.isServing && !isExempt) this.#journal.meet('law 2: a planned stop takes a serving member')
     if (this.members[node]!.isServing) this.lastTaking = { node, atMs: this.#now() }
     this.#observe(this.members[node]!, what, purpose, isExempt || this.isRemoved)
   }

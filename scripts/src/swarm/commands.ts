@@ -85,6 +85,7 @@ export class Commands {
     const [name, argument] = positionals
     const status = this.status()
     if (status === undefined) return
+    this.#site.journal.meet('law 5: a command runs')
     switch (name) {
       case 'undo':
         return this.#undo()

@@ -47,13 +47,15 @@ const ANNEX = {
 export interface DaemonHost {
   machine: Machine
   /** Records the peer's inputs, for the search for missed notifications. */
-  marks?: ForgottenMarks
+  marks?: ForgottenMarks | undefined
   recordIn?: StatusInit['recordIn']
   isUnitStopped(): boolean
   doHooksDisagree(): boolean
   losesData(version: number): boolean
   hasRollback(version: number): boolean
   onAlarm(name: string): void
+  /** Called after each step. @param head the newest version that the peer had before it */
+  onStep?(event: Event, effects: readonly Effect[], head: number): void
   /** Called when the peer has counted an exit as a crash, or has raised an alarm for it. */
   onCrash(): void
 }
@@ -103,7 +105,9 @@ export class SimulatedDaemon extends RecordedPeer {
     const { disk } = this.#host.machine
     const counted = disk.get(RESTARTS)
     if (event.type === 'died') this.#annex.onDied(event)
+    const head = this.log.head.version
     const effects = super.step(event, now)
+    this.#host.onStep?.(event, effects, head)
     const isAlarmed = effects.some((effect) => effect.type === 'alarm' && effect.name === 'ObjectFailing')
     if (isAlarmed || disk.get(RESTARTS) !== counted) this.#host.onCrash()
     for (const effect of effects) if (effect.type === 'rehearsal') this.#rehearse(effect)

@@ -36,6 +36,7 @@ export class ForecastLaw {
     const assured = last?.hash === forecast?.hash && last?.followed === followed ? last : undefined
     this.#assurance = undefined
     if (!forecast) return
+    journal.meet('C51: a roll-out has a forecast')
     const { state, version, hash, until, text } = forecast
     const report = (what: string): void => journal.report('C51', `${what}: ${text} (${forecast.cause})`, what)
     if (state === 'done') {

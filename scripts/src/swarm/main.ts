@@ -51,13 +51,13 @@ const program = new Command('scripts/swarm')
     new Option(
       '--operator',
       'play episodes, in which a random operator works on a server with lasting quirks'
-    ).conflicts(['servers', 'peers', 'replay', 'first', 'out'])
+    ).conflicts(['servers', 'peers', 'replay', 'out'])
   )
   .addOption(
     new Option(
       '--application',
       'play episodes, in which an application gets releases while its hosts are switched off and on'
-    ).conflicts(['operator', 'servers', 'peers', 'replay', 'first', 'out'])
+    ).conflicts(['operator', 'servers', 'peers', 'replay', 'out'])
   )
   .option('--trace', 'with --operator or --application, print every event that leads to a failure', false)
   .option(
@@ -72,6 +72,11 @@ const program = new Command('scripts/swarm')
 
 const draw = (seed: number, { peers, servers }: Options): Scenario =>
   (servers ? drawServerScenario : drawScenario)(seed, peers).scenario
+
+const modeOf = (options: Options) => (['application', 'operator'] as const).find((mode) => options[mode])
+
+/** Only episodes need the daemon's code. */
+const importSearch = () => import('./search.ts')
 
 function report(title: string, commit: string, { violations, stuck }: Pick<Result, 'violations' | 'stuck'>): void {
   for (const one of violations) {
@@ -114,9 +119,8 @@ async function replay(file: string): Promise<boolean> {
 
 async function sweep(options: Options): Promise<boolean> {
   const { seed = freshSeed(Date.now()), seeds, jobs, peers, servers } = options
-  // Only episodes need the daemon's code.
-  const mode = options.application ? 'application' : 'operator'
-  if (options[mode]) return await (await import('./search.ts')).searchEpisodes(mode, { ...options, seed })
+  const mode = modeOf(options)
+  if (mode !== undefined) return await (await importSearch()).searchEpisodes(mode, { ...options, seed })
   const commit = readCommit()
   const task = { variant: {}, commit, scenario: 'faults', faults: true as const, peers, servers, rechecks: RECHECKS }
   const tasks = Array.from({ length: seeds }, (_, index) => ({ ...task, seed: seed + index }))
@@ -156,8 +160,15 @@ export interface FirstFailure {
   text: string
 }
 
-function findFirst(options: Options): FirstFailure | null {
+async function findFirst(options: Options): Promise<FirstFailure | null> {
   const { seed = freshSeed(Date.now()), seeds } = options
+  const mode = modeOf(options)
+  if (mode !== undefined) {
+    const found = await (await importSearch()).findFirstFailure(mode, seed, seeds)
+    return found === undefined
+      ? null
+      : { seeds: found.seed - seed + 1, seed: found.seed, rule: found.rule, text: found.text }
+  }
   for (let index = 0; index < seeds; index++) {
     // Disable event histories. With them, a bug that causes endless events would use unbounded memory.
     const scenario = draw(seed + index, options)
@@ -169,7 +180,7 @@ function findFirst(options: Options): FirstFailure | null {
 
 const options = program.parse().opts<Options>()
 try {
-  if (options.first) console.log(JSON.stringify(findFirst(options)))
+  if (options.first) console.log(JSON.stringify(await findFirst(options)))
   else process.exitCode = (options.replay === undefined ? await sweep(options) : await replay(options.replay)) ? 1 : 0
 } catch (error) {
   if (!(error instanceof Refusal)) throw error

@@ -29,6 +29,7 @@ export class RemedyFollower {
     if (choice === undefined) return false
     const { problem, option } = choice
     this.followed += 1
+    this.#site.journal.meet('law 4: the operator follows a remedy')
     this.#site.journal.note(`REMEDY for ${problem.key}: ${formatOption(option)}`)
     for (const step of option.steps) {
       this.#take(problem, step)

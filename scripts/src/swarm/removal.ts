@@ -25,6 +25,7 @@ export function playRemoval(site: Site, commands: Commands, take: (deed: Deed) =
   site.wait(afterMs)
   if (journal.breaches.length > 0 || !commands.removeService()) return
   cluster.isRemoved = true
+  journal.meet('L30: the service is removed')
   journal.note('THE SERVICE IS REMOVED')
   const victim = cluster.lastTaking?.node ?? 0
   if (killsPeerAfterMs !== undefined) hosts.after(killsPeerAfterMs, () => hosts.killPeer(victim, 15 * TICK_MS))

@@ -7,6 +7,7 @@ import { delayOptimization } from '../../../sim/runs/optimizing.ts'
 import { type ApplicationEpisode, drawApplicationEpisode } from '../../../sim/swarm/application-episode.ts'
 import { drawEpisode, type Episode } from '../../../sim/swarm/episode.ts'
 import type { Breach, Journal } from '../../../sim/swarm/journal.ts'
+import { PREMISES, type Premise, tallyPremises } from '../../../sim/swarm/premises.ts'
 import { shrinkApplicationEpisode, shrinkEpisode } from '../../../sim/swarm/shrink.ts'
 import { playApplication } from './application/play.ts'
 import { play } from './play.ts'
@@ -24,6 +25,8 @@ export interface SearchOptions {
 type Mode = 'operator' | 'application'
 
 type Failure = Breach & { seed: number }
+
+type PlayedSeed = Pick<Journal, 'breaches' | 'premises'> & { seed: number }
 
 const SEEDS_SHOWN = 8
 
@@ -47,39 +50,63 @@ const application: Tester<ApplicationEpisode> = {
 }
 const TESTERS: Record<Mode, Tester<unknown>> = { operator, application }
 
-async function playAll(mode: Mode, seeds: readonly number[]): Promise<Failure[]> {
+async function playAll(mode: Mode, seeds: readonly number[]): Promise<PlayedSeed[]> {
   const tester = TESTERS[mode]
-  const failures: Failure[] = []
+  const played: PlayedSeed[] = []
   for (const seed of seeds) {
-    const { breaches } = await tester.play(tester.draw(seed))
+    const { breaches, premises } = await tester.play(tester.draw(seed))
     // A search that is interrupted must not lose its finds, and the console of a busy worker thread prints nothing.
     for (const { kind } of breaches) writeSync(1, `seed ${seed}: ${kind}\n`)
-    failures.push(...breaches.map((one) => ({ ...one, seed })))
+    played.push({ seed, breaches, premises })
   }
-  return failures
+  return played
 }
 
-async function playInThreads(mode: Mode, seeds: readonly number[], jobs: number): Promise<Failure[]> {
+export async function findFirstFailure(mode: Mode, first: number, seeds: number): Promise<Failure | undefined> {
+  const tester = TESTERS[mode]
+  delayOptimization()
+  for (let seed = first; seed < first + seeds; seed++) {
+    const [breach] = (await tester.play(tester.draw(seed))).breaches
+    if (breach !== undefined) return { ...breach, seed }
+  }
+  return undefined
+}
+
+async function playInThreads(mode: Mode, seeds: readonly number[], jobs: number): Promise<PlayedSeed[]> {
   if (jobs <= 1 || seeds.length <= 1) return await playAll(mode, seeds)
   const shares = [...Map.groupBy(seeds, (seed) => seed % jobs).values()]
   const messages = shares.map((share) =>
     once(new Worker(import.meta.filename, { workerData: { mode, share } }), 'message')
   )
-  return ((await Promise.all(messages)) as Failure[][][]).flat(2).sort((a, b) => a.seed - b.seed)
+  return ((await Promise.all(messages)) as PlayedSeed[][][]).flat(2).sort((a, b) => a.seed - b.seed)
 }
 
-/** Returns whether any seed has failed. */
+/** Returns the premises that fail the batch. */
+function printPremises(mode: Mode, played: readonly PlayedSeed[]): Premise[] {
+  const { counts, missing } = tallyPremises(
+    PREMISES[mode],
+    played.map(({ premises }) => premises)
+  )
+  console.log('seeds  premise')
+  for (const [premise, count] of counts) console.log(`${`${count}`.padStart(5)}  ${premise}`)
+  for (const premise of missing) console.log(`FAILED no seed has met the premise of ${premise}`)
+  return missing
+}
+
+/** Returns whether any seed has failed, or a full batch has left a law untested. */
 export async function searchEpisodes(
   mode: Mode,
   { seed, seeds, jobs, shrink, trace }: SearchOptions
 ): Promise<boolean> {
   console.log(`seeds ${seed} to ${seed + seeds - 1}, commit ${readCommit()}`)
   delayOptimization()
-  const failures = await playInThreads(
+  const played = await playInThreads(
     mode,
     Array.from({ length: seeds }, (_, index) => seed + index),
     jobs
   )
+  const failures = played.flatMap((one) => one.breaches.map((breach) => ({ ...breach, seed: one.seed })))
+  const missing = seeds > 1 ? printPremises(mode, played) : []
   const { user, system } = process.cpuUsage()
   const passed = seeds - new Set(failures.map((one) => one.seed)).size
   console.log(`${passed} of ${seeds} seeds passed; ${((user + system) / 1e6).toFixed(1)} s of CPU time`)
@@ -88,7 +115,7 @@ export async function searchEpisodes(
     console.log(`FAILED ${kind} (${alike.length} of the seeds: ${shown.join(', ')})`)
     if (shrink > 0 || trace) await printShrunk(mode, alike[0]!, shrink, trace)
   }
-  return failures.length > 0
+  return failures.length > 0 || missing.length > 0
 }
 
 async function printShrunk(mode: Mode, { seed, kind }: Failure, runs: number, isTraced: boolean): Promise<void> {

@@ -8,6 +8,7 @@ import { MINUTE_MS, ToyCluster } from '../../../sim/swarm/toy-cluster.ts'
 import { ToyHosts } from '../../../sim/swarm/toy-hosts.ts'
 import { LINEAGE, OBJECT, ToyRunner } from '../../../sim/swarm/toy-runner.ts'
 import { type DaemonHost, SimulatedDaemon } from './daemon.ts'
+import { HaltLaw } from './halt-law.ts'
 import { saysNothingIsWrong } from './reassurance.ts'
 import { SideService } from './side-service.ts'
 
@@ -56,9 +57,11 @@ export class Site {
     Object.assign(this.fleet.world.roots[0]!, { expires: empty.startsAtMs + YEAR_MS })
     for (const spare of this.fleet.machines.slice(members)) spare.isSwitchedOff = true
     this.hosts = new ToyHosts(this.fleet, this.cluster, this.runner)
+    const halts = new HaltLaw(this)
     this.repeat(TICK_MS, () => {
       this.runner.tick()
       this.hosts.tick()
+      halts.look()
     })
     this.repeat(REPORT_MS, () => {
       for (const { peer } of this.fleet.machines) (peer as SimulatedDaemon | undefined)?.publishReports()
@@ -105,6 +108,7 @@ export class Site {
   #judgeSilence(): void {
     const { answeredAtMs = this.now, listed } = this.cluster
     if (this.now - answeredAtMs < MINUTE_MS) return
+    this.journal.meet('law 3: no client has got a response for a minute')
     // Each look asks one member, because a status is expensive.
     const daemons = listed.flatMap(({ node }) => (this.fleet.machines[node]!.peer as SimulatedDaemon | undefined) ?? [])
     const status = daemons[Math.floor(this.now / REPORT_MS) % daemons.length]?.status()

@@ -1,5 +1,6 @@
 /** What has really become of the releases of an episode. The hosts, the database and the operator write it, and no peer does. */
-import { objectName } from '../../../../sim/names.ts'
+import type { Machine } from '../../../../sim/machine/machine.ts'
+import { objectName, peerName } from '../../../../sim/names.ts'
 import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
 import type { Statement } from '../../../../src/statements/statement.ts'
 import { runIdOf } from '../../../../src/upgrade/application/migrate-once.ts'
@@ -15,7 +16,7 @@ export const WINDOW_EVERY_MINUTES = 10
 export const WINDOW_OPEN_MS = 120_000
 
 /** The minute of the default schedule, less the error of looking only once a second. */
-const SOAK_MS = 58_000
+export const SOAK_MS = 58_000
 
 export interface ShippedRelease extends ReleasePlan {
   readonly version: number
@@ -34,6 +35,20 @@ export interface ShippedRelease extends ReleasePlan {
   isMended?: true
   /** For how long some host has served it without showing a fault. */
   soakedMs?: number
+  /** For how long some host has served it at all. */
+  servedMs: number
+  /** Whether a peer has called it cleared, which law 8 has then judged. */
+  wasCleared?: true
+  /** Whether it has failed because of a host, or of what the hosts share. */
+  wasTroubled?: true
+  /** Whether that happened before it had proven itself, so that the peers may blame it. */
+  isSuspect?: true
+  /** The hosts that have rehearsed or started it. */
+  readonly triedBy: Set<Machine>
+  /** When each host last served it without an injected fault, or served a later version. */
+  readonly recoveredAtMs: Map<number, number>
+  /** A `retry` that was signed after all hosts that had tried it were lost. A new fault resets it. */
+  forgivenBy?: Statement | undefined
 }
 
 export interface ObservedRun {
@@ -73,6 +88,10 @@ export class Chronicle {
     return this.listOrders(what, release).length > 0
   }
 
+  isRemoved(node: number): boolean {
+    return this.statements.some(({ body }) => body.what === 'leave' && body.peer === peerName(node))
+  }
+
   /** Lists the pauses and holds that apply to a release on a peer, including those that have been lifted. */
   listPauses({ entry }: ShippedRelease, peer: string): Statement[] {
     return this.statements.filter(({ body }) => {
@@ -103,6 +122,7 @@ export class Chronicle {
   /** Whether nobody has ever had a reason to call a release faulty. */
   isBlameless(release: ShippedRelease): boolean {
     if (release.fault !== undefined || this.isOrdered('abort', release)) return false
+    if (release.isSuspect) return false
     if (this.overridden.has(runIdOf(release.entry))) return false
     return this.listRuns(release).every(({ hasSucceeded }) => hasSucceeded === true)
   }

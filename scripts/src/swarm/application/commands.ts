@@ -10,7 +10,7 @@ import { hash64 } from '../../../../sim/names.ts'
 import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import { encodeRestartOrder } from '../../../../src/statements/restart-order.ts'
-import type { DirectiveBody, RunOrder } from '../../../../src/statements/statement.ts'
+import type { DirectiveBody, RunOrder, Statement } from '../../../../src/statements/statement.ts'
 import { runIdOf } from '../../../../src/upgrade/application/migrate-once.ts'
 import { LINEAGE, SIDE_LINEAGE, SIDE_OBJECT } from './chronicle.ts'
 import { ACCEPTING_MS, Releases } from './releases.ts'
@@ -141,7 +141,17 @@ export class ApplicationCommands {
     if (none !== undefined) return this.#site.note(`nothing is signed: ${none}`)
     const statement = fleet.world.makeStatement(body, contacted!.clockMs + lastsMs)
     chronicle.statements.push(statement)
+    if (said.what === 'retry' && said.peer === null) this.#forgive(said.target, statement)
     this.#send('statement', statement.bytes)
+  }
+
+  #forgive(target: string, retry: Statement): void {
+    const { chronicle, journal } = this.#site
+    const release = chronicle.releases.find(({ entry }) => entry.hash === target)
+    if (release === undefined || release.triedBy.size === 0) return
+    if (![...release.triedBy].every(({ departed }) => departed)) return
+    release.forgivenBy = retry
+    journal.meet('law 2: a release is retried without its reporter')
   }
 
   #send(topic: 'statement' | 'directive', bytes: Uint8Array): void {

@@ -7,7 +7,6 @@
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import { hasStatement } from '../../../../sim/machine/observer.ts'
 import { indexOfPeer } from '../../../../sim/names.ts'
-import { getOrInsert } from '../../../../src/caches.ts'
 import type { Peer } from '../../../../src/overlay/peer.ts'
 import { BEGUN, targetOf } from '../../../../src/overlay/protocol/lifecycle.ts'
 import type { PeerRecord } from '../../../../src/overlay/protocol/record.ts'
@@ -20,6 +19,10 @@ export const LOOK_MS = 1000
 const ACQUAINTED_LOOKS = 10
 /** The default schedule soaks for a minute, once the set of known peers has settled. */
 const SOAKED_LOOKS = 90
+/** A process is steady after a minute, and its peer needs a moment to say so. */
+const STEADY_LOOKS = 80
+/** A host that has worked for this long reports neither crashes nor failed requests any more. */
+const RECOVERED_LOOKS = 180
 /** No guard takes so many failed requests without any success for chance. */
 const DECISIVE_FAILURES = 20
 
@@ -28,15 +31,24 @@ export interface ToldHalt {
   readonly reporter: number
   /** The process of the told peer that first had the report. */
   readonly process: number
+  /** When the report was last known to be true, and how many retries its reporter had by then. Both are 0 for an old record. */
+  readonly confirmedAtMs: number
+  readonly retries: number
+  /** The peer still has to obey a damaged report, but can neither read it nor pass it on. */
+  readonly isDamaged?: true
 }
 
 export class Knowledge {
   /** The newest version of the upgrade log that the peer has had. */
   head = 0
-  readonly statements = new Set<Statement>()
-  readonly halts = new Map<string, ToldHalt>()
+  statements = new Set<Statement>()
+  halts = new Map<string, ToldHalt>()
   /** The releases that the peer has seen a host serve for long enough to clear them. */
-  readonly cleared = new Set<ShippedRelease>()
+  cleared = new Set<ShippedRelease>()
+  /** The releases of which the peer has seen one process serve for more than a minute. */
+  steady = new Set<ShippedRelease>()
+  /** The releases that have responded to requests on this host for a while. */
+  answered = new Set<ShippedRelease>()
   /** The last switch that a power cut has interrupted. The peer completes it after its boot. */
   interrupted: { version: number; atMs: number } | undefined
   readonly #machine: Machine
@@ -48,6 +60,31 @@ export class Knowledge {
   constructor(machine: Machine, chronicle: Chronicle) {
     this.#machine = machine
     this.#chronicle = chronicle
+  }
+
+  /** Returns what a backup of the peer's disk knows. */
+  copy(): Knowledge {
+    return Object.assign(new Knowledge(this.#machine, this.#chronicle), {
+      head: this.head,
+      interrupted: this.interrupted,
+      statements: new Set(this.statements),
+      halts: new Map(this.halts),
+      cleared: new Set(this.cleared),
+      steady: new Set(this.steady),
+      answered: new Set(this.answered)
+    })
+  }
+
+  /** Adds a halt that the peer has read, or that another peer had to pass on. */
+  inherit(halt: ToldHalt): void {
+    const key = `${halt.reporter} ${halt.version}`
+    const known = this.halts.get(key)
+    if (known !== undefined && known.confirmedAtMs >= halt.confirmedAtMs) return
+    this.halts.set(key, { ...halt, process: known?.process ?? this.#machine.process })
+  }
+
+  seesRecovered(other: Machine, { version }: ShippedRelease): boolean {
+    return (this.#streaks.get(`${other.index} answers ${version}`) ?? 0) >= RECOVERED_LOOKS
   }
 
   /** Whether another host has been connected for a while. A running peer reaches itself. */
@@ -68,7 +105,7 @@ export class Knowledge {
     this.#streaks.clear()
   }
 
-  look(machines: readonly Machine[]): void {
+  look(machines: readonly Machine[], hasRequests: boolean): void {
     const machine = this.#machine
     const peer = machine.peer as Peer | undefined
     if (peer === undefined) return
@@ -79,8 +116,9 @@ export class Knowledge {
       if (this.statements.has(one) || !hasStatement(machine, one)) continue
       if (this.#count(one) > 1) this.statements.add(one)
     }
-    for (const other of machines) if (other === machine || peer.neighbours.has(other.id)) this.#watch(other)
-    for (const record of machine.known()) if (record.peer !== machine.id) this.#read(peer, record)
+    for (const other of machines)
+      if (other === machine || peer.neighbours.has(other.id)) this.#watch(other, hasRequests)
+    for (const record of machine.known()) this.#read(peer, record, machines[indexOfPeer(record.peer)]!)
   }
 
   #count(fact: unknown): number {
@@ -89,19 +127,24 @@ export class Knowledge {
     return looks
   }
 
-  #watch(other: Machine): void {
+  #watch(other: Machine, hasRequests: boolean): void {
     if (!other.up) return
     this.#count(`${other.index} ${other.process}`)
     const release = this.#chronicle.get(other.host.servedVersion(OBJECT))
     if (release === undefined) return
     const looks = this.#count(`${other.index} serves ${release.version}`)
+    const works = release.recoveredAtMs.get(other.index) === other.kernel.now
+    if (works && this.#count(`${other.index} works ${release.version}`) === STEADY_LOOKS) this.steady.add(release)
+    const answering = works && hasRequests ? this.#count(`${other.index} answers ${release.version}`) : 0
+    if (other === this.#machine && answering === STEADY_LOOKS) this.answered.add(release)
     const soaks = release.schedule === 'default'
     if (looks !== (soaks ? SOAKED_LOOKS : ACQUAINTED_LOOKS)) return
     if (!soaks || this.#chronicle.isBlameless(release)) this.cleared.add(release)
   }
 
-  /** Reads what another peer has signed about itself. */
-  #read(peer: Peer, { peer: id, objects }: PeerRecord): void {
+  /** Reads what a peer has signed about itself. */
+  #read(peer: Peer, signed: PeerRecord, reporter: Machine): void {
+    const { peer: id, objects } = signed
     const record = objects[OBJECT]
     if (record === undefined) return
     const reported = record.failed.map(({ version }) => version).filter((version) => version > record.version)
@@ -109,13 +152,21 @@ export class Knowledge {
     for (const version of reported) {
       const key = `${id} halts ${version}`
       if (version > this.head || this.#count(key) < 2) continue
-      getOrInsert(this.halts, key, () => ({ version, reporter: indexOfPeer(id), process: this.#machine.process }))
+      const orders = this.#chronicle.listOrders('retry', this.#chronicle.get(version)!)
+      const retries = orders.filter((one) => hasStatement(reporter, one)).length
+      const isFresh = reporter.up && reporter.record === signed
+      const isConfirmed = isFresh && this.#count(`${key} ${reporter.process} ${retries}`) > 2
+      const age = isConfirmed ? { confirmedAtMs: reporter.kernel.now, retries } : { confirmedAtMs: 0, retries: 0 }
+      this.inherit({ version, reporter: reporter.index, process: this.#machine.process, ...age })
     }
   }
 
   /** Only the first release that fails its requests is sure to be worse than what the hosts had before. */
   #failsRequests(peer: Peer, id: string, version: number): boolean {
-    if (this.#chronicle.releases.find(({ fault }) => fault === 'errors')?.version !== version) return false
+    if (
+      this.#chronicle.releases.find(({ fault, wasTroubled }) => fault === 'errors' || wasTroubled)?.version !== version
+    )
+      return false
     const recent = trafficAt(peer.annexOf(id), OBJECT, version)?.recent
     return recent !== undefined && recent.failed >= Math.max(DECISIVE_FAILURES, recent.calls)
   }

@@ -4,7 +4,7 @@ import type { Machine } from '../../../../sim/machine/machine.ts'
 import type { Journal } from '../../../../sim/swarm/journal.ts'
 import type { Peer } from '../../../../src/overlay/peer.ts'
 import { type Chronicle, OBJECT, type ShippedRelease } from './chronicle.ts'
-import type { Knowledge } from './knowledge.ts'
+import type { Knowledge, ToldHalt } from './knowledge.ts'
 
 export interface Observations {
   readonly now: number
@@ -41,6 +41,41 @@ export const findPreceding = (chronicle: Chronicle, { version }: ShippedRelease)
 
 export const isSound = (chronicle: Chronicle, release: ShippedRelease): boolean =>
   chronicle.isStanding(release) && chronicle.isBlameless(release)
+
+/** Whether a peer must know that a release is good. */
+export const isGood = ({ chronicle, told }: Observations, { index }: Machine, release: ShippedRelease): boolean =>
+  told[index]!.cleared.has(release) && isSound(chronicle, release)
+
+/** Lists the halts of a release that a peer has been told, and that nothing can have ended. */
+export function listHalts({ chronicle, told }: Observations, { index }: Machine, release: ShippedRelease): ToldHalt[] {
+  if (!release.isGuarded || (chronicle.installed.get(index) ?? 0) > release.version) return []
+  return [...told[index]!.halts.values()].filter(({ version, reporter, confirmedAtMs, retries }) => {
+    if (version !== release.version) return false
+    if ((release.recoveredAtMs.get(reporter) ?? -1) >= confirmedAtMs) return false
+    if (chronicle.listOrders('retry', release).length > retries) return false
+    return !release.wasCleared || !chronicle.isRemoved(reporter)
+  })
+}
+
+/** Whether these halts make a release faulty. Once it is cleared, that takes a fault which no host has been free of. */
+export function isCondemned(release: ShippedRelease, halts: readonly ToldHalt[]): boolean {
+  const { wasCleared, fault, isMended, wasTroubled, triedBy } = release
+  if (!wasCleared) return true
+  if (isMended || wasTroubled) return false
+  if (fault !== 'crashes') return fault === 'errors'
+  // A process that has not crashed yet speaks for the release.
+  return [...triedBy].every(({ index }) => halts.some(({ reporter }) => reporter === index))
+}
+
+/** Returns a halt by which a peer must know that a release is faulty. */
+export function findCondemningHalt(
+  seen: Observations,
+  machine: Machine,
+  release: ShippedRelease
+): ToldHalt | undefined {
+  const halts = listHalts(seen, machine, release).filter(({ isDamaged }) => !isDamaged)
+  return isCondemned(release, halts) ? halts[0] : undefined
+}
 
 /** Whether the hosts serve a release that has migrated the database two or more releases beyond this one, without an operator's order. */
 export function isBehindDatabase(chronicle: Chronicle, hosts: readonly Machine[], { origin }: ShippedRelease): boolean {

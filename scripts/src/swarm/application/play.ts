@@ -10,8 +10,6 @@ import { ApplicationSite } from './site.ts'
 
 /** The time that the first peers get to find each other. */
 const JOINING_MS = 5000
-/** The search for missed notifications costs as much as several episodes, so only one seed in this many has it. */
-const RECHECKED_EVERY = 20
 
 /** @param Daemon lets a test plant a defect */
 export async function playApplication(episode: ApplicationEpisode, Daemon?: typeof SimulatedDaemon): Promise<Journal> {
@@ -20,14 +18,15 @@ export async function playApplication(episode: ApplicationEpisode, Daemon?: type
   const { journal } = site
   try {
     site.wait(JOINING_MS)
-    for (const { thenMs, ...deed } of episode.steps) {
+    for (const { thenMs, until, ...deed } of episode.steps) {
       site.note(`STEP ${JSON.stringify(deed)}`)
       await perform(site, commands, deed)
-      site.wait(thenMs)
+      site.wait(thenMs, until)
+      site.checkRemedies()
       if (journal.breaches.length > 0) return journal
     }
-    await new Recovery(site, commands).play()
-    if (journal.breaches.length === 0 && episode.seed % RECHECKED_EVERY === 0) site.findForgottenMarks()
+    await new Recovery(site, commands).play(episode)
+    if (journal.breaches.length === 0) site.findForgottenMarks()
   } catch (error) {
     const { stack, message } = error as Error
     journal.report('error', `a command threw ${stack}`, message)
@@ -36,6 +35,7 @@ export async function playApplication(episode: ApplicationEpisode, Daemon?: type
 }
 
 function findHost({ hosts, reporter }: ApplicationSite, choice: HostChoice): Machine {
+  if (choice === 'bystander') return hosts.find(({ index }) => index !== reporter) ?? hosts[0]!
   const node = choice === 'reporter' ? reporter : choice
   return hosts.find(({ index }) => index === node) ?? hosts.at(-1)!
 }
@@ -67,12 +67,24 @@ async function perform(site: ApplicationSite, commands: ApplicationCommands, dee
     case 'all-off':
       site.quietUntilMs = site.now + deed.quietMs
       return site.switchOff(site.hosts, deed.isClean)
-    case 'lose': {
+    case 'lose':
+    case 'remove': {
       if (site.hosts.length === 1) return
       const machine = findHost(site, deed.host)
       machine.departed = true
-      return site.switchOff([machine], false)
+      site.switchOff([machine], false)
+      return deed.what === 'remove' ? await commands.run('leave', machine.id) : undefined
     }
+    case 'trouble': {
+      const host = deed.host === 'all' ? undefined : findHost(site, deed.host)
+      return site.troubles.add({ kind: deed.kind, host, untilMs: site.now + deed.lastsMs })
+    }
+    case 'back-up':
+      return site.backUp()
+    case 'restore':
+      return site.restore(findHost(site, deed.host))
+    case 'damage':
+      return site.damageReports(findHost(site, deed.host))
     default: {
       const release = site.chronicle.releases.at(-1 - deed.back)
       const name = deed.what === 'pause-release' ? 'pause' : deed.what

@@ -5,6 +5,7 @@
 import type { DescribedProblem } from '../../../../node/operator/problems/problem.ts'
 import type { Status } from '../../../../node/operator/status/status.ts'
 import { indexOfPeer, objectOfClass } from '../../../../sim/names.ts'
+import type { ApplicationEpisode } from '../../../../sim/swarm/application-episode.ts'
 import { formatOption, type RemedyOption } from '../../../../src/remedy.ts'
 import { PASSIVE, RemedyChooser } from '../remedy-chooser.ts'
 import { OBJECT, SIDE_OBJECT, WINDOW_EVERY_MINUTES } from './chronicle.ts'
@@ -30,11 +31,12 @@ export class Recovery {
     this.#commands = commands
   }
 
-  async play(): Promise<void> {
+  async play({ endsWhenHealthy }: ApplicationEpisode): Promise<void> {
     const site = this.#site
     const commands = this.#commands
     site.note('THE FAULTS STOP')
     site.quietUntilMs = 0
+    site.troubles.end()
     site.switchOn(site.hosts)
     site.wait(this.#findAilment() === undefined ? POLL_MS : REST_MS + POLL_MS)
     commands.releases.resend()
@@ -43,7 +45,7 @@ export class Recovery {
       schedule: schedule === 'window' ? 'default' : schedule,
       migrateOnce: migrateOnce && { durationMs: 3000, ending: 'succeeds' }
     }
-    if (!(await this.#heal())) return
+    if (!(await this.#heal()) || endsWhenHealthy) return
     const before = site.chronicle.releases.length
     await commands.run('deploy')
     if (site.chronicle.releases.length === before) site.journal.report('remedies', 'a healthy fleet refuses a release')
@@ -87,6 +89,7 @@ export class Recovery {
     const choice = this.#chooser.choose(site.random.shuffle(shuffled), (_, option) => this.#applies(option))
     if (choice === undefined) return
     this.#followed += 1
+    site.journal.meet('remedies: the operator follows a remedy')
     site.note(`REMEDY for ${choice.problem.key}: ${formatOption(choice.option)}`)
     for (const { command } of choice.option.steps)
       if (command !== null && !PASSIVE.has(command.argv[1]!)) await this.#commands.run(...command.argv.slice(1))

@@ -24,7 +24,7 @@ import { independentSchedule } from '../../../../src/upgrade/application/indepen
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
 import { LINEAGE, OBJECT, WINDOW_EVERY_MINUTES, WINDOW_OPEN_MS } from './chronicle.ts'
 import type { ApplicationSite } from './site.ts'
-import { judgeRollback, mustSupersede } from './start-laws.ts'
+import { judgeOvertaking, judgeRollback, mustSupersede } from './start-laws.ts'
 
 /** The news that a run has begun reaches a connected peer within this time. */
 const IN_FLIGHT_MS = 1000
@@ -174,6 +174,7 @@ export class Releases {
     superseded: readonly number[]
   ): void {
     const site = this.#site
+    judgeOvertaking(site, site.contacted!, corrected, superseded)
     site.clearedAtDeploy.set(version, new Set(site.told[site.contacted!.index]!.cleared))
     for (const one of corrected) site.chronicle.get(one)!.withdrawnBy ??= version
     for (const release of superseded.map((one) => site.chronicle.get(one)!)) {
@@ -189,7 +190,18 @@ export class Releases {
     const { chronicle, fleet } = this.#site
     const { version, manifest } = entry
     const isGuarded = manifest.classes[0]!.schedule.constraints.some(({ kind }) => kind === 'guard')
-    chronicle.releases.push({ version, entry, origin, schedule, fault, migrateOnce, isGuarded })
+    chronicle.releases.push({
+      version,
+      entry,
+      origin,
+      schedule,
+      fault,
+      migrateOnce,
+      isGuarded,
+      servedMs: 0,
+      triedBy: new Set(),
+      recoveredAtMs: new Map()
+    })
     if (fault === 'broken') fleet.world.broken.set(version, 1)
     if (fault === 'fragile') fleet.world.broken.set(version, 0.5)
   }

@@ -46,7 +46,10 @@ function isFree(seen: Observations, machine: Machine, release: ShippedRelease): 
   const { chronicle } = seen
   const { statements } = seen.told[machine.index]!
   const reached = listReached(seen, machine)
-  if (release.fault !== undefined) return false
+  if (release.fault !== undefined || release.isSuspect) return false
+  // The guard of a good release still protects the hosts that serve an older one.
+  const isUntouched = !chronicle.installed.has(machine.index) && !release.triedBy.has(machine)
+  if (release.wasTroubled && !isUntouched) return false
   if (!reached.some(({ disk }) => disk.isUnpacked(release.entry.manifest.bundle.sha256))) return false
   const approvals = chronicle.listOrders('approve', release)
   if (release.schedule === 'manual' && !approvals.some((one) => statements.has(one))) return false
@@ -75,7 +78,9 @@ function judgeOutdated(seen: Observations, machine: Machine): void {
   const { chronicle, journal } = seen
   const { id, index, host } = machine
   const own = chronicle.get(chronicle.installed.get(index)!)!
-  if (host.servedVersion(OBJECT) === 0 && own.fault === undefined)
+  journal.meet('law 7: a host is two releases behind the database')
+  const mayCrash = own.fault !== undefined || own.wasTroubled
+  if (host.servedVersion(OBJECT) === 0 && !mayCrash)
     journal.report('law 7', `${id} is two releases behind the database, and has stopped serving`)
   if (!seen.status(machine).fleetProblems!.some(({ peers }) => peers.includes(id)))
     journal.report('law 7', `${id} is two releases behind the database, and no problem names it`)

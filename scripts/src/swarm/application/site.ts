@@ -7,19 +7,31 @@ import { EventKind } from '../../../../sim/kernel/event-queue.ts'
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import { indexOfPeer, peerName } from '../../../../sim/names.ts'
 import { scenario } from '../../../../sim/scenario.ts'
-import { type ApplicationEpisode, SPARE_HOSTS } from '../../../../sim/swarm/application-episode.ts'
+import { type ApplicationEpisode, type Moment, SPARE_HOSTS } from '../../../../sim/swarm/application-episode.ts'
 import { Journal } from '../../../../sim/swarm/journal.ts'
 import { getOrInsert } from '../../../../src/caches.ts'
 import { MAX_REPORTED_HOPS } from '../../../../src/overlay/protocol/annex-reports.ts'
 import { CallWindow } from '../../../../src/overlay/protocol/call-sample.ts'
-import type { HostCommand } from '../../../../src/overlay/protocol/events.ts'
+import type { Effect, Event, HostCommand } from '../../../../src/overlay/protocol/events.ts'
+import { BEGUN } from '../../../../src/overlay/protocol/lifecycle.ts'
+import { discardDamaged, REPORT_KEYS } from '../../../../src/overlay/protocol/snapshot.ts'
 import { Generator } from '../../../../src/prng.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
 import { type DaemonHost, SimulatedDaemon } from '../daemon.ts'
-import { Chronicle, LINEAGE, OBJECT } from './chronicle.ts'
+import { Chronicle, LINEAGE, OBJECT, type ShippedRelease } from './chronicle.ts'
 import { Knowledge, LOOK_MS } from './knowledge.ts'
+import { findCondemningHalt, isGood } from './observations.ts'
 import { judgeRest, REST_MS } from './rest-laws.ts'
-import { judgeRun, judgeStart } from './start-laws.ts'
+import {
+  COMPARE_MS,
+  judgeClearing,
+  judgeReceipt,
+  judgeRemedies,
+  judgeSending,
+  judgeStandings
+} from './standing-laws.ts'
+import { judgeRun, judgeStart, meetWaitingRun } from './start-laws.ts'
+import { Troubles } from './troubles.ts'
 
 const YEAR_MS = 365 * 24 * 3_600_000
 /** At this interval, each host gets a burst of requests, and its daemon publishes its problems. */
@@ -27,6 +39,19 @@ const BURST_MS = 15_000
 const BURST_REQUESTS = 30
 const CRASH_AFTER_MS = 4000
 const SHUTDOWN_MS = 200
+/** The step that waits for a moment follows it within this time. */
+const MOMENT_MS = 100
+/** The search for missed notifications costs as much as several episodes, so only one seed in this many has it. */
+const RECHECKED_EVERY = 20
+
+type Hop = [from: number, to: number]
+
+/** What goes back with a host's disk. */
+interface Backup {
+  readonly told: Knowledge
+  readonly installed: number
+  readonly hops: readonly Hop[]
+}
 
 /** What the bundle of a release holds besides its code. */
 export interface PackedContents {
@@ -37,20 +62,25 @@ export interface PackedContents {
 export class ApplicationSite implements Witness {
   readonly journal = new Journal(() => this.now)
   readonly chronicle = new Chronicle()
+  readonly troubles: Troubles = new Troubles(this)
   readonly fleet: Simulator
   readonly random: Generator
   /** What the peer of each machine has been told. */
-  readonly told: readonly Knowledge[]
+  readonly told: Knowledge[]
   /** For each release, what the peer that `deploy` asked had seen to be cleared. */
   readonly clearedAtDeploy = new Map<number, Knowledge['cleared']>()
   readonly packed = new Map<number, PackedContents>()
-  /** The host that last began to try a faulty release. */
+  /** The host that last began to try a faulty release, or was the first to try another one. */
   reporter = 0
   quietUntilMs = 0
   /** When the operator, a host or the database last did something. */
   activeAtMs = 0
-  readonly #marks = new ForgottenMarks()
-  readonly #hops = new Map<number, [from: number, to: number][]>()
+  readonly #marks: ForgottenMarks | undefined
+  readonly #hops = new Map<number, Hop[]>()
+  readonly #backups = new Map<Machine, Backup>()
+  /** The hosts whose process is about to crash. */
+  readonly #doomed = new Set<Machine>()
+  #differences: ReadonlySet<string> = new Set()
   #added = 0
 
   /** @param Daemon lets a test plant a defect */
@@ -60,6 +90,7 @@ export class ApplicationSite implements Witness {
       ...{ writesPerSecond: 0.1, strict: false, history: 0, remembersHosts: true },
       faults: [{ atMs: YEAR_MS, what: 'stop' }]
     })
+    if (seed % RECHECKED_EVERY === 0) this.#marks = new ForgottenMarks()
     this.random = new Generator(seed, 91)
     this.fleet = new Simulator(empty, {
       makePeer: ({ peer }, authority) => new Daemon(this.#hostOf(indexOfPeer(peer)), authority),
@@ -73,6 +104,7 @@ export class ApplicationSite implements Witness {
     for (const machine of machines) machine.isSwitchedOff = true
     while (this.#added < hosts) this.addHost()
     this.#repeat(LOOK_MS, () => this.#look())
+    this.#repeat(COMPARE_MS, () => this.#compare())
     this.#repeat(BURST_MS, () => this.#serveClients())
   }
 
@@ -94,7 +126,16 @@ export class ApplicationSite implements Witness {
   }
 
   status(machine = this.contacted!): Status {
-    return (machine.peer as SimulatedDaemon).status()
+    const status = (machine.peer as SimulatedDaemon).status()
+    judgeRemedies(this, machine, status)
+    return status
+  }
+
+  /** A status is expensive, so the operator reads one between two steps only if it could blame a good release. */
+  checkRemedies(): void {
+    const { contacted, chronicle } = this
+    if (contacted === undefined) return
+    if (chronicle.releases.some((one) => one.wasTroubled && isGood(this, contacted, one))) this.status()
   }
 
   /** Notes an event after which the fleet is not at rest. */
@@ -103,10 +144,22 @@ export class ApplicationSite implements Witness {
     this.journal.note(text)
   }
 
-  wait(ms: number): void {
-    this.fleet.advance(this.now + ms)
+  /** @param until ends the wait early */
+  wait(ms: number, until?: Moment): void {
+    const endMs = this.now + ms
+    if (until === undefined) this.fleet.advance(endMs)
+    else while (this.now < endMs && !this.#hasCome(until)) this.fleet.advance(this.now + MOMENT_MS)
     for (const { rule, peer, text } of this.fleet.checkers.violations.splice(0))
       this.journal.report(rule, `${peer}: ${text}`)
+  }
+
+  #hasCome(moment: Moment): boolean {
+    const release = this.chronicle.releases.at(-1)
+    if (release === undefined) return true
+    if (moment === 'served') return release.wasServed === true
+    if (moment === 'cleared') return release.wasCleared === true
+    if (moment === 'halted') return this.running.every((one) => findCondemningHalt(this, one, release) !== undefined)
+    return this.running.every((one) => isGood(this, one, release) && this.told[one.index]!.answered.has(release))
   }
 
   addHost(): void {
@@ -136,24 +189,86 @@ export class ApplicationSite implements Witness {
     }
   }
 
+  /** Backs up the hosts that are serving and are not in the middle of a switch. */
+  backUp(): void {
+    for (const machine of this.running) {
+      const { index, host, objects } = machine
+      const installed = host.servedVersion(OBJECT)
+      if (installed === 0 || BEGUN.has(objects[OBJECT]!.phase)) continue
+      machine.backUp()
+      this.#backups.set(machine, { told: this.told[index]!.copy(), installed, hops: [...this.#hops.get(index)!] })
+    }
+  }
+
+  restore(machine: Machine): void {
+    const backup = this.#backups.get(machine)
+    if (backup === undefined) return
+    const { index } = machine
+    const others = this.running.filter((one) => one !== machine)
+    if (others.some((one) => findCondemningHalt(this, one, this.chronicle.releases.at(-1)!)?.reporter === index))
+      this.journal.meet('law 2: the reporter of a halt is restored from an earlier disk')
+    this.switchOff([machine], false)
+    machine.restore()
+    this.fleet.checkers.onRestored(machine)
+    this.told[index] = backup.told.copy()
+    this.chronicle.installed.set(index, backup.installed)
+    this.#hops.set(index, [...backup.hops])
+    this.switchOn([machine])
+  }
+
+  /** Restarts a host whose stored reports all fail their checksums, which the daemon's store notices when it opens. */
+  damageReports(machine: Machine): void {
+    this.switchOff([machine], false)
+    const { disk, clockMs } = machine
+    const damaged = [...disk.keys()].filter((key) => REPORT_KEYS.some((prefix) => key.startsWith(prefix)))
+    const repair = discardDamaged(damaged, clockMs)
+    for (const key of repair.delete) disk.delete(key)
+    for (const [key, value] of repair.put) disk.set(key, value)
+    if (damaged.length > 0) this.journal.meet('law 1: a stored report is damaged')
+    const { halts } = this.told[machine.index]!
+    for (const [key, halt] of halts) halts.set(key, { ...halt, isDamaged: true })
+    this.switchOn([machine])
+  }
+
   mend(): void {
+    this.troubles.end()
     for (const release of this.chronicle.releases) release.isMended = true
     this.fleet.world.broken.clear()
   }
 
   /** Checks one random stretch of the episode for missed change notifications (SPEC M76). */
   findForgottenMarks(): void {
-    const found = this.#marks.find(1, this.random, (epochMs) => this.fleet.world.authorityOf(() => {}, epochMs))
-    for (const { peer, text } of found) this.journal.report('M76', `${peer}: ${text}`)
+    const found = this.#marks?.find(1, this.random, (epochMs) => this.fleet.world.authorityOf(() => {}, epochMs))
+    for (const { peer, text } of found ?? []) this.journal.report('M76', `${peer}: ${text}`)
   }
 
   onCommand(node: number, command: HostCommand): void {
     if (command.command !== 'prove' || command.object !== OBJECT) return
     const release = this.chronicle.get(command.version)!
     this.note(`${peerName(node)} starts version ${release.version}`)
-    judgeStart(this, this.fleet.machines[node]!, release)
+    const machine = this.fleet.machines[node]!
+    judgeStart(this, machine, release)
     release.wasStarted = true
-    if (release.fault !== undefined) this.reporter = node
+    this.#onTried(machine, release)
+    const { brokenOn } = this.fleet.world
+    if (this.troubles.strike('broken', machine, release)) brokenOn.set(machine.id, release.version)
+    else brokenOn.delete(machine.id)
+  }
+
+  #onTried(machine: Machine, release: ShippedRelease): void {
+    if (release.fault !== undefined || release.triedBy.size === 0) this.reporter = machine.index
+    if (this.chronicle.faultOf(release.version) !== undefined) release.forgivenBy = undefined
+    release.triedBy.add(machine)
+  }
+
+  #onStep(machine: Machine, event: Event, effects: readonly Effect[], head: number): void {
+    judgeClearing(this, machine)
+    judgeSending(this, machine, effects)
+    if (event.type !== 'message' || machine.knownVersion === head) return
+    const sender = this.fleet.machines[indexOfPeer(event.from)]!
+    for (const release of this.chronicle.releases)
+      if (head < release.version && release.version <= machine.knownVersion)
+        judgeReceipt(this, machine, sender, release)
   }
 
   onServing(node: number, object: string, version: number): void {
@@ -164,8 +279,14 @@ export class ApplicationSite implements Witness {
     this.#publishHops(machine, version)
     chronicle.installed.set(node, version)
     chronicle.get(version)!.wasServed = true
-    if (chronicle.faultOf(version) !== 'crashes') return
+    for (const earlier of chronicle.releases) if (earlier.version < version) earlier.recoveredAtMs.set(node, this.now)
+    if (chronicle.faultOf(version) === 'crashes') this.#crashSoon(machine, version)
+  }
+
+  #crashSoon(machine: Machine, version: number): void {
+    this.#doomed.add(machine)
     this.#after(CRASH_AFTER_MS, () => {
+      this.#doomed.delete(machine)
       if (machine.host.servedVersion(OBJECT) === version) machine.host.kill(OBJECT, true)
     })
   }
@@ -194,10 +315,32 @@ export class ApplicationSite implements Witness {
   }
 
   #look(): void {
-    for (const knowledge of this.told) knowledge.look(this.fleet.machines)
+    for (const machine of this.running) this.#watchHealth(machine)
+    for (const knowledge of this.told) knowledge.look(this.fleet.machines, this.now >= this.quietUntilMs)
     this.#countSoaks()
     const restMs = this.now - this.activeAtMs
     if (restMs >= REST_MS && restMs % REST_MS < LOOK_MS) judgeRest(this)
+  }
+
+  #watchHealth(machine: Machine): void {
+    const release = this.chronicle.get(machine.host.servedVersion(OBJECT))
+    if (release === undefined || this.#doomed.has(machine)) return
+    if (this.troubles.strike('crashes', machine, release)) return this.#crashSoon(machine, release.version)
+    const fault = this.chronicle.faultOf(release.version)
+    if (fault === 'crashes' || fault === 'errors') return
+    if (this.troubles.find('errors', machine) === undefined) release.recoveredAtMs.set(machine.index, this.now)
+  }
+
+  #compare(): void {
+    this.#differences = judgeStandings(this, this.#differences)
+    meetWaitingRun(this)
+    const newest = this.chronicle.releases.at(-1)
+    for (const sender of this.running) {
+      const halt = newest && findCondemningHalt(this, sender, newest)
+      // A report that is still being confirmed may not have reached the neighbours yet.
+      if (halt === undefined || this.fleet.machines[halt.reporter]!.up) continue
+      for (const knowledge of this.told) if (knowledge.reaches(sender)) knowledge.inherit(halt)
+    }
   }
 
   #countSoaks(): void {
@@ -207,18 +350,23 @@ export class ApplicationSite implements Witness {
       const release = chronicle.get(version)
       const fault = chronicle.faultOf(version)
       const showsFault = fault === 'crashes' || (fault === 'errors' && !isQuiet)
-      if (release !== undefined && !showsFault) release.soakedMs = (release.soakedMs ?? 0) + LOOK_MS
+      if (release === undefined) continue
+      release.servedMs += LOOK_MS
+      if (!showsFault) release.soakedMs = (release.soakedMs ?? 0) + LOOK_MS
     }
   }
 
   #serveClients(): void {
-    for (const { host, peer } of this.running) {
+    for (const machine of this.running) {
+      const { host, peer } = machine
       const daemon = peer as SimulatedDaemon
       daemon.publishReports()
       if (this.now < this.quietUntilMs) continue
       host.answerAll((version) => {
         const window = new CallWindow()
-        const fails = this.chronicle.faultOf(version) === 'errors'
+        const release = this.chronicle.get(version)
+        const isStruck = release !== undefined && this.troubles.strike('errors', machine, release)
+        const fails = this.chronicle.faultOf(version) === 'errors' || isStruck
         while (window.calls < BURST_REQUESTS) window.count(fails)
         const { calls, failed } = window
         return { ...window, routes: [{ route: 'GET /', calls, failed, leading: calls - failed }] }
@@ -248,12 +396,13 @@ export class ApplicationSite implements Witness {
       },
       losesData: (version) => {
         const hasFindings = this.chronicle.faultOf(version) === 'loses-data'
-        if (hasFindings) this.reporter = node
+        if (hasFindings) this.#onTried(machine, this.chronicle.get(version)!)
         return hasFindings
       },
       hasRollback: (version) => this.packed.get(version)?.rollback !== undefined,
       isUnitStopped: () => false,
       doHooksDisagree: () => false,
+      onStep: (...step) => this.#onStep(machine, ...step),
       onCrash: () => undefined,
       onAlarm: (name) => this.journal.note(`${machine.id} raises the alarm ${name}`)
     }

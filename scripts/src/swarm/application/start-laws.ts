@@ -1,9 +1,18 @@
 /** The laws about what must not happen. They are judged when a host starts a release, a migration begins, or a release is signed. */
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import { peerName } from '../../../../sim/names.ts'
+import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { type Chronicle, isWindowOpen, type ShippedRelease } from './chronicle.ts'
-import type { ToldHalt } from './knowledge.ts'
-import { findCurrent, findPreceding, isBehindDatabase, isSound, type Observations } from './observations.ts'
+import {
+  findCondemningHalt,
+  findCurrent,
+  isBehindDatabase,
+  isCondemned,
+  isGood,
+  isSound,
+  listHalts,
+  type Observations
+} from './observations.ts'
 
 /** A switch that has begun at the end of the window starts the new code a moment later. */
 const SWITCH_MS = 2000
@@ -16,13 +25,15 @@ export function judgeStart(seen: Observations, machine: Machine, release: Shippe
   const isNew = !chronicle.installed.has(machine.index)
   const report = (law: number, text: string): void =>
     journal.report(`law ${law}`, `${machine.id} starts version ${release.version}${text}`)
-  for (const halt of told.halts.values()) {
-    if (halt.version !== release.version || !isInForce(chronicle, halt, release)) continue
+  const halts = listHalts(seen, machine, release)
+  for (const halt of halts) {
+    if (isNew && !isCondemned(release, halts)) continue
     if (isOnlyRepair(seen, machine, release)) continue
     if (halt.process < machine.process) report(1, ', whose halt it knew before its restart')
     else report(2, `, although ${peerName(halt.reporter)} has not recovered from it`)
   }
   const current = findCurrent(seen, machine)?.version ?? 0
+  if (current > 0) meetCurrent(seen, machine, release, current)
   if (isNew && release.version < current) report(3, ` as a new host, although version ${current} is current`)
   const reached = seen.running.filter((other) => told.reaches(other))
   if (isNew && isBehindDatabase(chronicle, reached, release))
@@ -35,6 +46,22 @@ export function judgeStart(seen: Observations, machine: Machine, release: Shippe
   if (release.origin !== release.version && !chronicle.get(release.origin)!.wasServed)
     report(5, `, a rollback to version ${release.origin}, which no host has served`)
   if (overtakesRun(seen, machine, release)) report(6, ', which has no "migrateOnce", while an earlier run is going')
+}
+
+function meetCurrent(
+  { chronicle, journal }: Observations,
+  machine: Machine,
+  release: ShippedRelease,
+  current: number
+): void {
+  if (chronicle.installed.has(machine.index)) {
+    if (release.version === current && current < machine.knownVersion)
+      journal.meet('law 4: a host takes the current release although it has a newer one')
+    return
+  }
+  journal.meet('law 3: a new host starts while a release is current')
+  if (release.wasTroubled && isSound(chronicle, release))
+    journal.meet('law 3: a new host starts a good release that has failed elsewhere')
 }
 
 /** Whether a host is the first to start a release without `migrateOnce`, although it can see an earlier run change the database. */
@@ -62,14 +89,6 @@ function isOnlyRepair(seen: Observations, machine: Machine, release: ShippedRele
   return current.fault !== undefined || findObstacle(seen, machine, current) !== undefined
 }
 
-/** A halt may end once its reporter has really recovered, or the operator has given a command for it. */
-function isInForce(chronicle: Chronicle, { reporter }: ToldHalt, release: ShippedRelease): boolean {
-  if (!release.isGuarded || chronicle.faultOf(release.version) === undefined) return false
-  if ((chronicle.installed.get(reporter) ?? 0) > release.version) return false
-  if (chronicle.isOrdered('retry', release)) return false
-  return !chronicle.statements.some(({ body }) => body.what === 'leave' && body.peer === peerName(reporter))
-}
-
 /** Returns what forbids a host to start a release now. */
 function findObstacle(
   { chronicle, told, now }: Observations,
@@ -94,16 +113,63 @@ function mayBeOutdated(chronicle: Chronicle, own: number): boolean {
   return later.some((one) => chronicle.listRuns(one).some(({ hasSucceeded }) => hasSucceeded))
 }
 
+/** Returns a host that a run has to wait for. No fault of the preceding release ends that wait, unless a correction has been signed. */
+function findLagging(
+  { chronicle, running, told }: Observations,
+  { index }: Machine,
+  release: ShippedRelease
+): { host: Machine; preceding: ShippedRelease } | undefined {
+  const preceding = chronicle.releases.findLast((one) => one.version < release.version && chronicle.isStanding(one))
+  if (preceding === undefined || chronicle.isOrdered('hasten', release)) return undefined
+  const host = running.find((one) => {
+    const own = chronicle.installed.get(one.index) ?? Number.POSITIVE_INFINITY
+    return own < preceding.origin && told[index]!.seesServing(one, own)
+  })
+  return host && { host, preceding }
+}
+
 export function judgeRun(seen: Observations, machine: Machine, release: ShippedRelease): void {
-  const { chronicle, journal } = seen
-  const preceding = findPreceding(chronicle, release)
-  if (preceding === undefined || chronicle.isOrdered('hasten', release)) return
-  for (const host of seen.running) {
-    const own = chronicle.installed.get(host.index)
-    if (own === undefined || own >= preceding.origin) continue
-    if (!seen.told[machine.index]!.seesServing(host, own)) continue
-    const behind = `${host.id} serves version ${own} instead of ${preceding.version}`
-    journal.report('law 6', `"migrateOnce" of version ${release.version} begins while ${behind}`)
+  const lagging = findLagging(seen, machine, release)
+  if (lagging === undefined) return
+  const behind = `${lagging.host.id} lacks version ${lagging.preceding.version}`
+  seen.journal.report('law 6', `"migrateOnce" of version ${release.version} begins while ${behind}`)
+}
+
+/** Records the situations in which `judgeRun` would fail if the newest release's run began. */
+export function meetWaitingRun(seen: Observations): void {
+  const { chronicle, journal, running } = seen
+  const release = chronicle.releases.at(-1)
+  if (release?.migrateOnce === undefined || chronicle.listRuns(release).length > 0) return
+  const { runHost } = decodeVersion(release.entry.manifest.classes[0]!)
+  const machine = running.find(({ id }) => id === runHost?.peer)
+  const preceding = machine && findLagging(seen, machine, release)?.preceding
+  if (preceding === undefined) return
+  journal.meet('law 6: a run waits for a host')
+  if (chronicle.get(release.version - 1) === undefined)
+    journal.meet('law 6: a run waits for a host, with another service in between')
+  if (preceding.wasTroubled) journal.meet('law 6: a run waits for a host, and the preceding release has failed')
+}
+
+/** Judges what `deploy` does to the earlier releases, before the chronicle takes its word. */
+export function judgeOvertaking(
+  seen: Observations,
+  contacted: Machine,
+  corrected: readonly number[],
+  superseded: readonly number[]
+): void {
+  const { chronicle, journal, running } = seen
+  const previous = chronicle.releases.at(-1)
+  if (previous === undefined) return
+  if (superseded.length > 0) journal.meet('law 5: a release is superseded')
+  if (findCondemningHalt(seen, contacted, previous) !== undefined) journal.meet('law 5: a release follows a faulty one')
+  if (previous.wasTroubled && isGood(seen, contacted, previous))
+    journal.meet('law 5: a release follows a good one that has failed on a host')
+  // A correction also takes back the releases that build on the faulty one.
+  for (const version of [...corrected.slice(0, 1), ...superseded]) {
+    const release = chronicle.get(version)!
+    const hasCode = running.some(({ disk }) => disk.isUnpacked(release.entry.manifest.bundle.sha256))
+    if (hasCode && isGood(seen, contacted, release))
+      journal.report('law 5', `a release corrects or supersedes the good version ${version}`)
   }
 }
 
@@ -120,6 +186,8 @@ export function judgeRollback(seen: Observations, contacted: Machine, restored: 
     .findLast((one) => isSound(chronicle, one) && isServed(one))
   if (better !== undefined && better.origin !== chronicle.get(restored)?.origin)
     journal.report('law 5', `a rollback would restore version ${restored}, although version ${better.version} serves`)
+  if (findCondemningHalt(seen, contacted, chronicle.get(restored)!) !== undefined)
+    journal.report('law 5', `a rollback would restore version ${restored}, which is faulty`)
   if (chronicle.get(restored)?.withdrawnBy !== undefined)
     journal.report('law 5', `a rollback would restore version ${restored}, which has been undone or corrected`)
 }

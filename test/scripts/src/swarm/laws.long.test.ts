@@ -2,11 +2,12 @@
 import assert from 'node:assert/strict'
 import type { DescribedProblem } from '../../../../node/operator/problems/problem.ts'
 import type { Status } from '../../../../node/operator/status/status.ts'
-import { SimulatedDaemon } from '../../../../scripts/src/swarm/daemon.ts'
+import { type DaemonHost, SimulatedDaemon } from '../../../../scripts/src/swarm/daemon.ts'
 import { play } from '../../../../scripts/src/swarm/play.ts'
 import { type Deed, drawEpisode, type Episode } from '../../../../sim/swarm/episode.ts'
 import { shrinkEpisode } from '../../../../sim/swarm/shrink.ts'
-import type { Effect, Event } from '../../../../src/overlay/protocol/events.ts'
+import type { Authority, Effect, Event } from '../../../../src/overlay/protocol/events.ts'
+import { FAULT_KEYS } from '../../../../src/overlay/protocol/snapshot.ts'
 import type { HookName } from '../../../../src/upgrade/server-recipe.ts'
 
 const episodeOf = (service: Episode['service'], ...deeds: Deed[]): Episode => ({
@@ -59,6 +60,21 @@ describe('scripts/swarm: the laws of an episode', function () {
     const Hasty = withEvents((event) => (event.type === 'rehearsal' ? { ...event, wish: undefined } : event))
     assertFound(episodeOf('class', lossy), Hasty, /^law 1/)
   })
+
+  for (const service of ['class', 'server'] as const)
+    it(`S58 fails if a restart makes the peers of a ${service} forget a halt`, () => {
+      class Forgetful extends SimulatedDaemon {
+        constructor(host: DaemonHost, authority: Authority) {
+          for (const [key] of [...host.machine.disk.under(FAULT_KEYS)]) host.machine.disk.delete(key)
+          super(host, authority)
+        }
+      }
+      const broken: Deed = { what: 'deploy', code: { isBroken: true }, replaces: false, isInterrupted: false }
+      const episode = episodeOf(service, broken)
+      for (const node of [0, 1, 2])
+        episode.steps.push({ atMs: 120_000, what: 'kill-peer', node, downMs: 10_000 * (node + 1) })
+      assertFound(episode, Forgetful, /^S58/)
+    })
 
   it('law 1 allows a loss that the operator has accepted', () => {
     const { breaches, lines } = play(episodeOf('class', lossy, { what: 'accept' }))

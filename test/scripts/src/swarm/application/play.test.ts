@@ -1,12 +1,14 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import type { Status } from '../../../../../node/operator/status/status.ts'
 import { playApplication } from '../../../../../scripts/src/swarm/application/play.ts'
 import { type DaemonHost, SimulatedDaemon } from '../../../../../scripts/src/swarm/daemon.ts'
-import type { ApplicationEpisode } from '../../../../../sim/swarm/application-episode.ts'
+import type { ApplicationEpisode, ApplicationStep } from '../../../../../sim/swarm/application-episode.ts'
 import { shrinkApplicationEpisode } from '../../../../../sim/swarm/shrink.ts'
-import type { Authority } from '../../../../../src/overlay/protocol/events.ts'
+import type { Authority, Effect, Event } from '../../../../../src/overlay/protocol/events.ts'
 import { HALT_KEYS } from '../../../../../src/overlay/protocol/snapshot.ts'
+import { option, step, upstart } from '../../../../../src/remedy.ts'
 
 /** Each line has an episode that once failed, and the behaviour that it shows. The first one has a halt and a night. */
 const EPISODES: (ApplicationEpisode & { story: string })[] = readFileSync(
@@ -25,6 +27,51 @@ class ForgetfulDaemon extends SimulatedDaemon {
   }
 }
 
+class SilentDaemon extends SimulatedDaemon {
+  override step(event: Event, now: number): Effect[] {
+    return super.step(event, now).filter((effect) => effect.type !== 'send' || effect.message.kind !== 'halt')
+  }
+}
+
+class TrustingDaemon extends SimulatedDaemon {
+  constructor(host: DaemonHost, authority: Authority) {
+    super(host, authority)
+    this.standings.hosts.exceedLimits = () => false
+  }
+}
+
+class BlamingDaemon extends SimulatedDaemon {
+  constructor(host: DaemonHost, authority: Authority) {
+    super(host, authority)
+    const { standings } = this
+    const judge = standings.judge.bind(standings)
+    standings.judge = (object, one) =>
+      standings.at(object, one).exceedsLimits ? { standing: 'faulty' } : judge(object, one)
+  }
+}
+
+class AbortingDaemon extends SimulatedDaemon {
+  override status(): Status {
+    const status = super.status()
+    const remedy = [option('abort', 'if it fails', step('stop it', upstart`abort 2`))]
+    return { ...status, fleetProblems: status.fleetProblems!.map((one) => ({ ...one, remedy })) }
+  }
+}
+
+const HALT: ApplicationStep = { what: 'deploy', schedule: 'default', fault: 'errors', thenMs: 120_000 }
+const OUTAGE: ApplicationStep[] = [
+  { what: 'deploy', schedule: 'default', thenMs: 400_000, until: 'proven' },
+  { what: 'trouble', kind: 'crashes', host: 'all', lastsMs: 90_000, thenMs: 80_000 }
+]
+
+/** Plays the steps after a first release, with sound peers and then with faulty ones. */
+async function assertFound(steps: ApplicationStep[], Faulty: typeof SimulatedDaemon, kind: RegExp): Promise<void> {
+  const first: ApplicationStep = { what: 'deploy', schedule: 'immediate', thenMs: 60_000 }
+  const episode = { seed: 1, hosts: 2, steps: [first, ...steps] }
+  assert.deepEqual((await playApplication(episode)).breaches, [])
+  assert.match((await playApplication(episode, Faulty)).breaches.map((one) => one.kind).join(), kind)
+}
+
 describe('scripts/swarm --application', function () {
   this.timeout(120_000)
   for (const { story, ...episode } of EPISODES)
@@ -34,6 +81,19 @@ describe('scripts/swarm --application', function () {
     const { breaches } = await playApplication(EPISODES[0]!, ForgetfulDaemon)
     assert.equal(breaches[0]?.rule, 'law 1')
   })
+
+  it('a peer that sends a release without its halt breaks law 2', () =>
+    assertFound(
+      [HALT, { what: 'remove', host: 'reporter', thenMs: 10_000 }, { what: 'add', thenMs: 10_000 }],
+      SilentDaemon,
+      /without its halt/
+    ))
+
+  it('a peer that clears a halted release breaks law 8', () => assertFound([HALT], TrustingDaemon, /law 8/))
+
+  it('a peer that blames a good release for an outage breaks law 9', () => assertFound(OUTAGE, BlamingDaemon, /law 9/))
+
+  it('a remedy that aborts a good release breaks law 10', () => assertFound(OUTAGE, AbortingDaemon, /law 10/))
 
   it('a failure is shrunk to the steps and hosts that it needs', async () => {
     const hasNight = async ({ steps }: ApplicationEpisode) => steps.some(({ what }) => what === 'all-off')

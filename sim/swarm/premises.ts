@@ -1,0 +1,56 @@
+/** The situations in which the laws of an episode can fail. A law whose premise never occurs passes without showing anything. */
+
+/** A batch of at least this many seeds fails unless each premise has occurred. */
+export const FULL_BATCH = 60
+
+export const PREMISES = {
+  operator: [
+    'law 1: a member with acknowledged writes changes its version',
+    'law 2: a planned stop takes a serving member',
+    'law 3: no client has got a response for a minute',
+    'law 4: the operator follows a remedy',
+    'law 5: a command runs',
+    'C51: a roll-out has a forecast',
+    'L30: the service is removed',
+    'S58: a peer has restarted since it knew of the halt of a class',
+    'S58: a peer has restarted since it knew of the halt of a server'
+  ],
+  application: [
+    'law 1: a peer has restarted since it knew of a halt, whose reporter is down',
+    'law 1: a stored report is damaged',
+    'law 2: the reporter of a halt is restored from an earlier disk',
+    'law 2: the reporter of a halt is removed',
+    'law 2: a release is retried without its reporter',
+    'law 2: a peer receives a halted release',
+    'law 3: a new host starts while a release is current',
+    'law 3: a new host starts a good release that has failed elsewhere',
+    'law 4: a host takes the current release although it has a newer one',
+    'law 5: a release is superseded',
+    'law 5: a release follows a faulty one',
+    'law 5: a release follows a good one that has failed on a host',
+    'law 6: a run waits for a host',
+    'law 6: a run waits for a host, with another service in between',
+    'law 6: a run waits for a host, and the preceding release has failed',
+    'law 7: a host is two releases behind the database',
+    'law 8: a release is cleared after a soak',
+    'law 8: a halted release has been served for its whole soak',
+    'law 9: a release must be good',
+    'law 9: a release must be faulty',
+    'law 9: a release must be withdrawn',
+    'law 9: a good release fails on all hosts',
+    'law 10: the status has a problem while a good release has failed on a host',
+    'remedies: the operator follows a remedy'
+  ]
+} as const
+
+export type Premise = (typeof PREMISES)[keyof typeof PREMISES][number]
+
+/** Counts the episodes in which each premise has occurred. `missing` lists the premises that fail the batch. */
+export function tallyPremises(
+  expected: readonly Premise[],
+  episodes: readonly ReadonlySet<Premise>[]
+): { counts: Map<Premise, number>; missing: Premise[] } {
+  const counts = new Map(expected.map((premise) => [premise, episodes.filter((met) => met.has(premise)).length]))
+  const missing = episodes.length < FULL_BATCH ? [] : expected.filter((premise) => counts.get(premise) === 0)
+  return { counts, missing }
+}
