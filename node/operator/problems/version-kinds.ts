@@ -239,8 +239,7 @@ export const VERSION_KINDS = {
       if (absent === undefined && (isStored || isFailureLost(status, versionIn(problem))))
         return retryOrLeave(status, versionIn(problem))
       if (absent === undefined) return chooseRemedy(status, versionIn(problem), peers)
-      return [
-        ...leaveVersion(status, versionIn(problem).version, IF_FAULTY),
+      return repairOrLeave(status, versionIn(problem).version, [
         option(
           'repair',
           'if the fault has passed',
@@ -254,7 +253,7 @@ export const VERSION_KINDS = {
               step('end its report', upstart`retry ${versionIn(problem).version}`)
             )
           : removePeer(status, absent, 'if that host was at fault and does not come back')
-      ]
+      ])
     },
     affectsClients: () => true,
     example: {
@@ -420,10 +419,14 @@ const isFailureLost = (status: Known, subject: OfVersion): boolean =>
   haltOf(status, subject)?.cause === 'rolled-back' &&
   status.peers.every(({ objects }) => findFailure(objects[subject.object], subject.version) === undefined)
 
-const retryOrLeave = (status: Known, { version }: OfVersion): Remedy => [
-  ...leaveVersion(status, version, IF_FAULTY),
-  option('retry', 'if the cause is fixed', step('retry', upstart`retry ${version}`))
-]
+/** The usual option comes first, which for a good version is the one about its hosts. */
+function repairOrLeave(status: Known, version: number, repairs: Remedy): Remedy {
+  const leave = leaveVersion(status, version, IF_FAULTY)
+  return mayStay(status, version) ? [...repairs, ...leave] : [...leave, ...repairs]
+}
+
+const retryOrLeave = (status: Known, { version }: OfVersion): Remedy =>
+  repairOrLeave(status, version, [option('retry', 'if the cause is fixed', step('retry', upstart`retry ${version}`))])
 
 /**
  * @param peers the peers on which the version is unhealthy
