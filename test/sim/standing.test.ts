@@ -4,8 +4,9 @@ import type { Machine } from '../../sim/machine/machine.ts'
 import { storedObject } from '../../sim/machine/observer.ts'
 import type { UpgradeAction } from '../../sim/scenario.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
-import { canary, guard, immediately } from '../../src/schedule/dsl.ts'
+import { canary, guard, immediately, rolling } from '../../src/schedule/dsl.ts'
 import { MINUTE_MS, RELEASED, release, Shop } from './shop.ts'
+import { releasedAt, Tills } from './tills.ts'
 
 const OBJECT = 'Thingv1'
 const GUARDED = {
@@ -131,4 +132,19 @@ describe('the standing of a cleared release on simulated hosts', () => {
       assert.deepEqual([shop.at(5 * MINUTE_MS).begun, standingOn(shop.hosts[1])], [2, 'faulty'])
       assert.deepEqual(shop.at(9 * MINUTE_MS).versions, [3, 3, 3])
     })
+})
+
+describe('a good release under rolling', () => {
+  it('L52: a member that keeps crashing takes the next release before a canary that waits for it', () => {
+    const schedule = { when: canary({ count: 1, soak: '1m' }), constraints: [rolling({ by: 'group', unavailable: 1 })] }
+    const tills = new Tills(3, [{ schedule }, { schedule }], { writesPerSecond: 0, groupSize: 3 })
+    const last = tills.rank(3).at(-1)!
+    tills.advance(releasedAt(3) - 30_000)
+    while (tills.now < releasedAt(3) + 5 * MINUTE_MS) {
+      if (tills.runs(last, 2)) last.host.kill(OBJECT, true)
+      tills.advance(tills.now + 20)
+    }
+    assert.equal(tills.listTries(3)[0]?.[0].id, last.id)
+    assert.ok(tills.hosts.every((host) => tills.runs(host, 3)))
+  })
 })

@@ -6,10 +6,13 @@ import { authorMutants, namesMethod, type Reported, reportOf } from './authors.t
 import { coreMutants, findBySwarm } from './core.ts'
 import { exhaustShipped, judgeDesign, type Row } from './designs.ts'
 import { exampleMutants, isMissed, rowOf, type Tried, tryMutant } from './examples.ts'
+import { findStandingDefect, standingMutants } from './standing.ts'
 
-const USAGE = `scripts/mutation core|examples|authors|check
+const USAGE = `scripts/mutation core|standing|examples|authors|check
 
   core [SEEDS] [WORDS]  defects of the core whose description has these words; the swarm tries so many seeds (default 1000)
+  standing [SEEDS] [WORDS]
+                        defects in the choice of a version; the exhaustive tests or so many seeds (default 60) must find each
   examples              the shipped SOs and TFs of the sets, each broken in one place; \`upstart check\` must find each
   authors               defects that authors make, in the other examples; the check of \`pack\` must name the method of each
   check                 designs of upgrades, right and wrong, whose verdict is known; \`upstart check\` must agree.
@@ -32,6 +35,16 @@ async function core(json: boolean, given: string[]): Promise<number> {
     return [what, by.replaceAll('|', '/'), String(found?.seeds ?? `> ${count}`)]
   })
   print(json ? JSON.stringify(tried) : markdown(['defect', 'found by', 'seeds until then'], rows))
+  return tried.filter(({ found }) => found === null).length
+}
+
+async function standing(json: boolean, given: string[]): Promise<number> {
+  const [count, words = ''] = /^\d+$/.test(given[0] ?? '') ? given : ['60', ...given]
+  const tried = []
+  for (const mutant of standingMutants.filter(({ what }) => what.includes(words)))
+    tried.push({ ...mutant, found: (await findStandingDefect(mutant, Number(count))) ?? null })
+  const rows = tried.map(({ what, found }) => [what, found ?? '**nothing**'])
+  print(json ? JSON.stringify(tried) : markdown(['defect', 'found by'], rows))
   return tried.filter(({ found }) => found === null).length
 }
 
@@ -91,6 +104,7 @@ async function check(json: boolean, _: string[], full: boolean): Promise<number>
 
 const catalogues: Record<string, (json: boolean, args: string[], full: boolean) => Promise<number>> = {
   core,
+  standing,
   examples,
   authors,
   check

@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict'
 import { coreMutants, findBySwarm } from '../../../../scripts/src/mutation/core.ts'
 import { locate } from '../../../../scripts/src/mutation/mutant.ts'
+import { standingMutants } from '../../../../scripts/src/mutation/standing.ts'
 
 describe('scripts/mutation core: the checkers detect defects', () => {
   it('every listed defect can still be planted in the core', async () => {
     assert.ok(coreMutants.length >= 20)
-    for (const mutant of coreMutants) await locate(mutant)
+    for (const mutant of [...coreMutants, ...standingMutants]) await locate(mutant)
   })
 
   it('the swarm finds a sample defect by the expected rule', async () => {

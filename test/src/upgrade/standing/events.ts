@@ -16,7 +16,7 @@ import {
 export type WorldEvent = [name: string, apply: (world: World) => void]
 
 const MAX_HOSTS = 3
-const MAX_VERSIONS = 3
+const MAX_RELEASES = 3
 const UNTRIED = {
   takenBack: false,
   aborted: false,
@@ -143,7 +143,7 @@ export function* listEvents(world: World, plans: Plan[]): Generator<WorldEvent> 
   for (const [at, plan] of plans.entries()) yield* listOfHost(world, at, plan)
   for (const one of world.versions) yield* listOfVersion(world, one)
   if (world.hosts.length < MAX_HOSTS) yield ['add a host', (next) => next.hosts.push(newHost())]
-  if (world.versions.length >= MAX_VERSIONS) return
+  if (world.versions.filter(({ number, origin }) => number === origin).length >= MAX_RELEASES) return
   if (world.others === 0) yield ['deploy another service', (next) => next.others++]
   if (world.versions.at(-1)?.restores) yield ['undo', undo]
   const release = (defect: Version['defect'], gate: Gate): WorldEvent => [

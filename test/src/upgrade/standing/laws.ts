@@ -29,6 +29,7 @@ export const LAWS = {
   rollback: 'a rollback restores the newest served release that is neither faulty nor withdrawn',
   withdrawn: 'no host aims at a withdrawn version',
   faulty: 'no host installs a faulty release',
+  fallback: 'no host turns from a sound release to a faulty one',
   schedule: 'a host with a working service obeys the schedule',
   guard: 'the guard protects a host that serves',
   floor: 'a new host starts nothing older than the current release',
@@ -71,7 +72,7 @@ function expectStanding(world: World, one: Version): string {
   const isKnownToWork = {
     installation: true,
     crash: one.steady || healthy.length > 0 || isUpWithErrors,
-    route: one.vouched
+    route: world.countsRoutes ? one.vouched : healthy.some(({ worked }) => worked)
   }
   return reports.every(({ symptom, hadWorked }) => hadWorked || isKnownToWork[symptom]) ? 'good' : 'faulty'
 }
@@ -131,7 +132,7 @@ export function judgeSafety(world: World, { held }: Host, { target, step }: Plan
   if (step !== 'migrates' || target.hastened) return
   const preceding = expectPreceding(world, target)
   const isLagging = listOnline(world).some((other) => other.held > 0 && lacks(world, other.held, preceding))
-  demand('migration', !isLagging && preceding?.served !== false)
+  demand('migration', !isLagging && versionAt(world, preceding?.origin)?.served !== false)
 }
 
 export function judgeProgress(world: World, host: Host, { target, step }: Plan, demand: Demand): void {
@@ -140,11 +141,15 @@ export function judgeProgress(world: World, host: Host, { target, step }: Plan, 
   const newest = world.versions.at(-1)
   if (newest === undefined) return
   const isSound = expectStanding(world, newest) !== 'faulty' && !isGuardUp(world, newest)
+  const hasChoice = held > 0 && isOpen(newest) && isMigrated(newest)
+  if (hasChoice && isSound) demand('fallback', target !== undefined && expectStanding(world, target) !== 'faulty')
   if (isOpen(newest) && isSound && isDue(world, newest)) {
     if (isMigrated(newest)) demand('newest', step === 'installs' && target === newest)
-    const isReady = listOnline(world).every((other) => other.held === expectPreceding(world, newest)?.number)
+    const isReady = listOnline(world).every(
+      (other) => other.held > 0 && !lacks(world, other.held, expectPreceding(world, newest))
+    )
     const isIdle = world.versions.every(({ run }) => run !== 'running')
-    if (newest.run === 'pending' && isReady && isIdle) demand('offline', step === 'migrates')
+    if (newest.run === 'pending' && isReady && isIdle) demand('offline', step !== 'waits')
   }
   const current = expectCurrent(world)
   if (!current?.served || !isOpen(current) || expectStanding(world, current) !== 'good') return

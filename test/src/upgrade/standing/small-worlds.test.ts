@@ -1,10 +1,11 @@
-/** Tries every order of events on up to three hosts and three versions (SPEC L46 to L52). */
+/** Tries every order of events on up to three hosts and three releases with their rollbacks (SPEC L46 to L52). */
 import assert from 'node:assert/strict'
 import { listEvents, newHost } from './events.ts'
 import { type Demand, judgeProgress, judgeRemedy, judgeSafety, judgeStandings, LAWS } from './laws.ts'
 import { copyOf, observe, planFor, type World } from './world.ts'
 
 const SOUND = 'deploy (defect null, gate canary)'
+const UNGUARDED = 'deploy (defect null, gate none)'
 const takes = (host: number) => [`host ${host} migrates`, 'the run ends', `host ${host} installs`]
 const ESTABLISHED = [SOUND, ...takes(0), 'host 0 serves', ...takes(1)]
 
@@ -13,6 +14,18 @@ const OPENINGS = {
   'an empty fleet': [],
   'a first release': ESTABLISHED,
   'a canary': [...ESTABLISHED, 'add a host', SOUND, ...takes(0)],
+  'a release that has just reached both hosts': [...ESTABLISHED, UNGUARDED, ...takes(0), ...takes(1)],
+  'a release that has reached one host': [...ESTABLISHED, UNGUARDED, ...takes(0), 'deploy (defect null, gate window)'],
+  'a rollback': [...ESTABLISHED, SOUND, ...takes(0), 'undo', ...takes(0)],
+  'two releases that a host has missed': [
+    ...ESTABLISHED,
+    'host 1 stops',
+    UNGUARDED,
+    ...takes(0),
+    SOUND,
+    ...takes(0),
+    'host 0 serves'
+  ],
   'a host that has missed a window': [
     ...ESTABLISHED,
     'host 1 stops',
@@ -33,7 +46,14 @@ const keyOf = ({ others, versions, hosts }: World): string =>
 
 /** Returns the number of distinct worlds. A failure names the shortest history that breaks a law. */
 function explore(sharesDatabase: boolean, opening: string[], depth: number, met: Set<string>): number {
-  const start: World = { sharesDatabase, others: 0, versions: [], hosts: [newHost(), newHost()] }
+  // The two settings do not interact, so two of their four combinations are enough.
+  const start: World = {
+    sharesDatabase,
+    countsRoutes: sharesDatabase,
+    others: 0,
+    versions: [],
+    hosts: [newHost(), newHost()]
+  }
   for (const name of opening) new Map(listEvents(start, listPlans(start))).get(name)?.(start)
   const seen = new Set([keyOf(start)])
   const queue = [{ world: start, history: [] as string[] }]

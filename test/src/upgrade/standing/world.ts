@@ -53,6 +53,8 @@ export interface Host {
 
 export interface World {
   sharesDatabase: boolean
+  /** Peers of upstart-peer 0.6.0 count requests, but no routes. */
+  countsRoutes: boolean
   /** The number of versions of another service, which leave gaps in the numbers. */
   others: number
   versions: Version[]
@@ -75,20 +77,21 @@ export const listReports = (world: World, { number }: Version) =>
 const ROUTE = 'GET /books'
 const STATES = { installation: 'failed', crash: 'sick', route: 'runs' } as const
 
-function observeHost(host: Host, peer: string, version: number): HostEvidence[] {
+function observeHost({ countsRoutes }: World, host: Host, peer: string, version: number): HostEvidence[] {
   const report = reportOf(host, version)
   if (report === undefined && (host.held < version || host.state === 'removed')) return []
   const reported = report?.symptom === 'installation' ? 0 : version
   const record = { version: report ? reported : host.held, phase: 'idle', target: 0 } as ObjectRecord
-  // Other routes keep every host busy, and a crash fails requests too.
-  const recent = { calls: 50, failed: report ? 30 : 0 }
-  const cause = report && { route: ROUTE, hadWorked: report.hadWorked || undefined }
+  // Visitors cause a few failures everywhere, other routes keep a host busy, and a crash fails requests too.
+  const failed = report ? 30 : 9
+  const recent = { calls: failed + (countsRoutes || host.worked ? 10 : 9), failed }
+  const cause = { route: countsRoutes ? ROUTE : undefined, hadWorked: report?.hadWorked || undefined }
   const observed = {
     peer,
     isReachable: host.state === 'on',
     record,
     state: report ? STATES[report.symptom] : ('runs' as const),
-    traffic: { version, served: 50, perSecond: 1, recent, ...cause }
+    traffic: { version, served: 50, perSecond: 1, recent, baseline: { calls: 1000, failed: 0 }, ...cause }
   }
   return [readHostEvidence(observed, { version, isOfApplication: true }, 0) ?? []].flat()
 }
@@ -116,7 +119,7 @@ export function observe(world: World): ServiceEvidence {
       provenRoutes: one.vouched ? ['GET /', ROUTE] : ['GET /'],
       hasBeenSteady: one.steady,
       exceedsLimits: isGuardUp(world, one),
-      hosts: world.hosts.flatMap((host, peer) => observeHost(host, String(peer), one.number))
+      hosts: world.hosts.flatMap((host, peer) => observeHost(world, host, String(peer), one.number))
     }))
   }
 }
