@@ -38,9 +38,14 @@ const GRACE_MS = 300_000
 const LOW_PRIORITY = 5
 /**
  * Simulations and checks allocate many short-lived objects. A large young generation, collected by one thread, saves about a
- * fifth of their CPU time.
+ * fifth of their CPU time. Optimising only the hottest functions, as `scripts/swarm` does, saves about another tenth.
  */
-const COMPUTING_FLAGS = ['--min-semi-space-size=64', '--max-semi-space-size=64', '--single-threaded-gc']
+const COMPUTING_FLAGS = [
+  '--min-semi-space-size=64',
+  '--max-semi-space-size=64',
+  '--single-threaded-gc',
+  '--invocation-count-for-turbofan=60000'
+]
 /** The number of lanes that prefer batches that mostly wait. The other lanes prefer CPU-bound batches. */
 export const WAITING_LANES = 2
 /** This interval is long enough for a new batch to load its tests, so that its CPU usage is visible at the next poll. */
