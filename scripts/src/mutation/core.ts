@@ -77,7 +77,7 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
   ],
   ['no peer waits for canaries', 'if (first === undefined || (canSkip', 'if (first !== null || (canSkip'],
   ['a domain without peers is passed over', 'one.judged.length === 0 && !one.wasKnown', 'one.settledMs === -1'],
-  ['a pause is ignored', 'if (pause !== undefined) {', 'if (pause === null) {'],
+  ['a pause is ignored', 'find: (one) => one.schedule.pause', 'find: () => undefined'],
   ['the view has no bound', 'if (this.size > view) {', 'if (this.size > 1e9) {'],
   ['the passive set has no bound', 'if (this.size > 0 && this.size >= this.#size)', 'if (this.#size < 0)'],
   ['statements are lost where gossip does not bring them', 'this.#statementsMissingIn(digest) : NONE', 'NONE : NONE'],

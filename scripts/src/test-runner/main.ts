@@ -16,7 +16,7 @@ import { Pool } from './pool.ts'
 import type { FileResult } from './reporter.ts'
 import { findUntestedSandbox } from './required-sandbox.ts'
 import { checkSources, UNCHECKED } from './source-checks.ts'
-import { StoredPasses } from './stored-passes.ts'
+import { forgetPass, StoredPasses } from './stored-passes.ts'
 import { COSTLY, filesOf, searchExclusion } from './suites.ts'
 
 let pool: Pool | undefined
@@ -26,12 +26,16 @@ let loadingCpuMs = 0
 /** A failure that no single file caused names the whole command line of its process. */
 const failedFilesOf = ({ file, failed }: FileResult): string[] => (failed > 0 ? file.split(' ').filter(existsSync) : [])
 
-/** Stores what `--failed` will repeat. A repeated file stays on the list until it has passed. */
+/** Stores what `--failed` will repeat. A run of a part of a suite keeps the failures of the other parts. */
 function rememberFailures(hasSourceErrors: boolean): string[] {
   const failedNow = results.flatMap(failedFilesOf)
-  const notRun = repeated?.files.filter((file) => existsSync(file) && !results.some((one) => one.file === file)) ?? []
+  const isPart = (repeated ?? shard ?? under) !== undefined
+  const last = isPart ? readLastRun() : undefined
+  const earlier = last?.suite === suite ? last : undefined
+  const notRun = earlier?.files.filter((file) => existsSync(file) && !results.some((one) => one.file === file)) ?? []
   const files = [...new Set([...failedNow, ...notRun])]
-  storeLastRun({ suite, seed, files, hasSourceErrors })
+  const hadSourceErrors = !checksSources() && earlier?.hasSourceErrors === true
+  storeLastRun({ suite, seed, files, hasSourceErrors: hasSourceErrors || hadSourceErrors })
   return files
 }
 
@@ -39,7 +43,7 @@ function rememberFailures(hasSourceErrors: boolean): string[] {
 async function runPhase({ batches, ...concurrency }: Phase): Promise<void> {
   const onFile = (result: FileResult): void => {
     results.push(result)
-    for (const file of failedFilesOf(result)) passes?.forget(file)
+    for (const file of failedFilesOf(result)) forgetPass(file)
     // The long suite and the search take many minutes, so their failures are shown at once, and again at the end.
     if (!isSelected)
       console.log(lineOf(result, progressOf(files, results)) + (suite === 'quick' ? '' : result.failures))
@@ -108,9 +112,11 @@ for (const [signal, number] of [
     process.exit(128 + number)
   })
 
-const all = has('--all') || repeated !== undefined
+const all = has('--all') || (repeated ?? under) !== undefined
 const files = isSelected ? [] : filesOf(suite, { all, shard, under: repeated?.files ?? under })
-const passes = suite === 'long' && !isSelected ? new StoredPasses() : undefined
+const isLongSuite = suite === 'long' && !isSelected
+// Only git can list the inputs of a test, so an exported tree runs every file again.
+const passes = isLongSuite && existsSync('.git') ? new StoredPasses() : undefined
 if (has('--resume')) results.push(...files.flatMap(({ path }) => passes?.find(path) ?? []))
 const remaining = files.filter(({ path }) => !results.some(({ file }) => file === path))
 if (!isSelected) announceSuite()

@@ -48,6 +48,8 @@ function refuseConflicts({ has, shard, under, chosen }: Options): void {
   if (has('--resume') && !has('--long')) refuse('Only the long suite can be resumed. Run scripts/test --long --resume.')
   if (has('--record') && chosen.length > 0)
     refuse('--record stores the times of a suite. Leave out the paths and the options of mocha.')
+  if (has('--record') && shard !== undefined)
+    refuse('--record changes the times by which the shards are divided. Record the whole suite, without --shard.')
   const unknown = under?.find((path) => !existsSync(path))
   if (unknown !== undefined)
     refuse(`"${unknown}" is not a file or a folder. With --resume or --shard, name only files and folders.`)

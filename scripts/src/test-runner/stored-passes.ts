@@ -49,6 +49,11 @@ function describeEnvironment(): string {
   return JSON.stringify([process.version, process.getuid?.(), variables.sort()])
 }
 
+/** An earlier pass must not hide a later failure of the same code, whichever kind of run finds it. */
+export function forgetPass(file: string): void {
+  rmSync(placeOf(file), { force: true })
+}
+
 export class StoredPasses {
   /** The files of the checkout as they were when the run began. */
   readonly #checkout = new Map<string, { stamp: string; hash: string }>()
@@ -77,11 +82,6 @@ export class StoredPasses {
     const pass: StoredPass = { inputs: this.#hashOf(inputs), result }
     mkdirSync(dirname(placeOf(result.file)), { recursive: true })
     writeAtomically(placeOf(result.file), `${JSON.stringify(pass)}\n`, { mode: 0o644 })
-  }
-
-  /** An earlier pass must not hide a later failure of the same code. */
-  forget(file: string): void {
-    rmSync(placeOf(file), { force: true })
   }
 
   #inputsOf(file: string): string[] {

@@ -42,7 +42,7 @@ describe('scripts over ssh', () => {
 
   for (const shell of ['sh', 'bash', 'zsh', 'fish', 'tcsh'])
     it(`C64: words and input arrive unchanged if the login shell is ${shell}`, async function () {
-      if (spawnSync(shell, ['-c', 'exit']).error !== undefined) return this.skip() // lacks: that shell
+      if (spawnSync(shell, ['-c', 'exit']).error !== undefined) return this.skip() // lacks: zsh, fish or tcsh
       const words = ["it's", '$HOME', 'a b', '', '"\\`', '*', 'x\ny', '\\\\', '!!']
       const output = await new Ssh(`shell-${shell}`).run('printing', `printf '%s|' ${quoteWords(words)}; cat`, 'a\nb')
       assert.equal(output, `${words.join('|')}|a\nb`)

@@ -120,7 +120,7 @@ describe('the need for updates', () => {
   })
 
   it('the printed setting ends the warning about needrestart, and so does its list mode', function () {
-    if (!existsSync('/usr/bin/perl')) this.skip() // lacks: Perl
+    if (!existsSync('/usr/bin/perl')) this.skip() // lacks: perl
     const file = 'etc/needrestart/needrestart.conf'
     write('usr/sbin/needrestart')
     write(file, '$nrconf{override_rc} = { qr(^dbus) => 0 };\n')
