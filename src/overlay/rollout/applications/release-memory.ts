@@ -175,6 +175,8 @@ export class ReleaseMemory {
     const isApproved = statements.approved(entry.hash)
     if (gates.hasApproval && !isApproved && !isHastened) return undefined
     if (gates.cohorts.length === 0) return now
+    // The damaged report may have been the only sign of a halt, and a release stays cleared for good.
+    if (this.#host.halts?.hasLost(entry, object) === true) return undefined
     const isOnTrial = (): boolean => standings.judge(object, release).standing === 'on trial'
     if (standings.hosts.skipsCanaries(release)) return isOnTrial() ? now : undefined
     const witnesses = hosts.filter((one) => one.objects[object]!.version === version && this.#isWatched(one))

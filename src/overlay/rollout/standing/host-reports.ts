@@ -23,7 +23,7 @@ export type KnownHost = Pick<PeerRecord, 'peer' | 'labels' | 'head' | 'objects'>
 export interface ReportSources {
   readonly context: PeerContext
   readonly guards: Pick<Guards, 'findHalt' | 'served'>
-  readonly halts: Pick<HaltReports, 'listReported'> | undefined
+  readonly halts: Pick<HaltReports, 'listReported' | 'hasLost'> | undefined
 }
 
 export class HostReports {
