@@ -215,7 +215,7 @@ class Stories {
     const random = this.#random
     this.#add({ what: 'deploy', ...this.#plan(), schedule: 'default' }, 90_000, 'served')
     this.#add({ what: 'hold', host: 'bystander' }, random.pick([0, 100_000]))
-    if (random.chance(0.9)) this.#add({ what: 'deploy-side' }, 2000)
+    this.#add({ what: 'deploy-side' }, 2000)
     this.#add({ what: 'deploy', schedule: 'default', migrateOnce: MIGRATION }, 10_000)
     const kind = random.pick(['errors', 'crashes'] as const)
     this.#add({ what: 'trouble', kind, host: random.pick(['reporter', 'all'] as const), lastsMs: 60_000 }, 80_000)

@@ -1,5 +1,6 @@
 /** What has really become of the releases of an episode. The hosts, the database and the operator write it, and no peer does. */
 import type { Machine } from '../../../../sim/machine/machine.ts'
+import { hasStatement } from '../../../../sim/machine/observer.ts'
 import { objectName, peerName } from '../../../../sim/names.ts'
 import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
 import type { Statement } from '../../../../src/statements/statement.ts'
@@ -45,6 +46,8 @@ export interface ShippedRelease extends ReleasePlan {
   isSuspect?: true
   /** The hosts that have rehearsed or started it. */
   readonly triedBy: Set<Machine>
+  /** How many retries each of them had when it last did so. */
+  readonly retriesAtAttempt: Map<Machine, number>
   /** When each host last served it without an injected fault, or served a later version. */
   readonly recoveredAtMs: Map<number, number>
   /** A `retry` that was signed after all hosts that had tried it were lost. A new fault resets it. */
@@ -86,6 +89,15 @@ export class Chronicle {
 
   isOrdered(what: 'approve' | 'abort' | 'retry' | 'hasten', release: ShippedRelease): boolean {
     return this.listOrders(what, release).length > 0
+  }
+
+  countRetries(release: ShippedRelease, machine: Machine): number {
+    return this.listOrders('retry', release).filter((one) => hasStatement(machine, one)).length
+  }
+
+  /** Whether a later release is current. The soak of this one then decides nothing, and no peer measures it. */
+  isPassed({ version }: ShippedRelease): boolean {
+    return this.releases.some((one) => one.version > version && one.wasCleared && one.withdrawnBy === undefined)
   }
 
   isRemoved(node: number): boolean {

@@ -137,9 +137,14 @@ export class Knowledge {
     if (works && this.#count(`${other.index} works ${release.version}`) === STEADY_LOOKS) this.steady.add(release)
     const answering = works && hasRequests ? this.#count(`${other.index} answers ${release.version}`) : 0
     if (other === this.#machine && answering === STEADY_LOOKS) this.answered.add(release)
-    const soaks = release.schedule === 'default'
-    if (looks !== (soaks ? SOAKED_LOOKS : ACQUAINTED_LOOKS)) return
-    if (!soaks || this.#chronicle.isBlameless(release)) this.cleared.add(release)
+    if (release.schedule === 'default') this.#countSoak(other, release)
+    else if (looks === ACQUAINTED_LOOKS) this.cleared.add(release)
+  }
+
+  #countSoak({ index }: Machine, release: ShippedRelease): void {
+    if (!release.wasCleared && this.#chronicle.isPassed(release)) return
+    const looks = this.#count(`${index} soaks ${release.version}`)
+    if (looks === SOAKED_LOOKS && this.#chronicle.isBlameless(release)) this.cleared.add(release)
   }
 
   /** Reads what a peer has signed about itself. */
@@ -152,8 +157,12 @@ export class Knowledge {
     for (const version of reported) {
       const key = `${id} halts ${version}`
       if (version > this.head || this.#count(key) < 2) continue
-      const orders = this.#chronicle.listOrders('retry', this.#chronicle.get(version)!)
-      const retries = orders.filter((one) => hasStatement(reporter, one)).length
+      const release = this.#chronicle.get(version)!
+      // A record keeps a failed installation after a retry, until its host tries again.
+      const retries =
+        version > record.version
+          ? (release.retriesAtAttempt.get(reporter) ?? 0)
+          : this.#chronicle.countRetries(release, reporter)
       const isFresh = reporter.up && reporter.record === signed
       const isConfirmed = isFresh && this.#count(`${key} ${reporter.process} ${retries}`) > 2
       const age = isConfirmed ? { confirmedAtMs: reporter.kernel.now, retries } : { confirmedAtMs: 0, retries: 0 }

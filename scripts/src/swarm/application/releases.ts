@@ -200,6 +200,7 @@ export class Releases {
       isGuarded,
       servedMs: 0,
       triedBy: new Set(),
+      retriesAtAttempt: new Map(),
       recoveredAtMs: new Map()
     })
     if (fault === 'broken') fleet.world.broken.set(version, 1)

@@ -259,6 +259,7 @@ export class ApplicationSite implements Witness {
     if (release.fault !== undefined || release.triedBy.size === 0) this.reporter = machine.index
     if (this.chronicle.faultOf(release.version) !== undefined) release.forgivenBy = undefined
     release.triedBy.add(machine)
+    release.retriesAtAttempt.set(machine, this.chronicle.countRetries(release, machine))
   }
 
   #onStep(machine: Machine, event: Event, effects: readonly Effect[], head: number): void {
