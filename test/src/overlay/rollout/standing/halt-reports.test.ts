@@ -241,6 +241,21 @@ describe('reports against the version of a class', () => {
       assert.equal(isHalted(), lasts)
     })
 
+  for (const end of ['an exchange', 'its time limit'])
+    it(`S58: after a start, a version that was on the disk waits for ${end}`, () => {
+      const lone = new LonePeer({ bootstrap: [{ peer: 'peer-n', addresses: ['address of peer-n'] }] })
+      const { entry } = upgradeClass(lone)
+      lone.restart()
+      while (lone.commands.length > 0) lone.answerNext()
+      lone.state({ what: 'approve', target: entry.hash })
+      const phase = (): string => lone.peer.objects.get(OBJECT)!.state.phase.name
+      assert.equal(phase(), 'waiting')
+      const digest = { tips: [lone.peer.log.head], statements: [], records: [], room: 0, answer: false }
+      if (end === 'an exchange') lone.step({ type: 'message', from: 'peer-n', message: { kind: 'digest', ...digest } })
+      else lone.passes(15_000)
+      assert.equal(phase(), 'warming')
+    })
+
   it('S58: the report of a removed host ends once the version is cleared', () => {
     const lone = new LonePeer()
     const { entry, show, isHalted } = upgradeClass(lone)
