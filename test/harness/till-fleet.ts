@@ -41,8 +41,15 @@ export class TillFleet {
   readonly #app = new Repository(join(this.directory, 'app'))
   #sold = 0
 
-  /** @param flags the further options of each peer */
-  async start(flags: readonly (readonly string[])[], environment: NodeJS.ProcessEnv = {}): Promise<void> {
+  /**
+   * @param flags the further options of each peer
+   * @param programs the launchers of the first peers, if they run an earlier release
+   */
+  async start(
+    flags: readonly (readonly string[])[],
+    environment: NodeJS.ProcessEnv = {},
+    programs: readonly string[] = []
+  ): Promise<void> {
     for (const line of ['keygen me', 'root new --open --root me.pub --sign me'])
       assert.equal((await inProcess(this.directory, line.split(' '), 'upstart')).code, 0)
     for (const [at, own] of flags.entries()) {
@@ -51,7 +58,9 @@ export class TillFleet {
       const listening = ['--listen', `/ip4/127.0.0.1/tcp/${await freePort()}`, '--proxy', `Till=127.0.0.1:${port}`]
       const bootstrap = this.tills.map(({ daemon }) => daemon.addresses[0]!)
       const init = { name, group: 'shops', bootstrap, environment, flags: ['--name', name, ...listening, ...own] }
-      this.tills.push({ name, daemon: await this.#live.processes.spawn(init), port, sales: [], isOn: true })
+      const program = programs[at]
+      const daemon = await this.#live.processes.spawn({ ...init, ...(program && { program }) })
+      this.tills.push({ name, daemon, port, sales: [], isOn: true })
     }
     const isFormed = async () => (await this.status()).peers.filter(({ release }) => release).length === flags.length
     await until('the peers know each other', isFormed, BOUND_MS)
@@ -74,7 +83,11 @@ export class TillFleet {
   }
 
   sign(...args: string[]): ReturnType<typeof inProcess> {
-    return this.upstart(...args, '--sign', join(this.directory, 'me'))
+    return this.signAt(this.online, ...args)
+  }
+
+  signAt(tills: readonly Till[], ...args: string[]): ReturnType<typeof inProcess> {
+    return this.#run(tills, [...args, '--sign', join(this.directory, 'me')])
   }
 
   /** @param tills the hosts that may be asked */

@@ -39,6 +39,21 @@ const REMEMBERED = [
   'a host name for each worker'
 ]
 
+/** The first release whose peers give a version one standing, and what the earlier ones lack. */
+const STANDING = '0.8.0'
+const JUDGED = [
+  'halts that outlast the restore or removal of their reporter',
+  'a good release for a new host while another host is broken',
+  'a "migrateOnce" that keeps waiting if the preceding release fails'
+]
+
+/** Each release lacks what all later ones have added. */
+const ADDITIONS = [
+  { before: '0.5.0', since: OWN_RUNTIME, protections: PROTECTIONS },
+  { before: OWN_RUNTIME, since: MEMORY, protections: REMEMBERED },
+  { before: MEMORY, since: STANDING, protections: JUDGED }
+]
+
 const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(nameOf).sort())
 
 /**
@@ -91,18 +106,13 @@ export function refuseSharedRollback(version: number, hosts: ReleaseHosts): void
 
 /** Returns notes on the hosts where the application cannot rely on everything that the manual promises. */
 export function describeLackingProtections(hosts: ReleaseHosts): string[] {
-  const earlier = listEarlierHosts(hosts, OWN_RUNTIME)
   const unconfined = hosts.peers.filter(({ isUnconfined }) => isUnconfined === true)
-  const notes: string[] = []
-  if (earlier.length > 0)
-    notes.push(
-      `upstart-peer 0.5.0 on ${namesOf(earlier)} lacks these protections until "upstart host update": ${[...PROTECTIONS, ...REMEMBERED].join(', ')}`
-    )
-  const forgetful = listEarlierHosts(hosts, MEMORY).filter((peer) => !earlier.includes(peer))
-  if (forgetful.length > 0)
-    notes.push(
-      `upstart-peer 0.6.0 on ${namesOf(forgetful)} lacks these protections until "upstart host update": ${REMEMBERED.join(', ')}`
-    )
+  const notes = ADDITIONS.flatMap(({ before, since }, at) => {
+    const peers = listEarlierHosts(hosts, since).filter((peer) => at === 0 || isAtLeast(peer, before))
+    if (peers.length === 0) return []
+    const lacking = ADDITIONS.slice(at).flatMap(({ protections }) => protections)
+    return `upstart-peer ${before} on ${namesOf(peers)} lacks these protections until "upstart host update": ${lacking.join(', ')}`
+  })
   if (unconfined.length > 0)
     notes.push(
       `without a sandbox on ${namesOf(unconfined)}, the path of the working directory changes with each release and may contain a hidden directory, so the application must not store absolute paths`

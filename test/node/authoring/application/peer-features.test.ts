@@ -41,7 +41,7 @@ describe('the features of the hosts of a release', () => {
 
   it('S53: an offline host whose release is not known holds no new key back, and is not said to run 0.5.0', () => {
     const withOffline = (release: string | null) =>
-      hosts(peer('new', '0.7.0'), peer('off', '', { release, missed: true }))
+      hosts(peer('new', '0.8.0'), peer('off', '', { release, missed: true }))
     checkPeerFeatures(service('stopsWithin: 1m'), withOffline(null))
     assert.deepEqual(describeLackingProtections(withOffline(null)), [])
     assert.throws(() => checkPeerFeatures(service('stopsWithin: 1m'), withOffline('0.5.0')), { name: 'PeerTooOld' })
@@ -65,12 +65,13 @@ describe('the features of the hosts of a release', () => {
   })
 
   it('U35: the notes name only the hosts that lack something', () => {
-    assert.deepEqual(describeLackingProtections(hosts(peer('new', '0.7.0'))), [])
-    const [earlier, forgetful, unconfined] = describeLackingProtections(
+    assert.deepEqual(describeLackingProtections(hosts(peer('new', '0.8.0'))), [])
+    const [earlier, forgetful, previous, unconfined] = describeLackingProtections(
       hosts(...mixed.peers, peer('open', '0.7.0', { isUnconfined: true }))
     )
     assert.match(earlier!, /^upstart-peer 0.5.0 on old \S+ lacks .*stale pid files/)
     assert.match(forgetful!, /^upstart-peer 0.6.0 on new \S+ lacks .*halts that outlast a restart/)
+    assert.match(previous!, /^upstart-peer 0.7.0 on open \S+ lacks [^,]*removal of their reporter/)
     assert.match(unconfined!, /^without a sandbox on open \S+, the path/)
   })
 })
