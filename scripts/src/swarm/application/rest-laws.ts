@@ -41,15 +41,21 @@ function judgeCatchingUp(seen: Observations, machine: Machine): void {
   else if (isOutdated(seen, machine)) report(7, 'before its window, although the database has moved on')
 }
 
+/** Whether the fault of some host may keep this one from a release. The guard of a good release protects only hosts that serve. */
+function mayBeGuarded({ chronicle }: Observations, machine: Machine, release: ShippedRelease): boolean {
+  if (!release.wasTroubled) return false
+  if (release.isSuspect) return true
+  return chronicle.installed.has(machine.index) || release.triedBy.has(machine)
+}
+
 /** Whether a host has the means to take a release, and neither a fault nor the operator is in the way. */
 function isFree(seen: Observations, machine: Machine, release: ShippedRelease): boolean {
   const { chronicle } = seen
   const { statements } = seen.told[machine.index]!
   const reached = listReached(seen, machine)
-  if (release.fault !== undefined || release.isSuspect) return false
-  // The guard of a good release still protects the hosts that serve an older one.
-  const isUntouched = !chronicle.installed.has(machine.index) && !release.triedBy.has(machine)
-  if (release.wasTroubled && !isUntouched) return false
+  if (release.fault !== undefined) return false
+  // A host that lacks the code of a rollback has to install the restored release first.
+  if ([release, chronicle.get(release.origin)!].some((one) => mayBeGuarded(seen, machine, one))) return false
   if (!reached.some(({ disk }) => disk.isUnpacked(release.entry.manifest.bundle.sha256))) return false
   const approvals = chronicle.listOrders('approve', release)
   if (release.schedule === 'manual' && !approvals.some((one) => statements.has(one))) return false
