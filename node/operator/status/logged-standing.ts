@@ -1,4 +1,5 @@
 /** Says how the versions of a status stand (SPEC U34, U41). Every answer comes from `judgeVersion`, on the peer or here. */
+import { isLongMigration } from '../../../src/overlay/protocol/host-evidence.ts'
 import { findVersion } from '../../../src/upgrade/standing/evidence.ts'
 import { findAwaited } from '../../../src/upgrade/standing/migration-order.ts'
 import { type Judgement, judgeVersion, type Standing } from '../../../src/upgrade/standing/standing.ts'
@@ -24,10 +25,14 @@ export function standingOf(status: Observed, version: number): Standing | undefi
   return upgrade && (upgrade.standing ?? judgeByStatus(status, upgrade)?.standing)
 }
 
-/** Judges the releases again whose runs are stuck, because the core of a peer lacks that evidence. */
-export function withStuckRuns(status: Status): Status {
-  const isStuck = (one: LoggedUpgrade): boolean =>
-    (one.standing === 'on trial' || one.standing === 'good') && readRunStage(status, one) === 'stuck'
+/** Judges the releases again whose migrations are stuck. The core does not see a stuck run, and its clock stands still while it is idle. */
+export function withStuckMigrations(status: Status): Status {
+  const records = status.peers.flatMap(({ objects }) => Object.values(objects))
+  const isStuck = (one: LoggedUpgrade): boolean => {
+    if (one.standing !== 'on trial' && one.standing !== 'good') return false
+    if (readRunStage(status, one) === 'stuck') return true
+    return records.some((record) => isLongMigration(record, one.version, Date.parse(status.at)))
+  }
   return { ...status, log: status.log.map((one) => (isStuck(one) ? { ...one, ...judgeByStatus(status, one) } : one)) }
 }
 

@@ -65,10 +65,9 @@ function showsFault({ state, badRequests }: HostEvidence): boolean {
   return state !== 'migrating'
 }
 
-/** A peer that reports a standing has stored more than its status shows, so the records are read only if it reports none. */
+/** A peer that reports a standing has stored more than its status shows, so the records then add only the passing of time. */
 function readFaults(status: Observed, object: string, upgrade: LoggedUpgrade): Faults {
   const { version, standing, fault } = upgrade
-  if (standing !== undefined) return { hosts: [], exceedsLimits: false, hasBeenSteady: false, reportedFault: fault }
   const health = status.health?.find((one) => one.object === object)?.versions.find((one) => one.version === version)
   const observed = listHosts(status, object).map((host) => ({
     peer: host.peer,
@@ -79,6 +78,10 @@ function readFaults(status: Observed, object: string, upgrade: LoggedUpgrade): F
   }))
   const judged = { version, isOfApplication: readKind(status.log, upgrade) !== undefined }
   const hosts = observed.flatMap((host) => readHostEvidence(host, judged, Date.parse(status.at)) ?? [])
+  if (standing !== undefined) {
+    const migrating = hosts.filter(({ state }) => state === 'migrating')
+    return { hosts: migrating, exceedsLimits: false, hasBeenSteady: false, reportedFault: fault }
+  }
   const isHalted = status.halts?.some((one) => one.object === object && one.version === version) === true
   const hasServedMany = observed.some(({ traffic }) => (traffic?.served ?? 0) >= STEADY_REQUESTS)
   return {

@@ -45,7 +45,7 @@ import { withAllowedAbsences } from './absent-hosts.ts'
 import { accessPathOf } from './access-paths.ts'
 import { signedIn } from './history.ts'
 import { readLastCalls } from './last-calls.ts'
-import { withStuckRuns } from './logged-standing.ts'
+import { withStuckMigrations } from './logged-standing.ts'
 import { isHalted, isStayingReady, namer, readableObjects, waitOf, waitsIn, workersIn } from './peer-status.ts'
 import { readRehearsals } from './rehearsal-status.ts'
 import { listDirectives, withoutRemoved } from './removed-services.ts'
@@ -109,7 +109,7 @@ export interface StatusInit
 
 export function statusOf(init: StatusInit, request: StatusRequest = {}): Status {
   const logged = withLog(withoutRemoved(plainStatus(init), init.peer), init, request)
-  const status = withFaultFixes(withReadableReasons(applyUndoRules(withAllowedAbsences(withStuckRuns(logged)))))
+  const status = withFaultFixes(withReadableReasons(applyUndoRules(withAllowedAbsences(withStuckMigrations(logged)))))
   const assessed = { ...status, ...assess(status, init.problems, init.onsets) }
   const complete = { ...assessed, ...forecastFields(assessed) }
   const rollouts = rolloutSteps(init.peer, status)
