@@ -5,7 +5,7 @@
  * `package.tgz` is the npm package of that commit, built from the commit's own lock file. It contains both programs, their
  * libraries, and the modules that other programs import. It runs wherever it is unpacked, without any installed packages.
  *
- * `stored.tgz` contains the data that a fleet of that release stored (see `scripts/src/release-fixtures/stored.ts`). It also
+ * `stored.tar.zst` contains the data that a fleet of that release stored (see `scripts/src/release-fixtures/stored.ts`). It also
  * contains that release's output for the hand-written programs in the `programs` directory, which use its API.
  */
 import { execFileSync } from 'node:child_process'
@@ -13,6 +13,7 @@ import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { store } from './src/release-fixtures/stored.ts'
+import { packStored } from './src/release-fixtures/stored-archive.ts'
 
 const [commit, name] = process.argv.slice(2)
 if (commit === undefined || name === undefined) throw new Error('usage: node scripts/freeze.ts COMMIT NAME')
@@ -65,9 +66,7 @@ async function storeWith(installed: string): Promise<void> {
     UPSTART_PASSPHRASE: 'correct horse'
   }
   await store({ release: installed, directory: stored, environment }, sources)
-  // These options make the archive reproducible.
-  const tidy = ['--sort=name', '--mtime=@0', '--owner=0', '--group=0', '--numeric-owner']
-  run('tar', 'czf', join(release, 'stored.tgz'), ...tidy, '-C', stored, '.')
+  packStored(stored, release)
 }
 
 try {

@@ -16,7 +16,8 @@ export const EARLIER_RELEASES = [
   { name: '0.3.0-300431a7', overlay: '1.2.0' },
   { name: '0.4.0-538c682e', overlay: '1.2.0' },
   { name: '0.5.0-ed1b6303', overlay: '1.2.0' },
-  { name: '0.6.0-5b01b704', overlay: '1.2.0' }
+  { name: '0.6.0-5b01b704', overlay: '1.2.0' },
+  { name: '0.7.0-f8973a7f', overlay: '1.3.0' }
 ] as const
 
 /** These phrases are part of the protocol. Peers of earlier releases look for them, so they must not be reworded. */

@@ -10,6 +10,7 @@ import { pathToFileURL } from 'node:url'
 import { isDeepStrictEqual as isAlike } from 'node:util'
 import type { Credentials } from '../../node/index.ts'
 import type { Place } from '../../scripts/src/release-fixtures/programs.ts'
+import { unpackStored } from '../../scripts/src/release-fixtures/stored-archive.ts'
 import { EARLIER_RELEASES } from '../../src/earlier-releases.ts'
 import { inProcess } from '../node/cli/in-process.ts'
 import { removeDirectory } from './removal.ts'
@@ -47,11 +48,10 @@ export class FrozenRelease {
     this.programs = join(fixtures, 'programs')
     // No installed package can be resolved from this directory.
     this.#unpacked = mkdtempSync(join(tmpdir(), 'release-'))
-    for (const archive of ['package', 'stored']) {
-      mkdirSync(join(this.#unpacked, archive))
-      execFileSync('tar', ['xzf', join(fixtures, `${archive}.tgz`), '-C', join(this.#unpacked, archive)])
-    }
+    for (const archive of ['package', 'stored']) mkdirSync(join(this.#unpacked, archive))
+    execFileSync('tar', ['xzf', join(fixtures, 'package.tgz'), '-C', join(this.#unpacked, 'package')])
     const directory = join(this.#unpacked, 'stored')
+    unpackStored(fixtures, directory)
     this.old = { release: join(this.#unpacked, 'package/package'), directory, environment }
     this.present = { ...this.old, release: ROOT }
     this.credentials = { ticket: this.file('me.ticket'), key: this.file('me') }

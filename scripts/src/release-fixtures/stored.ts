@@ -16,6 +16,7 @@ import { ROLLBACK } from '../../../test/node/cli/authoring/sets-rollback.ts'
 import { storeCluster } from './cluster.ts'
 import { storeDesk } from './desk.ts'
 import { storeJournal } from './journal.ts'
+import { storeKiosk } from './kiosk.ts'
 import { storeLedger } from './ledger.ts'
 import { storeLoss } from './loss.ts'
 import { storePatch } from './patch.ts'
@@ -236,5 +237,6 @@ export async function store(place: Place, sources: string): Promise<void> {
   await storeDesk(place, join(sources, 'programs'))
   await storePatch(place)
   await storeStudio(place, join(sources, 'programs/studio'))
+  await storeKiosk(place, join(sources, 'programs/kiosk'))
   await storeVerdicts(place)
 }

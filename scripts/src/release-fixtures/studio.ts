@@ -18,19 +18,13 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { PRACTICE_SECRETS } from '../../../node/library/program/host-variables.ts'
-import { type Daemon, Daemons } from '../../../test/harness/daemons.ts'
-import { until as poll } from '../../../test/harness/fleet.ts'
-import { freePort } from '../../../test/harness/free-port.ts'
 import { Repository } from '../../../test/harness/repository.ts'
-import { commitDirectory } from './desk.ts'
-import { createOpenFleet, FAR, launchPeer, type Place, removeCaches, until, upstart } from './programs.ts'
+import { ApplicationHosts } from './application-hosts.ts'
+import { createOpenFleet, FAR, type Place, removeCaches, until } from './programs.ts'
 
 const SERVICES = ['Gallery', 'Diary', 'Till'] as const
 const HOSTS = ['a', 'b'] as const
 export const STUDIO_VERSIONS = 7
-const INSTALL_MS = 240_000
-const WAITS_FOR_OPERATOR = 5
-const TIME_IS_OVER = 6
 
 type Service = (typeof SERVICES)[number]
 export type StudioHost = (typeof HOSTS)[number]
@@ -62,23 +56,13 @@ export class Database {
   }
 }
 
-/** Runs the fleet, both while it is recorded and in tests. Each host may run any release, and all commands ask the host `a`. */
-export class Studio {
+/** The hosts of the studio, with the database server that they share. */
+export class Studio extends ApplicationHosts<StudioHost, Service> {
   readonly database = new Database()
-  readonly #place: Place
-  readonly #daemons: Daemons
-  readonly #programs: string
   readonly #secrets: string
-  readonly #hosts = new Map<StudioHost, { daemon: Daemon; ports: Map<Service, number> }>()
 
-  /**
-   * @param place the fleet's directory, and the release whose commands are used
-   * @param programs the directory with the commits of the services
-   */
   constructor(place: Place, programs: string) {
-    this.#place = { ...place, environment: { UPSTART_ROOT: 'root.json', UPSTART_SETTLE: '2s' } }
-    this.#daemons = new Daemons(place.directory, 'root.json')
-    this.#programs = programs
+    super(place, programs, SERVICES)
     this.#secrets = join(place.directory, 'secrets')
   }
 
@@ -89,83 +73,24 @@ export class Studio {
   }
 
   /** Starts or restarts a host, which joins the other one. @param release the directory of the release that it runs */
-  async start(name: StudioHost, release: string = this.#place.release): Promise<void> {
-    await this.stop(name, 'SIGTERM')
-    const ports = new Map<Service, number>()
-    for (const service of SERVICES) ports.set(service, await freePort())
-    const flags = [
-      ...['--data', name, '--name', name, '--root', 'root.json', '--report-interval', '1s'],
-      ...['--allow', 'network', '--allow', '/etc/upstart-peer/till.env'],
-      ...(name === 'a' ? ['--label', 'clock=here'] : []),
-      ...[...ports].flatMap(([service, port]) => ['--proxy', `${service}=127.0.0.1:${port}`]),
-      ...[...this.#hosts.values()].flatMap(({ daemon }) => ['--bootstrap', daemon.addresses[0]!])
-    ]
-    const place = { release, directory: this.#place.directory, environment: { [PRACTICE_SECRETS]: this.#secrets } }
-    const daemon = await launchPeer(this.#daemons, place, name, ...flags)
-    this.#hosts.set(name, { daemon, ports })
-    if (name === 'a') this.#place.environment['UPSTART_PEER'] = daemon.addresses[0]!
+  async start(name: StudioHost, release: string = this.place.release): Promise<void> {
+    const flags = ['--allow', 'network', '--allow', '/etc/upstart-peer/till.env']
+    if (name === 'a') flags.push('--label', 'clock=here')
+    await this.launch(name, { release, environment: { [PRACTICE_SECRETS]: this.#secrets } }, flags)
   }
 
-  async stop(name: StudioHost, signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
-    const host = this.#hosts.get(name)
-    this.#hosts.delete(name)
-    if (host !== undefined) await this.#daemons.stop(host.daemon, signal)
-  }
-
-  run(...args: string[]): Promise<any> {
-    return upstart(this.#place, ...args)
-  }
-
-  /** Returns the status as one host sees it. */
-  status(name: StudioHost): Promise<any> {
-    return this.run('status', '--peer', this.#hosts.get(name)!.daemon.addresses[0]!)
-  }
-
-  /** Sends a request to the listener of a service, as a POST if it has a body. @returns undefined for the status 404 */
-  async ask(name: StudioHost, service: Service, path: string, body?: string): Promise<string | undefined> {
-    const url = `http://127.0.0.1:${this.#hosts.get(name)!.ports.get(service)}/${path}`
-    const request = body === undefined ? {} : { method: 'POST', body }
-    const response = await fetch(url, { ...request, headers: { connection: 'close' } })
-    const text = await response.text()
-    if (response.status === 404) return undefined
-    if (!response.ok) throw new Error(`${url} responds with ${response.status}: ${text}`)
-    return text
-  }
-
-  async untilResponds(name: StudioHost, service: Service, path: string, expected: string): Promise<void> {
-    const ask = () => this.ask(name, service, path).catch(String)
-    const describe = async () => [await ask(), this.#hosts.get(name)!.daemon.stderr.slice(-10)]
-    const what = `/${path} of ${service} is "${expected}" on ${name}`
-    await poll(what, async () => (await ask()) === expected, INSTALL_MS, describe)
-  }
-
-  async untilEdition(service: Service, edition: string, ...names: StudioHost[]): Promise<void> {
-    for (const name of names) await this.untilResponds(name, service, 'edition', edition)
-  }
-
-  /** Commits an edition of a service. @returns the directory of its repository */
-  commit(service: Service, edition: string): string {
-    const name = service.toLowerCase()
-    const repository = join(this.#place.directory, name)
+  override commit(service: Service, edition: string): string {
     if (service === 'Gallery') {
+      const repository = join(this.place.directory, 'gallery')
       // Only the peer can then serve the asset of an earlier edition.
       rmSync(join(repository, 'public'), { recursive: true, force: true })
       new Repository(join(repository, 'pictures')).write(listPictures(edition))
     }
-    commitDirectory(repository, join(this.#programs, name, edition), edition)
-    return name
+    return super.commit(service, edition)
   }
 
-  /** Deploys an edition, and waits only until these hosts serve it. */
-  async ship(service: Service, edition: string, reached: StudioHost[], ...flags: string[]): Promise<void> {
-    await this.run('deploy', this.commit(service, edition), '--sign', 'me', '--for', '1s', ...flags).catch((error) => {
-      if (error.code !== WAITS_FOR_OPERATOR && error.code !== TIME_IS_OVER) throw error
-    })
-    await this.untilEdition(service, edition, ...reached)
-  }
-
-  async close(): Promise<void> {
-    await this.#daemons.end('SIGTERM')
+  override async close(): Promise<void> {
+    await super.close()
     this.database.close()
     rmSync(this.#secrets, { recursive: true, force: true })
   }

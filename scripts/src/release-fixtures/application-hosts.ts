@@ -1,0 +1,103 @@
+/** Runs a stored fleet whose applications respond to `/edition` with the name of their commit. */
+import { join } from 'node:path'
+import { type Daemon, Daemons } from '../../../test/harness/daemons.ts'
+import { until as poll } from '../../../test/harness/fleet.ts'
+import { freePort } from '../../../test/harness/free-port.ts'
+import { commitDirectory } from './desk.ts'
+import { launchPeer, type Place, upstart } from './programs.ts'
+
+const INSTALL_MS = 240_000
+const WAITS_FOR_OPERATOR = 5
+const TIME_IS_OVER = 6
+
+/** Runs the fleet, both while it is recorded and in tests. Each host may run any release, and all commands ask the host `a`. */
+export class ApplicationHosts<Host extends string, Service extends string> {
+  protected readonly place: Place
+  readonly #daemons: Daemons
+  readonly #programs: string
+  readonly #services: readonly Service[]
+  readonly #hosts = new Map<Host, { daemon: Daemon; ports: Map<Service, number> }>()
+
+  /**
+   * @param place the fleet's directory, and the release whose commands are used
+   * @param programs the directory with the commits of the services
+   */
+  constructor(place: Place, programs: string, services: readonly Service[]) {
+    this.place = { ...place, environment: { UPSTART_ROOT: 'root.json', UPSTART_SETTLE: '2s' } }
+    this.#daemons = new Daemons(place.directory, 'root.json')
+    this.#programs = programs
+    this.#services = services
+  }
+
+  /** Starts or restarts a host, which joins the running ones. */
+  protected async launch(name: Host, place: Omit<Place, 'directory'>, ownFlags: readonly string[]): Promise<void> {
+    await this.stop(name, 'SIGTERM')
+    const ports = new Map<Service, number>()
+    for (const service of this.#services) ports.set(service, await freePort())
+    const flags = [
+      ...['--data', name, '--name', name, '--root', 'root.json', '--report-interval', '1s'],
+      ...ownFlags,
+      ...[...ports].flatMap(([service, port]) => ['--proxy', `${service}=127.0.0.1:${port}`]),
+      ...[...this.#hosts.values()].flatMap(({ daemon }) => ['--bootstrap', daemon.addresses[0]!])
+    ]
+    const daemon = await launchPeer(this.#daemons, { ...place, directory: this.place.directory }, name, ...flags)
+    this.#hosts.set(name, { daemon, ports })
+    if (name === 'a') this.place.environment['UPSTART_PEER'] = daemon.addresses[0]!
+  }
+
+  async stop(name: Host, signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
+    const host = this.#hosts.get(name)
+    this.#hosts.delete(name)
+    if (host !== undefined) await this.#daemons.stop(host.daemon, signal)
+  }
+
+  run(...args: string[]): Promise<any> {
+    return upstart(this.place, ...args)
+  }
+
+  /** Returns the status as one host sees it. */
+  status(name: Host): Promise<any> {
+    return this.run('status', '--peer', this.#hosts.get(name)!.daemon.addresses[0]!)
+  }
+
+  /** Sends a request to the listener of a service, as a POST if it has a body. @returns undefined for the status 404 */
+  async ask(name: Host, service: Service, path: string, body?: string): Promise<string | undefined> {
+    const url = `http://127.0.0.1:${this.#hosts.get(name)!.ports.get(service)}/${path}`
+    const request = body === undefined ? {} : { method: 'POST', body }
+    const response = await fetch(url, { ...request, headers: { connection: 'close' } })
+    const text = await response.text()
+    if (response.status === 404) return undefined
+    if (!response.ok) throw new Error(`${url} responds with ${response.status}: ${text}`)
+    return text
+  }
+
+  async untilResponds(name: Host, service: Service, path: string, expected: string): Promise<void> {
+    const ask = () => this.ask(name, service, path).catch(String)
+    const describe = async () => [await ask(), this.#hosts.get(name)!.daemon.stderr.slice(-10)]
+    const what = `/${path} of ${service} is "${expected}" on ${name}`
+    await poll(what, async () => (await ask()) === expected, INSTALL_MS, describe)
+  }
+
+  async untilEdition(service: Service, edition: string, ...names: Host[]): Promise<void> {
+    for (const name of names) await this.untilResponds(name, service, 'edition', edition)
+  }
+
+  /** Commits an edition of a service. @returns the directory of its repository */
+  commit(service: Service, edition: string): string {
+    const name = service.toLowerCase()
+    commitDirectory(join(this.place.directory, name), join(this.#programs, name, edition), edition)
+    return name
+  }
+
+  /** Deploys an edition, and waits only until these hosts serve it. */
+  async ship(service: Service, edition: string, reached: Host[], ...flags: string[]): Promise<void> {
+    await this.run('deploy', this.commit(service, edition), '--sign', 'me', '--for', '1s', ...flags).catch((error) => {
+      if (error.code !== WAITS_FOR_OPERATOR && error.code !== TIME_IS_OVER) throw error
+    })
+    await this.untilEdition(service, edition, ...reached)
+  }
+
+  async close(): Promise<void> {
+    await this.#daemons.end('SIGTERM')
+  }
+}
