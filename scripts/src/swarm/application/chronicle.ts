@@ -95,11 +95,6 @@ export class Chronicle {
     return this.listOrders('retry', release).filter((one) => hasStatement(machine, one)).length
   }
 
-  /** Whether a later release is current. The soak of this one then decides nothing, and no peer measures it. */
-  isPassed({ version }: ShippedRelease): boolean {
-    return this.releases.some((one) => one.version > version && one.wasCleared && one.withdrawnBy === undefined)
-  }
-
   isRemoved(node: number): boolean {
     return this.statements.some(({ body }) => body.what === 'leave' && body.peer === peerName(node))
   }

@@ -137,14 +137,9 @@ export class Knowledge {
     if (works && this.#count(`${other.index} works ${release.version}`) === STEADY_LOOKS) this.steady.add(release)
     const answering = works && hasRequests ? this.#count(`${other.index} answers ${release.version}`) : 0
     if (other === this.#machine && answering === STEADY_LOOKS) this.answered.add(release)
-    if (release.schedule === 'default') this.#countSoak(other, release)
-    else if (looks === ACQUAINTED_LOOKS) this.cleared.add(release)
-  }
-
-  #countSoak({ index }: Machine, release: ShippedRelease): void {
-    if (!release.wasCleared && this.#chronicle.isPassed(release)) return
-    const looks = this.#count(`${index} soaks ${release.version}`)
-    if (looks === SOAKED_LOOKS && this.#chronicle.isBlameless(release)) this.cleared.add(release)
+    const soaks = release.schedule === 'default'
+    if (looks !== (soaks ? SOAKED_LOOKS : ACQUAINTED_LOOKS)) return
+    if (!soaks || this.#chronicle.isBlameless(release)) this.cleared.add(release)
   }
 
   /** Reads what a peer has signed about itself. */

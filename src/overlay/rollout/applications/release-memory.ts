@@ -9,7 +9,9 @@ import { selectsPeer } from '../../../schedule/selected-peers.ts'
 import type { Delay, Progress } from '../../../schedule/verdict.ts'
 import { listApplications } from '../../../upgrade/application/standing-releases.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
+import { isWithdrawn } from '../../../upgrade/standing/standing.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
+import { countBelow } from '../../../upgrade/version-order.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { View } from '../../gossip/view.ts'
 import { changedFields } from '../../protocol/annex.ts'
@@ -132,7 +134,17 @@ export class ReleaseMemory {
     const facts = (hosts.length === 0 ? others : serving).map(
       ({ record }) => this.#view.annexes.get(record.peer)?.annex.releases
     )
-    if (facts.some((one) => showsCleared(one, newest.entry))) this.#confirmed.add(newest)
+    if (!facts.some((one) => showsCleared(one, newest.entry))) return
+    if (!this.#mayClearEarlier(object)) this.#confirmed.add(newest)
+  }
+
+  /** Whether a host that is behind runs, or may yet install, a release that is still on trial. */
+  #mayClearEarlier(object: string): boolean {
+    const service = this.#host.standings.of(object)
+    const installed = service.installed.flatMap(({ version, isReachable }) => (isReachable ? version : []))
+    const oldest = Math.max(this.ledger.horizonOf(object), Math.min(...installed))
+    const ahead = service.versions.slice(countBelow(service.versions, oldest))
+    return ahead.some((one) => !one.isCleared && !isWithdrawn(service, one))
   }
 
   /** @param soaking receives the hashes of the releases whose soak goes on */
@@ -143,17 +155,23 @@ export class ReleaseMemory {
     const installed = new Map(hosts.map(({ objects }) => [objects[object]!.entry, objects[object]!.version]))
     for (const [hash, version] of installed) ledger.learn(version, hash, SERVED)
     const horizon = ledger.horizonOf(object) || NEVER
+    const held = this.#host.context.objects.get(object)?.state.current?.version
+    let isPassed = false
     let next = NEVER
     for (const release of log.schema.versions(object).toReversed()) {
       const evidence = standings.at(object, release)
       if (release.version < horizon || !evidence.isOfApplication) break
       if (evidence.isTakenBack) continue
-      if (evidence.isCleared) break
+      isPassed ||= evidence.isCleared
+      if (evidence.isCleared) continue
+      // A rollback may still need a release before the current one. Only its hosts have kept the reports against it.
+      if (isPassed && release.version !== held) continue
       const clearedAt = ledger.isServed(object, release) ? this.#judge(object, release, hosts, now) : undefined
       if (clearedAt === undefined) continue
       if (clearedAt <= now) {
         ledger.learn(release.version, release.entry.hash, CLEARED)
-        break
+        isPassed = true
+        continue
       }
       soaking.add(release.entry.hash)
       next = Math.min(next, clearedAt)
