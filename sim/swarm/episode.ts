@@ -234,22 +234,23 @@ export function drawEpisode(seed: number): Episode {
 }
 
 /** Some episodes open with a halt, during which all peers restart. One of them returns long before the others. */
-function withHalt(seed: number, { service, members }: Setting, steps: Step[]): Step[] {
+function withHalt(seed: number, { service, members, quirks }: Setting, steps: Step[]): Step[] {
   const random = new Generator(seed, 66)
   if (members === 1 || !random.chance(service === 'class' ? 0.9 : 0.3)) return steps
-  const isBroken = random.chance(0.6)
+  // A server that replays its log would crash only after the restarts.
+  const isBroken = random.chance(0.6) || quirks.replayMs !== undefined
   const code: Code = isBroken ? { isBroken } : { defect: { kind: 'crashes-late', afterMs: 3 * TICK_MS } }
   const early = random.below(members)
   const kills = Array.from(
     { length: members },
-    (_, node): Step => ({ atMs: 120_000, what: 'kill-peer', node, downMs: node === early ? 500 : 15_000 })
+    (_, node): Step => ({ atMs: 210_000, what: 'kill-peer', node, downMs: node === early ? 500 : 15_000 })
   )
   return [
     { atMs: 30_000, what: 'deploy', code, replaces: false, isInterrupted: false },
     ...kills,
     // The other steps should not all meet a halted group.
-    { atMs: 150_000, what: 'deploy', code: {}, replaces: true, isInterrupted: false },
-    ...steps.map((step) => ({ ...step, atMs: step.atMs + 300_000 }))
+    { atMs: 240_000, what: 'deploy', code: {}, replaces: true, isInterrupted: false },
+    ...steps.map((step) => ({ ...step, atMs: step.atMs + 360_000 }))
   ]
 }
 
