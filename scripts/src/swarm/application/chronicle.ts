@@ -95,6 +95,12 @@ export class Chronicle {
     return this.listOrders('retry', release).filter((one) => hasStatement(machine, one)).length
   }
 
+  /** An abort also stops the later releases that do not take the aborted one back. */
+  buildsOnAborted({ version }: ShippedRelease): boolean {
+    const aborted = this.releases.filter((one) => one.version <= version && this.isOrdered('abort', one))
+    return aborted.some(({ withdrawnBy = Number.POSITIVE_INFINITY }) => withdrawnBy > version)
+  }
+
   isRemoved(node: number): boolean {
     return this.statements.some(({ body }) => body.what === 'leave' && body.peer === peerName(node))
   }

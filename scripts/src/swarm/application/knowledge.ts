@@ -139,6 +139,7 @@ export class Knowledge {
     if (other === this.#machine && answering === STEADY_LOOKS) this.answered.add(release)
     const soaks = release.schedule === 'default'
     if (looks !== (soaks ? SOAKED_LOOKS : ACQUAINTED_LOOKS)) return
+    if (soaks && this.#chronicle.buildsOnAborted(release)) return
     if (!soaks || this.#chronicle.isBlameless(release)) this.cleared.add(release)
   }
 

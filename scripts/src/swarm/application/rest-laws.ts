@@ -61,8 +61,7 @@ function isFree(seen: Observations, machine: Machine, release: ShippedRelease): 
   if (release.schedule === 'manual' && !approvals.some((one) => statements.has(one))) return false
   // A release contains the changes of the earlier ones, so their pauses and aborts hold it back too.
   const contained = chronicle.releases.filter(({ version }) => version <= release.version)
-  const aborted = contained.filter((one) => chronicle.isOrdered('abort', one))
-  if (aborted.some(({ withdrawnBy = Number.POSITIVE_INFINITY }) => withdrawnBy > release.version)) return false
+  if (chronicle.buildsOnAborted(release)) return false
   const pauses = contained.flatMap((one) => chronicle.listPauses(one, machine.id))
   return pauses.every((pause) => chronicle.listResumes(pause).some((one) => statements.has(one)))
 }
