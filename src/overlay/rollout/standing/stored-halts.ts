@@ -2,7 +2,9 @@
 import { peersInReason } from '../../../format.ts'
 import type { Halt } from '../../../schedule/guard.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import type { Guards } from '../scheduling/guard-evidence.ts'
 import type { HaltReports } from './halt-reports.ts'
 import type { HostFault } from './host-faults.ts'
 import type { DatedFault } from './report-store.ts'
@@ -11,6 +13,7 @@ import type { Standings } from './standings.ts'
 interface HaltSources {
   readonly self: string
   readonly halts: HaltReports | undefined
+  readonly guards: Pick<Guards, 'evidence' | 'findHalt'>
   readonly standings: Standings
 }
 
@@ -41,10 +44,16 @@ export function awaitForgotten(
   if (halts?.hasLost(target.entry, object) === true) return wait(describeLoss(self))
   const own = halts?.listInForce(object).find(({ peer, release }) => peer === self && release.entry === target.entry)
   if (own === undefined) return undefined
-  // The version may be the only repair for a host whose own has been taken back.
-  if (standings.of(object).versions.some((one) => one.version === held && one.isTakenBack)) return undefined
+  if (isRepair(sources, object, target)) return undefined
   if (held === 0 && standings.judge(object, target).standing === 'good') return undefined
   return standings.at(object, target).exceedsLimits ? wait(describeReport(own)) : undefined
+}
+
+/** Whether the guard would spare this host, because its own version is replaced and no healthier (S22). */
+function isRepair({ guards }: HaltSources, object: string, { entry, upgrade }: LineageVersion): boolean {
+  const repaired = guards.evidence(entry, object)[0]?.repairs
+  if (repaired === undefined) return false
+  return guards.findHalt(entry, object, decodeVersion(upgrade))?.spares(repaired) ?? true
 }
 
 /** Returns the halt by canaries, by a kill or by a damaged report, if no present record shows its cause. */
