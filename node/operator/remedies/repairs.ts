@@ -46,10 +46,14 @@ export const skipsPermit = (status: Fleet, peer: PeerStatus, object: string): bo
   runsServer(status, peer, object) &&
   !peer.objects[object]!.serving
 
-export const awaitsReplacement = ({ log }: Fleet, { objects }: PeerStatus, object: string): boolean =>
-  log
-    .filter(({ version }) => version === objects[object]?.target)
-    .some((one) => one.replaces.length > 0 || (one.application === 'release' && one.standing !== 'faulty'))
+export function awaitsReplacement({ log }: Fleet, { objects }: PeerStatus, object: string): boolean {
+  const target = log.find(({ version }) => version === objects[object]?.target)
+  if (target === undefined) return false
+  if (target.replaces.length > 0) return true
+  // Any release may repair an application (L52), but only one with `rolling` needs a permit for that.
+  const mayRepair = target.application === 'release' && target.standing !== 'faulty'
+  return mayRepair && objects[object]!.why?.kind === 'permit'
+}
 
 /**
  * Returns the members that wait for a correction on which another member does not stay ready. If `ready` asks about the whole cluster,
