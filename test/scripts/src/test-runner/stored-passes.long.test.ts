@@ -35,6 +35,21 @@ describe('resuming the long suite', () => {
     }
   })
 
+  it('runs a file again that has since failed by itself', () => {
+    checkout.writeTest(A, `if (fs.existsSync('.tmp/flaky')) throw new Error('as it must')`)
+    assert.equal(resume().status, 0)
+    checkout.write('.tmp/flaky', '')
+    assert.equal(checkout.run([`test/${A}`]).status, 1)
+    assert.equal(resume().status, 1)
+  })
+
+  it('repeats the failure of one part after another part has passed', () => {
+    checkout.writeTest(A, `throw new Error('as it must')`)
+    checkout.writeTest(B)
+    for (const file of [A, B]) checkout.run(['--long', '--resume', `test/${file}`])
+    assert.deepEqual(checkout.run(['--failed']).files, [A])
+  })
+
   it('runs a file again that failed, skipped a test, or crashed after its tests', () => {
     checkout.writeTest(A, `throw new Error('as it must')`)
     checkout.writeTest(B, `this.skip() // lacks: a program`)
