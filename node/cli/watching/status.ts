@@ -111,14 +111,15 @@ async function history(
   const {
     peer,
     items,
+    judged,
     events = [],
     acceptances,
     directives
   } = await withConnection(connect, options, async (connection) => {
     const told = await connection.history()
-    return { ...told, items: withStandings(told.items, await connection.status()) }
+    return { ...told, judged: withStandings(told.items, await connection.status()) }
   })
-  const all = [...items, ...(acceptances ?? []), ...(directives ?? []), ...events].sort((a, b) =>
+  const all = [...judged, ...(acceptances ?? []), ...(directives ?? []), ...events].sort((a, b) =>
     (a.at ?? '').localeCompare(b.at ?? '')
   )
   const newest = all.slice(-options.last)
@@ -135,6 +136,11 @@ async function history(
   const json = {
     peer,
     items: items.slice(-options.last),
+    // An item never changes, so a program may recognize it by its contents. A standing does change.
+    standings: judged
+      .slice(-options.last)
+      .filter((item) => item.kind === 'entry')
+      .flatMap(({ version, standing, fault }) => (standing === undefined ? [] : { version, standing, fault })),
     events: events.slice(-options.last),
     ...(acceptances && { acceptances: acceptances.slice(-options.last) }),
     ...(directives && { directives: directives.slice(-options.last) })

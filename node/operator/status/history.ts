@@ -28,7 +28,7 @@ export type HistoryItem = {
       hash: string
       description: string
       keys: string[]
-      /** `upstart history` adds this field and `fault` from the status. A peer sends neither. */
+      /** This field and `fault` are added from the status for display. A peer sends neither. */
       standing?: Standing
       fault?: VersionFault
     }

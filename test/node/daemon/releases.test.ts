@@ -222,8 +222,7 @@ for (const name of releases) {
       for (const field of ['fleet', 'peer', 'head', 'root', 'rosters'])
         assert.partialDeepStrictEqual(status[field], stored[field])
       const { items } = await release.upstart('history', '--last', '100', ...fleet.at('p1'))
-      // The command adds the standing to what is stored.
-      const known = new Set(items.map(({ standing, fault, ...one }: any) => JSON.stringify(one)))
+      const known = new Set(items.map((one: unknown) => JSON.stringify(one)))
       const before = release.answer('history').items
       for (const one of before) assert.ok(known.has(JSON.stringify(one)), JSON.stringify(one))
       const kinds = new Set(before.flatMap((one: any) => one.statement?.what ?? []))
