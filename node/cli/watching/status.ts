@@ -228,6 +228,7 @@ export const historyCommand = defineCommand<ConnectionOptions & { last: number }
   answer: {
     peer: '',
     items: 'oldest first: [`HistoryItem`](api.md#history)',
+    standings: 'the `version`, `standing` and `fault` of each listed upgrade whose standing is known',
     events: 'problems, crashes and ends of roll-outs, oldest first: [`FleetEvent`](api.md#history)'
   },
   asksAnyPeer: true,

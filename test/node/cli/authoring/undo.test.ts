@@ -77,7 +77,7 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
 
   it('C37: a version without a rollback is refused before anything is signed', async () => {
     const first = await run('undo --sign nobody')
-    assert.match(first.error, /Usage: version 1 .*upstart abort 1/)
+    assert.match(first.error, /Usage: version 1 .*generate the next version: upstart init/)
     const fake = new FakeFleet()
     fake.status.fork = [2, 2].map((version, at) => ({ version, hash: String(at).repeat(64) }))
     const disputed = await inProcess(directory, ['undo', '--sign', 'nobody'], 'upstart', fake.connect)

@@ -144,6 +144,12 @@ export class ClusterMember extends LonePeer {
     this.connect()
   }
 
+  /** A neighbour begins anti-entropy, which a peer awaits after its start (S58). */
+  hearDigest(): void {
+    const digest = { tips: [this.peer.log.head], statements: [], records: [], room: 0, answer: false }
+    this.step({ type: 'message', from: B, message: { kind: 'digest', ...digest } })
+  }
+
   /** The other members send their records, with a grant if this member asks for one. */
   exchange(): void {
     for (const [

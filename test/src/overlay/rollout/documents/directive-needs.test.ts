@@ -174,6 +174,16 @@ describe('T20: dropped directives', function () {
     fleet.release('failed')
     fleet.isolate('b')
     const entry = fleet.release(undefined, 'b')
+    // The release is no correction, so only a command lets its run pass the failed one (L50).
+    const hasten = {
+      format: 1,
+      fleet: fleet.world.fleet,
+      sequence: 1,
+      note: '',
+      what: 'hasten',
+      target: entry.hash
+    } as const
+    fleet.driver('a').submit('statement', fleet.world.makeStatement(hasten, 4e12).bytes)
     fleet.order(entry, 'failed')
     const run = fleet.order(entry, undefined, 'late')
     fleet.remove('b')

@@ -92,9 +92,10 @@ describe('a peer and the releases of a service file (SPEC L26, B1, B2, B10)', ()
     peer.state({ what: 'pause', target: peer.inject().hash }, HOUR_MS)
     peer.inject()
     const target = (): number | undefined => peer.peer.objects.get(OBJECT)?.record().target
-    peer.passes(1000)
+    // The running release has a timer of its own until it has served for a minute (L52).
+    peer.passes(60_000)
     assert.equal(target(), 2)
-    assert.equal(peer.untilObjectsRun(), HOUR_MS - 1000)
+    assert.equal(peer.untilObjectsRun(), HOUR_MS - 60_000)
     peer.passes(HOUR_MS)
     assert.equal(target(), 3)
   })

@@ -23,6 +23,7 @@ describe('the record of an outage (SPEC X21)', () => {
         }
         member.restart()
         member.connect()
+        member.hearDigest()
         assertHolds()
         work()
         member.probe(true)

@@ -438,6 +438,7 @@ describe('an outage: the ways out (SPEC X21)', () => {
     member.prepare()
     assert.deepEqual([member.holdsPermit, member.pending], [true, ['warm']])
     member.restart({ group: null })
+    member.hearDigest()
     member.answerAll('clean', 'start')
     member.probe(true)
     member.prepare()
