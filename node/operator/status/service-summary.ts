@@ -78,7 +78,7 @@ const FAULTS: Readonly<Record<FaultCause, string>> = {
   halted: 'its roll-out is halted',
   migration: '"migrateOnce" has not succeeded',
   'long migration': 'its migration may hang',
-  installation: 'no host could install it',
+  installation: 'its rehearsal or installation has failed',
   crashes: 'it crashes',
   requests: 'requests fail or are slow'
 }
