@@ -42,6 +42,7 @@ export function readRunStage(status: Observed, upgrade: LoggedUpgrade): RunStage
       // The success may be that of a later release.
       return release?.stage === 'superseded' || standing === 'withdrawn' ? 'overtaken' : 'succeeded'
     case 'skipped':
+    case 'stopped':
       return 'overtaken'
     case 'pending':
     case 'running':

@@ -202,6 +202,8 @@ export class RunLedger {
     if (isOpen && isUnbegun(state)) return 'pending'
     if (isOpen && state === 'running') return 'running'
     if (this.#overridden.has(run.id) || this.findNewestBegun(run.object) > entry.version) return 'overtaken'
+    // An operator stops a run to let the next one begin.
+    if (state === 'stopped') return 'overtaken'
     if (state === 'renounced' && !isAborted) return 'overtaken'
     return BEGUN.has(state) ? 'failed' : 'stuck'
   }
