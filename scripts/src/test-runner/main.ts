@@ -112,7 +112,7 @@ for (const [signal, number] of [
     process.exit(128 + number)
   })
 
-const all = has('--all') || (repeated ?? under) !== undefined
+const all = has('--all') || repeated !== undefined
 const files = isSelected ? [] : filesOf(suite, { all, shard, under: repeated?.files ?? under })
 const isLongSuite = suite === 'long' && !isSelected
 // Only git can list the inputs of a test, so an exported tree runs every file again.

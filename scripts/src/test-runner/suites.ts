@@ -125,7 +125,7 @@ export function divide(files: readonly TestFile[], count: number): TestFile[][] 
 
 /** @returns the files, longest first. The order does not depend on the locale, so all machines compute the same shards. */
 export function filesOf(suite: Suite, { all, under, shard }: Scope = {}, durations = durationsOf(suite)): TestFile[] {
-  const leftOut = suite === 'quick' && !all ? COSTLY : []
+  const leftOut = suite === 'quick' && !all ? COSTLY.filter((path) => !under?.includes(path)) : []
   const files = findFiles(suite, durations)
     .filter(({ path }) => !leftOut.includes(path))
     .filter(({ path }) => under?.some((one) => !relative(one, path).startsWith('..')) ?? true)
