@@ -37,6 +37,7 @@ export interface RouterInit {
 export class HostNetwork {
   readonly #holder: ChildProcess
   readonly #enter: readonly string[]
+  readonly #children: ChildProcess[] = []
   #segments = 0
 
   private constructor(holder: ChildProcess) {
@@ -107,14 +108,23 @@ export class HostNetwork {
   }
 
   /** Runs commands in the namespace of the segments, and stops at the first failure. @throws Error with the command's output */
-  shell(...commands: readonly string[]): void {
-    output([...this.#enter, 'sh', '-e'], commands.join('\n'))
+  shell(...commands: readonly string[]): string {
+    return output([...this.#enter, 'sh', '-e'], commands.join('\n'))
+  }
+
+  /** Starts a process in the namespace of the segments. It runs until the network is closed. */
+  spawn(...command: readonly string[]): ChildProcess {
+    const [program, ...args] = [...this.#enter, ...command]
+    const child = spawn(program!, args, { stdio: ['pipe', 'ignore', 'pipe'] })
+    this.#children.push(child)
+    return child
   }
 
   /** Stops every host and all its processes. */
   async close(): Promise<void> {
     if (this.#holder.exitCode !== null) return
     this.shell('for host in $(ls /run/netns); do ip netns pids $host | xargs -r kill -s KILL; done')
+    for (const child of this.#children) child.kill('SIGKILL')
     const ended = once(this.#holder, 'exit')
     this.#holder.stdin!.end()
     await ended
@@ -152,6 +162,13 @@ export class Host {
   /** Sets the default gateway. */
   route(gateway: string): this {
     this.#network.shell(`ip -n ${this.name} route add default via ${gateway}`)
+    return this
+  }
+
+  /** Selects TCP's congestion control, such as `cubic` or `bbr`, for the IPv4 routes that the host has now. */
+  congestionControl(algorithm: string): this {
+    const routes = this.run('ip', 'route').replaceAll('linkdown', '').trim().split('\n')
+    this.#network.shell(...routes.map((route) => `ip -n ${this.name} route change ${route} congctl ${algorithm}`))
     return this
   }
 
