@@ -62,6 +62,8 @@ export class LonePeer {
   keepsData = false
   /** Whether new upgrades are releases of a service file. */
   isRelease = false
+  /** Whether the class of the next entries calls its own service. */
+  callsItself = false
   /** The condition under which their future SOs start without a call. */
   simulate: Condition | undefined
   readonly #rivals: Entry[] = []
@@ -109,6 +111,7 @@ export class LonePeer {
       past: this.past,
       keepsData: this.keepsData,
       isRelease: this.isRelease,
+      calls: this.callsItself ? { A: ['A'] } : {},
       replaces,
       needs
     })

@@ -40,6 +40,8 @@ export class FutureSimulationObjects {
   reason: string | undefined
   /** The highest version that has been requested by a call or a schedule, and is not served yet. */
   #wanted = 0
+  /** The highest version that has been requested, even if its simulation object could not start. */
+  #everWanted = 0
   /** The highest version whose simulation object has caused an attempt of an upgrade to be abandoned. */
   #yieldedTo = 0
   /** The version whose simulation object is starting, or 0 if there is none. */
@@ -50,8 +52,8 @@ export class FutureSimulationObjects {
   #discarding: readonly number[] = NONE
   /** The number of `retry --discard-future` statements at the time of the last failed removal in this process. */
   #failedDiscards = 0
-  /** The versions whose simulation object failed to start. This process does not try them again. */
-  readonly #unsimulable = new SmallSet<number>()
+  /** The versions whose simulation object failed to start. They are not tried again on the current version. */
+  #unsimulable = new SmallSet<number>()
   /** For each past simulation object that was quarantined, the version that the object ran at that time. */
   #quarantinedPast: Map<number, number> | undefined
 
@@ -104,6 +106,25 @@ export class FutureSimulationObjects {
 
   want(version: number): void {
     this.#wanted = Math.max(this.#wanted, version)
+    this.#everWanted = Math.max(this.#everWanted, version)
+  }
+
+  /** Called when the object has a new version. A simulation object that could not run on the old version may run on this one (L8). */
+  onCommitted(version: number): void {
+    this.#unsimulable = new SmallSet()
+    this.#yieldedTo = 0
+    if (this.#everWanted > version) this.#wanted = this.#everWanted
+  }
+
+  /**
+   * Whether a requested simulation object has to start before the object stops. None can start during a drain, and the calls of an
+   * object that calls others may come back to it in a newer version (V19).
+   */
+  get precedesUpgrade(): boolean {
+    const { state, host } = this.#owner
+    if (state.current === null) return false
+    const running = host.log.schema.at(state.object, state.current.version)
+    return running !== undefined && Object.keys(running.upgrade.interface.calls).length > 0
   }
 
   /**
@@ -116,6 +137,7 @@ export class FutureSimulationObjects {
     const next = host.log.schema.next(state.object, this.highest(state.current.version))
     if (next === undefined || next.upgrade.future === null) return undefined
     if (next.version > this.#wanted || next.version <= this.#yieldedTo) return undefined
+    if (this.#unsimulable.has(next.version)) return undefined
     return host.pieces.isReady(next.entry.manifest.bundle.sha256) ? next.version : undefined
   }
 

@@ -141,6 +141,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
     const publishAt = this.traffic?.tick(now) ?? NEVER
     if (this.#isStranded(now)) this.#endSwitch()
     let next = Math.min(this.#watchReadiness(now), this.server?.advance(now) ?? NEVER)
+    if (!this.current.isChanging && this.futureSos.precedesUpgrade) this.futureSos.advance(now)
     if (!this.busy) next = Math.min(next, this.#considerUpgrade(now))
     next = Math.min(next, this.upgrade?.advance(now) ?? NEVER)
     if (!this.current.isChanging) next = Math.min(next, this.futureSos.advance(now))
@@ -293,6 +294,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
    */
   commit(directory: number | undefined, hostedPast: readonly number[]): void {
     this.current.onCommitted(hostedPast)
+    this.futureSos.onCommitted(attemptOf(this.state).target)
     const committed = { ...commit(this.state, directory), ...storedBaseline(this.traffic?.nextBaseline()) }
     this.persistState(this.server?.withCommit(committed) ?? committed)
     this.traffic?.onVersion()

@@ -190,6 +190,9 @@ export class Upgrade implements SwitchControls {
     this.#preparation?.onWarm()
     const target = this.confirmTarget(now)
     if (target === undefined) return this.waitAgain()
+    const { futureSos, isServing } = this.#owner
+    const wanted = isServing && futureSos.precedesUpgrade ? futureSos.findHeldUp() : undefined
+    if (wanted !== undefined) return this.#yieldTo(wanted)
     this.#switch = this.#chooseSwitch(event)
     this.#switch.begin(target, now)
   }
@@ -250,10 +253,14 @@ export class Upgrade implements SwitchControls {
     const wanted = futureSos.findHeldUp()
     if (wanted === undefined) return NEVER
     if (now < since + SHORT_WARMING_MS) return since + SHORT_WARMING_MS
-    futureSos.onYielded(wanted)
+    this.#yieldTo(wanted)
+    return NEVER
+  }
+
+  #yieldTo(version: number): void {
+    this.#owner.futureSos.onYielded(version)
     this.consumeCopy()
     this.waitAgain()
-    return NEVER
   }
 
   onDone(event: Done, now: number): void {

@@ -54,6 +54,49 @@ describe('future SOs of one object (SPEC L8, L14, L15)', () => {
     assert.deepEqual(peer.commands, [])
   })
 
+  for (const failing of [2, 3])
+    it(`L8: if SO ${failing} does not start on version 1, versions 3 and 4 are served as soon as version 2 runs`, () => {
+      const peer = waiting(4)
+      peer.step({ type: 'wanted', object: OBJECT, version: 4 })
+      if (failing === 3) peer.answer('simulate')
+      peer.answer('simulate', { ok: false, reason: 'it threw' })
+      approve(peer, 2)
+      peer.answerAll('warm', 'drain', 'transform', 'prove', 'serve', 'clean', 'simulate', 'simulate')
+      assert.deepEqual([object(peer).version, object(peer).highest], [2, 4])
+    })
+
+  it('L8: an SO that keeps failing is tried once on each version, and holds up no upgrade', () => {
+    const peer = waiting(3)
+    peer.step({ type: 'wanted', object: OBJECT, version: 3 })
+    peer.answer('simulate')
+    for (const version of [2, 3]) {
+      peer.answer('simulate', { ok: false, reason: 'it threw' })
+      approve(peer, version)
+      peer.step({ type: 'wanted', object: OBJECT, version: 3 })
+      peer.passes(10_000)
+      peer.answerAll('warm', 'drain', 'transform', 'prove', 'serve', 'clean')
+    }
+    assert.deepEqual([object(peer).version, peer.commands], [3, []])
+  })
+
+  it('V19: an object that calls others starts a scheduled SO before it upgrades', () => {
+    const peer = Object.assign(new LonePeer(), { callsItself: true })
+    peer.installed()
+    peer.simulate = immediately()
+    peer.inject()
+    peer.answer('simulate')
+    assert.deepEqual(command(peer, 'warm').future, [2])
+  })
+
+  it('V19: an object that calls others does not drain while a call waits for an SO', () => {
+    const peer = Object.assign(new LonePeer(), { callsItself: true })
+    peer.installed()
+    peer.inject()
+    peer.step({ type: 'wanted', object: OBJECT, version: 2 })
+    peer.answerAll('warm', 'abandon', 'simulate', 'warm', 'drain')
+    assert.deepEqual(command(peer, 'transform').from.future, [2])
+  })
+
   it('V10, O22: an SO that is quarantined before any record has shown it is no longer counted', () => {
     const peer = new LonePeer({ limits: { view: 4, strangers: 4 } })
     peer.installed()
