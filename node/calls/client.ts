@@ -42,6 +42,12 @@ interface PendingCall extends Sendable {
   reject(error: CallError): void
 }
 
+export interface CallWire {
+  readonly wire: Wire
+  /** Whether the callee understands the position of a call. An earlier release would close the wire. */
+  readonly hasPositions: boolean
+}
+
 /**
  * Sends calls over one wire. The calls in flight never exceed WINDOW_BYTES, and further calls wait in order. Each call is
  * settled exactly once. If the wire breaks, calls that were written to it fail with `OutcomeUnknown`, and the rest fail with
@@ -61,13 +67,15 @@ export class CallClient {
       this.#abandon(pending, 'DeadlineExceeded', `no response within ${exactDuration(pending.call.timeoutMs)}`)
   )
   readonly #headSeen: HeadSeen
+  readonly #hasPositions: boolean
   #waitingBytes = 0
   #usedCredit = 0
   #lastId = 0
   #inFlight = 0
   #idleSince = performance.now()
 
-  constructor(wire: Wire, header: LogHeadHeader, headSeen: HeadSeen, ended: () => void) {
+  constructor({ wire, hasPositions }: CallWire, header: LogHeadHeader, headSeen: HeadSeen, ended: () => void) {
+    this.#hasPositions = hasPositions
     this.#wire = wire
     this.#headSeen = headSeen
     this.#batch = new WriteBatch(wire, header)
@@ -103,7 +111,8 @@ export class CallClient {
   call(call: Call): Promise<Encoded> {
     return new Promise((resolve, reject) => {
       const id = ++this.#lastId
-      const frame = writeCall(call, id)
+      const isUnderstood = this.#hasPositions || call.position === undefined
+      const frame = writeCall(isUnderstood ? call : { ...call, position: undefined }, id)
       const { signal, timeoutMs } = call
       const cancel =
         signal === undefined ? undefined : () => this.#abandon(pending, 'Cancelled', 'cancelled by its caller')

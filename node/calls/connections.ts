@@ -2,14 +2,14 @@
  * Manages the wires that carry calls (SPEC N8, N9). There is one wire per pair of peers and direction. The caller opens it
  * on demand and closes it after a period of inactivity.
  */
-import { CallError, notExecuted } from '../../src/errors.ts'
+import { CallError, notExecuted, Refusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { Call } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import type { Wires } from '../network/network.ts'
 import type { Wire } from '../network/wire.ts'
 import { repeat } from '../os/repeating.ts'
-import { CallClient } from './client.ts'
+import { CallClient, type CallWire } from './client.ts'
 import type { Admit, CallerQueue, CallServer, Serve } from './server.ts'
 import { type HeadSeen, type HeadSource, LogHeadHeader, type TicketSource } from './write-batch.ts'
 
@@ -24,11 +24,16 @@ export interface CallsInit {
   ticket?: TicketSource
   /** The maximum number of concurrently executing calls per caller. Further calls wait in a queue for that caller. @default 256 */
   concurrency?: number
+  /** Whether an object of this peer is finishing its calls before a stop. @default false */
+  isDraining?(): boolean
   /** How long a wire may be idle before it is closed, in milliseconds. @default 60000 */
   idleMs?: number
 }
 
-export const CALL_PROTOCOL = 'call/1.1.0'
+const PLAIN_PROTOCOL = 'call/1.1.0'
+/** It adds the position of a nested call (SPEC N21). */
+const NESTED_PROTOCOL = 'call/1.2.0'
+export const CALL_PROTOCOLS: readonly string[] = [NESTED_PROTOCOL, PLAIN_PROTOCOL]
 /** The timeout for dialling and opening a wire. It is short enough to leave time for trying another replica. */
 const CONNECT_MS = 3_000
 /** The suggested retry delay for an unreachable peer, which may be restarting. */
@@ -97,7 +102,7 @@ export class Calls {
   async serve(serve: Serve, admit: Admit = () => undefined): Promise<void> {
     // The server is imported lazily because programs that only make calls do not need it.
     const { CallerQueue, CallServer } = await import('./server.ts')
-    await this.#init.wires.serve(CALL_PROTOCOL, (wire) => {
+    const accept = (wire: Wire): void => {
       if (this.#isClosed) return wire.abort('this peer is stopping')
       const queue = this.#queues.get(wire.peer) ?? new CallerQueue(this.#init.concurrency ?? 256)
       this.#queues.set(wire.peer, queue)
@@ -107,11 +112,13 @@ export class Calls {
         header: new LogHeadHeader(this.#head),
         headSeen: this.#headSeen,
         admit,
+        isDraining: this.#init.isDraining,
         serve,
         ended: () => this.#servers.delete(server)
       })
       this.#servers.add(server)
-    })
+    }
+    await Promise.all(CALL_PROTOCOLS.map((name) => this.#init.wires.serve(name, accept)))
   }
 
   /**
@@ -143,17 +150,30 @@ export class Calls {
     }
   }
 
-  async #connect(peer: string, addresses: string[]): Promise<CallClient> {
+  /** Opens a wire with the newest protocol that both ends need. Only peers make nested calls. */
+  async #open(peer: string, addresses: string[]): Promise<CallWire> {
     const signal = AbortSignal.timeout(CONNECT_MS)
-    let wire: Wire
+    const open = (name: string): Promise<Wire> => this.#init.wires.wire(peer, addresses, name, signal)
+    const isPeer = this.#init.head !== undefined
     try {
-      wire = await this.#init.wires.wire(peer, addresses, CALL_PROTOCOL, signal)
+      if (isPeer) return { wire: await open(NESTED_PROTOCOL), hasPositions: true }
+    } catch (error) {
+      const isUnsupported = error instanceof Refusal && error.name === 'WrongFleet'
+      if (!isUnsupported) throw error
+    }
+    return { wire: await open(PLAIN_PROTOCOL), hasPositions: false }
+  }
+
+  async #connect(peer: string, addresses: string[]): Promise<CallClient> {
+    let opened: CallWire
+    try {
+      opened = await this.#open(peer, addresses)
     } catch (error) {
       this.#init.unreached?.(peer)
       throw new CallError('Unavailable', (error as Error).message, { retryAfterMs: UNREACHED_RETRY_MS, cause: error })
     }
-    if (this.#isClosed) wire.abort('this peer is stopping')
-    const client = new CallClient(wire, new LogHeadHeader(this.#head, this.#init.ticket), this.#headSeen, () => {
+    if (this.#isClosed) opened.wire.abort('this peer is stopping')
+    const client = new CallClient(opened, new LogHeadHeader(this.#head, this.#init.ticket), this.#headSeen, () => {
       if (this.#clients.get(peer) === client) this.#clients.delete(peer)
       this.#replaced.delete(client)
     })

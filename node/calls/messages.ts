@@ -54,9 +54,8 @@ const isArray = (payload: Uint8Array): boolean => payload[0]! >> 5 === ARRAY
 /** Flags of a call. */
 const HELD = 1
 const OBSERVERS_ONLY = 2
-/** A call has either only the required fields or all fields. In the latter case, the optional fields at the end may be null. */
-const REQUIRED_FIELDS = 7
-const ALL_FIELDS = 11
+/** A call has seven required fields. Four optional fields may follow, each of which may be null, and then the position. */
+const FIELD_COUNTS: readonly number[] = [7, 11, 12]
 
 /** @throws Refusal Malformed */
 export const readFromCaller = (payload: Uint8Array): FromCaller =>
@@ -69,9 +68,9 @@ export const readFromCallee = (payload: Uint8Array): FromCallee =>
 function readCall(payload: Uint8Array): CallFrame {
   const { value, end } = decodeFirst(payload)
   const fields = value as any[]
-  const [id, className, version, method, callId, timeoutMs, flags, entry, object, by, simulates] = fields
+  const [id, className, version, method, callId, timeoutMs, flags, entry, object, by, simulates, position] = fields
   const isFrame =
-    (fields.length === REQUIRED_FIELDS || fields.length === ALL_FIELDS) &&
+    FIELD_COUNTS.includes(fields.length) &&
     isWithin(id, 1, Number.MAX_SAFE_INTEGER) &&
     isWithin(flags, 0, HELD + OBSERVERS_ONLY)
   if (!isFrame) throw new Refusal('Malformed', 'malformed call: its id, flags or number of fields is invalid')
@@ -89,7 +88,8 @@ function readCall(payload: Uint8Array): CallFrame {
     entry: entry ?? undefined,
     object: object ?? undefined,
     by: by ?? undefined,
-    simulates: simulates ?? undefined
+    simulates: simulates ?? undefined,
+    position
   }
   const fault = faultIn(frame)
   if (fault !== undefined) throw new Refusal('Malformed', `malformed call: ${fault}`)
@@ -107,12 +107,13 @@ function readReply(payload: Uint8Array): ReplyFrame {
 
 /** Throws CallError `PayloadTooLarge`. */
 export function writeCall(call: Call, id: number): Parts {
-  const { entry, object, by, simulates } = call
+  const { entry, object, by, simulates, position } = call
   const flags = (call.held ? HELD : 0) + (call.observersOnly ? OBSERVERS_ONLY : 0)
   const timeoutMs = Math.max(0, Math.round(call.timeoutMs))
   const fields: unknown[] = [id, call.class, call.version, call.method, call.callId, timeoutMs, flags]
-  if (entry !== undefined || object !== undefined || by !== undefined || simulates !== undefined)
+  if ((entry ?? object ?? by ?? simulates ?? position) !== undefined)
     fields.push(entry ?? null, object ?? null, by ?? null, simulates ?? null)
+  if (position !== undefined) fields.push(position)
   return framed(fields, call.args, () => nameOf(call))
 }
 

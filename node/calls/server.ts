@@ -43,11 +43,10 @@ export class CallerQueue {
 
   /**
    * Calls `start` as soon as the limit allows. `end` must be called once for every call that has started.
-   * @param isHeld Whether the caller holds an object's lock. Such a call starts immediately, because the running calls may be
-   * waiting for that object.
+   * @param isAwaited Whether the running calls may be waiting for this call, which then starts immediately.
    */
-  enter(start: () => void, isHeld = false): void {
-    if (isHeld || this.#running < this.#limit) {
+  enter(start: () => void, isAwaited = false): void {
+    if (isAwaited || this.#running < this.#limit) {
       this.#running += 1
       start()
     } else this.#waiting.add(start)
@@ -125,6 +124,7 @@ export interface CallServerInit {
   header: LogHeadHeader
   headSeen: HeadSeen
   admit: Admit
+  isDraining?: (() => boolean) | undefined
   serve: Serve
   ended(): void
 }
@@ -214,7 +214,9 @@ export class CallServer {
     const running: RunningCall = { id, call, cost, signal, start, endsAt: deadline, deadline, isStarted: false }
     this.#calls.add(running)
     this.#usedCredit += cost
-    this.#init.queue.enter(start, call.held)
+    // The running calls may be waiting for the caller's lock, or for the end of a drain that needs this call.
+    const isForDrain = call.position !== undefined && this.#init.isDraining?.() === true
+    this.#init.queue.enter(start, call.held || isForDrain)
     if (!running.isStarted) running.endsAt -= ANSWER_SHARE * timeoutMs
     this.#deadlines.watch(running.endsAt)
   }

@@ -25,7 +25,7 @@ import { Refusal } from '../../src/errors.ts'
 import { formatCommand, option, step, upstart } from '../../src/remedy.ts'
 import { openTrust } from '../../src/trust/trust.ts'
 import type { CallRequest, Value } from '../../src/versions/author-api.ts'
-import { CALL_PROTOCOL } from '../calls/connections.ts'
+import { CALL_PROTOCOLS } from '../calls/connections.ts'
 import { recordRefusal } from '../config/setting-problems.ts'
 import type { Configuration } from '../config/settings.ts'
 import { applyTestSpeed, SPEED_VARIABLE } from '../config/test-speed.ts'
@@ -293,7 +293,7 @@ class Daemon implements StartedPeer {
       loop.close()
       core.withdraw(reason, duplicates)
       await stopObjects()
-      await network.withdraw([CALL_PROTOCOL])
+      await network.withdraw(CALL_PROTOCOLS)
     }
     withdraw().catch((error: unknown) =>
       options.log.error(

@@ -128,7 +128,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     if (refusal === undefined) operatorCalls.note(call)
     return refusal === undefined ? incomingCalls.call(call) : Promise.reject(refusal)
   }
-  const calls = createPeerCalls(below)
+  const calls = createPeerCalls(below, objects)
   const callerSideCalls = createCallerSideCalls(below, calls, objects)
   const router: Router = createRouter(below, calls, callerSideCalls, locality, serve, isFailure)
 
@@ -300,9 +300,10 @@ function reportCalls({ core, annex, snapshot, upcalls, post }: Below): (object: 
   }
 }
 
-function createPeerCalls({ network, core, post }: Below): Calls {
+function createPeerCalls({ network, core, post }: Below, objects: ObjectSupervisor): Calls {
   return createCalls({
     wires: network,
+    isDraining: () => objects.isDraining,
     head: () => ({ head: core.log.head, statements: core.statements.digest }),
     headSeen: (from, head, statements) => post({ type: 'head-seen', from, head, statements }),
     unreached: (peer) => post({ type: 'unreached', peer }),

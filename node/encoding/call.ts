@@ -6,6 +6,7 @@ import { CallError } from '../../src/errors.ts'
 import { MAX_VERSION, nameSchema } from '../../src/names.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { CallTarget, Value } from '../../src/versions/author-api.ts'
+import { isPosition } from '../../src/versions/call-order.ts'
 import { findInexact, HALF_SURROGATE, InexactValue, needsCare } from '../../src/versions/exact-values.ts'
 import { Encoded } from './encoded-value.ts'
 
@@ -40,6 +41,8 @@ export interface Call {
   by?: string | undefined
   /** The simulated version, if the call is made by a simulation object on the caller's node (SPEC G5). */
   simulates?: number | undefined
+  /** The place of a nested call in the order of calls (SPEC V19). It is not sent to earlier releases, nor accepted from clients. */
+  position?: string | undefined
   /** Whether this peer's gateway has received the call without a target (SPEC N29). It is not sent to other peers. */
   isFromGateway?: boolean | undefined
   /** Aborted when the caller cancels. On the callee's side it is also aborted at the deadline and when the connection closes. */
@@ -134,6 +137,7 @@ export function faultIn(call: Call): string | undefined {
   if (call.by !== undefined && !isName(call.by)) return 'the name of the calling object is not valid'
   if (call.simulates !== undefined && !isWithin(call.simulates, 1, MAX_VERSION))
     return 'the version that it simulates is not valid'
+  if (call.position !== undefined && !isPosition(call.position)) return 'its position is not valid'
   if (!isWithin(call.args.items, 0, MAX_ARGUMENTS))
     return `it has more than ${MAX_ARGUMENTS} arguments, or its arguments are not an array`
   return undefined

@@ -127,7 +127,7 @@ export interface TransformPlan extends ApplicationSetting {
 /** The fields of a call that an object's process needs. */
 export type HostCall = Pick<
   Call,
-  'version' | 'method' | 'args' | 'callId' | 'held' | 'simulates' | 'timeoutMs' | 'isFromGateway'
+  'version' | 'method' | 'args' | 'callId' | 'held' | 'simulates' | 'timeoutMs' | 'isFromGateway' | 'position'
 > & {
   signal?: CallSignal | undefined
   /** The calling peer or client. An object's capacity is shared fairly among its callers. */

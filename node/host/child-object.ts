@@ -68,6 +68,8 @@ export class ChildObject implements ObjectProcess {
   hasWeakCheck = false
   #serving = false
   #stopping = false
+  /** The pending responses to the calls that were sent during the stop. */
+  readonly #offered = new Set<Promise<Encoded>>()
 
   constructor(
     hosted: HostedProcess,
@@ -153,14 +155,22 @@ export class ChildObject implements ObjectProcess {
 
   call(call: HostCall): Promise<Encoded> {
     const { version, method, args, callId, held, timeoutMs, simulates = null, continues = false } = call
-    const fields = [version, method, callId, held, timeoutMs, simulates, continues, args]
+    const fields = [version, method, callId, held, timeoutMs, simulates, continues, call.position ?? null, args]
     const { conversation } = this.#hosted
     // Raw HTTP requests bypass the lanes. A request consists of several calls, and the later calls must not be refused because
     // of load. The program has its own queue.
     if (method === HTTP_METHOD && (this.#serving || (continues && this.#stopping)))
       return conversation.call('call', call, fields)
     if (this.#serving) return this.#callByTurns(call, fields)
+    if (this.#stopping && call.position !== undefined) return this.#offer(call, fields)
     return Promise.reject(this.#stopped())
+  }
+
+  /** Sends a nested call to the stopping process, which alone knows whether its running calls may need it (SPEC V19). */
+  #offer(call: HostCall, fields: unknown[]): Promise<Encoded> {
+    const response = this.#hosted.conversation.call('call', call, fields)
+    this.#offered.add(response)
+    return response.finally(() => this.#offered.delete(response))
   }
 
   #stopped(): CallError {
@@ -243,6 +253,7 @@ export class ChildObject implements ObjectProcess {
       const stopped = await within(conversation.request('stop', boundMs), bound, () => late).finally(() => {
         this.#stopping = false
       })
+      await this.#awaitRefusals()
       await ended?.()
       await this.#hosted.halt('the peer stopped it')
       const { cut, isKilled } = stoppedSchema.parse(stopped)
@@ -254,6 +265,13 @@ export class ChildObject implements ObjectProcess {
       await this.#hosted.kill('the peer stopped it')
       return error === late ? { cut, ...this.#killed } : { cut }
     }
+  }
+
+  /** A call that has crossed the response to `stop` would have an unknown outcome if the process were killed before refusing it. */
+  async #awaitRefusals(): Promise<void> {
+    if (this.#offered.size === 0) return
+    const late = (): Error => new Error('it did not respond to the calls that arrived while it stopped')
+    await within(Promise.allSettled(this.#offered), this.#settings.stopGraceMs, late)
   }
 
   get #killed(): Pick<Stopped, 'killedAfterMs'> {

@@ -175,7 +175,8 @@ export class ObjectRuntime {
           const timer = setTimeout(callback, ms)
           return () => clearTimeout(timer)
         },
-        newCallId
+        newCallId,
+        now: () => performance.timeOrigin + performance.now()
       },
       inits
     )
@@ -556,6 +557,7 @@ type CallArguments = [
   timeoutMs: number,
   simulates: number | null,
   continues: boolean,
+  position: string | null,
   args: Encoded
 ]
 
@@ -604,12 +606,15 @@ export function callHandlers(runtime: () => ObjectRuntime, { begun: tellBegun, t
     if (running.length > 0) tellBegun?.(running)
   }
   return {
-    call: ([version, method, callId, held, timeoutMs, simulated, continues, encodedArgs]: CallArguments, id) => {
+    call: (fields: CallArguments, id) => {
+      const [version, method, callId, held, timeoutMs, simulated, continues, nested, encodedArgs] = fields
       const ticket = new Ticket(id)
       const leftMs = countdown(timeoutMs)
       const simulates = simulated ?? undefined
       const args = encodedArgs.value as Value[]
-      const answer = runtime().call({ version, method, args, callId, held, ticket, leftMs, simulates, continues })
+      const position = nested ?? undefined
+      const call = { version, method, args, callId, held, ticket, leftMs, simulates, continues, position }
+      const answer = runtime().call(call)
       if (!(answer instanceof Promise)) return encoded(answer, method)
       tickets.add(ticket)
       if (ticket.hasBegun) noteBegun(id)

@@ -268,6 +268,7 @@ class MemoryPeer implements TestPeer {
           members: () => this.#group.membersFor(this),
           outward: (call) => this.#group.route(this, call),
           log: (message, fields) => void this.logged.push({ message, fields }),
+          now: () => this.#group.tick(),
           checkAnswer: (answer) => void encoded(answer)
         }
       })
@@ -290,6 +291,7 @@ export class MemoryGroup implements TestGroup {
   #directory: TemporaryDirectory | undefined
   /** A neutral async context for calls between objects. The callee must not run in the caller's context. */
   readonly #outside = new AsyncResource('MemoryGroup')
+  #ticks = 0
 
   constructor({ classes, peers = 1, group = 'test' }: TestGroupInit) {
     this.name = group
@@ -329,6 +331,11 @@ export class MemoryGroup implements TestGroup {
     })
   }
 
+  /** Advances the clock that orders the calls. It is a counter, because a test may have replaced the real clocks. */
+  tick(): number {
+    return ++this.#ticks
+  }
+
   membersFor(peer: MemoryPeer): GroupMember[] {
     return this.peers.map((one) => ({ peer: one.peer, self: one === peer, reachable: one === peer || one.isReachable }))
   }
@@ -341,8 +348,8 @@ export class MemoryGroup implements TestGroup {
     )
     for (const peer of this.#candidates(from, to)) {
       try {
-        const { version, method, args, callId, held } = call
-        const answer = () => peer.answer(className, { version, method, args, callId, held }, observersOnly)
+        const { version, method, args, callId, held, position } = call
+        const answer = () => peer.answer(className, { version, method, args, callId, held, position }, observersOnly)
         return await this.#outside.runInAsyncScope(answer)
       } catch (error) {
         if (!(error instanceof CallError) || error.name !== 'Unavailable') throw error

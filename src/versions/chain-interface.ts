@@ -18,6 +18,8 @@ export interface OutwardCall {
   observersOnly: boolean
   /** The version that a simulation object on the caller's node is simulating with this call. */
   simulates?: number
+  /** The place in the order of calls (`call-order.ts`). A call that background work makes has none. */
+  position?: string | undefined
 }
 
 export interface ChainComponents {
@@ -41,6 +43,8 @@ export interface ChainComponents {
   after(ms: number, callback: () => void): () => void
   /** Returns a new id for a call that was not caused by another call. */
   newCallId(): string
+  /** Returns the Unix time in milliseconds. It must never decrease. */
+  now(): number
 }
 
 export interface CallTicket {
@@ -62,6 +66,8 @@ export interface ChainCall {
   simulates?: number
   /** Whether the call continues an operation that started before the object began draining. Such calls are accepted during the drain. */
   continues?: boolean
+  /** The place of a nested call in the order of calls, which decides whether a draining chain serves it. */
+  position?: string | undefined
   /** Returns the number of milliseconds until the caller's timeout. If it is omitted, there is no timeout. */
   leftMs?: () => number
   /** Lets the caller cancel the call. A cancelled call that is still waiting for the lock is not executed. */

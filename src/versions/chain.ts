@@ -7,6 +7,7 @@
 import { errorMessage } from '../error-codes.ts'
 import { CallError, notExecuted } from '../errors.ts'
 import type { CallTarget, Value } from './author-api.ts'
+import { nestedPosition, positionAt, precedes } from './call-order.ts'
 import type { ChainCall, ChainComponents } from './chain-interface.ts'
 import { type Caller, Execution } from './execution.ts'
 import { GroupCommit } from './group-commit.ts'
@@ -27,6 +28,8 @@ interface RunningOperation {
   readonly operation: Operation
   /** Fails the operation for its caller. */
   readonly refuse: (error: Error) => void
+  /** Whether the operation was admitted during the drain. */
+  readonly isLate: boolean
   /** The operation's index in `#operations`. */
   place: number
 }
@@ -58,6 +61,8 @@ export class Chain {
    */
   readonly #operations: RunningOperation[] = []
   #idle: (() => void) | null = null
+  /** The position at which the drain began. */
+  #drainPosition = ''
   /** The links whose quarantine must be recorded when the current operation finishes, whether or not it succeeds. */
   #quarantined: Link[] = []
   readonly call = (call: ChainCall): Promise<Value> => toPromise(() => this.answer(call))
@@ -239,8 +244,10 @@ export class Chain {
 
   /** Like `call`, but returns the result synchronously if the method is synchronous and there is no commit to wait for. */
   answer(call: ChainCall): Promise<Value> | Value {
-    if (this.#phase !== 'serving' && !(call.continues === true && this.#phase === 'draining')) throw this.#refusal()
-    return this.#track(newOperation(call.callId, call.leftMs, call.method), (operation) =>
+    if (this.#phase !== 'serving' && !this.#isServedInDrain(call)) throw this.#refusal()
+    const admitted = newOperation(call.callId, call.leftMs, call.method)
+    admitted.position = call.position
+    return this.#track(admitted, (operation) =>
       this.#enter(
         this.#findLink(call.version),
         call.method,
@@ -251,9 +258,23 @@ export class Chain {
     )
   }
 
-  /** Stops accepting calls, except for calls that continue an operation in progress. Resolves when all calls have finished. */
+  /** Whether a call that has been admitted here, or by another object that is draining, may be waiting for this call (V19). */
+  #isServedInDrain({ continues, position, held }: ChainCall): boolean {
+    if (this.#phase !== 'draining') return false
+    if (continues === true) return true
+    if (position === undefined) return false
+    // An object that calls nobody is part of no cycle, so its callers can wait until it serves again.
+    if (this.#links.every((link) => Object.keys(link.interface.calls).length === 0)) return false
+    // The order does not show who is waiting for the lock that the caller holds.
+    const isUrgent = held || precedes(position, this.#drainPosition)
+    if (isUrgent && this.#operations.some(({ isLate }) => !isLate)) return true
+    return this.#operations.some(({ operation: { position: own } }) => own !== undefined && precedes(position, own))
+  }
+
+  /** Stops accepting calls, except for those that the calls in progress may need. Resolves when all calls have finished. */
   drain(): Promise<void> {
     this.#phase = 'draining'
+    this.#drainPosition = positionAt(this.#components.now())
     if (this.#operations.length === 0) return Promise.resolve()
     return new Promise((idle) => {
       this.#idle = idle
@@ -427,7 +448,9 @@ export class Chain {
     // The operation finished synchronously, so `cut` and `drain` do not need to track it.
     if (!(answer instanceof Promise)) return answer
     const { promise, resolve, reject } = Promise.withResolvers<T>()
-    const running: RunningOperation = { operation, refuse: reject, place: this.#operations.length }
+    const isLate = this.#phase === 'draining'
+    if (!isLate) this.#ensurePosition(operation)
+    const running: RunningOperation = { operation, refuse: reject, isLate, place: this.#operations.length }
     this.#operations.push(running)
     const end = () => {
       // Remove the operation by moving the last element into its slot.
@@ -447,6 +470,11 @@ export class Chain {
       }
     )
     return promise
+  }
+
+  #ensurePosition(operation: Operation): string {
+    operation.position ??= positionAt(this.#components.now())
+    return operation.position
   }
 
   /** Executes a method for a caller that does not hold the lock. */
@@ -583,8 +611,9 @@ export class Chain {
     const timeoutMs = Math.min(target.timeoutMs ?? OUTWARD_TIMEOUT_MS, operation?.leftMs() ?? Number.POSITIVE_INFINITY)
     if (timeoutMs <= 0)
       throw notExecuted('DeadlineExceeded', 'the enclosing call has timed out, so this call was not sent')
+    if (operation !== undefined) operation.outward += 1
     const derived =
-      operation?.callId === undefined ? this.#components.newCallId() : `${operation.callId}.${++operation.outward}`
+      operation?.callId === undefined ? this.#components.newCallId() : `${operation.callId}.${operation.outward}`
     const answer = this.#components.outward({
       class: className,
       version: link.interface.calls[className]!,
@@ -593,6 +622,7 @@ export class Chain {
       to: target.to ?? 'any',
       callId: target.id ?? derived,
       held: frame?.held ?? false,
+      position: operation && nestedPosition(this.#ensurePosition(operation), operation.outward),
       timeoutMs,
       observersOnly: this.#phase === 'new' || this.#phase === 'proving'
     })

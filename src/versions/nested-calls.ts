@@ -24,6 +24,8 @@ export interface Operation {
   readonly leftMs: () => number
   /** The number of outgoing calls made so far. It is used to derive call ids that stay the same when the operation is retried. */
   outward: number
+  /** The place in the order of calls (`call-order.ts`). A call from outside gets it only once it waits for something. */
+  position: string | undefined
   /** The number of savepoints that this operation has open. */
   depth: number
   /** `waiting` means that no code has run yet. `ended` means that the code has finished and only the commit remains. */
@@ -38,7 +40,7 @@ interface CodeOwner {
 }
 
 export function newOperation(callId?: string, leftMs = () => Number.POSITIVE_INFINITY, method?: string): Operation {
-  return { callId, method, leftMs, outward: 0, depth: 0, stage: 'waiting', cut: false }
+  return { callId, method, leftMs, outward: 0, position: undefined, depth: 0, stage: 'waiting', cut: false }
 }
 
 /**

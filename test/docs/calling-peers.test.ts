@@ -40,6 +40,14 @@ describe('the example of peers that call each other', () => {
     }
   })
 
+  it('V19: totals that are in progress succeed while their peer upgrades', async () => {
+    await using group = await start({ past: await load('v2/past'), future: await load('v2/future') })
+    const last = group.peers.at(-1)!
+    const total = last.object('Stock').total('pen')
+    await last.object('Stock').count('pen')
+    assert.deepEqual(await Promise.all([total, last.upgrade('Stock')]), [3, undefined])
+  })
+
   it('without the past adapter, an old peer cannot call an upgraded one', async () => {
     await using group = await start({ future: await load('v2/future') })
     await group.peers[0]!.upgrade('Stock')

@@ -192,15 +192,26 @@ class InlineObject implements ObjectProcess {
   }
 
   async call(call: HostCall): Promise<Encoded> {
-    const { version, method, callId, held, timeoutMs, simulates, continues = false } = call
-    if (!this.#serving && !continues)
+    const { version, method, callId, held, timeoutMs, simulates, position, continues = false } = call
+    if (!this.#serving && !continues && position === undefined)
       throw new CallError('Unavailable', 'the object is not serving right now', { retryAfterMs: 500 })
     checkAwaited(call)
     const ticket = { cancelled: false }
     const { maxFrameBytes } = this.#settings
     const args = bounded(call.args, maxFrameBytes).value as Value[]
     const mark = simulates === undefined ? {} : { simulates }
-    const made = { version, method, args, callId, held, ticket, continues, leftMs: countdown(timeoutMs), ...mark }
+    const made = {
+      version,
+      method,
+      args,
+      callId,
+      held,
+      ticket,
+      continues,
+      position,
+      leftMs: countdown(timeoutMs),
+      ...mark
+    }
     const answer = async () => passed(await this.#runtime.call(made), maxFrameBytes, method)
     return untilDeadline(call, answer(), () => {
       ticket.cancelled = true

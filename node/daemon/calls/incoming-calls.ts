@@ -61,7 +61,8 @@ export class IncomingCalls {
   }
 
   /** Rejects with CallError. */
-  async call(call: ReceivedCall): Promise<Encoded> {
+  async call(received: ReceivedCall): Promise<Encoded> {
+    const call = this.#withoutFalsePosition(received)
     const deadline = performance.now() + call.timeoutMs
     this.#checkRemoved(call)
     const served = this.#findServed(call)
@@ -81,6 +82,12 @@ export class IncomingCalls {
     const value = await objects.call(object, timely, from === peer.id ? by : undefined, from)
     if (from !== peer.id) this.#count(object, call.version, callerVersion)
     return value
+  }
+
+  /** Only peers make nested calls, so a client cannot get its call served during a drain (SPEC V19). */
+  #withoutFalsePosition(call: ReceivedCall): ReceivedCall {
+    if (call.position === undefined || this.#init.authorization.isMember(call.from, call.ticket)) return call
+    return { ...call, position: undefined }
   }
 
   #checkRemoved({ class: className, version }: ReceivedCall): void {
@@ -294,6 +301,13 @@ export class CallerAuthorization {
     if (ticket === undefined || ticket instanceof Refusal) return { peer: from, object: by, isOperator: false }
     const isOf = by !== undefined && ticket.as === 'member' && (ticket.classes === null || ticket.classes.includes(by))
     return { peer: from, object: isOf ? by : undefined, isOperator: ticket.as === 'operator' }
+  }
+
+  /** Whether a caller is a peer of the fleet, rather than a client. */
+  isMember(from: string, text: string | undefined): boolean {
+    const ticket = this.#ticket(from, text)
+    if (ticket === undefined) return from === this.#peer.id || this.#peer.view.get(from) !== undefined
+    return !(ticket instanceof Refusal) && ticket.as === 'member'
   }
 
   /** Returns the operators that have been accepted since startup. */

@@ -150,7 +150,7 @@ type ServiceState =
   /** The object has not started yet, or its process has died. */
   | { name: 'down' }
   | { name: 'serving'; running: Running }
-  /** The process finishes running calls and accepts no new ones. */
+  /** The process finishes running calls, and accepts only the calls that those may need. */
   | { name: 'stopping'; running: Running; since: number }
   | { name: 'stopped'; since: number }
 
@@ -221,6 +221,10 @@ export class ObjectService {
   get stopMs(): number {
     const current = 'running' in this.#state ? [this.#state.running] : []
     return Math.max(0, ...[...current, ...this.#retirements.keys()].map(stopMsOf))
+  }
+
+  get isDraining(): boolean {
+    return this.#state.name === 'stopping'
   }
 
   /** Whether a process that has been replaced is still running. */
@@ -356,7 +360,24 @@ export class ObjectService {
     return this.#delivery.send(call, process)
   }
 
+  /** Offers a nested call to the draining process (SPEC V19). Any other call, and one that the process refuses, has to wait. */
   async #callLate(call: HostCall, by: string | undefined, from: string | undefined): Promise<Encoded> {
+    const state = this.#state
+    const isNested = call.position !== undefined && call.method !== HTTP_METHOD
+    if (state.name !== 'stopping' || !isNested) return await this.#callQueued(call, by, from)
+    const begun = performance.now()
+    const ended = this.#watch(state.running, call, begun)
+    try {
+      const value = await this.#send(state.running, call)
+      ended?.(value)
+      return value
+    } catch (error) {
+      const left = this.#remainingForRetry(state.running, error, call.timeoutMs - (performance.now() - begun), ended)
+      return await this.#callQueued({ ...call, timeoutMs: left }, by, from)
+    }
+  }
+
+  async #callQueued(call: HostCall, by: string | undefined, from: string | undefined): Promise<Encoded> {
     const object = this.#object
     const gate = this.#gate
     for (let left = call.timeoutMs; ; ) {

@@ -243,6 +243,11 @@ export class ObjectSupervisor {
     return result
   }
 
+  /** Whether any object is finishing its calls before a stop. */
+  get isDraining(): boolean {
+    return [...this.#objects.values()].some(({ service }) => service.isDraining)
+  }
+
   sampleOf(object: string): RequestSample {
     return this.#hosted(object).sample
   }

@@ -39,7 +39,7 @@ export interface MemorySurroundings {
   /** Runs the callback later, after all work that is ready now. */
   defer(callback: () => void): void
   /** The node's identity and its connections to other nodes. @default the node is alone */
-  outside?: Partial<Pick<ChainComponents, 'peer' | 'group' | 'outward' | 'members' | 'log' | 'checkAnswer'>>
+  outside?: Partial<Pick<ChainComponents, 'peer' | 'group' | 'outward' | 'members' | 'log' | 'checkAnswer' | 'now'>>
   /** The directories for the code. @default code that accesses its directory fails with NeedsDirectory */
   files?: NodeFiles
   /** The initial entries of the first object. @default none */
@@ -334,6 +334,7 @@ export class MemoryNode implements Subject {
         // A result that cannot be sent must make the mutator fail before it is committed.
         checkAnswer: (answer) => void passed(answer),
         newCallId: () => this.#callId(),
+        now: () => 0,
         ...outside
       },
       this.#links()

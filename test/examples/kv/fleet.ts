@@ -250,6 +250,7 @@ export class Member {
           const timer = setTimeout(callback, ms)
           return () => clearTimeout(timer)
         },
+        now: () => 0,
         newCallId: () => `own${++fleet.calls}`
       },
       links

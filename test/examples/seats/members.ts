@@ -137,6 +137,7 @@ export class Member {
           const timer = setTimeout(callback, ms)
           return () => clearTimeout(timer)
         },
+        now: () => 0,
         newCallId: () => `${this.peer}/own/${++this.#calls}`
       },
       links

@@ -22,6 +22,7 @@ import { createNetwork, type Network } from '../../../node/network/network.ts'
 import type { Wire } from '../../../node/network/wire.ts'
 import { CallError } from '../../../src/errors.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
+import { positionAt } from '../../../src/versions/call-order.ts'
 import { FLEET, record, until } from '../network/contract.ts'
 import { createMemoryNetwork, MemoryHub } from '../network/memory-network.ts'
 
@@ -172,6 +173,21 @@ for (const [name, create] of forms) {
         b.began.filter((one) => one.startsWith('late')),
         [0, 1, 2, 3, 4].map((index) => `late ${index}`)
       )
+    })
+
+    it("V19: a nested call passes its caller's queue, but only during a drain", async () => {
+      let isDraining = false
+      const a = await make({ head: () => undefined })
+      const b = await make({ concurrency: 1, isDraining: () => isDraining })
+      const nested = (name: string) => call(a, b, { ...message('echo', name), position: positionAt(1) })
+      const queued = [call(a, b, message('late', 0)), nested('early')]
+      await call(a, b, { ...message('echo', 'held'), held: true })
+      isDraining = true
+      queued.push(call(a, b, message('echo', 'plain')))
+      await nested('needed')
+      assert.deepEqual(b.began, ['late 0', 'echo held', 'echo needed'])
+      b.release()
+      await Promise.all(queued)
     })
 
     it('a flooding caller uses only its own share, and other callers are still served', async () => {

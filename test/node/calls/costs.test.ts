@@ -319,10 +319,16 @@ describe('the cost of calls, in counts (SPEC N8)', () => {
       ...{ args: z.array(z.unknown()), callId: z.string().min(1).max(200), held: z.boolean() },
       ...{ timeoutMs: z.int().min(0).max(86_400_000), observersOnly: z.boolean() },
       entry: z.string().length(16).optional(),
+      position: z
+        .string()
+        .min(14)
+        .max(200)
+        .regex(/^[0-9.]+$/)
+        .optional(),
       ...{ object: name.optional(), by: name.optional(), simulates: version.optional() }
     })
     let taken = 0
-    const places = [1, 'Echo', 1, 'echo', 'one', 0, 3, '0123456789abcdef', 'A', 'B', 2]
+    const places = [1, 'Echo', 1, 'echo', 'one', 0, 3, '0123456789abcdef', 'A', 'B', 2, '00000000000001.0000001']
     fc.assert(
       fc.property(fc.array(fc.tuple(fc.nat(places.length - 1), odd), { maxLength: 2 }), (changes) => {
         const changed = changes.reduce<unknown[]>((before, [place, value]) => before.with(place, value), places)

@@ -74,6 +74,7 @@ export async function world(links: LinkInit[], options: { store?: MemoryStore; s
         timers.add(timer)
         return () => timers.delete(timer)
       },
+      now: () => 0,
       newCallId: () => `own-${++calls}`
     },
     links
