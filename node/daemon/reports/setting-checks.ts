@@ -100,6 +100,8 @@ function listenerProblem(
   }
   const lineage = core.log.schema.lineageOf(name)
   if (lineage === undefined) return { ...unknownClass(core, name), fault: { kind: 'listener', fields: { inUse } } }
+  // A listener may be opened ahead of its version. That is a problem only for clients that are already being refused.
+  if (version > core.log.head.version && !inUse) return undefined
   const known = core.log.schema.versions(lineage).map((one) => `${one.className}@${one.version}`)
   return {
     cause: `${name} has no version ${version} in this fleet`,

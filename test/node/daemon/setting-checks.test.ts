@@ -42,14 +42,15 @@ describe('problems with settings (SPEC J9)', () => {
     )
   })
 
-  it('J9: a listener must name a class and version that exist and are not retired', () => {
+  it('J9: a listener must name a class and version that exist or may yet come, and are not retired', () => {
     const lone = new LonePeer()
     const first = lone.installed()
     const findProblem = (what: string) => listenerProblems(lone.peer, '--gateway', [`${what}=127.0.0.1:1`])[0]
     assert.equal(findProblem('Av1@1'), undefined)
-    assert.partialDeepStrictEqual(findProblem('Av1@2')?.fault, { kind: 'listener', fields: { newest: 'Av1@1' } })
+    assert.equal(findProblem('Av1@2'), undefined, 'it waits for that version')
     assert.deepEqual(findProblem('Other@1')?.fault, { kind: 'listener', fields: { inUse: false } })
     lone.inject()
+    assert.partialDeepStrictEqual(findProblem('Av1@2')?.fault, { kind: 'listener', fields: { newest: 'Av2@2' } })
     assert.equal(findProblem('Av2@2'), undefined)
     lone.answerAll('warm', 'drain', 'transform', 'prove', 'serve', 'clean')
     lone.state({ what: 'retire', target: first.hash, callers: false })

@@ -18,7 +18,7 @@ import { type Answer, EXIT_CODES, withNotes } from '../../command-output.ts'
 import { changeMembers } from '../../members/roster-change.ts'
 import { HostAdmission } from './host-admission.ts'
 import { assignGroups } from './host-groups.ts'
-import { awaitListeners } from './host-listeners.ts'
+import { awaitListeners, checkListeners } from './host-listeners.ts'
 import { applySettings, changeSettings } from './host-set.ts'
 import { type HostOptions, HostSetup, isElsewhere, remoteOf, type SshHost } from './host-setup.ts'
 import { onAllHosts } from './host-turns.ts'
@@ -97,6 +97,7 @@ export async function addHosts(
     throw new Refusal('Usage', `two of the hosts would be called ${twice.name}`, { fix: 'list each host only once' })
   const grants = new Map<Candidate, Map<string, Grant>>()
   for (const candidate of candidates) grants.set(candidate, await planGrants(candidate, units, options))
+  await checkListeners(setup)
 
   await onAllHosts(candidates, (candidate) => install(setup, candidate))
   const admission = new HostAdmission(setup)

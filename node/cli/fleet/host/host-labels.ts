@@ -48,5 +48,7 @@ function findUnapplied(host: string, { peers }: Status, wanted: Labels): string 
 export async function awaitLabels(steps: Steps, host: FleetHost, wanted: Labels, boundMs: number): Promise<void> {
   const status = await steps.pollStatus(host, boundMs, (one) => findUnapplied(host.name, one, wanted))
   if (typeof status === 'string')
-    throw new Refusal('HostFailed', status, { fix: advise('inspect', 'find the cause', upstart`explain ${host.name}`) })
+    throw new Refusal('HostFailed', `the settings are saved, but ${status}`, {
+      fix: advise('inspect', 'find the cause', upstart`explain ${host.name}`)
+    })
 }

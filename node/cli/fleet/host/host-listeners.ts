@@ -1,4 +1,5 @@
-/** Checks that a peer has opened the listeners that a command has set. */
+/** Checks the listeners that a command sets, before it changes a host and once the peer has opened them. */
+import { didYouMean } from '../../../../src/did-you-mean.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import { advise, upstart } from '../../../../src/remedy.ts'
 import { pinnedOf } from '../../../config/http-address.ts'
@@ -8,6 +9,53 @@ import { listenersOf } from '../../../fleet/host-settings.ts'
 import { findRemovedName } from '../../../operator/rollout/upgrade-end.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import type { HostSetup } from './host-setup.ts'
+
+const listVersions = ({ log }: Status, name: string): Status['log'] =>
+  log.filter(({ classes }) => classes.some((one) => one.name === name))
+
+/** Whether the service or the version of a listener has yet to be deployed. */
+function isEarly(status: Status, listener: string): boolean {
+  const { class: name, version } = pinnedOf(listener)!
+  return version === undefined ? listVersions(status, name).length === 0 : version > status.head.version
+}
+
+/** @throws Refusal if no later deployment can make a listener work */
+function checkListener(status: Status, listener: string): void {
+  // The status lists only the versions before a fork.
+  if (status.fork.length > 0) return
+  if (isEarly(status, listener) || isOfRemoved(status, listener)) return
+  const { class: name, version } = pinnedOf(listener)!
+  const versions = listVersions(status, name)
+  const usable = versions.slice(versions.findLastIndex(({ retired }) => retired) + 1).map((one) => one.version)
+  const wanted = version ?? versions[0]!.version
+  if (usable.includes(wanted)) return
+  const obstacle = versions.some((one) => one.version === wanted) ? 'is retired' : `does not contain ${name}`
+  const next = `${name}@${status.head.version + 1} to wait for the next version`
+  throw new Refusal(
+    'Usage',
+    `no host was changed, because the listener ${listener} needs version ${wanted}, which ${obstacle}`,
+    {
+      fix: usable.length === 0 ? `correct the name, or write ${next}` : `write ${name}@${usable.at(-1)}, or ${next}`
+    }
+  )
+}
+
+/** Checks the listeners that the command sets against the first peer that responds. Settings can be changed while all are down. */
+export async function checkListeners({ settings, steps, context }: HostSetup): Promise<void> {
+  const wanted = listenersOf(settings.given)
+  if (wanted.length === 0 || context.hosts.length === 0) return
+  const status = await steps.statusAt(context.hosts.map(({ address }) => address))
+  if (status instanceof Refusal) return
+  for (const listener of wanted) checkListener(status, listener)
+}
+
+function describeEarly(status: Status, listener: string): string {
+  const { class: name, version } = pinnedOf(listener)!
+  const known = status.log.flatMap(({ classes }) => classes.map((one) => one.name))
+  const awaited = version === undefined ? name : `version ${version} of ${name}`
+  const hint = known.includes(name) ? '' : didYouMean(name, known)
+  return `the listener ${listener} waits until ${awaited} is deployed${hint}`
+}
 
 /** Waits until a peer has opened the listeners that the command sets. @throws Refusal if it cannot open one of them. */
 export async function awaitListeners(setup: HostSetup, host: FleetHost): Promise<void> {
@@ -44,15 +92,25 @@ export function findUnopened(host: string, status: Status, wanted: readonly stri
  */
 export function judgeListeners(host: string, status: Status | string, wanted: readonly string[]): string[] {
   if (typeof status === 'string')
-    throw new Refusal('HostFailed', status, { fix: advise('inspect', 'find the cause', upstart`explain ${host}`) })
+    throw new Refusal('HostFailed', `the settings are saved, but ${status}`, {
+      fix: advise('inspect', 'find the cause', upstart`explain ${host}`)
+    })
   const closed = wanted
     .filter((text) => isOfRemoved(status, text))
     .map((text) => `${host}: the listener ${text} stays closed, because its service has been removed`)
+  // Before the first deployment, it goes without saying that listeners wait.
+  const early = status.log.length === 0 ? [] : wanted.filter((text) => isEarly(status, text))
   const faulty = (status.problems ?? [])
+    .filter(({ value, fault }) => !(fault?.kind === 'listener' && early.includes(value)))
     .filter(({ value }) => wanted.includes(value))
     .map(({ value, grade, cause, fix }) => {
-      if (grade === 'bad') throw new Refusal('HostFailed', `${host}: the listener ${value}: ${cause}`, { fix })
+      if (grade === 'bad')
+        throw new Refusal(
+          'HostFailed',
+          `${host} has saved the listener ${value}, and keeps trying to open it: ${cause}`,
+          { fix }
+        )
       return `${host}: the listener ${value}: ${cause}`
     })
-  return [...closed, ...faulty]
+  return [...closed, ...early.map((text) => `${host}: ${describeEarly(status, text)}`), ...faulty]
 }

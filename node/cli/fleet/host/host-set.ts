@@ -10,7 +10,7 @@ import { type Answer, withNotes } from '../../command-output.ts'
 import { setOnPracticePeers } from '../practice/practice-set.ts'
 import { describeSomeListeners, locateListener } from '../service-urls.ts'
 import { awaitLabels, planLabels } from './host-labels.ts'
-import { awaitListeners } from './host-listeners.ts'
+import { awaitListeners, checkListeners } from './host-listeners.ts'
 import { type HostOptions, HostSetup, remoteOf } from './host-setup.ts'
 import { restartPeer, visitInOrder } from './host-turns.ts'
 
@@ -48,6 +48,7 @@ function checkNameAndGroup(setup: HostSetup, names: readonly string[]): void {
 /** @param names the hosts to change, or none for all hosts */
 export async function changeSettings(setup: HostSetup, names: readonly string[]): Promise<Answer> {
   const { context, settings, notes } = setup
+  await checkListeners(setup)
   if (context.isPractice) return await setOnPracticePeers(setup, names)
   checkNameAndGroup(setup, names)
   // All hosts are examined before any is changed.

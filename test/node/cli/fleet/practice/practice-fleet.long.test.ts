@@ -6,20 +6,13 @@ import { mkdtemp, readFile, writeFile } from 'node:fs/promises'
 import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { LocalPeer } from '../../../../../node/fleet/local-peer.ts'
 import { PORT_STEP } from '../../../../../node/fleet/practice-settings.ts'
-import { probePort } from '../../../../../node/os/listening-ports.ts'
-import { freePort } from '../../../../harness/free-port.ts'
+import { freePracticePort } from '../../../../harness/practice-port.ts'
 import { removeDirectory } from '../../../../harness/removal.ts'
 import { inProcess } from '../../in-process.ts'
 
 const PYTHON = '/usr/bin/python3'
-
-/** Returns a port that is free for the first peer and for the second. */
-async function freePorts(): Promise<number> {
-  const port = await freePort()
-  const isFree = port + PORT_STEP <= 65_535 && typeof (await probePort(port + PORT_STEP)) === 'number'
-  return isFree ? port : await freePorts()
-}
 
 const readText = async (url: string): Promise<string> => await (await fetch(url)).text()
 
@@ -38,7 +31,7 @@ describe('a practice fleet', function () {
   before(async function () {
     if (!existsSync(PYTHON)) this.skip() // lacks: python3
     directory = await mkdtemp(join(tmpdir(), 'upstart-practice-'))
-    dashboard = await freePorts()
+    dashboard = await freePracticePort()
     await upstart(`fleet new --local 2 --set http=0.0.0.0:${dashboard}`)
   })
   after(async () => {
@@ -67,7 +60,7 @@ describe('a practice fleet', function () {
   it('C62: "host set" opens a gateway on each peer without a restart, and can be repeated', async () => {
     await upstart('init cart --service Cart')
     await upstart('deploy cart')
-    const line = `host set gateway+=Cart=0.0.0.0:${await freePorts()}`
+    const line = `host set gateway+=Cart=0.0.0.0:${await freePracticePort()}`
     const { restarted, listeners } = await upstart(line)
     assert.deepEqual([restarted, listeners.length], [[], 2])
     const call = async (at: number, method: string, args: string[], headers = {}) =>
@@ -78,6 +71,18 @@ describe('a practice fleet', function () {
     assert.equal(await call(0, 'get', ['ann']), null)
     assert.equal(await call(0, 'get', ['ann'], { 'upstart-peer': 'practice-2' }), 'apples')
     assert.deepEqual((await upstart(line)).listeners, listeners)
+  })
+
+  it('J9: a listener waits for a later version or a new service, and one that can never work changes nothing', async () => {
+    const setGateway = async (pinned: string, code = 0) =>
+      await upstart(`host set practice-1 gateway=${pinned}=0.0.0.0:${await freePracticePort()}`, code)
+    assert.match((await setGateway('Crat')).notes.join(), /waits until Crat is deployed; did you mean Cart/)
+    assert.match((await setGateway('Cart@3')).notes.join(), /waits until version 3 of Cart is deployed/)
+    const peer = new LocalPeer(join(directory, '.upstart/practice-1'))
+    const settings = peer.readFile().toString()
+    assert.match(settings, /Cart@3/)
+    assert.match((await setGateway('Cart@1', 2)).error.message, /write Cart@2, or Cart@3/)
+    assert.equal(peer.readFile().toString(), settings)
   })
 
   it('restarts only the named peer for a setting, and returns to its settings if it does not start', async () => {
@@ -128,7 +133,7 @@ describe('a practice fleet', function () {
 
   it('says that the listener of a removed service stays closed, instead of waiting for it', async () => {
     await upstart('remove Desk --force')
-    const { listeners, notes } = await upstart(`host set practice-1 proxy+=Desk=0.0.0.0:${await freePorts()}`)
+    const { listeners, notes } = await upstart(`host set practice-1 proxy+=Desk=0.0.0.0:${await freePracticePort()}`)
     assert.deepEqual(listeners, [])
     assert.match(notes.join(), /stays closed, because its service has been removed/)
   })
