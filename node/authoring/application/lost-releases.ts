@@ -51,7 +51,7 @@ function refuseLostAdapter({ versions }: ReleaseHistory, lost: ServiceVersion, f
   const retire = step(`retire version ${served}`, upstart`retire ${served} --force`)
   return new Refusal('CodeUnavailable', `${fact}, which has the adapter for the clients of version ${served}`, {
     fix: [
-      option('repair', null, step('check out that commit, and deploy it with the same --past and --future')),
+      option('repair', null, step('check out that commit, and deploy it with the same --past, --future or --old-api')),
       START_HOLDER,
       option('force', 'to stop serving those clients', retire, again)
     ]

@@ -10,11 +10,11 @@ import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { encodeList, listOf, originOf } from '../../library/program/archived-files.ts'
 import { findLogged } from '../../operator/status/logged-versions.ts'
 import { type Packed, type PackOptions, pack } from '../pack/pack.ts'
-import { type LoadedEntry, splitBundle } from '../pack/rollback/former-code.ts'
+import { type ClassInForce, type LoadedEntry, splitBundle } from '../pack/rollback/former-code.ts'
 import { packWithRollback } from '../pack/rollback/pack-rollback.ts'
 import { gatherPieces } from './packed-release.ts'
 import { listUnsharing, refuseSharedRollback } from './peer-features.ts'
-import { listSameApi } from './release-adapters.ts'
+import { findBreaking, listSameApi } from './release-adapters.ts'
 import {
   chooseShared,
   LEAST_SHARED_BYTES,
@@ -79,6 +79,12 @@ async function loadModules({ entry, remote }: ServiceVersion): Promise<LoadedEnt
   return { ...entry, bundled, isReferredTo: referred.length > 0 }
 }
 
+/** Downloads the superseded version whose breaking change a release has inherited. */
+async function loadInherited({ definition, history, skipped }: Release): Promise<ClassInForce | undefined> {
+  const breaking = definition.classes[0]!.past === 'subtype' ? findBreaking(history, skipped) : undefined
+  return breaking && { upgrade: breaking.upgrade, entry: await loadModules(breaking) }
+}
+
 /** Downloads the whole bundle of a version. @param similar bytes that need not be downloaded */
 async function loadBundle({ entry, remote }: ServiceVersion, similar: Uint8Array): Promise<LoadedEntry> {
   return { ...entry, bundled: await splitBundle(Buffer.concat(await gatherPieces(remote, similar))) }
@@ -139,7 +145,8 @@ export async function packRelease(
     const entry = isContained ? await loadBundle(restored, archive ?? new Uint8Array()) : await loadModules(restored)
     const parents = options.parents.map((one) => (one === restored.entry ? entry : one))
     const { skipped } = release
-    const corrected = { good: { ...restored, entry }, skipped, sameApi: listSameApi(restored, skipped) }
+    const breaking = await loadInherited(release)
+    const corrected = { good: { ...restored, entry }, skipped, sameApi: listSameApi(restored, skipped), breaking }
     const packed = await packWithRollback({ ...options, parents, ...(skipped.length > 0 && { corrected }) })
     return { ...packed, rollback: packed.contents.some(({ path }) => path === ROLLBACK_MANIFEST) }
   })

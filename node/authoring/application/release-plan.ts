@@ -23,7 +23,7 @@ import { checkNativeCode } from './native-code.ts'
 import type { ReleaseRecord } from './packed-release.ts'
 import { checkPassedAborts } from './passed-aborts.ts'
 import { checkPeerFeatures, describeLackingProtections, describeUnsharing } from './peer-features.ts'
-import { type AdapterOptions, type AdapterPlan, planAdapters, readAdapters } from './release-adapters.ts'
+import { type AdapterOptions, type AdapterPlan, findBreaking, planAdapters, readAdapters } from './release-adapters.ts'
 import { hashAsArchive, LEAST_SHARED_BYTES, measureArchived } from './release-archive.ts'
 import { buildContents, type ReleaseContents } from './release-contents.ts'
 import { type Correction, describeCorrection, findCorrection, findIrreversibleRelease } from './release-correction.ts'
@@ -130,10 +130,12 @@ function describeProgram(service: ServiceFile, files: readonly FoundFile[], stri
 async function isRunning(
   { contents, adapter }: ReleaseRecord,
   history: ReleaseHistory,
+  { oldApi = false }: ReleaseOptions,
   hashAsBefore: () => Promise<string>
 ): Promise<boolean> {
   const { newest, isBarred } = history
   if (newest === undefined || isBarred || (await isLost(newest))) return false
+  if (oldApi && findBreaking(history, [newest]) !== undefined) return false
   const running = await history.recordOf(newest)
   const hasAdapterToo = adapter !== null && adapter === running?.adapter
   const own = running !== undefined && running.files === undefined ? await hashAsBefore() : contents
@@ -255,7 +257,7 @@ export async function planRelease(
     texts: {},
     notes: []
   }
-  if (await isRunning(record, history, async () => identify(await hashAsArchive(contents.files)))) {
+  if (await isRunning(record, history, options, async () => identify(await hashAsArchive(contents.files)))) {
     const definition = define(previous!.version, { past: given?.past ?? 'subtype', future: given?.future })
     return { ...release, isUnchanged: true, definition }
   }
@@ -267,7 +269,7 @@ export async function planRelease(
   const { restored, superseded, skipped } = await chooseRestored(history, good, migrateOnce !== undefined)
   const ancestry = await history.checkAncestry(contents, faulty, options.force === true)
   checkNativeCode(contents.files, listArchitectures(hosts))
-  const { own, texts, notes, ...modules } = await planAdapters(service, given, history, correction)
+  const { texts, notes, ...modules } = await planAdapters(service, given, history, (correction && restored) ?? good)
   const irreversible = await findIrreversibleRelease(history)
   const corrected = correction && describeCorrection(history, correction, irreversible)
   const overtaken = describeSuperseded(superseded, migrateOnce !== undefined)
@@ -277,9 +279,8 @@ export async function planRelease(
     definition: define(history.nextVersion, modules, correction),
     record: {
       ...record,
-      adapter: own?.sha256 ?? null,
-      past: own?.past,
-      future: own?.future,
+      past: given?.past,
+      future: given?.future,
       irreversible,
       droppedData: await listDroppedData(history, restored, [...skipped, ...faulty], settings),
       corrects: faulty[0]?.version,

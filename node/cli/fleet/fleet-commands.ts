@@ -186,7 +186,11 @@ export const deployCommand = defineCommand<DeployOptions>({
       .option('--past <file>', 'with a service file: ship this adapter, which serves the clients of the previous API')
       .option(
         '--future <file>',
-        'with --past: ship this adapter, which serves the new API on hosts that run the old code'
+        'with --past or --old-api: ship this adapter, which serves the new API on hosts that run the old code'
+      )
+      .option(
+        '--old-api',
+        'after a breaking release has failed or was rolled back: this release has the API from before it'
       )
       .option('--force', 'with a service file: deploy a commit that lacks the changes of the running one')
       .option(

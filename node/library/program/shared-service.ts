@@ -30,10 +30,17 @@ const OWN_STEPS: ReadonlySet<string> = new Set(['drain', 'cut', 'accepts'])
  * @param Class the class of an object or simulation object that serves HTTP
  * @param like the other versions that run the same code
  * @param bypassed a version whose own clients need no translation. At that version, the class serves only the clients of `like`.
+ * @param passed earlier versions that have the API of the next link. Their requests go on as if they had been sent to that link.
  */
-export function sharedService(Class: ServiceClass, like: readonly number[], bypassed?: number): ServiceClass {
+export function sharedService(
+  Class: ServiceClass,
+  like: readonly number[],
+  bypassed?: number,
+  passed: readonly number[] = []
+): ServiceClass {
   // If the class is invalid, leave it to `pack` to report the error.
   if (typeof Class !== 'function' || typeof Class.prototype?.http !== 'function') return Class
+  const isPassed = (versions: readonly number[]): boolean => versions.some((one) => passed.includes(one))
   const Shared = class extends Class {
     readonly #versions: readonly number[]
     readonly #isBypassed: boolean
@@ -52,9 +59,11 @@ export function sharedService(Class: ServiceClass, like: readonly number[], bypa
     }
 
     override async http(step: Handed | Question): Promise<Value> {
+      if (step.step === 'shares' && isPassed(step.versions)) return true
       if (step.step === 'shares') return this.#hasSameCode(step.versions) || (await this.#isSharedBelow(step.versions))
       if (OWN_STEPS.has(step.step)) return await super.http(step)
       const { of, ...own } = step
+      if (of !== undefined && isPassed(of)) return await this.#delegate!.http(own)
       if (of === undefined ? this.#isBypassed : !this.#hasSameCode(of)) return await this.#delegate!.http(step)
       this.#isShared ??= await this.#isSharedBelow(this.#versions)
       return await (this.#isShared ? this.#delegate!.http({ ...own, of: this.#versions }) : super.http(own as Step))

@@ -232,7 +232,11 @@ const commonFields = ({ from, to }: ClassUpgrade, { upgrade }: ClassInForce) => 
 
 /** Defines the rollback of a class or program with hand-written simulation objects. The future and past simulation objects swap roles. */
 function rollBackWithSwappedAdapters(changed: ChangedClass, parts: Parts): ClassDefinition {
-  const { upgrade, replaced, former, undo, sameApi } = changed
+  const { upgrade, replaced, former, undo, sameApi, breaking, built } = changed
+  const adapting =
+    breaking === undefined
+      ? changed
+      : { ...changed, upgrade: breaking.upgrade, built: { ...built, modules: new Map(breaking.entry.bundled) } }
   const { from } = upgrade
   const { texts } = parts
   const old = replaced.upgrade
@@ -245,11 +249,11 @@ function rollBackWithSwappedAdapters(changed: ChangedClass, parts: Parts): Class
     ...commonFields(upgrade, replaced),
     object,
     transform: undo === undefined ? null : writtenTransform(from!, decodeVersion(upgrade).isProgram, undo, parts),
-    ways: [{ from: replaced.entry.hash, transform: handOver(changed, parts) }],
-    future: generateFuture(changed, parts),
-    past: needsNoAdapter(upgrade, old)
+    ways: [{ from: replaced.entry.hash, transform: handOver(adapting, parts) }],
+    future: generateFuture(adapting, parts),
+    past: needsNoAdapter(adapting.upgrade, old)
       ? 'subtype'
-      : passingForms(forwardBack(generatePast(changed, parts), changed, parts), changed, parts),
+      : passingForms(forwardBack(generatePast(adapting, parts), changed, parts), changed, parts),
     // The simulation object for the undone version already ran alongside the restored code, so the old permissions are enough.
     needs: old.needs ?? null
   }
@@ -285,7 +289,7 @@ function generateFuture({ upgrade, replaced, built }: ChangedClass, { texts, cop
   const name = `./${from}.future.js`
   const methods = withoutFormMethods(replaced.upgrade.interface.methods)
   texts[name] =
-    past === 'subtype'
+    past === 'subtype' || !decodeVersion(upgrade).isTranslating
       ? passingText(from!, methods, methods)
       : again(copyModule(`${to}.past`, past.module, collectModuleFiles(past.module, built.modules), copied))
   return name
@@ -316,7 +320,10 @@ function generatePast({ upgrade, replaced, built }: ChangedClass, { texts, copie
   const passing = `./${from}.passing.js`
   const keepsApi = past !== null && !decodeVersion(upgrade).isTranslating
   const methods = keepsApi ? replaced.upgrade.interface.methods : {}
-  texts[passing] = !keepsApi && isPlainService(own) ? AWAY : passingText(to, withoutFormMethods(own.methods), methods)
+  texts[passing] =
+    !keepsApi && isPlainService(own)
+      ? `${AWAY}export default Away\n`
+      : passingText(to, withoutFormMethods(own.methods), methods)
   texts[name] = served(passing)
   return name
 }
@@ -337,8 +344,8 @@ function passingForms(past: string, { upgrade, replaced }: ChangedClass, { texts
  * The past simulation object for an HTTP service that had no future simulation object. It tells clients to retry later, when a
  * corrected version may be running.
  */
-const AWAY = `import { HttpSimulation } from 'upstart-peer/http'
-export default class Away extends HttpSimulation {
+export const AWAY = `import { HttpSimulation } from 'upstart-peer/http'
+class Away extends HttpSimulation {
   async fetch() {
     return new Response('this version was rolled back; a later one will serve you\\n', { status: 503, headers: { 'retry-after': '60' } })
   }

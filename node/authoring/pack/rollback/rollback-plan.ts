@@ -30,6 +30,7 @@ export interface ClassRollback {
   skipped?: CorrectedVersions['skipped']
   /** Those of them that have the API of the restored version, after that version itself. */
   sameApi?: CorrectedVersions['sameApi']
+  breaking?: CorrectedVersions['breaking']
 }
 
 /** What the rollback of a release restores if the previous version is faulty or superseded (SPEC U34, U40). */
@@ -37,6 +38,8 @@ export interface CorrectedVersions {
   good: ClassInForce
   skipped: readonly ClassInForce[]
   sameApi: readonly number[]
+  /** The skipped version, with its modules, whose breaking change the release has inherited. The rollback swaps its adapters. */
+  breaking: ClassInForce | undefined
 }
 
 export interface RollbackPlan {
@@ -63,12 +66,12 @@ export function planRollback(
 /** Plans the rollback of a correction, which goes back to the last good version. */
 export function planCorrectionRollback(
   { version, classes }: Pick<Manifest, 'version' | 'classes'>,
-  { good, skipped, sameApi }: CorrectedVersions
+  { good, skipped, sameApi, breaking }: CorrectedVersions
 ): RollbackPlan {
   return {
     version: version + 1,
     description: describeRollback(skipped[0]!.entry.content.version),
-    classes: [{ upgrade: classes[0]!, replaced: good, isServer: false, skipped, sameApi }]
+    classes: [{ upgrade: classes[0]!, replaced: good, isServer: false, skipped, sameApi, breaking }]
   }
 }
 

@@ -77,6 +77,7 @@ function listRepeatedFlags(options: DeployOptions): string[] {
   return [
     ...(past === undefined ? [] : ['--past', past]),
     ...(future === undefined ? [] : ['--future', future]),
+    ...(options.oldApi === true ? ['--old-api'] : []),
     ...(force === true ? ['--force'] : []),
     ...(migrateOn === undefined ? [] : ['--migrate-on', migrateOn]),
     ...(options.strict ? [] : ['--no-strict']),

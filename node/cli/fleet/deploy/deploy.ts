@@ -532,6 +532,7 @@ function readFleet(steps: Steps<DeployOptions>): Promise<Fleet> {
 
 function refuseReleaseFlags(options: DeployOptions): void {
   if (options.migrateOn !== undefined) throw conflict('--migrate-on needs a service file')
+  if (options.oldApi === true) throw conflict('--old-api needs a service file')
   const misplaced = (['past', 'future', 'force'] as const).find((name) => options[name] !== undefined)
   if (misplaced !== undefined)
     throw conflict(`--${misplaced} is only for a service file, and not for numbered directories`)

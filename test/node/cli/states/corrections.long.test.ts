@@ -174,7 +174,7 @@ describe('a correction', function () {
     assert.deepEqual([read('a', 'starts.txt'), read('b', 'starts.txt')], ['good good fixed good', 'good'])
   })
 
-  it('U34: replaces the adapter of the faulty version, or drops it together with its file', async () => {
+  it('U34: replaces the adapter of the faulty version, or drops it', async () => {
     const old = await freePort()
     const newer = await freePort()
     await fleet.start('a', { proxy: [`Web=127.0.0.1:${old}`, `Web@2=127.0.0.1:${newer}`] })
@@ -183,17 +183,23 @@ describe('a correction', function () {
     await deploy({ ...release('faulty', { path: '/v2' }), ...adapters }, '--past web/past.ts --future web/future.ts')
     assert.equal(await get(old), 'faulty lacks /wrong')
     await fleet.upstart('abort 2')
-    assert.equal(await deploy({ ...release('fixed', { path: '/v2' }), 'past.ts': adapter('/v2') }), 'done')
+    assert.equal(
+      await deploy(
+        { ...release('fixed', { path: '/v2' }), 'past.ts': adapter('/v2') },
+        '--past web/past.ts --future web/future.ts'
+      ),
+      'done'
+    )
     assert.deepEqual([await get(old), await get(newer, '/v2'), await get(newer)], ['fixed', 'fixed', 'fixed lacks /'])
     await fleet.upstart('undo')
     await untilRuns(4, 'a')
     assert.deepEqual([await get(old), await get(old, '/x'), await get(newer, '/v2')], ['good', 'good lacks /x', 'good'])
 
-    await deploy(release('plain'))
+    await deploy(release('plain'), '--old-api')
     assert.deepEqual([await get(old), await get(old, '/x')], ['plain', 'plain lacks /x'])
     await deploy(release('broken', { path: '/v2', exits: 'at once' }), '--past web/past.ts')
     rmSync(fleet.path('web/past.ts'))
-    assert.equal(await deploy(release('reverted')), 'done')
+    assert.equal(await deploy(release('reverted'), '--old-api'), 'done')
     assert.deepEqual([await get(old), await get(old, '/x')], ['reverted', 'reverted lacks /x'])
   })
 
