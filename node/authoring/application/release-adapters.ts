@@ -39,7 +39,6 @@ export interface AdapterPlan {
   /** The fields of the definition. */
   past: ModulePath | 'subtype'
   future?: ModulePath | undefined
-  again?: number | undefined
   /** The sources of the generated modules. */
   texts: Record<string, string>
   notes: string[]
@@ -164,7 +163,7 @@ function planNewApi(name: string, own: Adapters, superseded: Superseded, previou
   const { older, newer, isUndone } = superseded
   const past = encodeModule(name, { role: 'supersedingPast' })
   const texts = { [past]: wrapAdapter(own.past!, older, isUndone ? undefined : previous, newer) }
-  if (own.future === undefined || isUndone) return { past, future: own.future, again: newer[0], texts, notes: [] }
+  if (own.future === undefined || isUndone) return { past, future: own.future, texts, notes: [] }
   // Until a peer has upgraded, the previous version serves the new API. Only the rollback needs the author's adapter.
   const future = encodeModule(name, { role: 'supersedingFuture' })
   const text = `${SHARED}export { default as Future } from '${own.future}'\nexport default PassingService\n`

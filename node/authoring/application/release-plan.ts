@@ -147,7 +147,7 @@ async function isRunning(
   })
 }
 
-type Modules = Pick<AdapterPlan, 'past' | 'future' | 'again'>
+type Modules = Pick<AdapterPlan, 'past' | 'future'>
 
 /** Returns the fields that every version of the service has. */
 function describeClass(service: ServiceFile, { files }: ReleaseContents, schedule: Schedule, options: ReleaseOptions) {
@@ -235,7 +235,7 @@ export async function planRelease(
   const contents = await buildContents(service, output, readable && { record: await history.recordOf(readable) })
   const identify = (files: string): string => hash('sha256', JSON.stringify([files, settings, hosts.labels ?? null]))
   const record = beginRecord(service, contents, identify(contents.sha256), given?.sha256)
-  const define = (version: number, { past, future, again }: Modules, correction?: Correction): UpgradeDefinition => {
+  const define = (version: number, { past, future }: Modules, correction?: Correction): UpgradeDefinition => {
     const isFirst = previous === undefined || version === history.versions[0]!.version
     const { replaces, ways } = describeReplaced(correction)
     const succession = { past, future, rehearse, ways }
@@ -243,7 +243,7 @@ export async function planRelease(
     const named = runHost ? [{ kind: 'migrateOnce', ...runHost } as const] : []
     const own = describeClass(service, contents, { when, constraints: [...constraints, ...named] }, options)
     const classes = { [settings.name]: { ...own, ...(isFirst ? { new: true } : succession) } }
-    return defineUpgrade({ version, description: contents.description, replaces, again, classes } as LaterUpgrade)
+    return defineUpgrade({ version, description: contents.description, replaces, classes } as LaterUpgrade)
   }
   const release = {
     history,
