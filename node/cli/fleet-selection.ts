@@ -187,7 +187,7 @@ export class FleetSelection {
   #applyContext(command: Command, context: FleetContext): void {
     this.context = context
     command.setOptionValue('contextFile', context.file)
-    const given = command.optsWithGlobals<FleetOptions & { data?: string; export?: string }>()
+    const given = command.optsWithGlobals<FleetOptions & { data?: string; export?: string; turns?: boolean }>()
     const fill = (target: Command, name: keyof FleetOptions, value: string | string[] | undefined): void => {
       if (given[name] === undefined && value !== undefined && value.length > 0)
         target.setOptionValueWithSource(name, value, 'config')
@@ -203,6 +203,9 @@ export class FleetSelection {
       })
     if (hasOption(command, '--peer')) fill(command, 'peer', context.addresses)
     const { role } = definitionOf(command)!
-    if (role !== undefined && given.signWith === undefined) fill(command, 'sign', context.keysOf(role))
+    if (role === undefined || given.signWith !== undefined) return
+    // `undo --no-turns` signs an operator command in addition to the rollback.
+    const operatorKeys = given.turns === false ? context.keysOf('operator') : []
+    fill(command, 'sign', [...new Set([...context.keysOf(role), ...operatorKeys])])
   }
 }

@@ -15,7 +15,7 @@ import { type AnnexFields, type Fault, MAX_FAULTS } from '../../src/overlay/prot
 import type { AdoptionOrder, Effect, Event, HostCommand, Submitted } from '../../src/overlay/protocol/events.ts'
 import type { Message } from '../../src/overlay/protocol/messages.ts'
 import { isExpendable } from '../../src/overlay/protocol/snapshot.ts'
-import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
+import type { ScheduleFacts, ScheduleResult } from '../../src/schedule/custom-api.ts'
 import type { Bundles } from '../bundles/bundles.ts'
 import type { Logs } from '../config/log-levels.ts'
 import type { LockChange } from '../network/operator-protocol.ts'
@@ -54,6 +54,8 @@ export interface Upcalls {
   migrateOnce: [effect: Extract<Effect, { type: 'migrate-once' }>]
   /** The core wants an event whenever the load crosses one of these thresholds, in calls per second. */
   watchLoad: [thresholds: readonly number[]]
+  /** A scheduling function needs the recent calls per second of an object. */
+  readLoad: [object: string, report: (callsPerSecond: number) => void]
   /** A dial requested by the core has finished. `error` is set if it failed. */
   dialled: [peer: string, addresses: readonly string[], error?: unknown]
   /** Another process signs records with this peer's key. The addresses come from those records. */
@@ -74,7 +76,7 @@ export interface EventLoopInit {
   network: PeerNetwork
   bundles: Bundles
   /** Runs the code of a custom schedule. Rejects if it fails. */
-  ask(bundle: string, module: string, facts: ScheduleFacts): Promise<unknown>
+  ask(bundle: string, module: string, facts: ScheduleFacts): Promise<ScheduleResult>
   upcalls: EventEmitter<Upcalls>
   logs: Logs
   /** The bandwidth limit for uploading bundle pieces, in bytes per second, or null for no limit. @default null */
@@ -389,9 +391,14 @@ export class EventLoop {
   }
 
   async #askSchedule({ question, bundle, module, facts }: Extract<Effect, { type: 'ask-schedule' }>): Promise<void> {
+    let measured = 0
+    this.#init.upcalls.emit('readLoad', facts.object, (load) => {
+      measured = load
+    })
+    const { callsPerSecond = measured } = facts
     try {
-      const value = await this.#init.ask(bundle, module, facts)
-      this.post({ type: 'schedule-answer', question, value })
+      const { value, readsLoad } = await this.#init.ask(bundle, module, { ...facts, callsPerSecond })
+      this.post({ type: 'schedule-answer', question, value, readsLoad, callsPerSecond })
     } catch (error) {
       const failure = errorMessage(error)
       this.#init.logs.overlay.warn({ module, failure }, 'a custom schedule failed, so the upgrade keeps waiting')

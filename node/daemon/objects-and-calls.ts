@@ -166,6 +166,7 @@ function createCounting(
     }
   })
   upcalls.on('watchLoad', (thresholds) => metrics.watchLoad(thresholds))
+  upcalls.on('readLoad', (object, report) => report(metrics.readLoad(object)))
   const isFailure: IsFailure = (object, status) => isFailureStatus(status, serving(object)?.process.failureStatuses)
   const published = (object: string) => core.objects.get(object)?.publishedTraffic?.recent
   return { metrics, isFailure, served: new ServedCalls({ metrics, isFailure, published, onFrontPage, now: Date.now }) }

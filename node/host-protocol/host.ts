@@ -6,7 +6,7 @@
 import type { Socket } from 'node:net'
 import type { Crash } from '../../src/errors.ts'
 import type { FailureStatus } from '../../src/http-method.ts'
-import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
+import type { ScheduleFacts, ScheduleResult } from '../../src/schedule/custom-api.ts'
 import type {
   ApplicationDescription,
   ApplicationProgram
@@ -377,7 +377,7 @@ export interface Host {
   /** Starts a process in which the plan's simulation objects are constructed and ready for calls. */
   warmCallerSide(plan: CallerSidePlan, outward: CallerSideOutward): Promise<CallerSideProcess>
   /** Runs a custom schedule in a separate process with a timeout. Rethrows any error from the schedule. */
-  ask(module: string, facts: ScheduleFacts): Promise<unknown>
+  ask(module: string, facts: ScheduleFacts): Promise<ScheduleResult>
   /** Imports a module in a separate process. Rethrows any error from the import. */
   probe(module: string): Promise<void>
   /** Starts a sandboxed process that reads states with a module of the peer. Hosts without processes omit this method. */

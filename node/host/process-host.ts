@@ -7,7 +7,7 @@ import { z } from 'zod'
 import { cached } from '../../src/caches.ts'
 import { isSystemError } from '../../src/error-codes.ts'
 import { nameSchema, versionSchema } from '../../src/names.ts'
-import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
+import type { ScheduleFacts, ScheduleResult } from '../../src/schedule/custom-api.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import {
   checkFeatures,
@@ -466,14 +466,14 @@ export class ProcessHost implements ServerHost {
     }
   }
 
-  async ask(module: string, facts: ScheduleFacts): Promise<unknown> {
+  async ask(module: string, facts: ScheduleFacts): Promise<ScheduleResult> {
     const { askTimeoutMs } = this.#settings
     const settings = { ...this.#settings, maxResidentBytes: ASK_RESIDENT_BYTES, maxFrameBytes: ASK_FRAME_BYTES }
     const places = { writable: [], readable: [dirname(module)] }
     const hosted = await this.#start(['schedule'], places, () => undefined, {}, settings)
     try {
       const late = () => new Error(`no response within ${exactDuration(askTimeoutMs)}`)
-      return await within(hosted.conversation.request('ask', module, facts), askTimeoutMs, late)
+      return (await within(hosted.conversation.request('ask', module, facts), askTimeoutMs, late)) as ScheduleResult
     } finally {
       await hosted.kill('the schedule has been evaluated')
     }

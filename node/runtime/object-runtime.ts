@@ -20,7 +20,7 @@ import {
   PROGRAM_ADDRESS,
   START_EARLY
 } from '../../src/http-method.ts'
-import type { ScheduleContext, ScheduleFacts } from '../../src/schedule/custom-api.ts'
+import type { ScheduleContext, ScheduleFacts, ScheduleResult } from '../../src/schedule/custom-api.ts'
 import type {
   GroupMember,
   HostedObject,
@@ -535,11 +535,16 @@ async function importClass(module: string): Promise<Construct> {
 }
 
 /** Runs a custom schedule and returns its result without validating it. */
-export async function runSchedule(module: string, facts: ScheduleFacts): Promise<unknown> {
+export async function runSchedule(module: string, facts: ScheduleFacts): Promise<ScheduleResult> {
   const schedule: (context: ScheduleContext) => unknown = await importDefault(module)
   // This is loaded on demand, because few processes evaluate a schedule.
   const { contextOf } = await import('../../src/schedule/custom-api.ts')
-  return await schedule(contextOf(facts))
+  let readsLoad = false
+  const onLoadRead = (): void => {
+    readsLoad = true
+  }
+  const value = await schedule(contextOf(facts, onLoadRead))
+  return { value, readsLoad }
 }
 
 /** Imports the default export of a module. Throws if it is neither a class nor a function. */

@@ -159,6 +159,10 @@ export class Clients {
     else this.#watching.delete(machine)
   }
 
+  readLoad(node: number, object: string): number {
+    return object === this.#object ? this.load.of(node) : 0
+  }
+
   /** Called once per second. Periodically reports the current load to the machines whose schedules depend on it. */
   measure(): void {
     const { now } = this.#fleet.kernel

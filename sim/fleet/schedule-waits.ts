@@ -81,16 +81,16 @@ export class ScheduleWaits {
       isVariable = true
       return value
     }
-    const event = ask({
-      ...context,
-      get now() {
-        return noting(context.now)
-      },
-      random: () => noting(context.random())
-    })
+    // A copy of the context would read the load.
+    const { now, random } = context
+    const event = ask(
+      Object.defineProperties(context, { now: { get: () => noting(now) }, random: { value: () => noting(random()) } })
+    )
     const { hasFailed, inMs } = readEvent(event)
-    // A peer runs failed code again by itself.
-    const isTimed = isVariable && (hasFailed || inMs !== undefined)
+    // A peer runs code again by itself if it has failed or has read the load.
+    const runsAgain = hasFailed || inMs !== undefined || event.readsLoad === true
+    const followsLoad = event.readsLoad === true && this.#fleet.scenario.calls.overDay !== undefined
+    const isTimed = runsAgain && (isVariable || followsLoad)
     if (isTimed) this.#convergence.allowWait(Math.max(POLLING_MS, inMs ?? 0))
     const { peer } = context.self
     this.#answers.set(peer, { ...this.#answers.get(peer), [`${context.object} ${module}`]: { hasFailed, isTimed } })

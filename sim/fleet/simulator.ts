@@ -526,6 +526,7 @@ export class Simulator implements Fleet {
         else downtime.onStopped(node, object)
         measures.onChange()
       },
+      readLoad: (node, object) => this.clients.readLoad(node, object),
       onWatched: (node, isWatched) => this.clients.onWatched(this.machines[node]!, isWatched),
       onServing: (node, version, object) => {
         this.#options.witness?.onServing(node, object, version)

@@ -84,6 +84,8 @@ export interface MachineContext {
   onStopped(node: number, object: string | undefined): void
   /** Called when the peer's schedules start or stop depending on its load. */
   onWatched(node: number, isWatched: boolean): void
+  /** Returns an object's share of the fleet's calls per second. */
+  readLoad(node: number, object: string): number
 }
 
 type EffectOf<Type extends Effect['type']> = Extract<Effect, { type: Type }>
@@ -301,7 +303,7 @@ export class Machine implements ObservedMachine, HostContext {
       case 'migrate-once':
         return this.#context.migrate(this.index, effect)
       case 'ask-schedule':
-        return this.#completeLater(world.answerOf(effect))
+        return this.#completeLater(world.answerOf(effect, this.#readLoad(effect.facts.object)))
       case 'answer':
         return this.#context.onAnswer(this.index, effect)
       case 'alarm':
@@ -336,6 +338,10 @@ export class Machine implements ObservedMachine, HostContext {
     const event = world.packed.answerRehearsal(effect, version, startsVersion && this.isBroken(version))
     if (!startsVersion) return this.#completeLater(event)
     kernel.after(this.host.drawRehearsalMs(version), EventKind.completion, this.index, this.process, event)
+  }
+
+  #readLoad(object: string): number {
+    return this.#context.readLoad(this.index, object) + (this.#load?.added ?? 0)
   }
 
   #announceAssets(): void {
@@ -673,6 +679,10 @@ class LoadMeter {
 
   constructor(report: (event: Event) => void) {
     this.#report = report
+  }
+
+  get added(): number {
+    return this.#added
   }
 
   watch(thresholds: readonly number[]): void {

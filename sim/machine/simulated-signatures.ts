@@ -355,18 +355,23 @@ export class SigningWorld {
     return new TextEncoder().encode(text)
   }
 
-  /** Evaluates a custom schedule using the scenario's code. */
-  answerOf({ question, bundle, module, facts }: Extract<Effect, { type: 'ask-schedule' }>): Event {
+  /** Evaluates a custom schedule using the scenario's code. @param load the present calls per second of the object */
+  answerOf({ question, bundle, module, facts }: Extract<Effect, { type: 'ask-schedule' }>, load: number): AnswerEvent {
+    const { callsPerSecond = load } = facts
+    let readsLoad = false
     const ask = (context: ScheduleContext): AnswerEvent => {
       try {
         const code = this.schedules.get(bundle)?.[module]
         if (code === undefined) throw new Error(`the scenario has no code for ${module}`)
-        return { type: 'schedule-answer', question, value: code(context) }
+        const value = code(context)
+        return { type: 'schedule-answer', question, value, readsLoad, callsPerSecond }
       } catch (error) {
         return { type: 'schedule-answer', question, failure: (error as Error | undefined)?.message ?? String(error) }
       }
     }
-    const context = contextOf(this.packed.presentFacts(facts))
+    const context = contextOf(this.packed.presentFacts({ ...facts, callsPerSecond }), () => {
+      readsLoad = true
+    })
     return this.scheduleObserver?.observe(module, context, ask) ?? ask(context)
   }
 

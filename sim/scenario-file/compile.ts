@@ -70,7 +70,9 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
   checkLabels(document, places, enclosed.inventory, new Set(inventory?.rows.map(({ name }) => name)))
   checkGroups(document, enclosed.inventory, made)
   // A canary that knows all hosts need not wait for others to appear. No peer of a larger fleet knows them all.
-  const remembersHosts = files.isApplication && peers <= (document.limits.view ?? DEFAULT_LIMITS.view)
+  // A scheduling function is also told of the members that a restarted peer only remembers.
+  const readsHosts = files.isApplication || made.some(({ code }) => Object.keys(code ?? {}).length > 0)
+  const remembersHosts = readsHosts && peers <= (document.limits.view ?? DEFAULT_LIMITS.view)
   const strict = document.strict ?? peers <= STRICT_PEERS
   const bare = scenario({
     seed,

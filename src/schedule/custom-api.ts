@@ -1,7 +1,7 @@
 /** The input and the return value of a custom schedule's function. */
 import { Generator } from '../prng.ts'
 
-/** The state of a peer, according to its signed record. */
+/** The state of a peer, according to its last known record. */
 export interface ScheduledPeer {
   readonly peer: string
   readonly group: string | null
@@ -11,6 +11,9 @@ export interface ScheduledPeer {
   readonly lowest: number
   readonly highest: number
   readonly phase: string
+  /** Whether this peer is in contact with that peer. If it is not, the other fields may be outdated. */
+  readonly reachable: boolean
+  /** Whether that peer is reachable and serves the object. */
   readonly serving: boolean
   /** The reason why the peer rolled back from the new version, or null if it did not. */
   readonly failed: string | null
@@ -24,16 +27,19 @@ export interface ScheduleFacts {
   readonly self: ScheduledPeer
   /** This peer's position in the order of the upgrade, from 0 to 1. It never changes for a given upgrade. */
   readonly place: number
+  /** The peers that this peer gossips with. A neighbour that goes down leaves this list. */
   readonly neighbours: readonly ScheduledPeer[]
-  /** The other known members of this peer's group. */
+  /** The other members of this peer's group, including those that are down. */
   readonly group: readonly ScheduledPeer[]
   /** The numbers of peers in the fleet, including this peer. They are exact if this peer knows all peers, and estimates otherwise. */
   readonly census: { readonly known: number; readonly run: number; readonly simulate: number; readonly failed: number }
   /** Whether an operator has approved the upgrade. */
   readonly approved: boolean
+  /** The calls per second that the object has served on this peer in the last ten seconds, without health checks. */
+  readonly callsPerSecond: number
   /** This node's wall-clock time in Unix milliseconds. */
   readonly now: number
-  /** The seed of `random`, which is different for each run of the code. */
+  /** The seed of `random`, which is new for each run, except for a run that confirms the previous answer. */
   readonly seed: number
 }
 
@@ -49,7 +55,21 @@ export interface ScheduleContext extends Omit<ScheduleFacts, 'seed'> {
  */
 export type ScheduleAnswer = { go: true; inMs?: number } | { wait: string; inMs?: number }
 
-export function contextOf({ seed, ...facts }: ScheduleFacts): ScheduleContext {
+/** The outcome of a run. `value` has not been validated. */
+export interface ScheduleResult {
+  readonly value: unknown
+  /** Whether the function has read `callsPerSecond`. Only such a function has to run again as the load changes. */
+  readonly readsLoad: boolean
+}
+
+export function contextOf({ seed, ...facts }: ScheduleFacts, onLoadRead?: () => void): ScheduleContext {
   const generator = new Generator(seed)
-  return { ...facts, random: () => generator.fraction() }
+  return {
+    ...facts,
+    get callsPerSecond() {
+      onLoadRead?.()
+      return facts.callsPerSecond
+    },
+    random: () => generator.fraction()
+  }
 }

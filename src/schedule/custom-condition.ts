@@ -3,16 +3,24 @@
  * in a separate process, and the core only sees its last result or failure.
  */
 import { z } from 'zod'
-import type { ScheduleAnswer } from './custom-api.ts'
+import type { ScheduleAnswer, ScheduleFacts } from './custom-api.ts'
 import { formatDuration } from './duration.ts'
-import { type Condition, MAX_DELAY_MS } from './schedule.ts'
+import { type Condition, conditionsOf, MAX_DELAY_MS } from './schedule.ts'
 import { type Progress, proceed, type Verdict, wait } from './verdict.ts'
 
-/** The minimum time between two runs of the code. */
+/** The minimum time between two runs of the code while an object waits. */
 export const MIN_INTERVAL_MS = 5_000
 /** The maximum number of neighbours, and of group members, in the input of the code. */
 export const MAX_PEERS_LISTED = 64
+/** The load is averaged over this many seconds. */
+export const LOAD_SECONDS = 10
 const MAX_REASON_LENGTH = 200
+
+/** The input as the core knows it. If it lacks the load, the driver adds the present one. */
+export type UnmeasuredFacts = Omit<ScheduleFacts, 'callsPerSecond'> & { readonly callsPerSecond?: number | undefined }
+
+export const listCustomModules = (condition: Condition): string[] =>
+  [...conditionsOf(condition)].flatMap((one) => (one.kind === 'custom' ? [one.module] : []))
 
 const inMs = z.int().min(0).max(MAX_DELAY_MS).optional()
 const answerSchema = z.union([
@@ -36,6 +44,8 @@ export function readAnswer(value: unknown): ScheduleAnswer {
 export type CustomAnswer =
   | { known: 'asked' }
   | { known: 'answer'; answer: ScheduleAnswer; inMs: number | undefined }
+  /** The code has answered, but the peer does not act on that yet. */
+  | { known: 'delayed'; reason: string; inMs: number | undefined }
   | { known: 'failure'; reason: string; againMs: number; inMs: number | undefined }
 
 /** After a failure it is unknown whether the condition holds, so an enclosing `not` waits too. */
@@ -47,6 +57,8 @@ export function evaluateCustom(
   switch (last.known) {
     case 'asked':
       return { ...wait('custom', progress, `${module} has not returned a result yet`), unsure: true }
+    case 'delayed':
+      return { ...wait('turn', progress, last.reason, last.inMs), unsure: true }
     case 'failure': {
       const sentence = `${module} failed: ${last.reason}; it runs again after ${formatDuration(last.againMs)}`
       return { ...wait('custom', progress, sentence, last.inMs), unsure: true }

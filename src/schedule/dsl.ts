@@ -228,10 +228,10 @@ export function byClass(classes: Record<string, Condition>, otherwise: Condition
 }
 
 /**
- * A condition that is written in code. `module` is a file next to upgrade.ts whose default export is a ScheduleFunction. Each
+ * A condition that is written in code. `module` is relative to upgrade.ts, and its default export is a ScheduleFunction. Each
  * node runs it in a separate process for at most ten seconds. It can only decide whether to upgrade or to wait.
  */
-export function custom(module: `./${string}`): Condition {
+export function custom(module: `./${string}` | `../${string}`): Condition {
   return checked({ kind: 'custom', module }, 'custom')
 }
 

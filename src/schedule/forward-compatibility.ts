@@ -4,6 +4,7 @@
  * upgrade logs. The unrecognized kind is read as `unknown`, and the peer does not upgrade.
  */
 import { z } from 'zod'
+import { listCustomModules } from './custom-condition.ts'
 import {
   type Condition,
   type Constraint,
@@ -30,11 +31,22 @@ const tolerant = <Known>(schema: z.ZodType<Known>): z.ZodType<Known | Unknown> =
     return z.NEVER
   })
 
-export const readConditionSchema: z.ZodType<Condition> = tolerant(whenSchema)
+const OUTSIDE = 'a module must be inside the bundle'
+
+/** Only an author may name a module in a parent directory. `pack` moves it into the bundle. */
+const staysInBundle = (condition: Condition): boolean =>
+  !listCustomModules(condition).some((module) => module.startsWith('../'))
+
+const signedConstraintSchema = constraintSchema.refine(
+  (one) => one.kind !== 'notWhile' || staysInBundle(one.condition),
+  OUTSIDE
+)
+
+export const readConditionSchema: z.ZodType<Condition> = tolerant(whenSchema.refine(staysInBundle, OUTSIDE))
 
 export const readScheduleSchema: z.ZodType<Schedule> = z.strictObject({
   when: readConditionSchema,
-  constraints: z.array(tolerant<Constraint>(constraintSchema)).max(MAX_CONSTRAINTS)
+  constraints: z.array(tolerant<Constraint>(signedConstraintSchema)).max(MAX_CONSTRAINTS)
 })
 
 /** Describes the innermost kind that contains the first validation error. `because` is empty if the kind itself is unknown. */

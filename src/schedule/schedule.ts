@@ -181,8 +181,8 @@ const leaf = [
     module: z
       .string()
       .refine(
-        (module) => pathSchema.safeParse(module.replace(/^\.\//, '')).success,
-        'the module must be a path relative to upgrade.ts, like "./schedule.ts"'
+        (module) => pathSchema.safeParse(module.replace(/^\.\/|^(\.\.\/)+/, '')).success,
+        'the module must be a path relative to upgrade.ts, like "./schedule.ts" or "../schedule.ts"'
       )
   }),
   z.strictObject({ kind: z.literal('manual') }),

@@ -26,7 +26,7 @@ import { asCallError, encoded } from '../../node/host-protocol/ipc.ts'
 import { importDefault, makeCallerSideLinks, ObjectRuntime, runSchedule } from '../../node/runtime/object-runtime.ts'
 import { Transform } from '../../node/runtime/transform.ts'
 import { CallError } from '../../src/errors.ts'
-import type { ScheduleFacts } from '../../src/schedule/custom-api.ts'
+import type { ScheduleFacts, ScheduleResult } from '../../src/schedule/custom-api.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import type { Value } from '../../src/versions/author-api.ts'
 
@@ -101,7 +101,7 @@ export class InlineHost implements Host {
     }
   }
 
-  ask(module: string, facts: ScheduleFacts): Promise<unknown> {
+  ask(module: string, facts: ScheduleFacts): Promise<ScheduleResult> {
     const { askTimeoutMs } = this.#settings
     return within(
       runSchedule(module, facts),

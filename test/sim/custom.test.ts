@@ -21,9 +21,9 @@ function upgraded(code: ScheduleCode[string], peers = PEERS, fields: Partial<Sce
     {
       prepare: ({ machines, kernel, world }) => {
         const { answerOf } = world
-        world.answerOf = (effect) => {
+        world.answerOf = (effect, load) => {
           asked += 1
-          return answerOf.call(world, effect)
+          return answerOf.call(world, effect, load)
         }
         for (const machine of machines) {
           const { onServing } = machine

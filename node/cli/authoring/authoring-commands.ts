@@ -96,6 +96,10 @@ export const undoCommand = defineCommand<UndoOptions>({
         '--append',
         'if other services have later versions, ship the previous code of this service as an ordinary version after them'
       )
+      .option(
+        '--no-turns',
+        'let all peers stop at once, although the version had its own scheduling function; this needs an operator key too'
+      )
       .option('--restore-data', 'also return to the data that the hosts have kept from before the release')
       .option(
         '--force',

@@ -38,6 +38,7 @@ import {
   stepToDeploy
 } from '../../operator/remedies/version-remedies.ts'
 import type { Obstacle } from '../../operator/rollout/peer-obstacles.ts'
+import { skipTurns } from '../../operator/rollout/rollback-turns.ts'
 import { findOpenAbort, findRemovedName, isRemoved, listAbortsOf } from '../../operator/rollout/upgrade-end.ts'
 import { nameOf } from '../../operator/status/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
@@ -62,12 +63,15 @@ import { findUpgradeObstacles, withObstacles } from '../rollout/obstacles.ts'
 import { describeUncheckedReplacement } from '../rollout/server-summary.ts'
 import { FleetCode } from './fleet-code.ts'
 import { adviseSigning, withNextSteps } from './next-steps.ts'
+import { announceTurns, endTurns, planTurns } from './undo-turns.ts'
 
 export interface UndoOptions extends ConnectionOptions, SigningOptions {
   out?: string
   append?: boolean
   /** Set by `deploy`, which cannot ask whether data may be dropped. */
   undoOnFailure?: boolean
+  /** It is false for `--no-turns`. */
+  turns?: boolean
   restoreData?: boolean
   yes?: boolean
   /** Whether to restore code that has failed on the schema of the shared database, or that is older than the last release that ran. */
@@ -265,10 +269,12 @@ export async function undo(
       after: isNewest ? undefined : { ...status.head, classes },
       out: path,
       expiresMs: expiresAt(Date.now()),
-      signers: () => {
+      signers: async (rollback) => {
         // Only now is it certain that there is a rollback, on which the advice of the refusal relies.
         if (!isNewest) checkAppended(status, undone, name!, options)
-        return readSigners(options)
+        const turns = planTurns(status, upgrade.envelope, rollback, options.turns !== false)
+        if (turns !== undefined) await announceTurns(turns, terminal, { ...options, name })
+        return await readSigners(options)
       },
       check: (entry) => lacksSignatures(trust, entry)
     })
@@ -296,15 +302,29 @@ export async function undo(
       ...listRefusingGroups(status, undone),
       ...describeReturningCallers(manifest)
     ])
-    if (!answer.json.injected) return noted
-    const obstacles = await findUpgradeObstacles(connection, { hash: answer.json.hash, content: manifest })
-    // Waiting is pointless while an abort stops the rollback, and the obstacle says what to do instead.
-    const aborted = findOpenAbort(status, { classes: undone.classes, application: undone.application && 'rollback' })
-    const isAborted = aborted !== undefined && manifest.replaces?.includes(aborted.hash) !== true
-    const next = isAborted ? [] : advise('wait', 'see its progress', upstart`wait ${manifest.version}`)
-    const advised = withObstacles(withNextSteps(noted, next), obstacles)
-    return { ...advised, json: { ...answer.json, ...advised.json } }
+    const skipsTurns = options.turns === false && planTurns(status, upgrade.envelope, manifest, false) !== undefined
+    if (!answer.json.injected) {
+      const later = `once it has been sent: ${formatRemedy([skipTurns(manifest.version)])}`
+      return skipsTurns ? withNotes(noted, [later]) : noted
+    }
+    if (skipsTurns) await endTurns(connect, options, answer.json)
+    return await adviseAfterSending(connection, status, { undone, manifest, sent: answer.json }, noted)
   })
+}
+
+async function adviseAfterSending(
+  connection: Connection,
+  status: Status,
+  { undone, manifest, sent }: { undone: LoggedUpgrade; manifest: Manifest; sent: UndoResult },
+  noted: Answer
+): Promise<Answer<UndoResult>> {
+  const obstacles = await findUpgradeObstacles(connection, { hash: sent.hash, content: manifest })
+  // Waiting is pointless while an abort stops the rollback, and the obstacle says what to do instead.
+  const aborted = findOpenAbort(status, { classes: undone.classes, application: undone.application && 'rollback' })
+  const isAborted = aborted !== undefined && manifest.replaces?.includes(aborted.hash) !== true
+  const next = isAborted ? [] : advise('wait', 'see its progress', upstart`wait ${manifest.version}`)
+  const advised = withObstacles(withNextSteps(noted, next), obstacles)
+  return { ...advised, json: { ...sent, ...advised.json } }
 }
 
 /**

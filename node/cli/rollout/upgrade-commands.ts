@@ -344,7 +344,7 @@ export const hastenCommand = defineStatement({
   name: 'hasten',
   summary: 'skip the conditions of a schedule',
   description:
-    'skip the conditions in the schedule of an upgrade, and its rehearsal; its constraints and pauses still apply',
+    'skip the conditions in the schedule of an upgrade, its rehearsal, and the turns that a rollback takes in place of a scheduling function; its constraints and pauses still apply',
   examples: {
     'hasten 2 --sign operator': 'roll out an urgent fix without canaries, delays or rehearsals'
   },

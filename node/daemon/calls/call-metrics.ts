@@ -1,6 +1,6 @@
 /**
  * Reports call statistics to the core. The calls of each object are reported in windows of a few seconds. The
- * load is measured only while a schedule depends on it, and is reported when it crosses a threshold.
+ * load of the whole peer is measured only while a schedule depends on it, and is reported when it crosses a threshold.
  */
 
 import { CallError } from '../../../src/errors.ts'
@@ -8,10 +8,9 @@ import { CallWindow, WINDOW_MS } from '../../../src/overlay/protocol/call-sample
 import type { Event } from '../../../src/overlay/protocol/events.ts'
 import { RouteWindow } from '../../../src/overlay/protocol/route-window.ts'
 import { staysQuiet } from '../../../src/overlay/rollout/scheduling/load-thresholds.ts'
+import { LOAD_SECONDS } from '../../../src/schedule/custom-condition.ts'
+import { CallRate } from './call-rate.ts'
 import { isFault, type RequestKind } from './served-calls.ts'
-
-/** The load is averaged over this many seconds. */
-const SECONDS = 10
 
 type MetricEvent = Extract<Event, { type: 'measured' | 'load' }>
 
@@ -58,6 +57,8 @@ export class CallMetrics {
   readonly #now: () => number
   readonly #quoteError: CallMetricsInit['quoteError']
   readonly #objects = new Map<string, AttemptCalls>()
+  /** A rate outlives an upgrade, so that the next scheduling function does not see an idle object. */
+  readonly #rates = new Map<string, CallRate>()
   /** The number of calls in each recent second, oldest first. */
   #seconds: number[] = []
   /** For each threshold, whether the last event reported that the load was below the threshold. */
@@ -73,6 +74,7 @@ export class CallMetrics {
   /** `error` is undefined if the call succeeded. */
   onCallEnded(object: string, attempt: number, error: unknown, durationMs?: number, kind?: RequestKind): void {
     if (this.#seconds.length > 0) this.#seconds[this.#seconds.length - 1]! += 1
+    if (kind !== 'probe') this.#rateOf(object).count(this.#now())
     const name = error instanceof CallError ? error.name : undefined
     // A cancelled call is neither a success nor a failure.
     if (name === 'Cancelled') return
@@ -128,6 +130,16 @@ export class CallMetrics {
     return faultText(this.#quoteError?.(object, attempt, this.#now() - 2 * WINDOW_MS) ?? error)
   }
 
+  /** Returns the recent calls per second of one object. */
+  readLoad(object: string): number {
+    return this.#rateOf(object).read(this.#now())
+  }
+
+  #rateOf(object: string): CallRate {
+    if (!this.#rates.has(object)) this.#rates.set(object, new CallRate())
+    return this.#rates.get(object)!
+  }
+
   watchLoad(thresholds: readonly number[]): void {
     this.#watched = new Map(thresholds.map((below) => [below, this.#watched.get(below)]))
     if (thresholds.length === 0) return this.#stopWatching()
@@ -138,7 +150,7 @@ export class CallMetrics {
 
   /** Called every second. */
   tick(): void {
-    if (this.#seconds.length >= SECONDS) {
+    if (this.#seconds.length >= LOAD_SECONDS) {
       const load = this.#seconds.reduce((all, one) => all + one, 0) / this.#seconds.length
       for (const [below, was] of this.#watched) {
         const quiet = staysQuiet(was ?? true, load, below)
@@ -146,7 +158,7 @@ export class CallMetrics {
         if (quiet !== was) this.#post({ type: 'load', below, quiet })
       }
     }
-    this.#seconds = [...this.#seconds.slice(1 - SECONDS), 0]
+    this.#seconds = [...this.#seconds.slice(1 - LOAD_SECONDS), 0]
   }
 
   close(): void {

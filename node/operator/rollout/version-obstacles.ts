@@ -27,6 +27,7 @@ import {
 import type { PauseStatus, PeerStatus, Status } from '../status/status.ts'
 import { type Installation, isHeldBy, liftCommand } from './installations.ts'
 import { describeProblem, findRosterObstacles, findUnreachable, type Obstacle } from './peer-obstacles.ts'
+import { findBlockedTurns } from './rollback-turns.ts'
 import { endOf, listAborted } from './upgrade-end.ts'
 
 export const schedulesOf = ({ classes }: Manifest): Record<string, Schedule> =>
@@ -101,6 +102,7 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
       )
     ),
     ...findRosterObstacles(status, [...new Set(rolling.map(({ peer }) => peer))]),
+    ...findBlockedTurns(status, pending),
     ...findMiscounts(status, rolling),
     ...findAbsentVoters(status, members),
     ...findUnreachable(status, members, 'which counts as down in a group that upgrades member by member'),

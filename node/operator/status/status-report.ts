@@ -20,6 +20,7 @@ import { finishTarget } from '../../../src/statements/statement.ts'
 import { parseRoot } from '../../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../../src/trust/rotation.ts'
 import type { Entry, Manifest } from '../../../src/upgrade/manifest.ts'
+import { takesRollbackTurns } from '../../../src/upgrade/rollback-turns.ts'
 import { decodeVersion, findApplicationRole, isFromServiceFile } from '../../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
 import { readRollbackFacts } from '../../bundles/release-record.ts'
@@ -309,6 +310,13 @@ function describeKind({ classes }: Manifest, record: string | null | undefined):
   }
 }
 
+function hasOwnTurns({ log, statements }: Peer, { version, hash }: Entry, object: string): boolean {
+  const target = log.schema.at(object, version)
+  if (target === undefined || statements.hastened(hash)) return false
+  const isRolling = target.upgrade.schedule.constraints.some(({ kind }) => kind === 'rolling')
+  return !isRolling && takesRollbackTurns(log.schema, object, target)
+}
+
 function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
   const { log, statements } = peer
   const { version, hash, manifest } = entry
@@ -327,6 +335,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     migrates: manifest.classes.filter(({ transform }) => transform !== null).map(({ to }) => objectOf(to)),
     ...(isPending && { schedules: schedulesOf(manifest) }),
     ...independenceOf(manifest),
+    ...(isPending && objects.some((object) => hasOwnTurns(peer, entry, object)) && { takesTurns: true as const }),
     ...describeRunOf(peer, entry),
     ...describeRelease(peer, entry),
     ...describeStanding(peer, entry, objects),

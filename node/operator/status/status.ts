@@ -317,6 +317,8 @@ export interface LoggedUpgrade {
   awaitsRunOf?: number
   /** Whether the roll-out goes on without offline hosts. Releases up to 0.5.0 omit this field. */
   hasIndependentHosts?: true
+  /** Set while a rollback takes turns that `hasten` would end. Releases up to 0.7.0 omit this field. */
+  takesTurns?: true
   /** For a correction, the first faulty version. It is set only if the peer has the bundle, and so is `irreversible`. */
   corrects?: number | undefined
   /** Set if the peer remembers that a later release corrects this one without replacing it. */

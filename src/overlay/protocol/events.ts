@@ -12,7 +12,7 @@
  */
 
 import type { ErrorParts, RefusalName } from '../../errors.ts'
-import type { ScheduleFacts } from '../../schedule/custom-api.ts'
+import type { UnmeasuredFacts } from '../../schedule/custom-condition.ts'
 import type { Reason } from '../../schedule/verdict.ts'
 import type { Directive, Statement } from '../../statements/statement.ts'
 import type { StatementIndex } from '../../statements/statement-index.ts'
@@ -322,8 +322,15 @@ export type Event =
       isReadyUnproven?: true
       hookFailure?: HookFailure
     }
-  /** The unvalidated return value of a custom schedule, or the reason why it failed. */
-  | { type: 'schedule-answer'; question: number; value?: unknown; failure?: string }
+  /** The `ScheduleResult` of a custom schedule with the load that it was given, or the reason why it failed. */
+  | {
+      type: 'schedule-answer'
+      question: number
+      value?: unknown
+      readsLoad?: boolean
+      callsPerSecond?: number
+      failure?: string
+    }
   /** Completes a `rehearsal` effect. After `read`, `wish` is absent if the version is not rehearsed. After `run`, `result` is present. */
   | {
       type: 'rehearsal'
@@ -486,7 +493,7 @@ export type Effect =
   | { type: 'remove-bundle'; bundle: string }
   | { type: 'run'; command: HostCommand }
   /** Runs a custom schedule from a bundle in a separate process, with limits on time and memory. */
-  | { type: 'ask-schedule'; question: number; bundle: string; module: string; facts: ScheduleFacts }
+  | { type: 'ask-schedule'; question: number; bundle: string; module: string; facts: UnmeasuredFacts }
   /**
    * Reads what the bundle of `entry` asks peers to rehearse, or rehearses the upgrade while the object serves. A `rehearsal`
    * event with the same number follows, unless `cancel` withdraws the request.

@@ -38,7 +38,7 @@ function driven(step: (event: Event) => Effect[], commit: Store['commit']) {
       disconnect: (peer: string) => void left.push(`new session with ${peer}`)
     } as unknown as Network,
     bundles: {} as Bundles,
-    ask: async (_, module) => ({ wait: module }),
+    ask: async (_, module) => ({ value: { wait: module }, readsLoad: false }),
     upcalls,
     logs: logsOf(pino({ level: 'silent' }), null)
   })

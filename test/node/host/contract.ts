@@ -110,7 +110,7 @@ function lifecycle(now: () => Surroundings): void {
 
   it('a custom schedule receives the facts, and its result or error is returned', async () => {
     const { host } = now()
-    const ask = (mood: string) => host.ask(moduleOf('host/schedule'), scheduleFacts(mood))
+    const ask = async (mood: string) => (await host.ask(moduleOf('host/schedule'), scheduleFacts(mood))).value
     assert.deepEqual(await ask('go'), { go: true })
     const { wait, inMs } = (await ask('wait')) as { wait: string; inMs: number }
     assert.match(wait, /^peer-a drew 0\.\d+$/)

@@ -26,12 +26,13 @@ export function scheduleFacts(mood: string): ScheduleFacts {
   return {
     object: 'IntSet',
     version: 2,
-    self: { ...self, phase: 'waiting', serving: true, failed: null },
+    self: { ...self, phase: 'waiting', reachable: true, serving: true, failed: null },
     place: 0.5,
     neighbours: [],
     group: [],
     census: { known: 1, run: 0, simulate: 0, failed: 0 },
     approved: false,
+    callsPerSecond: 0,
     now: 0,
     seed: 1
   }

@@ -369,7 +369,10 @@ describe('host, child process only', () => {
       // Only the schedules that never respond should time out, even on a busy machine.
       const hasty = make({ askTimeoutMs: ['never', 'loop'].includes(mood) ? 1_500 : 60_000 })
       const asking = hasty.ask(moduleOf('host/schedule'), scheduleFacts(mood))
-      await assert.rejects(asking.then(readAnswer), { message })
+      await assert.rejects(
+        asking.then(({ value }) => readAnswer(value)),
+        { message }
+      )
       assert.deepEqual(recorded(), [])
     }).timeout(60_000)
   }

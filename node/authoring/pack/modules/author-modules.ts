@@ -3,7 +3,8 @@ import { mkdir, stat, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import { onCode } from '../../../../src/error-codes.ts'
 import { Refusal } from '../../../../src/errors.ts'
-import { combinedCondition, conditionsOf } from '../../../../src/schedule/schedule.ts'
+import { listCustomModules } from '../../../../src/schedule/custom-condition.ts'
+import { combinedCondition } from '../../../../src/schedule/schedule.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../../src/upgrade/define.ts'
 import { isProgramArchive, toArchive } from '../../../../src/upgrade/module-names.ts'
 import { withScratchDirectory } from '../../../files/temporary-directories.ts'
@@ -91,7 +92,5 @@ export const isModule = (named: string | null): named is string =>
 /** Lists the modules of the custom conditions in a class's schedules. */
 function schedulesIn({ schedule, simulate }: Pick<ClassDefinition, 'schedule' | 'simulate'>): string[] {
   const conditions = [combinedCondition(schedule), ...(simulate === null ? [] : [simulate])]
-  return conditions
-    .flatMap((one) => [...conditionsOf(one)])
-    .flatMap((one) => (one.kind === 'custom' ? [one.module] : []))
+  return conditions.flatMap(listCustomModules)
 }

@@ -148,7 +148,9 @@ export const BANNER =
 
 /** Returns the path of a module in the bundle, without `./` and with the extension `.js`. */
 export function bundledPath(module: string): string {
-  const path = module.replace(/^\.\//, '').replace(/\.[cm]?[jt]s$/, '.js')
+  // Several versions can share a scheduling function in a parent directory.
+  const inside = module.replace(/^(\.\.\/)+/, 'shared/')
+  const path = inside.replace(/^\.\//, '').replace(/\.[cm]?[jt]s$/, '.js')
   if (!pathSchema.safeParse(path).success || !path.endsWith('.js')) {
     throw new Refusal(
       'UnsafePath',

@@ -38,7 +38,7 @@ export interface RollbackInit extends PackedUpgrade {
   out: string
   expiresMs: number
   /** Returns the signing keys. It is called only if there is a rollback. */
-  signers(): Promise<readonly Signer[]>
+  signers(rollback: Manifest): Promise<readonly Signer[]>
   /** Validates the signed entry. If it throws, no file is written. */
   check?: (entry: Uint8Array) => void
 }
@@ -117,7 +117,7 @@ export async function writeRollback(init: RollbackInit): Promise<Manifest | unde
   const found = await readPackedRollback(init)
   if (found === undefined) return undefined
   const { manifest, code } = found
-  const keys = await signers()
+  const keys = await signers(manifest)
   const begun = await signedBefore(out, manifest, check)
   const entry = begun === undefined ? signEntry(manifest, expiresMs, keys) : keys.reduce(addSignature, begun)
   check?.(entry)

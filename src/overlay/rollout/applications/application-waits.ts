@@ -1,8 +1,8 @@
-/** The waits that only the versions of an application have (SPEC L31, L41, S54 to S56). `scheduling/checks.ts` has their order. */
+/** The waits of an application's versions (SPEC L31, L41, S54 to S56), of which a rollback may borrow the pace (S64). `scheduling/checks.ts` has their order. */
 
 import { restartSpreadingTimers } from '../../../schedule/spreading-timers.ts'
 import { type Delay, earlier, type Reason } from '../../../schedule/verdict.ts'
-import { hasIndependentHosts, isPaced } from '../../../upgrade/application/independent-hosts.ts'
+import { hasIndependentHosts } from '../../../upgrade/application/independent-hosts.ts'
 import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
@@ -76,7 +76,7 @@ export class ApplicationWaits {
   /** Claims a turn among the neighbours. A host that does not serve interrupts nothing, and needs no turn. */
   awaitPace(target: LineageVersion, now: number): Delay | undefined {
     const { host, state, isUp } = this.#object
-    if (!isUp || !isPaced(target.upgrade)) return undefined
+    if (!isUp) return undefined
     this.#pace ??= new Pace(host.context, state.object)
     return this.#pace.awaited(target, host.listHostingNeighbours(state.object), now)
   }
@@ -86,9 +86,9 @@ export class ApplicationWaits {
    * Returns the delay until the next such check.
    */
   standBy(target: LineageVersion, awaited: readonly string[], now: number): number | undefined {
+    this.#pace?.withdraw()
     if (!hasIndependentHosts(target.upgrade)) return undefined
     const { host, state } = this.#object
-    this.#pace?.withdraw()
     return host.checkOnHosts(awaited, target.entry, state.object, now)
   }
 }

@@ -30,7 +30,7 @@ export class OverlapSwitch implements Switch {
     this.#past = past
   }
 
-  begin(_target: LineageVersion, now: number): void {
+  begin(target: LineageVersion, now: number): void {
     const attempt = this.#attempt
     attempt.consumeCopy()
     const { state, id } = attempt
@@ -40,7 +40,7 @@ export class OverlapSwitch implements Switch {
       )
     this.#object.updateState({ ...state, interruptions: state.interruptions + 1 }, true)
     this.warmingSince = now
-    const onDone = (event: Done, at: number): void => this.#onProved(event, at)
+    const onDone = (event: Done, at: number): void => this.#onProved(target, event, at)
     attempt.run(
       { command: 'overlap', ...id, past: this.#past, future: this.#object.futureSos.loaded() },
       onDone,
@@ -48,11 +48,16 @@ export class OverlapSwitch implements Switch {
     )
   }
 
-  #onProved(event: Done, now: number): void {
+  #onProved(target: LineageVersion, event: Done, now: number): void {
     const attempt = this.#attempt
     // The next transition makes this durable.
     this.#object.updateState({ ...attempt.state, interruptions: attempt.state.interruptions - 1 }, false)
     if (!event.ok) return attempt.onFailure(event, now)
+    attempt.whenAnswered(target, (at) => this.#confirm(at), now)
+  }
+
+  #confirm(now: number): void {
+    const attempt = this.#attempt
     const target = attempt.confirmTarget(now)
     const claim = target && attempt.claim(target, now)
     if (claim === undefined || !attempt.isAdmitted(claim, now)) return attempt.waitAgain()

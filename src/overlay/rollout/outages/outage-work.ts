@@ -100,6 +100,8 @@ export interface Work {
   readonly hooks: readonly { hook: HookCommand; entry: string }[]
   /** Returns undefined once the work is no longer wanted. */
   claim(now: number): Claim | undefined
+  /** Whether the work is still finding out if it is wanted. It takes no further step until it knows. */
+  isUndecided?(now: number): boolean
   start(now: number): void
   /** Called instead of `start`. */
   cancel(cause: 'withdrawn' | 'leader' | 'failed' | 'overdue', reason: string, object?: string): void

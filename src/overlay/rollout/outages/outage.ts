@@ -369,6 +369,7 @@ export class Outage {
     const { work, since, retryAt = 0, limitMs = shortened(DRAIN_MS) } = memory
     const claim = work?.claim(now)
     if (work === undefined || claim === undefined) return this.#cancel('withdrawn', '')
+    if (work.isUndecided?.(now) === true) return NEVER
     const admission = this.admit(claim, now)
     const next = admission === 'forced' || admission === 'down' ? undefined : work.hooks[memory.agreed]
     if (typeof admission === 'string' && next === undefined) {

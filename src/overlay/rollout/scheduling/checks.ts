@@ -180,7 +180,7 @@ export const CHECKS = [
     find: (one) => (one.keepsProcess ? undefined : untilChanged(one.awaitPermit()))
   },
 
-  // Independent hosts take turns without a permit (S55). This reason claims a turn, so the host must be able to use it at once.
+  // Hosts take turns without a permit (S55, S64). This reason claims a turn, so the host must be able to use it at once.
   {
     name: 'pace',
     stage: 'stop',

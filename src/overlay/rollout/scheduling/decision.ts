@@ -1,6 +1,8 @@
 /** Decides whether an object starts its next upgrade now (SPEC S). `checks.ts` lists the reasons for which it may have to wait. */
 
 import type { ErrorParts } from '../../../errors.ts'
+import { listCustomModules } from '../../../schedule/custom-condition.ts'
+import { combinedCondition } from '../../../schedule/schedule.ts'
 import { evaluateSchedulingFunction, type SchedulingResult } from '../../../schedule/scheduling-function.ts'
 import { type Delay, earlier, type Reason, type Wait } from '../../../schedule/verdict.ts'
 import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
@@ -115,6 +117,13 @@ export class Decision {
     const situation = this.#observe({ target, keepsProcess: false }, now)
     this.#advanceTimers(situation, target, now)
     return findFailedCheck(situation, REPEATED_CHECKS) === undefined
+  }
+
+  /** Whether `confirms` would rely on an outdated answer of a custom function. The function is then asked again (S60). */
+  awaitsAnswer({ entry, upgrade }: LineageVersion, now: number): boolean {
+    const { host, state } = this.#owner
+    const modules = listCustomModules(combinedCondition(upgrade.schedule))
+    return modules.length > 0 && !host.customSchedules.confirm(entry, state.object, modules, now)
   }
 
   #observe(approach: Approach, now: number): LiveSituation {

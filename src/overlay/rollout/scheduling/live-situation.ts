@@ -1,13 +1,14 @@
 /** Supplies the checks of `checks.ts` with the facts of a running peer. */
 import type { SchedulingResult } from '../../../schedule/scheduling-function.ts'
 import type { Delay, Reason } from '../../../schedule/verdict.ts'
+import { isPaced } from '../../../upgrade/application/independent-hosts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { describeDuplicates } from '../../membership/duplicate-election.ts'
 import type { ApplicationWaits } from '../applications/application-waits.ts'
 import { awaitRun } from '../applications/run-waits.ts'
 import type { Claim } from '../outages/outage-work.ts'
 import type { Situation } from './checks.ts'
-import { claimOf, isForced, isRepair, isReplacement, type WaitingObject } from './upgrade-claim.ts'
+import { claimOf, isForced, isRepair, isReplacement, takesTurns, type WaitingObject } from './upgrade-claim.ts'
 
 /** What the upgrade knows about its target. */
 export interface Approach extends Pick<Situation, 'missingBundle' | 'refusedPermission' | 'keepsProcess'> {
@@ -135,6 +136,8 @@ export class LiveSituation implements Situation {
   }
 
   awaitPace(): Delay | undefined {
-    return this.#application.awaitPace(this.#target, this.#now)
+    if (this.claim?.limit !== null) return undefined
+    const needsTurn = isPaced(this.#target.upgrade) || takesTurns(this.#object, this.#target)
+    return needsTurn ? this.#application.awaitPace(this.#target, this.#now) : undefined
   }
 }

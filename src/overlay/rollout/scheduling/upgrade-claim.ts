@@ -1,4 +1,5 @@
 /** Says what an upgrade asks of its peer's outage and permit, and whether it is a repair (SPEC P, X5). */
+import { takesRollbackTurns } from '../../../upgrade/rollback-turns.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
@@ -40,12 +41,27 @@ export function isRepair(object: WaitingObject, target: LineageVersion, now: num
 /** Whether the members that the schedule lets go first cannot get the permit until this member has installed a version. */
 export function isInTheWay(object: WaitingObject, target: LineageVersion): boolean {
   const { host, state, busy, isReplaced } = object
-  const takesTurns = decodeVersion(target.upgrade).schedule.constraints.some(({ kind }) => kind === 'rolling')
-  if (state.current === null) return state.failures.length > 0 && takesTurns
+  const isRolling = decodeVersion(target.upgrade).schedule.constraints.some(({ kind }) => kind === 'rolling')
+  if (state.current === null) return state.failures.length > 0 && isRolling
   const awaitsRepair = isReplaced ? isUnhealthy(object) : mayRepairApplication(object, target)
-  if (takesTurns && awaitsRepair) return true
+  if (isRolling && awaitsRepair) return true
   if (!host.outage.affects(object)) return false
   return host.outage.stall !== undefined || busy
+}
+
+/** The turns of a rollback stand in for a scheduling function, so `hasten` skips them as it would skip the function (S64). */
+export function takesTurns({ host, state }: WaitingObject, target: LineageVersion): boolean {
+  if (host.statements.hastened(target.entry.hash)) return false
+  return takesRollbackTurns(host.log.schema, state.object, target)
+}
+
+/** Returns how many members may be down at once, or null if the upgrade needs no permit. @param rolling the limits in its schedule */
+function findLimit(object: WaitingObject, target: LineageVersion, rolling: readonly number[]): number | null {
+  if (rolling.length > 0) return object.host.isPermitNeedless ? null : Math.min(...rolling)
+  if (!takesTurns(object, target)) return null
+  const { self, group, statements } = object.host.context
+  const isListed = statements.currentRoster(group)?.members.includes(self) === true
+  return isListed && !statements.excludedAnywhere(self) ? 1 : null
 }
 
 /** Returns undefined for a first installation, which stops nothing. */
@@ -55,6 +71,9 @@ export function claimOf(object: WaitingObject, target: LineageVersion, now: numb
   const most = decodeVersion(target.upgrade).schedule.constraints.flatMap((one) =>
     one.kind === 'rolling' ? [one.unavailable] : []
   )
+  const limit = findLimit(object, target, most)
+  // A member that the undone version has taken down interrupts nothing, and the others wait for it.
+  const isRollbackTurn = limit !== null && most.length === 0
   const isAffected = host.outage.affects(object)
   // After an attempt that did not commit, waiting for the old version to become ready could take forever.
   const mayTakeOver = isReplacement(target) || host.outage.record?.work === 'upgrade'
@@ -62,8 +81,8 @@ export function claimOf(object: WaitingObject, target: LineageVersion, now: numb
     id: `${state.object} ${target.entry.hash}`,
     kind: 'upgrade',
     objects: [object],
-    limit: most.length === 0 || host.isPermitNeedless ? null : Math.min(...most),
-    isAlwaysCounted: server?.recipe === undefined && !isAffected,
+    limit,
+    isAlwaysCounted: !isRollbackTurn && server?.recipe === undefined && !isAffected,
     isRepair: isRepair(object, target, now),
     supersedes: isAffected && mayTakeOver,
     isForced: isForced(object, target)

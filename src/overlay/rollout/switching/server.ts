@@ -43,6 +43,7 @@ export class ServerSwitch extends StopFirstSwitch {
     const work: Work = {
       hooks: hooks.map((hook) => ({ hook, entry: target.entry.hash })),
       claim: (at) => this.#claimAgain(target, at),
+      isUndecided: (at) => this.attempt.awaitsAnswer(target, at),
       start: () => (isKept ? this.#keepProcess() : this.stop()),
       cancel: () => (this.#isHandingOver ? this.attempt.waitAgain() : undefined)
     }

@@ -38,6 +38,10 @@ export interface SwitchControls {
   /** Declares that the copy of the state is used up, so that a later attempt cannot resume it. */
   consumeCopy(): void
 
+  /** Whether a custom scheduling function is being asked again, so that it is too early to rely on `confirmTarget`. */
+  awaitsAnswer(target: LineageVersion, now: number): boolean
+  /** Continues as soon as no answer is awaited. The old version serves meanwhile, and the new one stays prepared. */
+  whenAnswered(target: LineageVersion, proceed: (now: number) => void, now: number): void
   /** Returns the version of the attempt, or undefined if the object may no longer stop for it. */
   confirmTarget(now: number): LineageVersion | undefined
   /** Returns what the attempt asks of the outage, or undefined for a first installation, which stops nothing. */

@@ -51,6 +51,13 @@ interface AwaitedCommand {
   readonly onFailure: Continuation | undefined
 }
 
+/** A step that waits for the scheduling function. */
+interface HeldStep {
+  readonly target: LineageVersion
+  readonly wasServing: boolean
+  readonly proceed: (now: number) => void
+}
+
 /**
  * Waits until the next version may be installed, has it prepared, and hands it to a switch. Whatever goes wrong before the commit
  * ends here: the object waits again, repeats a step, or rolls back.
@@ -65,6 +72,7 @@ export class Upgrade implements SwitchControls {
   #preparation: Preparation | undefined
   #switch: Switch | undefined
   #awaited: AwaitedCommand | undefined
+  #held: HeldStep | undefined
   /** The past versions hosted by the most recently warmed process, even if they have since been retired. */
   #warmPast = NO_VERSIONS
 
@@ -171,7 +179,9 @@ export class Upgrade implements SwitchControls {
     this.#preparation ??= new Preparation(this.#owner, target)
     this.#enterWarming(target, this.#preparation.attempt)
     this.#warmPast = this.#owner.pastOf(target.version)
-    this.run(this.#preparation.warm(this.#warmPast, now), (event, at) => this.#onWarm(event, at))
+    this.run(this.#preparation.warm(this.#warmPast, now), (event, warmAt) =>
+      this.whenAnswered(target, (at) => this.#onWarm(event, at), warmAt)
+    )
   }
 
   #enterWarming({ version, entry }: LineageVersion, attempt: number): void {
@@ -228,6 +238,7 @@ export class Upgrade implements SwitchControls {
 
   /** Takes the steps that no completion triggers. Returns the time of the next run. */
   advance(now: number): number {
+    this.#resumeHeld(now)
     const { name } = this.state.phase
     // While the object serves, the transform function may already be converting the state, which can take a long time.
     const isConverting = name === 'warming' && this.#owner.isServing
@@ -238,6 +249,18 @@ export class Upgrade implements SwitchControls {
     if (abort !== undefined) this.rollBack(abort)
     else if (isConverting) return this.#considerYield(now)
     return this.#switch?.advance?.(now) ?? NEVER
+  }
+
+  #resumeHeld(now: number): void {
+    const held = this.#held
+    if (held === undefined) return
+    this.#held = undefined
+    // The preparation was made for the process that ran at the time.
+    if (held.wasServing === this.#owner.isServing) this.whenAnswered(held.target, held.proceed, now)
+    else {
+      this.consumeCopy()
+      this.waitAgain()
+    }
   }
 
   #findAbort(): string | undefined {
@@ -299,6 +322,15 @@ export class Upgrade implements SwitchControls {
 
   consumeCopy(): void {
     this.#preparation = undefined
+  }
+
+  awaitsAnswer(target: LineageVersion, now: number): boolean {
+    return this.#owner.decision.awaitsAnswer(target, now)
+  }
+
+  whenAnswered(target: LineageVersion, proceed: (now: number) => void, now: number): void {
+    if (this.awaitsAnswer(target, now)) this.#held = { target, wasServing: this.#owner.isServing, proceed }
+    else proceed(now)
   }
 
   confirmTarget(now: number): LineageVersion | undefined {
@@ -408,6 +440,7 @@ export class Upgrade implements SwitchControls {
     if (this.#preparation?.attempt === attempt) this.#preparation = undefined
     this.#switch = undefined
     this.#awaited = undefined
+    this.#held = undefined
     this.#owner.run({ command: 'abandon', object: state.object, attempt, ...host.adopted.flagOf(state) })
   }
 }

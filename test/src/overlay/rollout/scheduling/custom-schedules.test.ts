@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import type { Effect } from '../../../../../src/overlay/protocol/events.ts'
-import type { ScheduleFacts } from '../../../../../src/schedule/custom-api.ts'
 import { all, any, custom, immediately, not } from '../../../../../src/schedule/dsl.ts'
 import { formatDuration } from '../../../../../src/schedule/duration.ts'
 import type { Condition } from '../../../../../src/schedule/schedule.ts'
@@ -25,7 +24,7 @@ class Asking {
     this.peer.inject({ when, constraints: [] })
   }
 
-  get facts(): ScheduleFacts {
+  get facts() {
     return this.asked.at(-1)!.facts
   }
   get reason(): string {

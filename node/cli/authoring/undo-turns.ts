@@ -1,0 +1,109 @@
+/** Tells the operator how the rollback of a version with its own scheduling function will proceed, and ends its turns on request (SPEC S64). */
+import { Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
+import { formatSome } from '../../../src/format.ts'
+import { advise, formatRemedy, upstart } from '../../../src/remedy.ts'
+import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
+import { undoesFunction } from '../../../src/upgrade/rollback-turns.ts'
+import { isAtLeast } from '../../authoring/application/release-hosts.ts'
+import { findMembers } from '../../operator/remedies/server-rollback.ts'
+import { listAbsentMembers, listRostersOf, skipTurns } from '../../operator/rollout/rollback-turns.ts'
+import { namesIn } from '../../operator/status/peer-status.ts'
+import type { PeerStatus, Status } from '../../operator/status/status.ts'
+import { printMessage, type Terminal } from '../command-output.ts'
+import type { Connect, ConnectionOptions } from '../connection.ts'
+import type { SigningOptions } from '../options.ts'
+import { makeStatement, STATEMENT_DEFAULTS } from '../rollout/statement.ts'
+
+/** The first release whose peers take turns for a rollback without `rolling`. */
+const TAKES_TURNS = '0.8.0'
+
+export interface TurnsPlan {
+  readonly text: string
+  readonly warnings: readonly string[]
+}
+
+const isRolling = ({ schedule }: ClassUpgrade): boolean => schedule.constraints.some(({ kind }) => kind === 'rolling')
+
+/** Returns undefined if the undone version has no function that the rollback would drop. */
+export function planTurns(
+  status: Status,
+  undone: { hash: string; content: Manifest },
+  rollback: Manifest,
+  wantsTurns: boolean
+): TurnsPlan | undefined {
+  const { version, classes } = undone.content
+  const affected = rollback.classes.filter((upgrade) => {
+    const before = classes.find(({ to }) => to === upgrade.from)
+    if (before === undefined) return false
+    return undoesFunction({ upgrade, entry: { manifest: rollback } }, { version, upgrade: before, entry: undone })
+  })
+  if (affected.length === 0) return undefined
+  const objects = status.log
+    .find(({ hash }) => hash === undone.hash)!
+    .classes.filter(({ name }) => affected.some(({ from }) => from === name))
+  const hosts = [...new Set(objects.flatMap(({ object }) => findMembers(status, object)))]
+  const opening = `the rollback does not run the scheduling function of version ${version}`
+  // Peers of all releases obey this constraint, and no command overrides it.
+  if (affected.every(isRolling) && status.rosters.length > 0)
+    return { text: `${opening}, but keeps its constraint "rolling"`, warnings: [] }
+  if (!wantsTurns) return { text: `${opening} and takes no turns, so all peers may stop at once`, warnings: [] }
+  return { text: `${opening}; ${describeTurns(status, hosts)}`, warnings: listWarnings(status, hosts) }
+}
+
+function describeTurns(status: Status, hosts: readonly PeerStatus[]): string {
+  const rosters = listRostersOf(status, hosts)
+  const byPace = 'go a few at a time, which is best effort because no roster lists them'
+  if (rosters.length === 0) return `the peers ${byPace}`
+  const groups = `${rosters.length === 1 ? 'group' : 'each of the groups'} ${formatSome(rosters.map(({ group }) => group))}`
+  const byPermit = `the members of ${groups} go one at a time, by permit`
+  const areAllListed = hosts.every(({ peer }) => rosters.some(({ members }) => members.includes(peer)))
+  return areAllListed ? byPermit : `${byPermit}, and the other peers ${byPace}`
+}
+
+function listWarnings(status: Status, hosts: readonly PeerStatus[]): string[] {
+  const absent = listAbsentMembers(status, hosts)
+  const earlier = hosts.filter((one) => !one.missed && !isAtLeast(one, TAKES_TURNS)).map(({ peer }) => peer)
+  const warnings: string[] = []
+  if (absent.length > 0)
+    warnings.push(
+      `${namesIn(status, absent)} cannot be reached, and a group takes no turn while a member is down; --no-turns lets all peers go at once`
+    )
+  if (earlier.length > 0) {
+    const advice = formatRemedy(advise('repair', 'to prevent that, first run', upstart`host update`))
+    warnings.push(
+      `an earlier release of upstart-peer on ${namesIn(status, earlier)} stops the service without waiting for a turn; ${advice}`
+    )
+  }
+  return warnings
+}
+
+/** A script cannot be asked, and has asked for the rollback. @throws Refusal if the operator does not agree */
+export async function announceTurns(
+  { text, warnings }: TurnsPlan,
+  terminal: Terminal,
+  { name, append, undoOnFailure }: { name: string | undefined; append?: boolean; undoOnFailure?: boolean }
+): Promise<void> {
+  printMessage(terminal, text)
+  for (const warning of warnings) printMessage(terminal, `warning: ${warning}`)
+  if (warnings.length === 0 || undoOnFailure === true) return
+  const answer = (await terminal.ask?.('Roll back in turns anyway? Type "yes" or "no"', 'no'))?.toLowerCase() ?? 'yes'
+  if (answer === 'yes' || answer === 'y') return
+  const words = [name ?? [], append === true ? '--append' : []].flat()
+  throw new UsageRefusal('NotConfirmed', 'the rollback was not signed', {
+    fix: advise('roll-back', 'to let all peers go at once, run', upstart`undo ${[...words, '--no-turns']}`)
+  })
+}
+
+/** @throws Refusal if the keys cannot sign an operator command */
+export async function endTurns(
+  connect: Connect,
+  { out: _, ...options }: ConnectionOptions & SigningOptions & { out?: string },
+  { version, hash }: { version: number; hash: string }
+): Promise<void> {
+  const content = async () => ({ what: 'hasten' as const, target: hash })
+  const sent = await makeStatement(connect, { ...options, ...STATEMENT_DEFAULTS }, content).catch(toRefusal)
+  if (!(sent instanceof Refusal)) return
+  throw new Refusal(sent.code, `version ${version} was sent, but still takes turns: ${sent.problem}`, {
+    fix: [skipTurns(version)]
+  })
+}

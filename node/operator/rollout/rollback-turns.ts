@@ -1,0 +1,36 @@
+/** Finds the members that keep a rollback from taking its turns (SPEC S64). */
+import { option, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
+import { isGone, listUnseenMembers, namesIn } from '../status/peer-status.ts'
+import type { PeerStatus, Status } from '../status/status.ts'
+import type { Installation } from './installations.ts'
+import type { Obstacle } from './peer-obstacles.ts'
+
+export const listRostersOf = ({ rosters }: Status, hosts: readonly PeerStatus[]): Status['rosters'] =>
+  rosters.filter(({ members }) => hosts.some(({ peer }) => members.includes(peer)))
+
+/** Returns the members of the hosts' rosters that cannot be reached. */
+export function listAbsentMembers(status: Status, hosts: readonly PeerStatus[]): string[] {
+  const { peers } = status
+  const rosters = listRostersOf(status, hosts)
+  const missed = peers.filter((one) => one.missed && !isGone(one)).map(({ peer }) => peer)
+  // The queried peer is certain to have heard only of the members of its own group.
+  const own = rosters.filter(({ group }) => group === peers.find(({ self }) => self)?.group)
+  const listed = new Set(rosters.flatMap(({ members }) => members))
+  return [...missed.filter((peer) => listed.has(peer)), ...listUnseenMembers({ peers, rosters: own })]
+}
+
+export const skipTurns = (version: number): RemedyOption =>
+  option('proceed', 'to roll back without turns', step('let all peers go at once', upstart`hasten ${version}`))
+
+export function findBlockedTurns(status: Status, pending: readonly Installation[]): Obstacle[] {
+  const waiting = pending.filter(({ upgrade, peer }) => upgrade.takesTurns === true && !peer.missed)
+  return [...Map.groupBy(waiting, ({ upgrade }) => upgrade.version)].flatMap(([version, some]): Obstacle[] => {
+    const peers = listAbsentMembers(
+      status,
+      some.map(({ peer }) => peer)
+    )
+    if (peers.length === 0) return []
+    const text = `version ${version} takes turns, and waits until ${namesIn(status, peers)} can be reached`
+    return [{ kind: 'unreachable', text, peers, remedy: [skipTurns(version)] }]
+  })
+}
