@@ -377,6 +377,8 @@ export interface Scenario {
   private?: boolean
   /** Whether the peers store the hosts that they have known, as daemons do. It costs much memory in a large fleet. @default false */
   remembersHosts?: boolean
+  /** Whether some versions rely on a scheduling function instead of `rolling`, so that `unavailable` does not limit them. */
+  hasOwnTurns?: boolean
   /** The fraction of durable steps at which a machine loses power, until faults stop. @default none */
   powerCuts?: number
   /** The number of a peer's most recent events that are shown with a violation. */

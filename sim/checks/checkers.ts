@@ -29,6 +29,7 @@ import type { Scenario } from '../scenario.ts'
 import { CanaryChecker } from './canary-checker.ts'
 import type { MigrationChecker } from './migration-checker.ts'
 import { RecordChecker } from './record-checker.ts'
+import { ScheduleChecker } from './schedule-checker.ts'
 import { VersionHistory } from './version-history.ts'
 import { type Rule, type Violation, Violations } from './violations.ts'
 
@@ -120,6 +121,7 @@ export class Checkers implements MachineObserver {
   readonly #scenario: Scenario
   readonly #canaries: CanaryChecker
   readonly #records: RecordChecker
+  readonly #schedules: ScheduleChecker
   #steps = 0
   /** The number of members of each group that are down for an upgrade. */
   readonly #down: Int32Array
@@ -138,6 +140,7 @@ export class Checkers implements MachineObserver {
     this.#violations = new Violations(clock, history)
     this.#canaries = new CanaryChecker(world, scenario, this.#violations)
     this.#records = new RecordChecker(this.#violations)
+    this.#schedules = new ScheduleChecker(world, this.#violations)
     this.#down = new Int32Array(groupCount(scenario))
   }
 
@@ -155,6 +158,7 @@ export class Checkers implements MachineObserver {
     this.#canaries.onStep(machine)
     this.servers?.onStep(machine, event, effects)
     if (event !== undefined) this.#violations.recordStep(machine, event, effects)
+    if (strict) this.#schedules.onStep(machine, event, effects)
     if (strict || machine.index % SAMPLED === 0) this.#records.onStep(machine, effects)
     for (const effect of effects) {
       if (effect.type === 'send') this.#onSend(machine, effect.message)
@@ -315,6 +319,8 @@ export class Checkers implements MachineObserver {
       this.#canaries.onUpgradeBegins(machine, state)
       if (current !== null) this.#onTried(machine, state)
     }
+    const unlimited = phase.name === 'draining' ? this.#findUnlimited(state) : undefined
+    if (unlimited !== undefined) this.#schedules.checkTurn(machine, unlimited, object)
     if (this.#isPaused(machine, state))
       this.violation('M49', machine, `${state.object} begins an upgrade that it knows to be paused`)
     if ('entry' in state.phase && this.#isDisputed(machine, state.phase.entry))
@@ -377,7 +383,16 @@ export class Checkers implements MachineObserver {
       this.violation('M12', machine, `it runs version ${version}, whose bundle it has not verified and unpacked`)
   }
 
+  /** Returns the entry that an object is installing, if the scenario's limit does not apply to it. */
+  #findUnlimited(state: ObjectState | undefined): Entry | undefined {
+    if (this.#scenario.hasOwnTurns !== true || state === undefined) return undefined
+    const entry = 'entry' in state.phase ? this.#world.entryOf(state.phase.entry) : undefined
+    const constraints = entry?.manifest.classes.flatMap(({ schedule }) => schedule.constraints) ?? []
+    return constraints.some(({ kind }) => kind === 'rolling') ? undefined : entry
+  }
+
   onDown(machine: ObservedMachine, object: string): void {
+    if (this.#findUnlimited(storedObject(machine, object)) !== undefined) return
     if (machine.group < 0 || this.servers?.neededPermit(machine, object) === false) return
     this.#restored.delete(machine.index)
     const objects = this.#downObjects.get(machine.index) ?? new Set<string>()

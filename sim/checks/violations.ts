@@ -29,6 +29,9 @@ export type Rule =
   | 'M80' // A stable leader upgrades last.
   | 'M81' // Two runs of `migrateOnce` never overlap, unless the operator has ordered one.
   | 'M82' // No host starts a release before its run has succeeded.
+  | 'M85' // A scheduling function is told of every member, and of none that is lost as serving.
+  | 'M86' // A service stops only on a current "go".
+  | 'M87' // The rollback of a version with its own function takes turns.
 
 export interface Violation {
   rule: Rule

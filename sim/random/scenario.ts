@@ -7,15 +7,8 @@ import { Generator } from '../../src/prng.ts'
 import type { Condition, Constraint } from '../../src/schedule/schedule.ts'
 import { calmHost, calmNetwork } from '../environment.ts'
 import { indexAt, sum } from '../numbers.ts'
-import {
-  type Action,
-  type Fault,
-  immediateSchedule,
-  rollingSchedule,
-  type Scenario,
-  type ScheduleCode,
-  scenario
-} from '../scenario.ts'
+import { type Action, type Fault, immediateSchedule, rollingSchedule, type Scenario, scenario } from '../scenario.ts'
+import { addCode, withOwnTurns } from './custom-functions.ts'
 import { drawHostility, drawStatements, drawTickets } from './events.ts'
 import { withIndependentHosts } from './independent-hosts.ts'
 import { withMigrations } from './migrations.ts'
@@ -41,11 +34,13 @@ export function drawScenario(seed: number, peers?: number): RandomScenario {
   const drawn = drawGroupScenario(seed, peers)
   const independent = withIndependentHosts(drawn.scenario)
   const migrating = withMigrations(independent)
-  const scenario = withSharingReleases(migrating)
+  const sharing = withSharingReleases(migrating)
+  const scenario = sharing === drawn.scenario ? withOwnTurns(sharing) : sharing
   const features = [
     ...(independent === drawn.scenario ? [] : ['independent hosts']),
     ...(migrating === independent ? [] : ['migrateOnce']),
-    ...(scenario === migrating ? [] : ['shared code'])
+    ...(sharing === migrating ? [] : ['shared code']),
+    ...(scenario === sharing ? [] : ['own turns'])
   ]
   return { scenario, summary: [drawn.summary, ...features].join(', ') }
 }
@@ -229,29 +224,6 @@ function startFutures(random: Generator, actions: Action[]): void {
       { kind: 'gradual', overMs: random.between(1000, 60_000), shape: 'even' },
       { kind: 'canary', share: { count: random.between(1, 4) }, soakMs: random.below(10_000) }
     ])
-  }
-}
-
-/** A misbehaving custom schedule that throws, contradicts itself, and keeps asking to be re-evaluated. */
-const moody: ScheduleCode = {
-  'moody.js': ({ random, neighbours }) => {
-    const mood = random()
-    if (mood < 0.1) throw new Error('out of sorts')
-    if (mood < 0.3) return { wait: `${neighbours.length} neighbours are no company`, inMs: 5_000 }
-    return mood < 0.35 ? 'nonsense' : { go: true }
-  }
-}
-
-/** The custom schedules, by the names that replay files use for them. */
-export const scheduleCodes: Readonly<Record<string, ScheduleCode>> = { moody }
-
-/** Adds a custom schedule to some upgrades. */
-function addCode(random: Generator, actions: Action[]): void {
-  for (const action of laterUpgrades(actions)) {
-    if (!random.chance(0.2)) continue
-    const { when, constraints } = action.schedule
-    action.code = moody
-    action.schedule = { when: { kind: 'all', of: [when, { kind: 'custom', module: 'moody.js' }] }, constraints }
   }
 }
 

@@ -2,7 +2,7 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
-import { scheduleCodes } from '../random/scenario.ts'
+import { scheduleCodes } from '../random/custom-functions.ts'
 import { type Scenario, scenario } from '../scenario.ts'
 import { malformed, parseJson, readText } from '../scenario-file/input-files.ts'
 
