@@ -205,6 +205,8 @@ export class Uploads {
   readonly #init: UploadsInit
   readonly #closed = new AbortController()
   #last: Promise<void> = Promise.resolve()
+  /** For each peer, settles when all pieces that are being read for it have been read. */
+  readonly #reads = new Map<string, Promise<unknown>>()
 
   constructor(init: UploadsInit) {
     this.#init = init
@@ -213,7 +215,8 @@ export class Uploads {
   /** Resolves when the next piece may be sent. Rejects if the piece cannot be read. */
   async send(peer: string, bundle: string, index: number): Promise<void> {
     const { bytesPerSecond, read } = this.#init
-    if (bytesPerSecond === null) return await this.#sendNow(peer, bundle, index, await read(bundle, index))
+    if (bytesPerSecond === null)
+      return await this.#sendNow(peer, bundle, index, await this.#readInOrder(peer, bundle, index))
     const before = this.#last
     const { promise, resolve } = Promise.withResolvers<void>()
     this.#last = promise
@@ -238,6 +241,16 @@ export class Uploads {
 
   close(): void {
     this.#closed.abort()
+  }
+
+  /** Reads pieces concurrently, but returns them in order, because a receiver matches pieces to its requests by their order. */
+  async #readInOrder(peer: string, bundle: string, index: number): Promise<Uint8Array> {
+    const read = this.#init.read(bundle, index)
+    const turn = Promise.allSettled([this.#reads.get(peer), read]).then(() => undefined)
+    this.#reads.set(peer, turn)
+    await turn
+    if (this.#reads.get(peer) === turn) this.#reads.delete(peer)
+    return await read
   }
 
   async #sendNow(peer: string, bundle: string, index: number, bytes: Uint8Array): Promise<void> {

@@ -99,7 +99,7 @@ export function networkHandlers({ core, post }: RunningCore, relaysForAll: boole
   return {
     connected: (peer) => post({ type: 'connected', peer }),
     disconnected: (peer) => post({ type: 'disconnected', peer }),
-    message: (from, message) => post({ type: 'message', from, message }),
+    message: (from, message, roundTripMs) => post({ type: 'message', from, message, roundTripMs }),
     admits: (peer) => core.admission.admits(peer),
     relaysFor: (peer) => core.admission.admits(peer) && (relaysForAll || isInOwnGroup(peer)),
     validate: (topic, bytes, from) => {

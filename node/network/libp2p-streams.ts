@@ -8,11 +8,13 @@ import { noise } from '@chainsafe/libp2p-noise'
 import { yamux } from '@chainsafe/libp2p-yamux'
 import type { Connection, MessageStream, MultiaddrConnection, Stream } from '@libp2p/interface'
 import { repeat } from '../os/repeating.ts'
-import { unreachable, WIRE_WINDOW_BYTES, type Wire, type WireHandlers } from './wire.ts'
+import { unreachable, WIDE_WINDOW_BYTES, WIRE_WINDOW_BYTES, type Wire, type WireHandlers } from './wire.ts'
 
 export const NEGOTIATION_TIMEOUT_MS = 20_000
 export const CLOSE_TIMEOUT_MS = 2_000
 const PING_INTERVAL_MS = 10_000
+/** The number of pings after which the shortest round trip is trusted. The first ping often waits for a peer that is starting. */
+const ROUND_TRIP_PINGS = 32
 
 /** Relayed connections to peers that also have a direct connection. New wires use the direct connection. */
 export const superseded = new WeakSet<Connection>()
@@ -94,6 +96,18 @@ export class StreamWire implements Wire {
     if (ownsLargeBuffer(chunk)) free(chunk.buffer)
   }
 
+  widen(): void {
+    const updates = this.#stream as unknown as WindowUpdates
+    if (updates.recvWindow === WIDE_WINDOW_BYTES) return
+    this.#stream.maxReadBufferLength = WIDE_WINDOW_BYTES + WIRE_WINDOW_BYTES
+    updates.maxStreamWindowSize = WIDE_WINDOW_BYTES
+    updates.recvWindow = WIDE_WINDOW_BYTES
+  }
+
+  roundTripMs(): number | undefined {
+    return roundTrips.get((this.#connection as unknown as { muxer: Muxer }).muxer)?.()
+  }
+
   pause(): void {
     this.#flow.pause(true)
   }
@@ -150,6 +164,8 @@ export class FlowControl {
 
 type Muxer = ReturnType<ReturnType<ReturnType<typeof yamux>>['createStreamMuxer']>
 
+const roundTrips = new WeakMap<Muxer, () => number | undefined>()
+
 /**
  * Creates a yamux muxer that drops writes to a closed connection. yamux announces each new stream in a microtask. If the
  * connection closed before that microtask ran, the write would throw an uncaught exception and crash the process.
@@ -171,7 +187,7 @@ export function muxer(): ReturnType<typeof yamux> {
           throw error
         }
       }
-      keepAlive(made, connection)
+      roundTrips.set(made, keepAlive(made, connection))
       return made
     }
     return factory
@@ -185,14 +201,24 @@ export function muxer(): ReturnType<typeof yamux> {
  * connections are slow until the window has grown. After the first ping, the dialling end pings regularly, while the accepting
  * end pings only after an interval without incoming data. Keeping pings rare matters because they cause most of an idle peer's
  * wakeups.
+ * @returns a function that returns the shortest round trip, and pings again if there have been only a few pings
  */
 export function keepAlive(
   muxer: Pick<Muxer, 'ping' | 'onData' | 'status'>,
   connection: Pick<MessageStream, 'direction' | 'abort' | 'addEventListener'>,
   repeated: typeof repeat = repeat
-): void {
+): () => number | undefined {
+  let leastMs: number | undefined
+  let pongs = 0
+  let isPinging = false
+  const onPong = (ms: number): void => {
+    leastMs = Math.min(leastMs ?? ms, Math.max(0, ms))
+    pongs += 1
+    isPinging = false
+  }
   const ping = (): void => {
-    muxer.ping({ signal: AbortSignal.timeout(NEGOTIATION_TIMEOUT_MS) }).catch((error: Error) => {
+    isPinging = true
+    muxer.ping({ signal: AbortSignal.timeout(NEGOTIATION_TIMEOUT_MS) }).then(onPong, (error: Error) => {
       if (muxer.status === 'open') connection.abort(error)
     })
   }
@@ -208,6 +234,10 @@ export function keepAlive(
   })
   ping()
   connection.addEventListener('close', end)
+  return () => {
+    if (pongs < ROUND_TRIP_PINGS && !isPinging) ping()
+    return leastMs
+  }
 }
 
 /**
@@ -347,6 +377,7 @@ interface WindowUpdates {
   state: number
   recvWindow: number
   recvWindowCapacity: number
+  maxStreamWindowSize: number
   sendWindowUpdate(): void
 }
 /** The state of an established yamux stream. In this state, window updates no longer carry other flags. */

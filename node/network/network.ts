@@ -4,7 +4,7 @@
  */
 
 import { Refusal } from '../../src/errors.ts'
-import type { Message, MessageOf } from '../../src/overlay/protocol/messages.ts'
+import { comesFromSource, type Message, type MessageOf } from '../../src/overlay/protocol/messages.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import { repeat } from '../os/repeating.ts'
 import type { Discovery } from './discovery.ts'
@@ -45,7 +45,7 @@ export interface NetworkHandlers {
   connected(peer: string): void
   disconnected(peer: string, reason: string): void
   /** Called with each valid message. Reading from the sender is paused until the returned promise settles. */
-  message(peer: string, message: Message): void | Promise<void>
+  message(peer: string, message: Message, roundTripMs?: number): void | Promise<void>
   /** Called before an entry or statement is delivered or forwarded. Returning `reject` closes the sender's session. */
   validate(topic: GossipTopic, bytes: Uint8Array, from: string): Verdict
   /** Whether broadcasts are sent to a peer. By default they are sent to every peer. */
@@ -414,8 +414,11 @@ export class Network implements Wires {
     }
     this.#becameMember(session)
     let held = this.#handlers?.entered?.(wire)
-    const receive = (message: Message): void | Promise<void> =>
-      this.#sessions.get(wire.peer) === session ? this.#handlers?.message(wire.peer, message) : undefined
+    const receive = (message: Message): void | Promise<void> => {
+      if (this.#sessions.get(wire.peer) !== session) return
+      const roundTripMs = comesFromSource(message) ? wire.roundTripMs?.() : undefined
+      return this.#handlers?.message(wire.peer, message, roundTripMs)
+    }
     new Inbound(wire, {
       receive: (message) =>
         held?.then((isAccepted) => {

@@ -115,7 +115,7 @@ export class Outbound {
 
   /** Called when the remote end acknowledges a part. */
   onReceived(): void {
-    this.#window.onReceived()
+    this.#window.onReceived(this.#wire?.roundTripMs?.())
     this.#pump()
   }
 
@@ -269,7 +269,9 @@ export class Inbound {
     const part = parsePart(value)
     if (part === undefined) return parsedMessage(value)
     this.#handlers.part(part.kind)
-    return part.kind === 'part' ? this.#piece.add(part) : undefined
+    if (part.kind === 'received') return undefined
+    this.#wire.widen?.()
+    return this.#piece.add(part)
   }
 }
 

@@ -10,7 +10,16 @@ const DELAY_MS = 100
 const MIN_WINDOW_BYTES = 16 * 1024
 const MAX_WINDOW_BYTES = 4 * 1024 * 1024
 /** The number of parts into which the whole window is divided. Within this process, a message waits behind at most one part. */
-const PARTS = 4
+const PARTS = 8
+const MIN_PART_BYTES = 4 * 1024
+/** The window holds this many round trips of data, so that an increase in bandwidth can be detected. */
+const ROUND_TRIPS = 2
+/**
+ * While the bandwidth grows, the window holds this many more. A measurement is a round trip old, and TCP's slow start has doubled the
+ * bandwidth since then. The growth has ended when the parts of a whole round trip have not raised it by `GROWTH`.
+ */
+const GROWING_ROUND_TRIPS = 3
+const GROWTH = 1.25
 /** A lower bound on measured durations, which may be shorter than the clock's resolution. */
 const LEAST_MS = 0.05
 /** After this interval, sending pauses until the window has drained, and a new measurement begins. */
@@ -44,24 +53,30 @@ export class SendWindow {
   #confirmedAt = 0
   #current = emptyMeasurement(0)
   #previous = emptyMeasurement(0)
+  /** The bandwidth after its last growth, and the time of that growth. */
+  #grown = { bytesPerMs: 0, at: 0 }
+  #isGrowing = false
+  #pingMs = 0
 
   constructor(now: () => number = () => performance.now()) {
     this.#now = now
   }
 
-  /** The window size. It exceeds twice the bandwidth-delay product, so that an increase in bandwidth can be detected. */
   get #limit(): number {
     const bytesPerMs = Math.max(this.#current.bytesPerMs, this.#previous.bytesPerMs)
     if (bytesPerMs === 0) return MIN_WINDOW_BYTES
     const leastMs = Math.min(this.#current.leastMs, this.#previous.leastMs)
-    return Math.max(MIN_WINDOW_BYTES, Math.min(MAX_WINDOW_BYTES, bytesPerMs * (2 * leastMs + DELAY_MS)))
+    // On a slow link, most of a part's round trip is spent in queues, which a larger window would only lengthen.
+    const growthMs = this.#isGrowing ? GROWING_ROUND_TRIPS * Math.min(leastMs, this.#pingMs) : 0
+    const heldMs = ROUND_TRIPS * leastMs + growthMs + DELAY_MS
+    return Math.max(MIN_WINDOW_BYTES, Math.min(MAX_WINDOW_BYTES, bytesPerMs * heldMs))
   }
 
   /** The size of the next part, or 0 if the sender must wait for an acknowledgement. */
   get room(): number {
     if (this.#inFlight > 0 && this.#now() > this.#current.since + MEASURED_MS) return 0
     const limit = this.#limit
-    const part = Math.floor(limit / PARTS)
+    const part = Math.max(MIN_PART_BYTES, Math.floor(limit / PARTS))
     return this.#inFlight + part <= limit ? part : 0
   }
 
@@ -70,6 +85,7 @@ export class SendWindow {
     if (this.#inFlight === 0) {
       this.#confirmedAt = now
       if (now > this.#current.since + MEASURED_MS) {
+        this.#grown.bytesPerMs = this.#current.bytesPerMs
         this.#previous = this.#current
         this.#current = emptyMeasurement(now)
       }
@@ -78,8 +94,12 @@ export class SendWindow {
     this.#inFlight += bytes
   }
 
-  /** Called when the remote end acknowledges the oldest part in flight. */
-  onReceived(): void {
+  /**
+   * Called when the remote end acknowledges the oldest part in flight.
+   * @param pingMs the shortest round trip of the connection's pings, if it is known
+   */
+  onReceived(pingMs = 0): void {
+    this.#pingMs = pingMs
     const part = this.#parts.shift()
     if (part === undefined) return
     const now = this.#now()
@@ -90,5 +110,7 @@ export class SendWindow {
     measured.leastMs = Math.min(measured.leastMs, Math.max(LEAST_MS, now - part.sentAt))
     const bytesPerMs = (this.#confirmed - part.confirmed) / Math.max(LEAST_MS, now - part.confirmedAt)
     measured.bytesPerMs = Math.max(measured.bytesPerMs, bytesPerMs)
+    if (bytesPerMs > GROWTH * this.#grown.bytesPerMs) this.#grown = { bytesPerMs, at: now }
+    this.#isGrowing = part.sentAt < this.#grown.at + measured.leastMs
   }
 }

@@ -33,7 +33,11 @@ export interface Wire {
   spend?(bytes: Uint8Array): void
   /** Frees a received chunk that the receiver has copied and no longer needs. */
   release?(chunk: Uint8Array): void
-  /** Stops delivery. The sender can send at most WIRE_WINDOW_BYTES more before it has to wait. */
+  /** Raises the window from WIRE_WINDOW_BYTES to WIDE_WINDOW_BYTES, for a download over a long distance. */
+  widen?(): void
+  /** Returns the shortest round trip of the connection so far, or undefined if none has been measured. */
+  roundTripMs?(): number | undefined
+  /** Stops delivery. The sender can send at most one window more before it has to wait. */
   pause(): void
   resume(): void
   /** Flushes queued data and closes the wire. If that fails, the wire is aborted. The promise never rejects. */
@@ -49,6 +53,8 @@ export interface Wire {
 
 /** The maximum number of bytes that a paused wire buffers. libp2p would abort a stream whose read buffer exceeds 4 MiB. */
 export const WIRE_WINDOW_BYTES = 2 * 1024 * 1024
+/** The window of a wire that carries pieces. A window is renewed by halves, so this is twice the largest send window. */
+export const WIDE_WINDOW_BYTES = 8 * 1024 * 1024
 
 export interface TransportEvents {
   /**

@@ -7,7 +7,7 @@
 import { Peer } from '../../src/overlay/peer.ts'
 import type { Authority, Event, HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
-import type { Message } from '../../src/overlay/protocol/messages.ts'
+import { comesFromSource, type Message } from '../../src/overlay/protocol/messages.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { SignedRecord } from '../../src/overlay/protocol/record.ts'
 import { Generator } from '../../src/prng.ts'
@@ -320,7 +320,8 @@ export class Simulator implements Fleet {
         if (from < 0) return
         const message = kernel.payload as Message
         this.byzantine.onMessage(machine.index, message)
-        return machine.step({ type: 'message', from: this.#id(from), message })
+        const roundTripMs = comesFromSource(message) ? 2 * this.links.delayMs(from, machine.index) : undefined
+        return machine.step({ type: 'message', from: this.#id(from), message, roundTripMs })
       }
       case EventKind.pieceLeft:
         return network.onPieceLeft(machine.index, about, kernel.payload as Message)

@@ -373,7 +373,7 @@ export class Peer {
         this.#wakeAt = undefined
         return
       case 'message':
-        return this.#onMessage(event.from, event.message)
+        return this.#onMessage(event)
       case 'connected':
       case 'disconnected':
       case 'connect-failed':
@@ -638,7 +638,7 @@ export class Peer {
     if (learned.what === 'new') antiEntropy.wakeAfterBroadcast(this.now)
   }
 
-  #onMessage(from: string, message: Message): void {
+  #onMessage({ from, message, roundTripMs }: EventOf<'message'>): void {
     if (message.kind === 'neighbour' && message.record !== undefined)
       this.admission.onIntroduction(from, message.record)
     if (!this.admission.mayReceive(from, message.kind)) return
@@ -663,11 +663,11 @@ export class Peer {
       case 'delta':
         return this.#onDelta(from, message)
       case 'have':
-        return this.pieces.onHave(from, message)
+        return this.pieces.onHave(from, message, roundTripMs)
       case 'want':
         return this.pieces.onWant(from, message, this.now)
       case 'piece':
-        return this.pieces.onPiece(from, message, this.now)
+        return this.pieces.onPiece(from, message, this.now, roundTripMs)
       case 'lack':
         return this.pieces.onLack(from, message, this.now)
       case 'queued':

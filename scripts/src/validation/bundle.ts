@@ -50,7 +50,7 @@ export function bundleLaw(sizes: Sizes): Law {
     unit: 'uploads of the bundle',
     said:
       'Same: one source, N peers, each with the same upload (100 Mbit/s) and unbounded download, pieces uploaded whole, one after the other. ' +
-      'Different: the bound is that of a schedule which knows everything, where every peer sends to any other in every step. Here nobody directs: a peer knows what its eight neighbours announced, asks for the rarest, at most eight at a time, and the source sends first what it has not sent yet; the entry has to come first, and each message travels 1 ms. ' +
+      'Different: the bound is that of a schedule which knows everything, where every peer sends to any other in every step. Here nobody directs: a peer knows what its eight neighbours announced, asks for the rarest, about eight at a time, and the source sends first what it has not sent yet; the entry has to come first, and each message travels 1 ms. ' +
       'It can never be below the bound; uploads that idle while little is announced cost a small multiple of it, more where pieces are few.',
     rows,
     plot: {

@@ -60,7 +60,7 @@ export interface Bundle {
   readonly holders: PiecesByHolder
   /** The outstanding requests by piece, oldest first. */
   readonly requests: SmallMap<number, PieceRequest>
-  /** The last timed-out request for each piece. The neighbour may still send the piece. */
+  /** The last timed-out or overtaken request for each piece. The neighbour may still send the piece. */
   readonly late: SmallMap<number, PieceRequest>
   /** The pieces that have arrived and are being verified and stored, each with its sender. */
   readonly storing: SmallMap<number, string>

@@ -1,10 +1,9 @@
 /**
  * Decides which pieces a peer requests, and from whom (SPEC O7). It keeps a few requests in flight, ordered by the priority of
  * the bundles and then rarest first, as in BitTorrent. A request is abandoned if it times out, and moves to a faster neighbour
- * if it is queued at a slow one.
+ * if it is queued at a slow one. A distant neighbour gets additional requests, which keep its link busy for a round trip.
  */
 
-import type { Generator } from '../../prng.ts'
 import { sharePieces } from '../../upgrade/piece-lookup.ts'
 import type { MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
@@ -22,14 +21,21 @@ import {
   unrequested
 } from './bundle-state.ts'
 import { type Searcher, searchHolder } from './holder-search.ts'
-import type { PieceSet } from './piece-set.ts'
-import { ResponseTimes } from './response-times.ts'
+import { FIRST_ROUND_TRIPS, ResponseTimes, type Speed } from './response-times.ts'
+import { addRequests, choosePiece, findOvertaker, isFree, preferFast, type Source } from './sources.ts'
+import { MAX_WAITING } from './upload-queue.ts'
 
 /**
  * The maximum number of outstanding requests to one neighbour. The limit is lower if the bundle is small or many neighbours
  * have it, because the origin must serve every request in its queue, even if another neighbour gets the piece in the meantime.
  */
 const MAX_REQUESTS_PER_NEIGHBOUR = 4
+/** A slow neighbour gets only as many requests as it serves in this time, because a faster one may soon have the other pieces. */
+const QUEUE_MS = 1_000
+/** The limit on the additional requests to distant neighbours, by the size of their pieces. It bounds the memory of a download. */
+const MAX_TRANSIT_BYTES = 16 * 1024 * 1024
+/** Even for a small bundle, a neighbour gets one request for each such part of its round trip, so that TCP's slow start never pauses. */
+const DISTANT_MS = 60
 /** The longest wait that a neighbour's estimate can cause. */
 const MAX_WAIT_MS = 60 * 60_000
 const NEVER = Number.POSITIVE_INFINITY
@@ -51,6 +57,7 @@ export class PieceRequests {
   readonly #responses = new ResponseTimes()
   /** The time of the next search for pieces to request. It is set to 0 by any change that may allow a request. */
   #searchAt = 0
+  #searchedAt = 0
   #awaited: Awaited = 'nothing'
 
   constructor(searcher: Searcher, bundles: Bundles) {
@@ -66,6 +73,10 @@ export class PieceRequests {
   }
 
   // ---- what neighbours send
+
+  onRoundTrip(peer: string, ms: number): void {
+    this.#responses.onRoundTrip(peer, ms)
+  }
 
   /** Handles a change in the set of pieces that a neighbour has. */
   onAnnounced(peer: string, bundle: Bundle): void {
@@ -101,7 +112,7 @@ export class PieceRequests {
     if (bundle.storing.get(index) === from) return false
     const request = bundle.requests.get(index)
     const answered = request?.from === from ? request : this.#answeredInstead(from, bundle, index)
-    if (answered !== undefined) this.#responses.onArrival(from, now - answered.requestedAt)
+    if (answered !== undefined) this.#responses.onArrival(from, now - answered.requestedAt, now)
     if (bundle.storing.has(index) || bundle.held.has(index)) return false
     if (request !== undefined && request.from !== from) this.#withdraw(bundle, index, request.from)
     noteSent(bundle.holders, from, index, bundle.held.count)
@@ -154,7 +165,9 @@ export class PieceRequests {
   #mayRequestFrom(peer: string, bundle: Bundle): boolean {
     if (this.#awaited === 'nothing' || this.#awaited === 'room' || !isWanted(bundle)) return false
     const theirs = bundle.holders.get(peer)
-    if (theirs === undefined || this.#countRequests(peer) >= this.#mostRequests(bundle)) return false
+    if (theirs === undefined) return false
+    const speed = this.#responses.speedOf(peer, this.#searchedAt)
+    if (this.#countRequests(peer) >= this.#mostRequests(bundle, speed)) return false
     return this.#awaited === 'anything' || !unrequested(bundle).isDisjointFrom(theirs)
   }
 
@@ -167,10 +180,16 @@ export class PieceRequests {
     return count
   }
 
-  /** Returns the maximum number of requests to one neighbour for this bundle, which is its fair share of all requests. */
-  #mostRequests({ held, holders }: Bundle): number {
-    const share = this.#context.limits.piecesInFlight / holders.count((pieces) => pieces.size > 0)
-    return Math.min(MAX_REQUESTS_PER_NEIGHBOUR, Math.ceil(held.count / 16), Math.ceil(share))
+  /** Returns the maximum number of requests to a neighbour: its fair share of all requests, and those that are in transit. */
+  #mostRequests({ held, holders }: Bundle, speed: Speed): number {
+    const sources = holders.count((pieces) => pieces.size > 0)
+    const bySize = Math.max(held.count / 16, speed.roundTripMs / DISTANT_MS)
+    const share = Math.min(MAX_REQUESTS_PER_NEIGHBOUR, bySize, this.#context.limits.piecesInFlight / sources)
+    if (speed.pieces === 0 && sources > 1) return speed.roundTripMs > DISTANT_MS ? Math.min(2, Math.ceil(share)) : 1
+    // The first pieces are slow on any distant link, so they must not shorten the queue.
+    const queueMs = QUEUE_MS + MAX_REQUESTS_PER_NEIGHBOUR * FIRST_ROUND_TRIPS * speed.roundTripMs
+    const bySpeed = queueMs / Math.max(1, speed.eachMs)
+    return Math.min(MAX_WAITING, Math.ceil(Math.min(share, bySpeed)) + speed.inTransit)
   }
 
   // ---- the search for pieces to request
@@ -201,6 +220,8 @@ export class PieceRequests {
     const { limits, neighbours } = this.#context
     let next = NEVER
     let room = limits.piecesInFlight
+    let inTransit = 0
+    this.#searchedAt = now
     const wanted: Bundle[] = []
     this.#bundles.forEach((bundle) => {
       next = Math.min(next, this.#giveUpOverdue(bundle, now))
@@ -213,22 +234,25 @@ export class PieceRequests {
     for (const bundle of wanted.sort((a, b) => a.priority - b.priority)) {
       if (this.#isReusing(bundle)) continue
       const sources = this.#listSources(bundle, now)
-      for (; room > 0 && sources.some(isFree); room--) {
-        const choice = choosePiece(unrequested(bundle), sources, this.#context.generator)
+      inTransit = Math.max(inTransit, countInTransit(bundle, sources))
+      for (; room + inTransit > 0 && sources.some(isFree); room--) {
+        const missing = unrequested(bundle)
+        preferFast(this.#context.self, missing, sources)
+        const choice = choosePiece(missing, sources, this.#context.generator)
         if (choice === undefined) break
         next = Math.min(next, this.#request(bundle, choice, now))
-        addRoom(sources, choice.from, -1)
+        addRequests(sources, choice.from, 1)
       }
-      if (hasPromises) next = Math.min(next, this.#moveSlowRequests(bundle, sources, now))
-      if (room <= 0 && bundle.holders.size > 0) break
+      if (hasPromises)
+        next = Math.min(next, this.#moveSlowRequests(bundle, sources, now), this.#overtake(bundle, sources, now))
+      if (room + inTransit <= 0 && bundle.holders.size > 0) break
       if (countInFlight(bundle) > 0 || neighbours.length === 0) continue
       const found = searchHolder(this.#searcher, bundle, now)
       next = Math.min(next, typeof found === 'number' ? found : this.#request(bundle, found, now))
     }
     if (hasPromises || neighbours.length === 0) this.#awaited = 'anything'
-    else if (room <= 0) this.#awaited = 'room'
-    else if (wanted.some((bundle) => bundle.held.size + countInFlight(bundle) < bundle.held.count))
-      this.#awaited = 'holder'
+    else if (room + inTransit <= 0) this.#awaited = 'room'
+    else if (wanted.some(hasUnrequested)) this.#awaited = 'holder'
     return next
   }
 
@@ -243,14 +267,16 @@ export class PieceRequests {
 
   #listSources(bundle: Bundle, now: number): Source[] {
     if (bundle.holders.size === 0) return []
-    const most = this.#mostRequests(bundle)
     const sources: Source[] = []
     bundle.holders.forEach((pieces, peer) => {
-      sources.push({ peer, pieces, room: most, isDoubted: this.#responses.isDoubted(peer, now) })
+      const speed = this.#responses.speedOf(peer, now)
+      const mostRequests = this.#mostRequests(bundle, speed)
+      const isDoubted = this.#responses.isDoubted(peer, now)
+      sources.push({ peer, pieces, eligible: pieces, requests: 0, mostRequests, speed, isDoubted })
     })
     this.#bundles.forEach(({ requests }) => {
       requests.forEach((request) => {
-        addRoom(sources, senderOf(request), -1)
+        addRequests(sources, senderOf(request), 1)
       })
     })
     return sources
@@ -305,8 +331,27 @@ export class PieceRequests {
       request.deadline = now + this.#context.limits.pieceTimeoutMs
       next = request.deadline
       this.#withdraw(bundle, index, request.from)
-      addRoom(sources, request.from, 1)
-      addRoom(sources, to, -1)
+      addRequests(sources, request.from, -1)
+      addRequests(sources, to, 1)
+    }
+    return next
+  }
+
+  /**
+   * At the end of a download, requests a piece again if a very slow neighbour has begun to send it. The first request to a
+   * neighbour is made before its speed is known. Returns the deadline of the new requests.
+   */
+  #overtake(bundle: Bundle, sources: readonly Source[], now: number): number {
+    if (hasUnrequested(bundle)) return NEVER
+    let next = NEVER
+    for (const [index, request] of bundle.requests.pairs()) {
+      if (request.move !== 'too late') continue
+      const faster = findOvertaker(sources, index, remainingMs(request, now))
+      if (faster === undefined) continue
+      bundle.requests.delete(index)
+      bundle.late.set(index, request)
+      next = Math.min(next, this.#request(bundle, { index, from: faster.peer }, now))
+      addRequests(sources, faster.peer, 1)
     }
     return next
   }
@@ -336,6 +381,14 @@ export class PieceRequests {
   }
 }
 
+const hasUnrequested = (bundle: Bundle): boolean => bundle.held.size + countInFlight(bundle) < bundle.held.count
+
+/** Counts the requests that are allowed in addition to `piecesInFlight`. */
+function countInTransit({ table, held }: Bundle, sources: readonly Source[]): number {
+  const count = sources.reduce((sum, { speed }) => sum + speed.inTransit, 0)
+  return Math.min(count, Math.floor((MAX_TRANSIT_BYTES * held.count) / table.length))
+}
+
 /** Returns the neighbour whose capacity a request uses. */
 const senderOf = ({ from, move }: PieceRequest): string => (typeof move === 'object' ? move.to : from)
 
@@ -354,44 +407,3 @@ const isBroken = ({ expectedAt, requestedAt }: PieceRequest, now: number): boole
  */
 const remainingMs = ({ expectedAt = 0, requestedAt }: PieceRequest, now: number): number =>
   expectedAt > now ? expectedAt - now : now - requestedAt
-
-/** A neighbour that has announced pieces. */
-export interface Source {
-  readonly peer: string
-  readonly pieces: PieceSet
-  /** How many more requests may be sent to the neighbour. */
-  room: number
-  /** Whether the neighbour has recently missed a deadline or its own estimate. */
-  readonly isDoubted: boolean
-}
-
-const isFree = ({ room }: Source): boolean => room > 0
-
-function addRoom(sources: readonly Source[], peer: string, by: number): void {
-  for (const source of sources) if (source.peer === peer) source.room += by
-}
-
-/** Chooses a piece and a neighbour. A doubted neighbour is asked last, and only for pieces that no other neighbour has. */
-export function choosePiece(missing: PieceSet, sources: readonly Source[], generator: Generator): Choice | undefined {
-  const trusted = sources.filter(({ isDoubted }) => !isDoubted)
-  const choice = pickRarest(missing, trusted, generator)
-  if (choice !== undefined || trusted.length === sources.length) return choice
-  return pickRarest(missing.difference(missing.inAnyOf(piecesOf(trusted))), sources, generator)
-}
-
-/**
- * Picks the rarest missing piece that a free neighbour has, and breaks ties at random. It prefers neighbours with a partial
- * bundle. A neighbour with the complete bundle is usually the origin, whose bandwidth is better spent on pieces that no other
- * peer has.
- */
-function pickRarest(missing: PieceSet, sources: readonly Source[], generator: Generator): Choice | undefined {
-  const free = sources.filter(isFree)
-  const rarest = missing.inAnyOf(piecesOf(free)).rarestIn(piecesOf(sources))
-  if (rarest.size === 0) return undefined
-  const index = rarest.at(generator.below(rarest.size))
-  const able = free.filter(({ pieces }) => pieces.has(index))
-  const partial = able.filter(({ pieces }) => !pieces.isWhole)
-  return { index, from: generator.pick(partial.length > 0 ? partial : able).peer }
-}
-
-const piecesOf = (sources: readonly Source[]): PieceSet[] => sources.map(({ pieces }) => pieces)

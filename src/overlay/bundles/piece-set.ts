@@ -97,6 +97,16 @@ export class PieceSet implements Iterable<number> {
     })
   }
 
+  filter(test: (index: number) => boolean): PieceSet {
+    const words = this.#words.map((word, at) => {
+      let kept = 0
+      for (let left = word; left !== 0; left = withoutLowest(left))
+        if (test(32 * at + lowestOf(left))) kept |= bitOf(lowestOf(left))
+      return kept
+    })
+    return this.#withWords(words)
+  }
+
   /** Returns the pieces of this set that are in at least one of `sets`. */
   inAnyOf(sets: readonly PieceSet[]): PieceSet {
     if (sets.some((set) => set.isWhole)) return this

@@ -254,8 +254,9 @@ export class BundleTransfer {
     this.#requests.onAnnounced(peer, bundle)
   }
 
-  onHave(from: string, message: MessageOf<'have'>): void {
+  onHave(from: string, message: MessageOf<'have'>, roundTripMs?: number): void {
     const bundle = this.#bundles.get(message.bundle)
+    if (roundTripMs !== undefined && !bundle?.held.isWhole) this.#requests.onRoundTrip(from, roundTripMs)
     if (bundle === undefined) {
       this.#early ??= new EarlyAnnouncements()
       this.#early.set(message.bundle, from, message.pieces)
@@ -321,7 +322,8 @@ export class BundleTransfer {
     if (bundle !== undefined) this.#requests.onQueued(from, bundle, message, now)
   }
 
-  onPiece(from: string, { bundle, index, bytes }: MessageOf<'piece'>, now: number): void {
+  onPiece(from: string, { bundle, index, bytes }: MessageOf<'piece'>, now: number, roundTripMs?: number): void {
+    if (roundTripMs !== undefined) this.#requests.onRoundTrip(from, roundTripMs)
     const known = this.#bundles.get(bundle)
     const sha256 = known?.table.pieces[index]
     if (known === undefined || sha256 === undefined || !this.#requests.onPiece(from, known, index, now)) return
@@ -350,7 +352,8 @@ export class BundleTransfer {
       return undefined
     }
     bundle.held = bundle.held.with(index)
-    bundle.late.delete(index)
+    // An overtaken piece is still on its way, and must not be taken for the response to another request.
+    if (bundle.late.get(index)?.move !== 'too late') bundle.late.delete(index)
     this.#onPiecesAdded(bundle)
     return undefined
   }

@@ -3,6 +3,9 @@
  * concurrent pieces share the bandwidth and would all arrive late. A queued request can be withdrawn, and its receiver is told
  * how long it will wait. All times are in milliseconds.
  *
+ * A piece may be slow because its receiver is slow or distant, while this peer's link is idle. So a receiver that is not being
+ * served does not wait for the pieces of other receivers, unless the link is too slow to be shared.
+ *
  * The rarest requested piece is sent first. The most recently served quarter of the receivers is skipped, so that no receiver
  * starves.
  */
@@ -10,8 +13,8 @@ import type { Outbox } from '../protocol/outbox.ts'
 
 /** Every request gets a response within this time: either the piece, or an estimate of when it will arrive. */
 export const ANSWER_MS = 1_000
-/** The maximum number of queued requests from one peer. An honest peer has at most eight across all its neighbours. */
-const MAX_WAITING = 32
+/** The maximum number of queued requests from one peer. Earlier releases have the same limit. */
+export const MAX_WAITING = 32
 /**
  * The driver is given as many pieces as it can send within `SENDING_MS`. It gets at least two, so that the link is not idle
  * during a disk read, but only one if a piece takes longer than `SLOW_MS`. Keeping this number low lets later choices use newer
@@ -22,6 +25,15 @@ const SLOW_MS = 1_000
 const MAX_SENDING = 8
 /** The number of concurrent pieces until the bandwidth has been measured. */
 const FIRST_SENDING = 2
+/** One receiver is served at a time for each 700 kbit/s that the link has proved to carry. A usual piece then takes 3 s. */
+const RECEIVER_BYTES_PER_MS = 87
+const MAX_RECEIVERS = 16
+/** The number of concurrent receivers until the bandwidth has been measured. More would overload a link of 128 kbit/s. */
+const FIRST_RECEIVERS = 2
+/** A smaller piece proves nothing, because it fits into the buffers of any connection. */
+const PROVING_BYTES = 64 * 1024
+/** The share of the proved bandwidth that is still assumed after a slower piece. */
+const PROOF_MEMORY = 0.9
 /**
  * A piece is stuck if sending it takes longer than this time and also `STUCK_FACTOR` times as long as expected. That happens
  * when the receiver is not reading or the disk hangs. The next piece does not wait for a stuck piece.
@@ -49,22 +61,19 @@ interface Request extends Upload {
   answerAt: number
   /** The piece that is actually sent. */
   sent: number
-  /** The time at which the transfer counts as stuck. */
+  /** The time at which the transfer began, and the time at which it counts as stuck. */
+  begunAt: number
   stuckAt: number
   /** Whether the connection to the receiver has closed. If so, the receiver may request the piece again. */
   isLost: boolean
-}
-
-/** A piece that was sent in place of the requested piece. */
-interface Substitute extends Upload {
-  readonly sent: number
-  /** The time at which it was sent, or Infinity while it is being sent. */
+  /** The time at which the piece was sent, or Infinity until then. */
   sentAt: number
 }
 
 type Piece = Pick<Upload, 'to' | 'bundle' | 'index'>
 
-const isSame = (a: Piece, b: Piece): boolean => a.index === b.index && a.to === b.to && a.bundle === b.bundle
+const isSameDownload = (a: Piece, b: Piece): boolean => a.to === b.to && a.bundle === b.bundle
+const isSame = (a: Piece, b: Piece): boolean => a.index === b.index && isSameDownload(a, b)
 
 /** The information about pieces that the queue needs. */
 export interface UploadedPieces {
@@ -80,7 +89,8 @@ export class UploadQueue {
   /** The queued requests, in order of arrival. */
   readonly #waiting: Request[] = []
   readonly #sending: Request[] = []
-  #substitutes: readonly Substitute[] = NONE
+  /** The recent requests for which another piece was sent, in the order of sending. */
+  #substitutes: readonly Request[] = NONE
   /** The recent receivers, with the most recently served last. */
   readonly #served: string[] = []
   /** Exponentially decaying totals of the bytes sent, the time taken and the pieces sent. */
@@ -89,6 +99,8 @@ export class UploadQueue {
   #sentPieces = 0
   /** The time up to which `#sentMs` has been counted. */
   #measuredAt = 0
+  /** How many receivers the link has recently had the bandwidth for, or undefined before the first measurement. */
+  #provedReceivers: number | undefined
 
   constructor(outbox: Outbox, pieces: UploadedPieces) {
     this.#outbox = outbox
@@ -105,26 +117,44 @@ export class UploadQueue {
     if (this.#waiting.filter(({ to }) => to === piece.to).length >= MAX_WAITING) return false
     const { to, bundle, index } = piece
     const answerAt = now + ANSWER_MS
-    const request: Request = { to, bundle, index, bytes, answerAt, sent: index, stuckAt: 0, isLost: false }
-    if (this.#substitutes.length > 0) this.#replace(request, now)
-    this.#waiting.push(request)
+    const request: Request = {
+      to,
+      bundle,
+      index,
+      bytes,
+      answerAt,
+      sent: index,
+      begunAt: 0,
+      stuckAt: 0,
+      isLost: false,
+      sentAt: Number.POSITIVE_INFINITY
+    }
+    if (this.#substitutes.length > 0 && this.#replace(request, now)) this.#waiting.unshift(request)
+    else this.#waiting.push(request)
     this.#sendNext(now)
     return true
   }
 
   /**
    * Handles a request for a piece that is already in transit as a substitute. The substitute now counts as the response to this
-   * request, and the piece that it stood in for is queued instead.
+   * request. The receiver will take each later substitute for the response to one request earlier, so the request that the
+   * last substitute stood in for is open again. `request` is changed into that request, which is the receiver's oldest.
    */
-  #replace(request: Request, now: number): void {
-    const isCrossed = (one: Substitute): boolean =>
+  #replace(request: Request, now: number): boolean {
+    const isCrossed = (one: Request): boolean =>
       isSame({ ...one, index: one.sent }, request) && now < one.sentAt + CROSSING_MS
     const found = this.#substitutes.find(isCrossed)
-    if (found === undefined) return
+    if (found === undefined) return false
+    for (const one of this.#substitutes.slice(this.#substitutes.indexOf(found))) {
+      if (!isSameDownload(one, request)) continue
+      const { index, bytes } = one
+      one.index = request.index
+      one.bytes = request.bytes
+      request.index = index
+      request.bytes = bytes
+    }
     this.#substitutes = this.#substitutes.filter((one) => one !== found)
-    for (const one of this.#sending) if (isSame(one, found)) one.index = one.sent
-    request.index = found.index
-    request.bytes = found.bytes
+    return true
   }
 
   /** Whether the piece is queued or is being sent. */
@@ -164,14 +194,23 @@ export class UploadQueue {
     const place = this.#sending.findIndex(({ to, bundle, sent }) => isSame({ to, bundle, index: sent }, piece))
     const sent = this.#sending[place]
     if (sent === undefined) return
+    const receivers = Math.max(1, this.#countReceivers(now))
     take(this.#sending, place)
     const { bytes } = sent
-    if (this.#substitutes.length > 0) for (const one of this.#substitutes) if (isSame(one, sent)) one.sentAt = now
+    sent.sentAt = now
     this.#sentMs = MEMORY * this.#sentMs + now - this.#measuredAt
     this.#sentBytes = MEMORY * this.#sentBytes + bytes
     this.#sentPieces = MEMORY * this.#sentPieces + 1
     this.#measuredAt = now
+    if (bytes >= PROVING_BYTES && !sent.isLost) this.#noteBandwidth((receivers * bytes) / (now - sent.begunAt))
     this.#sendNext(now)
+  }
+
+  /** @param lastBytesPerMs the bandwidth of the link if all receivers are as fast as the receiver of the last piece */
+  #noteBandwidth(lastBytesPerMs: number): void {
+    const bytesPerMs = Math.max(lastBytesPerMs, 1 / this.#msPerByte)
+    const receivers = Math.min(MAX_RECEIVERS, bytesPerMs / RECEIVER_BYTES_PER_MS)
+    this.#provedReceivers = Math.max(receivers, PROOF_MEMORY * (this.#provedReceivers ?? 0))
   }
 
   /** Sends estimates to the receivers that have been waiting for a while. Returns the time of the next run. */
@@ -229,12 +268,17 @@ export class UploadQueue {
   #sendNext(now: number): void {
     while (this.#waiting.length > 0) {
       const stuck = this.#countStuck(now)
-      if (this.#sending.length - stuck >= this.#slots) return
-      const place = this.#waiting.length === 1 && stuck === 0 ? 0 : this.#nextTurn(now)
+      const isFull = this.#sending.length - stuck >= this.#slots
+      if (isFull && this.#countReceivers(now) + 1 > (this.#provedReceivers ?? FIRST_RECEIVERS)) return
+      const place = this.#nextTurn(isFull, now)
       if (place < 0) return
-      const next = this.#waiting[place]!
-      take(this.#waiting, place)
-      const sent = this.#pieces.choose(next)
+      const chosen = this.#waiting[place]!
+      const sent = this.#pieces.choose(chosen)
+      // The receiver takes a substitute for the response to its oldest request.
+      const isSubstitute = sent !== undefined && sent !== chosen.index
+      const answered = isSubstitute ? this.#waiting.findIndex((one) => isSameDownload(one, chosen)) : place
+      const next = this.#waiting[answered]!
+      take(this.#waiting, answered)
       if (sent === undefined) {
         this.#lack(next)
         continue
@@ -242,11 +286,18 @@ export class UploadQueue {
       this.#noteServed(next.to)
       if (this.#sending.length === 0) this.#measuredAt = now
       next.sent = sent
+      next.begunAt = now
       next.stuckAt = now + Math.max(STUCK_MS, STUCK_FACTOR * this.#slots * next.bytes * this.#msPerByte)
       this.#sending.push(next)
-      if (sent !== next.index) this.#noteSubstitute({ ...next, sentAt: Number.POSITIVE_INFINITY }, now)
+      if (isSubstitute) this.#noteSubstitute(next, now)
       this.#outbox.send({ type: 'send-piece', to: next.to, bundle: next.bundle, index: sent })
     }
+  }
+
+  #countReceivers(now: number): number {
+    const receivers: string[] = []
+    for (const { to, stuckAt } of this.#sending) if (stuckAt > now && !receivers.includes(to)) receivers.push(to)
+    return receivers.length
   }
 
   #countStuck(now: number): number {
@@ -262,7 +313,7 @@ export class UploadQueue {
     this.#served.push(peer)
   }
 
-  #noteSubstitute(substitute: Substitute, now: number): void {
+  #noteSubstitute(substitute: Request, now: number): void {
     this.#substitutes = [...this.#substitutes.filter(({ sentAt }) => now < sentAt + CROSSING_MS), substitute]
   }
 
@@ -270,10 +321,13 @@ export class UploadQueue {
    * Returns the index of the next request to serve, or −1 if there is none. The rarest piece is sent first, because its
    * receiver will pass it on. The most recently served quarter of the receivers is skipped, so that a receiver with many
    * requests cannot starve the others. Receivers with a stuck piece are skipped too.
+   * @param isFull whether all slots are taken, in which case every receiver that is being served is skipped
    */
-  #nextTurn(now: number): number {
+  #nextTurn(isFull: boolean, now: number): number {
+    if (this.#waiting.length === 1) return this.#isSkipped(this.#waiting[0]!.to, isFull, now) ? -1 : 0
     const receivers: string[] = []
-    for (const { to } of this.#waiting) if (!receivers.includes(to) && !this.#isStuck(to, now)) receivers.push(to)
+    for (const { to } of this.#waiting)
+      if (!receivers.includes(to) && !this.#isSkipped(to, isFull, now)) receivers.push(to)
     // Remove the most recently served receivers from the candidates.
     if (receivers.length > 1) {
       let resting = Math.ceil(receivers.length / 4)
@@ -297,8 +351,11 @@ export class UploadQueue {
     return rarest
   }
 
-  #isStuck(receiver: string, now: number): boolean {
-    for (const one of this.#sending) if (one.stuckAt <= now && one.to === receiver) return true
+  #isSkipped(receiver: string, isFull: boolean, now: number): boolean {
+    for (const one of this.#sending) {
+      if (one.to !== receiver) continue
+      if (isFull || one.stuckAt <= now) return true
+    }
     return false
   }
 }

@@ -234,7 +234,8 @@ export type Event =
   | { type: 'boot'; bundles: { bundle: string; pieces: Uint8Array; unpacked: boolean }[] }
   /** The time requested by the last `wake` effect has arrived. */
   | { type: 'wake' }
-  | { type: 'message'; from: string; message: Message }
+  /** `roundTripMs` is the shortest round trip to the sender. It is set for `have` and `piece`, if the driver knows it. */
+  | { type: 'message'; from: string; message: Message; roundTripMs?: number | undefined }
   /** A connection to an authenticated peer has opened or closed. `connect-failed` reports that a `connect` effect failed. */
   | { type: 'connected'; peer: string }
   | { type: 'disconnected'; peer: string }
@@ -472,7 +473,7 @@ export type Persist = { put: [key: string, value: unknown][]; delete: string[] }
 export type Effect =
   | ({ type: 'persist' } & Persist)
   | { type: 'send'; to: string; message: Message }
-  /** Sends a stored piece as a `piece` message, or sends `lack` if the piece cannot be read. */
+  /** Sends a stored piece as a `piece` message, or `lack` if it cannot be read. The pieces for one peer are sent in order. */
   | { type: 'send-piece'; to: string; bundle: string; index: number }
   | { type: 'publish'; topic: Topic; bytes: Uint8Array }
   | { type: 'connect'; peer: string; addresses: readonly string[] }

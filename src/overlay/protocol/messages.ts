@@ -202,3 +202,6 @@ export const messageSchema = z.discriminatedUnion('kind', [
 
 export type Message = z.infer<typeof messageSchema>
 export type MessageOf<K extends Message['kind']> = Extract<Message, { kind: K }>
+
+/** Whether the sender offers or sends pieces. The driver then tells the core the round trip to the sender. */
+export const comesFromSource = ({ kind }: Message): boolean => kind === 'have' || kind === 'piece'

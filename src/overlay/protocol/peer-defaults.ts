@@ -71,7 +71,7 @@ export interface PeerLimits {
   censusLargeMs: number
   /** How long an upgrade waits for running calls to finish. @default 10000 */
   drainMs: number
-  /** The maximum number of outstanding piece requests, across all neighbours. @default 8 */
+  /** The maximum number of outstanding piece requests, across all neighbours. Distant neighbours get more (O7). @default 8 */
   piecesInFlight: number
   /** How long a bundle is kept once no peer, including this one, needs it. @default 600000 */
   keepMs: number

@@ -29,7 +29,7 @@ function mostInFlight(bytesPerMs: number, roundTripMs: number, busyMs = 0): numb
     // A busy receiver acknowledges only every eighth part immediately.
     now = Math.max(now, next.at + (count % 8 === 0 ? 0 : busyMs))
     inFlight -= next.bytes
-    window.onReceived()
+    window.onReceived(roundTripMs)
   }
   return most
 }
@@ -47,6 +47,22 @@ describe('pieces in parts', () => {
       const most = mostInFlight(bytesPerMs, roundTripMs)
       assert.ok(most >= bytesPerMs * roundTripMs, `${most} bytes at ${bytesPerMs} bytes a ms`)
     }
+  })
+
+  it('on a distant link, the window grows faster than that of TCP, which doubles in each round trip', () => {
+    let now = 0
+    const window = new SendWindow(() => now)
+    const rounds = [0, 1, 2].map(() => {
+      const parts: number[] = []
+      for (let { room } = window; room > 0; { room } = window) {
+        window.onSent(room)
+        parts.push(room)
+      }
+      now += 600
+      for (const _ of parts) window.onReceived(600)
+      return parts.reduce((sum, bytes) => sum + bytes)
+    })
+    assert.ok(rounds[2]! > 16 * rounds[0]!, `${rounds}`)
   })
 
   it('a mostly busy receiver does not make a fast link look slow', () => {

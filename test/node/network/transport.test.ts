@@ -104,6 +104,52 @@ describe('network: addresses and round trips', () => {
     )
   })
 
+  it('a wire that has been widened takes more than the usual window while it is paused, and loses nothing', async () => {
+    const from = await create(LOOPBACK)
+    const to = await create(LOOPBACK)
+    for (const network of [from, to]) record(network)
+    let inbound: Wire | undefined
+    let bytes = 0
+    await to.serve('wide', (wire) => {
+      inbound = wire
+      wire.widen!()
+      const data = (chunk: Uint8Array): void => {
+        bytes += chunk.byteLength
+      }
+      wire.listen({ data, closed: () => undefined })
+    })
+    const wire = await from.wire(to.peer, to.addresses(), 'wide')
+    let isWritable = true
+    const drained = (): void => {
+      isWritable = true
+    }
+    wire.listen({ data: () => undefined, drained, closed: () => undefined })
+    await until('the wire is accepted', () => inbound !== undefined)
+    wire.send(new Uint8Array(1))
+    await until('the first byte has arrived', () => bytes === 1)
+    inbound!.pause()
+    for (let count = 0; count < 7; count++) {
+      isWritable = wire.send(new Uint8Array(2 ** 20))
+      await until(`${count + 1} MiB have left`, () => isWritable)
+    }
+    inbound!.resume()
+    await until('all has arrived', () => bytes === 1 + 7 * 2 ** 20)
+  })
+
+  it('O7: an announcement of pieces comes with the round trip to its sender', async () => {
+    const from = await create(LOOPBACK)
+    const to = await create(LOOPBACK)
+    const roundTrips: (number | undefined)[] = []
+    record(from)
+    record(to, { message: (_peer, _message, roundTripMs) => void roundTrips.push(roundTripMs) })
+    await from.connect(to.peer, to.addresses())
+    // The first announcement may arrive before the response to the first ping.
+    await until('a round trip is reported', () => {
+      from.send(to.peer, { kind: 'have', bundle: 'ab'.repeat(32), pieces: Uint8Array.of(1) })
+      return roundTrips.some(Number.isFinite)
+    })
+  })
+
   it('both ends of a connection measure the round trip immediately, because a distant connection is slow until then', async () => {
     const [one, other] = await Promise.all(
       [LOOPBACK, []].map(async (listen) => createNode({ key: await createPeerKey(), listen }, () => true))

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
-import { choosePiece } from '../../../../src/overlay/bundles/piece-requests.ts'
 import { PieceSet } from '../../../../src/overlay/bundles/piece-set.ts'
+import { choosePiece } from '../../../../src/overlay/bundles/sources.ts'
 import { Generator } from '../../../../src/prng.ts'
+
+const UNKNOWN = { roundTripMs: 0, pieces: 0, eachMs: 0, inTransit: 0 }
 
 /** Returns a random subset of `count` pieces, which contains each piece with the given probability. */
 function some(count: number, share: number, random: Generator): PieceSet {
@@ -29,7 +31,15 @@ describe('the next piece to request (SPEC O7)', () => {
       const rarest = new Set(able.filter((index) => holders(index).length === fewest))
       const chosen = new Set<number>()
       for (let draw = 0; draw < 12 * rarest.size + 1; draw++) {
-        const sources = all.map(([peer, pieces]) => ({ peer, pieces, room: busy.has(peer) ? 0 : 1, isDoubted: false }))
+        const sources = all.map(([peer, pieces]) => ({
+          peer,
+          pieces,
+          eligible: pieces,
+          requests: busy.has(peer) ? 1 : 0,
+          mostRequests: 1,
+          speed: UNKNOWN,
+          isDoubted: false
+        }))
         const choice = choosePiece(held.complement(), sources, random)
         if (choice === undefined) break
         chosen.add(choice.index)

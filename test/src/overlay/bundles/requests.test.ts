@@ -52,7 +52,7 @@ describe('requests to neighbours on slow links (SPEC O7)', () => {
     assert.equal(first.length, 4)
     for (const { index } of first) promise('slow', index, 120_000, 1000)
     for (const now of [10_000, 60_000, 120_000]) assert.deepEqual(ask(now).told, [])
-    arrive('slow', first[0]!.index, 121_000)
+    for (const { index } of first) arrive('slow', index, 121_000)
     assert.deepEqual(
       ask(121_000).told.map(({ kind }) => kind),
       ['want'],

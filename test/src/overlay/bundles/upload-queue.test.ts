@@ -113,6 +113,28 @@ describe('the queue of requested pieces (SPEC O7)', () => {
     }
   })
 
+  it('a substitute stands for the oldest request, also after a request has crossed an earlier substitute', () => {
+    const unsent: number[] = []
+    const { want, sent, done } = queue(2000, (index) => unsent.shift() ?? index)
+    unsent.push(7, 8)
+    for (const index of [1, 2, 3]) want('a', index)
+    sent('a', 7, 2000)
+    want('a', 7, 2100)
+    sent('a', 8, 4000)
+    // The receiver takes piece 7 for what it requested, and piece 8 for the response to request 1.
+    assert.deepEqual(done(), ['a sends 7', 'a sends 8', 'a sends 2'])
+  })
+
+  it('on a fast link, slow receivers do not delay a fast receiver', () => {
+    const { want, sent, done } = queue(50)
+    for (const to of ['slow', 'slower']) for (const index of [1, 2, 3]) want(to, index)
+    sent('slow', 1, 8000)
+    done()
+    for (const index of [1, 2]) want('fast', index, 8000)
+    sent('fast', 1, 8050)
+    assert.deepEqual(done(), ['fast sends 1', 'fast sends 2'])
+  })
+
   it('one peer cannot fill the queue', () => {
     const { want } = queue()
     const taken = Array.from({ length: 100 }, (_, index) => want('hostile', index)).filter(Boolean)
