@@ -64,7 +64,11 @@ export class CallClient {
   readonly #deadlines = new Deadlines<PendingCall>(
     () => [...this.#sent.all(), ...this.#waiting],
     (pending) =>
-      this.#abandon(pending, 'DeadlineExceeded', `no response within ${exactDuration(pending.call.timeoutMs)}`)
+      this.#abandon(
+        pending,
+        'DeadlineExceeded',
+        `no response within ${exactDuration(Math.round(pending.call.timeoutMs))}`
+      )
   )
   readonly #headSeen: HeadSeen
   readonly #hasPositions: boolean

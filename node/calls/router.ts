@@ -470,7 +470,7 @@ async function callLocally(local: NonNullable<RouterInit['local']>, self: string
     reject(error)
   }
   const expire = (): void =>
-    end(new CallError('DeadlineExceeded', `${what}: no response within ${exactDuration(timeoutMs)}`))
+    end(new CallError('DeadlineExceeded', `${what}: no response within ${exactDuration(Math.round(timeoutMs))}`))
   const cancel = (): void => end(new CallError('Cancelled', `${what}: cancelled by its caller`))
   const timer = setTimeout(expire, timeoutMs)
   signal?.addEventListener('abort', cancel, { once: true })

@@ -39,7 +39,10 @@ export function onDeadline({ timeoutMs, signal }: Awaited, end: (error: CallErro
     end(
       isCancelled
         ? new CallError('Cancelled', 'cancelled; it may have been executed')
-        : new CallError('DeadlineExceeded', `no response within ${exactDuration(timeoutMs)}; it may have been executed`)
+        : new CallError(
+            'DeadlineExceeded',
+            `no response within ${exactDuration(Math.round(timeoutMs))}; it may have been executed`
+          )
     )
   }
   const timer = signal?.includesDeadline ? undefined : setTimeout(over, timeoutMs)
