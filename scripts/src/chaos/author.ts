@@ -2,11 +2,10 @@
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { readDefinition } from '../../../node/authoring/pack/modules/author-modules.ts'
-import type { ClusterQuirks } from '../../../sim/toy/quirks.ts'
 import type { RemedyOption } from '../../../src/remedy.ts'
 import { canary, defaultSchedule } from '../../../src/schedule/dsl.ts'
 import { Repository } from '../../../test/harness/repository.ts'
-import type { Code, Service } from './episode.ts'
+import type { Code, Episode, Service } from './episode.ts'
 import { SOURCES, writeApplication } from './services/sources.ts'
 import type { ToyCluster } from './toy-cluster.ts'
 
@@ -31,11 +30,11 @@ const directoryOf = (version: number): string => join(SERVICE_DIRECTORY, `v${ver
 export class Author {
   /** The code of each version. Rollbacks are missing, because `upstart undo` makes them. */
   readonly versions = new Map<number, Codes>()
-  readonly #quirks: ClusterQuirks
+  readonly #episode: Episode
   readonly #toy: ToyCluster
 
-  constructor(quirks: ClusterQuirks, toy: ToyCluster) {
-    this.#quirks = quirks
+  constructor(episode: Episode, toy: ToyCluster) {
+    this.#episode = episode
     this.#toy = toy
   }
 
@@ -49,7 +48,8 @@ export class Author {
       const { fields, files } = SOURCES[service]({
         build: version,
         code,
-        quirks: this.#quirks,
+        quirks: this.#episode.quirks,
+        tour: this.#episode.tour,
         toyDirectory: this.#toy.files.directory
       })
       // All versions have the same data format, so no way needs a migration.

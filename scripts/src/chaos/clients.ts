@@ -62,7 +62,7 @@ export class ServiceClient {
   }
 
   /** Returns undefined if the call has failed. */
-  call(name: 'put' | 'list' | 'build' | 'undrain', ...args: string[]): Promise<unknown> {
+  call(name: 'put' | 'list' | 'build' | 'undrain' | 'tour', ...args: string[]): Promise<unknown> {
     const isClass = this.service === 'Notes'
     const path = isClass ? `/call/Notes/${name}` : `/${[name, ...args].join('/')}`
     const method = isClass || name === 'put' ? 'POST' : 'GET'

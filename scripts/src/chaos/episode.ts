@@ -11,6 +11,7 @@ import {
   type WrongHook
 } from '../../../sim/toy/quirks.ts'
 import { Generator } from '../../../src/prng.ts'
+import type { Tour } from './tour-law.ts'
 
 /** The factor by which the product's waiting times and the toy server's times are shorter than in the simulator. */
 export const SPEED = 10
@@ -79,6 +80,8 @@ export interface Episode {
   quirks: ClusterQuirks
   /** The first version of the toy server. */
   first: Code
+  /** Without it, `Notes` calls no other peers. */
+  tour?: Tour
   steps: Step[]
 }
 
@@ -111,8 +114,23 @@ export function drawEpisode(seed: number): Episode {
     episode.steps[insert(drawRelease(random, episode.quirks))]!.isAwaited = random.chance(0.5)
   for (const step of episode.steps) if (step.what === 'delete-files') step.how = random.pick(REMOVALS)
   if (random.chance(0.25)) insert({ what: 'damage-files', member: random.below(MEMBERS) })
-  return episode
+  if (!random.chance(0.5)) return episode
+  const tour = drawTour(random)
+  episode.steps[insert(random.pick(DRAINS))]!.isAwaited = true
+  return { ...episode, tour }
 }
+
+/** A tour shows something only if `Notes` is drained, which few of the other steps do. */
+const DRAINS: readonly Deed[] = [
+  { what: 'restart', service: 'Notes' },
+  { what: 'deploy', service: 'Notes', code: {}, replaces: false, undoesOnFailure: false }
+]
+
+const drawTour = (random: Generator): Tour => ({
+  workMs: random.pick([3, 10]) * TICK_MS,
+  detours: random.below(MEMBERS),
+  endsLocked: random.chance(0.5)
+})
 
 const drawRelease = (random: Generator, quirks: ClusterQuirks): Deed => ({
   what: 'release',

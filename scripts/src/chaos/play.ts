@@ -46,6 +46,7 @@ async function play(): Promise<undefined> {
     await operator.take(step)
   }
   await operator.finish()
+  if (episode.tour !== undefined) site.trace.note(`${site.tours} calls have come back to their peers`)
   site.trace.report(await new FleetRecovery(site).run())
   isOver = true
   // The journal is judged one look late.

@@ -11,6 +11,7 @@ import { type Code, type Episode, MEMBERS, SERVICES, type Service } from './epis
 import { GROUP, type Host, Hosts } from './hosts.ts'
 import { holdsWithin, slowdown } from './patience.ts'
 import { FRAGILE_KEY } from './services/sources.ts'
+import { judgeTour, RETURNED } from './tour-law.ts'
 import { ToyCluster } from './toy-cluster.ts'
 import { Trace } from './trace.ts'
 
@@ -26,12 +27,16 @@ export class Site {
   readonly author: Author
   /** During the recovery, the clients call only when the operator looks at the fleet. */
   isRecovering = false
+  /** The number of calls that have come back to their peer. */
+  tours = 0
+  readonly #hasTours: boolean
   #drafted = 0
 
-  constructor({ quirks }: Episode) {
-    this.toy = new ToyCluster(quirks, this.trace)
+  constructor(episode: Episode) {
+    this.#hasTours = episode.tour !== undefined
+    this.toy = new ToyCluster(episode.quirks, this.trace)
     this.hosts = new Hosts(this.toy, this.trace)
-    this.author = new Author(quirks, this.toy)
+    this.author = new Author(episode, this.toy)
   }
 
   /** Starts a fleet with the first version, and its clients. */
@@ -55,6 +60,8 @@ export class Site {
       if (!(await holdsWithin(SETUP_MS, () => client.write(FRAGILE_KEY))))
         throw new Error(`${client.service} does not start on ${client.host}: ${client.failure}`)
     for (const host of hosts.all) this.startClients(host)
+    if (this.#hasTours && !(await holdsWithin(SETUP_MS, () => this.tours > 0)))
+      throw new Error('no call of Notes comes back to its peer')
   }
 
   async addHost(): Promise<Host> {
@@ -83,6 +90,18 @@ export class Site {
       }
     }
     for (const client of this.clientsOf(host)) this.trace.watch(keepCalling(client))
+    if (this.#hasTours) this.trace.watch(this.#keepTouring(host))
+  }
+
+  /** One tour follows the other, so that nearly every drain meets one. */
+  async #keepTouring(host: Host): Promise<void> {
+    const client = this.clientsOf(host).find(({ service }) => service === 'Notes')!
+    while (host.role === 'member' && !this.isRecovering) {
+      const response = await client.call('tour')
+      this.trace.report(judgeTour(host.name, response))
+      if (response === RETURNED) this.tours += 1
+      else await delay(CLIENT_PAUSE_MS)
+    }
   }
 
   /** Returns whether the client has read all of its writes. */

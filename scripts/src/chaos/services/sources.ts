@@ -9,6 +9,7 @@ import type { ClusterQuirks } from '../../../../sim/toy/quirks.ts'
 import { startLimitMs } from '../../../../sim/toy/rules.ts'
 import type { Code, Service } from '../episode.ts'
 import { slowdown } from '../patience.ts'
+import { formatTour, type Tour } from '../tour-law.ts'
 
 /** The check never generates a key with this prefix, so only real clients reveal a defect. */
 export const KEY_PREFIX = 'client-'
@@ -23,6 +24,7 @@ export interface SourcesInit {
   code: Code
   quirks: ClusterQuirks
   toyDirectory: string
+  tour: Tour | undefined
 }
 
 export interface Sources {
@@ -43,10 +45,18 @@ export default function transform(context: TransformContext): void {
 }
 `
 
-function writeClass({ build, code }: SourcesInit): Sources {
+function writeClass({ build, code, tour }: SourcesInit): Sources {
+  const concurrent = { kind: 'observer', concurrent: true }
+  const methods = {
+    put: 'mutator',
+    list: 'observer',
+    build: 'observer',
+    ...(tour && { tour: concurrent, visit: concurrent })
+  }
   const notes = `import type { ObjectContext } from 'upstart-peer'
 export default class Notes {
-  static methods = { put: 'mutator', list: 'observer', build: 'observer' } as const
+  static methods = ${JSON.stringify(methods)} as const
+  static calls = ${JSON.stringify(tour === undefined ? {} : { Notes: build })}
   readonly context: ObjectContext
   constructor(context: ObjectContext) { this.context = context }
   put(key: string): void {
@@ -54,7 +64,7 @@ export default class Notes {
     ${formatCrash(code)}
   }
   list(): string[] { return [...this.context.state.entries()].map(([key]) => key.slice('key/'.length)) }
-  build(): number { return ${build} }
+  build(): number { return ${build} }${tour === undefined ? '' : formatTour(tour)}
 }
 `
   const migration = code.losesData && { transform: './lose.ts', undo: './keep.ts' }

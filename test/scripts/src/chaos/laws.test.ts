@@ -3,6 +3,8 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { ObjectService } from '../../../../node/daemon/calls/object-service.ts'
+import { Encoded } from '../../../../node/encoding/encoded-value.ts'
 import type { DescribedProblem } from '../../../../node/operator/problems/problem.ts'
 import type { Status } from '../../../../node/operator/status/status.ts'
 import { ServiceClient } from '../../../../scripts/src/chaos/clients.ts'
@@ -11,6 +13,7 @@ import { heal, type Look } from '../../../../scripts/src/chaos/recovery-law.ts'
 import type { Sighting } from '../../../../scripts/src/chaos/services/toy-files.ts'
 import { judgeSilence, SILENCE_MS } from '../../../../scripts/src/chaos/silence-law.ts'
 import { judgeStops, type StopEvidence } from '../../../../scripts/src/chaos/stop-law.ts'
+import { judgeTour, RETURNED } from '../../../../scripts/src/chaos/tour-law.ts'
 
 describe('law 1 on real peers', () => {
   it('an acknowledged write must be readable until its loss is announced', async () => {
@@ -156,5 +159,17 @@ describe('law 5 on real peers', () => {
       [5, undefined]
     )
     assert.equal(judge(1, ''), 5)
+  })
+})
+
+describe('law 6 on real peers', () => {
+  it("recognizes a peer's refusals of its own code and of other callers, and no other failure", async () => {
+    const call = { version: 1, method: 'build', args: Encoded.of([]), callId: 'one', held: false, timeoutMs: 1 }
+    for (const by of ['Notes', undefined]) {
+      const refusal = await new ObjectService('Notes', {}).call(call, by, 'p2').catch((error: Error) => error.message)
+      assert.equal(judgeTour('p1', refusal)?.law, 6)
+    }
+    for (const response of [RETURNED, undefined, 'version 1 is retired'])
+      assert.equal(judgeTour('p1', response), undefined)
   })
 })
