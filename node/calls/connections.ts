@@ -4,7 +4,7 @@
  */
 import { CallError, notExecuted, Refusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
-import type { Call } from '../encoding/call.ts'
+import type { Call, ReceivedCall } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import type { Wires } from '../network/network.ts'
 import type { Wire } from '../network/wire.ts'
@@ -24,8 +24,8 @@ export interface CallsInit {
   ticket?: TicketSource
   /** The maximum number of concurrently executing calls per caller. Further calls wait in a queue for that caller. @default 256 */
   concurrency?: number
-  /** Whether an object of this peer is finishing its calls before a stop. @default false */
-  isDraining?(): boolean
+  /** Whether a draining object may need a nested call, which then passes its caller's queue. @default false */
+  isForDrain?(call: ReceivedCall): boolean
   /** How long a wire may be idle before it is closed, in milliseconds. @default 60000 */
   idleMs?: number
 }
@@ -112,7 +112,7 @@ export class Calls {
         header: new LogHeadHeader(this.#head),
         headSeen: this.#headSeen,
         admit,
-        isDraining: this.#init.isDraining,
+        isForDrain: this.#init.isForDrain,
         serve,
         ended: () => this.#servers.delete(server)
       })

@@ -124,7 +124,7 @@ export interface CallServerInit {
   header: LogHeadHeader
   headSeen: HeadSeen
   admit: Admit
-  isDraining?: (() => boolean) | undefined
+  isForDrain?: ((call: ReceivedCall) => boolean) | undefined
   serve: Serve
   ended(): void
 }
@@ -143,6 +143,7 @@ export class CallServer {
     () => this.#calls.all(),
     (running) => (running.isStarted ? this.#expire(running) : this.#refuseWaiting(running))
   )
+  readonly #queuedNested = new Set<RunningCall>()
   #usedCredit = 0
   #ticket: string | undefined
 
@@ -215,10 +216,21 @@ export class CallServer {
     this.#calls.add(running)
     this.#usedCredit += cost
     // The running calls may be waiting for the caller's lock, or for the end of a drain that needs this call.
-    const isForDrain = call.position !== undefined && this.#init.isDraining?.() === true
+    const isForDrain = call.position !== undefined && this.#init.isForDrain?.(call) === true
     this.#init.queue.enter(start, call.held || isForDrain)
     if (!running.isStarted) running.endsAt -= ANSWER_SHARE * timeoutMs
+    if (!running.isStarted && call.position !== undefined) this.#queuedNested.add(running)
     this.#deadlines.watch(running.endsAt)
+  }
+
+  /** Starts the nested calls that were queued before a drain began. The calls ahead of them would wait for that drain. */
+  #startForDrain(): void {
+    const { queue, isForDrain } = this.#init
+    for (const { call, start } of this.#queuedNested) {
+      if (isForDrain?.(call) !== true) return
+      queue.leave(start)
+      queue.enter(start, true)
+    }
   }
 
   /** Refuses a queued call shortly before its deadline, so that the caller still learns the reason and can try another peer. */
@@ -235,6 +247,7 @@ export class CallServer {
 
   async #execute(running: RunningCall): Promise<void> {
     running.isStarted = true
+    if (this.#queuedNested.size > 0) this.#queuedNested.delete(running)
     try {
       const value = await this.#init.serve(
         running.endsAt === running.deadline ? running.call : this.#withRemainingTime(running)
@@ -245,6 +258,7 @@ export class CallServer {
       if (this.#isOpen(running)) this.#answer(running, [writeFrame(errorFrame(running.id, error))])
     }
     this.#init.queue.end()
+    if (this.#queuedNested.size > 0) this.#startForDrain()
   }
 
   /** Returns a call that had to wait in the queue, with its timeout reduced to the remaining time. */
@@ -286,8 +300,12 @@ export class CallServer {
     else if (!this.#batch.isWritable) this.#wire.pause()
   }
 
-  #forget({ id, cost, start, isStarted }: RunningCall): void {
-    if (!isStarted) this.#init.queue.leave(start)
+  #forget(running: RunningCall): void {
+    const { id, cost, start, isStarted } = running
+    if (!isStarted) {
+      this.#init.queue.leave(start)
+      this.#queuedNested.delete(running)
+    }
     this.#calls.delete(id)
     this.#usedCredit -= cost
   }

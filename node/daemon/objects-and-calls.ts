@@ -128,7 +128,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     if (refusal === undefined) operatorCalls.note(call)
     return refusal === undefined ? incomingCalls.call(call) : Promise.reject(refusal)
   }
-  const calls = createPeerCalls(below, objects)
+  const calls = createPeerCalls(below, objects, authorization)
   const callerSideCalls = createCallerSideCalls(below, calls, objects)
   const router: Router = createRouter(below, calls, callerSideCalls, locality, serve, isFailure)
 
@@ -301,10 +301,14 @@ function reportCalls({ core, annex, snapshot, upcalls, post }: Below): (object: 
   }
 }
 
-function createPeerCalls({ network, core, post }: Below, objects: ObjectSupervisor): Calls {
+function createPeerCalls(
+  { network, core, post }: Below,
+  objects: ObjectSupervisor,
+  authorization: CallerAuthorization
+): Calls {
   return createCalls({
     wires: network,
-    isDraining: () => objects.isDraining,
+    isForDrain: ({ from, ticket }) => objects.isDraining && authorization.isMember(from, ticket),
     head: () => ({ head: core.log.head, statements: core.statements.digest }),
     headSeen: (from, head, statements) => post({ type: 'head-seen', from, head, statements }),
     unreached: (peer) => post({ type: 'unreached', peer }),

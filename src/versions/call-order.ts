@@ -25,4 +25,7 @@ export const positionAt = (unixMs: number): string => String(Math.floor(unixMs))
 export const nestedPosition = (caller: string, number: number): string =>
   `${caller}.${String(number).padStart(NUMBER_DIGITS, '0')}`.slice(0, MAX_LENGTH)
 
-export const precedes = (one: string, other: string): boolean => one < other || one.startsWith(other)
+export function precedes(one: string, other: string): boolean {
+  if (one.startsWith(other)) return true
+  return one < other && !other.startsWith(one)
+}

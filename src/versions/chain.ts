@@ -28,8 +28,8 @@ interface RunningOperation {
   readonly operation: Operation
   /** Fails the operation for its caller. */
   readonly refuse: (error: Error) => void
-  /** Whether the operation was admitted during the drain. */
-  readonly isLate: boolean
+  /** Whether the operation was admitted before or during the drain, and in the latter case, whether its caller holds a lock. */
+  readonly admission: 'early' | 'late' | 'late with lock'
   /** The operation's index in `#operations`. */
   place: number
 }
@@ -60,6 +60,7 @@ export class Chain {
    * finished calls, so the young-generation garbage collector could not free those calls.
    */
   readonly #operations: RunningOperation[] = []
+  /** Ends the drain. It is null unless a drain is waiting. */
   #idle: (() => void) | null = null
   /** The position at which the drain began. */
   #drainPosition = ''
@@ -247,7 +248,7 @@ export class Chain {
     if (this.#phase !== 'serving' && !this.#isServedInDrain(call)) throw this.#refusal()
     const admitted = newOperation(call.callId, call.leftMs, call.method)
     admitted.position = call.position
-    return this.#track(admitted, (operation) =>
+    const enter = (operation: Operation): Promise<Value> | Value =>
       this.#enter(
         this.#findLink(call.version),
         call.method,
@@ -255,20 +256,24 @@ export class Chain {
         { operation, held: call.held, origin: null },
         call
       )
-    )
+    return this.#track(admitted, enter, call.held)
   }
 
   /** Whether a call that has been admitted here, or by another object that is draining, may be waiting for this call (V19). */
   #isServedInDrain({ continues, position, held }: ChainCall): boolean {
     if (this.#phase !== 'draining') return false
     if (continues === true) return true
-    if (position === undefined) return false
+    if (position === undefined || this.#idle === null) return false
     // An object that calls nobody is part of no cycle, so its callers can wait until it serves again.
     if (this.#links.every((link) => Object.keys(link.interface.calls).length === 0)) return false
-    // The order does not show who is waiting for the lock that the caller holds.
-    const isUrgent = held || precedes(position, this.#drainPosition)
-    if (isUrgent && this.#operations.some(({ isLate }) => !isLate)) return true
-    return this.#operations.some(({ operation: { position: own } }) => own !== undefined && precedes(position, own))
+    return this.#operations.some(({ admission, operation }) => {
+      const isEarlier = operation.position !== undefined && precedes(position, operation.position)
+      // Such an operation makes only calls that hold a lock. If it let others in, the two kinds could take turns for ever.
+      if (admission === 'late with lock') return held && isEarlier
+      // The order does not show who is waiting for the lock that the caller holds.
+      if (held || isEarlier) return true
+      return admission === 'early' && precedes(position, this.#drainPosition)
+    })
   }
 
   /** Stops accepting calls, except for those that the calls in progress may need. Resolves when all calls have finished. */
@@ -443,21 +448,24 @@ export class Chain {
     throw new CallError('Retired', `version ${version} is retired; the oldest version served is ${oldest}`)
   }
 
-  #track<T>(operation: Operation, code: (operation: Operation) => Promise<T> | T): Promise<T> | T {
+  #track<T>(operation: Operation, code: (operation: Operation) => Promise<T> | T, held = false): Promise<T> | T {
     const answer = code(operation)
     // The operation finished synchronously, so `cut` and `drain` do not need to track it.
     if (!(answer instanceof Promise)) return answer
     const { promise, resolve, reject } = Promise.withResolvers<T>()
-    const isLate = this.#phase === 'draining'
-    if (!isLate) this.#ensurePosition(operation)
-    const running: RunningOperation = { operation, refuse: reject, isLate, place: this.#operations.length }
+    const late = held ? 'late with lock' : 'late'
+    const admission = this.#phase === 'draining' ? late : 'early'
+    if (admission === 'early') this.#ensurePosition(operation)
+    const running: RunningOperation = { operation, refuse: reject, admission, place: this.#operations.length }
     this.#operations.push(running)
     const end = () => {
       // Remove the operation by moving the last element into its slot.
       const last = this.#operations.pop()!
       if (last !== running) this.#operations[running.place] = last
       last.place = running.place
-      if (this.#operations.length === 0) this.#idle?.()
+      if (this.#operations.length > 0) return
+      this.#idle?.()
+      this.#idle = null
     }
     answer.then(
       (value) => {

@@ -43,6 +43,7 @@ import type { AttemptId, ObjectExtension, OldState, RehearsedStart, StopCause, V
 import { watchHealth } from './health-watch.ts'
 import type { HostedServer } from './hosted-server.ts'
 import { type ObjectSite, ProcessPlans } from './process-plans.ts'
+import { type ClosingObject, closeCallersFirst } from './shutdown-order.ts'
 import { type Attempt, asError, isTransient, UpgradeAttempt } from './upgrade-attempt.ts'
 
 const FILES_DELETED = 'files of its state were deleted during the upgrade'
@@ -340,13 +341,25 @@ export class ObjectSupervisor {
     const extensionStopped = this.#extension?.onShutdown()
     if (stateGuard !== undefined) await stateGuard.lookAtAll(false)
     await this.prepareShutdown()
-    await Promise.all(objects.map(({ service }) => service.close(boundMs)))
+    await closeCallersFirst(
+      objects.map((one) => this.#toClosing(one)),
+      boundMs
+    )
     await Promise.all([extensionStopped, ...objects.map(({ server }) => server?.ports.close())])
     // Closing the host kills the processes of running commands, so that nothing writes to the data directory afterwards.
     await this.#init.host.close()
     await Promise.all(objects.map(({ name }) => stateGuard?.onEnded(name)))
     const queues = objects.map(({ queue }) => queue)
     await Promise.allSettled([this.#init.previous?.close(), this.#extension?.afterShutdown(), ...ended, ...queues])
+  }
+
+  #toClosing({ name, service }: Hosted): ClosingObject {
+    const close = (boundMs: number): Promise<void> => service.close(boundMs)
+    const version = service.running?.version
+    if (version === undefined) return { name, callees: [], close }
+    const schema = this.#init.schema(name, version)
+    const called = Object.keys(schema.at(name, version)?.upgrade.interface.calls ?? {})
+    return { name, callees: called.flatMap((one) => schema.lineageOf(one) ?? []), close }
   }
 
   async #perform(hosted: Hosted, command: HostCommand): Promise<Outcome> {

@@ -178,14 +178,15 @@ for (const [name, create] of forms) {
     it("V19: a nested call passes its caller's queue, but only during a drain", async () => {
       let isDraining = false
       const a = await make({ head: () => undefined })
-      const b = await make({ concurrency: 1, isDraining: () => isDraining })
+      const b = await make({ concurrency: 1, isForDrain: () => isDraining })
       const nested = (name: string) => call(a, b, { ...message('echo', name), position: positionAt(1) })
       const queued = [call(a, b, message('late', 0)), nested('early')]
       await call(a, b, { ...message('echo', 'held'), held: true })
       isDraining = true
       queued.push(call(a, b, message('echo', 'plain')))
       await nested('needed')
-      assert.deepEqual(b.began, ['late 0', 'echo held', 'echo needed'])
+      await queued[1]
+      assert.deepEqual(b.began, ['late 0', 'echo held', 'echo needed', 'echo early'])
       b.release()
       await Promise.all(queued)
     })

@@ -53,7 +53,17 @@ describe('V19: nested calls during a drain (real peers)', function () {
     return { key, ticket: await fleet.admit('me', { as: 'operator', peer }) }
   }
 
-  async function begin({ drainMs = 2 * PATIENCE_MS, isPrivate = false } = {}): Promise<void> {
+  /** Returns a first version in which the courier may also call a second class. */
+  async function addDepot(): Promise<string> {
+    const depot = "classes: { Depot: { object: './depot.ts', schedule: { when: immediately(), constraints: [] } },"
+    const source = await fleet.variant('depot', 'courier1', [['classes: {', depot]])
+    const code = readFileSync(join(source, 'object.ts'), 'utf8')
+    writeFileSync(join(source, 'depot.ts'), code.replace('{ Courier: 1 }', '{}'))
+    writeFileSync(join(source, 'object.ts'), code.replace('{ Courier: 1 }', '{ Courier: 1, Depot: 1 }'))
+    return source
+  }
+
+  async function begin({ drainMs = 2 * PATIENCE_MS, isPrivate = false, hasDepot = false } = {}): Promise<void> {
     fleet = await LiveFleet.create(0, isPrivate)
     const start = async (name: string) =>
       fleet.embed(name, null, {
@@ -64,7 +74,7 @@ describe('V19: nested calls during a drain (real peers)', function () {
     a = await start('a')
     b = await start('b')
     client = await fleet.client(fleet.bootstrap, isPrivate ? await admitOperator() : undefined)
-    await client.injectUpgrade(await fleet.pack('', join(FIXTURES, 'courier1')))
+    await client.injectUpgrade(await fleet.pack('', hasDepot ? await addDepot() : join(FIXTURES, 'courier1')))
     await allServe(2)
   }
 
@@ -169,14 +179,15 @@ describe('V19: nested calls during a drain (real peers)', function () {
     assert.deepEqual([await follow(a, []), object(a).cutCalls], [[1], 2])
   })
 
-  it('a call returns while its peer shuts down', async () => {
-    await begin()
-    const admitted = follow(a, [to(b), to(a), gate('go'), to(b), to(a)])
+  it('a call returns while its peer shuts down, and reaches another object of that peer', async () => {
+    await begin({ hasDepot: true })
+    await until('the depot serves', () => allAt(a.status(), 'Depot', 1, 2), PATIENCE_MS)
+    const admitted = follow(a, [to(b), to(a), gate('go'), to(b), to(a), { peer: a.id, class: 'Depot' }])
     await reached('go')
     const closed = a.close()
     await draining(a)
     open('go')
-    assert.deepEqual(await admitted, [1, 1, 1, 1, 1])
+    assert.deepEqual(await admitted, [1, 1, 1, 1, 1, 1])
     await closed
   })
 

@@ -53,7 +53,8 @@ describe('V19: the calls that a draining chain serves', () => {
     offer(at(50, 9))
     void chain.drain()
     for (const position of [at(50, 9, 1, 1), at(50, 8), at(9, 100)]) assert.equal(offer(position), true, position)
-    for (const position of [undefined, at(50, 10), at(100, 1)]) assert.equal(offer(position), false, String(position))
+    for (const position of [undefined, at(50), at(50, 10), at(100, 1)])
+      assert.equal(offer(position), false, String(position))
     assert.equal(offer(undefined, true), false)
   })
 
@@ -75,6 +76,16 @@ describe('V19: the calls that a draining chain serves', () => {
       await drained
       assert.equal(offer(at(0, 1), held), false)
     })
+
+  it('a late call may wait for the holder of a lock too, but that holder lets in no ordinary calls', async () => {
+    const { chain, offer, finishOldest } = await begin()
+    offer(at(50, 1))
+    void chain.drain()
+    offer(at(40, 1))
+    await finishOldest()
+    assert.equal(offer(at(70, 1), true), true)
+    assert.equal(offer(at(60, 1)), false)
+  })
 
   it('serves the nested call of a method that background work has called', async () => {
     const { chain, outward, context, offer } = await begin()
