@@ -22,7 +22,7 @@ const SELF: ScheduledPeer = {
 /** As on a real peer, an unreachable peer is not serving. */
 function completePeer(given: Partial<ScheduledPeer>): ScheduledPeer {
   const peer = { ...SELF, ...given }
-  return { ...peer, serving: peer.serving && peer.reachable }
+  return { ...peer, serving: peer.serving && peer.reachable !== false }
 }
 
 /**

@@ -24,6 +24,7 @@ interface Knowledge {
 /** Returns the functions without whose "go" a condition cannot hold. */
 function listRequired(condition: Condition | undefined): string[] {
   if (condition?.kind === 'custom') return [condition.module]
+  if (condition?.kind === 'sequence') return listRequired(condition.of.at(-1))
   return condition?.kind === 'all' ? condition.of.flatMap(listRequired) : []
 }
 
@@ -109,7 +110,7 @@ export class ScheduleChecker {
     }
   }
 
-  /** Called when an object stops for a version without `rolling`, in a scenario whose only replacement is a rollback. */
+  /** Called when an object stops for a version without `rolling`. */
   checkTurn(machine: ObservedMachine, entry: Entry, object: string): void {
     const undone = entry.manifest.replaces?.map((hash) => this.#world.entryOf(hash)) ?? []
     const hadFunction = undone.some((one) => listRequired(scheduleOf(one, object)?.when).length > 0)

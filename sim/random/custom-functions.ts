@@ -1,7 +1,9 @@
 /** Draws the custom scheduling functions of a random scenario. */
+
 import { Generator } from '../../src/prng.ts'
 import { defaultSchedule } from '../../src/schedule/dsl.ts'
 import { rollbackSchedule } from '../../src/schedule/rollback-schedule.ts'
+import type { Condition } from '../../src/schedule/schedule.ts'
 import type { Action, Fault, Scenario, ScheduleCode } from '../scenario.ts'
 import { laterUpgrades } from './schedules.ts'
 
@@ -47,13 +49,13 @@ export function withOwnTurns(scenario: Scenario): Scenario {
   const { seed, peers, host } = scenario
   const random = new Generator(seed, 91)
   const upgrades = laterUpgrades(scenario.actions)
-  const isPlain = upgrades.every(({ replaces, isRelease }) => replaces === undefined && isRelease !== true)
-  if (seed < FIRST_SEED_WITH_OWN_TURNS || !isPlain) return scenario
-  if (!random.chance(0.6)) return scenario
+  if (seed < FIRST_SEED_WITH_OWN_TURNS || !random.chance(0.5)) return scenario
   const atMs = Math.max(...upgrades.map((one) => one.atMs)) + 1000
   const untilMs = Math.max(atMs, ...scenario.faults.map((one) => one.atMs)) + 180_000
   const common = { what: 'upgrade', pieces: 1, future: false, past: true } as const
-  const schedule = { when: { kind: 'custom', module: 'apart.js' } as const, constraints: [] }
+  const own: Condition = { kind: 'custom', module: 'apart.js' }
+  const when = random.pick<Condition>([own, own, { kind: 'sequence', of: [{ kind: 'after', delayMs: 5000 }, own] }])
+  const schedule = { when, constraints: [] }
   const rollback = {
     ...common,
     schedule: rollbackSchedule(defaultSchedule(true), schedule),

@@ -1,7 +1,9 @@
 /** Decides which peers receive a change of this peer's record, and how soon (SPEC O5, O21). */
+
 import type { Components } from './components.ts'
 import { countsOf } from './gossip/census-line.ts'
 import type { RecordContent } from './gossip/self-record.ts'
+import { hasCustomCondition } from './gossip/watched-upgrades.ts'
 import type { PeerContext } from './protocol/peer-context.ts'
 import type { ObjectRecord, VersionVector } from './protocol/record.ts'
 import { paceStageOf } from './protocol/version-status.ts'
@@ -34,10 +36,11 @@ export function announce(peer: Components, now: number): void {
   peer.host.halts?.onOwnChange()
 }
 
-/** Independent hosts take turns with their neighbours (SPEC S55). */
+/** Independent hosts take turns with their neighbours (SPEC S55), and a scheduling function must see even a short preparation (S61). */
 function hasNewPaceStage({ context, gossip, objects }: Components, present: RecordContent): boolean {
+  const isReadByGroup = context.group !== null && hasCustomCondition(context.log.schema)
   return objects.all.some(({ decision, state: { object } }) => {
-    if (!decision.isPaced) return false
+    if (!decision.isPaced && !isReadByGroup) return false
     return paceStageOf(present.objects[object]) !== paceStageOf(gossip.view.get(context.self)?.objects[object])
   })
 }

@@ -610,7 +610,7 @@ export class Peer {
     this.#hasBooted = true
     this.#host.departure.join()
     this.#host.adopted.boot()
-    this.#host.onBoot(this.now)
+    this.#host.expectReports(this.now)
     // Take the incarnation from the clock, so that it also exceeds the incarnations of any earlier runs that this disk has no
     // record of (P12).
     this.#gossip.ownRecord.startIncarnation(Math.floor(this.#context.unixTime() / 1000) - 1)

@@ -7,7 +7,7 @@
 import { peersInReason } from '../format.ts'
 import { evaluateAfterClass, evaluateDomains, evaluateSignalled, evaluateWaves } from './canaries-and-waves.ts'
 import type { PublishedCalls } from './cohort-wait.ts'
-import { type CustomAnswer, evaluateCustom } from './custom-condition.ts'
+import { type CustomAnswer, evaluateCustom, listCustomModules } from './custom-condition.ts'
 import { formatDuration, formatTime } from './duration.ts'
 import { describeUnknown } from './forward-compatibility.ts'
 import { PEER_LABEL, withPeerLabel } from './peer-label.ts'
@@ -337,6 +337,8 @@ function evaluateSequence(steps: readonly Condition[], evaluation: Evaluation, f
       const sentence = `step ${passed + 1} of ${steps.length}: ${one.reason.sentence}`
       return { ...one, progress, reason: { ...one.reason, sentence } }
     }
+    // The answer of a function has to hold until the service stops (S60).
+    if (passed === steps.length - 1 && listCustomModules(steps[passed]!).length > 0) return { ...one, progress }
   }
   return { go: true, progress: { ...progress, [path]: passed } }
 }

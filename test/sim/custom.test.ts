@@ -82,6 +82,24 @@ describe('custom schedules on a simulated fleet of sixty', function () {
     assert.equal(served.size, PEERS)
   })
 
+  it('the function sees its share of the calls and any extra load, and goes once that load is over', () => {
+    const loads = new Set<number>()
+    const quiet: ScheduleCode[string] = ({ callsPerSecond }) => {
+      loads.add(callsPerSecond)
+      return callsPerSecond < 10 ? { go: true } : { wait: 'for less load' }
+    }
+    const faults: Scenario['faults'] = [
+      { atMs: 0, what: 'load', node: 0, perSecond: 50 },
+      { atMs: 5 * MINUTE, what: 'load', node: 0, perSecond: 0 }
+    ]
+    const { served } = upgraded(quiet, 3, { faults, calls: { perSecond: 6, deadlineMs: 5000 } })
+    assert.ok(loads.has(2) && loads.has(52), [...loads].join())
+    assert.deepEqual(
+      [0, 1, 2].map((node) => served.get(node)! > 5 * MINUTE),
+      [true, false, false]
+    )
+  })
+
   it('the same scenario gives the same run', () => {
     const code: ScheduleCode[string] = ({ random }) => (random() < 0.5 ? { go: true } : { wait: 'a coin', inMs: 7_000 })
     assert.equal(upgraded(code, 9).result.trace, upgraded(code, 9).result.trace)

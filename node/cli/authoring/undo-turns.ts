@@ -1,24 +1,26 @@
 /** Tells the operator how the rollback of a version with its own scheduling function will proceed, and ends its turns on request (SPEC S64). */
-import { Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
-import { formatSome } from '../../../src/format.ts'
+
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
+import { formatCount, formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, upstart } from '../../../src/remedy.ts'
+import type { Signer } from '../../../src/trust/keys.ts'
+import { hasRole } from '../../../src/trust/root.ts'
+import { signStatement } from '../../../src/trust/signed-metadata.ts'
+import type { Trust } from '../../../src/trust/trust.ts'
 import type { ClassUpgrade, Manifest } from '../../../src/upgrade/manifest.ts'
 import { undoesFunction } from '../../../src/upgrade/rollback-turns.ts'
-import { isAtLeast } from '../../authoring/application/release-hosts.ts'
 import { findMembers } from '../../operator/remedies/server-rollback.ts'
-import { listAbsentMembers, listRostersOf, skipTurns } from '../../operator/rollout/rollback-turns.ts'
+import { listAbsentMembers, listRostersOf, predatesRollbackTurns } from '../../operator/rollout/rollback-turns.ts'
 import { namesIn } from '../../operator/status/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status/status.ts'
 import { printMessage, type Terminal } from '../command-output.ts'
-import type { Connect, ConnectionOptions } from '../connection.ts'
-import type { SigningOptions } from '../options.ts'
-import { makeStatement, STATEMENT_DEFAULTS } from '../rollout/statement.ts'
-
-/** The first release whose peers take turns for a rollback without `rolling`. */
-const TAKES_TURNS = '0.8.0'
+import { expiry } from '../options.ts'
+import { STATEMENT_DEFAULTS, sequenceAt } from '../rollout/statement.ts'
 
 export interface TurnsPlan {
   readonly text: string
+  /** Whether the operator has asked to go without turns that the peers would otherwise take. */
+  readonly isHastened?: true
   readonly warnings: readonly string[]
 }
 
@@ -46,8 +48,10 @@ export function planTurns(
   // Peers of all releases obey this constraint, and no command overrides it.
   if (affected.every(isRolling) && status.rosters.length > 0)
     return { text: `${opening}, but keeps its constraint "rolling"`, warnings: [] }
-  if (!wantsTurns) return { text: `${opening} and takes no turns, so all peers may stop at once`, warnings: [] }
-  return { text: `${opening}; ${describeTurns(status, hosts)}`, warnings: listWarnings(status, hosts) }
+  if (!wantsTurns)
+    return { text: `${opening} and takes no turns, so all peers may stop at once`, warnings: [], isHastened: true }
+  const ending = `"upstart hasten ${rollback.version}" ends the turns later`
+  return { text: `${opening}; ${describeTurns(status, hosts)}; ${ending}`, warnings: listWarnings(status, hosts) }
 }
 
 function describeTurns(status: Status, hosts: readonly PeerStatus[]): string {
@@ -62,7 +66,7 @@ function describeTurns(status: Status, hosts: readonly PeerStatus[]): string {
 
 function listWarnings(status: Status, hosts: readonly PeerStatus[]): string[] {
   const absent = listAbsentMembers(status, hosts)
-  const earlier = hosts.filter((one) => !one.missed && !isAtLeast(one, TAKES_TURNS)).map(({ peer }) => peer)
+  const earlier = hosts.filter(predatesRollbackTurns).map(({ peer }) => peer)
   const warnings: string[] = []
   if (absent.length > 0)
     warnings.push(
@@ -94,16 +98,35 @@ export async function announceTurns(
   })
 }
 
-/** @throws Refusal if the keys cannot sign an operator command */
-export async function endTurns(
-  connect: Connect,
-  { out: _, ...options }: ConnectionOptions & SigningOptions & { out?: string },
-  { version, hash }: { version: number; hash: string }
-): Promise<void> {
-  const content = async () => ({ what: 'hasten' as const, target: hash })
-  const sent = await makeStatement(connect, { ...options, ...STATEMENT_DEFAULTS }, content).catch(toRefusal)
-  if (!(sent instanceof Refusal)) return
-  throw new Refusal(sent.code, `version ${version} was sent, but still takes turns: ${sent.problem}`, {
-    fix: [skipTurns(version)]
-  })
+/**
+ * Divides the keys of `--no-turns` between the rollback and its `hasten`, because a document must have no signature of another role.
+ * @throws Refusal if the plan needs operator keys that are missing
+ */
+export function divideKeys(
+  { root }: Trust,
+  keys: readonly Signer[],
+  plan: TurnsPlan | undefined
+): { release: Signer[]; operator: Signer[] } {
+  const operator = keys.filter(({ keyid }) => hasRole(root, 'operator', keyid))
+  const release = keys.filter((one) => hasRole(root, 'targets', one.keyid) || !operator.includes(one))
+  if (plan?.isHastened !== true) return { release, operator: [] }
+  const { threshold } = root.metadata.signed.roles['operator']!
+  if (operator.length >= threshold) return { release, operator }
+  throw new Refusal(
+    'UnderThreshold',
+    `--no-turns also needs ${formatCount(threshold, 'operator key')}, so nothing was signed`,
+    {
+      fix: 'add --sign KEYFILE, or roll back in turns and let the operators run "upstart hasten"'
+    }
+  )
+}
+
+export function signHasten({ fleet }: Trust, target: string, keys: readonly Signer[]): Uint8Array {
+  const now = Date.now()
+  const { note, expires } = STATEMENT_DEFAULTS
+  return signStatement(
+    { format: 1, fleet, sequence: sequenceAt(now), note, what: 'hasten', target },
+    expiry(expires, now),
+    keys
+  )
 }

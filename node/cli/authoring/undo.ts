@@ -10,6 +10,7 @@ import { attempt, Refusal, toRefusal, UsageRefusal } from '../../../src/errors.t
 import { formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { formatTime } from '../../../src/schedule/duration.ts'
+import type { Signer } from '../../../src/trust/keys.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
@@ -63,7 +64,7 @@ import { findUpgradeObstacles, withObstacles } from '../rollout/obstacles.ts'
 import { describeUncheckedReplacement } from '../rollout/server-summary.ts'
 import { FleetCode } from './fleet-code.ts'
 import { adviseSigning, withNextSteps } from './next-steps.ts'
-import { announceTurns, endTurns, planTurns } from './undo-turns.ts'
+import { announceTurns, divideKeys, planTurns, signHasten } from './undo-turns.ts'
 
 export interface UndoOptions extends ConnectionOptions, SigningOptions {
   out?: string
@@ -263,6 +264,7 @@ export async function undo(
     const stem = `undo-${undone.version}`
     const path = isKeptAside ? keptUpgradePath(trust.fleet, stem) : (options.out ?? `${stem}.upgrade`)
     if (isKeptAside) await mkdir(dirname(path), { recursive: true, mode: 0o700 }).catch(unwritable(dirname(path)))
+    let hasteningKeys: Signer[] = []
     const manifest = await writeRollback({
       ...open(upgrade),
       replaced: before && open(before),
@@ -274,7 +276,10 @@ export async function undo(
         if (!isNewest) checkAppended(status, undone, name!, options)
         const turns = planTurns(status, upgrade.envelope, rollback, options.turns !== false)
         if (turns !== undefined) await announceTurns(turns, terminal, { ...options, name })
-        return await readSigners(options)
+        if (options.turns !== false) return await readSigners(options)
+        const keys = divideKeys(trust, await readSigners(options), turns)
+        hasteningKeys = keys.operator
+        return keys.release
       },
       check: (entry) => lacksSignatures(trust, entry)
     })
@@ -302,15 +307,15 @@ export async function undo(
       ...listRefusingGroups(status, undone),
       ...describeReturningCallers(manifest)
     ])
-    const skipsTurns = options.turns === false && planTurns(status, upgrade.envelope, manifest, false) !== undefined
-    if (!answer.json.injected) {
-      const later = `once it has been sent: ${formatRemedy([skipTurns(manifest.version)])}`
-      return skipsTurns ? withNotes(noted, [later]) : noted
-    }
-    if (skipsTurns) await endTurns(connect, options, answer.json)
+    const skipsTurns = hasteningKeys.length > 0
+    if (!answer.json.injected) return skipsTurns ? withNotes(noted, [describeLaterHasten(manifest)]) : noted
+    if (skipsTurns) await connection.injectStatement(signHasten(trust, answer.json.hash, hasteningKeys))
     return await adviseAfterSending(connection, status, { undone, manifest, sent: answer.json }, noted)
   })
 }
+
+const describeLaterHasten = ({ version }: Manifest): string =>
+  `--no-turns does not apply to the file; ${formatRemedy([skipTurns(version)])}`
 
 async function adviseAfterSending(
   connection: Connection,

@@ -5,6 +5,8 @@
 
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
+import { listCustomModules } from '../../../src/schedule/custom-condition.ts'
+import { combinedCondition } from '../../../src/schedule/schedule.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { findApplicationRole } from '../../../src/upgrade/version-facts.ts'
 import { independenceOf } from '../../operator/applications/offline-hosts.ts'
@@ -24,6 +26,7 @@ import {
   type ObstacleKind,
   warnOfLostMajority
 } from '../../operator/rollout/peer-obstacles.ts'
+import { predatesRollbackTurns } from '../../operator/rollout/rollback-turns.ts'
 import { findNewestInUse } from '../../operator/rollout/upgrade-end.ts'
 import { findEnd, findVersionObstacles, schedulesOf } from '../../operator/rollout/version-obstacles.ts'
 import { isGone, isSwitching, namesIn } from '../../operator/status/peer-status.ts'
@@ -65,7 +68,20 @@ export async function findUpgradeObstacles(
   const repaired = content.replaces === undefined ? [] : selectUpgrades(status, hash).flatMap(({ classes }) => classes)
   return [
     ...(await findOnTheWay(source, status, hash, { hash, content })),
+    ...findBlindFunctions(status, { hash, content }),
     ...repaired.flatMap(({ object }) => findAgainstRepair(status, object))
+  ]
+}
+
+/** Names the hosts on which a custom scheduling function cannot protect anything (SPEC S59). */
+function findBlindFunctions(status: Status, { hash, content }: Signed): Obstacle[] {
+  if (content.classes.every(({ schedule }) => listCustomModules(combinedCondition(schedule)).length === 0)) return []
+  const hosts = listInstallations(status, selectUpgrades(status, hash)).map(({ peer }) => peer)
+  const peers = [...new Set(hosts.filter(predatesRollbackTurns).map(({ peer }) => peer))]
+  if (peers.length === 0) return []
+  const text = `an earlier release of upstart-peer on ${namesIn(status, peers)} tells the scheduling function neither the load nor which peers are down`
+  return [
+    { kind: 'earlier-release', text, peers, remedy: advise('repair', 'update those peers', upstart`host update`) }
   ]
 }
 

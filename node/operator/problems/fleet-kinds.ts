@@ -17,6 +17,7 @@ import {
   seeExplanation
 } from '../remedies/peer-remedies.ts'
 import { replaceVersion } from '../remedies/version-remedies.ts'
+import { adviseOnTurns } from '../rollout/rollback-turns.ts'
 import { findReturnDeadline, isOffAsAllowed, isYetToBeHeard } from '../status/absent-hosts.ts'
 import { isGone, listUnseenMembers, nameIn, namesIn } from '../status/peer-status.ts'
 import type { ExpiringTicket } from '../status/status.ts'
@@ -187,7 +188,12 @@ export const FLEET_KINDS = {
       const cause = alike.every((one) => one.facts.dial === facts.dial) ? facts.dial : undefined
       if (isCutOff(description)) return adviseOnIsolation(status, peers)
       const exit = second === undefined ? findExit(status, first) : undefined
-      if (exit !== undefined) return [...placeOn(exit.remedy, hostOf(status, first)), ...adviseOnLoss(status, first)]
+      if (exit !== undefined)
+        return [
+          ...placeOn(exit.remedy, hostOf(status, first)),
+          ...adviseOnTurns(status),
+          ...adviseOnLoss(status, first)
+        ]
       const ofLoss =
         second === undefined
           ? adviseOnLoss(status, first)
@@ -200,6 +206,7 @@ export const FLEET_KINDS = {
           reviveStep(cause, second === undefined ? hostOf(status, first) : ITS_HOST)
         ),
         seeExplanation(first, 'see whether other peers reach it'),
+        ...adviseOnTurns(status),
         ...(ofAbsence ?? ofLoss)
       ]
     },

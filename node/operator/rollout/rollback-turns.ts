@@ -5,6 +5,9 @@ import type { PeerStatus, Status } from '../status/status.ts'
 import type { Installation } from './installations.ts'
 import type { Obstacle } from './peer-obstacles.ts'
 
+/** Whether a peer is known to run a release up to 0.7.0, which also gives a scheduling function fewer facts. */
+export const predatesRollbackTurns = ({ release }: PeerStatus): boolean => /^0\.[1-7]\./.test(release ?? '')
+
 export const listRostersOf = ({ rosters }: Status, hosts: readonly PeerStatus[]): Status['rosters'] =>
   rosters.filter(({ members }) => hosts.some(({ peer }) => members.includes(peer)))
 
@@ -21,6 +24,13 @@ export function listAbsentMembers(status: Status, hosts: readonly PeerStatus[]):
 
 export const skipTurns = (version: number): RemedyOption =>
   option('proceed', 'to roll back without turns', step('let all peers go at once', upstart`hasten ${version}`))
+
+/** Offers to end the turns of each rollback for which a reachable peer awaits its permit. */
+export function adviseOnTurns({ log, peers }: Pick<Status, 'log' | 'peers'>): RemedyOption[] {
+  const records = peers.flatMap(({ missed, objects }) => (missed ? [] : Object.values(objects)))
+  const awaited = new Set(records.flatMap(({ why, target }) => (why?.kind === 'permit' ? target : [])))
+  return log.filter((one) => one.takesTurns === true && awaited.has(one.version)).map((one) => skipTurns(one.version))
+}
 
 export function findBlockedTurns(status: Status, pending: readonly Installation[]): Obstacle[] {
   const waiting = pending.filter(({ upgrade, peer }) => upgrade.takesTurns === true && !peer.missed)

@@ -88,7 +88,15 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
     ''
   ],
   ['a root is forgotten at a restart', 'this.#persist(this.#trust.root)', ''],
-  ['roots are not sent', 'roots: this.#roots.missingAt(digest.root),', 'roots: [],']
+  ['roots are not sent', 'roots: this.#roots.missingAt(digest.root),', 'roots: [],'],
+  ['a scheduling function is told that a lost member serves', 'serving: reachable && object', 'serving: object'],
+  ['a service stops on an outdated "go"', 'if (question?.needsConfirmation !== true) continue', 'continue'],
+  [
+    'a member without a record vanishes from the group',
+    'return isGone ? [] : this.#describe(',
+    'return true ? [] : this.#describe('
+  ],
+  ['a rollback drops the turns of a scheduling function', 'if (!takesTurns(object, target)) return null', 'return null']
 ]
 
 /** These defects appear only in scenarios with servers. */

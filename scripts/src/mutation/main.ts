@@ -1,7 +1,9 @@
 /** The entry point of `scripts/mutation`. It plants defects one at a time, and exits with 1 if any defect is not found. */
+
 import { parseArgs } from 'node:util'
 import { families } from '../../../examples/sets/variants/index.ts'
 import { table } from '../../../node/os/text-layout.ts'
+import { FIRST_SEED_WITH_OWN_TURNS } from '../../../sim/random/custom-functions.ts'
 import { authorMutants, namesMethod, type Reported, reportOf } from './authors.ts'
 import { coreMutants, findBySwarm } from './core.ts'
 import { exhaustShipped, judgeDesign, type Row } from './designs.ts'
@@ -29,7 +31,7 @@ async function core(json: boolean, given: string[]): Promise<number> {
   const [count, words = ''] = /^\d+$/.test(given[0] ?? '') ? given : ['1000', ...given]
   const tried = []
   for (const mutant of coreMutants.filter(({ what }) => what.includes(words)))
-    tried.push({ ...mutant, found: await findBySwarm(mutant, 1, Number(count)) })
+    tried.push({ ...mutant, found: await findBySwarm(mutant, FIRST_SEED_WITH_OWN_TURNS, Number(count)) })
   const rows = tried.map(({ what, found }) => {
     const by = found === null ? '**nothing**' : `${found.rule}: ${found.text.split('\n')[0]!.slice(0, 110)}`
     return [what, by.replaceAll('|', '/'), String(found?.seeds ?? `> ${count}`)]

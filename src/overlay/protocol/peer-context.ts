@@ -31,6 +31,9 @@ export interface ObjectView {
   readonly state: ObjectState
   /** Whether an upgrade is running, from the start of warming until the object serves again. */
   readonly busy: boolean
+  readonly service: 'none' | 'starting' | 'serving' | 'stopped' | 'failing'
+  /** When its latest process began to serve. */
+  readonly servingSince: number
   /** What its present wait depends on, such as the records of other peers. */
   readonly waitProperties: WaitProperties
   /** The call statistics that it publishes in the annex. */

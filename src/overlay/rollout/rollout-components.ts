@@ -94,7 +94,6 @@ export class ObjectHost {
   halts: HaltReports | undefined
   /** The newest version that was on disk at the boot, and the end of the wait for its reports. The first exchange clears it. */
   #unchecked: { readonly version: number; readonly until: number } | undefined
-  #bootedAt = 0
   #customSchedules: CustomSchedules | undefined
   #releaseMemory: ReleaseMemory | undefined
   #standings: Standings | undefined
@@ -161,7 +160,7 @@ export class ObjectHost {
   }
   /** This is created on demand, because few schedules have custom code. */
   get customSchedules(): CustomSchedules {
-    this.#customSchedules ??= new CustomSchedules(this.context, this.#gossip, this.pieces, this.#bootedAt)
+    this.#customSchedules ??= new CustomSchedules(this.context, this.#gossip, this.pieces)
     return this.#customSchedules
   }
   /** This is undefined until the upgrade log has an application. */
@@ -196,9 +195,8 @@ export class ObjectHost {
     return this.#observing().releaseMemory?.awaitLog(now)
   }
 
-  onBoot(now: number): void {
-    this.#bootedAt = now
-    // A peer cannot tell whether its disk was restored from a backup that has a version, but not its own fault on it (S58).
+  /** A peer cannot tell whether its disk was restored from a backup that has a version, but not its own fault on it (S58). */
+  expectReports(now: number): void {
     const { version } = this.log.head
     if (version > 1) this.#unchecked = { version, until: now + shortened(SETTLE_MS) }
   }

@@ -18,6 +18,20 @@ describe('call metrics', () => {
     return { told, clock, measures, calls }
   }
 
+  it('the load of an object covers ten whole seconds, outlives its process, and leaves out health checks', () => {
+    const { clock, measures, calls } = measuring()
+    for (; clock.now < 30_000; clock.now += 1000) {
+      calls(4)
+      measures.onCallEnded('A', 1, undefined, 1, 'probe')
+    }
+    measures.onStopped('A', 1)
+    assert.deepEqual([measures.readLoad('A'), measures.readLoad('B')], [4, 0])
+    clock.now += 5000
+    assert.equal(measures.readLoad('A'), 2)
+    clock.now += 5000
+    assert.equal(measures.readLoad('A'), 0)
+  })
+
   it('faults of the object count; refusals, faults of callers and cancelled calls do not', () => {
     const { told, measures, calls } = measuring()
     for (const name of ['ApplicationError', 'OutcomeUnknown', 'Unavailable', 'DeadlineExceeded'] as const)

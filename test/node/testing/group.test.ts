@@ -185,6 +185,18 @@ describe('upstart-peer/testing', () => {
     assert.deepEqual(await alone, { new: {}, past: {} })
   })
 
+  it('the function of a schedule sees the load, and an unreachable member is not serving', () => {
+    const { callsPerSecond, group } = scheduleContext({
+      callsPerSecond: 7,
+      group: [{}, { reachable: false, serving: true }]
+    })
+    assert.equal(callsPerSecond, 7)
+    assert.partialDeepStrictEqual(group, [
+      { reachable: true, serving: true },
+      { reachable: false, serving: false }
+    ])
+  })
+
   it('the function of a schedule sees the time that the test specifies', () => {
     const context = scheduleContext({ now: 5, self: { labels: { zone: 'a' } } })
     assert.deepEqual([context.now, context.self.labels, context.self.version], [5, { zone: 'a' }, 1])

@@ -80,6 +80,9 @@ export class CurrentObject {
   get hosted(): string {
     return `${this.#hostedPast} ${this.#futures.loaded()}`
   }
+  get servingSince(): number {
+    return this.#deaths.servingSince
+  }
   get crashes(): number {
     return this.#deaths.crashes
   }

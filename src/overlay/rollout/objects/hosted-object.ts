@@ -66,6 +66,9 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
   get isUnstable(): boolean {
     return this.current.crashes > 0
   }
+  get servingSince(): number {
+    return this.current.servingSince
+  }
   get isServing(): boolean {
     return this.service === 'serving'
   }

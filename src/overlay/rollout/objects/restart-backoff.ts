@@ -31,7 +31,7 @@ export class RestartBackoff {
   /** The number of consecutive exits that happened soon after a start. */
   #earlyExits = 0
   #kills = 0
-  #servingSince = 0
+  servingSince = 0
   /** When the process was first ready. A server may spend minutes on its start, and still crash as soon as it serves. */
   #readySince = NEVER
 
@@ -41,7 +41,7 @@ export class RestartBackoff {
   }
 
   served(now: number, isReady = true): void {
-    this.#servingSince = now
+    this.servingSince = now
     this.#readySince = isReady ? now : NEVER
   }
 
@@ -51,7 +51,7 @@ export class RestartBackoff {
 
   /** Records an exit, and returns the delay before the restart. An exit for lack of disk space adds to the delay but is not counted. */
   add(wasServing: boolean, cause: Cause, now: number): number {
-    const servedMs = wasServing ? now - this.#servingSince : 0
+    const servedMs = wasServing ? now - this.servingSince : 0
     if (wasServing && now > this.#readySince + shortened(STEADY_MS)) this.count = this.#kills = 0
     if (servedMs > PROMPT_MS) this.#earlyExits = 0
     const waitMs =

@@ -17,6 +17,7 @@ import { listApplications } from '../../../upgrade/application/standing-releases
 import type { UpgradeLog } from '../../../upgrade/log.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import { type Accepted, type FindingLevel, isAccepted, isFindingAccepted } from '../../../upgrade/peer-rehearsal.ts'
+import { takesRollbackTurns } from '../../../upgrade/rollback-turns.ts'
 import {
   type ChoosingHost,
   type ChosenVersion,
@@ -232,11 +233,20 @@ function delayOf(
     progress: running?.progressOf === one.entry.hash ? running.progress : {},
     passedMs: undefined,
     pause: awaitPause(one, context, now),
-    isHastened: context.statements.hastened(one.entry.hash),
+    isHastened: skipsCondition(one, object, context),
     stopsService: false,
     isRepair: false
   })
   return firstDelayOf(result)
+}
+
+/** For a rollback that takes turns, `hasten` ends only the turns. Its condition keeps the service off the peers that never had it (S64). */
+export function skipsCondition(
+  one: LineageVersion,
+  object: string,
+  { log, statements }: Pick<ScheduleContext, 'log' | 'statements'>
+): boolean {
+  return statements.hastened(one.entry.hash) && !takesRollbackTurns(log.schema, object, one)
 }
 
 /**

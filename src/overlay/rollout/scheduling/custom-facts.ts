@@ -28,6 +28,13 @@ export class CustomFacts {
     return phase?.name === 'warming' && phase.entry === this.#entry.hash
   }
 
+  /** Returns since when the object has had the chance to get calls. An object that is down has no load to wait for. */
+  findStart(now: number): number {
+    const object = this.#context.objects.get(this.#object)
+    if (object?.service === 'starting') return now
+    return object?.service === 'serving' ? object.servingSince : Number.NEGATIVE_INFINITY
+  }
+
   /** Returns a string that changes whenever a fact may have changed. It is much cheaper than the facts. */
   readRevision(): string {
     const { statements, log, fleet, neighbours } = this.#context

@@ -38,7 +38,8 @@ interface Withdrawal {
 }
 
 const isGo = (answer: ScheduleAnswer): boolean => 'go' in answer
-const selectOthers = ({ neighbours, group }: OtherPeers): OtherPeers => ({ neighbours, group })
+const selectOthers = ({ neighbours, group }: OtherPeers): object =>
+  [neighbours, group].map((peers) => peers.map(({ labels: _, ...state }) => state))
 /** The time, the random seed and this peer's own phase are omitted, so they do not cause another run. */
 const selectNews = ({ now: _now, seed: _seed, self, ...rest }: UnmeasuredFacts): object => ({
   ...rest,
@@ -54,7 +55,6 @@ const selectNews = ({ now: _now, seed: _seed, self, ...rest }: UnmeasuredFacts):
  */
 export class CustomQuestion {
   readonly #facts: CustomFacts
-  readonly #bootedAt: number
   #opinion: CustomAnswer = { known: 'asked' }
   #run: Run | undefined
   #answeredAt = 0
@@ -70,15 +70,15 @@ export class CustomQuestion {
   /** Until this time, the peer leaves the next attempt to its rivals. */
   #yieldsUntil = 0
 
-  constructor(facts: CustomFacts, bootedAt: number) {
+  constructor(facts: CustomFacts) {
     this.#facts = facts
-    this.#bootedAt = bootedAt
   }
 
   /** Whether the last answer may not hold for the present state of the other peers. */
   get needsConfirmation(): boolean {
     if (this.#opinion.known !== 'answer') return false
-    return !this.#confirmed.includes(this.#facts.hash(this.#facts.readOthers()))
+    if (this.#run !== undefined) return true
+    return !this.#confirmed.includes(this.#facts.hash(selectOthers(this.#facts.readOthers())))
   }
 
   /** Returns the input of the run. */
@@ -142,7 +142,7 @@ export class CustomQuestion {
       return this.#onFailure((error as Error).message)
     }
     this.#failures = 0
-    const measuredAt = this.#bootedAt + 1000 * LOAD_SECONDS
+    const measuredAt = this.#facts.findStart(now) + 1000 * LOAD_SECONDS
     if (event.readsLoad === true && run.startedAt < measuredAt) {
       const reason = 'has just started, and measures its load for the scheduling function'
       this.#opinion = { known: 'delayed', reason, inMs: Math.max(1, measuredAt - now) }
@@ -181,7 +181,10 @@ export class CustomQuestion {
       this.#withdrawal = { rivals: rivals.map(({ peer }) => peer), wasGo: !isGo(answer) }
     }
     const mayBegin = this.#withdrawal?.wasGo === isGo(answer)
-    const ahead = mayBegin ? behind.filter(({ peer }) => known.includes(peer)).length : 0
-    this.#yieldsUntil = now + ahead * TURN_MS
+    const ahead = behind.filter(({ peer }) => known.includes(peer))
+    // Rivals that let their turn pass may be held or have failed, and the next chance may be as short as this one.
+    const wasTurnUnused = now < this.#yieldsUntil && ahead.every(({ phase }) => phase === 'waiting' || phase === 'idle')
+    if (wasTurnUnused) this.#withdrawal = undefined
+    this.#yieldsUntil = mayBegin ? now + ahead.length * TURN_MS : 0
   }
 }

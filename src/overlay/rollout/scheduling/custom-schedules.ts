@@ -19,17 +19,15 @@ export class CustomSchedules {
   readonly #context: PeerContext
   readonly #gossip: Gossip
   readonly #pieces: BundleTransfer
-  readonly #bootedAt: number
   readonly #questions = new SmallMap<string, CustomQuestion>()
   /** The question whose run is in progress. The run has the latest number. */
   #pending: CustomQuestion | undefined
   #number = 0
 
-  constructor(context: PeerContext, gossip: Gossip, pieces: BundleTransfer, bootedAt: number) {
+  constructor(context: PeerContext, gossip: Gossip, pieces: BundleTransfer) {
     this.#context = context
     this.#gossip = gossip
     this.#pieces = pieces
-    this.#bootedAt = bootedAt
   }
 
   /** Returns the last result, and runs the function again if the result may have changed. */
@@ -72,7 +70,7 @@ export class CustomSchedules {
     const key = keyOf(entry, object, module)
     const known = this.#questions.get(key)
     if (known !== undefined) return known
-    const question = new CustomQuestion(new CustomFacts(this.#context, this.#gossip, entry, object), this.#bootedAt)
+    const question = new CustomQuestion(new CustomFacts(this.#context, this.#gossip, entry, object))
     setBounded(this.#questions, key, question, MAX_KEPT)
     return question
   }

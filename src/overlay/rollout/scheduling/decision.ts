@@ -12,7 +12,7 @@ import type { Done } from '../../protocol/events.ts'
 import { type AwaitedMembers, NO_AWAITED_MEMBERS } from '../../protocol/turn.ts'
 import { ApplicationWaits } from '../applications/application-waits.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
-import { awaitPause, scheduleFor } from '../objects/target.ts'
+import { awaitPause, scheduleFor, skipsCondition } from '../objects/target.ts'
 import type { Claim } from '../outages/outage-work.ts'
 import { type FailedCheck, findFailedCheck, type Obstacle, REPEATED_CHECKS } from './checks.ts'
 import { type Approach, LiveSituation } from './live-situation.ts'
@@ -122,7 +122,8 @@ export class Decision {
   /** Whether `confirms` would rely on an outdated answer of a custom function. The function is then asked again (S60). */
   awaitsAnswer({ entry, upgrade }: LineageVersion, now: number): boolean {
     const { host, state } = this.#owner
-    const modules = listCustomModules(combinedCondition(upgrade.schedule))
+    const when = host.statements.hastened(entry.hash) ? ({ kind: 'immediately' } as const) : upgrade.schedule.when
+    const modules = listCustomModules(combinedCondition({ ...upgrade.schedule, when }))
     return modules.length > 0 && !host.customSchedules.confirm(entry, state.object, modules, now)
   }
 
@@ -134,11 +135,12 @@ export class Decision {
     return situation
   }
 
-  #findOtherPlace({ upgrade, entry }: LineageVersion): Reason | undefined {
+  #findOtherPlace(target: LineageVersion): Reason | undefined {
+    const { upgrade, entry } = target
     const { host, state } = this.#owner
     if (state.current !== null) return undefined
     // A further instance of an application would start without data (U32).
-    if (host.statements.hastened(entry.hash) && !isApplication(decodeVersion(upgrade).kind)) return undefined
+    if (skipsCondition(target, state.object, host) && !isApplication(decodeVersion(upgrade).kind)) return undefined
     return findOtherPlace(decodeVersion(upgrade).schedule, () => host.facts(entry, state.object))
   }
 
@@ -172,7 +174,7 @@ export class Decision {
       progress: state.progress,
       passedMs: this.#timer.passedMs(now),
       pause: awaitPause(target, host, now),
-      isHastened: host.statements.hastened(target.entry.hash),
+      isHastened: skipsCondition(target, state.object, host),
       stopsService: state.current !== null,
       isRepair: repairs
     })

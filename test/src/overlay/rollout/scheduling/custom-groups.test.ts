@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { contextOf, type ScheduleContext } from '../../../../../src/schedule/custom-api.ts'
 import type { UnmeasuredFacts } from '../../../../../src/schedule/custom-condition.ts'
-import { defaultSchedule, not } from '../../../../../src/schedule/dsl.ts'
+import { all, defaultSchedule, immediately, not, sequence, where } from '../../../../../src/schedule/dsl.ts'
 import { rollbackSchedule } from '../../../../../src/schedule/rollback-schedule.ts'
 import type { Condition } from '../../../../../src/schedule/schedule.ts'
 import { OBJECT } from '../../lone-peer.ts'
@@ -139,6 +139,17 @@ describe('S59 the facts of a scheduling function', () => {
     assert.deepEqual(group.versions, [2, 2, 2])
   })
 
+  it('the pause of the previous upgrade does not count as a light load', () => {
+    const group = new Group()
+    group.durationsMs = { transform: 30_000 }
+    group.a.inject()
+    group.upgrade(({ callsPerSecond }) => (callsPerSecond < 5 ? GO : WAIT))
+    group.run(36_000)
+    group.load = 50
+    group.run(60_000)
+    assert.deepEqual([group.asked[0]!.callsPerSecond, group.versions], [0, [2, 2, 2]])
+  })
+
   it('a peer that has just started does not take its unmeasured load for a light one', () => {
     const group = new Group()
     group.network.restart('a')
@@ -157,6 +168,7 @@ describe('S60 the answer of a scheduling function is current when the service st
   for (const [what, command, decide, when] of [
     ['the version is prepared', 'warm', onlyAWhileAllServe, CODE],
     ['the version starts next to the old one', 'overlap', onlyAWhileAllServe, CODE],
+    ['the version is prepared after a sequence', 'warm', onlyAWhileAllServe, sequence(immediately(), CODE)],
     ['the version is prepared for a negated function', 'warm', negated, not(CODE)]
   ] as const)
     it(`a peer withdraws if a member dies while ${what}`, () => {
@@ -205,28 +217,29 @@ describe('S60 the answer of a scheduling function is current when the service st
     assert.deepEqual([group.count('a warm'), group.versions[0]], [1, 2])
   })
 
-  it('S61 peers that withdraw together try again in the order of their places', () => {
-    const group = new Group()
-    const places = new Map<string, number>()
-    group.durationsMs = { warm: 10_000, transform: 40_000 }
-    group.upgrade(({ self, place, group: others, approved }) => {
-      places.set(self.peer, place)
-      return approved && others.every(({ serving, phase }) => serving && phase !== 'warming') ? GO : WAIT
+  for (const warm of [200, 10_000])
+    it(`S61 peers that withdraw together after ${warm} ms try again in the order of their places`, () => {
+      const group = new Group()
+      const places = new Map<string, number>()
+      group.durationsMs = { warm, transform: 40_000 }
+      group.upgrade(({ self, place, group: others, approved }) => {
+        places.set(self.peer, place)
+        return approved && others.every(({ serving, phase }) => serving && phase !== 'warming') ? GO : WAIT
+      })
+      group.run(30_000)
+      group.a.state({ what: 'approve', target: group.network.world.entries[1]!.hash })
+      group.run(300_000)
+      const expected = NAMES.toSorted((a, b) => places.get(a)! - places.get(b)!).map((name) => `${name} drain`)
+      assert.deepEqual(
+        group.commands.filter((one) => one.endsWith('drain')),
+        expected
+      )
+      assert.deepEqual(
+        NAMES.map((name) => group.count(`${name} warm`)),
+        [2, 2, 2]
+      )
+      assert.equal(group.mostDown, 1)
     })
-    group.run(30_000)
-    group.a.state({ what: 'approve', target: group.network.world.entries[1]!.hash })
-    group.run(300_000)
-    const expected = NAMES.toSorted((a, b) => places.get(a)! - places.get(b)!).map((name) => `${name} drain`)
-    assert.deepEqual(
-      group.commands.filter((one) => one.endsWith('drain')),
-      expected
-    )
-    assert.deepEqual(
-      NAMES.map((name) => group.count(`${name} warm`)),
-      [2, 2, 2]
-    )
-    assert.equal(group.mostDown, 1)
-  })
 })
 
 describe('S64 the rollback of a version with its own scheduling function', () => {
@@ -256,6 +269,13 @@ describe('S64 the rollback of a version with its own scheduling function', () =>
     group.a.state({ what: 'hasten', target })
     group.run(30_000)
     assert.deepEqual([group.mostDown, group.versions], [2, [3, 2, 3]])
+  })
+
+  it('stays off the peers that its labels exclude when it is hastened', () => {
+    const group = new Group()
+    group.a.state({ what: 'hasten', target: rollBack(group, all(where({ rack: ['a', 'b'] }), CODE)) })
+    group.run(30_000)
+    assert.deepEqual(group.versions, [3, 3, 1])
   })
 
   it('does not change the rollback of a version that went at once', () => {

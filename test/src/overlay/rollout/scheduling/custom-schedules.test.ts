@@ -2,8 +2,10 @@ import assert from 'node:assert/strict'
 import type { Effect } from '../../../../../src/overlay/protocol/events.ts'
 import { all, any, custom, immediately, not } from '../../../../../src/schedule/dsl.ts'
 import { formatDuration } from '../../../../../src/schedule/duration.ts'
+import { readScheduleSchema } from '../../../../../src/schedule/forward-compatibility.ts'
 import type { Condition } from '../../../../../src/schedule/schedule.ts'
 import { LonePeer, OBJECT } from '../../lone-peer.ts'
+import { ClusterMember } from '../cluster-member.ts'
 
 const MODULE = 'schedule.js'
 const CODE: Condition = { ...custom('./schedule.ts'), module: MODULE } as Condition
@@ -170,6 +172,39 @@ describe('runs of the code of custom schedules', () => {
       asking.asked.map(({ module }) => module),
       [MODULE, 'other.js', MODULE]
     )
+  })
+
+  for (const [value, next] of [
+    [{ go: true }, 'drain'],
+    [{ wait: 'no' }, 'after-abort']
+  ] as const)
+    it(`S60 a server whose members change during its hook asks again, and continues with ${next}`, () => {
+      const member = new ClusterMember()
+      member.inject({
+        when: CODE,
+        constraints: [
+          { kind: 'server', beforeStop: true },
+          { kind: 'recipe', uses: ['afterAbort'] }
+        ]
+      })
+      member.exchange()
+      member.step({ type: 'schedule-answer', question: 1, value: { go: true } })
+      member.prepare()
+      member.answer('warm')
+      member.others({ version: 1, phase: 'warming' })
+      member.answer('hand-over')
+      assert.deepEqual(member.pending, [])
+      member.step({ type: 'schedule-answer', question: 2, value })
+      assert.equal(member.pending[0], next)
+    })
+
+  it('a signed schedule cannot name a module outside its bundle', () => {
+    const outside = custom('../schedule.js')
+    const { when, constraints } = readScheduleSchema.parse({
+      when: all(outside),
+      constraints: [{ kind: 'notWhile', condition: outside }]
+    })
+    assert.deepEqual([when.kind, constraints[0]!.kind], ['unknown', 'unknown'])
   })
 
   it('a run that was in progress when the process exited is repeated', () => {
