@@ -101,7 +101,7 @@ describe('the rollback of a version with its own scheduling function', function 
     const peers = before.peers.map((one) => (one.self ? one : { ...one, missed: false, release: '0.7.0' }))
     const plan = planTurns({ ...before, peers, rosters: [] }, undone.envelope, rollback.envelope.content, true)!
     let said = ''
-    const terminal = { out: assert.fail, error: (text: string) => (said += text), ask: async () => 'no' }
+    const terminal = { out: () => assert.fail(), error: (text: string) => (said += text), ask: async () => 'no' }
     await assert.rejects(announceTurns(plan, terminal, { name: undefined }), { code: 'NotConfirmed' })
     assert.match(said, /best effort[\s\S]*an earlier release of upstart-peer on b/)
   })
