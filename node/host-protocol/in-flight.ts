@@ -82,7 +82,7 @@ export class Deadlines<T extends { readonly endsAt: number }> {
     if (endsAt >= this.#nextAt) return
     clearTimeout(this.#timer)
     this.#nextAt = endsAt
-    this.#timer = setTimeout(this.#expireDue, Math.ceil(endsAt - performance.now())).unref()
+    this.#timer = setTimeout(this.#expireDue, Math.max(1, Math.ceil(endsAt - performance.now()))).unref()
   }
 
   stop(): void {
