@@ -16,6 +16,8 @@ export interface NetworkOptions {
   jitterMs: number
   /** The probability that sending a message breaks its connection. In `raw` mode and for gossip, only the message is lost. @default 0 */
   loss: number
+  /** The share of packets that TCP has to retransmit between regions, or between sites if there are no regions. @default 0 */
+  packetLoss?: number
   /** Whether to drop, duplicate and reorder individual messages instead of breaking connections. @default false */
   raw: boolean
   /** The probability that a message arrives twice in `raw` mode. @default 0 */

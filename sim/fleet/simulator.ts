@@ -371,6 +371,7 @@ export class Simulator implements Fleet {
       case EventKind.fault:
         return this.#applyFault(about)
       case EventKind.cluster:
+      case EventKind.flow:
         return (kernel.payload as () => void)()
       case EventKind.call:
         return about === 0 ? this.#write() : this.clients.act(kernel.payload)

@@ -41,10 +41,12 @@ export const EventKind = {
   processorIdle: 17,
   /** A machine is switched on or off according to its daily schedule. */
   presence: 18,
-  /** The last part of a bundle piece has been transmitted by its sender. */
+  /** A bundle piece, or a message that waited behind one, has been transmitted by its sender. */
   pieceLeft: 19,
   /** A timer fires for a cluster of servers or for a peer's requests. The payload is the function to call. */
-  cluster: 20
+  cluster: 20,
+  /** A timer fires for a flow of bundle pieces. The payload is the function to call. */
+  flow: 21
 } as const
 export type EventKind = (typeof EventKind)[keyof typeof EventKind]
 

@@ -353,17 +353,15 @@ export class Machine implements ObservedMachine, HostContext {
     const to = this.#context.indexOf(peer)
     const { network, world, kernel } = this.#context
     const piece = world.bundles.get(bundle)?.bytes[index]
-    let lineMs = 0
+    const { process } = this
+    const sent: Event = { type: 'piece-sent', to: peer, bundle, index }
+    const onSent = (afterMs = 0): void => void kernel.after(afterMs, EventKind.completion, this.index, process, sent)
+    let lineMs: number | undefined = 0
     if (to !== undefined && piece !== undefined && this.disk.holds(bundle, index)) {
       const bytes = this.corrupts ? makeBytes(1) : piece
-      lineMs = network.send(this.index, to, { kind: 'piece', bundle, index, bytes }, 5 * this.slowFactor)
+      lineMs = network.send(this.index, to, { kind: 'piece', bundle, index, bytes }, 5 * this.slowFactor, onSent)
     } else if (to !== undefined) network.send(this.index, to, { kind: 'lack', bundle, index })
-    kernel.after(lineMs, EventKind.completion, this.index, this.process, {
-      type: 'piece-sent',
-      to: peer,
-      bundle,
-      index
-    })
+    if (lineMs !== undefined) onSent(lineMs)
   }
 
   // ---- completions

@@ -1,6 +1,6 @@
 /**
  * Computes how long messages take. The delay is the latency between two places, plus the time that the message needs
- * to cross the sender's link, the links between regions, and the receiver's link. This module also counts the bytes that each
+ * to cross the slowest of the sender's link, the links between regions, and the receiver's link. This module also counts the bytes that each
  * peer sends.
  */
 
@@ -9,13 +9,14 @@ import { listedPeer } from '../inventory.ts'
 import type { Kernel } from '../kernel/event-queue.ts'
 import type { Scenario } from '../scenario.ts'
 import type { CpuContention } from './cpu-contention.ts'
+import { ROUTER_QUEUE_MS } from './flow.ts'
 import { LineTraffic } from './line-traffic.ts'
 import { type BundleSizes, messageBytes } from './message-size.ts'
 import { SiteTraffic } from './site-traffic.ts'
 import { type Sites, sitesOf, WITHIN_SITE_MS } from './sites.ts'
 import { labelsOf, matches, placeOf } from './topology.ts'
 
-/** A message shorter than this does not wait behind a long message, because real connections interleave their streams. */
+/** A message shorter than this waits no longer than a router's queue, because a long message is really many packets. */
 const SHORT_BYTES = 16 * 1024
 
 /** One direction of a set of links with limited bandwidth. Each link transmits bytes in the order in which they were sent. */
@@ -27,12 +28,12 @@ class Lines {
     this.#bytesPerMs = Float64Array.from({ length: count }, (_, index) => bytesPerMs(index))
   }
   /** Queues a message that reaches a link at time `from`, and returns the time at which its last byte has crossed the link. */
-  pass(line: number, bytes: number, from: number): number {
+  pass(line: number, bytes: number, from: number, mostWaitMs: number): number {
     const takesMs = bytes / this.#bytesPerMs[line]!
     if (takesMs === 0) return from
     const begun = Math.max(from, this.#freeAt[line]!)
     this.#freeAt[line] = begun + takesMs
-    return (bytes < SHORT_BYTES ? from : begun) + takesMs
+    return Math.min(begun, from + mostWaitMs) + takesMs
   }
 }
 
@@ -95,6 +96,13 @@ export class Links {
     this.#down = new Lines(count, (line) => bound(first?.[line] ?? line, 'downBytesPerMs'))
   }
 
+  /** Whether the scenario describes neither bandwidths, regions nor packet loss. A piece is then as fast as any message. */
+  get areIdeal(): boolean {
+    const { places, network } = this.#scenario
+    if (network.packetLoss !== undefined) return false
+    return this.#up === undefined && places === null
+  }
+
   #areTogether(one: number, other: number): boolean {
     return this.#sites !== undefined && this.#sites.of[one] === this.#sites.of[other]
   }
@@ -107,26 +115,45 @@ export class Links {
     return places.delaysMs[this.#places[from]!]![this.#places[to]!]!
   }
 
+  packetLoss(from: number, to: number): number {
+    const isLocal = this.#places === undefined ? this.#areTogether(from, to) : this.#places[from] === this.#places[to]
+    return isLocal ? 0 : (this.#scenario.network.packetLoss ?? 0)
+  }
+
+  sizeOf(message: Message): number {
+    return messageBytes(message, this.#bundles)
+  }
+
   /** Sends a message, and returns its transmission time in milliseconds, not including latency. */
   carry(from: number, to: number, message: Message): number {
-    return this.carryBytes(from, to, messageBytes(message, this.#bundles))
+    return this.carryBytes(from, to, this.sizeOf(message))
   }
 
   carryBytes(from: number, to: number, bytes: number): number {
+    const sentMs = this.processors?.send(from, bytes) ?? 0
+    return this.cross(from, to, bytes, sentMs, bytes < SHORT_BYTES ? ROUTER_QUEUE_MS : Number.POSITIVE_INFINITY)
+  }
+
+  /**
+   * Returns the time until bytes have crossed all links. They use the links at the same time, because a router forwards each
+   * packet without waiting for the next.
+   */
+  cross(from: number, to: number, bytes: number, afterMs = 0, mostWaitMs = Number.POSITIVE_INFINITY): number {
     this.bytes += bytes
     this.sentBytes[from]! += bytes
-    const sentMs = this.processors?.send(from, bytes) ?? 0
-    if (this.#areTogether(from, to)) return sentMs
+    if (this.#areTogether(from, to)) return afterMs
     const { now } = this.#kernel
-    const left = this.#up?.pass(this.#sites?.of[from] ?? from, bytes, now + sentMs) ?? now + sentMs
+    const begun = now + afterMs
+    const left = this.#up?.pass(this.#sites?.of[from] ?? from, bytes, begun, mostWaitMs) ?? begun
     let at = left
     const here = this.#places?.[from] ?? 0
     const there = this.#places?.[to] ?? 0
     if (this.#out !== undefined && here !== there) {
-      at = this.#out.pass(here, bytes, at)
-      at = this.#in!.pass(there, bytes, at)
+      at = Math.max(at, this.#out.pass(here, bytes, begun, mostWaitMs))
+      at = Math.max(at, this.#in!.pass(there, bytes, begun, mostWaitMs))
     }
-    if (this.#down !== undefined) at = this.#down.pass(this.#sites?.of[to] ?? to, bytes, at)
+    if (this.#down !== undefined)
+      at = Math.max(at, this.#down.pass(this.#sites?.of[to] ?? to, bytes, begun, mostWaitMs))
     this.traffic.add(from, to, bytes, left, at)
     this.siteTraffic?.add(from, to, bytes, left, at)
     return at - now

@@ -1,7 +1,7 @@
 /**
  * The simulated network (SPEC M5). Broadcasts are in gossipsub.ts.
  *
- * As in libp2p, an open connection delivers all messages in order. Packet loss, a crash or a partition breaks the connection,
+ * As in libp2p, an open connection delivers all messages in order. A lost message, a crash or a partition breaks the connection,
  * and each side notices that after its own delay. `raw` is a harsher mode in which individual messages are lost, duplicated and
  * reordered.
  */
@@ -11,6 +11,7 @@ import type { Generator } from '../../src/prng.ts'
 import type { NetworkOptions } from '../environment.ts'
 import { EventKind, type Kernel } from '../kernel/event-queue.ts'
 import { CONNECTED, Connections, GONE, NEVER, NeighbourTable } from './connections.ts'
+import { Flow } from './flow.ts'
 import { type GossipKind, type GossipTransport, SimulatedGossipsub } from './gossipsub.ts'
 import type { Links } from './message-delay.ts'
 
@@ -39,6 +40,8 @@ export class Network implements GossipTransport {
   readonly #machines: Machines
   readonly #links: Links
   readonly #slownessMs: Float64Array
+  /** The flows of pieces, by the end of the connection that receives them. It is undefined if pieces are sent whole. */
+  readonly #flows: Map<number, Flow> | undefined
   sent = 0
   /** The number of messages sent, by kind. Gossipsub's messages count as `gossip` (copies) and `gossip-control`. */
   readonly sentByKind: Record<string, number> = {}
@@ -54,6 +57,7 @@ export class Network implements GossipTransport {
     this.#connections = new Connections(count)
     this.#neighbours = new NeighbourTable(count)
     this.#slownessMs = new Float64Array(count)
+    if (!links.areIdeal && !options.raw) this.#flows = new Map()
     this.gossip = new SimulatedGossipsub(kernel, this, random.fork(), count, options.gossip, options.passMs)
   }
 
@@ -68,9 +72,10 @@ export class Network implements GossipTransport {
 
   /**
    * Sends a message over the connection between two nodes. If the connection is not open, the message is silently lost.
-   * @returns The time until the message has been transmitted, in milliseconds.
+   * @returns The time until the message has been transmitted, in milliseconds. For a piece, that may depend on later traffic.
+   * The result is then undefined, and `onSent` is called at that time.
    */
-  send(from: number, to: number, message: Message, extraMs = 0): number {
+  send(from: number, to: number, message: Message, extraMs = 0, onSent?: () => void): number | undefined {
     this.#count(message.kind)
     const id = this.#neighbours.get(from, to)
     if (id === undefined || !this.#connections.isOpen(id)) return 0
@@ -78,13 +83,45 @@ export class Network implements GossipTransport {
       if (!this.options.raw) this.#break(id)
       return 0
     }
+    if (this.#flows !== undefined && onSent !== undefined) {
+      this.#sendInFlow(id, from, to, message, extraMs, onSent)
+      return undefined
+    }
     const heldMs = extraMs + this.#links.carry(from, to, message)
+    const flow = this.#flows?.get(this.#connections.end(id, to))
+    if (flow?.isBusy) {
+      flow.sendMessage(message, this.#kernel.now + heldMs)
+      return heldMs
+    }
     // Real peers send a piece in parts, interleaved with other messages, so a piece joins the ordered stream only when its last
     // part has been sent.
     if (message.kind === 'piece' && heldMs > 0) this.#kernel.after(heldMs, EventKind.pieceLeft, to, id, message)
     else this.#deliver(id, to, message, heldMs)
     if (this.options.raw && this.#random.chance(this.options.duplication)) this.#deliver(id, to, message, heldMs)
     return heldMs
+  }
+
+  #sendInFlow(id: number, from: number, to: number, message: Message, readMs: number, onSent: () => void): void {
+    const bytes = this.#links.sizeOf(message)
+    const readyMs = readMs + (this.#links.processors?.send(from, bytes) ?? 0)
+    this.#kernel.after(readyMs, EventKind.flow, from, 0, () => {
+      const flow = this.#flows!.get(this.#connections.end(id, to)) ?? this.#addFlow(id, from, to)
+      flow.sendPiece(message, bytes, onSent)
+    })
+  }
+
+  #addFlow(id: number, from: number, to: number): Flow {
+    const end = this.#connections.end(id, to)
+    const flow = new Flow(this.#kernel, this.#random, {
+      roundTripMs: 2 * this.#connections.latencyMs(id) + this.options.jitterMs,
+      packetLoss: this.#links.packetLoss(from, to),
+      isOpen: () => this.#connections.isOpen(id),
+      cross: (bytes) => this.#links.cross(from, to, bytes),
+      deliver: (message, at) => this.#kernel.at(at, EventKind.pieceLeft, to, id, message),
+      discard: () => this.#flows!.delete(end)
+    })
+    this.#flows!.set(end, flow)
+    return flow
   }
 
   onPieceLeft(to: number, id: number, message: Message): void {

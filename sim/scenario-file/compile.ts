@@ -428,11 +428,12 @@ function placesOf({ topology, groups }: Document, inventory: PeerList | undefine
 }
 
 function networkOf({ network }: Document): NetworkOptions {
-  const { delay, jitter, loss, raw, duplication, detection, dialTimeout, pass } = network
+  const { delay, jitter, loss, packetLoss, raw, duplication, detection, dialTimeout, pass } = network
   return {
     delayMs: delay,
     jitterMs: jitter,
     loss,
+    ...(packetLoss === undefined ? {} : { packetLoss }),
     raw,
     duplication,
     detectionMs: detection[0],

@@ -250,6 +250,8 @@ const networkSchema = fields({
   delay: duration.default(5),
   jitter: duration.default(3),
   loss: share.default(0),
+  /** The share of packets that TCP has to retransmit. It slows downloads, whereas `loss` breaks connections. */
+  packetLoss: share.refine((one) => one <= 0.1, 'the packet loss can be at most 10%').optional(),
   /** Whether individual messages are dropped, duplicated and reordered. Otherwise, a loss breaks the connection, as with TCP. */
   raw: z.boolean().default(false),
   duplication: share.default(0),
