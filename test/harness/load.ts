@@ -92,6 +92,8 @@ export interface Key {
 }
 
 export interface LoadInit<State> {
+  /** The prefix of the call ids. Loads that call the same object need different names. @default load */
+  name?: string
   client: Client
   subject: Subject<State>
   keys: readonly Key[]
@@ -248,9 +250,9 @@ export class Load<State> {
   }
 
   async #call(request: CallRequest): Promise<Value> {
-    const { client, patienceMs } = this.#init
+    const { name = 'load', client, patienceMs } = this.#init
     this.#calls += 1
-    const id = `load-${this.#calls}`
+    const id = `${name}-${this.#calls}`
     for (const endMs = performance.now() + patienceMs; ; ) {
       try {
         return await client.call({ ...request, id })

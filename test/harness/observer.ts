@@ -10,9 +10,9 @@ export const STEPS = ['informed', 'fetched', 'upgraded'] as const
 export type Step = (typeof STEPS)[number]
 
 export interface Moment {
-  what: Step | 'accepted'
+  what: Step | 'accepted' | 'stopped'
   peer: string
-  /** The version or, for a fetch, the bundle. */
+  /** The version, the bundle of a fetch, or the object that was stopped. */
   of: number | string
   /** The time in fractional Unix milliseconds. The clocks of all processes on one host agree. */
   at: number
@@ -84,6 +84,8 @@ export class Observer {
     if (effect.type === 'answer' && effect.ok) this.#note('accepted', peer, '', at)
     if (effect.type === 'store-piece') this.#begun.set(`${peer} store ${effect.bundle} ${effect.index}`, at)
     if (effect.type === 'unpack') this.#begun.set(`${peer} unpack ${effect.bundle}`, at)
+    if (effect.type === 'run' && effect.command.command === 'drain')
+      this.#note('stopped', peer, effect.command.object, at)
     if (effect.type === 'run') this.#begun.set(`${peer} ${effect.command.command} ${effect.command.object}`, at)
   }
 

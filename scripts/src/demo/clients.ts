@@ -47,7 +47,7 @@ interface Found {
   version: string
 }
 
-const store: Subject<string | null> = {
+export const store: Subject<string | null> = {
   absent: null,
   write: (_state, _version, value) => value,
   read: (state) => state,

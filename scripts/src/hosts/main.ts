@@ -19,6 +19,7 @@ import { groupsOf, shell } from './machine.ts'
 import { downloadPackages } from './packaged-services.ts'
 import { makeArmTree, makePatchImage } from './patch-image.ts'
 import { makeContainerImage } from './podman.ts'
+import { REGION_PARTS, type RegionsOrder, runRegions } from './regions/run.ts'
 import { BARE_PLACES, type Order, PLACES, type Place } from './site.ts'
 import { makeClusterImage, makePatroniImage, makeRedmineImage, makeUnitImage } from './unit-image.ts'
 
@@ -54,10 +55,14 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
                    let them reboot the hosts.
       migration    Cut the power of an emulated machine during a migration, in which an ARM64 machine takes part.
       simulator    Upgrade three hosts with faults, and compare the order and times of events with a simulated fleet.
+      regions      Upgrade 24 peers in three distant regions under load, and cut one region off for a minute. Then
+                   compare the download times on two networks with the simulator. The hosts are network namespaces,
+                   and missing packages are installed.
       containers   Run the peers in containers on one machine, each with a published port.
       pods         Run the pods of scripts/deploy/kubernetes.yaml, without a cluster.
       packages     Adopt, upgrade, roll back, export and return two services from Debian packages.
       services     Adopt the services of one host, undo the adoption, adopt them again, then upgrade and export them.
+  --only PART  run only one part of the scenario "regions": upgrade, continents or branches
   --peers N    number of peers, from 3 to 6 (default 3)
   --keys N     number of keys written before the upgrade (default 500)
   --archive F  install the hosts from this output of "upstart host archive", instead of building one first
@@ -105,12 +110,13 @@ const LOOK_MS = 50
 /** Its first process is a shell, which waits for what others leave behind. */
 const NAMESPACES = ['--mount', '--net', '--pid', '--fork', '--kill-child', '--mount-proc', '--propagation', 'private']
 
-function readOptions(args: string[]): Omit<Order, 'image'> | null {
+function readOptions(args: string[]): Omit<Order, 'image'> | RegionsOrder | null {
   const { values } = parseArgs({
     args,
     options: {
       on: { type: 'string', default: 'production' },
-      peers: { type: 'string', default: '3' },
+      only: { type: 'string' },
+      peers: { type: 'string' },
       keys: { type: 'string', default: '500' },
       json: { type: 'boolean', default: false },
       keep: { type: 'boolean', default: false },
@@ -119,19 +125,26 @@ function readOptions(args: string[]): Omit<Order, 'image'> | null {
     }
   })
   if (values.help) return null
-  const on = PLACES.find((one) => one === values.on)
-  if (on === undefined) throw new Error(`--on ${values.on}: expected one of ${PLACES.join(', ')}`)
-  const peers = Number(values.peers)
   const keys = Number(values.keys)
-  if (!Number.isInteger(peers) || peers < LEAST || peers > MOST)
-    throw new Error(`--peers ${values.peers}: expected a number from ${LEAST} to ${MOST}`)
   if (!Number.isInteger(keys) || keys < 1 || keys > 100_000)
     throw new Error(`--keys ${values.keys}: expected a number from 1 to 100000`)
+  if (values.on === 'regions') {
+    const unused = (['peers', 'archive', 'keep'] as const).find((option) => values[option])
+    if (unused !== undefined) throw new Error(`--${unused} does not apply to --on regions; omit it`)
+    const parts = REGION_PARTS.filter((part) => part === (values.only ?? part))
+    if (parts.length === 0) throw new Error(`--only ${values.only}: expected one of ${REGION_PARTS.join(', ')}`)
+    return { on: values.on, parts, keys, json: values.json }
+  }
+  if (values.only !== undefined) throw new Error('--only applies only to --on regions; omit it')
+  const on = PLACES.find((one) => one === values.on)
+  if (on === undefined) throw new Error(`--on ${values.on}: expected one of ${PLACES.join(', ')}, regions`)
+  const peers = Number(values.peers ?? LEAST)
+  if (!Number.isInteger(peers) || peers < LEAST || peers > MOST)
+    throw new Error(`--peers ${values.peers}: expected a number from ${LEAST} to ${MOST}`)
   return { on, peers, keys, json: values.json, keep: values.keep, archive: values.archive }
 }
 
 function checkMachine(on: Place): void {
-  if (process.getuid?.() !== 0) throw new Error('only root can create hosts; run this script with sudo')
   const lacking = Object.entries({ ...TOOLS, ...TOOLS_FOR[on] }).filter(
     ([tool]) => spawnSync(tool, ['--version']).error !== undefined
   )
@@ -184,7 +197,9 @@ async function addServers(on: Place, debian: Image, say: (line: string) => void)
   return ['units', 'recipes'].includes(on) ? await makeUnitImage(debian, say) : debian
 }
 
-async function main(options: Omit<Order, 'image'>): Promise<number> {
+async function main(options: Omit<Order, 'image'> | RegionsOrder): Promise<number> {
+  if (process.getuid?.() !== 0) throw new Error('only root can create hosts; run this script with sudo')
+  if (options.on === 'regions') return (await runRegions(options, say)) ? 0 : 1
   checkMachine(options.on)
   const directory = await mkdtemp(join(tmpdir(), 'upstart-hosts-'))
   try {
