@@ -6,6 +6,7 @@
 
 import { type Condition, childrenOf, combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
 import { windowAt } from '../../src/schedule/window.ts'
+import { MIN_SEGMENTS, SEGMENT_BYTES } from '../network/congestion-window.ts'
 import { type Fault, isRehearsed, isUpgrade, type Scenario, schedulesOf, type UpgradeAction } from '../scenario.ts'
 
 const HOUR_MS = 3_600_000
@@ -56,16 +57,24 @@ export function lastsUntilMs({ actions, faults, lateMs }: Pick<Scenario, 'action
 const lengthOf = (fault: Fault): number => ('downMs' in fault ? fault.downMs : 'forMs' in fault ? fault.forMs : 0)
 
 /** Returns the time that the slowest peer needs to fetch the bundle and to run the transform function and the other host commands. */
-function installMs(
-  { effort, pieces, pieceBytes = 0, server, migrateOnce }: UpgradeAction,
-  { bandwidth, faults, host, servers }: Scenario
-): number {
+function installMs({ effort, pieces, pieceBytes = 0, server, migrateOnce }: UpgradeAction, scenario: Scenario): number {
+  const { bandwidth, faults, host, servers } = scenario
   const slow = faults.reduce((most, one) => (one.what === 'slow' ? Math.max(most, one.factor) : most), 1)
   const usual = Object.values(host.durationsMs).reduce((sum, [, most]) => sum + most, 0)
   const own = Object.values(effort?.times ?? {}).reduce((sum, curve) => sum + curve.at(-1)![1], 0)
-  const slowest = Math.min(...bandwidth.flatMap((one) => [one.upBytesPerMs, one.downBytesPerMs]))
+  const slowest = Math.min(
+    lossyBytesPerMs(scenario),
+    ...bandwidth.flatMap((one) => [one.upBytesPerMs, one.downBytesPerMs])
+  )
   const readyMs = (servers?.catchUpMs[1] ?? 0) + Math.max(0, ...Object.values(server?.minReady ?? {}))
   return (usual + own) * slow + (migrateOnce?.durationMs ?? 0) + readyMs + (FETCHES * pieces * pieceBytes) / slowest
+}
+
+/** Returns the lowest rate to which packet loss can slow a connection. */
+function lossyBytesPerMs({ network, places }: Scenario): number {
+  if (!network.packetLoss) return Number.POSITIVE_INFINITY
+  const delayMs = places === null ? network.delayMs : Math.max(...places.delaysMs.map((row) => Math.max(...row)))
+  return (MIN_SEGMENTS * SEGMENT_BYTES) / (2 * delayMs + network.jitterMs)
 }
 
 function scheduleMs(upgrade: UpgradeAction, { startsAtMs, calls }: Scenario): number {

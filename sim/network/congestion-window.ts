@@ -3,7 +3,7 @@
 /** The payload of a full Ethernet frame. */
 export const SEGMENT_BYTES = 1448
 const INITIAL_SEGMENTS = 10
-const MIN_SEGMENTS = 2
+export const MIN_SEGMENTS = 2
 /** The share of the window that remains after a loss. */
 const BETA = 0.7
 /** The steepness of the cubic curve, in segments per cubed second. */

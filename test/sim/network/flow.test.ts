@@ -1,10 +1,13 @@
 /** Pieces on simulated links. All times are virtual. */
 import assert from 'node:assert/strict'
 import { calmNetwork } from '../../../sim/environment.ts'
+import { Simulator } from '../../../sim/fleet/simulator.ts'
 import { EventKind, Kernel } from '../../../sim/kernel/event-queue.ts'
 import { Links } from '../../../sim/network/message-delay.ts'
 import { Network } from '../../../sim/network/network.ts'
 import { scenario } from '../../../sim/scenario.ts'
+import { compile } from '../../../sim/scenario-file/compile.ts'
+import { documentSchema } from '../../../sim/scenario-file/schema.ts'
 import type { Message, MessageOf } from '../../../src/overlay/protocol/messages.ts'
 import { Generator } from '../../../src/prng.ts'
 
@@ -93,6 +96,15 @@ describe('sim/network/flow', () => {
       const bytesPerMs = (400 * PIECE_BYTES) / sender.send(1, 400).run()
       assertNear(bytesPerMs, (1448 / sender.roundTripMs) * Math.sqrt(1.5 / loss), 0.2)
     }
+  })
+
+  it('a run waits for a download that takes hours because of packet loss @long', () => {
+    const idle = { peers: 2, groups: { size: 0 }, calls: { perSecond: 0 }, writes: 0, strict: false }
+    const network = { delay: '1s', packetLoss: '10%' }
+    const document = documentSchema.parse({ ...idle, network, upgrades: [{ bundle: '60MB', schedule: 'immediately' }] })
+    const simulator = new Simulator(compile(document, { upgrades: {}, rehearsals: {} }, 1), {})
+    assert.deepEqual(simulator.run().stuck, [])
+    assert.ok(simulator.kernel.now > 2 * HOUR_MS)
   })
 
   it('M5: two receivers share an uplink instead of taking turns', () => {
