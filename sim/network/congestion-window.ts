@@ -12,8 +12,10 @@ const STEEPNESS = 0.4
 const LINEAR_GROWTH = (3 * (1 - BETA)) / (1 + BETA)
 /** The retransmission timeout exceeds the round trip by at least this much. */
 const TIMEOUT_MARGIN_MS = 200
+/** HyStart ends the slow start of a window of this size when the round trip has grown by an eighth, within these bounds. */
+const HYSTART = { segments: 16, minMs: 4, maxMs: 16 }
 
-/** The window doubles in each round trip until the first loss. Afterwards, it follows a cubic curve back to its earlier size. */
+/** The window doubles in each round trip until it meets a queue or a loss. Afterwards, it follows a cubic curve back to its earlier size. */
 export class CongestionWindow {
   #segments = INITIAL_SEGMENTS
   /** Slow start ends at this size. */
@@ -47,6 +49,13 @@ export class CongestionWindow {
     const cubic = this.#plateau + STEEPNESS * seconds * seconds * seconds
     const linear = this.#segments + (LINEAR_GROWTH * acknowledged) / this.#segments
     this.#segments = Math.max(linear, Math.min(cubic, this.#segments + acknowledged / 2))
+  }
+
+  /** Called with the time that an acknowledgement took. */
+  onRoundTrip(tookMs: number, shortestMs: number): void {
+    if (this.#segments < HYSTART.segments) return
+    const toleratedMs = Math.max(HYSTART.minMs, Math.min(HYSTART.maxMs, shortestMs / 8))
+    if (tookMs > shortestMs + toleratedMs) this.#threshold = Math.min(this.#threshold, this.#segments)
   }
 
   /** All losses within one round trip count as one. */

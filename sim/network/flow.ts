@@ -163,6 +163,7 @@ export class Flow {
   #onAcknowledged({ bytes, sentAt, inFlight, hasLoss }: Burst): void {
     const { now } = this.#kernel
     const congestion = this.#congestion
+    congestion.onRoundTrip(now - sentAt, this.#path.roundTripMs)
     // As in Linux, a window grows only if the sender uses it.
     const usedBytes = Math.max(inFlight, this.#transmitted - this.#acknowledged)
     const isUsed = usedBytes >= (congestion.isInSlowStart ? congestion.bytes / 2 : congestion.bytes)
