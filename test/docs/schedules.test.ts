@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { programOf } from '../../node/cli/command-line.ts'
+import { scheduleContext } from '../../node/testing/schedule-context.ts'
 import * as authors from '../../src/index.ts'
 import * as combinators from '../../src/schedule/dsl.ts'
 import {
@@ -150,16 +151,11 @@ describe('docs/reference/schedules.md', () => {
 
   it('the sample code compiles to a schedule that can both proceed and wait', async () => {
     const decide = (await exportsOf('schedule.ts'))['default'] as (context: object) => unknown
-    const upgraded = { version: 2 }
-    assert.deepEqual(decide({ version: 2, now: 7_200_000, neighbours: [upgraded, upgraded, { version: 1 }] }), {
-      go: true
-    })
-    assert.deepEqual(decide({ version: 2, now: 9_000_000, neighbours: [upgraded] }), {
-      wait: 'until the next full hour',
-      inMs: 1_800_000
-    })
-    assert.deepEqual(decide({ version: 2, now: 0, neighbours: [upgraded, { version: 1 }, { version: 1 }] }), {
-      wait: '1 of 3 neighbours have upgraded'
-    })
+    const ask = (facts: Parameters<typeof scheduleContext>[0]) => decide(scheduleContext(facts))
+    assert.deepEqual(ask({ group: [{}, {}] }), { go: true })
+    assert.deepEqual(ask({ callsPerSecond: 21 }), { wait: 'for a lighter load' })
+    const group = [{ reachable: false }, { phase: 'warming' }, {}]
+    assert.deepEqual(ask({ group }), { wait: 'for 2 of the other members' })
+    assert.deepEqual(ask({ group, self: { serving: false } }), { go: true })
   })
 })

@@ -1,9 +1,7 @@
 /** Finds the members that keep a rollback from taking its turns (SPEC S64). */
 import { option, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
-import { isGone, listUnseenMembers, namesIn } from '../status/peer-status.ts'
+import { isGone, listUnseenMembers } from '../status/peer-status.ts'
 import type { PeerStatus, Status } from '../status/status.ts'
-import type { Installation } from './installations.ts'
-import type { Obstacle } from './peer-obstacles.ts'
 
 /** Whether a peer is known to run a release up to 0.7.0, which also gives a scheduling function fewer facts. */
 export const predatesRollbackTurns = ({ release }: PeerStatus): boolean => /^0\.[1-7]\./.test(release ?? '')
@@ -30,17 +28,4 @@ export function adviseOnTurns({ log, peers }: Pick<Status, 'log' | 'peers'>): Re
   const records = peers.flatMap(({ missed, objects }) => (missed ? [] : Object.values(objects)))
   const awaited = new Set(records.flatMap(({ why, target }) => (why?.kind === 'permit' ? target : [])))
   return log.filter((one) => one.takesTurns === true && awaited.has(one.version)).map((one) => skipTurns(one.version))
-}
-
-export function findBlockedTurns(status: Status, pending: readonly Installation[]): Obstacle[] {
-  const waiting = pending.filter(({ upgrade, peer }) => upgrade.takesTurns === true && !peer.missed)
-  return [...Map.groupBy(waiting, ({ upgrade }) => upgrade.version)].flatMap(([version, some]): Obstacle[] => {
-    const peers = listAbsentMembers(
-      status,
-      some.map(({ peer }) => peer)
-    )
-    if (peers.length === 0) return []
-    const text = `version ${version} takes turns, and waits until ${namesIn(status, peers)} can be reached`
-    return [{ kind: 'unreachable', text, peers, remedy: [skipTurns(version)] }]
-  })
 }

@@ -27,7 +27,7 @@ import {
 import type { PauseStatus, PeerStatus, Status } from '../status/status.ts'
 import { type Installation, isHeldBy, liftCommand } from './installations.ts'
 import { describeProblem, findRosterObstacles, findUnreachable, type Obstacle } from './peer-obstacles.ts'
-import { findBlockedTurns } from './rollback-turns.ts'
+import { listAbsentMembers, skipTurns } from './rollback-turns.ts'
 import { endOf, listAborted } from './upgrade-end.ts'
 
 export const schedulesOf = ({ classes }: Manifest): Record<string, Schedule> =>
@@ -112,6 +112,19 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
       'so the roll-out cannot be completed'
     )
   ]
+}
+
+function findBlockedTurns(status: Status, pending: readonly Installation[]): Obstacle[] {
+  const waiting = pending.filter(({ upgrade, peer }) => upgrade.takesTurns === true && !peer.missed)
+  return [...Map.groupBy(waiting, ({ upgrade }) => upgrade.version)].flatMap(([version, some]): Obstacle[] => {
+    const peers = listAbsentMembers(
+      status,
+      some.map(({ peer }) => peer)
+    )
+    if (peers.length === 0) return []
+    const text = `version ${version} takes turns, and waits until ${namesIn(status, peers)} can be reached`
+    return [{ kind: 'unreachable', text, peers, remedy: [skipTurns(version)] }]
+  })
 }
 
 const UPDATE_PEERS = advise('repair', 'update the peers', upstart`host update`)

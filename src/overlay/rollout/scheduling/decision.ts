@@ -122,8 +122,9 @@ export class Decision {
   /** Whether `confirms` would rely on an outdated answer of a custom function. The function is then asked again (S60). */
   awaitsAnswer({ entry, upgrade }: LineageVersion, now: number): boolean {
     const { host, state } = this.#owner
-    const when = host.statements.hastened(entry.hash) ? ({ kind: 'immediately' } as const) : upgrade.schedule.when
-    const modules = listCustomModules(combinedCondition({ ...upgrade.schedule, when }))
+    const { schedule } = decodeVersion(upgrade)
+    const when = host.statements.hastened(entry.hash) ? ({ kind: 'immediately' } as const) : schedule.when
+    const modules = listCustomModules(combinedCondition({ ...schedule, when }))
     return modules.length > 0 && !host.customSchedules.confirm(entry, state.object, modules, now)
   }
 

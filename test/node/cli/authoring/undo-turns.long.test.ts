@@ -102,7 +102,7 @@ describe('the rollback of a version with its own scheduling function', function 
     const plan = planTurns({ ...before, peers, rosters: [] }, undone.envelope, rollback.envelope.content, true)!
     let said = ''
     const terminal = { out: () => assert.fail(), error: (text: string) => (said += text), ask: async () => 'no' }
-    await assert.rejects(announceTurns(plan, terminal, { name: undefined }), { code: 'NotConfirmed' })
+    await assert.rejects(announceTurns(plan, terminal, { name: undefined }), /was not signed.*upstart undo --no-turns/)
     assert.match(said, /best effort[\s\S]*an earlier release of upstart-peer on b/)
   })
 })
