@@ -4,12 +4,13 @@
  * how long it will wait. All times are in milliseconds.
  *
  * A piece may be slow because its receiver is slow or distant, while this peer's link is idle. So a receiver that is not being
- * served does not wait for the pieces of other receivers, unless the link is too slow to be shared.
+ * served does not wait for the pieces of other receivers, as far as `receiver-limit.ts` allows.
  *
  * The rarest requested piece is sent first. The most recently served quarter of the receivers is skipped, so that no receiver
  * starves.
  */
 import type { Outbox } from '../protocol/outbox.ts'
+import { ReceiverLimit } from './receiver-limit.ts'
 
 /** Every request gets a response within this time: either the piece, or an estimate of when it will arrive. */
 export const ANSWER_MS = 1_000
@@ -25,15 +26,6 @@ const SLOW_MS = 1_000
 const MAX_SENDING = 8
 /** The number of concurrent pieces until the bandwidth has been measured. */
 const FIRST_SENDING = 2
-/** One receiver is served at a time for each 700 kbit/s that the link has proved to carry. A usual piece then takes 3 s. */
-const RECEIVER_BYTES_PER_MS = 87
-const MAX_RECEIVERS = 16
-/** The number of concurrent receivers until the bandwidth has been measured. More would overload a link of 128 kbit/s. */
-const FIRST_RECEIVERS = 2
-/** A smaller piece proves nothing, because it fits into the buffers of any connection. */
-const PROVING_BYTES = 64 * 1024
-/** The share of the proved bandwidth that is still assumed after a slower piece. */
-const PROOF_MEMORY = 0.9
 /**
  * A piece is stuck if sending it takes longer than this time and also `STUCK_FACTOR` times as long as expected. That happens
  * when the receiver is not reading or the disk hangs. The next piece does not wait for a stuck piece.
@@ -99,8 +91,7 @@ export class UploadQueue {
   #sentPieces = 0
   /** The time up to which `#sentMs` has been counted. */
   #measuredAt = 0
-  /** How many receivers the link has recently had the bandwidth for, or undefined before the first measurement. */
-  #provedReceivers: number | undefined
+  readonly #receivers = new ReceiverLimit()
 
   constructor(outbox: Outbox, pieces: UploadedPieces) {
     this.#outbox = outbox
@@ -180,6 +171,7 @@ export class UploadQueue {
   /** Drops the requests of a receiver that has disconnected. */
   forget(peer: string): void {
     this.drop(({ to }) => to === peer)
+    this.#receivers.forget(peer)
     if (this.#substitutes.length > 0) this.#substitutes = this.#substitutes.filter(({ to }) => to !== peer)
     for (const one of this.#sending) if (one.to === peer) one.isLost = true
   }
@@ -194,7 +186,7 @@ export class UploadQueue {
     const place = this.#sending.findIndex(({ to, bundle, sent }) => isSame({ to, bundle, index: sent }, piece))
     const sent = this.#sending[place]
     if (sent === undefined) return
-    const receivers = Math.max(1, this.#countReceivers(now))
+    if (!sent.isLost) this.#receivers.onSent(sent.to, sent.bytes, now - sent.begunAt, this.#beingServed(now))
     take(this.#sending, place)
     const { bytes } = sent
     sent.sentAt = now
@@ -202,15 +194,7 @@ export class UploadQueue {
     this.#sentBytes = MEMORY * this.#sentBytes + bytes
     this.#sentPieces = MEMORY * this.#sentPieces + 1
     this.#measuredAt = now
-    if (bytes >= PROVING_BYTES && !sent.isLost) this.#noteBandwidth((receivers * bytes) / (now - sent.begunAt))
     this.#sendNext(now)
-  }
-
-  /** @param lastBytesPerMs the bandwidth of the link if all receivers are as fast as the receiver of the last piece */
-  #noteBandwidth(lastBytesPerMs: number): void {
-    const bytesPerMs = Math.max(lastBytesPerMs, 1 / this.#msPerByte)
-    const receivers = Math.min(MAX_RECEIVERS, bytesPerMs / RECEIVER_BYTES_PER_MS)
-    this.#provedReceivers = Math.max(receivers, PROOF_MEMORY * (this.#provedReceivers ?? 0))
   }
 
   /** Sends estimates to the receivers that have been waiting for a while. Returns the time of the next run. */
@@ -269,8 +253,8 @@ export class UploadQueue {
     while (this.#waiting.length > 0) {
       const stuck = this.#countStuck(now)
       const isFull = this.#sending.length - stuck >= this.#slots
-      if (isFull && this.#countReceivers(now) + 1 > (this.#provedReceivers ?? FIRST_RECEIVERS)) return
-      const place = this.#nextTurn(isFull, now)
+      const isOnlyChoice = !isFull && stuck === 0 && this.#waiting.length === 1
+      const place = isOnlyChoice ? 0 : this.#nextTurn(isFull, now)
       if (place < 0) return
       const chosen = this.#waiting[place]!
       const sent = this.#pieces.choose(chosen)
@@ -294,10 +278,10 @@ export class UploadQueue {
     }
   }
 
-  #countReceivers(now: number): number {
+  #beingServed(now: number): string[] {
     const receivers: string[] = []
     for (const { to, stuckAt } of this.#sending) if (stuckAt > now && !receivers.includes(to)) receivers.push(to)
-    return receivers.length
+    return receivers
   }
 
   #countStuck(now: number): number {
@@ -321,13 +305,15 @@ export class UploadQueue {
    * Returns the index of the next request to serve, or −1 if there is none. The rarest piece is sent first, because its
    * receiver will pass it on. The most recently served quarter of the receivers is skipped, so that a receiver with many
    * requests cannot starve the others. Receivers with a stuck piece are skipped too.
-   * @param isFull whether all slots are taken, in which case every receiver that is being served is skipped
+   * @param isFull whether all slots are taken, in which case only an additional receiver may be served
    */
   #nextTurn(isFull: boolean, now: number): number {
-    if (this.#waiting.length === 1) return this.#isSkipped(this.#waiting[0]!.to, isFull, now) ? -1 : 0
+    const served = isFull ? this.#beingServed(now) : NONE
     const receivers: string[] = []
-    for (const { to } of this.#waiting)
-      if (!receivers.includes(to) && !this.#isSkipped(to, isFull, now)) receivers.push(to)
+    for (const { to } of this.#waiting) {
+      if (receivers.includes(to) || this.#isStuck(to, now)) continue
+      if (!isFull || this.#receivers.admits(to, served)) receivers.push(to)
+    }
     // Remove the most recently served receivers from the candidates.
     if (receivers.length > 1) {
       let resting = Math.ceil(receivers.length / 4)
@@ -351,11 +337,8 @@ export class UploadQueue {
     return rarest
   }
 
-  #isSkipped(receiver: string, isFull: boolean, now: number): boolean {
-    for (const one of this.#sending) {
-      if (one.to !== receiver) continue
-      if (isFull || one.stuckAt <= now) return true
-    }
+  #isStuck(receiver: string, now: number): boolean {
+    for (const one of this.#sending) if (one.stuckAt <= now && one.to === receiver) return true
     return false
   }
 }

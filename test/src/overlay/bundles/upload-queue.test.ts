@@ -125,14 +125,22 @@ describe('the queue of requested pieces (SPEC O7)', () => {
     assert.deepEqual(done(), ['a sends 7', 'a sends 8', 'a sends 2'])
   })
 
-  it('on a fast link, slow receivers do not delay a fast receiver', () => {
+  it('slow receivers do not delay a receiver that has proved fast', () => {
     const { want, sent, done } = queue(50)
     for (const to of ['slow', 'slower']) for (const index of [1, 2, 3]) want(to, index)
     sent('slow', 1, 8000)
     done()
-    for (const index of [1, 2]) want('fast', index, 8000)
-    sent('fast', 1, 8050)
-    assert.deepEqual(done(), ['fast sends 1', 'fast sends 2'])
+    for (const index of [1, 2]) want('first', index, 8000)
+    sent('first', 1, 8050)
+    assert.deepEqual(done(), ['first sends 1', 'first sends 2'])
+  })
+
+  it('more receivers are served at once if the link carries them, which a fast local receiver does not prove', () => {
+    const { want, sent, done } = queue(50)
+    for (const to of 'abcdefgh') want(to, 1)
+    assert.equal(done().length, 2)
+    sent('a', 1, 1000)
+    assert.equal(done().length, 4)
   })
 
   it('one peer cannot fill the queue', () => {
