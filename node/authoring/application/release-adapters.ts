@@ -127,7 +127,8 @@ function findSuperseded(history: ReleaseHistory, good: ServiceVersion | undefine
 async function askForApi(
   { directory }: ServiceFile,
   history: ReleaseHistory,
-  { by, older, isUndone }: Superseded
+  { by, older, isUndone }: Superseded,
+  flags: readonly string[]
 ): Promise<Refusal> {
   const record = await history.recordOf(by)
   const locate = (module: string): string => relative('.', join(directory, module))
@@ -135,8 +136,8 @@ async function askForApi(
   const past = record?.past === undefined ? 'FILE' : locate(record.past)
   const hasFuture = record?.future !== undefined && isFile(locate(record.future))
   const future = hasFuture ? ['--future', locate(record.future!)] : []
-  const withNew = step('ship the adapters again', upstart`deploy ${source} --past ${past} ${future}`)
-  const withOld = step('say so', upstart`deploy ${source} --old-api ${isUndone ? [] : future}`)
+  const withNew = step('ship the adapters again', upstart`deploy ${source} --past ${past} ${future} ${flags}`)
+  const withOld = step('say so', upstart`deploy ${source} --old-api ${isUndone ? [] : future} ${flags}`)
   const fate = isUndone ? 'was rolled back' : 'is being corrected'
   return new Refusal(
     'Usage',
@@ -200,13 +201,15 @@ function checkOldApi(history: ReleaseHistory): void {
 /**
  * @param given what the command line says
  * @param good the version before those that the release corrects, which is the newest version if it corrects none
+ * @param flags the other flags of the command, which a remedy repeats
  * @throws Refusal if the command line does not say which API the release has, and that is in doubt
  */
 export async function planAdapters(
   service: ServiceFile,
   given: Adapters | undefined,
   history: ReleaseHistory,
-  good: ServiceVersion | undefined
+  good: ServiceVersion | undefined,
+  flags: readonly string[] = []
 ): Promise<AdapterPlan> {
   const superseded = findSuperseded(history, good)
   if (superseded === undefined) {
@@ -214,7 +217,7 @@ export async function planAdapters(
     if (given !== undefined) checkOldApi(history)
     return { past: 'subtype', texts: {}, notes: [] }
   }
-  if (given === undefined && hasAdapter(superseded.by)) throw await askForApi(service, history, superseded)
+  if (given === undefined && hasAdapter(superseded.by)) throw await askForApi(service, history, superseded, flags)
   const { name } = service.settings
   const previous = history.newest!.version
   return given?.past === undefined

@@ -51,6 +51,8 @@ export interface ReleaseOptions extends AdapterOptions {
   defaultPeer?: string | undefined
   /** The id of the peer that runs `migrateOnce`. @default that of the previous run */
   migratingPeer?: string | undefined
+  /** The flags that a remedy has to repeat. @default none */
+  flags?: readonly string[]
 }
 
 export interface Release {
@@ -269,7 +271,8 @@ export async function planRelease(
   const { restored, superseded, skipped } = await chooseRestored(history, good, migrateOnce !== undefined)
   const ancestry = await history.checkAncestry(contents, faulty, options.force === true)
   checkNativeCode(contents.files, listArchitectures(hosts))
-  const { texts, notes, ...modules } = await planAdapters(service, given, history, (correction && restored) ?? good)
+  const beforeFaults = (correction && restored) ?? good
+  const { texts, notes, ...modules } = await planAdapters(service, given, history, beforeFaults, options.flags)
   const irreversible = await findIrreversibleRelease(history)
   const corrected = correction && describeCorrection(history, correction, irreversible)
   const overtaken = describeSuperseded(superseded, migrateOnce !== undefined)

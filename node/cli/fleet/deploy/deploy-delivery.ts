@@ -72,7 +72,7 @@ export async function attachEntry({ bytes }: Envelope<Manifest>, draft: string, 
 }
 
 /** Returns the flags that the command needs again to produce the same upgrade, and to treat it in the same way. */
-function listRepeatedFlags(options: DeployOptions): string[] {
+export function listRepeatedFlags(options: DeployOptions): string[] {
   const { past, future, force, migrateOn } = options
   return [
     ...(past === undefined ? [] : ['--past', past]),

@@ -128,6 +128,7 @@ createServer((_, response) => response.setHeader('content-type', 'application/js
     write('new', { isBroken: true })
     await deploy(ADAPTERS)
     write('old')
+    for (const { steps } of await expectRefusal('--force')) assert(steps[0]!.command!.argv.includes('--force'))
     await deploy('--old-api')
     await expectResponses([RESPONSES.old[0]!, 503])
     assert.equal((await fleet.upstart('deploy web --old-api')).unchanged, true)

@@ -15,7 +15,7 @@ import { findPeer } from '../../../named-peer.ts'
 import { conflict } from '../../../options.ts'
 import type { Steps } from '../../steps.ts'
 import { BackgroundWork } from '../background-work.ts'
-import type { DeployOptions } from '../deploy-delivery.ts'
+import { type DeployOptions, listRepeatedFlags } from '../deploy-delivery.ts'
 import { checkHostNeeds } from './deploy-needs.ts'
 import { refuseRemovedData } from './deploy-removed-entries.ts'
 import { askForStrays, refuseStrays, refuseStraysBeforeBuild } from './deploy-strays.ts'
@@ -88,5 +88,5 @@ async function readReleaseOptions(
   if (migrateOn !== undefined && settings.migrateOnce === undefined)
     throw conflict(`--migrate-on needs "migrateOnce" in ${path}`)
   const migratingPeer = migrateOn && (await findPeer(migrateOn, async () => status))
-  return { ...options, migratingPeer, defaultPeer: findDefaultPeer(context) }
+  return { ...options, migratingPeer, defaultPeer: findDefaultPeer(context), flags: listRepeatedFlags(options) }
 }
