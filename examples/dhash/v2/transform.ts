@@ -1,0 +1,6 @@
+import type { TransformContext } from 'upstart-peer'
+import { toBytes } from '../base64.ts'
+
+export default function transform({ old, new: next }: TransformContext): void {
+  for (const [key, block] of old.state.entries()) next.state.put(key, toBytes(block as string))
+}
