@@ -12,6 +12,7 @@ export interface DiscoveryEvents {
   found(peer: string, addresses: string[]): void
   /** Whether this peer has no session with any other peer. */
   alone(): boolean
+  ownAddresses(): readonly string[]
 }
 
 /** The interval between queries. It is long because every peer responds to every query. A peer also sends a query when it starts. */
@@ -20,6 +21,9 @@ const QUERY_MS = 60 * 60_000
 const QUERY_ALONE_MS = 10_000
 /** The maximum number of announcements accepted per QUERY_ALONE_MS. Any host on the local network can send announcements. */
 const MAX_FOUND = 256
+
+/** An address of another form might name a different peer, which would make the whole dial fail. */
+const PLAIN_ADDRESS = /^\/ip[46]\/[^/]+\/tcp\/\d+$/
 
 export type MulticastService = PeerDiscovery & Startable
 
@@ -38,17 +42,22 @@ export class Discovery {
     this.#service = service
   }
 
-  start({ found, alone }: DiscoveryEvents): void {
+  start({ found, alone, ownAddresses }: DiscoveryEvents): void {
     this.#service.addEventListener('peer', ({ detail }) => {
       this.#found += 1
       if (this.#found > MAX_FOUND) return
-      const all = detail.multiaddrs.map((address) => address.toString())
+      const all = detail.multiaddrs.map(String).filter((address) => PLAIN_ADDRESS.test(address))
+      if (all.length === 0) return
       const elsewhere = all.filter((address) => !isLoopback(address))
       found(detail.id.toString(), (elsewhere.length > 0 ? elsewhere : all).slice(0, 8))
     })
+    let lastAddresses = ownAddresses().join()
     const query = (): void => {
       this.#found = 0
-      if (alone()) void this.#query()
+      const addresses = ownAddresses().join()
+      // If this host has a new address, its neighbours may have new addresses too.
+      if (alone() || addresses !== lastAddresses) void this.#query()
+      lastAddresses = addresses
     }
     // Query now, because announcements that arrived before the listener was added were lost.
     query()

@@ -196,7 +196,8 @@ export class Network implements Wires {
     this.#acceptConnections()
     this.#discovery?.start({
       found: (peer, addresses) => handlers.found?.(peer, addresses),
-      alone: () => this.#sessions.size === 0
+      alone: () => this.peers().length === 0,
+      ownAddresses: () => this.addresses()
     })
   }
 

@@ -3,6 +3,7 @@
  * persisted (SPEC O2).
  */
 
+import { setAsNewest } from '../../caches.ts'
 import { listOf } from '../../small-map.ts'
 import type { View } from '../gossip/view.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
@@ -13,8 +14,14 @@ import { type Contact, PassiveView } from './passive-view.ts'
 const MAX_CONTACTS = 16
 /** Once this many contacts are persisted, further contacts are not worth another disk write. */
 const ENOUGH_CONTACTS = 8
+/** The maximum number of peers whose discovered addresses are remembered. */
+const MAX_DISCOVERED = 256
 const NO_ADDRESSES: readonly string[] = []
 const NO_CONTACTS: readonly Contact[] = []
+
+/** Returns the addresses of a contact that are not in the list. An address in the list may have the peer's id appended. */
+const unlisted = ({ peer, addresses }: Contact, list: readonly string[]): string[] =>
+  addresses.filter((address) => !list.includes(address) && !list.includes(`${address}/p2p/${peer}`))
 
 export class AddressBook {
   readonly passive: PassiveView
@@ -22,6 +29,11 @@ export class AddressBook {
   readonly #view: View
   /** The persisted contacts, which let a peer restart even if its bootstrap peers are down. */
   #persisted: readonly Contact[]
+  /**
+   * Where peers have been discovered, if their records do not say so. A peer that has moved cannot send its new record before
+   * there is a connection. Anyone can claim such an address, so it never replaces those of the record.
+   */
+  #discovered: Map<string, readonly string[]> | undefined
 
   /** @param persisted the value that an earlier run stored under the key `contacts` */
   constructor(context: PeerContext, view: View, persisted: readonly Contact[] = NO_CONTACTS) {
@@ -54,11 +66,26 @@ export class AddressBook {
     const contact = this.passive.get(peer) ?? this.#context.init.bootstrap.find(isPeer) ?? this.#persisted.find(isPeer)
     return contact?.addresses ?? NO_ADDRESSES
   }
-  /** Returns a peer's direct addresses, followed by those through its relays. */
+  /** Returns a peer's known addresses, followed by the discovered ones and by those through its relays. */
   dialAddresses(peer: string): readonly string[] {
-    const own = this.addresses(peer)
+    const known = this.addresses(peer)
+    const discovered = this.#discovered?.get(peer)
+    const own = discovered === undefined ? known : [...known, ...unlisted({ peer, addresses: discovered }, known)]
     const relays = this.#view.annexes.get(peer)?.annex.relays
     return relays === undefined ? own : [...own, ...relays.map((relay) => `${relay}/p2p-circuit/p2p/${peer}`)]
+  }
+
+  /** Remembers where a peer has been discovered. Returns whether one of the addresses would not have been dialled before. */
+  addDiscovered(contact: Contact): boolean {
+    const addresses = unlisted(contact, this.#view.get(contact.peer)?.addresses ?? NO_ADDRESSES)
+    if (addresses.length === 0) return false
+    const isNew = unlisted(contact, this.dialAddresses(contact.peer)).length > 0
+    this.#discovered ??= new Map()
+    setAsNewest(this.#discovered, contact.peer, addresses, MAX_DISCOVERED)
+    return isNew
+  }
+  dropDiscovered(peer: string): void {
+    this.#discovered?.delete(peer)
   }
 
   /** Returns whether a peer is connected, and dials it if it is not. This does not make it a neighbour. */

@@ -147,8 +147,10 @@ export class Membership {
   /** Handles a peer that was discovered, for example by multicast DNS. */
   onFound(contact: Contact, now: number): void {
     this.#context.report('contacts')
-    if (contact.peer !== this.#context.self && !this.neighbours.has(contact.peer))
-      this.passive.add({ ...contact, lastSeenAt: now })
+    if (contact.peer === this.#context.self) return
+    // This includes neighbours, because a connection to the old address takes half a minute to time out.
+    if (this.book.addDiscovered(contact)) this.neighbours.endBackOff(contact.peer, now)
+    if (!this.neighbours.has(contact.peer)) this.passive.add({ ...contact, lastSeenAt: now })
   }
 
   /** Whether this peer has enough neighbours and no group, so that new connections do not matter. */
@@ -163,6 +165,8 @@ export class Membership {
     const added = this.neighbours.onMessage(from, message, now)
     if (added !== undefined) {
       this.passive.drop(added)
+      // A new neighbour has just sent its current record.
+      this.book.dropDiscovered(added)
       this.book.persistContacts(this.neighbours.all())
       // Do this only when contacts are scarce. Otherwise each exploration would reset the back-off of a quiet fleet.
       if (!this.book.hasEnoughContacts) this.#wakeShuffles(now)

@@ -283,6 +283,12 @@ export class Neighbours {
     return this.#dial(peer, now)
   }
 
+  /** Allows the next dial at once, because the peer has a new address. */
+  endBackOff(peer: string, now: number): void {
+    const dial = this.#dials.get(peer)
+    if (dial !== undefined && !this.isConnected(peer)) dial.notBefore = Math.min(dial.notBefore, now)
+  }
+
   /** Backs off after a refusal. Otherwise a peer that lacks neighbours would keep asking even though all other peers have enough. */
   #onRefused(peer: string, now: number): void {
     const failures = (this.#dials.get(peer)?.failures ?? 0) + 1

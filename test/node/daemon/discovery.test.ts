@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
+import { mock } from 'node:test'
 import { readConfiguration } from '../../../node/config/configuration-loader.ts'
-import { serviceTagOf } from '../../../node/network/discovery.ts'
+import { Discovery, type MulticastService, serviceTagOf } from '../../../node/network/discovery.ts'
 import { LiveFleet, until } from '../../harness/fleet.ts'
 import { TwoSides } from '../../harness/two-sides.ts'
 
@@ -18,6 +19,27 @@ describe('discovery on the local network', () => {
     const [one, other] = ['ab', 'cd'].map((text) => serviceTagOf(text.repeat(32)))
     assert.notEqual(one, other)
     assert.match(one!, /^_[a-z0-9]{1,15}\._udp\.local$/)
+  })
+
+  it('a peer with neighbours sends a query when its address has changed, and accepts only plain addresses', () => {
+    const service = Object.assign(new EventTarget(), { start: mock.fn(), stop: mock.fn() })
+    const discovery = new Discovery(service as unknown as MulticastService)
+    const found = mock.fn()
+    let own = ['/ip4/10.0.0.1/tcp/1']
+    mock.timers.enable({ apis: ['setInterval'] })
+    try {
+      discovery.start({ found, alone: () => false, ownAddresses: () => own })
+      mock.timers.tick(60_000)
+      own = ['/ip4/10.7.0.1/tcp/1']
+      mock.timers.tick(60_000)
+      discovery.close()
+    } finally {
+      mock.timers.reset()
+    }
+    assert.equal(service.stop.mock.callCount(), 1)
+    const multiaddrs = ['/ip4/10.7.0.2/tcp/1', '/ip4/10.7.0.3/tcp/1/p2p/other']
+    service.dispatchEvent(new CustomEvent('peer', { detail: { id: 'b', multiaddrs } }))
+    assert.deepEqual(found.mock.calls[0]!.arguments, ['b', multiaddrs.slice(0, 1)])
   })
 
   it('peers find the peers of their own fleet only @long', async function () {

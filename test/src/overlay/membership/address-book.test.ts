@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { AddressBook } from '../../../../src/overlay/membership/address-book.ts'
 import { gossipOf } from '../context.ts'
+import { PeerNetwork } from '../peer-network.ts'
 
 const contact = (name: string) => ({ peer: name, addresses: [`/${name}`] })
 const names = (prefix: string, count: number) => Array.from({ length: count }, (_, index) => `${prefix}${index}`)
@@ -37,5 +38,30 @@ describe('address book', () => {
     assert.equal(writesWith('other0'), false)
     contacts.passive.drop('first4')
     assert.equal(writesWith('other1'), true)
+  })
+
+  it('O2: a discovered address is dialled at once, after those of the record, until the peer is a neighbour again', () => {
+    const network = new PeerNetwork()
+    for (const name of ['a', 'b']) network.add(name)
+    network.join('a', 'b')
+    network.run(10_000)
+    network.cut('a', 'b')
+    network.run(120_000)
+    const dials: (readonly string[])[] = []
+    network.onStep = (name, _, effects) => {
+      for (const effect of effects) if (name === 'a' && effect.type === 'connect') dials.push(effect.addresses)
+    }
+    const announce = (): void => {
+      network.step('a', { type: 'found', peer: 'b', addresses: ['new address'] })
+      network.run(1_000)
+    }
+    announce()
+    announce()
+    assert.deepEqual(dials, [['address of b', 'new address']])
+    network.run(60_000)
+    assert.deepEqual(dials.at(-1), dials[0])
+    network.way('a', 'b')
+    network.run(60_000)
+    assert.deepEqual(network.peer('a').membership.book.dialAddresses('b'), ['address of b'])
   })
 })
