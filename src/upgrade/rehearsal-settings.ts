@@ -10,6 +10,9 @@ export const SETTINGS_FILE = 'upstart-rehearsal.json'
 /** The edition of the rules that this release packs versions for. */
 export const CURRENT_RULES = 2
 
+/** A timer for more than 24.8 days fires at once, so a longer limit is read as this one. */
+const MAX_LIMIT_MS = 24 * 86_400_000
+
 /** What a rehearsal has to know about a release from a service file. */
 const releaseRulesSchema = z.object({
   /** The paths that hold data. Everything else is replaced by each release, and is not compared. */
@@ -26,7 +29,11 @@ const settingsSchema = z.object({
   /** The peers that rehearse. It is missing if the version was not packed for rehearsals on peers. */
   peers: z.enum(['canaries', 'all', 'none']).optional(),
   /** The time limit of a peer's rehearsal, if the author has set one. */
-  limitMs: z.number().positive().optional(),
+  limitMs: z
+    .number()
+    .positive()
+    .overwrite((ms) => Math.min(ms, MAX_LIMIT_MS))
+    .optional(),
   /** Whether the class may have a new form, whose round trip can be tested. */
   hasForm: z.boolean().optional(),
   /** Whether the version may migrate data. A peer then does not upgrade by itself unless it has compared its data. */
