@@ -76,7 +76,7 @@ export class HostDefaults {
   }
 
   async #selectPeer(command: Command, installed: InstalledPeer): Promise<void> {
-    const [{ readPeerKey }, { localAddressOf }] = await Promise.all([
+    const [{ readPeerKey }, { listLocalAddresses }] = await Promise.all([
       import('../keys/peer-key.ts'),
       import('../fleet/installed-peer.ts')
     ])
@@ -87,9 +87,9 @@ export class HostDefaults {
       if (error instanceof Refusal) throw error
       return unreadable(path, 'to ask the peer on this host, run the command as root')(error)
     })
-    const address = key && localAddressOf(installed, key.peer)
-    if (address === undefined) return
-    this.#offer(command, 'peer', [address])
+    const addresses = key === undefined ? [] : listLocalAddresses(installed, key.peer)
+    if (addresses.length === 0) return
+    this.#offer(command, 'peer', addresses)
     this.credentials = { ticket: new Uint8Array(), key: path }
   }
 }

@@ -7,6 +7,7 @@ import { once } from 'node:events'
 import { readFileSync, realpathSync } from 'node:fs'
 import { createServer } from 'node:net'
 import type { Configuration } from '../config/settings.ts'
+import type { SocketStore } from '../os/socket-store.ts'
 
 /** The peer can bind the ports from this number on by itself. */
 const firstUnprivilegedPort = (): number =>
@@ -20,14 +21,12 @@ function mayHaveShortPort(file: string): boolean {
 }
 
 async function bindPorts(file: string): Promise<void> {
-  const [{ readConfiguration }, { pinnedOf }, { descriptorOf }, { openSocketStore }, { belongsToRoot }] =
-    await Promise.all([
-      import('../config/configuration-loader.ts'),
-      import('../config/http-address.ts'),
-      import('../http/held-sockets.ts'),
-      import('../os/socket-store.ts'),
-      import('../files/owner-rights.ts')
-    ])
+  const [{ readConfiguration }, { pinnedOf }, { openSocketStore }, { belongsToRoot }] = await Promise.all([
+    import('../config/configuration-loader.ts'),
+    import('../config/http-address.ts'),
+    import('../os/socket-store.ts'),
+    import('../files/owner-rights.ts')
+  ])
   // Symlinks are resolved once, so that the file that is checked is the file that is read.
   const path = realpathSync(file)
   if (!belongsToRoot(path))
@@ -44,20 +43,30 @@ async function bindPorts(file: string): Promise<void> {
     // The port of an adopted class belongs to the original service until the peer has taken over its data.
     if ('path' in place || place.port === 0 || place.port >= limit || adopt.includes(name)) continue
     for (const host of place.host === 'localhost' ? ['127.0.0.1', '::1'] : [place.host]) {
-      const server = createServer().listen({ host, port: place.port })
-      try {
-        await once(server, 'listening')
-      } catch (error) {
+      await bindPort(store, host, place.port).catch((error: NodeJS.ErrnoException) => {
         // After a restart, the port is in use because systemd still holds it.
-        if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE') report(error)
-        continue
-      }
-      // The server is closed before the event loop runs again, so it accepts no connection.
-      store.add(store.addressOf(descriptorOf(server))!, descriptorOf(server))
-      server.close()
+        if (error.code !== 'EADDRINUSE') report(error)
+      })
     }
   }
   await store.flush()
+}
+
+async function bindPort(store: SocketStore, host: string, port: number): Promise<void> {
+  const { descriptorOf } = await import('../http/held-sockets.ts')
+  const hand = (descriptor: number): void => store.add(store.addressOf(descriptor)!, descriptor)
+  const server = createServer().listen({ host, port })
+  try {
+    await once(server, 'listening')
+  } catch (error) {
+    const { code, address } = error as { code: string; address: string }
+    if (code !== 'EADDRNOTAVAIL' || host === '::1') throw error
+    // The host's router or VPN may be down, and the peer cannot bind the port when the address returns.
+    return hand((await import('../os/free-bind.ts')).listenFreely(address, port))
+  }
+  // The server is closed before the event loop runs again, so it accepts no connection.
+  hand(descriptorOf(server))
+  server.close()
 }
 
 function report(error: unknown): void {

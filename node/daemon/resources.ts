@@ -24,7 +24,6 @@ import { MountMemory } from '../host/volumes/mount-memory.ts'
 import { listConfiguredPaths } from '../host/volumes/own-directories.ts'
 import type { Host } from '../host-protocol/host.ts'
 import { loadPeerKey, type PeerKey } from '../keys/peer-key.ts'
-import { isBeyondLoopback } from '../network/address-strings.ts'
 import type { Libp2pMetrics } from '../network/libp2p-metrics.ts'
 import { storeFile } from '../store/data-directory.ts'
 import { openStore, type Store } from '../store/store.ts'
@@ -254,13 +253,15 @@ async function prepareNetwork(
   const init = {
     key,
     metrics: metering?.metrics,
-    listen: listening.addresses,
     announce: options.announce.map((address) => ownAddress(key.peer, address)),
     fleet: trust.fleet,
     ...(isRelay ? { relay: { bytesPerSecond: options.relayLimitKib * 1024 } } : {}),
-    mdns: options.mdns ?? listening.addresses.some(isBeyondLoopback)
+    mdns: options.mdns ?? listening.isOutward
   }
-  const create = async () => await (await import('../network/network.ts')).createNetwork(init)
+  const create = async () => {
+    const { createNetwork } = await import('../network/network.ts')
+    return await createNetwork({ ...init, listen: await listening.prepare() })
+  }
   const network = new LateNetwork({ peer: key.peer, fleet: trust.fleet }, create)
   opened.push(() => network.close())
   opened.push(listening.follow(network))

@@ -1,6 +1,7 @@
 /** Finds the peer that `scripts/deploy/install` has set up on this host. */
 import { dirname, resolve } from 'node:path'
 import { readFile } from '../config/configuration-file.ts'
+import { isAssigned, isLosable, portIn } from '../network/address-strings.ts'
 
 export interface InstalledPeer {
   /** The path of the peer's configuration file. */
@@ -17,8 +18,14 @@ export function readInstalledPeer(file: string): InstalledPeer {
   return { file, root: root!, data: data!, values }
 }
 
-/** Returns an address at which programs on this host reach the peer, or undefined if the peer chooses its port when it starts. */
-export function localAddressOf({ values }: InstalledPeer, peer: string): string | undefined {
-  const fixed = [values['listen']].flat().find((one): one is string => /\/tcp\/[1-9]\d*$/.test(String(one)))
-  return fixed && `${fixed.replace('/ip4/0.0.0.0/', '/ip4/127.0.0.1/').replace('/ip6/::/', '/ip6/::1/')}/p2p/${peer}`
+/** Returns the addresses at which programs on this host reach the peer. There are none if the peer chooses its port when it starts. */
+export function listLocalAddresses({ values }: InstalledPeer, peer: string): string[] {
+  const fixed = [values['listen']].flat().filter((one): one is string => /\/tcp\/[1-9]\d*$/.test(String(one)))
+  if (fixed.length === 0) return []
+  const present = fixed.find((address) => !isLosable(address) || isAssigned(address))
+  // A peer whose host has lost all its addresses listens on loopback.
+  const tried = present === undefined ? [...fixed, `/ip4/127.0.0.1/tcp/${portIn(fixed[0]!)}`] : [present]
+  return tried.map(
+    (one) => `${one.replace('/ip4/0.0.0.0/', '/ip4/127.0.0.1/').replace('/ip6/::/', '/ip6/::1/')}/p2p/${peer}`
+  )
 }

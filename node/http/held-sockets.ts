@@ -9,8 +9,9 @@ import { lookup } from 'node:dns/promises'
 import { closeSync } from 'node:fs'
 import type { Server } from 'node:net'
 import type { Logger } from 'pino'
-import { errorMessage } from '../../src/error-codes.ts'
+import { errorMessage, hasCode } from '../../src/error-codes.ts'
 import type { Place } from '../config/http-address.ts'
+import { probePort } from '../os/listening-ports.ts'
 import { openSocketStore, type SocketStore, socketAddressOf } from '../os/socket-store.ts'
 
 const FIRST_DESCRIPTOR = 3
@@ -40,12 +41,15 @@ export class HeldSockets {
   readonly #descriptors = new Map<string, number>()
   /** The addresses of inherited sockets that no listener has taken yet. */
   readonly #untaken = new Set<string>()
+  /** The names of the inherited sockets. A socket from the unit's store is named after its address. */
+  readonly #names: readonly string[]
   #store: SocketStore | undefined
 
   /** @param environment The variables that systemd has set for this process. */
   constructor(environment: NodeJS.ProcessEnv, log: Logger, open = openSocketStore) {
     this.#log = log
     this.#open = open
+    this.#names = environment['LISTEN_FDNAMES']?.split(':') ?? []
     const count = environment['LISTEN_PID'] === String(process.pid) ? Number(environment['LISTEN_FDS']) : 0
     for (let descriptor = FIRST_DESCRIPTOR; descriptor < FIRST_DESCRIPTOR + count; descriptor++) {
       const address = this.#use((store) => store.addressOf(descriptor))
@@ -62,6 +66,17 @@ export class HeldSockets {
   /** Whether connections may have been queueing at this place since before the peer started. */
   async hasQueue(place: Place): Promise<boolean> {
     return (await addressesOf(place)).some((address) => this.#untaken.has(address))
+  }
+
+  /**
+   * Returns the system's error if the host lacks the address of a place. The unit binds a privileged port even then, which would hide
+   * a mistyped address. A socket unit of the operator may do so on purpose, for an address that moves between hosts.
+   */
+  async findAbsence(place: Place): Promise<Error | undefined> {
+    if ('path' in place) return undefined
+    const isStored = (await addressesOf(place)).some((address) => this.#names.includes(encodeURIComponent(address)))
+    const found = isStored ? await probePort(0, place.host) : undefined
+    return hasCode(found, 'EADDRNOTAVAIL') ? (found as Error) : undefined
   }
 
   /** Returns a new descriptor for the socket at this place, or undefined if systemd holds none. The caller owns the descriptor. */

@@ -103,24 +103,29 @@ export async function openPort(server: Server, place: Place, flag = 'http', held
   return [other]
 }
 
+function describeFailure(cause: NodeJS.ErrnoException, place: Place, flag: string, held?: HeldSockets): Refusal {
+  const name = 'path' in place ? `unix:${place.path}` : `${place.host}:${place.port}`
+  const isTaken = cause.code === 'EADDRINUSE'
+  const correct =
+    cause.code === 'EADDRNOTAVAIL'
+      ? 'assign the address to this host, or specify another address'
+      : cause.code === 'EACCES' && held !== undefined && 'port' in place
+        ? 'restart the peer, because its unit binds ports below 1024 only when it starts the peer'
+        : 'correct the address'
+  const fix = isTaken ? 'stop that program, or choose another port (0 picks a free port)' : correct
+  return new PlacedRefusal(isTaken ? 'AddressInUse' : 'Usage', `--${flag} ${name}`, obstacle(cause), { fix, cause })
+}
+
 async function listenAt(server: Server, place: Place, flag: string, held?: HeldSockets): Promise<void> {
+  const absence = await held?.findAbsence(place)
+  if (absence !== undefined) throw describeFailure(absence, place, flag)
   const fd = await held?.take(place)
   if ('path' in place && fd === undefined) await removeStaleSocket(place.path)
-  const name = 'path' in place ? `unix:${place.path}` : `${place.host}:${place.port}`
   await new Promise<void>((resolve, reject) => {
     server.once('error', (cause: NodeJS.ErrnoException) => {
       // The caller may retry with the same server.
       server.off('listening', resolve)
-      const isTaken = cause.code === 'EADDRINUSE'
-      const correct =
-        cause.code === 'EADDRNOTAVAIL'
-          ? 'assign the address to this host, or specify another address'
-          : cause.code === 'EACCES' && held !== undefined && 'port' in place
-            ? 'restart the peer, because its unit binds ports below 1024 only when it starts the peer'
-            : 'correct the address'
-      const fix = isTaken ? 'stop that program, or choose another port (0 picks a free port)' : correct
-      const code = isTaken ? 'AddressInUse' : 'Usage'
-      reject(new PlacedRefusal(code, `--${flag} ${name}`, obstacle(cause), { fix, cause }))
+      reject(describeFailure(cause, place, flag, held))
     })
     // With a descriptor, Node reads the backlog only from the second argument.
     if (fd === undefined) server.listen({ ...place, backlog: BACKLOG }, resolve)

@@ -11,10 +11,13 @@ import { isLoopback } from './address-strings.ts'
 export interface AddressComponents {
   transportManager: {
     getAddrs(): Multiaddr[]
-    getListeners(): { getAddrs(): Multiaddr[]; close(): Promise<void> }[]
     listen(addresses: Multiaddr[]): Promise<void>
+    unlisten(addresses: Multiaddr[]): Promise<void>
   }
-  addressManager: { confirmObservedAddr(address: Multiaddr, options: { type: 'transport'; ttl: number }): void }
+  addressManager: {
+    getListenAddrs(): Multiaddr[]
+    confirmObservedAddr(address: Multiaddr, options: { type: 'transport'; ttl: number }): void
+  }
 }
 
 /** The maximum number of addresses in a peer's record. */
@@ -25,12 +28,15 @@ export class OwnAddresses {
   readonly #peer: string
   readonly #announced: readonly string[]
   readonly #components: AddressComponents
+  /** The addresses of the listeners as they were requested, which may have a wildcard or port 0. */
+  readonly #requested: Set<string>
 
   /** @param announced Additional addresses to announce. Each must end in the peer's id. */
   constructor(peer: string, announced: readonly string[], components: AddressComponents) {
     this.#peer = peer
     this.#announced = announced
     this.#components = components
+    this.#requested = new Set(components.addressManager.getListenAddrs().map(String))
   }
 
   /**
@@ -46,13 +52,16 @@ export class OwnAddresses {
   /** Replaces the listen addresses. Connections that were accepted on a removed address are closed. */
   async listen(addresses: readonly string[]): Promise<void> {
     const { transportManager } = this.#components
-    const isKept = (own: readonly Multiaddr[]): boolean => own.some((address) => addresses.includes(address.toString()))
-    const isDirect = (own: readonly Multiaddr[]): boolean => own.length > 0 && !own.some(isRelayed)
-    const listeners = transportManager.getListeners()
-    const replaced = listeners.filter((one) => isDirect(one.getAddrs()) && !isKept(one.getAddrs()))
-    await Promise.all(replaced.map((one) => one.close()))
-    const known = transportManager.getAddrs().map(String)
-    await transportManager.listen(addresses.filter((address) => !known.includes(address)).map((one) => multiaddr(one)))
+    const wanted = new Set(addresses.map((address) => multiaddr(address).toString()))
+    for (const address of wanted.difference(this.#requested)) {
+      await transportManager.listen([multiaddr(address)])
+      this.#requested.add(address)
+    }
+    // The old listeners close last, so that they remain if a new one cannot be opened.
+    for (const address of this.#requested.difference(wanted)) {
+      this.#requested.delete(address)
+      await transportManager.unlisten([multiaddr(address)])
+    }
   }
 
   /** Returns the listen addresses. A wildcard is expanded to the current addresses of the network interfaces. */
@@ -90,7 +99,8 @@ export function peerOfAddress(address: string): string {
 export const peerIn = (address: Multiaddr): string | undefined =>
   address.getComponents().findLast(({ name }) => name === 'p2p')?.value
 
-const isRelayed = (address: Multiaddr): boolean => address.getComponents().some(({ name }) => name === 'p2p-circuit')
+export const isRelayed = (address: Multiaddr): boolean =>
+  address.getComponents().some(({ name }) => name === 'p2p-circuit')
 
 const PRIVATE_IPV4 = ['10.0.0.0/8', '100.64.0.0/10', '127.0.0.0/8', '169.254.0.0/16', '172.16.0.0/12', '192.168.0.0/16']
 const PRIVATE_IPV6 = ['::1/128', 'fc00::/7', 'fe80::/10']

@@ -5,7 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { type Client, createClient } from '../../client.ts'
-import { localAddressOf, readInstalledPeer } from '../../fleet/installed-peer.ts'
+import { listLocalAddresses, readInstalledPeer } from '../../fleet/installed-peer.ts'
 import { readRecipePackages } from '../../fleet/recipe-packages.ts'
 import { readPeerKey } from '../../keys/peer-key.ts'
 import { readBoot } from '../../os/reboot-need.ts'
@@ -43,10 +43,10 @@ class LocalTimerHost implements TimerHost {
     if (this.#client !== undefined) return this.#client
     const { data, root, file } = this.#installed
     const key = join(data, 'peer.key')
-    const address = localAddressOf(this.#installed, (await readPeerKey(key)).peer)
-    if (address === undefined) throw new Error(`the timer cannot reach the peer, because ${file} names no fixed port`)
+    const peers = listLocalAddresses(this.#installed, (await readPeerKey(key)).peer)
+    if (peers.length === 0) throw new Error(`the timer cannot reach the peer, because ${file} names no fixed port`)
     const credentials = { ticket: new Uint8Array(), key }
-    this.#client = await createClient({ root: readFileSync(root), peers: [address], credentials })
+    this.#client = await createClient({ root: readFileSync(root), peers, credentials })
     return this.#client
   }
 

@@ -14,9 +14,18 @@ import { Refusal } from '../../../src/errors.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import type { Configuration } from '../../config/settings.ts'
 import { within } from '../../host-protocol/deadlines.ts'
-import { hostAddresses, isBeyondLoopback } from '../../network/address-strings.ts'
-import { repeat } from '../../os/repeating.ts'
+import {
+  hostAddresses,
+  isAssigned,
+  isBeyondLoopback,
+  isLoopback,
+  isLosable,
+  portIn
+} from '../../network/address-strings.ts'
+import { repeatWithoutOverlap } from '../../os/repeating.ts'
+import { obstacle } from '../../os/system-errors.ts'
 import type { Store } from '../../store/store.ts'
+import { checkAddresses } from './missing-addresses.ts'
 
 const LOOPBACK = ['/ip4/127.0.0.1/tcp/0']
 /** The port used in the documentation. Peers prefer this port, so that one firewall rule works for all hosts. */
@@ -41,10 +50,14 @@ export interface ListeningInit extends Pick<Configuration, 'listen' | 'announce'
 
 /** The network, which can change its listening addresses while it runs. */
 export interface ListeningNetwork {
+  readonly isOpen: boolean
   listen(addresses: string[]): Promise<void>
 }
 
-/** Holds the peer's listen addresses. If the addresses were chosen automatically, they are updated when the host's addresses change. */
+/**
+ * Holds the peer's listen addresses, and updates them when the host's addresses change. Addresses that were chosen automatically are
+ * chosen again. A configured address that the host has lost is left out until it returns.
+ */
 export class Listening {
   readonly #init: ListeningInit
   /** Bootstrap addresses on other hosts. */
@@ -53,6 +66,9 @@ export class Listening {
   readonly #isChosen: boolean
   /** An externally reachable address of this host, to suggest to the operator if the peer listens only on loopback. */
   #outer: string | undefined
+  #missing: readonly string[] = []
+  /** Why the last change of the addresses failed. */
+  #failure: string | undefined
   addresses: string[]
 
   private constructor(init: ListeningInit) {
@@ -64,7 +80,7 @@ export class Listening {
 
   static async of(init: ListeningInit): Promise<Listening> {
     const listening = new Listening(init)
-    if (listening.#isChosen) await listening.#choose()
+    if (listening.#isChosen) listening.addresses = await listening.#choose()
     if (listening.#isLoopbackOnly && listening.#elsewhere.length > 0) {
       const [host] = await ownHosts(listening.#elsewhere)
       listening.#outer = host === undefined ? undefined : multiaddrOf(host)
@@ -72,8 +88,22 @@ export class Listening {
     return listening
   }
 
-  /** Reports a problem if the peer listens only on loopback although its fleet has peers on other hosts. */
+  /** Whether the peer listens beyond loopback, or will once the host's network is up. */
+  get isOutward(): boolean {
+    return this.#isChosen || (this.#init.listen ?? LOOPBACK).some(isBeyondLoopback)
+  }
+
+  /** Returns the addresses with which the network opens. */
+  async prepare(): Promise<string[]> {
+    if (this.#init.listen !== null) this.addresses = await this.#selectConfigured([])
+    return this.addresses
+  }
+
+  /** Reports the addresses that the peer waits for, or that it listens only on loopback although its fleet has peers on other hosts. */
   problems(source: string, known: Iterable<{ addresses: readonly string[] }>): Problem[] {
+    const isAwaited = (address: string): boolean => this.#missing.includes(address) || !this.addresses.includes(address)
+    const awaited = this.#init.listen?.filter(isAwaited) ?? []
+    if (awaited.length > 0) return awaited.map((address) => this.#describeAwaited(source, address))
     if (!this.#isLoopbackOnly) return []
     const isFleetFar = [...known].some(({ addresses }) => addresses.some(isBeyondLoopback))
     if (!isFleetFar && this.#elsewhere.length === 0) return []
@@ -91,17 +121,28 @@ export class Listening {
 
   /** Watches the host's addresses and rebinds when they change. Returns a function that stops watching. */
   follow(listener: ListeningNetwork, everyMs = COMPARE_MS): () => void {
-    if (!this.#isChosen) return () => undefined
-    const { log } = this.#init
-    return repeat(everyMs, () => {
-      this.#compare(listener).catch((error: unknown) => log.warn({ error }, 'cannot listen on the new address'))
-    })
+    const { listen, log } = this.#init
+    if (!this.#isChosen && !listen?.some(isLosable)) return () => undefined
+    const onFailure = (error: unknown): void => {
+      const reason = obstacle(error)
+      if (reason !== this.#failure) log.warn({ reason }, 'cannot listen on the new address')
+      this.#failure = reason
+    }
+    return repeatWithoutOverlap(everyMs, () => this.#compare(listener).catch(onFailure))
+  }
+
+  #describeAwaited(source: string, value: string): Problem {
+    const failure = this.#missing.includes(value) ? undefined : this.#failure
+    const cause = `other hosts cannot reach the peer there: ${failure ?? 'this host does not have that address at the moment'}`
+    const action = failure === undefined ? "check the host's network connection or VPN" : 'free the port'
+    const fix = `${action}, and the peer will listen there automatically; if the address has changed, correct the setting and restart the peer`
+    return { source, value, grade: 'bad', cause, fix }
   }
 
   /** The port of this peer's own entry in the bootstrap list. Such an entry exists when all peers share one configuration. */
   get #sharedPort(): number | undefined {
     const own = this.#elsewhere.find((address) => address.endsWith(`/p2p/${this.#init.peer}`))
-    const port = Number(/\/tcp\/(\d+)/.exec(own ?? '')?.[1] ?? 0)
+    const port = portIn(own ?? '')
     return port === 0 ? undefined : port
   }
 
@@ -110,23 +151,40 @@ export class Listening {
   }
 
   async #compare(listener: ListeningNetwork): Promise<void> {
-    const hosts = hostAddresses()
-    if (this.addresses.every((address) => hosts.some((host) => address.startsWith(`${host}/`)))) return
+    if (!listener.isOpen) return
     const before = this.addresses
-    await this.#choose()
-    if (this.addresses.join() === before.join()) return
+    const now = await (this.#isChosen ? this.#chooseAgain() : this.#selectConfigured(before))
+    if (now.join() === before.join()) return
+    await listener.listen(now)
+    this.addresses = now
+    this.#failure = undefined
     this.#init.log.info(
-      { before, now: this.addresses },
+      { before, now },
       'the addresses of this host changed; the peer now listens on the new addresses'
     )
-    await listener.listen(this.addresses)
   }
 
-  async #choose(): Promise<void> {
+  /** @param open the addresses that have a listener, which works again by itself when its address returns */
+  async #selectConfigured(open: readonly string[]): Promise<string[]> {
+    const listen = this.#init.listen!
+    this.#missing = await checkAddresses(listen, this.#init.store)
+    const usable = listen.filter((address) => open.includes(address) || !this.#missing.includes(address))
+    if (listen.length === 0 || this.#missing.length < listen.length) return usable
+    // Commands on this host then look for the peer at the same port on loopback.
+    const substitute =
+      open.find(isLoopback) ?? `/ip4/127.0.0.1/tcp/${await freePort(['127.0.0.1'], portIn(listen[0]!))}`
+    return [...usable, substitute]
+  }
+
+  async #chooseAgain(): Promise<string[]> {
+    return this.addresses.every(isAssigned) ? this.addresses : await this.#choose()
+  }
+
+  async #choose(): Promise<string[]> {
     const { store, log } = this.#init
     const hosts = await ownHosts(this.#elsewhere)
     // The network may not be up yet. `follow` tries again.
-    if (hosts.length === 0) return
+    if (hosts.length === 0) return this.addresses
     const known = store.read(PORT_KEY).get(PORT_KEY)
     const wanted = this.#sharedPort ?? (typeof known === 'number' ? known : USUAL_PORT)
     const own = (host: string): boolean => this.addresses.includes(`${multiaddrOf(host)}/tcp/${wanted}`)
@@ -140,7 +198,7 @@ export class Listening {
         { before: known, now: port },
         'another program is using the port that this peer used before; the peer now listens on a new port'
       )
-    this.addresses = hosts.map((host) => `${multiaddrOf(host)}/tcp/${port}`)
+    return hosts.map((host) => `${multiaddrOf(host)}/tcp/${port}`)
   }
 }
 

@@ -44,7 +44,7 @@ describe('network: addresses and round trips', () => {
     record(moving, { addresses: (addresses) => void told.push(addresses) })
     record(other)
     const before = moving.addresses()
-    await moving.listen(LOOPBACK)
+    await moving.listen(['/ip4/127.0.0.2/tcp/0'])
     assert.notDeepEqual(moving.addresses(), before)
     assert.deepEqual(told.at(-1), moving.addresses())
     await assert.rejects(other.connect(moving.peer, before), { name: 'Unreachable' })
