@@ -184,6 +184,8 @@ export function muxer(): ReturnType<typeof yamux> {
           return send(bytes)
         } catch (error) {
           if ((error as Error).name === 'StreamStateError') return false
+          // The error has closed the connection, as it does when Noise has used up its 2^32 message numbers.
+          if (connection.status === 'aborted') return false
           throw error
         }
       }

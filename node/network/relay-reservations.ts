@@ -7,6 +7,7 @@ import { circuitRelayTransport, RELAY_V2_HOP_CODEC } from '@libp2p/circuit-relay
 import type { Connection, PeerId, Transport } from '@libp2p/interface'
 import { type Multiaddr, multiaddr } from '@multiformats/multiaddr'
 import { isPrivate } from './addresses.ts'
+import { NEGOTIATION_TIMEOUT_MS } from './libp2p-streams.ts'
 
 type Components = Parameters<ReturnType<typeof circuitRelayTransport>>[0]
 
@@ -17,6 +18,8 @@ type Components = Parameters<ReturnType<typeof circuitRelayTransport>>[0]
 interface ReservationStore {
   addRelay(peer: PeerId, type: 'configured'): Promise<{ details: { reservation: { addrs: Uint8Array[] } } }>
   hasReservation(peer: PeerId): boolean
+  /** The relays that libp2p refuses to ask again. */
+  relayFilter: { add(id: Uint8Array): void }
 }
 
 export interface RelayClientInit {
@@ -68,11 +71,14 @@ export class RelayClient {
 
   /** The transport factory for libp2p's configuration. */
   readonly transport = (components: Components): Transport => {
-    const made = circuitRelayTransport()(this.#restricted(components)) as Transport & {
+    const create = circuitRelayTransport({ reservationCompletionTimeout: NEGOTIATION_TIMEOUT_MS })
+    const made = create(this.#restricted(components)) as Transport & {
       reservationStore: ReservationStore
     }
     this.#components = components
     this.#reservations = made.reservationStore
+    // A relay that is asked while it shuts down would otherwise be ignored for as long as this process runs.
+    this.#reservations.relayFilter.add = () => undefined
     components.events.addEventListener('peer:identify', ({ detail: { peerId, protocols } }) => {
       if (!protocols.includes(RELAY_V2_HOP_CODEC)) return
       this.#servers.add(peerId.toString())

@@ -6,16 +6,18 @@ import type { GossipSub } from '@chainsafe/libp2p-gossipsub'
 import { privateKeyFromRaw } from '@libp2p/crypto/keys'
 import { type Identify, identify } from '@libp2p/identify'
 import type { Connection, Libp2p, PeerId } from '@libp2p/interface'
+import { peerIdFromString } from '@libp2p/peer-id'
 import { ping } from '@libp2p/ping'
 import { tcp } from '@libp2p/tcp'
-import type { Multiaddr } from '@multiformats/multiaddr'
+import { CODE_P2P_CIRCUIT, type Multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
 import { Refusal } from '../../src/errors.ts'
 import { privateKeyFromSeed, rawPublicKey } from '../../src/trust/keys.ts'
 import type { PeerKey } from '../keys/peer-key.ts'
+import { repeat } from '../os/repeating.ts'
 import { obstacle } from '../os/system-errors.ts'
-import { hostAddresses, withoutPeer } from './address-strings.ts'
-import { type AddressComponents, OwnAddresses } from './addresses.ts'
+import { DISTANT_HOST, hostAddresses, withoutPeer } from './address-strings.ts'
+import { type AddressComponents, isRelayed, OwnAddresses, peerIn } from './addresses.ts'
 import { ConnectionLimits } from './connection-limits.ts'
 import { parseAddress } from './dial-address.ts'
 import { dialFailureText } from './dial-failure.ts'
@@ -56,6 +58,7 @@ export interface TransportInit {
 
 const MAX_STREAMS_PER_PROTOCOL = 4
 const UNBOUNDED = 10_000
+const FORGET_EVERY_MS = 60 * 60_000
 
 interface Services {
   identify: Identify
@@ -71,20 +74,32 @@ interface Components extends AddressComponents {
   transportManager: AddressComponents['transportManager'] & {
     dial(address: Multiaddr, options: { signal: AbortSignal }): Promise<Connection>
   }
-  connectionManager: { openConnection(address: Multiaddr, options: { signal: AbortSignal }): Promise<Connection> }
+  connectionManager: {
+    getConnections(peer: PeerId): Connection[]
+    openConnection(address: Multiaddr, options: { signal: AbortSignal }): Promise<Connection>
+  }
 }
 
 /**
  * Creates the dialer. Only /dnsaddr addresses are dialled through the connection manager, which is needed to resolve them.
  * Other addresses bypass the connection manager, because it dials addresses one after another.
  */
-const createDialer = ({ transportManager, connectionManager }: Components): Dialer =>
-  new Dialer(async (address, signal) => {
+function createDialer({ transportManager, connectionManager }: Components): Dialer {
+  /** libp2p would dial a relay at the addresses in its own store, which may be outdated or unreachable from this host. */
+  const connectToRelay = async (address: Multiaddr, signal: AbortSignal): Promise<void> => {
+    const relay = peerIn(address)
+    if (relay === undefined || connectionManager.getConnections(peerIdFromString(relay)).length > 0) return
+    await dialer.dial(relay, [address], signal)
+  }
+  const dialer: Dialer = new Dialer(async (address, signal) => {
+    if (isRelayed(address)) await connectToRelay(address.decapsulateCode(CODE_P2P_CIRCUIT), signal)
     const isList = address.getComponents()[0]?.name === 'dnsaddr'
     return await (isList
       ? connectionManager.openConnection(address, { signal })
       : transportManager.dial(address, { signal }))
   })
+  return dialer
+}
 
 export async function createNode(init: TransportInit, accepting: () => boolean): Promise<Node> {
   const socket = { noDelay: true }
@@ -100,7 +115,7 @@ export async function createNode(init: TransportInit, accepting: () => boolean):
     privateKey: privateKeyFromRaw(Buffer.concat([init.key.seed, rawPublicKey(privateKeyFromSeed(init.key.seed))])),
     addresses: { listen: init.listen, appendAnnounce: announce },
     transports: [
-      tcp({ dialOpts: socket, listenOpts: socket }),
+      tcp({ dialOpts: { ...socket, ...DISTANT_HOST }, listenOpts: socket }),
       ...(init.relays === undefined ? [] : [init.relays.transport])
     ],
     connectionEncrypters: [coalescingNoise()],
@@ -143,6 +158,9 @@ export async function createNode(init: TransportInit, accepting: () => boolean):
   })
   const node = (await made.catch((error: Error) => cannotListen(init.listen, error))) as unknown as Node
   limits.watch(node)
+  // libp2p deletes what it knows about a departed peer only when that is read, and each command of an operator may have a new id.
+  const endForgetting = repeat(FORGET_EVERY_MS, () => void node.peerStore.all())
+  node.addEventListener('stop', endForgetting)
   return node
 }
 

@@ -2,10 +2,12 @@
  * Makes one attempt to post a notification (SPEC C81). The URLs of the receiver and of a proxy are secrets, so a result quotes
  * neither of them, nor any message from the network layer or the receiver.
  */
+
 import { readFile } from 'node:fs/promises'
 import type { IncomingMessage } from 'node:http'
 import { errorCode } from '../../../src/error-codes.ts'
 import { isNotifyUrl, type NotifyFormat } from '../../config/notify-target.ts'
+import { DISTANT_HOST } from '../../network/address-strings.ts'
 import { formatBody, recogniseFormat } from './chat-formats.ts'
 import { findRefusal, mayRefuseInBody, withConfirmation } from './chat-refusals.ts'
 import { isProxyException } from './proxy-exceptions.ts'
@@ -94,7 +96,7 @@ export async function post(
   try {
     proxyEnv = selectProxy(url, environment)
     const { request, Agent } = url.protocol === 'https:' ? await import('node:https') : await import('node:http')
-    const agent = new Agent({ proxyEnv, timeout: timeoutMs })
+    const agent = new Agent({ proxyEnv, timeout: timeoutMs, ...DISTANT_HOST })
     const headers = { 'content-type': 'application/json', 'user-agent': 'upstart-peer' }
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
       const signal = AbortSignal.any([timeout, closed])

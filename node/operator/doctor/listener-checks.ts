@@ -6,6 +6,7 @@ import { connect } from 'node:net'
 import { errorCode } from '../../../src/error-codes.ts'
 import { formatCount, formatSome } from '../../../src/format.ts'
 import { isOwnHost, placeOf } from '../../config/http-address.ts'
+import { DISTANT_HOST } from '../../network/address-strings.ts'
 import { type ClientAddress, listClientAddresses } from '../status/client-addresses.ts'
 import { isGone, nameOf } from '../status/peer-status.ts'
 import type { PeerStatus, Status } from '../status/status.ts'
@@ -20,7 +21,7 @@ export type Probe = (host: string, port: number) => Promise<string | undefined>
 
 export const tryConnection: Probe = (host, port) =>
   new Promise((resolve) => {
-    const socket = connect({ host, port, timeout: TIMEOUT_MS })
+    const socket = connect({ host, port, timeout: TIMEOUT_MS, ...DISTANT_HOST })
     const settle = (obstacle?: string): void => {
       socket.destroy()
       resolve(obstacle)
