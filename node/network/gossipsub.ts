@@ -109,6 +109,8 @@ const RESTING_BEAT_MS = 10_000
 const FORGOTTEN_BEATS = 17
 /** Disables the library's decay timer. We decay scores on each heartbeat instead. */
 const NEVER_MS = 2 ** 31 - 1
+/** Every score has decayed to zero after this time. Catching up on a longer pause of the process would only block it. */
+const MAX_DECAY_MS = 5 * 60_000
 
 /** Members of the library's class that its public interface does not expose. */
 interface Beating extends GossipSub {
@@ -160,6 +162,7 @@ export function restingGossipsub(options: Partial<GossipsubOpts>): (components: 
     let decayedAt = performance.now()
     made.addEventListener('gossipsub:heartbeat', () => {
       // Apply one decay step for each elapsed second.
+      decayedAt = Math.max(decayedAt, performance.now() - MAX_DECAY_MS)
       for (; decayedAt + BEAT_MS / 2 < performance.now(); decayedAt += BEAT_MS) made.score.background()
     })
     return made

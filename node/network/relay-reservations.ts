@@ -190,7 +190,7 @@ export class RelayClient {
       relay.refusals = 0
     } catch {
       // The relay is full, does not admit this peer, or has disconnected.
-      const waitMs = FIRST_RETRY_MS * 4 ** relay.refusals
+      const waitMs = Math.min(FIRST_RETRY_MS * 4 ** relay.refusals, FORGET_MS)
       relay.refusals += 1
       relay.askAt = performance.now() + waitMs
       this.#scheduleTick(waitMs)

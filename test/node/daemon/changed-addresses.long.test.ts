@@ -79,7 +79,8 @@ describe('hosts whose addresses change (network namespaces)', function () {
       `import { listLocalAddresses } from '${sourceOf('fleet/installed-peer.ts')}'
       console.log(listLocalAddresses({ values: { listen: '/ip4/10.0.0.1/tcp/4001' } }, '${first.peer}').join())`
     ).split(',')
-    assert.match(JSON.stringify((await client.statusAt(local)).problems), /--listen \/ip4\/10\.0\.0\.1/)
+    const { problems } = await client.statusAt(local)
+    assert.partialDeepStrictEqual(problems, [{ source: '--listen', value: '/ip4/10.0.0.1/tcp/4001', grade: 'bad' }])
     const listProblems = (): string[] =>
       readProblems(join(fleet.directory, 'p'))
         .map(({ source }) => source)
@@ -114,6 +115,13 @@ describe('hosts whose addresses change (network namespaces)', function () {
         server.close()
       }`
     assert.equal(evaluate(host, code), '10.0.0.1\nfd00::1')
+  })
+
+  it("J9: a missing address is reported for a socket from the unit's store, but not for that of a socket unit", () => {
+    const code = `import { HeldSockets } from '${sourceOf('http/held-sockets.ts')}'
+      for (const LISTEN_FDNAMES of ['10.0.0.1%3A80', 'web.socket'])
+        console.log((await new HeldSockets({ LISTEN_FDNAMES }).findAbsence({ host: '10.0.0.1', port: 80 }))?.code ?? 'none')`
+    assert.equal(evaluate(network.host('host'), code), 'EADDRNOTAVAIL\nnone')
   })
 
   it('N31: a name with addresses of both families is reached although the connection takes a second', async () => {
