@@ -71,7 +71,11 @@ export class RelayClient {
 
   /** The transport factory for libp2p's configuration. */
   readonly transport = (components: Components): Transport => {
-    const create = circuitRelayTransport({ reservationCompletionTimeout: NEGOTIATION_TIMEOUT_MS })
+    const create = circuitRelayTransport({
+      reservationCompletionTimeout: NEGOTIATION_TIMEOUT_MS,
+      // No request may wait in libp2p's queue, which drops its waiting requests whenever one succeeds.
+      reservationConcurrency: 2 * MAX_RELAYS
+    })
     const made = create(this.#restricted(components)) as Transport & {
       reservationStore: ReservationStore
     }

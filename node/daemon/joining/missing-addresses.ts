@@ -22,9 +22,10 @@ export async function checkAddresses(addresses: readonly string[], store: Store)
     const host = hostIn(address)!
     const found = await probePort(0, host)
     if (typeof found === 'number') hosts.add(host)
-    else if (hosts.has(host) && hasCode(found, 'EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_AGAIN')) missing.push(address)
+    else if (hasCode(found, 'EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_AGAIN')) missing.push(address)
   }
   // If the disk is full, which the peer reports elsewhere, the next check tries again.
   if (hosts.size > known.length) attempt(() => store.commit({ put: [[HOSTS_KEY, [...hosts]]], delete: [] }))
-  return missing
+  // libp2p tolerates an unusable IPv6 address only next to a working IPv4 address, so the peer waits for all or for none.
+  return missing.some((address) => hosts.has(hostIn(address)!)) ? missing : []
 }

@@ -13,7 +13,7 @@ import type { PeerStatus, Status } from '../status/status.ts'
 import { type Finding, good, poor } from './finding.ts'
 
 const MAX_PROBES = 64
-const TIMEOUT_MS = 3_000
+const TIMEOUT_MS = 5_000
 const ABOUT = 'client port'
 
 /** Returns why no connection could be made, or undefined if one was made. */

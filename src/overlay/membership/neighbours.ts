@@ -286,7 +286,10 @@ export class Neighbours {
   /** Allows the next dial at once, because the peer has a new address. */
   endBackOff(peer: string, now: number): void {
     const dial = this.#dials.get(peer)
-    if (dial !== undefined && !this.isConnected(peer)) dial.notBefore = Math.min(dial.notBefore, now)
+    if (dial === undefined || this.isConnected(peer)) return
+    // A running dial does not have the address, and sets the next back-off when it fails.
+    if (dial.underWay) dial.failures = 0
+    else dial.notBefore = Math.min(dial.notBefore, now)
   }
 
   /** Backs off after a refusal. Otherwise a peer that lacks neighbours would keep asking even though all other peers have enough. */

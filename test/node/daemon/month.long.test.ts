@@ -46,7 +46,7 @@ describe('peers that have run for a month (network namespaces)', function () {
     await network?.close()
   })
 
-  it('N31: two members behind routers meet through their relay again, and upgrade', async function () {
+  it('N31: two members behind routers reconnect through their relay, and upgrade', async function () {
     network = await HostNetwork.create()
     if (network === undefined) return this.skip() // lacks: the right to make network namespaces
     const calendar = new Calendar(fleet)

@@ -73,6 +73,12 @@ describe('network: long uptimes', () => {
     await until('it has a reservation', () => shop.relays.reserve(relay.peer))
   })
 
+  it('N31: two relays that are asked at once both grant a reservation', async () => {
+    const [shop, ...relays] = await Promise.all([make(), makeRelay(), makeRelay()])
+    for (const relay of relays) await connect(shop, relay)
+    assert.deepEqual(await Promise.all(relays.map(({ peer }) => shop.relays.reserve(peer))), [true, true])
+  })
+
   it('N31: gossip forgets a peer that leaves after seven quiet hours', async () => {
     const gossip = { topics: ['news'], admits: () => true }
     const [staying, leaving] = await Promise.all([make({ gossip }), make({ gossip })])
