@@ -56,13 +56,13 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       migration    Cut the power of an emulated machine during a migration, in which an ARM64 machine takes part.
       simulator    Upgrade three hosts with faults, and compare the order and times of events with a simulated fleet.
       regions      Upgrade 24 peers in three distant regions under load, and cut one region off for a minute. Then
-                   compare the download times on two networks with the simulator. The hosts are network namespaces,
+                   compare the download times on three networks with the simulator. The hosts are network namespaces,
                    and missing packages are installed.
       containers   Run the peers in containers on one machine, each with a published port.
       pods         Run the pods of scripts/deploy/kubernetes.yaml, without a cluster.
       packages     Adopt, upgrade, roll back, export and return two services from Debian packages.
       services     Adopt the services of one host, undo the adoption, adopt them again, then upgrade and export them.
-  --only PART  run only one part of the scenario "regions": upgrade, continents or branches
+  --only PART  run only one part of the scenario "regions": upgrade, continents, branches or satellite
   --peers N    number of peers, from 3 to 6 (default 3)
   --keys N     number of keys written before the upgrade (default 500)
   --archive F  install the hosts from this output of "upstart host archive", instead of building one first

@@ -51,7 +51,7 @@ export const CONTINENTS: Layout = {
   bundleBytes: 4_000_000
 }
 
-/** This network checks the model, so do not tune the model on it. Its source is alone and far away, and most peers have NAT. */
+/** The model was corrected with this network too. Its source is alone and far away, and most peers have NAT. */
 export const BRANCHES: Layout = {
   name: 'branches',
   regions: [
@@ -67,6 +67,19 @@ export const BRANCHES: Layout = {
   jitterMs: 8,
   loss: 0.005,
   bundleBytes: 3_000_000
+}
+
+/** This network checks the model, so do not tune the model on it. One region is behind a satellite link. */
+export const SATELLITE: Layout = {
+  name: 'satellite',
+  regions: [
+    { name: 'city', delayMs: 5, sites: [server(3), server(3), server(1.5), office(3, 4, 1), office(1, 2, 0.5)] },
+    { name: 'coast', delayMs: 60, sites: [server(4), server(1), office(2, 3, 0.6)] },
+    { name: 'rig', delayMs: 280, sites: [server(2), server(2), office(3, 2, 1)] }
+  ],
+  jitterMs: 3,
+  loss: 0.001,
+  bundleBytes: 3_500_000
 }
 
 /** The position of one peer in a layout. */

@@ -3,18 +3,19 @@ import { installLineTools } from '../../../../test/harness/line.ts'
 import type { Order } from '../site.ts'
 import { Checks } from '../verdict.ts'
 import { CutUpgrade } from './cut-upgrade.ts'
-import { BRANCHES, CONTINENTS, type Layout, seatsOf } from './layouts.ts'
+import { BRANCHES, CONTINENTS, type Layout, SATELLITE, seatsOf } from './layouts.ts'
 import { measureSpreads, seconds } from './real-spread.ts'
 import { RegionalFleet } from './regional-fleet.ts'
 import { simulateSpreads } from './simulated-spread.ts'
 
-export const REGION_PARTS = ['upgrade', 'continents', 'branches'] as const
+export const REGION_PARTS = ['upgrade', 'continents', 'branches', 'satellite'] as const
 
 export interface RegionsOrder extends Pick<Order, 'keys' | 'json'> {
   on: 'regions'
   parts: readonly (typeof REGION_PARTS)[number][]
 }
 
+const LAYOUTS = { upgrade: CONTINENTS, continents: CONTINENTS, branches: BRANCHES, satellite: SATELLITE }
 const CUT_MS = 60_000
 const ROUNDS = 3
 const SEEDS = 5
@@ -33,7 +34,7 @@ export async function runRegions(order: RegionsOrder, say: Say): Promise<boolean
     for (const { hasPassed, text } of findings) checks.note(hasPassed, text)
   }
   for (const part of order.parts) {
-    const layout = part === 'branches' ? BRANCHES : CONTINENTS
+    const layout = LAYOUTS[part]
     say(`\n${part}: starting ${describe(layout)}`)
     await using real = await RegionalFleet.create(layout)
     if (real === undefined) throw new Error('this machine does not allow network namespaces')
