@@ -23,7 +23,7 @@ export interface CutUpgradeInit {
 }
 
 export interface Finding {
-  about: 'cut' | 'groups' | 'load' | 'calls' | 'writes'
+  about: 'cut' | 'groups' | 'relays' | 'load' | 'calls' | 'writes'
   hasPassed: boolean
   text: string
 }
@@ -60,6 +60,7 @@ export class CutUpgrade {
     )
     await delay(CALM_MS)
     this.#auditGroups()
+    await this.#auditRelays()
     const reports = await Promise.all(this.#clients.map(({ call }) => call.audit()))
     for (const [index, report] of reports.entries()) this.#auditClients(real.regions[index]!.layout.name, report)
     await Promise.all(this.#clients.map((clients) => clients.end()))
@@ -126,15 +127,18 @@ export class CutUpgrade {
     say(`${region.layout.name} is cut off for ${seconds(cutMs)}`)
     const countWrites = (): Promise<number[]> => Promise.all(this.#clients.map(({ call }) => call.countAcknowledged()))
     const before = await countWrites()
+    const { up, down } = region.line.bytes()
     await delay(cutMs)
+    const after = region.line.bytes()
+    const leakedBytes = after.up - up + after.down - down
     const writes = (await countWrites()).map((count, index) => count - before[index]!)
     region.line.restore()
     const upgraded = real.moments('upgraded', 2)
     const early = upgraded.filter(({ at }) => at < cutAtMs).length
     this.#note(
       'cut',
-      early < real.peers.size,
-      `${early} peers had upgraded before the cut, and ${upgraded.length} at its end`
+      leakedBytes === 0 && upgraded.length < real.peers.size,
+      `${early} peers had upgraded before the cut, and ${upgraded.length} at its end; ${leakedBytes} bytes crossed the line`
     )
     this.#note(
       'load',
@@ -155,6 +159,14 @@ export class CutUpgrade {
     }
     const most = Math.max(...[...this.#groups.values()].map((members) => mostAtOnce(members.map(outagesOf))))
     this.#note('groups', most === 1, `the most members of one group that were down at once: ${most}`)
+  }
+
+  async #auditRelays(): Promise<void> {
+    const { peers, operator } = this.#real
+    const reachable = [...peers].filter(([{ site }]) => !site.hasNat)
+    const statuses = await Promise.all(reachable.map(([, { addresses }]) => operator.statusAt(addresses)))
+    const circuits = statuses.flatMap(({ relayed }) => relayed?.circuits ?? [])
+    this.#note('relays', circuits.length > 0, `${circuits.length} connections go through a relay`)
   }
 
   #auditClients(region: string, { calls, retries, acknowledged, longestWaitMs, failures, lost }: ClientsReport): void {

@@ -45,7 +45,7 @@ export async function runRegions(order: RegionsOrder, say: Say): Promise<boolean
       ])
     } catch (error) {
       say(real.fleet.processes.warnings().slice(-SHOWN_WARNINGS).join('\n'))
-      checks.note(false, `${part}: ${(error as Error).message}`)
+      checks.note(false, `${part}: ${(error as Error).message}\nany later parts were skipped`)
       break
     }
   }
@@ -68,16 +68,19 @@ function describe(layout: Layout): string {
 
 const median = (values: readonly number[]): number => values.toSorted((a, b) => a - b)[values.length >> 1]!
 
+const describeTimes = (timesMs: readonly number[]): string =>
+  `${seconds(median(timesMs))} (${seconds(Math.min(...timesMs))} to ${seconds(Math.max(...timesMs))})`
+
 async function compare(real: RegionalFleet, checks: Checks, say: Say): Promise<void> {
   const { layout, fleet } = real
   const measured = await measureSpreads(real, ROUNDS, say)
   await fleet.processes.end()
   const simulated = await simulateSpreads(layout, ROUNDS, SEEDS, fleet.directory)
   for (const share of ['half', 'all'] as const) {
-    const realMs = median(measured.map((spread) => spread[`${share}Ms`]))
-    const simulatedMs = median(simulated.map((spread) => spread[`${share}Ms`]))
-    const error = simulatedMs / realMs - 1
-    const times = `${seconds(realMs)}, and in the simulator after ${seconds(simulatedMs)} (error ${Math.round(100 * error)}%)`
+    const realMs = measured.map((spread) => spread[`${share}Ms`])
+    const simulatedMs = simulated.map((spread) => spread[`${share}Ms`])
+    const error = median(simulatedMs) / median(realMs) - 1
+    const times = `${describeTimes(realMs)}, and in the simulator after ${describeTimes(simulatedMs)}; the error is ${Math.round(100 * error)}%`
     checks.note(Math.abs(error) <= MAX_ERROR, `${layout.name}: ${share} of the peers had the bundle after ${times}`)
   }
 }
