@@ -18,6 +18,8 @@ export interface NetworkOptions {
   loss: number
   /** The share of packets that TCP has to retransmit between regions, or between sites if there are no regions. @default 0 */
   packetLoss?: number
+  /** The peers that are behind NAT. Those at different sites reach each other through a relay. @default none */
+  nat?: Where
   /** Whether to drop, duplicate and reorder individual messages instead of breaking connections. @default false */
   raw: boolean
   /** The probability that a message arrives twice in `raw` mode. @default 0 */

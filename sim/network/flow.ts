@@ -21,7 +21,9 @@ const SEND_WINDOW = {
 /** A router drops the packets that would wait for longer than this. */
 export const ROUTER_QUEUE_MS = 300
 /** A flow is discarded after it has been idle for this long, so that a large fleet does not keep one for each connection. */
-const KEEP_MS = 60_000
+const KEEP_MS = 600_000
+/** A connection has sent about this many packets before its first piece, for its handshake and a few minutes of gossip. */
+const EARLIER_PACKETS = 100
 
 /** The route of a flow, and what the flow needs from its connection. */
 export interface Path {
@@ -78,8 +80,8 @@ export class Flow {
     this.#kernel = kernel
     this.#random = random
     this.#path = path
-    // Neighbours stay connected, so on such a path their gossip has lost a packet already, and TCP has left slow start.
-    if (path.packetLoss > 0) this.#congestion.onLoss(kernel.now, kernel.now)
+    // TCP remembers an earlier loss, and then leaves slow start at once.
+    if (this.#losesOneOf(EARLIER_PACKETS)) this.#congestion.onLoss(kernel.now, kernel.now)
   }
 
   /** Whether another message would have to wait behind parts of pieces. */
@@ -92,6 +94,8 @@ export class Flow {
     if (this.#idle !== undefined) {
       this.#kernel.cancel(this.#idle.timer)
       this.#congestion.onIdle(this.#kernel.now - this.#idle.since, this.#path.roundTripMs)
+      // A real peer does not forget the bandwidth during a pause.
+      this.#measuredAt += this.#kernel.now - this.#idle.since
       this.#idle = undefined
     }
     this.#queued += bytes
@@ -115,6 +119,11 @@ export class Flow {
     return Math.max(minBytes, Math.min(maxBytes, Math.floor(this.#bytesPerMs * heldMs)))
   }
 
+  #losesOneOf(packets: number): boolean {
+    const { packetLoss } = this.#path
+    return packetLoss > 0 && !this.#random.chance((1 - packetLoss) ** packets)
+  }
+
   #pump(): void {
     if (this.#path.isOpen()) {
       this.#write()
@@ -136,11 +145,11 @@ export class Flow {
 
   #transmit(): void {
     const { now } = this.#kernel
-    const { roundTripMs, packetLoss } = this.#path
+    const { roundTripMs } = this.#path
     const end = Math.min(this.#written, this.#acknowledged + this.#congestion.bytes)
     const bytes = end - this.#transmitted
     if (bytes <= 0) return
-    const isDamaged = packetLoss > 0 && !this.#random.chance((1 - packetLoss) ** (bytes / SEGMENT_BYTES))
+    const isDamaged = this.#losesOneOf(bytes / SEGMENT_BYTES)
     // The bytes after a lost packet wait for its retransmission.
     const repairMs = isDamaged ? roundTripMs : 0
     let crossMs = 0

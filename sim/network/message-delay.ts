@@ -9,9 +9,10 @@ import { listedPeer } from '../inventory.ts'
 import type { Kernel } from '../kernel/event-queue.ts'
 import type { Scenario } from '../scenario.ts'
 import type { CpuContention } from './cpu-contention.ts'
-import { ROUTER_QUEUE_MS } from './flow.ts'
+import { type Path, ROUTER_QUEUE_MS } from './flow.ts'
 import { LineTraffic } from './line-traffic.ts'
 import { type BundleSizes, messageBytes } from './message-size.ts'
+import { Relays } from './relays.ts'
 import { SiteTraffic } from './site-traffic.ts'
 import { type Sites, sitesOf, WITHIN_SITE_MS } from './sites.ts'
 import { labelsOf, matches, placeOf } from './topology.ts'
@@ -53,6 +54,7 @@ export class Links {
   readonly processors: CpuContention | undefined
   readonly #places: Uint16Array | undefined
   readonly #sites: Sites | undefined
+  readonly #relays: Relays | undefined
   readonly siteTraffic: SiteTraffic | undefined
   /** The uplinks and downlinks of peers or sites, and the outgoing and incoming links of regions. Each is undefined if it is unlimited. */
   readonly #up: Lines | undefined
@@ -73,6 +75,7 @@ export class Links {
     this.#bundles = bundles
     this.sentBytes = new Float64Array(peers)
     this.traffic = new LineTraffic(scenario)
+    if (scenario.network.nat !== undefined) this.#relays = new Relays(scenario, scenario.network.nat)
     const sites = sitesOf(scenario)
     if (sites !== undefined) this.siteTraffic = new SiteTraffic(sites)
     if (sites?.shareLine) this.#sites = sites
@@ -99,7 +102,7 @@ export class Links {
   /** Whether the scenario describes neither bandwidths, regions nor packet loss. A piece is then as fast as any message. */
   get areIdeal(): boolean {
     const { places, network } = this.#scenario
-    if (network.packetLoss !== undefined) return false
+    if (network.packetLoss) return false
     return this.#up === undefined && places === null
   }
 
@@ -107,17 +110,31 @@ export class Links {
     return this.#sites !== undefined && this.#sites.of[one] === this.#sites.of[other]
   }
 
+  #relayBetween(one: number, other: number): number {
+    if (this.#relays === undefined || this.#areTogether(one, other)) return -1
+    return this.#relays.between(one, other)
+  }
+
   /** Returns the mean latency from one node to another, in milliseconds. */
   delayMs(from: number, to: number): number {
     if (this.#areTogether(from, to)) return WITHIN_SITE_MS
+    const relay = this.#relayBetween(from, to)
+    if (relay >= 0) return this.delayMs(from, relay) + this.delayMs(relay, to)
     const { places, network } = this.#scenario
     if (places === null || this.#places === undefined) return network.delayMs
     return places.delaysMs[this.#places[from]!]![this.#places[to]!]!
   }
 
-  packetLoss(from: number, to: number): number {
+  /** Returns what TCP sees of a route. A relayed route consists of two TCP connections, and the longer one limits it. */
+  describeRoute(from: number, to: number): Pick<Path, 'roundTripMs' | 'packetLoss'> {
+    const relay = this.#relayBetween(from, to)
+    if (relay >= 0)
+      return this.delayMs(from, relay) > this.delayMs(relay, to)
+        ? this.describeRoute(from, relay)
+        : this.describeRoute(relay, to)
+    const { jitterMs, packetLoss = 0 } = this.#scenario.network
     const isLocal = this.#places === undefined ? this.#areTogether(from, to) : this.#places[from] === this.#places[to]
-    return isLocal ? 0 : (this.#scenario.network.packetLoss ?? 0)
+    return { roundTripMs: 2 * this.delayMs(from, to) + jitterMs, packetLoss: isLocal ? 0 : packetLoss }
   }
 
   sizeOf(message: Message): number {
@@ -139,6 +156,12 @@ export class Links {
    * packet without waiting for the next.
    */
   cross(from: number, to: number, bytes: number, afterMs = 0, mostWaitMs = Number.POSITIVE_INFINITY): number {
+    const relay = this.#relayBetween(from, to)
+    if (relay >= 0)
+      return Math.max(
+        this.cross(from, relay, bytes, afterMs, mostWaitMs),
+        this.cross(relay, to, bytes, afterMs, mostWaitMs)
+      )
     this.bytes += bytes
     this.sentBytes[from]! += bytes
     if (this.#areTogether(from, to)) return afterMs

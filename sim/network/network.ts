@@ -113,8 +113,7 @@ export class Network implements GossipTransport {
   #addFlow(id: number, from: number, to: number): Flow {
     const end = this.#connections.end(id, to)
     const flow = new Flow(this.#kernel, this.#random, {
-      roundTripMs: 2 * this.#connections.latencyMs(id) + this.options.jitterMs,
-      packetLoss: this.#links.packetLoss(from, to),
+      ...this.#links.describeRoute(from, to),
       isOpen: () => this.#connections.isOpen(id),
       cross: (bytes) => this.#links.cross(from, to, bytes),
       deliver: (message, at) => this.#kernel.at(at, EventKind.pieceLeft, to, id, message),
@@ -264,7 +263,7 @@ export class Network implements GossipTransport {
     return other
   }
 
-  /** Closes a connection. Messages that were sent before still arrive. */
+  /** Closes a connection. Messages that were sent before still arrive, unless they are waiting behind a piece. */
   close(node: number, other: number): void {
     const id = this.#neighbours.get(node, other)
     if (id === undefined) return

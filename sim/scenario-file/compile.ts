@@ -22,6 +22,7 @@ import {
   type Where
 } from '../environment.ts'
 import { groupCount } from '../inventory.ts'
+import { listReachable } from '../network/relays.ts'
 import {
   type CallOptions,
   type Curve,
@@ -115,6 +116,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
     strict,
     history: strict ? 24 : 0
   })
+  checkNetwork(bare)
   checkApprovals(document, made, files.numbers)
   const stated = firstRosters(groupCount(bare))
   const actions = [...made, ...stated, ...operatorActions(document, bare, made.length, stated.length)]
@@ -428,12 +430,13 @@ function placesOf({ topology, groups }: Document, inventory: PeerList | undefine
 }
 
 function networkOf({ network }: Document): NetworkOptions {
-  const { delay, jitter, loss, packetLoss, raw, duplication, detection, dialTimeout, pass } = network
+  const { delay, jitter, loss, packetLoss, nat, raw, duplication, detection, dialTimeout, pass } = network
   return {
     delayMs: delay,
     jitterMs: jitter,
     loss,
     ...(packetLoss === undefined ? {} : { packetLoss }),
+    ...(nat === undefined ? {} : { nat: nat.where }),
     raw,
     duplication,
     detectionMs: detection[0],
@@ -442,6 +445,13 @@ function networkOf({ network }: Document): NetworkOptions {
     passMs: pass,
     gossip: calmNetwork.gossip
   }
+}
+
+function checkNetwork(bare: Scenario): void {
+  const { nat, raw, packetLoss } = bare.network
+  if (raw && packetLoss) throw new FieldError(['network', 'packetLoss'], 'a raw network has no TCP; use "loss" instead')
+  if (nat !== undefined && listReachable(bare, nat).length === 0)
+    throw new FieldError(['network', 'nat'], 'all peers are behind NAT; leave out at least one peer that can relay')
 }
 
 function processorsOf({ processors: written }: Document): Scenario['processors'] {
@@ -528,6 +538,7 @@ function checkLabels(
   }
   for (const [index, one] of [document.bandwidth].flat().entries())
     if ('where' in one) check(one.where, ['bandwidth', index])
+  check(document.network.nat?.where ?? {}, ['network', 'nat'])
   for (const [index, { where }] of document.online.entries()) check(where, ['online', index])
   if (typeof document.timezone !== 'string')
     check(

@@ -252,6 +252,8 @@ const networkSchema = fields({
   loss: share.default(0),
   /** The share of packets that TCP has to retransmit. It slows downloads, whereas `loss` breaks connections. */
   packetLoss: share.refine((one) => one <= 0.1, 'the packet loss can be at most 10%').optional(),
+  /** The peers that are behind NAT, and need a relay to reach each other. */
+  nat: fields({ where }).optional(),
   /** Whether individual messages are dropped, duplicated and reordered. Otherwise, a loss breaks the connection, as with TCP. */
   raw: z.boolean().default(false),
   duplication: share.default(0),

@@ -19,10 +19,12 @@ const HOUR_MS = 3_600_000
 class Sender {
   readonly kernel = new Kernel()
   readonly network: Network
+  readonly roundTripMs: number
   readonly sentAt: number[] = []
   readonly arrivals: { node: number; index: number; at: number }[] = []
 
   constructor(delayMs: number, bytesPerMs = Number.POSITIVE_INFINITY, packetLoss = 0) {
+    this.roundTripMs = 2 * delayMs
     const network = { ...calmNetwork, delayMs, jitterMs: 0, packetLoss }
     const bandwidth = [{ where: {}, upBytesPerMs: bytesPerMs, downBytesPerMs: bytesPerMs }]
     const links = new Links(this.kernel, scenario({ seed: 1, peers: 3, network, bandwidth }), {
@@ -30,10 +32,6 @@ class Sender {
     })
     this.network = new Network(this.kernel, links, network, new Generator(1), { processOf: () => 1, isUp: () => true })
     for (const node of [1, 2]) this.network.join(0, node)
-  }
-
-  get roundTripMs(): number {
-    return 2 * this.network.latencyMs(0, 1)
   }
 
   send(to: number, pieces: number): this {
@@ -68,18 +66,18 @@ describe('sim/network/flow', () => {
     const sender = new Sender(100)
     const sendOne = (): number => {
       const { length } = sender.arrivals
-      return sender.send(1, 1).run(() => sender.arrivals.length > length) / sender.roundTripMs
+      const tookMs = sender.send(1, 1).run(() => sender.arrivals.length > length)
+      return (tookMs - sender.network.latencyMs(0, 1)) / sender.roundTripMs
     }
-    assertNear(sendOne(), 4.5, 0.01)
+    assertNear(sendOne(), 4, 0.01)
     assert.ok(sendOne() < 2)
     sender.kernel.after(10_000, EventKind.check, 0)
     sender.run(() => sender.kernel.kind === EventKind.check)
-    assertNear(sendOne(), 4.5, 0.01)
+    assertNear(sendOne(), 4, 0.01)
   })
 
-  it('M5: a connection with packet loss has left slow start before its first piece', () => {
-    const sender = new Sender(100, Number.POSITIVE_INFINITY, 0.001)
-    assert.ok(sender.send(1, 1).run() > 10 * sender.roundTripMs)
+  it('M5: a tiny packet loss is as good as none', () => {
+    assertNear(new Sender(100, 12_500, 1e-6).send(1, 48).run(), new Sender(100, 12_500).send(1, 48).run(), 0.01)
   })
 
   it('M5: a piece crosses the uplink and the downlink at the same time', () => {

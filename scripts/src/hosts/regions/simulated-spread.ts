@@ -16,9 +16,9 @@ const ROUND_MS = 400_000
 function inventoryOf(layout: Layout): string {
   const rows = seatsOf(layout).map(({ name, group, region, siteName, site }) => {
     const rates = [site.upMbit, site.downMbit].map((mbit) => (mbit * PAYLOAD_SHARE).toFixed(2))
-    return [name, group, region.name, siteName, ...rates].join()
+    return [name, group, region.name, siteName, site.hasNat ? 'office' : 'server', ...rates].join()
   })
-  return ['name,group,region,site,up (Mbit/s),down (Mbit/s)', ...rows].join('\n')
+  return ['name,group,region,site,kind,up (Mbit/s),down (Mbit/s)', ...rows].join('\n')
 }
 
 function scenarioOf(layout: Layout, rounds: number): object {
@@ -28,13 +28,17 @@ function scenarioOf(layout: Layout, rounds: number): object {
   const latency = byRegion((from) =>
     byRegion((to) => `${from === to ? WITHIN_REGION_MS : from.delayMs + to.delayMs}ms`)
   )
-  const upgrade = { from: seatsOf(layout)[0]!.name, bundle: `${bundleBytes / 1000}kB`, schedule: 'immediately' }
+  const upgrade = {
+    from: seatsOf(layout)[0]!.name,
+    bundle: `${bundleBytes / 1000}kB`,
+    schedule: { after: { delay: '100d' } }
+  }
   return {
     inventory: 'peers.csv',
     sites: 'site',
     topology: { kind: 'regions', latency },
     // A packet to another region crosses two lines.
-    network: { jitter: `${2 * jitterMs}ms`, packetLoss: 1 - (1 - loss) ** 2 },
+    network: { jitter: `${2 * jitterMs}ms`, packetLoss: 1 - (1 - loss) ** 2, nat: { where: { kind: 'office' } } },
     upgrades: Array.from({ length: rounds }, (_, round) => ({ ...upgrade, at: `${(round + 1) * ROUND_MS}ms` })),
     calls: { perSecond: 0 },
     writes: 0,
