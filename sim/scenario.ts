@@ -332,6 +332,8 @@ export interface Scenario {
    * @default each peer has its own link
    */
   sites?: string | number
+  /** Whether the pieces of a bundle differ in length, as real ones do. Ideal links ignore this. @default false */
+  unevenPieces?: boolean
   /** The hours during which peers may upload bundles. @default any time */
   uploadHours?: DailyWindow
   /** The price of traffic on links that have no price of their own. @default unknown */

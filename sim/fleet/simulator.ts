@@ -235,6 +235,7 @@ export class Simulator implements Fleet {
     if (scenario.processors !== null)
       this.processors = new CpuContention(kernel, scenario.processors, peers, this.world)
     this.links = new Links(kernel, scenario, this.world, this.processors)
+    this.world.hasUnevenPieces = scenario.unevenPieces === true && !this.links.areIdeal
     this.network = new Network(kernel, this.links, scenario.network, new Generator(seed, 3), {
       processOf: (node) => this.machines[node]!.process,
       isUp: (node) => this.machines[node]!.up

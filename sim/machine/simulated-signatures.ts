@@ -37,6 +37,7 @@ import {
   simulated
 } from './bytes.ts'
 import { PackedVersions } from './packed-versions.ts'
+import { drawPieceLengths } from './piece-lengths.ts'
 
 export type AnswerEvent = Extract<Event, { type: 'schedule-answer' }>
 
@@ -48,7 +49,9 @@ export interface SimulatedBundle {
   sha256: string
   version: number
   pieces: string[]
+  /** The mean length of a piece, and the length of each if they differ. */
   pieceBytes: number
+  lengths: readonly number[] | undefined
   bytes: Uint8Array[]
 }
 
@@ -203,6 +206,7 @@ export class SigningWorld {
   readonly made = new StatementIndex(hash53)
   /** Whether peers need tickets (A1). This must be set before the first peer is created. */
   isPrivate = false
+  hasUnevenPieces = false
   readonly #tickets = new Map<string, Ticket>()
   /** The acceptances and directives by their text, each with the version of the root whose keys signed it. No simulated root vouches for one. */
   readonly documents = new Map<string, { body: AcceptanceBody | DirectiveBody; under: number }>()
@@ -312,7 +316,7 @@ export class SigningWorld {
   #release(entry: Entry, request: EntryRequest): Entry {
     const { version } = entry
     this.#sign('entry', entry.bytes, entry)
-    const { sha256, pieces } = entry.manifest.bundle
+    const { sha256, pieces, pieceLength, lengths } = entry.manifest.bundle
     const bytes = pieces.map((hash) => {
       const piece = makeBytes(1)
       this.#pieceHashes.set(piece, hash)
@@ -321,7 +325,7 @@ export class SigningWorld {
     if (request.server !== undefined) this.servers.set(version, request.server)
     if (request.file !== undefined) this.packed.add(entry, request.file)
     if (request.code !== undefined) this.schedules.set(sha256, request.code)
-    this.bundles.set(sha256, { sha256, version, pieces, pieceBytes: entry.manifest.bundle.pieceLength, bytes })
+    this.bundles.set(sha256, { sha256, version, pieces, pieceBytes: pieceLength, lengths, bytes })
     return entry
   }
 
@@ -394,9 +398,11 @@ export class SigningWorld {
     return hashFraction(`${peer} ${version}`) < (this.broken.get(version) ?? 0)
   }
 
-  /** Returns the size that each piece of the bundle would have in reality. */
-  pieceBytes(bundle: string): number {
-    return this.bundles.get(bundle)?.pieceBytes ?? MIN_PIECE_BYTES
+  /** Returns the size that a piece would have in reality, or the mean size if there is no index. */
+  pieceBytes(bundle: string, index?: number): number {
+    const known = this.bundles.get(bundle)
+    const own = index === undefined ? undefined : known?.lengths?.[index]
+    return own ?? known?.pieceBytes ?? MIN_PIECE_BYTES
   }
   bundleBytes(bundle: string): number {
     return this.pieceBytes(bundle) * (this.bundles.get(bundle)?.pieces.length ?? 0)
@@ -558,6 +564,7 @@ export class SigningWorld {
           length: request.pieces * pieceLength,
           sha256: hash64(`bundle ${name}`),
           pieceLength,
+          ...(this.hasUnevenPieces && { lengths: drawPieceLengths(name, request.pieces, pieceLength) }),
           pieces: Array.from({ length: request.pieces }, (_, index) => hash64(`piece ${index} of ${name}`))
         }
       }

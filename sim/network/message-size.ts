@@ -3,7 +3,7 @@ import type { Message } from '../../src/overlay/protocol/messages.ts'
 
 /** The sizes that the simulated bundles and their pieces would have in reality. */
 export interface BundleSizes {
-  pieceBytes(bundle: string): number
+  pieceBytes(bundle: string, index?: number): number
   bundleBytes(bundle: string): number
 }
 
@@ -38,7 +38,7 @@ export function messageBytes(message: Message, bundles: Pick<BundleSizes, 'piece
     case 'have':
       return FRAME_BYTES + HASH_BYTES + message.pieces.byteLength
     case 'piece':
-      return FRAME_BYTES + HASH_BYTES + bundles.pieceBytes(message.bundle)
+      return FRAME_BYTES + HASH_BYTES + bundles.pieceBytes(message.bundle, message.index)
     case 'shuffle':
       return FRAME_BYTES + message.contacts.length * (COUNTERS_BYTES + 40)
     default:

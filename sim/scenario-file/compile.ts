@@ -105,6 +105,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
     lateShare: late?.share ?? 0,
     lateMs: late?.at ?? 0,
     network: networkOf(document),
+    unevenPieces: true,
     host: hostOf(document),
     ...serversOf(document),
     processors: processorsOf(document),

@@ -105,6 +105,23 @@ describe('sim/network/flow', () => {
     assert.ok(simulator.kernel.now > 2 * HOUR_MS)
   })
 
+  it("on limited links, the pieces of a scenario's bundle differ in length, and add up to its size", () => {
+    const document = documentSchema.parse({
+      peers: 3,
+      bandwidth: { up: '1Gbit/s' },
+      upgrades: [{ at: '5s', bundle: '8MiB' }]
+    })
+    const simulator = new Simulator(compile(document, { upgrades: {}, rehearsals: {} }, 1), {})
+    simulator.advance(6_000)
+    const { sha256, pieces } = [...simulator.world.bundles.values()].at(-1)!
+    const lengths = pieces.map((_, index) => simulator.world.pieceBytes(sha256, index))
+    assert.equal(
+      lengths.reduce((sum, length) => sum + length),
+      8 * 2 ** 20
+    )
+    assert.ok(Math.max(...lengths) > 2 * Math.min(...lengths))
+  })
+
   it('M5: two receivers share an uplink instead of taking turns', () => {
     const sender = new Sender(1, 100).send(1, 1).send(2, 1)
     sender.run()
