@@ -231,6 +231,7 @@ export class Load<State> {
   ): Promise<{ result: Result } | undefined> {
     const { subject, timeoutMs } = this.#init
     const begunMs = performance.now()
+    const isTimed = this.#versions.length > 0
     let outcome = 'ok'
     try {
       const request = { class: subject.className(version), version, to, timeoutMs }
@@ -242,7 +243,7 @@ export class Load<State> {
       return undefined
     } finally {
       count(this.outcomes, `${version} ${outcome}`)
-      if (this.#versions.length > 0) {
+      if (isTimed) {
         if (!this.#waitsMs.has(version)) this.#waitsMs.set(version, [])
         this.#waitsMs.get(version)!.push(performance.now() - begunMs)
       }
