@@ -53,12 +53,14 @@ export class OwnAddresses {
   async listen(addresses: readonly string[]): Promise<void> {
     const { transportManager } = this.#components
     const wanted = new Set(addresses.map((address) => multiaddr(address).toString()))
-    for (const address of wanted.difference(this.#requested)) {
+    for (const address of wanted) {
+      if (this.#requested.has(address)) continue
       await transportManager.listen([multiaddr(address)])
       this.#requested.add(address)
     }
     // The old listeners close last, so that they remain if a new one cannot be opened.
-    for (const address of this.#requested.difference(wanted)) {
+    for (const address of this.#requested) {
+      if (wanted.has(address)) continue
       this.#requested.delete(address)
       await transportManager.unlisten([multiaddr(address)])
     }
