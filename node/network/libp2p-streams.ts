@@ -13,7 +13,7 @@ import { unreachable, WIDE_WINDOW_BYTES, WIRE_WINDOW_BYTES, type Wire, type Wire
 export const NEGOTIATION_TIMEOUT_MS = 20_000
 export const CLOSE_TIMEOUT_MS = 2_000
 const PING_INTERVAL_MS = 10_000
-/** The number of pings after which the shortest round trip is trusted. The first ping often waits for a peer that is starting. */
+/** The round trip is the shortest of this many recent pings, because many pings wait for a busy peer or behind other data. */
 const ROUND_TRIP_PINGS = 32
 
 /** Relayed connections to peers that also have a direct connection. New wires use the direct connection. */
@@ -210,15 +210,16 @@ export function keepAlive(
   connection: Pick<MessageStream, 'direction' | 'abort' | 'addEventListener'>,
   repeated: typeof repeat = repeat
 ): () => number | undefined {
-  let leastMs: number | undefined
-  let pongs = 0
+  let recentMs: number[] = []
   let isPinging = false
-  const onPong = (ms: number): void => {
-    leastMs = Math.min(leastMs ?? ms, Math.max(0, ms))
-    pongs += 1
-    isPinging = false
-  }
   const ping = (): void => {
+    // The muxer lets a second ping share the response to the first, so only the first one measures a round trip.
+    const isMeasured = !isPinging
+    const sentAt = performance.now()
+    const onPong = (): void => {
+      isPinging = false
+      if (isMeasured) recentMs = [...recentMs, performance.now() - sentAt].slice(-ROUND_TRIP_PINGS)
+    }
     isPinging = true
     muxer.ping({ signal: AbortSignal.timeout(NEGOTIATION_TIMEOUT_MS) }).then(onPong, (error: Error) => {
       if (muxer.status === 'open') connection.abort(error)
@@ -237,8 +238,8 @@ export function keepAlive(
   ping()
   connection.addEventListener('close', end)
   return () => {
-    if (pongs < ROUND_TRIP_PINGS && !isPinging) ping()
-    return leastMs
+    if (recentMs.length < ROUND_TRIP_PINGS && !isPinging) ping()
+    return recentMs.length === 0 ? undefined : Math.min(...recentMs)
   }
 }
 

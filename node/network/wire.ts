@@ -35,7 +35,7 @@ export interface Wire {
   release?(chunk: Uint8Array): void
   /** Raises the window from WIRE_WINDOW_BYTES to WIDE_WINDOW_BYTES, for a download over a long distance. */
   widen?(): void
-  /** Returns the shortest round trip of the connection so far, or undefined if none has been measured. */
+  /** Returns the shortest recent round trip of the connection, or undefined if none has been measured. */
   roundTripMs?(): number | undefined
   /** Stops delivery. The sender can send at most one window more before it has to wait. */
   pause(): void
