@@ -14,6 +14,7 @@ const COMMANDS: readonly { name: string; command: string }[] = [
   { name: 'calls', command: 'scripts/bench calls --minutes 4' },
   { name: 'http', command: 'scripts/bench http --minutes 2' },
   { name: 'bundles', command: 'scripts/bench bundles --rounds 2' },
+  { name: 'downloads', command: 'scripts/bench downloads --tcp bbr' },
   { name: 'deploy', command: 'scripts/bench deploy' },
   { name: 'backups', command: 'scripts/bench backups' },
   { name: 'releases', command: 'scripts/bench releases' },

@@ -1,8 +1,9 @@
 /**
  * `scripts/bench bundles` measures the transfer of a bundle from one process to others over loopback. It alternates with a
  * baseline that sends the same number of bytes over bare libp2p streams. Our receivers verify, sync, unpack and forward the
- * bundle.
+ * bundle. With `--against COMMIT`, the benchmark of that commit and this one take turns, and the result is the ratio of their figures.
  */
+import { execFileSync } from 'node:child_process'
 import { createHash, randomBytes } from 'node:crypto'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -15,12 +16,14 @@ import { LiveFleet, until } from '../../../test/harness/fleet.ts'
 import { ballast, type MadeUpgrade, makeUpgrade, muchLater } from '../../../test/harness/sized-upgrades.ts'
 import { Worker } from '../../../test/harness/worker.ts'
 import type { Encryption } from './bundles/raw-transfer.ts'
+import { checkOut } from './checkout.ts'
 
 const { values } = parseArgs({
   options: {
     mib: { type: 'string', default: '256' },
     rounds: { type: 'string', default: '3' },
     to: { type: 'string', default: '1,8' },
+    against: { type: 'string' },
     json: { type: 'boolean', default: false }
   }
 })
@@ -112,8 +115,8 @@ const FIGURES = {
   cpuMsPerGb: 'CPU ms per GB',
   copies: 'copies sent by the source'
 } as const
-const KINDS = ['ours', 'noise', 'tls'] as const
-type Found = Record<(typeof KINDS)[number], Round[]>
+const HEADINGS: Record<string, string> = { noise: 'bare noise', tls: 'bare TLS' }
+type Found = Record<'ours' | 'noise' | 'tls', Round[]>
 
 /** Runs the contenders in turn, so that other load on the machine affects them equally. */
 async function compare(receivers: number, file: string, sha256: string): Promise<Found> {
@@ -140,15 +143,30 @@ async function compare(receivers: number, file: string, sha256: string): Promise
   }
 }
 
-function tableOf(receivers: number, found: Found): string {
+/** Runs single rounds of another commit's benchmark and of this one. The order alternates, so that a drift favours neither. */
+function compareWith(commit: string, receivers: number, directory: string): Record<string, Round[]> {
+  const other = join(checkOut(commit, join(directory, `${receivers}`)), 'scripts/src/bench/bundles.ts')
+  const found: Record<string, Round[]> = { ours: [], [commit]: [] }
+  const turns = Object.entries({ ours: import.meta.filename, [commit]: other })
+  const options = ['--mib', `${mib}`, '--to', `${receivers}`, '--rounds', '1', '--json']
+  for (let round = 0; round < rounds; round++)
+    for (const [name, script] of turns.reverse())
+      found[name]!.push(...JSON.parse(execFileSync(process.execPath, [script, ...options], { encoding: 'utf8' })).ours)
+  return found
+}
+
+/** The last column is the ratio of our median to that of the first baseline. */
+function tableOf(receivers: number, { ours, ...baselines }: Record<string, Round[]>): string {
   const digits = (value: number) => (value >= 100 ? value.toFixed(0) : value.toPrecision(3))
+  const columns = [ours!, ...Object.values(baselines)]
   const lines = Object.entries(FIGURES).map(([figure, name]) => {
-    const sorted = KINDS.map((kind) => found[kind].map((one) => one[figure as keyof Round]).sort((a, b) => a - b))
-    const [own, noise] = sorted.map((all) => all[all.length >> 1]!)
+    const sorted = columns.map((all) => all.map((one) => one[figure as keyof Round]).sort((a, b) => a - b))
+    const [own, baseline] = sorted.map((all) => all[all.length >> 1]!)
     const cells = sorted.map((all) => `${digits(all[all.length >> 1]!)} (${digits(all[0]!)} to ${digits(all.at(-1)!)})`)
-    return [name, ...cells, (own! / noise!).toFixed(2)]
+    return [name, ...cells, (own! / baseline!).toFixed(2)]
   })
-  return aligned([[`${mib} MiB, 1 to ${receivers}`, 'ours', 'bare, noise', 'bare, TLS', 'ours / bare noise'], ...lines])
+  const names = Object.keys(baselines).map((name) => HEADINGS[name] ?? name)
+  return aligned([[`${mib} MiB, 1 to ${receivers}`, 'ours', ...names, `ours / ${names[0]}`], ...lines])
 }
 
 const directory = await mkdtemp(join(tmpdir(), 'upstart-bench-'))
@@ -158,7 +176,10 @@ try {
   await writeFile(file, contents)
   const sha256 = createHash('sha256').update(contents).digest('hex')
   for (const receivers of values.to.split(',').map(Number)) {
-    const found = await compare(receivers, file, sha256)
+    const found =
+      values.against === undefined
+        ? await compare(receivers, file, sha256)
+        : compareWith(values.against, receivers, directory)
     console.log(values.json ? JSON.stringify({ mib, receivers, ...found }) : `${tableOf(receivers, found)}\n`)
   }
 } finally {

@@ -11,7 +11,7 @@ const PIECES = 4
 describe('a slow link (real network)', function () {
   this.timeout(120_000)
 
-  it('messages do not wait for pieces that were sent before them', async function () {
+  it('messages, gossip and calls do not wait for pieces that were sent before them', async function () {
     const network = await HostNetwork.create()
     if (network === undefined) return this.skip() // lacks: the right to make network namespaces
     const workers: Worker<typeof Session>[] = []
@@ -29,9 +29,13 @@ describe('a slow link (real network)', function () {
         received = await to!.received()
         return received.filter((kind) => kind === 'piece').length === PIECES
       })
-      // Each piece takes two seconds, in which twenty messages are sent.
-      const before = received.indexOf('piece')
-      assert.ok(before >= 5, `${before} messages came before the first piece: ${received.join(' ')}`)
+      // Each piece takes two seconds, in which twenty of each kind are sent.
+      const [first, ...later] = received.join(' ').split('piece')
+      const count = (kind: string, text: string): number => text.split(kind).length - 1
+      assert.ok(count('lack', first!) >= 5, `too few messages came before the first piece: ${received}`)
+      // Gossip starts a moment after the connection. By then the window has grown too.
+      for (const between of later.slice(0, 2))
+        for (const kind of ['lack', 'gossip', 'call']) assert.ok(count(kind, between) >= 5, `${kind}: ${received}`)
     } finally {
       await Promise.all(workers.map((worker) => worker.end()))
       await network.close()
