@@ -48,7 +48,8 @@ export class ReceiverLimit {
     const best = this.#bestBytesPerMs.get(receiver)
     this.#bestBytesPerMs.set(receiver, Math.max(bytesPerMs, BEST_MEMORY * (best ?? 0)))
     const isUnslowed = best !== undefined && bytesPerMs >= UNSLOWED * best
-    if (isUnslowed && total / (count + 1) >= LEAST_BYTES_PER_MS) this.#limit = Math.max(this.#limit, count + 1 + DECREASE)
+    if (isUnslowed && total / (count + 1) >= LEAST_BYTES_PER_MS)
+      this.#limit = Math.max(this.#limit, count + 1 + DECREASE)
   }
 
   forget(receiver: string): void {
