@@ -30,7 +30,7 @@ if (port === null) throw new Error('this module must be run as a worker thread')
 
 /**
  * Imported lazily, because the imported modules load the upgrade schemas. Loading them takes several times as long as starting
- * a thread that only stores and sends pieces.
+ * a thread, and the first piece should not wait for them.
  */
 const forUnpacked = () => import('./unpacked.ts')
 const forRecords = () => import('./unpack-record.ts')
@@ -80,6 +80,8 @@ const storeAll = async () => {
     await storeBatch(batch)
   }
   isStoring = false
+  // A download ends with unpacking, so its modules are loaded while the thread waits for more pieces.
+  await forUnpacked()
 }
 
 /**

@@ -82,7 +82,9 @@ export class DownloadFleet {
   /** Starts a peer, with the data of its last run. */
   async start(index: number): Promise<string[]> {
     const { host, checkout } = this.#hosts[index]!
-    const peer = new Worker<typeof Download>(MODULE, { inside: host.inside })
+    // The daemon has a compile cache too. Without it, all receivers compile their worker threads at once, on the same CPUs.
+    const environment = { NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] ?? join(this.#directory, 'compiled') }
+    const peer = new Worker<typeof Download>(MODULE, { inside: host.inside, environment })
     this.peers[index] = peer
     const data = join(this.#directory, host.name)
     const listen = [`/ip4/${addressOf(index)}/tcp/4001`]
