@@ -4,6 +4,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { advise, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { MAX_OVERRIDDEN_RUNS } from '../../../src/statements/statement.ts'
 import {
+  describeStop,
   findReachableHost,
   isUnknown,
   listAwaitedRuns,
@@ -116,6 +117,6 @@ export async function orderStop(name: string, ask: AskStatus, making: Making): P
   const host = nameIn(status, run.peer)
   if (findReachableHost(status, run) === undefined)
     making.note(`${host} cannot be reached, and obeys only when it is back`)
-  making.follows(`${host} ends the command, which may leave the database half migrated`)
+  making.follows(`${host} ends the command, which ${describeStop(status, run.object, version)}`)
   return { what: 'stop-migration', role: 'operator', run: run.id }
 }

@@ -114,6 +114,14 @@ export function listRunning(status: Known): RunStatus[] {
   return [...confirmed, ...open.filter(({ state }) => state === 'running')]
 }
 
+/** Says what happens if the operator stops the run of a version. */
+export function describeStop(status: Known, object: string, version: number): string {
+  const next = listOpenRuns(status, object).find((run) => run.version > version)
+  const risk = 'may leave the database half migrated'
+  if (next === undefined) return risk
+  return `${risk}, and lets the run of version ${next.version} begin unless that version is paused`
+}
+
 /** Returns the run of a release or an earlier run that it waits for, if the outcome of that run is unknown. */
 export function findUnknownRun(status: Known, run: RunStatus): RunStatus | undefined {
   const awaited = listOpenRuns(status, run.object).filter(({ id }) => run.waitsFor?.includes(id))

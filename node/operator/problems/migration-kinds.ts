@@ -3,6 +3,7 @@
 import { option, type Remedy, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
 import { propertiesOf } from '../../../src/wait-kinds.ts'
 import {
+  describeStop,
   findMigrated,
   findReachableHost,
   findUnknownRun,
@@ -299,7 +300,7 @@ export const MIGRATION_KINDS = {
       option(
         'force',
         'if it hangs',
-        step('end it, which may leave the database half migrated', upstart`stop-migration ${version!}`)
+        step(`end it, which ${describeStop(status, object!, version!)}`, upstart`stop-migration ${version!}`)
       )
     ],
     example: { subject: { peer: 'PEER', object: 'Cart', version: 2 }, severity: 'poor', facts: {} }

@@ -70,6 +70,8 @@ export class Chronicle {
   readonly runs = new Map<string, ObservedRun>()
   /** The runs that the operator has given up, because nobody could tell their outcome. */
   readonly overridden = new Set<string>()
+  /** The runs that the operator has ordered to stop. */
+  readonly stopped = new Set<string>()
   /** The version that each host has served last. */
   readonly installed = new Map<number, number>()
 
@@ -119,6 +121,13 @@ export class Chronicle {
 
   listRuns({ version }: ShippedRelease): ObservedRun[] {
     return [...this.runs.values()].filter((run) => run.version === version)
+  }
+
+  /** Whether the operator has given up the run of a release, with `migrate-again` or `stop-migration`. */
+  isGivenUp({ entry, version }: ShippedRelease): boolean {
+    if (this.overridden.has(runIdOf(entry))) return true
+    const [id = '', last] = [...this.runs].findLast(([, run]) => run.version === version) ?? []
+    return this.stopped.has(id) && last?.hasSucceeded === false
   }
 
   /** Whether a release has been neither undone, corrected nor superseded. */

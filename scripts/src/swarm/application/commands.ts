@@ -10,7 +10,12 @@ import { hash64 } from '../../../../sim/names.ts'
 import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
 import { Refusal } from '../../../../src/errors.ts'
 import { encodeRestartOrder } from '../../../../src/statements/restart-order.ts'
-import type { DirectiveBody, RunOrder, Statement } from '../../../../src/statements/statement.ts'
+import {
+  type DirectiveBody,
+  type RunOrder,
+  type Statement,
+  stoppedRunOf
+} from '../../../../src/statements/statement.ts'
 import { runIdOf } from '../../../../src/upgrade/application/migrate-once.ts'
 import { LINEAGE, SIDE_LINEAGE, SIDE_OBJECT } from './chronicle.ts'
 import { ACCEPTING_MS, Releases } from './releases.ts'
@@ -131,6 +136,8 @@ export class ApplicationCommands {
       checkers.migrations!.onOrder(run, order)
       for (const id of order.overrides) this.#site.chronicle.overridden.add(id)
     }
+    const stopped = stoppedRunOf(body)
+    if (stopped !== undefined) this.#site.chronicle.stopped.add(stopped)
     this.#send('directive', world.makeDocument(body))
   }
 

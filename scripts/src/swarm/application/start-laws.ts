@@ -1,7 +1,6 @@
 /** The laws about what must not happen. They are judged when a host starts a release, a migration begins, or a release is signed. */
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import { peerName } from '../../../../sim/names.ts'
-import { runIdOf } from '../../../../src/upgrade/application/migrate-once.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { type Chronicle, isWindowOpen, type ShippedRelease } from './chronicle.ts'
 import {
@@ -121,8 +120,8 @@ function findLagging(
   release: ShippedRelease
 ): { host: Machine; preceding: ShippedRelease } | undefined {
   const earlier = chronicle.releases.filter((one) => one.version < release.version && chronicle.isStanding(one))
-  // `migrate-again` is the operator's command to pass the releases whose runs it gives up.
-  const preceding = earlier.findLast(({ wasServed, entry }) => wasServed || !chronicle.overridden.has(runIdOf(entry)))
+  // A run may pass a faulty release on the operator's command.
+  const preceding = earlier.findLast((one) => one.wasServed || !chronicle.isGivenUp(one))
   if (preceding === undefined || chronicle.isOrdered('hasten', release)) return undefined
   const host = running.find((one) => {
     const own = chronicle.installed.get(one.index) ?? Number.POSITIVE_INFINITY

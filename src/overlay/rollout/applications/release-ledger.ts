@@ -78,7 +78,7 @@ export class ReleaseLedger {
 
   /** Whether a release is served, or is so old that its fact may have been dropped. */
   mayBeServed(object: string, release: LineageVersion): boolean {
-    const [oldest = 0] = this.#facts.get(object)?.slice(0, KEPT_SERVED).at(-1) ?? []
+    const oldest = this.#facts.get(object)?.[KEPT_SERVED - 1]?.[0] ?? this.horizonOf(object)
     return release.version < oldest || this.isServed(object, release)
   }
 

@@ -191,6 +191,14 @@ describe('the host of a run', () => {
   })
 })
 
+describe('stop-migration', () => {
+  it('L44: its remedy names the waiting run that will begin', () => {
+    const { fleetProblems } = assess(statusWith({ state: 'running' }, { waitsFor: [idOf(2)] }), [])
+    const { fix } = fleetProblems!.find(({ kind }) => kind === 'migration-running')!
+    assert.match(fix, /lets the run of version 3 begin.*upstart stop-migration 2/)
+  })
+})
+
 describe('migrate-again', () => {
   it('L44: names only the unknown runs, and moves away from an unreachable host', async () => {
     const status = withoutNamed(statusWith({ state: 'running' }, { peer: ASKED, waitsFor: [idOf(2)] }))
