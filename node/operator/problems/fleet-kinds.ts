@@ -6,6 +6,7 @@ import { advise, ITS_HOST, option, type Remedy, type RemedyStep, step, upstart }
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import { describeDirective } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
+import type { SettingProblem } from '../../config/setting-problems.ts'
 import {
   adviseOnAbsence,
   hostOf,
@@ -42,9 +43,19 @@ function findExit({ peers }: Known, id: string): ReturnType<typeof explainExit> 
   return notice && explainExit(notice.fields ?? {})
 }
 
-/** If the queried peer reaches none of several peers, then it is more likely cut off itself. */
-const isCutOff = ({ status, peers }: Description<Facts>): boolean =>
-  otherPeers(status).length > 1 && otherPeers(status).every(({ peer }) => peers.includes(peer))
+/** Finds a problem with an address of the queried peer itself. Unlike that of another peer, such an address ends with its port. */
+const findAddressProblem = ({ problems }: Known): SettingProblem | undefined =>
+  problems?.find(({ grade, value }) => grade === 'bad' && /^\/ip[46]\/[^/]+\/tcp\/\d+$/.test(value))
+
+/** If the queried peer reaches none of several peers, or has lost its own address, then it is more likely cut off itself. */
+function isCutOff({ status, peers }: Description<Facts>): boolean {
+  const others = otherPeers(status)
+  if (!others.every(({ peer }) => peers.includes(peer))) return false
+  return others.length > 1 || findAddressProblem(status) !== undefined
+}
+
+const describeIsolation = ({ status, peers }: Description<Facts>): string =>
+  `the queried peer cannot reach ${peers.length === 1 ? namesIn(status, peers) : `any of the ${peers.length} other peers`}`
 
 const stepsToRejoin = (status: Known): RemedyStep[] => [
   step('start the peers of the other members if they are down'),
@@ -53,6 +64,8 @@ const stepsToRejoin = (status: Known): RemedyStep[] => [
 
 /** A peer that has heard from no other peer since its start may merely be the first one that was switched on. */
 function adviseOnIsolation(status: Known, peers: readonly string[]): Remedy {
+  const own = findAddressProblem(status)
+  if (own !== undefined) return [option('repair', null, step(own.fix, null, hostOf(status, status.peer)))]
   const inspect = advise('inspect', 'find the cause', upstart`doctor`)
   if (!otherPeers(status).every(({ remembered }) => remembered === true)) return inspect
   const [start, bootstrap] = stepsToRejoin(status)
@@ -176,7 +189,7 @@ export const FLEET_KINDS = {
     groupBy: () => 'all',
     text: (_, description) =>
       isCutOff(description)
-        ? `the queried peer cannot reach any of the ${description.peers.length} other peers`
+        ? describeIsolation(description)
         : `${namesIn(description.status, description.peers)} cannot be reached${remarkOnDeadline(description)}`,
     cause: ({ detail = null }, { status, peers }) => {
       const exit = peers.length === 1 ? findExit(status, peers[0]!) : undefined
