@@ -39,7 +39,7 @@ import {
   stepToDeploy
 } from '../../operator/remedies/version-remedies.ts'
 import type { Obstacle } from '../../operator/rollout/peer-obstacles.ts'
-import { skipTurns } from '../../operator/rollout/rollback-turns.ts'
+import { isTakingTurns, skipTurns } from '../../operator/rollout/rollback-turns.ts'
 import { findOpenAbort, findRemovedName, isRemoved, listAbortsOf } from '../../operator/rollout/upgrade-end.ts'
 import { nameOf } from '../../operator/status/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
@@ -364,6 +364,7 @@ function refuseRepetition(status: Status, rollback: LoggedUpgrade, faulty: numbe
     ? [replaceVersion(status, version, 'since it cannot reach all peers')]
     : [
         ...advise('wait', 'see its progress', upstart`wait ${version}`),
+        ...(isTakingTurns(rollback) ? [skipTurns(version)] : []),
         option(
           'replace',
           `to ship a corrected version ${faulty}`,

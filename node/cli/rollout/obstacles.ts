@@ -3,8 +3,9 @@
  * command or changes its exit code, because the document stays valid and applies as soon as the obstacle is gone.
  */
 
+import { isDeepStrictEqual } from 'node:util'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
-import { advise, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
+import { advise, formatRemedy, option, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
 import { listCustomModules } from '../../../src/schedule/custom-condition.ts'
 import { combinedCondition } from '../../../src/schedule/schedule.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
@@ -26,7 +27,7 @@ import {
   type ObstacleKind,
   warnOfLostMajority
 } from '../../operator/rollout/peer-obstacles.ts'
-import { predatesRollbackTurns } from '../../operator/rollout/rollback-turns.ts'
+import { predatesRollbackTurns, skipTurns } from '../../operator/rollout/rollback-turns.ts'
 import { findNewestInUse } from '../../operator/rollout/upgrade-end.ts'
 import { findEnd, findVersionObstacles, schedulesOf } from '../../operator/rollout/version-obstacles.ts'
 import { isGone, isSwitching, namesIn } from '../../operator/status/peer-status.ts'
@@ -261,7 +262,11 @@ async function findAfterDecision(
   const log = status.log.map((one) =>
     one.hash === target ? { ...one, ordered: [...(one.ordered ?? []), order] } : one
   )
-  return await findOnTheWay(source, { ...status, log }, target)
+  const found = await findOnTheWay(source, { ...status, log }, target)
+  // The remedies in the status date from before this command, so they may recommend it.
+  const version = log.find(({ hash }) => hash === target)?.version ?? 0
+  const isFollowed = (one: RemedyOption): boolean => order === 'hasten' && isDeepStrictEqual(one, skipTurns(version))
+  return found.map((one) => ({ ...one, remedy: one.remedy.filter((choice) => !isFollowed(choice)) }))
 }
 
 /** Finds the members for which the `finish` hooks of a version have to wait. */

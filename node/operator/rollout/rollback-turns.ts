@@ -1,7 +1,7 @@
 /** Finds the members that keep a rollback from taking its turns (SPEC S64). */
 import { option, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
 import { isGone, listUnseenMembers } from '../status/peer-status.ts'
-import type { PeerStatus, Status } from '../status/status.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from '../status/status.ts'
 
 /** Whether a peer is known to run a release up to 0.7.0, which also gives a scheduling function fewer facts. */
 export const predatesRollbackTurns = ({ release }: PeerStatus): boolean => /^0\.[1-7]\./.test(release ?? '')
@@ -20,6 +20,10 @@ export function listAbsentMembers(status: Status, hosts: readonly PeerStatus[]):
   return [...missed.filter((peer) => listed.has(peer)), ...listUnseenMembers({ peers, rosters: own })]
 }
 
+/** A command that predicts the effect of `hasten` adds that order to a status from before it. */
+export const isTakingTurns = ({ takesTurns, ordered = [] }: LoggedUpgrade): boolean =>
+  takesTurns === true && !ordered.includes('hasten')
+
 export const skipTurns = (version: number): RemedyOption =>
   option('proceed', 'to roll back without turns', step('let all peers go at once', upstart`hasten ${version}`))
 
@@ -27,5 +31,5 @@ export const skipTurns = (version: number): RemedyOption =>
 export function adviseOnTurns({ log, peers }: Pick<Status, 'log' | 'peers'>): RemedyOption[] {
   const records = peers.flatMap(({ missed, objects }) => (missed ? [] : Object.values(objects)))
   const awaited = new Set(records.flatMap(({ why, target }) => (why?.kind === 'permit' ? target : [])))
-  return log.filter((one) => one.takesTurns === true && awaited.has(one.version)).map((one) => skipTurns(one.version))
+  return log.filter((one) => isTakingTurns(one) && awaited.has(one.version)).map((one) => skipTurns(one.version))
 }

@@ -27,7 +27,7 @@ import {
 import type { PauseStatus, PeerStatus, Status } from '../status/status.ts'
 import { type Installation, isHeldBy, liftCommand } from './installations.ts'
 import { describeProblem, findRosterObstacles, findUnreachable, type Obstacle } from './peer-obstacles.ts'
-import { listAbsentMembers, skipTurns } from './rollback-turns.ts'
+import { isTakingTurns, listAbsentMembers, skipTurns } from './rollback-turns.ts'
 import { endOf, listAborted } from './upgrade-end.ts'
 
 export const schedulesOf = ({ classes }: Manifest): Record<string, Schedule> =>
@@ -115,7 +115,7 @@ export function findVersionObstacles(status: Status, pending: readonly Installat
 }
 
 function findBlockedTurns(status: Status, pending: readonly Installation[]): Obstacle[] {
-  const waiting = pending.filter(({ upgrade, peer }) => upgrade.takesTurns === true && !peer.missed)
+  const waiting = pending.filter(({ upgrade, peer }) => isTakingTurns(upgrade) && !peer.missed)
   return [...Map.groupBy(waiting, ({ upgrade }) => upgrade.version)].flatMap(([version, some]): Obstacle[] => {
     const peers = listAbsentMembers(
       status,

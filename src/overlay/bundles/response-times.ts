@@ -16,7 +16,7 @@ const MAX_DOUBLINGS = 8
 export const FIRST_ROUND_TRIPS = 6
 /** The weight of earlier pieces in the moving average of the time per piece. */
 const MEMORY = 0.75
-/** A neighbour's speed is measured anew if it has sent nothing for this long, so that a neighbour that was slow gets another chance. */
+/** A neighbour's speed is measured again if it has sent nothing for this long, so that a neighbour that was slow gets another chance. */
 const PROOF_MS = 5 * 60_000
 
 /** How fast a neighbour sends pieces. */

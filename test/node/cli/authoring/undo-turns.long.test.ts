@@ -83,7 +83,9 @@ describe('the rollback of a version with its own scheduling function', function 
     await until('a waits for the permit', () => shown().why?.kind === 'permit', BOUND_MS, shown)
     const status = await inProcess(directory, ['status'], 'upstart')
     assert.match(status.out, /upstart hasten 3/)
-    await upstart('hasten 3 --sign operator')
+    const again = await inProcess(directory, 'undo --no-turns --sign author'.split(' '), 'upstart')
+    assert.match(again.error, /is itself a rollback.*upstart hasten 3/)
+    assert.doesNotMatch(await upstart('hasten 3 --sign operator'), /upstart hasten 3/)
     await until('a runs version 3', () => shown().version === 3, BOUND_MS, shown)
   })
 
