@@ -276,7 +276,9 @@ export class PieceRequests {
     })
     this.#bundles.forEach(({ requests }) => {
       requests.forEach((request) => {
-        addRequests(sources, senderOf(request), 1)
+        // A request that is moving away counts for both neighbours, or the slow one would get another request in its place.
+        addRequests(sources, request.from, 1)
+        if (typeof request.move === 'object') addRequests(sources, request.move.to, 1)
       })
     })
     return sources
@@ -331,7 +333,6 @@ export class PieceRequests {
       request.deadline = now + this.#context.limits.pieceTimeoutMs
       next = request.deadline
       this.#withdraw(bundle, index, request.from)
-      addRequests(sources, request.from, -1)
       addRequests(sources, to, 1)
     }
     return next

@@ -7,13 +7,15 @@ import type { Speed } from './response-times.ts'
 
 /** A neighbour is preferred only if it is this many times as fast as another. Smaller differences are mostly chance. */
 const FASTER = 3
+/** A neighbour that is this many times as slow as another adds too little to be worth its uplink. */
+const MUCH_SLOWER = 8
 /** A neighbour that needs less than this for a piece holds nobody back, and relieves the others. */
 const QUICK_MS = 200
 /** A piece is fetched twice only from a neighbour that has sent this many pieces, and that would be this many times as fast. */
 const OVERTAKING_PIECES = 8
 const OVERTAKING_FACTOR = 8
-/** Neighbours with a round trip of up to this time may be behind the same link as this peer. */
-const NEAR_MS = 10
+/** Neighbours with a round trip of up to this time may be behind the same link as this peer. Busy hosts respond late. */
+const NEAR_MS = 50
 
 /** A neighbour that has announced pieces. */
 export interface Source {
@@ -56,7 +58,9 @@ export function preferFast(self: string, missing: PieceSet, sources: readonly So
     // that can send all of them before the slow one has sent one.
     for (const fast of faster) {
       const offered = missing.inAnyOf([fast.pieces])
-      if (finishMs(fast, offered.size) < finishMs(slow, 1)) slow.eligible = slow.eligible.difference(offered)
+      const wouldDelay = finishMs(fast, offered.size) < finishMs(slow, 1)
+      const addsLittle = slow.speed.pieces > 0 && slow.speed.eachMs >= MUCH_SLOWER * fast.speed.eachMs
+      if (wouldDelay || addsLittle) slow.eligible = slow.eligible.difference(offered)
     }
   }
 }

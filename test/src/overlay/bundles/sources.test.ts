@@ -72,6 +72,11 @@ describe('the choice of sources (SPEC O7)', () => {
     assert.ok(ms < COUNT * 50 + 4 * 600, `${ms} ms`)
   })
 
+  it('a much slower neighbour is asked once, also if a busy host needs long for the download', () => {
+    const { asked } = download({ source: { roundTripMs: 20, eachMs: 300 }, till: { roundTripMs: 20, eachMs: 5000 } })
+    assert.equal(asked.filter((peer) => peer === 'till').length, 1)
+  })
+
   it('a neighbour gets no more requests than its queue holds, and a near one gets only a few', () => {
     assert.equal(download({ distant: { roundTripMs: 600, eachMs: 1 } }).mostOutstanding, MAX_WAITING)
     assert.equal(download({ fast }).mostOutstanding, 4)
