@@ -4,11 +4,25 @@
  */
 import type { z } from 'zod'
 
+/** Names the first character that looks like a space or like nothing, as web pages and word processors insert them. */
+export function nameInvisible(text: string): string | undefined {
+  const [found] = /[\u00a0\u2000-\u200b\u202f\u2060\u3000\ufeff]/.exec(text) ?? []
+  if (found === undefined) return undefined
+  const name = '\u00a0\u2007\u202f'.includes(found) ? 'a no-break space' : 'an invisible character'
+  return `${name} (U+${found.charCodeAt(0).toString(16).toUpperCase().padStart(4, '0')})`
+}
+
+/** Returns the remark that follows a quoted value which has such a character, or else an empty string. */
+export function remarkInvisible(text: string): string {
+  const name = nameInvisible(text)
+  return name === undefined ? '' : ` with ${name}`
+}
+
 /** Quotes the beginning of a value for an error message. */
 export const show = (value: unknown): string => {
   if (value === undefined) return 'nothing'
   const text = JSON.stringify(value) ?? String(value)
-  return text.length > 60 ? `${text.slice(0, 57)}…` : text
+  return (text.length > 60 ? `${text.slice(0, 57)}…` : text) + remarkInvisible(text)
 }
 
 /** The location of a field in a file, as a list of field names and list indexes. */

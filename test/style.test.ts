@@ -72,6 +72,7 @@ function findPairedDeclarations(code: string): number[] {
 /** What the sans-IO core may import from outside, and why that is neither I/O, nor a clock, nor entropy. */
 const CORE_MAY_IMPORT: Record<string, { by: string; because: string }> = {
   zod: { by: 'src/', because: 'pure validation' },
+  yaml: { by: 'src/yaml-reader.ts', because: 'pure parsing' },
   'cbor-x': { by: 'src/', because: 'pure encoding' },
   uint8arrays: { by: 'src/', because: 'pure functions of bytes' },
   '@tufjs/models': { by: 'src/trust/', because: 'verifies signed metadata, synchronously' },

@@ -1,8 +1,7 @@
 /** Reads and writes the configuration as a YAML file. JSON files work too, because JSON is valid YAML. */
-import { readFileSync } from 'node:fs'
 import { Document, isNode, type Node, type Pair, type Scalar } from 'yaml'
 import { Refusal } from '../../src/errors.ts'
-import { parseYamlFile, type YamlFile } from '../encoding/yaml-file.ts'
+import { parseYamlFile, readYamlBytes, type YamlFile } from '../encoding/yaml-file.ts'
 import { obstacle } from '../os/system-errors.ts'
 import { hideUrl, refuseToWriteUrl } from './notify-target.ts'
 import { type Configuration, FIELDS, type Kind, type Sources } from './settings.ts'
@@ -17,14 +16,11 @@ const TEXT_FIELDS = new Set<string>(
 
 /** Reads a configuration file. @throws Refusal `Usage`, with the line and column of the error. */
 export function readFile(path: string): ConfigurationFile {
-  let bytes: Buffer
-  try {
-    bytes = readFileSync(path)
-  } catch (error) {
+  const bytes = readYamlBytes(path, (error) => {
     throw new Refusal('Usage', `--config ${path}: cannot be read: ${obstacle(error)}`, {
       fix: 'specify the path of a YAML file'
     })
-  }
+  })
   return parseFile(path, bytes)
 }
 

@@ -7,6 +7,7 @@ import { parseArgs } from 'node:util'
 import type { z } from 'zod'
 import { didYouMean, nearest } from '../../src/did-you-mean.ts'
 import { partsOfIssue, Refusal } from '../../src/errors.ts'
+import { remarkInvisible } from '../../src/field-issues.ts'
 import { checkWritable, listConfiguredPaths } from '../host/volumes/own-directories.ts'
 import type { ConfigurationFile } from './configuration-file.ts'
 import { plainVariables, withoutQuotes } from './environment.ts'
@@ -235,7 +236,8 @@ function valueAt(value: unknown, path: readonly PropertyKey[]): string {
   return typeof found !== 'string' && typeof found !== 'number' ? '' : `${oneWord(String(found)).slice(0, 140)}: `
 }
 
-const oneWord = (text: string): string => (text === '' || /\s/.test(text) ? JSON.stringify(text) : text)
+const oneWord = (text: string): string =>
+  (text === '' || /\s/.test(text) ? JSON.stringify(text) : text) + remarkInvisible(text)
 
 /** The line width of the help text, and the width of its first column. */
 const LINE = 120

@@ -36,6 +36,7 @@ type OnStarted = Parameters<DaemonProgram['runDaemon']>[1]
 async function main(args: string[], onStarted: OnStarted): Promise<void> {
   const { readConfiguration, usage } = await import('../config/configuration-loader.ts')
   const request = await readConfiguration(args, process.env)
+  if ('read' in request) for (const one of request.read?.warnings ?? []) process.stderr.write(`warning: ${one}\n`)
   switch (request.action) {
     case 'help':
       return await print(usage())

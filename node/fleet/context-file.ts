@@ -4,7 +4,6 @@
  * start with `~/` for the home directory of whoever runs the command.
  */
 import { existsSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import { dirname, join, relative, resolve } from 'node:path'
 import { Document } from 'yaml'
@@ -12,7 +11,7 @@ import { z } from 'zod'
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
 import { peerNameSchema } from '../../src/names.ts'
-import { parseYamlFile, type YamlFile } from '../encoding/yaml-file.ts'
+import { parseYamlFile, readYamlBytes, type YamlFile } from '../encoding/yaml-file.ts'
 import { writeWhole } from '../files/whole-file.ts'
 import { unreadable } from '../os/system-errors.ts'
 
@@ -176,7 +175,7 @@ export class FleetContext {
 }
 
 async function parseFile(file: string): Promise<{ document: Document; fields: ContextFields }> {
-  const bytes = await readFile(file).catch(unreadable(file, 'specify the file that "upstart fleet new" wrote'))
+  const bytes = readYamlBytes(file, unreadable(file, 'specify the file that "upstart fleet new" wrote'))
   const malformed = (problem: string, fix = 'correct the file'): Refusal =>
     new Refusal('Malformed', problem, { fix: `${fix}, or ignore it with --context none` })
   const read = attempt(() => parseYamlFile(file, bytes, { flag: '', example: 'name: shop', isText: () => true }))

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { Command, CommanderError, InvalidArgumentError } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { formatCommand, upstart } from '../../src/remedy.ts'
+import { describeThousands } from '../../src/yaml-reader.ts'
 import { checkSwept, prepareReport, writeReport, writeSweepPlot } from '../report/report-files.ts'
 import { formatBriefing } from '../runs/briefing.ts'
 import { availableMemory, checkResources } from '../runs/estimate.ts'
@@ -38,6 +39,8 @@ interface Options extends PlanOptions {
 }
 
 export const whole = (text: string): number => {
+  const thousands = describeThousands(text)
+  if (thousands !== undefined) throw new InvalidArgumentError(thousands)
   const number = Number(text)
   if (!Number.isSafeInteger(number) || number < 0) throw new InvalidArgumentError('expected a whole number')
   return number

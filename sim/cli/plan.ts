@@ -266,6 +266,7 @@ export async function planRuns(scenario: string | undefined, options: PlanOption
     const columns = enclosed.inventory?.labels ?? []
     const inventory = enclosed.inventory ?? {}
     const limits = [
+      ...loaded.text.warnings,
       ...limitNotes(compiled, loaded.text.plain),
       ...numberNotes(loaded, compiled),
       ...versionNotes(inventory, compiled),

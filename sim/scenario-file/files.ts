@@ -10,6 +10,7 @@ import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { FieldError, type FieldPath } from '../../src/field-issues.ts'
 import { decodeVersion } from '../../src/upgrade/version-facts.ts'
+import { MAX_YAML_BYTES, OVERSIZE } from '../../src/yaml-reader.ts'
 import type { Enclosed, RealRehearsal } from './attachments.ts'
 import { malformed, parseJson, readPrefix } from './input-files.ts'
 import { groupSizes, type PeerList, parseInventory } from './inventory.ts'
@@ -21,7 +22,7 @@ import { normalText } from './table.ts'
 import { readUpgrade } from './upgrade-file.ts'
 import { type Override, parseOverride, ScenarioText } from './yaml-parser.ts'
 
-const MAX_SCENARIO_BYTES = 4 * 1024 * 1024
+const MAX_REHEARSAL_BYTES = 4 * 1024 * 1024
 const MAX_INVENTORY_BYTES = 256 * 1024 * 1024
 
 /** The two possible locations of the built-in scenarios: in the source tree, and as seen from a build. */
@@ -162,10 +163,14 @@ async function readScenario(named: string): Promise<Written> {
     const text = await readFile(new URL(`${named}.yaml`, folder), 'utf8')
     return { name: named, text, folder: process.cwd(), own: fileURLToPath(folder) }
   }
-  const bytes = await readPrefix(named, MAX_SCENARIO_BYTES, 'specify a scenario file')
-  if (bytes.length === MAX_SCENARIO_BYTES)
-    throw new Refusal('Oversize', `${named}: a scenario file must be smaller than ${MAX_SCENARIO_BYTES} bytes`)
-  return { name: basename(named, extname(named)), text: normalText(named, bytes), folder: dirname(resolve(named)) }
+  const text = await readYamlText(named, 'specify a scenario file')
+  return { name: basename(named, extname(named)), text, folder: dirname(resolve(named)) }
+}
+
+async function readYamlText(path: string, fix: string): Promise<string> {
+  const bytes = await readPrefix(path, MAX_YAML_BYTES + 1, fix)
+  if (bytes.length > MAX_YAML_BYTES) throw new Refusal('Oversize', `${path}: ${OVERSIZE.problem}`, { fix })
+  return normalText(path, bytes)
 }
 
 /** A schedule for --compare. If it comes from an upgrade file, `code` has the modules of its custom conditions. */
@@ -185,8 +190,8 @@ export async function loadSchedule(written: string): Promise<ComparedSchedule> {
     return { schedule, code: real.code, ...(isOfApplication(real) && real.version > 1 && { file }) }
   }
   if (!/\.ya?ml$/.test(written)) return { schedule: parseOverride('--compare', 'schedule', written).value }
-  const bytes = await readPrefix(written, MAX_SCENARIO_BYTES, 'specify a file that contains a schedule')
-  return { schedule: new ScenarioText(written, normalText(written, bytes)).plain }
+  const text = await readYamlText(written, 'specify a file that contains a schedule')
+  return { schedule: new ScenarioText(written, text).plain }
 }
 
 /** The part of the output of `upstart rehearse --json` that is used here. */
@@ -197,7 +202,7 @@ const rehearsalSchema = z.object({
 
 async function readRehearsal(path: string): Promise<RealRehearsal> {
   const fix = 'specify a file with the output of "upstart rehearse … --json"'
-  const text = normalText(path, await readPrefix(path, MAX_SCENARIO_BYTES, fix))
+  const text = normalText(path, await readPrefix(path, MAX_REHEARSAL_BYTES, fix))
   const parsed = rehearsalSchema.safeParse(parseJson(path, text, fix))
   if (!parsed.success) throw malformed(path, 'not the output of a rehearsal', fix)
   const { ok, objects } = parsed.data

@@ -34,8 +34,8 @@ export function fields<Shape extends z.core.$ZodLooseShape>(shape: Shape) {
   return z.strictObject(shape, {
     error: (issue) =>
       issue.code === 'unrecognized_keys'
-        ? `there is no field "${issue.keys[0]}" here${meantAmong(issue.keys[0]!, names)}`
-        : `expected a map of "name: value" fields${names.length > MAX_LISTED ? '' : `; the valid fields are ${names.join(', ')}`}`
+        ? `there is no field ${show(issue.keys[0])} here${meantAmong(issue.keys[0]!, names)}`
+        : `${typeof issue.input === 'string' ? `${show(issue.input)} is not valid; ` : ''}expected a map of "name: value" fields${names.length > MAX_LISTED ? '' : `; the valid fields are ${names.join(', ')}`}`
   })
 }
 

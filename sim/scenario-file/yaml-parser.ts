@@ -1,15 +1,8 @@
 /** Parses and validates the YAML of a scenario. Errors give the line, column and field, and say what to write instead. */
-import {
-  isMap,
-  isScalar,
-  isSeq,
-  LineCounter,
-  parseDocument,
-  parse as parseYaml,
-  type Document as YamlDocument
-} from 'yaml'
+import { isScalar } from 'yaml'
 import { Refusal } from '../../src/errors.ts'
 import { deepest, describeIssue } from '../../src/field-issues.ts'
+import { describeThousands, YamlText } from '../../src/yaml-reader.ts'
 import { malformed } from './input-files.ts'
 import { type Document, documentSchema } from './schema.ts'
 
@@ -19,12 +12,7 @@ export interface Override {
   option: string
   path: string
   value: unknown
-}
-
-/** Messages for the most common YAML mistakes, by the parser's error code. */
-const FIXES: Readonly<Record<string, string>> = {
-  DUPLICATE_KEY: 'this field is set twice; remove the duplicate',
-  TAB_AS_INDENT: 'YAML does not allow tabs for indentation; use spaces'
+  warnings?: string[]
 }
 
 /**
@@ -32,30 +20,17 @@ const FIXES: Readonly<Record<string, string>> = {
  * the line or the option that set a field.
  */
 export class ScenarioText {
-  readonly #name: string
-  readonly #yaml: YamlDocument.Parsed
-  readonly #lines = new LineCounter()
+  readonly #yaml: YamlText
   readonly #overrides: readonly Override[]
   readonly plain: unknown
+  readonly warnings: string[]
 
   /** @throws Refusal Malformed if the text is not valid YAML */
   constructor(name: string, text: string, overrides: readonly Override[] = []) {
-    this.#name = name
-    // Normalise line endings, because the parser does not recognise a lone carriage return.
-    this.#yaml = parseDocument(text.replaceAll(/\r\n?/g, '\n'), {
-      lineCounter: this.#lines,
-      prettyErrors: false,
-      uniqueKeys: true
-    })
-    const [error] = this.#yaml.errors
-    if (error !== undefined) {
-      const { line, col } = this.#lines.linePos(error.pos[0])
-      const fix =
-        FIXES[error.code] ?? `${error.message.split('\n')[0]}; correct the text at this position, or put it in quotes`
-      throw malformed(name, `line ${line}, column ${col}: ${fix}`)
-    }
-    // Limit aliases, because a document of a few lines could otherwise expand to gigabytes.
-    const plain: unknown = this.#yaml.toJS({ maxAliasCount: 100 }) ?? {}
+    const formatPlace = (line: number, column: number): string => `${name}: line ${line}, column ${column}`
+    this.#yaml = new YamlText(text, { code: 'Malformed', formatPlace })
+    this.warnings = [this.#yaml, ...overrides].flatMap(({ warnings = [] }) => warnings)
+    const plain: unknown = this.#yaml.value ?? {}
     nameInventory(plain)
     this.#overrides = overrides.map((one) => {
       const isFile = one.path === 'peers' && typeof one.value === 'string' && !isNumber(one.value)
@@ -71,6 +46,12 @@ export class ScenarioText {
 
   /** @throws Refusal Malformed */
   document(): Document {
+    // Elsewhere this gets a warning, but nobody who writes "peers: 10.000" has a use for a run with ten peers.
+    const peers = this.#yaml.document.get('peers', true)
+    const inFile = isScalar(peers) ? describeThousands(peers.source ?? '') : undefined
+    const option = this.#overrides.find(({ path }) => path === 'peers')?.option
+    const problem = option === undefined ? inFile : describeThousands(option.split('=').at(-1)!)
+    if (problem !== undefined) throw this.refusal(['peers'], problem)
     const parsed = documentSchema.safeParse(this.plain, { error: describeIssue })
     if (parsed.success) return parsed.data
     const { path, message } = deepest(parsed.error.issues)
@@ -85,30 +66,12 @@ export class ScenarioText {
   refusal(path: readonly (string | number)[], message: string): Refusal {
     const field = path.join('.')
     // If the field is not in the file, an option that sets one of its children may have created it.
-    const isWritten = this.#yaml.hasIn(path)
+    const isWritten = this.#yaml.document.hasIn(path)
     const override = this.#overrides.findLast(
       ({ path: own }) => field === own || field.startsWith(`${own}.`) || (!isWritten && own.startsWith(`${field}.`))
     )
-    const where = override?.option ?? `${this.#name}: ${this.#position(path)}`
+    const where = override?.option ?? this.#yaml.placeAt(this.#yaml.findOffset(path) ?? 0)
     return malformed(where, `${field === '' ? 'the scenario' : field}: ${message}`)
-  }
-
-  /** Returns the line and column of a field, or of its nearest ancestor that appears in the file. */
-  #position(path: readonly (string | number)[]): string {
-    let node: unknown = this.#yaml.contents
-    let at = rangeOf(node) ?? 0
-    for (const step of path) {
-      if (isMap(node)) {
-        const pair = node.items.find(({ key }) => isScalar(key) && String(key.value) === String(step))
-        at = rangeOf(pair?.key) ?? at
-        node = pair?.value
-      } else {
-        node = isSeq(node) ? node.items[Number(step)] : undefined
-        at = rangeOf(node) ?? at
-      }
-    }
-    const { line, col } = this.#lines.linePos(at)
-    return `line ${Math.max(1, line)}, column ${Math.max(1, col)}`
   }
 }
 
@@ -122,8 +85,6 @@ function nameInventory(plain: unknown): void {
   map['inventory'] = map['peers']
   delete map['peers']
 }
-
-const rangeOf = (node: unknown): number | undefined => (node as { range?: [number] } | undefined)?.range?.[0]
 
 /** Sets a field and returns its path. The segment `last` means the last item of a list, and is replaced by that item's index. */
 function set(plain: unknown, { option, path, value }: Override): string {
@@ -154,11 +115,6 @@ function set(plain: unknown, { option, path, value }: Override): string {
 /** Creates an override from the `key=value` of --set or --sweep. The value is parsed as YAML. @throws Refusal Usage */
 export function parseOverride(flag: string, path: string, text: string): Override {
   const option = `${flag} ${path}=${text}`
-  try {
-    return { option, path, value: parseYaml(text) as unknown }
-  } catch (error) {
-    throw new Refusal('Usage', `${option}: the value is not YAML (${(error as Error).message.split('\n')[0]})`, {
-      fix: 'put the value in quotes'
-    })
-  }
+  const { value, warnings } = new YamlText(text, { code: 'Usage', formatPlace: () => option })
+  return { option, path, value, warnings }
 }

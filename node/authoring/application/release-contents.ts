@@ -100,6 +100,6 @@ export async function buildContents(
   const description = describe(commit, hasUncommitted, sha256)
   const recent = commit && (await describeRecentChanges(checkout!, commit.hash))
   const forSuccessor = { initial: initial.record, recent }
-  const notes = [...shipped.notes, ...initial.notes, ...checkAssets(service, shipped.files)]
+  const notes = [...service.warnings, ...shipped.notes, ...initial.notes, ...checkAssets(service, shipped.files)]
   return { files, sha256, checkout, commit, hasUncommitted, forSuccessor, description, notes }
 }

@@ -4,7 +4,6 @@
  */
 
 import { existsSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
 import { basename, dirname, isAbsolute, join, normalize, resolve } from 'node:path'
 import { isScalar, isSeq, visit } from 'yaml'
 import { z } from 'zod'
@@ -29,7 +28,7 @@ import { filePathSchema, needsSchema } from '../../../src/upgrade/permissions.ts
 import { objectProgramSchema } from '../../../src/upgrade/program.ts'
 import { variableNameSchema } from '../../../src/upgrade/program-fields.ts'
 import { writtenScheduleSchema } from '../../../src/upgrade/written-schedule.ts'
-import { parseYamlFile, type YamlFile } from '../../encoding/yaml-file.ts'
+import { parseYamlFile, readYamlBytes, type YamlFile } from '../../encoding/yaml-file.ts'
 import { unreadable } from '../../os/system-errors.ts'
 import { SYSTEM } from '../pack/programs/file-trees.ts'
 
@@ -351,6 +350,8 @@ export interface ServiceFile {
   settings: ServiceSettings
   /** Returns the file, line and column of a key, for error messages. */
   placeOf(key: keyof ServiceSettings): string
+  /** The values that YAML probably reads differently than their author meant. */
+  warnings: string[]
 }
 
 const listServiceFiles = (directory: string): string[] =>
@@ -413,7 +414,7 @@ export function parseServiceFile(path: string, bytes: Buffer): ServiceFile {
   const read = attempt(() => parseYamlFile(path, bytes, format))
   if (read instanceof Refusal)
     throw new Refusal('Malformed', read.problem, {
-      fix: read.fix ?? 'correct the YAML, and put a value that contains ": " or begins with a symbol in quotes'
+      fix: read.fix ?? 'correct the YAML'
     })
   checkScalars(read)
   // A key without a value counts as absent, as when all entries of a list are commented out.
@@ -422,7 +423,13 @@ export function parseServiceFile(path: string, bytes: Buffer): ServiceFile {
   )
   const parsed = serviceSchema.safeParse(Object.fromEntries(given), { error: describeIssue })
   if (parsed.success)
-    return { path, directory: resolve(dirname(path)), settings: parsed.data, placeOf: (key) => read.placeOf([key]) }
+    return {
+      path,
+      directory: resolve(dirname(path)),
+      settings: parsed.data,
+      placeOf: (key) => read.placeOf([key]),
+      warnings: read.warnings
+    }
   const { path: keys, ...issue } = deepest(parsed.error.issues)
   const { problem, fix } = partsOfIssue(issue)
   const name = keys.filter((key) => typeof key === 'string').join('.')
@@ -434,5 +441,5 @@ export function parseServiceFile(path: string, bytes: Buffer): ServiceFile {
 }
 
 export async function readServiceFile(path: string): Promise<ServiceFile> {
-  return parseServiceFile(path, await readFile(path).catch(unreadable(path, 'write it with "upstart init --app"')))
+  return parseServiceFile(path, readYamlBytes(path, unreadable(path, 'write it with "upstart init --app"')))
 }

@@ -28,7 +28,7 @@ If none of these sources sets the data directory or the root, the peer reads \`U
 - Write a duration with one of the units \`ms\`, \`s\`, \`m\`, \`h\`, \`d\` and \`w\`. A number without a unit means milliseconds.
 - Paths are relative to the working directory. The peer does not expand \`~\`.
 - A string may look like a number. For example, \`name: 0123\` keeps its leading zero.
-- The file must be encoded in UTF-8 or UTF-16.
+- The file must keep to the [limits for YAML files](concepts.md#yaml-files).
 - \`upstart-peer --config FILE --print-config\` prints the effective settings, with the source of each value.
 - \`--write-config FILE\` writes only the settings that you have given. It leaves out the defaults, because another release may have different defaults, or may reject a setting that it does not know.
 - If a name is unknown or a value is invalid, the peer does not start. It prints one line with the location of the mistake and the fix.

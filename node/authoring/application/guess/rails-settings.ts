@@ -1,6 +1,7 @@
 /** Reads the databases and the upload directories of a Rails project from its YAML files, without running their ERB. */
-import { parseDocument } from 'yaml'
 import { z } from 'zod'
+import { attempt, Refusal } from '../../../../src/errors.ts'
+import { YamlText } from '../../../../src/yaml-reader.ts'
 import { keepDatabases, keepPaths, parseDatabaseUrl, toServer, UNKNOWN_DATABASE } from './databases.ts'
 import type { Database, Findings } from './findings.ts'
 import type { Project } from './project.ts'
@@ -49,14 +50,12 @@ function readYaml(project: Project, path: string): Record<string, unknown> {
     project.noteUnread(path, 'it has Ruby statements')
     return {}
   }
-  const document = parseDocument(text, { merge: true, uniqueKeys: false })
-  try {
-    if (document.errors.length > 0) throw document.errors[0]
-    return mappingSchema.parse(document.toJS())
-  } catch (error) {
-    project.noteUnread(path, (error as Error).message.replace(/:?\n.*/s, ''))
-    return {}
-  }
+  const read = attempt(
+    () => new YamlText(text, { code: 'Malformed', formatPlace: (line) => `line ${line}`, isRuby: true })
+  )
+  if (!(read instanceof Refusal)) return mappingSchema.parse(read.value)
+  project.noteUnread(path, read.problem)
+  return {}
 }
 
 function toDatabase(settings: Record<string, unknown>): Database {

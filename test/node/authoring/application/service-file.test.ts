@@ -198,7 +198,7 @@ schedule: { canary: { count: 1, soak: 10m } }
     ['a path as the health command', `${MINIMAL}health: /up`, /health: this key takes a command/, /healthPath/],
     ['a misspelt schedule', `${MINIMAL}schedule: manul`, /:4:1: schedule: there is no condition/, /mean manual/],
     ['invalid YAML', `${MINIMAL}build: echo a: b`, /^upstart-service.yaml:4:\d+: /, /quotes/],
-    ['a repeated key', `${MINIMAL}hosts: each`, /:4:1: .*unique/, /correct the YAML/],
+    ['a repeated key', `${MINIMAL}hosts: each`, /:4:1: .*unique/, /remove one/],
     ['a list as a block', `${MINIMAL}data: |\n  a.json\n  up`, /:4:1: data: .* one entry/, /\[a.json, up\]/],
     ['a list without dashes', `${MINIMAL}data:\n  a.json\n  up`, /:4:1: data: .* one entry/, /\[a.json, up\]/],
     ['a name with a space', `${MINIMAL}data: My Uploads`, /:4:1: data: /, /\[My, Uploads\], or \["My Uploads"\]/],
@@ -210,7 +210,12 @@ schedule: { canary: { count: 1, soak: 10m } }
     ['two entries after one dash', `${MINIMAL}data:\n  - a, b`, /:5:5: "a, b" would be one entry/, /own line/],
     ['an unquoted wildcard', `${MINIMAL}exclude:\n  - *.md`, /:5:5: YAML reads \*.md as an alias/, /quotes/],
     ['a circular alias', `${MINIMAL}data: &a [*a]`, /:4:11: the alias/, /quotes/],
-    ['endless aliases', `${MINIMAL}a: &a [x]\nb: [${'*a,'.repeat(200)}]`, /:1:1: .*too many aliases/, /values/],
+    [
+      'endless aliases',
+      `${MINIMAL}a: &a ${'x'.repeat(30_000)}\nb: [${'*a,'.repeat(200)}]`,
+      /:1:1: .*too many aliases/,
+      /values/
+    ],
     ['an unquoted negation', `${MINIMAL}health: ! grep -q down state`, /:4:11: YAML reads ! as a tag/, /quotes/],
     ['an unquoted template', `${MINIMAL}variables:\n  A: {{a}}`, /:5:7: YAML reads these brackets/, /quotes/],
     ['a second document', `${MINIMAL}---\nname: B`, /:4:1: a second document/, /remove this line/],
