@@ -14,6 +14,8 @@ export interface CensusError {
   rmsError: number
   /** The number of sampled peers that had an estimate. */
   readings: number
+  /** Whether the schedule of a sampled peer has read its estimate. Absent from results that earlier releases wrote. */
+  isRead?: boolean
 }
 
 /** Returns the error, or undefined if no peer has an estimate or no peer runs the version. */
@@ -28,12 +30,14 @@ export function censusError(
   const truth = machines.filter(runs).length
   const step = Math.ceil(machines.length / SAMPLE)
   const squares: number[] = []
+  let isRead = false
   for (let node = 0; node < machines.length; node += step) {
     const { up, peer, nowMs } = machines[node]!
+    isRead ||= (peer?.census?.reads ?? 0) > 0
     const reading = up ? peer?.census?.read(entry, object, nowMs) : undefined
     if (reading !== undefined) squares.push(((reading.reached - truth) / truth) ** 2)
   }
   if (truth === 0 || squares.length === 0) return undefined
   const mean = sum(squares) / squares.length
-  return { rmsError: roundTo(Math.sqrt(mean), 4), readings: squares.length }
+  return { rmsError: roundTo(Math.sqrt(mean), 4), readings: squares.length, isRead }
 }

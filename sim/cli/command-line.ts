@@ -6,10 +6,10 @@ import { formatCommand, upstart } from '../../src/remedy.ts'
 import { describeThousands } from '../../src/yaml-reader.ts'
 import { checkSwept, prepareReport, writeReport, writeSweepPlot } from '../report/report-files.ts'
 import { formatBriefing } from '../runs/briefing.ts'
+import { formatComparison } from '../runs/comparison.ts'
 import { availableMemory, checkResources } from '../runs/estimate.ts'
 import { readCommit } from '../runs/git-commit.ts'
-import { formatComparison } from '../runs/measure-table.ts'
-import { hasFailed, NO_CURVES, type Run } from '../runs/outcome.ts'
+import { hasFailed, NO_CURVES, type Outcome, type Run } from '../runs/outcome.ts'
 import { performAll } from '../runs/parallel-runs.ts'
 import { correctedByPilot } from '../runs/pilot.ts'
 import { createProgressDisplay, createProgressLog, PILOT } from '../runs/progress.ts'
@@ -34,6 +34,7 @@ interface Options extends PlanOptions {
   json: boolean
   out?: string
   brief: boolean
+  details: boolean
   require: Requirement[]
   plot: string[]
 }
@@ -142,6 +143,7 @@ function addResultOptions(program: Command): void {
       append(measureIn),
       []
     )
+    .option('--details', 'if there are several runs, print each of them, and every measure', false)
     .option('--brief', 'print a short summary of the roll-out, its timing and its risks', false)
     .option(
       '--json',
@@ -266,7 +268,7 @@ async function runAll(
       // Curves use a lot of memory, and only the HTML report needs them.
       runs.push(options.out === undefined ? { outcome: run.outcome, curves: NO_CURVES } : run)
       if (options.json) streams.out(`${JSON.stringify(run.outcome)}\n`)
-      else if (tasks.length <= MAX_SUMMARIES || hasFailed(run.outcome)) {
+      else if (isPrinted(run.outcome, tasks.length, options)) {
         display.done()
         streams.out(options.brief ? `${formatBriefing(run.outcome).join('\n')}\n` : formatSummary(run.outcome))
       }
@@ -283,10 +285,17 @@ async function runAll(
 /** If there are more runs than this, only the failed runs are printed individually. */
 const MAX_SUMMARIES = 24
 
+/** Whether a run is printed in addition to the table, which cannot say why a roll-out has not finished. */
+function isPrinted(outcome: Outcome, runs: number, { brief, details }: Options): boolean {
+  if (runs === 1 || details) return true
+  if (hasFailed(outcome)) return true
+  return runs <= MAX_SUMMARIES && (brief || outcome.outcome !== 'finished')
+}
+
 /** Writes the report and the statistics. Returns true if any run failed or missed a `--require` condition. */
 async function conclude(
   runs: Run[],
-  { json, out, require, plot }: Options,
+  { json, out, require, plot, details }: Options,
   about: { description: string; command: string },
   streams: Streams
 ): Promise<boolean> {
@@ -297,9 +306,8 @@ async function conclude(
     if (!json) streams.out(`${path}\n`)
   }
   if (outcomes.length > 1) {
-    const summaries = summarize(outcomes)
-    if (json) streams.out(`${JSON.stringify({ runs: outcomes.length, summaries })}\n`)
-    else streams.out(`${formatComparison(summaries)}\n`)
+    if (json) streams.out(`${JSON.stringify({ runs: outcomes.length, summaries: summarize(outcomes) })}\n`)
+    else streams.out(`${formatComparison(outcomes, plot, details)}\n`)
   }
   if (out !== undefined && !json) streams.out(`${join(out, 'report.html')}\n`)
   const unmet = outcomes.flatMap((one) =>

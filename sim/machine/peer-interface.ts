@@ -28,7 +28,10 @@ export interface SimulatedPeer {
   readonly versionVector?: VersionVector
   readonly objects?: ReadonlyMap<string, { readonly decision: { readonly isWaitTimed: boolean } }>
   readonly neighbours?: { all(): Iterable<string>; has(peer: string): boolean }
-  readonly census?: { read(entry: Entry, object: string, now: number): CensusReading | undefined }
+  readonly census?: {
+    readonly reads: number
+    read(entry: Entry, object: string, now: number): CensusReading | undefined
+  }
   readonly membership?: { readonly passive: { readonly size: number; peers(): Iterable<string> } }
 }
 export type MakePeer = (init: PeerInit, authority: Authority, snapshot: ReadonlyMap<string, unknown>) => SimulatedPeer

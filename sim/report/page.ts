@@ -2,9 +2,10 @@
 
 import { formatCount } from '../../src/format.ts'
 import { formatOutline, formatTitle } from '../runs/briefing.ts'
+import { listSharedAssumptions } from '../runs/comparison.ts'
 import { isKnownCommit } from '../runs/git-commit.ts'
-import { type MeasureRow, tabulate } from '../runs/measure-table.ts'
-import { isTimeOver, type Outcome, type Run } from '../runs/outcome.ts'
+import { type MeasureRow, SPREAD_NOTE, tabulate } from '../runs/measure-table.ts'
+import { isTimeOver, type Run } from '../runs/outcome.ts'
 import { formatVariant, summarize } from '../runs/statistics.ts'
 import { formatFigures, formatFindings, formatResult } from '../runs/terminal.ts'
 import { buildPlots, comparisons, medianRuns } from './report-plots.ts'
@@ -23,7 +24,7 @@ code { white-space: nowrap; } .said code { display: block; white-space: pre-wrap
 @media (max-width: 600px) { body { padding: 12px 8px; } figure { padding: 4px; } ul { padding-left: 20px; } }
 table { border-collapse: collapse; background: #fff; font-variant-numeric: tabular-nums; }
 th, td { border: 1px solid #ddd; padding: 3px 10px; text-align: right; } th:first-child, td:first-child { text-align: left; }
-.bad { color: #a40000; font-weight: 600; } pre { background: #fff; border: 1px solid #ddd; padding: 8px; overflow-x: auto; font-size: 12px; }
+.bad { color: #a40000; font-weight: 600; } pre { background: #fff; border: 1px solid #ddd; padding: 8px; overflow: auto; max-height: 10em; font-size: 12px; }
 `
 
 const figure = (plot: Plot): string =>
@@ -32,12 +33,6 @@ export const gallery = (plots: readonly Plot[]): string => `<div class="plots">$
 
 const cellsOf = (cells: readonly string[], tag = 'td'): string =>
   cells.map((one) => `<${tag}>${escapeXml(one)}</${tag}>`).join('')
-
-/** Says how the runs of a variant ended, for example "finished", or "8 finished, 2 halted". */
-function describeEnds(outcomes: readonly Outcome[]): string {
-  const ends = Map.groupBy(outcomes, ({ outcome }) => outcome ?? 'not recorded')
-  return [...ends].map(([end, { length }]) => (outcomes.length === 1 ? end : `${length} ${end}`)).join(', ')
-}
 
 /** Renders the table of the first section of measures, and the table of the other sections. Each variant has a column. */
 function renderTables(runs: readonly Run[]): { summary: string; details: string } {
@@ -48,7 +43,7 @@ function renderTables(runs: readonly Run[]): { summary: string; details: string 
   const row = ({ measure, name, cells }: MeasureRow): string =>
     `<tr><td title="${escapeXml(measure)}">${escapeXml(name)}</td>${cellsOf(cells.map((one) => one ?? 'not measured'))}</tr>`
   const table = (rows: readonly string[]): string => `<div class="wide"><table>${rows.join('\n')}</table></div>`
-  const ends = variants.map((variant) => describeEnds(outcomes.filter((one) => formatVariant(one.variant) === variant)))
+  const ends = summaries.map(({ result }) => result)
   const [first, ...others] = tabulate(summaries)
   return {
     summary: table([head(''), `<tr>${cellsOf(['Result', ...ends])}</tr>`, ...first!.rows.map(row)]),
@@ -89,38 +84,47 @@ export interface Report {
 
 export function renderReport(runs: readonly Run[], description: string, command: string): Report {
   const { commit } = runs[0]!.outcome
-  const title = formatTitle(runs.map(({ outcome }) => outcome))
+  const outcomes = runs.map(({ outcome }) => outcome)
+  const title = formatTitle(outcomes)
+  const assumed = listSharedAssumptions(outcomes)
+  const isOwn = (line: string): boolean => !assumed.some((one) => line.endsWith(one))
   const origin = isKnownCommit(commit) ? `; simulator at commit ${commit}` : ''
   const compared = comparisons(runs)
   const single = medianRuns(runs)
   const plots: Record<string, string> = Object.fromEntries(compared.map((plot) => [plot.name, renderSvg(plot)]))
   const titleOf = ({ outcome }: Run): string => (single.length > 1 ? formatVariant(outcome.variant) : 'The run')
+  const drawn = single.map(buildPlots)
+  const leading = [...compared, ...drawn.flat()].slice(0, 2)
+  const section = (heading: string, all: readonly Plot[]): string => {
+    const rest = all.filter((plot) => !leading.includes(plot))
+    return rest.length === 0 ? '' : `<h2>${escapeXml(heading)}</h2>${gallery(rest)}`
+  }
   const galleries = single.map((run, index) => {
-    const drawn = buildPlots(run)
     const prefix = single.length > 1 ? `${index + 1}-` : ''
-    for (const plot of drawn) plots[`${prefix}${plot.name}`] = renderSvg(plot)
-    return drawn.length === 0 ? '' : `<h2>${escapeXml(titleOf(run))} in charts</h2>${gallery(drawn)}`
+    for (const plot of drawn[index]!) plots[`${prefix}${plot.name}`] = renderSvg(plot)
+    return section(`${titleOf(run)} in charts`, drawn[index]!)
   })
   const findings = single.map((run) => {
     const { seed, peers, trace } = run.outcome
     const said = `Seed ${seed}, ${formatCount(peers, 'peer')}, trace ${trace}${runs.length > single.length ? '; this is the median run across all seeds' : ''}.`
     const figures = renderList([formatResult(run.outcome), ...formatFigures(run.outcome)])
     const brief = `<p>${formatOutline(run.outcome).map(escapeXml).join('<br>')}</p>`
-    const told = `${renderList(formatFindings(run.outcome))}<details><summary>The figures of this run in detail</summary>${figures}</details>`
+    const told = `${renderList(formatFindings(run.outcome).filter(isOwn))}<details><summary>The figures of this run in detail</summary>${figures}</details>`
     return `<h2>${escapeXml(titleOf(run))}</h2><p class="dim">${escapeXml(said)}</p>${brief}${told}`
   })
   const { summary, details } = renderTables(runs)
-  const spread =
-    runs.length > single.length ? ' Two figures in a cell are the median and the 95th percentile of the runs.' : ''
+  const spread = runs.length > single.length ? ` ${SPREAD_NOTE}` : ''
   const body = `<h1>${escapeXml(title)}</h1>
 <p>${escapeXml(description)}</p>
 <p class="dim said">${formatCount(runs.length, 'simulated run')}${origin} <code>${escapeXml(command)}</code></p>
 ${troubles(runs)}
+${gallery(leading)}
 ${renderWarnings(runs)}
 <h2>Summary</h2><p class="dim">Times count from the injection of the last upgrade, and cover the peers that got that far.${spread}</p>
 ${summary}
+${assumed.length === 0 ? '' : `<h2>Assumptions</h2>${renderList(assumed)}`}
+${section('Comparison', compared)}
 ${findings.join('\n')}
-${compared.length === 0 ? '' : `<h2>Comparison</h2>${gallery(compared)}`}
 ${galleries.join('\n')}
 <h2>Measurements</h2><p class="dim">A round is the mean time that a broadcast takes for one hop. Point at a name to see what <code>--require</code> calls it.</p>
 ${details}`

@@ -302,13 +302,13 @@ export function comparisons(runs: readonly Run[]): Plot[] {
   })
   return [
     plot('upgraded', 'Upgraded', 'The percentage of peers that serve the last upgrade.', reached('upgraded')),
+    plot('down', 'Down', 'The number of peers that are down for any reason.', down, { label: 'peers' }),
     plot(
       'fetched',
       'Fetched',
       'The percentage of peers that have downloaded the bundle of the last upgrade.',
       reached('fetched')
     ),
-    plot('informed', 'Informed', 'The percentage of peers that have learned of the last upgrade.', reached('informed')),
-    plot('down', 'Down', 'The number of peers that are down for any reason.', down, { label: 'peers' })
+    plot('informed', 'Informed', 'The percentage of peers that have learned of the last upgrade.', reached('informed'))
   ]
 }

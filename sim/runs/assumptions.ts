@@ -2,7 +2,7 @@
 
 import { namesPeers } from '../../src/schedule/selected-peers.ts'
 import { decodeVersion } from '../../src/upgrade/version-facts.ts'
-import { formatElapsed } from '../format.ts'
+import { formatBandwidth, formatElapsed } from '../format.ts'
 import { realVersion } from '../names.ts'
 import { listServiceHosts } from '../network/service-hosts.ts'
 import { isRehearsed, isUpgrade, type Scenario } from '../scenario.ts'
@@ -41,10 +41,31 @@ export function listAssumptions(scenario: Scenario): string[] {
   const found = perSecond > 0 ? [describeCalledVersion(scenario), waiting] : []
   const hosts = listServiceHosts(scenario)
   if (hosts !== undefined) found.push(`the service runs on ${hosts.length} of the peers, as its schedule says`)
-  return [...found, ...listDurations(scenario), ...listSupplied(scenario)]
+  return [
+    `${describeBandwidth(scenario)} (bandwidth)`,
+    describeDelay(scenario),
+    ...found,
+    ...listDurations(scenario),
+    ...listSupplied(scenario)
+  ]
 }
 
 const formatRange = (range: readonly number[]): string => [...new Set(range.map(formatElapsed))].join(' to ')
+
+function describeDelay({ places, network }: Scenario): string {
+  const delaysMs = (places?.delaysMs ?? [[network.delayMs]]).flatMap((row) => [Math.min(...row), Math.max(...row)])
+  const ends = new Set([Math.min(...delaysMs), Math.max(...delaysMs)].map((ms) => `${Number(ms.toPrecision(3))}ms`))
+  const field = places === null ? 'network.delay' : 'topology'
+  return `the one-way delay is ${[...ends].join(' to ')} (${field})`
+}
+
+function describeBandwidth({ bandwidth, inventory, places }: Scenario): string {
+  const links = [...bandwidth, ...(inventory?.rows ?? [])]
+  const slowest = links
+    .flatMap(({ upBytesPerMs, downBytesPerMs }) => [upBytesPerMs, downBytesPerMs])
+    .reduce<number>((least, rate) => Math.min(least, rate ?? least), places?.linkBytesPerMs ?? Number.POSITIVE_INFINITY)
+  return Number.isFinite(slowest) ? `the slowest link has ${formatBandwidth(slowest * 1000)}` : 'bandwidth is unlimited'
+}
 
 /** Lists the durations that make up an outage, unless each upgrade has its own. A server's data stays in place by default. */
 function listDurations({ actions, host: { durationsMs } }: Scenario): string[] {

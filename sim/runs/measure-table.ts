@@ -1,7 +1,7 @@
 /** Names the measures for readers, gives them units, and arranges them in the tables of the terminal and the report. */
 import { formatPercent } from '../../src/format.ts'
 import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
-import { aligned, formatVariant, isAdapterShare, type Summary, shortenVariant } from './statistics.ts'
+import { isAdapterShare, type Summary } from './statistics.ts'
 
 type Format = (value: number) => string
 
@@ -85,7 +85,7 @@ export interface MeasureRow {
   cells: (string | undefined)[]
 }
 
-/** Returns the measures that any run has, by section. A cell shows the p50 and, if that differs, the p95 of the runs. */
+/** Returns the measures that any run has, by section. A cell shows the median of the runs, and their range if they differ. */
 export function tabulate(summaries: readonly Summary[]): { title: string; rows: MeasureRow[] }[] {
   const usesAdapters = summaries.some(({ measures }) => (measures['availability.simulated']?.most ?? 0) > 0)
   return Object.entries(SECTIONS).map(([title, figures]) => ({
@@ -101,23 +101,15 @@ export function tabulate(summaries: readonly Summary[]): { title: string; rows: 
   }))
 }
 
-function formatSpread({ measures }: Summary, measure: string, format: Format): string | undefined {
+function formatSpread({ measures, readsCensus }: Summary, measure: string, format: Format): string | undefined {
   const spread = measures[measure]
-  if (spread === undefined) return undefined
-  const [p50, p95] = [spread.p50, spread.p95].map(format)
-  return p50 === p95 ? p50 : `${p50} / ${p95}`
+  // Peers keep the census current only while a schedule reads it, so its error means nothing otherwise.
+  if (spread === undefined || (measure === 'census.rmsError' && !readsCensus)) return undefined
+  const [median, least, most] = [spread.median, spread.least, spread.most].map(format)
+  return least === most ? median : `${median} (${least} to ${most})`
 }
 
-/** Formats a table of the measures that differ between variants. For a single variant, it shows all non-zero measures. */
-export function formatComparison(summaries: readonly Summary[]): string {
-  const isShown = ({ measure, cells }: MeasureRow): boolean =>
-    summaries.length > 1 ? cells.some((cell) => cell !== cells[0]) : summaries[0]!.measures[measure]!.p95 !== 0
-  const rows = tabulate(summaries)
-    .flatMap((section) => section.rows.filter(isShown))
-    .map(({ name, cells }) => [name, ...cells.map((cell) => cell ?? '-')])
-  const failed = summaries.some((one) => one.failed > 0)
-  const head = ['p50 / p95 of runs', ...summaries.map((one) => formatVariant(shortenVariant(one.variant)))]
-  const runs = ['Runs', ...summaries.map((one) => String(one.runs))]
-  const bad = ['Failed runs', ...summaries.map((one) => String(one.failed))]
-  return aligned([head, runs, ...(failed ? [bad] : []), ...rows])
-}
+export const SPREAD_NOTE = 'A cell has the median of the seeds, and in parentheses their lowest and highest value.'
+
+/** The measures that come first, unless the user chooses others with `--plot`. */
+export const MAIN_MEASURES: readonly string[] = ['upgraded.max', 'messages.bytesPerPeer']

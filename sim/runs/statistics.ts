@@ -4,6 +4,8 @@ import { peakRate } from '../network/traffic-meter.ts'
 import { hasFailed, type Outcome, type Variant } from './outcome.ts'
 
 export interface Spread {
+  /** Of an even number of runs, this is the mean of the two in the middle, whereas `p50` is the lower one. */
+  median: number
   p50: number
   p95: number
   least: number
@@ -16,6 +18,9 @@ export interface Summary {
   seeds: number[]
   /** The number of runs that make the command fail. */
   failed: number
+  /** How the runs ended, for example "finished", or "8 finished, 2 halted". */
+  result: string
+  readsCensus: boolean
   measures: Record<string, Spread>
 }
 
@@ -89,7 +94,13 @@ export const isTime = (measure: string): boolean => /Ms$|^(informed|fetched|upgr
 export function spreadOf(values: readonly number[]): Spread {
   const sorted = values.toSorted((a, b) => a - b)
   const at = (share: number) => sorted[Math.max(0, Math.ceil(share * sorted.length) - 1)] ?? 0
-  return { p50: at(0.5), p95: at(0.95), least: at(0), most: at(1) }
+  const median = (at(0.5) + (sorted[Math.floor(sorted.length / 2)] ?? 0)) / 2
+  return { p50: at(0.5), p95: at(0.95), least: at(0), most: at(1), median }
+}
+
+export function describeEnds(outcomes: readonly Outcome[]): string {
+  const ends = Map.groupBy(outcomes, ({ outcome }) => outcome ?? 'not recorded')
+  return [...ends].map(([end, { length }]) => (outcomes.length === 1 ? end : `${length} ${end}`)).join(', ')
 }
 
 /** Returns one summary per variant, in the order in which the variants first appear. */
@@ -100,6 +111,8 @@ export function summarize(outcomes: readonly Outcome[]): Summary[] {
     runs: runs.length,
     seeds: runs.map((one) => one.seed).toSorted((a, b) => a - b),
     failed: runs.filter(hasFailed).length,
+    result: describeEnds(runs),
+    readsCensus: runs.some(({ census }) => census?.isRead === true),
     measures: Object.fromEntries(
       Object.entries(MEASURES).flatMap(([name, of]) => {
         const values = runs.map(of).filter((value) => !Number.isNaN(value))

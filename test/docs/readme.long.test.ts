@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { blocksOf, blocksUnder, commandsOf, readPage } from './pages.ts'
+import { blocksOf, blocksUnder, commandsOf, readPage, shell } from './pages.ts'
 import { Reader } from './reader.ts'
 
 const PAGE = 'README.md'
@@ -29,7 +29,15 @@ describe(PAGE, function () {
   })
 
   it('its peers install the injected upgrade, and its simulation writes the plot, here for a smaller fleet', async () => {
-    await reader.followBlocks([launch!, injection!])
+    await reader.followBlocks([launch!])
+    const run = async (command: string): Promise<string> =>
+      (await shell(command, reader.workingDirectory, reader.environment)).text
+    assert.match(await run('upstart status --root root.json --peer $A --json'), /"name": ?"a"/)
+    assert.match(
+      await run('upstart init other --service Other'),
+      /\nnext: export UPSTART_ROOT=root\.json\nthen: upstart pack /
+    )
+    await reader.followBlocks([injection!])
     await reader.run({ ...simulation!, text: simulation!.text.replace('\n', ' --peers 12\n') })
     assert(existsSync(join(reader.directory, 'trial/report/compared-upgraded.svg')))
     assert(existsSync(join(reader.workingDirectory, 'examples/notes')), 'the next section begins in the clone')

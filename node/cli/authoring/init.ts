@@ -251,16 +251,20 @@ async function writeFirst(run: InitRun<InitOptions>, service: string): Promise<A
     replaces: [],
     notes: [...(canConnect(options) ? notes : []), ...(place.version > 1 ? [own] : [])]
   }
-  const hasFleet = options.root !== undefined || findInstalledPeer() !== undefined
+  const hasFleet = (options.root ?? findUnnamedRoot()) !== undefined
   const steps = hasFleet ? undefined : [formatCommand(upstart`fleet new NAME --local 3`)]
   return buildAnswer({ ...written, next: commands }, steps)
 }
 
+/** Returns the root of the installed peer, or else the one that `root new` has written here for peers that are started by hand. */
+const findUnnamedRoot = (): string | undefined =>
+  findInstalledPeer()?.root ?? (existsSync('root.json') ? 'root.json' : undefined)
+
 /** Returns the commands that pack and inject a version. If no fleet is known, they also create a root. */
 function firstCommands(directory: string, options: InitOptions, version: number, parents: readonly string[]) {
   const { root } = options
-  const installed = root === undefined ? findInstalledPeer()?.root : undefined
-  const hasFleet = root !== undefined || installed !== undefined || parents.length > 0
+  const found = root === undefined ? findUnnamedRoot() : undefined
+  const hasFleet = root !== undefined || found !== undefined || parents.length > 0
   const trust = [
     formatCommand(upstart`keygen me`),
     formatCommand(upstart`root new --open --root me.pub --sign me`),
@@ -268,7 +272,7 @@ function firstCommands(directory: string, options: InitOptions, version: number,
   ]
   return deployOr(options, directory, [
     ...(hasFleet ? [] : trust),
-    ...(installed === undefined ? [] : [`export UPSTART_ROOT=${installed}`]),
+    ...(found === undefined ? [] : [`export UPSTART_ROOT=${found}`]),
     formatPackCommand({ directory, version }, { paths: parents, rivals: [] }, hasFleet ? 'KEYFILE' : 'me'),
     formatCommand(upstart`inject v${version}.upgrade`)
   ])

@@ -196,7 +196,7 @@ describe('sim/cli/command-line', () => {
 
   it('tables name a swept field by the last part of its path', async () => {
     const { out } = await say(['--peers', '3', '--sweep', 'network.delay=1ms,9ms', '--sweep', 'upgrades.last.at=5s'])
-    assert.match(out, /\np50 \/ p95 of runs +delay=1ms at=5s +delay=9ms at=5s\n/)
+    assert.match(out, /\n +delay=1ms at=5s +delay=9ms at=5s\n/)
   })
 
   it('warns about a window in UTC if the peers are in another time zone @long', async () => {
@@ -224,7 +224,7 @@ describe('sim/cli/command-line', () => {
     assert.match(error, /Malformed: .*duration: "1.*0s.*" /)
   })
 
-  it('a comparison of schedules shows only the measures that differ', async () => {
+  it('a comparison of schedules fits on one screen, with its assumptions', async () => {
     const scenario = join(folder, 'two.yaml')
     await writeFile(
       scenario,
@@ -233,13 +233,32 @@ describe('sim/cli/command-line', () => {
     const { out, code } = await say([scenario, '--compare', 'slow,immediately'])
     assert.equal(code, 0)
     const rows = out.split('\n').map((line) => line.trim().split(/\s{2,}/))
-    assert.deepEqual(
-      rows.find(([name]) => name?.startsWith('p50 / p95')),
-      ['p50 / p95 of runs', 'schedule=slow', 'schedule=immediately']
-    )
+    assert.deepEqual(rows[1], ['schedule=slow', 'schedule=immediately'])
+    assert.ok(rows.length <= 24, out)
+    assert.equal(out.match(/assumed: bandwidth is unlimited/g)!.length, 1)
     const upgraded = rows.find(([name]) => name === 'Time until the last had upgraded')!
     assert.match(upgraded.slice(1).join(' '), /^\dm( \d+s)? \d[\d.]*m?s$/)
-    assert.ok(!rows.some(([name]) => name === 'Unfinished'), 'what is the same is left out')
+    assert.ok(!rows.some(([name]) => name === 'Unfinished'), 'what is 0 everywhere is left out')
+  })
+
+  it('--details prints each run and every measure', async () => {
+    const { out } = await say(['--peers', '2', '--seeds', '2', '--set', 'bandwidth.up=8Mbit/s', '--details'])
+    assert.match(out, /^seed 1: .*\nseed 2: .*\nSimulated events .*the slowest link has 8 Mbit\/s/s)
+  })
+
+  it('variants that do not fit side by side get a row each', async () => {
+    const { out } = await say(['--peers', '1', '--sweep', 'network.delay=1,2,3,4,5,6,7,8,9,10'])
+    assert.equal(out.match(/^delay=\d+ +finished +1 peer /gm)!.length, 10)
+    assert.match(out, /bandwidth is unlimited/)
+    assert.doesNotMatch(out, /one-way delay/)
+  })
+
+  it('tables show the census only where the schedule reads it, and the JSON always has it @long', async () => {
+    const args = ['--peers', '30', '--groups', '0', '--set', 'limits.view=16', '--compare', 'immediately,default']
+    assert.match((await say([...args, '--details'])).out, /\nError of the census\D+ - +[\d.]+%\n/)
+    const { lines } = await say([...args, '--json'])
+    assert.equal(typeof lines[0].census.rmsError, 'number')
+    assert.ok('census.rmsError' in lines[2].summaries[0].measures)
   })
 
   it('an upgrade file supplies the classes, schedules and bundle, and a rehearsal supplies the times', async () => {
@@ -333,7 +352,7 @@ describe('sim/cli/command-line', () => {
     const { mostDown, load, lines: traffic, versions, changed, ...earlier } = lines[0]
     const file = join(folder, 'earlier.jsonl')
     await writeFile(file, [1, 2].map((seed) => `${JSON.stringify({ ...earlier, availability, seed })}\n`).join(''))
-    const merged = await say(['merge', file, '--out', join(folder, 'merged')])
+    const merged = await say(['merge', file, '--details', '--out', join(folder, 'merged')])
     assert.deepEqual([merged.code, merged.error], [0, ''])
     assert.match(merged.out, /All calls +[\d,]+ calls/)
     assert.doesNotMatch(merged.out, /uptime|Successful|NaN|undefined/)

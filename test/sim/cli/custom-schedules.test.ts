@@ -69,7 +69,7 @@ describe('custom schedules in upstart sim', function () {
     const packed = await say(...SMALL, '--upgrade', go)
     assert.match(packed.text, /3 peers; finished after .*; 3 upgraded/)
     const { code, text } = await say(...SMALL, '--compare', `${go},${wait}`)
-    assert.match(text, /schedule=go seed 1: 3 peers; finished .*schedule=wait seed 1: 3 peers; WAITING/s)
+    assert.match(text, /schedule=wait seed 1: 3 peers; WAITING.*\nResult +finished +waiting\n/s)
     assert.deepEqual([packed.code, code], [0, 0])
   })
 

@@ -123,11 +123,7 @@ describe('M84: the charts of a report', function () {
       assert.deepEqual(lines[0]!.points, runs.map((one) => [one.outcome.peers, one.outcome.upgraded.max]).reverse())
   }
 
-  it('each have a check', () =>
-    assert.deepEqual(
-      plots.map(({ name }) => name),
-      Object.keys(checks)
-    ))
+  it('each have a check', () => assert.deepEqual(plots.map(({ name }) => name).sort(), Object.keys(checks).sort()))
 
   for (const [name, check] of Object.entries(checks))
     it(`"${name}" agrees with the totals`, () => check(plots.find((one) => one.name === name)!))

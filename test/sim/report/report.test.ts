@@ -72,11 +72,16 @@ describe('sim/report', () => {
     assert.doesNotMatch(html, /NaN|undefined|Infinity/)
   })
 
-  it('the summaries come first, and figures have names and units', () => {
+  it('a chart and the summaries come first, and figures have names and units', () => {
     const html = files['report.html']!
-    const places = ['<h2>Summary', '>Result<', '<li>4 peers; finished', '<svg ', '<h2>Measurements'].map((one) =>
-      html.indexOf(one)
-    )
+    const places = [
+      '<svg ',
+      '<h2>Summary',
+      '>Result<',
+      'bandwidth is unlimited',
+      '<li>4 peers; finished',
+      '<h2>Measurements'
+    ].map((one) => html.indexOf(one))
     assert.ok(
       places.every((place, at) => place > (places[at - 1] ?? 0)),
       places.join()
@@ -97,9 +102,10 @@ describe('sim/report', () => {
     assert.doesNotMatch(files['report.html']!.replace(/<details>.*?<\/details>/g, ''), /% of the time|finished after/))
 
   it('every measure has one row, and a share of 1 is 100%', () => {
-    const spread = { p50: 1, p95: 1, least: 1, most: 1 }
+    const spread = { median: 1, p50: 1, p95: 1, least: 1, most: 1 }
     const measures = Object.fromEntries(Object.keys(MEASURES).map((name) => [name, spread]))
-    const rows = tabulate([{ variant: {}, runs: 1, seeds: [1], failed: 0, measures }]).flatMap((one) => one.rows)
+    const summary = { variant: {}, runs: 1, seeds: [1], failed: 0, result: 'finished', readsCensus: true, measures }
+    const rows = tabulate([summary]).flatMap((one) => one.rows)
     assert.deepEqual(rows.map(({ measure }) => measure).sort(), Object.keys(MEASURES).sort())
     const shares = rows.filter(({ measure }) => measure.startsWith('availability.served.'))
     assert.deepEqual(
