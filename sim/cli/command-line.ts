@@ -139,7 +139,7 @@ function addResultOptions(program: Command): void {
     )
     .option(
       '--plot <measure>',
-      'plot a measure against the swept field, and save the plot in --out or the current directory',
+      'put a measure into the table, and save its plot against the swept field in --out or the current directory',
       append(measureIn),
       []
     )
@@ -150,7 +150,7 @@ function addResultOptions(program: Command): void {
       'print one line of JSON per run, followed by a line of statistics if there are several runs',
       false
     )
-    .option('--out <directory>', 'write the results, CSV time series and an HTML report to this directory')
+    .option('--out <directory>', 'write an HTML report, its plots, and CSV files with each run and its time series')
 }
 
 const SCHEDULE_HELP =
@@ -300,9 +300,9 @@ async function conclude(
   streams: Streams
 ): Promise<boolean> {
   const outcomes = runs.map(({ outcome }) => outcome)
-  if (out !== undefined) await writeReport(out, runs, about.description, about.command)
+  if (out !== undefined) await writeReport(out, runs, about.description, about.command, plot)
   for (const measure of plot) {
-    const path = await writeSweepPlot(out ?? '.', summarize(outcomes), measure)
+    const path = await writeSweepPlot(out ?? '.', outcomes, measure)
     if (!json) streams.out(`${path}\n`)
   }
   if (outcomes.length > 1) {

@@ -2,6 +2,7 @@
 
 import { basename, extname, resolve } from 'node:path'
 import { Refusal } from '../../src/errors.ts'
+import { DEFAULT_LIMITS } from '../../src/overlay/protocol/peer-defaults.ts'
 import { unknownPeers } from '../../src/schedule/limits-of-schedules.ts'
 import { PEER_LABEL } from '../../src/schedule/peer-label.ts'
 import { combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
@@ -229,6 +230,22 @@ function windowNotes({ timezones: { zones, otherwise }, inventory, actions }: Sc
   return [`the window "${found.cron}" uses UTC, not ${local}; to use local time, add timezone: ${local} to the window`]
 }
 
+/** Warns about settings with which an experiment would measure something else than it seems to. */
+function experimentNotes(
+  { enclosed: { outages } }: Loaded,
+  { limits, topology, start, peers, faults }: Scenario
+): string[] {
+  const notes: string[] = []
+  const { degree, degreeMax } = { ...DEFAULT_LIMITS, ...limits }
+  if (degree > degreeMax) notes.push(`peers refuse more than ${degreeMax} neighbours; raise limits.degreeMax too`)
+  if (topology === 'scale-free' && start === 'formed')
+    notes.push('"scale-free" shapes only how peers join, but this fleet starts formed; add "start: 1s"')
+  if (outages === undefined) return notes
+  if (outages.size > peers) notes.push(`only ${peers} of the trace's ${outages.size} hosts are simulated; see "peers"`)
+  if (faults.length === 0) notes.push('no outage of the trace falls into the run; check "startsAt" and "outages.until"')
+  return notes
+}
+
 /** Loads and validates all inputs before the first run begins. @throws Refusal */
 export async function planRuns(scenario: string | undefined, options: PlanOptions, commit: string): Promise<RunPlan> {
   const seeds = Array.from({ length: options.seeds }, (_, index) => options.seed + index)
@@ -267,6 +284,7 @@ export async function planRuns(scenario: string | undefined, options: PlanOption
     const inventory = enclosed.inventory ?? {}
     const limits = [
       ...loaded.text.warnings,
+      ...experimentNotes(loaded, compiled),
       ...limitNotes(compiled, loaded.text.plain),
       ...numberNotes(loaded, compiled),
       ...versionNotes(inventory, compiled),

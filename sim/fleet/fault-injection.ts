@@ -33,11 +33,23 @@ function shutDown({ kernel, machines }: FaultyFleet, { node, downMs }: Extract<F
   })
 }
 
+/** An outage from a trace also applies to a machine that has not started yet, or that is down for another reason. */
+function holdDown({ kernel, machines }: FaultyFleet, { node, downMs }: Extract<Fault, { what: 'crash' }>): void {
+  const machine = machines[node]!
+  machine.isHeldDown = true
+  machine.crash()
+  kernel.after(downMs, EventKind.cluster, 0, 0, () => {
+    machine.isHeldDown = false
+    machine.boot()
+  })
+}
+
 /** @param index the fault's index in the scenario, which an ongoing fault needs in order to reschedule itself */
 export function applyFault(fleet: FaultyFleet, fault: Fault, index: number): void {
   const { kernel, network, machines } = fleet
   switch (fault.what) {
     case 'crash':
+      if (fault.isTraced === true) return holdDown(fleet, fault)
       if (!machines[fault.node]!.up) return
       if (fault.isClean === true) return shutDown(fleet, fault)
       machines[fault.node]!.crash()

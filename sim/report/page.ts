@@ -10,6 +10,7 @@ import { formatVariant, summarize } from '../runs/statistics.ts'
 import { formatFigures, formatFindings, formatResult } from '../runs/terminal.ts'
 import { buildPlots, comparisons, medianRuns } from './report-plots.ts'
 import { escapeXml, type Plot, renderSvg } from './svg-plot.ts'
+import { sweepPlots } from './sweep-plots.ts'
 
 const STYLE = `
 :root { color-scheme: light; }
@@ -82,7 +83,12 @@ export interface Report {
   plots: Record<string, string>
 }
 
-export function renderReport(runs: readonly Run[], description: string, command: string): Report {
+export function renderReport(
+  runs: readonly Run[],
+  description: string,
+  command: string,
+  chosen: readonly string[] = []
+): Report {
   const { commit } = runs[0]!.outcome
   const outcomes = runs.map(({ outcome }) => outcome)
   const title = formatTitle(outcomes)
@@ -90,11 +96,15 @@ export function renderReport(runs: readonly Run[], description: string, command:
   const isOwn = (line: string): boolean => !assumed.some((one) => line.endsWith(one))
   const origin = isKnownCommit(commit) ? `; simulator at commit ${commit}` : ''
   const compared = comparisons(runs)
+  const swept = sweepPlots(outcomes, chosen)
+  // Schedules are best compared over time, and quantities along their axis.
+  const isSweep = chosen.length > 0 || swept[0]?.x.isCategorical === false
+  const overall = isSweep ? [...swept, ...compared] : [...compared, ...swept]
   const single = medianRuns(runs)
-  const plots: Record<string, string> = Object.fromEntries(compared.map((plot) => [plot.name, renderSvg(plot)]))
+  const plots: Record<string, string> = Object.fromEntries(overall.map((plot) => [plot.name, renderSvg(plot)]))
   const titleOf = ({ outcome }: Run): string => (single.length > 1 ? formatVariant(outcome.variant) : 'The run')
   const drawn = single.map(buildPlots)
-  const leading = [...compared, ...drawn.flat()].slice(0, 2)
+  const leading = [...overall, ...drawn.flat()].slice(0, 2)
   const section = (heading: string, all: readonly Plot[]): string => {
     const rest = all.filter((plot) => !leading.includes(plot))
     return rest.length === 0 ? '' : `<h2>${escapeXml(heading)}</h2>${gallery(rest)}`
@@ -125,6 +135,7 @@ ${summary}
 ${assumed.length === 0 ? '' : `<h2>Assumptions</h2>${renderList(assumed)}`}
 ${section('Comparison', compared)}
 ${findings.join('\n')}
+${section('Each measure', swept)}
 ${galleries.join('\n')}
 <h2>Measurements</h2><p class="dim">A round is the mean time that a broadcast takes for one hop. Point at a name to see what <code>--require</code> calls it.</p>
 ${details}`

@@ -5,7 +5,7 @@ import { access, mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
-import type { Run } from '../runs/outcome.ts'
+import type { Outcome, Run } from '../runs/outcome.ts'
 import { formatVariant, MEASURES, type Summary } from '../runs/statistics.ts'
 import { describeFileError } from '../scenario-file/input-files.ts'
 import { renderReport } from './page.ts'
@@ -31,9 +31,10 @@ export async function writeReport(
   directory: string,
   runs: readonly Run[],
   description: string,
-  command: string
+  command: string,
+  chosen: readonly string[]
 ): Promise<void> {
-  const { html, plots } = renderReport(runs, description, command)
+  const { html, plots } = renderReport(runs, description, command, chosen)
   await writeFiles(directory, {
     'report.html': html,
     'series.csv': formatSeriesCsv(runs),
@@ -54,11 +55,11 @@ export function checkSwept(runs: readonly Pick<Summary, 'variant'>[], measure: s
 /** Writes the plot of a measure and returns its path. @throws Refusal Usage if no field is swept, or no run has the measure */
 export async function writeSweepPlot(
   directory: string,
-  summaries: readonly Summary[],
+  outcomes: readonly Outcome[],
   measure: string
 ): Promise<string> {
-  checkSwept(summaries, measure)
-  const plot = sweepPlot(summaries, measure)
+  checkSwept(outcomes, measure)
+  const plot = sweepPlot(outcomes, measure)
   if (plot === undefined)
     throw new Refusal('Usage', `--plot ${measure}: no run reports this measure`, {
       fix: 'choose a measure from the results table'
@@ -108,14 +109,17 @@ export function formatSeriesCsv(runs: readonly Run[]): string {
 }
 
 export function formatRunsCsv(runs: readonly Run[]): string {
-  const head = ['variant', 'seed', 'trace', 'converged', 'violations', ...Object.keys(MEASURES)]
+  const swept = [...new Set(runs.flatMap(({ outcome }) => Object.keys(outcome.variant)))]
+  const head = ['variant', 'seed', 'trace', 'converged', 'violations', ...Object.keys(MEASURES), 'outcome', ...swept]
   const rows = runs.map(({ outcome }) => [
     formatVariant(outcome.variant),
     outcome.seed,
     outcome.trace,
     String(outcome.converged),
     outcome.violations.length,
-    ...Object.values(MEASURES).map((of) => of(outcome))
+    ...Object.values(MEASURES).map((of) => of(outcome)),
+    outcome.outcome ?? '',
+    ...swept.map((key) => outcome.variant[key] ?? '')
   ])
   return formatCsv([head, ...rows])
 }

@@ -8,9 +8,10 @@ import { sum } from '../numbers.ts'
 import { countDown } from '../runs/earlier-releases.ts'
 import type { Curves, Run } from '../runs/outcome.ts'
 import { countByName } from '../runs/reason-names.ts'
-import { formatVariant } from '../runs/statistics.ts'
+import { formatVariant, spreadOf } from '../runs/statistics.ts'
 import { numberOf } from '../runs/version-numbers.ts'
 import type { Axis, Line, Plot, XY } from './svg-plot.ts'
+import { describeSample } from './sweep-plots.ts'
 
 /** The number of waiting reasons that are drawn separately. Rarer reasons are combined into one area. */
 const MOST_REASONS = 7
@@ -276,39 +277,47 @@ function perPeer({ sentBytes }: Curves): Plot {
   }
 }
 
-/** Returns plots that compare the progress of several variants, or an empty array if there is only one variant. */
+/** The number of times at which the range of several runs is drawn, in addition to the steps of the median run. */
+const BAND_POINTS = 200
+
+/** Returns the lowest and the highest value of step lines over time. */
+function encloseLines(lines: readonly Line[], median: Line): NonNullable<Line['band']> {
+  const all = lines.flatMap(({ points }) => points.map(([ms]) => ms)).sort((a, b) => a - b)
+  const thinned = all.filter((_, at) => at % Math.ceil(all.length / BAND_POINTS) === 0 || at === all.length - 1)
+  const times = new Set([...thinned, ...median.points.map(([ms]) => ms)].sort((a, b) => a - b))
+  return [...times].map((ms) => {
+    const { least, most } = spreadOf(lines.map(({ points }) => points.findLast(([at]) => at <= ms)?.[1] ?? 0))
+    return [ms, least, most]
+  })
+}
+
+function downSinceInjection(name: string, { points, acceptedAtMs }: Curves): Line {
+  const first = points.findLastIndex(({ atMs }) => atMs <= acceptedAtMs)
+  const { points: steps } = downLine(name, points.slice(Math.max(0, first)))
+  return { name, points: steps.map(([atMs, peers]) => [Math.max(SHORTEST_MS, atMs - acceptedAtMs), peers]) }
+}
+
+/** Returns plots that compare the progress of several runs, or an empty array if there is only one. */
 export function comparisons(runs: readonly Run[]): Plot[] {
-  const shown = medianRuns(runs).slice(0, MOST_LINES)
-  if (shown.length < 2 || shown.some(({ curves }) => curves.points.length < 2)) return []
-  const reached = (step: Stage) =>
-    shown.map(({ outcome, curves }) => reachedLine(formatVariant(outcome.variant), curves, step))
-  const down = shown.map(({ outcome, curves: { points, acceptedAtMs } }): Line => {
-    const first = Math.max(
-      0,
-      points.findLastIndex(({ atMs }) => atMs <= acceptedAtMs)
-    )
-    const { name, points: steps } = downLine(formatVariant(outcome.variant), points.slice(first))
-    return { name, points: steps.map(([atMs, peers]) => [Math.max(SHORTEST_MS, atMs - acceptedAtMs), peers]) }
-  })
-  const y = { label: 'peers', format: formatPercent }
-  const plot = (name: string, title: string, caption: string, lines: Line[], axis: Axis = y): Plot => ({
-    name: `compared-${name}`,
-    title,
-    caption,
-    x: since,
-    y: axis,
-    lines,
-    steps: true
-  })
+  if (runs.length < 2 || runs.some(({ curves }) => curves.points.length < 2)) return []
+  const variants = [...Map.groupBy(runs, ({ outcome }) => formatVariant(outcome.variant))]
+  const outcomes = runs.map(({ outcome }) => outcome)
+  const notes = describeSample(outcomes, 'Line: the median run. Band: lowest to highest of all runs.')
+  if (variants.length > MOST_LINES) notes.push(`Only the first ${MOST_LINES} of ${variants.length} variants are drawn.`)
+  const plot = (step: Stage | 'down', title: string, caption: string): Plot => {
+    const lines = variants.slice(0, MOST_LINES).map(([name, all]): Line => {
+      const draw = ({ curves }: Run): Line =>
+        step === 'down' ? downSinceInjection(name, curves) : reachedLine(name, curves, step)
+      const median = draw(medianRuns(all)[0]!)
+      return all.length === 1 ? median : { ...median, band: encloseLines(all.map(draw), median) }
+    })
+    const y: Axis = step === 'down' ? { label: 'peers' } : { label: 'peers', format: formatPercent }
+    return { name: `compared-${step}`, title, caption, notes, x: since, y, lines, steps: true }
+  }
   return [
-    plot('upgraded', 'Upgraded', 'The percentage of peers that serve the last upgrade.', reached('upgraded')),
-    plot('down', 'Down', 'The number of peers that are down for any reason.', down, { label: 'peers' }),
-    plot(
-      'fetched',
-      'Fetched',
-      'The percentage of peers that have downloaded the bundle of the last upgrade.',
-      reached('fetched')
-    ),
-    plot('informed', 'Informed', 'The percentage of peers that have learned of the last upgrade.', reached('informed'))
-  ]
+    plot('upgraded', 'Upgraded', 'The percentage of peers that serve the last upgrade.'),
+    plot('down', 'Down', 'The number of peers that are down for any reason.'),
+    plot('fetched', 'Fetched', 'The percentage of peers that have downloaded the bundle of the last upgrade.'),
+    plot('informed', 'Informed', 'The percentage of peers that have learned of the last upgrade.')
+  ].filter(({ lines }) => lines.some(({ points }) => points.length > 0))
 }

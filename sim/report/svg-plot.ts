@@ -3,7 +3,17 @@
  * fonts, so it can be embedded in a report or in the docs, or be used as a standalone file.
  */
 import { scaleLinear, scaleLog } from 'd3-scale'
-import { area, curveStepAfter, line, stack } from 'd3-shape'
+import {
+  area,
+  curveStepAfter,
+  line,
+  stack,
+  symbol,
+  symbolCircle,
+  symbolDiamond,
+  symbolSquare,
+  symbolTriangle
+} from 'd3-shape'
 
 const WIDTH = 640
 const HEIGHT = 300
@@ -23,11 +33,20 @@ const COLOURS = [
   '#a05d2b'
 ]
 
+/** Markers tell the lines apart in print without colours. */
+const MARKERS = [symbolCircle, symbolSquare, symbolTriangle, symbolDiamond]
+/** The distance in pixels between the markers of different lines at the same value, whose bars would otherwise hide each other. */
+const DODGE = 9
+
 export type XY = readonly [x: number, y: number]
 
 export interface Line {
   name: string
   points: readonly XY[]
+  /** For each point, the values that it summarises. They are drawn as dots and a bar, and the point as a marker. */
+  samples?: readonly (readonly number[])[]
+  /** A shaded range around a step line. */
+  band?: readonly (readonly [x: number, least: number, most: number])[]
 }
 
 export interface Axis {
@@ -40,6 +59,10 @@ export interface Axis {
   ticks?: readonly number[]
   /** Whether the vertical axis starts at the smallest value instead of at 0. */
   isTight?: boolean
+  /** The value of the unit that the label of a vertical axis names. @default 1 */
+  unit?: number
+  /** Whether the values have no order, so that no line may join them. */
+  isCategorical?: boolean
 }
 
 export interface Plot {
@@ -48,6 +71,8 @@ export interface Plot {
   title: string
   /** One sentence that explains what the plot shows. */
   caption: string
+  /** Lines of text below the axis, which are part of the picture. */
+  notes?: readonly string[]
   x: Axis
   y: Axis
   lines: readonly Line[]
@@ -65,11 +90,22 @@ interface Scale {
   domain(): number[]
 }
 
+/** Returns all points that the axes have to include. */
+const listExtremes = ({ points, samples = [], band = [] }: Line): XY[] => [
+  ...points,
+  ...samples.flatMap((values, at) => [Math.min(...values), Math.max(...values)].map((y): XY => [points[at]![0], y])),
+  ...band.map(([x, , most]): XY => [x, most])
+]
+
 function xScale({ x, lines }: Plot): Scale {
-  const values = lines.flatMap(({ points }) => points.map(([one]) => one)).filter((one) => x.log !== true || one > 0)
+  const values = [...lines.flatMap(listExtremes).map(([one]) => one), ...(x.ticks ?? [])].filter(
+    (one) => x.log !== true || one > 0
+  )
   const least = Math.min(...values)
   const most = Math.max(...values)
-  const range = [MARGIN.left, WIDTH - MARGIN.right]
+  const forMarkers = lines[0]?.samples === undefined ? 0 : 16 + (lines.length * DODGE) / 2
+  const padding = x.isCategorical === true ? (WIDTH - MARGIN.left - MARGIN.right) / (most - least + 1) / 2 : forMarkers
+  const range = [MARGIN.left + padding, WIDTH - MARGIN.right - padding]
   if (x.log === true)
     return scaleLog()
       .domain([least, Math.max(most, least * 10)])
@@ -79,17 +115,22 @@ function xScale({ x, lines }: Plot): Scale {
     .range(range)
 }
 
-function yScale({ lines, stacked = false, y: { isTight = false } }: Plot, top: number): Scale {
+function yScale({ lines, stacked = false, y: { isTight = false, unit = 1 } }: Plot, top: number): Scale {
+  const values = lines.flatMap(listExtremes).map(([, y]) => y)
   const most = stacked
     ? Math.max(
         ...(lines[0]?.points ?? []).map((_, index) => lines.reduce((sum, { points }) => sum + points[index]![1], 0))
       )
-    : Math.max(...lines.flatMap(({ points }) => points.map(([, y]) => y)))
-  const least = isTight ? Math.min(...lines.flatMap(({ points }) => points.map(([, y]) => y))) : 0
-  return scaleLinear()
-    .domain([least === most ? 0 : least, most > 0 ? most : 1])
+    : Math.max(...values)
+  const least = isTight ? Math.min(...values) : 0
+  const inUnits = scaleLinear()
+    .domain([least === most ? 0 : least / unit, most > 0 ? most / unit : 1])
     .nice(5)
     .range([HEIGHT - MARGIN.bottom, top])
+  return Object.assign((value: number) => inUnits(value / unit), {
+    ticks: (count: number) => inUnits.ticks(count).map((tick) => tick * unit),
+    domain: () => inUnits.domain().map((end) => end * unit)
+  })
 }
 
 const SECOND = 1000
@@ -128,13 +169,13 @@ function ticksOf(scale: Scale, count: number, { time = false, log = false, ticks
 /** The approximate width of a character in pixels. */
 const LETTER = 6.2
 
-const plain = (value: number): string => value.toLocaleString('en', { maximumFractionDigits: 3 })
+const plain = (value: number): string => value.toLocaleString('en', { maximumFractionDigits: 5 })
 
 function axes({ x, y }: Plot, toX: Scale, toY: Scale, top: number): string {
   const bottom = HEIGHT - MARGIN.bottom
   const across = ticksOf(toY, 5, y).map((value) => {
     const at = toY(value).toFixed(1)
-    return `<line x1="${MARGIN.left}" x2="${WIDTH - MARGIN.right}" y1="${at}" y2="${at}" stroke="#e4e4e4"/><text x="${MARGIN.left - 8}" y="${at}" dy="0.32em" text-anchor="end">${escapeXml((y.format ?? plain)(value))}</text>`
+    return `<line x1="${MARGIN.left}" x2="${WIDTH - MARGIN.right}" y1="${at}" y2="${at}" stroke="#e4e4e4"/><text x="${MARGIN.left - 8}" y="${at}" dy="0.32em" text-anchor="end">${escapeXml((y.format ?? plain)(value / (y.unit ?? 1)))}</text>`
   })
   let free = 0
   const along = ticksOf(toX, 7, x).map((value) => {
@@ -155,23 +196,57 @@ function axes({ x, y }: Plot, toX: Scale, toY: Scale, top: number): string {
   ].join('')
 }
 
+const marker = (index: number, x: number, y: number): string =>
+  `<path transform="translate(${x.toFixed(1)} ${y.toFixed(1)})" d="${symbol(MARKERS[index % MARKERS.length], 36)()}" fill="${COLOURS[index % COLOURS.length]}"/>`
+
+/** Draws a line whose points summarise samples. */
+function drawSamples({ lines, x: axis }: Plot, index: number, toX: Scale, toY: Scale): string {
+  const { points, samples = [] } = lines[index]!
+  const colour = COLOURS[index % COLOURS.length]
+  const placed = points.map(([x, y]): [number, number] => [toX(x) + (index - (lines.length - 1) / 2) * DODGE, toY(y)])
+  const marks = placed.map(([x, y], at) => {
+    const heights = samples[at]!.map((value) => Number(toY(value).toFixed(1)))
+    if (heights.length === 1) return marker(index, x, y)
+    const bar = `<path d="M${(x - 4).toFixed(1)},${Math.min(...heights)}h8h-4V${Math.max(...heights)}h-4h8" fill="none" stroke="${colour}"/>`
+    const dots = [...new Set(heights)].map((one) => `<circle cx="${x.toFixed(1)}" cy="${one}" r="2"/>`)
+    return `${bar}<g fill="${colour}" fill-opacity="0.5">${dots.join('')}</g>${marker(index, x, y)}`
+  })
+  const joined = `<path d="${line().digits(1)(placed)}" fill="none" stroke="${colour}" stroke-width="1.5"/>`
+  return (axis.isCategorical === true ? '' : joined) + marks.join('')
+}
+
+function drawBands({ lines }: Plot, toX: Scale, toY: Scale): string[] {
+  const shape = area<readonly [number, number, number]>()
+    .x(([x]) => toX(x))
+    .y0(([, least]) => toY(least))
+    .y1(([, , most]) => toY(most))
+    .curve(curveStepAfter)
+    .digits(1)
+  return lines.flatMap(({ band = [] }, index) =>
+    band.length === 0 ? [] : `<path d="${shape(band)}" fill="${COLOURS[index % COLOURS.length]}" fill-opacity="0.2"/>`
+  )
+}
+
 /** Lays out the legend, wrapping to a new row at the right edge. */
-function legend(names: readonly string[]): { text: string; rows: number } {
+function legend(lines: readonly Line[]): { text: string; rows: number } {
   let left = MARGIN.left
   let row = 0
-  const items = names.map((name, index) => {
+  const items = lines.map(({ name, samples }, index) => {
+    if (name === '') return ''
     const width = 24 + name.length * LETTER
     if (left + width > WIDTH - MARGIN.right && left > MARGIN.left) [left, row] = [MARGIN.left, row + 1]
     const x = left
     const y = 28 + row * LEGEND_ROW
     left += width
-    return `<rect x="${x.toFixed(1)}" y="${y}" width="10" height="10" fill="${COLOURS[index % COLOURS.length]}"/><text x="${(x + 14).toFixed(1)}" y="${y + 9}">${escapeXml(name)}</text>`
+    const square = `<rect x="${x.toFixed(1)}" y="${y}" width="10" height="10" fill="${COLOURS[index % COLOURS.length]}"/>`
+    return `${samples === undefined ? square : marker(index, x + 5, y + 5)}<text x="${(x + 14).toFixed(1)}" y="${y + 9}">${escapeXml(name)}</text>`
   })
   return { text: items.join(''), rows: row + 1 }
 }
 
 function shapes(plot: Plot, toX: Scale, toY: Scale): string {
   const { lines, stacked = false, steps = false } = plot
+  if (lines[0]?.samples !== undefined) return lines.map((_, index) => drawSamples(plot, index, toX, toY)).join('')
   if (stacked) {
     const rows = (lines[0]?.points ?? []).map(([x], index) => ({
       x,
@@ -206,17 +281,24 @@ function shapes(plot: Plot, toX: Scale, toY: Scale): string {
 
 /** Renders a plot as a standalone SVG element. */
 export function renderSvg(plot: Plot): string {
-  const { text, rows } = legend(plot.lines.map(({ name }) => name))
+  const { text, rows } = legend(plot.lines)
+  const { notes = [] } = plot
+  const height = HEIGHT + notes.length * LEGEND_ROW
   const top = MARGIN.top + rows * LEGEND_ROW
   const toX = xScale(plot)
   const toY = yScale(plot, top)
   return [
-    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${HEIGHT}" font-family="system-ui, sans-serif" font-size="11" fill="#333" role="img" aria-label="${escapeXml(plot.title)}">`,
-    `<rect width="${WIDTH}" height="${HEIGHT}" fill="#fff"/>`,
+    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" font-family="system-ui, sans-serif" font-size="11" fill="#333" role="img" aria-label="${escapeXml(plot.title)}">`,
+    `<rect width="${WIDTH}" height="${height}" fill="#fff"/>`,
     `<text x="${MARGIN.left}" y="16" font-size="13" font-weight="600">${escapeXml(plot.title)}</text>`,
     text,
     axes(plot, toX, toY, top),
+    ...drawBands(plot, toX, toY),
     shapes(plot, toX, toY),
+    ...notes.map(
+      (note, row) =>
+        `<text x="${MARGIN.left}" y="${HEIGHT + 11 + row * LEGEND_ROW}" font-size="10" fill="#666">${escapeXml(note)}</text>`
+    ),
     '</svg>'
   ].join('\n')
 }

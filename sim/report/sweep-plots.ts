@@ -1,48 +1,107 @@
-/** Plots a measure against a swept field, with one line for each combination of the other fields. */
-import { parseDuration } from '../../src/schedule/duration.ts'
-import { formatElapsed } from '../format.ts'
-import { formatVariant, isTime, type Summary } from '../runs/statistics.ts'
-import type { Plot, XY } from './svg-plot.ts'
+/** Plots a measure against a swept field, with one line for each combination of the other fields, and a dot for each run. */
+import { formatCount } from '../../src/format.ts'
+import { MAIN_MEASURES, nameMeasure, tabulate } from '../runs/measure-table.ts'
+import type { Outcome } from '../runs/outcome.ts'
+import { describeEnds, formatVariant, isShare, isTime, MEASURES, spreadOf, summarize } from '../runs/statistics.ts'
+import { duration, rate, size, weight } from '../scenario-file/quantities.ts'
+import type { Axis, Line, Plot } from './svg-plot.ts'
+
+/** Swept values that span this factor get a logarithmic axis. */
+const LOGARITHMIC_SPAN = 30
+const TIME_UNITS = { days: 86_400_000, hours: 3_600_000, minutes: 60_000, seconds: 1000, milliseconds: 1 }
+const BYTE_UNITS = { GB: 1e9, MB: 1e6, kB: 1e3, bytes: 1 }
+/** The usual fields whose names would not tell a reader what an axis shows. */
+const FIELD_NAMES: Readonly<Record<string, string>> = {
+  'limits.degree': 'neighbours per peer',
+  'churn.stay': 'mean time between the outages of a peer',
+  'churn.away': 'mean length of an outage',
+  'network.delay': 'one-way delay',
+  'network.loss': 'share of lost messages'
+}
+
+/** Says what a plot is based on, so that its file can stand alone. @param marks what the marks of several seeds mean */
+export function describeSample(outcomes: readonly Outcome[], marks: string): string[] {
+  const formatRange = (values: readonly number[], noun: string): string => {
+    const { least, most } = spreadOf(values)
+    return `${least === most ? '' : `${least.toLocaleString('en')} to `}${formatCount(most, noun)}`
+  }
+  const seeds = [...Map.groupBy(outcomes, ({ variant }) => formatVariant(variant)).values()].map(({ length }) => length)
+  const peers = outcomes.map((one) => one.peers)
+  const sample = `${formatRange(peers, 'simulated peer')}, ${formatRange(seeds, 'seed')}.`
+  const partial = outcomes.filter((one) => one.upgraded.peers < one.peers)
+  const caveat = `Not all peers upgraded in ${formatCount(partial.length, 'run')} (${describeEnds(partial)}). Times cover the peers that got that far.`
+  return [outcomes.length > seeds.length ? `${sample} ${marks}` : sample, ...(partial.length > 0 ? [caveat] : [])]
+}
+
+/** Parses values that are all numbers, durations, sizes or rates. */
+function parseAll(values: readonly string[]): number[] | undefined {
+  const parsed = [weight, duration, size, rate].map((schema) => schema.array().safeParse(values).data)
+  return parsed.find((numbers) => numbers !== undefined)
+}
+
+/** Returns the swept field of the horizontal axis. It prefers a quantity, because values such as schedules have no order. */
+function chooseField(outcomes: readonly Outcome[]): { key: string; values: string[] } | undefined {
+  const swept = Object.keys(outcomes[0]?.variant ?? {})
+    .map((key) => ({ key, values: [...new Set(outcomes.map(({ variant }) => variant[key] ?? ''))] }))
+    .filter(({ values }) => values.length > 1)
+  return swept.find(({ values }) => parseAll(values) !== undefined) ?? swept[0]
+}
+
+function listUnits(measure: string): Record<string, number> {
+  if (isTime(measure)) return TIME_UNITS
+  if (isShare(measure) || measure === 'census.rmsError') return { percent: 0.01 }
+  if (measure.endsWith('BytesPerSecond')) return { 'MB/s': 1e6, 'kB/s': 1e3 }
+  return /bytes/i.test(measure) ? BYTE_UNITS : { [nameMeasure(measure).unit]: 1 }
+}
+
+/** Gives all ticks one unit. Only availability does not start at 0, because it differs in the last percent. */
+function buildMeasureAxis(measure: string, most: number): Axis {
+  const units = Object.entries(listUnits(measure))
+  const [label, unit] = units.find(([, one]) => most >= 5 * one) ?? units.at(-1)!
+  return { label, unit, isTight: measure.includes('served') }
+}
 
 /** Returns the plot, or undefined if no field varies between the runs or no run has the measure. */
-export function sweepPlot(summaries: readonly Summary[], measure: string): Plot | undefined {
-  const valuesOf = (key: string) => [...new Set(summaries.map(({ variant }) => variant[key]!))]
-  const keys = Object.keys(summaries[0]?.variant ?? {}).filter((key) => valuesOf(key).length > 1)
-  // Prefer a number or a duration for the x axis, because values such as schedules have no natural order.
-  const key = keys.find((one) => valuesOf(one).every((value) => numberIn(value) !== undefined)) ?? keys[0]
-  if (key === undefined) return undefined
-  const values = valuesOf(key)
-  const isNumeric = values.every((value) => numberIn(value) !== undefined)
-  const place = (value: string) => (isNumeric ? numberIn(value)! : values.indexOf(value))
-  const lines = new Map<string, XY[]>()
-  for (const { variant, measures } of summaries) {
-    const { [key]: value, ...others } = variant
-    const found = measures[measure]
-    if (found === undefined) continue
-    const name = Object.keys(others).length === 0 ? 'median of the runs' : formatVariant(others)
-    lines.set(name, [...(lines.get(name) ?? []), [place(value!), found.p50]])
-  }
-  if (lines.size === 0) return undefined
-  const isDuration = isNumeric && values.some((value) => Number.isNaN(Number(value.replace('%', ''))))
-  const nameAt = (at: number) => values[at] ?? ''
+export function sweepPlot(outcomes: readonly Outcome[], measure: string): Plot | undefined {
+  const read = MEASURES[measure]!
+  const measured = outcomes.filter((one) => Number.isFinite(read(one)))
+  const field = chooseField(outcomes)
+  if (field === undefined || measured.length === 0) return undefined
+  const { key, values } = field
+  const numbers = parseAll(values)
+  const places = numbers ?? [...values.keys()]
+  const nameLine = ({ variant: { [key]: _, ...others } }: Outcome): string =>
+    Object.keys(others).length === 0 ? '' : formatVariant(others)
+  const lines = [...Map.groupBy(measured, nameLine)].map(([name, runs]): Line => {
+    const groups = [...Map.groupBy(runs, ({ variant }) => places[values.indexOf(variant[key] ?? '')]!)]
+    groups.sort(([a], [b]) => a - b)
+    const samples = groups.map(([, all]) => all.map(read))
+    return { name, samples, points: groups.map(([place], at) => [place, spreadOf(samples[at]!).median]) }
+  })
+  const { least, most } = spreadOf(places)
+  const log = least > 0 && most / least >= LOGARITHMIC_SPAN
+  const label = Object.hasOwn(FIELD_NAMES, key) ? `${FIELD_NAMES[key]} (${key})` : key
   return {
     name: `swept-${measure}`,
-    title: `${measure} over ${key}`,
-    caption: `Median of ${measure} across runs, for each value of ${key}.`,
+    title: nameMeasure(measure).name,
+    caption: `The column ${measure} of runs.csv, for each value of ${key}.`,
+    notes: describeSample(outcomes, 'Marker: median. Bar: lowest to highest. Dots: single runs.'),
     x: {
-      label: key,
-      ticks: values.map(place).sort((a, b) => a - b),
-      ...(isDuration ? { format: formatElapsed, time: true } : {}),
-      ...(isNumeric ? {} : { format: nameAt })
+      label: log ? `${label}, logarithmic` : label,
+      log,
+      isCategorical: numbers === undefined,
+      ticks: places.toSorted((a, b) => a - b),
+      format: (place) => values[places.indexOf(place)]!
     },
-    y: { label: measure, isTight: true, ...(isTime(measure) ? { format: formatElapsed, time: true } : {}) },
-    lines: [...lines].map(([name, points]) => ({ name, points: points.toSorted(([a], [b]) => a - b) }))
+    y: buildMeasureAxis(measure, spreadOf(measured.map(read)).most),
+    lines
   }
 }
 
-/** Parses a number (0.1), a percentage (10%) or a duration (5m). */
-function numberIn(value: string): number | undefined {
-  const [, digits, percent] = /^(-?\d+(?:\.\d+)?)(%?)$/.exec(value) ?? []
-  if (digits !== undefined) return Number(digits) / (percent === '' ? 1 : 100)
-  return parseDuration(value)
+/** Plots the chosen measures, the main ones, and then every measure of the tables that is not the same in all runs. */
+export function sweepPlots(outcomes: readonly Outcome[], chosen: readonly string[]): Plot[] {
+  const varying = tabulate(summarize(outcomes))
+    .flatMap(({ rows }) => rows.map(({ measure }) => measure))
+    .filter((measure) => new Set(outcomes.map(MEASURES[measure]!)).size > 1)
+  return [...new Set([...chosen, ...MAIN_MEASURES, ...varying])].flatMap((one) => sweepPlot(outcomes, one) ?? [])
 }

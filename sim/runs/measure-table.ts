@@ -77,6 +77,14 @@ const SECTIONS: Readonly<Record<string, readonly Figure[]>> = {
   ]
 }
 
+/** Returns a measure's name for readers, and what it counts. */
+export function nameMeasure(measure: string): { name: string; unit: string } {
+  const [, name, format] = Object.values(SECTIONS)
+    .flat()
+    .find(([key]) => key === measure)!
+  return { name, unit: format(2).split(' ')[1] ?? measure }
+}
+
 export interface MeasureRow {
   /** The name of the measure in `--require`, `--plot` and the JSON output. */
   measure: string

@@ -4,6 +4,8 @@
  */
 import type { PackedClass } from '../scenario.ts'
 import type { PeerList } from './inventory.ts'
+import type { OutageTrace } from './outages.ts'
+import type { Latencies } from './round-trips.ts'
 
 export interface RealUpgrade {
   version: number
@@ -30,4 +32,6 @@ export interface Enclosed {
   code?: Record<string, string>
   /** The peers in the scenario's inventory. */
   inventory?: PeerList
+  latencies?: Latencies
+  outages?: OutageTrace
 }

@@ -67,7 +67,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
   const times = timesOf(document)
   const made = times.map((atMs, index) => upgradeAction(document, enclosed, index, files, atMs))
   const inventory = enclosed.inventory === undefined ? undefined : buildInventory(enclosed.inventory, peers)
-  const places = placesOf(document, enclosed.inventory)
+  const places = placesOf(document, enclosed)
   checkLabels(document, places, enclosed.inventory, new Set(inventory?.rows.map(({ name }) => name)))
   checkGroups(document, enclosed.inventory, made)
   // A canary that knows all hosts need not wait for others to appear. No peer of a larger fleet knows them all.
@@ -121,7 +121,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
   checkApprovals(document, made, files.numbers)
   const stated = firstRosters(groupCount(bare))
   const actions = [...made, ...stated, ...operatorActions(document, bare, made.length, stated.length)]
-  const faults = expandFaults(document, bare)
+  const faults = expandFaults(document, bare, enclosed)
   return { ...bare, actions, faults, durationMs: document.duration ?? Number.POSITIVE_INFINITY }
 }
 
@@ -376,20 +376,21 @@ function listedRegions({ peers }: PeerList): Record<string, number> {
 
 function sharesOf(
   written: Record<string, number> | undefined,
-  inventory: PeerList | undefined
+  { inventory, latencies }: Enclosed
 ): Record<string, number> {
   const isListed = inventory?.labels.some((label) => label.toLowerCase() === 'region') === true
   if (isListed && written !== undefined)
     throw new FieldError(['topology', 'shares'], 'the inventory already has a "region" column; remove this field')
   if (isListed) return listedRegions(inventory!)
   if (written !== undefined) return written
+  if (latencies !== undefined) return mapValues(latencies, () => 1)
   throw new FieldError(
     ['topology'],
     'the sizes of the regions are missing; add "shares", such as { eu: 60%, us: 40% }, or use an inventory with a "region" column'
   )
 }
 
-function placesOf({ topology, groups }: Document, inventory: PeerList | undefined): Places | null {
+function placesOf({ topology, groups, network }: Document, enclosed: Enclosed): Places | null {
   if (typeof topology === 'string') return null
   const groupsTogether = topology.groups === 'together' && groups.size > 0
   if (topology.kind === 'clusters') {
@@ -405,13 +406,22 @@ function placesOf({ topology, groups }: Document, inventory: PeerList | undefine
       localShare: local
     }
   }
-  const written = sharesOf(topology.shares, inventory)
+  const written = sharesOf(topology.shares, enclosed)
   const names = Object.keys(written)
+  const { latencies } = enclosed
   const delayMs = (a: string, b: string): number => {
-    const found = topology.latency[a]?.[b] ?? topology.latency[b]?.[a]
-    if (found === undefined)
+    const given = topology.latency[a]?.[b] ?? topology.latency[b]?.[a]
+    const found = given ?? latencies?.[a]?.[b] ?? latencies?.[b]?.[a]
+    if (found !== undefined) return found
+    if (latencies === undefined)
       throw new FieldError(['topology', 'latency', a], `the latency between ${a} and ${b} is missing`)
-    return found
+    // Many matrices leave their diagonal empty.
+    if (a === b && a in latencies) return network.delay
+    const regions = Object.keys(latencies).join(', ')
+    throw new FieldError(
+      ['topology', 'roundTrips'],
+      `the round trip between ${a} and ${b} is missing; the file has the regions ${regions}`
+    )
   }
   const stranger = Object.entries(topology.latency)
     .flatMap(([a, row]) => [a, ...Object.keys(row)])

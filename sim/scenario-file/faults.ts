@@ -5,15 +5,18 @@ import { Generator } from '../../src/prng.ts'
 import { labelsOf, matches } from '../network/topology.ts'
 import { drawWithin } from '../numbers.ts'
 import type { Fault, Scenario } from '../scenario.ts'
+import type { Enclosed } from './attachments.ts'
+import { replayOutages } from './outages.ts'
 import type { Document, DocumentFault } from './schema.ts'
 
 const FAULTS_STREAM = 9
 const CHURN_STREAM = 10
 
-export function expandFaults(document: Document, scenario: Scenario): Fault[] {
+export function expandFaults(document: Document, scenario: Scenario, { outages, inventory }: Enclosed): Fault[] {
   const random = new Generator(scenario.seed, FAULTS_STREAM)
   const faults = document.faults.flatMap((fault, index) => strike(random, fault, scenario, ['faults', index]))
-  return faults.concat(churn(document, scenario)).sort((a, b) => a.atMs - b.atMs)
+  const traced = outages === undefined ? [] : replayOutages(outages, scenario, inventory, document.outages?.until)
+  return faults.concat(churn(document, scenario), traced).sort((a, b) => a.atMs - b.atMs)
 }
 
 function strike(random: Generator, fault: DocumentFault, scenario: Scenario, path: FieldPath): Fault[] {

@@ -15,7 +15,9 @@ import type { Enclosed, RealRehearsal } from './attachments.ts'
 import { malformed, parseJson, readPrefix } from './input-files.ts'
 import { groupSizes, type PeerList, parseInventory } from './inventory.ts'
 import { labelsNamedIn, withLabels } from './inventory-fleet.ts'
+import { parseOutages } from './outages.ts'
 import { isOfApplication } from './packed-upgrades.ts'
+import { parseRoundTrips } from './round-trips.ts'
 import { customModulesIn, readCode } from './schedule-code.ts'
 import { type Document, UNNAMED, upgradesWithPaths } from './schema.ts'
 import { normalText } from './table.ts'
@@ -23,7 +25,7 @@ import { readUpgrade } from './upgrade-file.ts'
 import { type Override, parseOverride, ScenarioText } from './yaml-parser.ts'
 
 const MAX_REHEARSAL_BYTES = 4 * 1024 * 1024
-const MAX_INVENTORY_BYTES = 256 * 1024 * 1024
+const MAX_TABLE_BYTES = 256 * 1024 * 1024
 
 /** The two possible locations of the built-in scenarios: in the source tree, and as seen from a build. */
 const BUILT_IN = ['../scenarios/', '../../../sim/scenarios/'].map((path) => new URL(path, import.meta.url))
@@ -91,13 +93,32 @@ export async function loadScenario(
       enclosed.code[module] ??= await load('schedule', readCode, isLocal ? resolve(module) : module)
     }
   }
-  if (document.inventory !== undefined) {
-    const file = resolve(text.isSetByOption(['inventory']) ? process.cwd() : own, document.inventory)
-    const fix = 'specify a CSV file with one row per peer'
-    const read = readPrefix(file, MAX_INVENTORY_BYTES, fix).then((bytes) => parseInventory(document.inventory!, bytes))
-    enclosed.inventory = withInventory(text, document, enclosed, await attributeToField(text, ['inventory'], read))
+  const loadTable = <T>(path: FieldPath, file: string, parse: (file: string, bytes: Uint8Array) => T): Promise<T> => {
+    const isLocal = text.isSetByOption(path) || text.isSetByOption(path.slice(0, 1))
+    const read = readTable(resolve(isLocal ? process.cwd() : own, file)).then((bytes) => parse(file, bytes))
+    return attributeToField(text, path, read)
   }
+  const { inventory, topology, outages } = document
+  if (inventory !== undefined)
+    enclosed.inventory = withInventory(
+      text,
+      document,
+      enclosed,
+      await loadTable(['inventory'], inventory, parseInventory)
+    )
+  const matrix = typeof topology === 'object' && topology.kind === 'regions' ? topology.roundTrips : undefined
+  if (matrix !== undefined) enclosed.latencies = await loadTable(['topology', 'roundTrips'], matrix, parseRoundTrips)
+  if (outages !== undefined)
+    enclosed.outages = await loadTable(['outages', 'file'], outages.file, (file, bytes) =>
+      parseOutages(file, bytes, document)
+    )
   return { name, text, document, enclosed }
+}
+
+async function readTable(path: string): Promise<Buffer> {
+  const bytes = await readPrefix(path, MAX_TABLE_BYTES + 1, 'specify a CSV file')
+  if (bytes.length > MAX_TABLE_BYTES) throw malformed(path, 'it is larger than 256 MiB', 'use a part of it')
+  return bytes
 }
 
 /** Takes the number of peers and the group size from the inventory, unless the scenario sets them. */

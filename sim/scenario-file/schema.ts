@@ -1,4 +1,7 @@
-/** The schema of a scenario file. Every top-level field is optional, and an empty file describes 30 peers without faults. */
+/**
+ * The schema of a scenario file. Every top-level field is optional, and an empty file describes 30 peers without faults.
+ * Each field needs its meaning in `scripts/src/docs/scenario-meanings.ts`, for the generated docs/reference/scenario.md.
+ */
 import { z } from 'zod'
 import { didYouMean, nearest } from '../../src/did-you-mean.ts'
 import type { FieldPath } from '../../src/field-issues.ts'
@@ -100,16 +103,12 @@ const fails = z.union(
 )
 
 export const upgradeSchema = fields({
-  /** The time at which the operator injects the upgrade. */
   at: duration.optional(),
-  /** The peer at which the upgrade is injected, given as labels or as a name in the inventory. @default any peer */
   from: z
     .union([z.string().min(1), where], 'expected labels such as { region: eu }, or a peer name from the inventory')
     .optional(),
-  /** An upgrade file, from which peers take all that they know about the version. */
   file: z.string().min(1).optional(),
   schedule: scheduleOrName.optional(),
-  /** The longest time that a peer waits for the schedule's condition after learning of the upgrade. */
   deadline: duration.optional(),
   bundle: size
     .refine(
@@ -120,19 +119,12 @@ export const upgradeSchema = fields({
   future: z.boolean().optional(),
   past: z.boolean().optional(),
   transform: transform.optional(),
-  /** The fraction of peers on which the version fails its health check. */
   fails: fails.optional(),
-  /** Whether the version fails its health check on every peer. */
   broken: z.boolean().default(false),
-  /** The fraction of calls that fail on this version. */
   errors: share.optional(),
-  /** The factor by which this version makes requests slower. */
   slowdown: z.number().positive().max(10_000).optional(),
-  /** The latency that an adapter adds to each call, and the fraction of calls that it rejects. */
   simulation: fields({ cost: duration.default(0), disallows: share.default(0) }).optional(),
-  /** The version that this upgrade replaces. */
   replaces: version.optional(),
-  /** Server options, which require `servers`. The data stays in place unless the upgrade has a `transform`. */
   server: fields({
     finish: z.boolean().default(false),
     undo: z.enum(['never', 'while-mixed']).optional(),
@@ -199,18 +191,14 @@ const faultSchema = z.discriminatedUnion(
       for: duration.optional()
     }),
     fields({ ...struck, what: z.literal('skew'), by: z.string().or(z.number()) }),
-    /** The selected peers receive `calls` extra calls per second for a while. */
     fields({ ...struck, what: z.literal('load'), calls: z.number().min(0).max(1e6), for: duration }),
-    /** A program on the machine takes an upgrade lock. */
     fields({
       ...struck,
       what: z.literal('lock'),
       for: duration.refine((one) => one <= MAX_LOCK_MS, 'a lock can last at most 7d')
     }),
     fields({ ...struck, what: z.literal(['forge', 'rot']) }),
-    /** An attacker controls the peers for a while. They forge and replay messages, and offer pieces that they do not have. */
     fields({ ...struck, what: z.literal('hostile'), for: duration }),
-    /** Separates the selected peers from all others. */
     fields({ at, ...chosen, what: z.literal('partition'), for: duration }),
     fields({ at, what: z.literal('stop') })
   ],
@@ -219,18 +207,16 @@ const faultSchema = z.discriminatedUnion(
 
 const regions = fields({
   kind: z.literal('regions'),
-  /** @default the proportions in the inventory's "region" column */
   shares: shares.optional(),
-  /** The one-way delay for each pair of regions, such as eu: { eu: 5ms, us: 45ms }. Each pair needs to be listed only once. */
-  latency: z.record(label, z.record(label, duration)),
+  latency: z.record(label, z.record(label, duration)).default({}),
+  roundTrips: z.string().min(1).optional(),
   local: share.default(0.7),
   groups: z.enum(['spread', 'together']).default('spread')
 })
 const clusters = fields({
   kind: z.literal('clusters'),
   count: z.int().min(2).max(10_000),
-  /** The total bandwidth between one cluster and all other clusters, in each direction. */
-  link: rate,
+  link: rate.default(Number.POSITIVE_INFINITY),
   delay: duration.default(20),
   within: duration.default(1),
   local: share.default(0.8),
@@ -250,16 +236,12 @@ const networkSchema = fields({
   delay: duration.default(5),
   jitter: duration.default(3),
   loss: share.default(0),
-  /** The share of packets that TCP has to retransmit. It slows downloads, whereas `loss` breaks connections. */
   packetLoss: share.refine((one) => one <= 0.1, 'the packet loss can be at most 10%').optional(),
-  /** The peers that are behind NAT, and need a relay to reach each other. */
   nat: fields({ where }).optional(),
-  /** Whether individual messages are dropped, duplicated and reordered. Otherwise, a loss breaks the connection, as with TCP. */
   raw: z.boolean().default(false),
   duplication: share.default(0),
   detection: range.default([100, 5000]),
   dialTimeout: duration.default(3000),
-  /** The time that a peer takes to validate a broadcast before forwarding it. */
   pass: duration.default(1)
 })
 
@@ -297,12 +279,10 @@ const processorsSchema = fields({
   copy: duration.default(0),
   open: duration.default(0),
   step: duration.default(0),
-  /** The cost of a step by event type. Messages use keys such as "message piece". */
   steps: z.record(label, duration).default({}),
   commit: duration.default(0),
   storeKib: duration.default(0),
   unpackKib: duration.default(0),
-  /** The CPU time per second that each peer uses even when idle. */
   rest: duration.default(0),
   host: fields(allOptional(HOST_COMMANDS, duration)).default({})
 })
@@ -332,9 +312,7 @@ const onlineSchema = z.union(
       from: timeOfDay.optional(),
       to: timeOfDay.optional(),
       days: daysOfWeek.optional(),
-      /** The length of one daily session, which starts at a random time between `from` and `to`. */
       for: sessionLength.optional(),
-      /** Each peer's hours are delayed by a random offset of up to this duration. */
       spread: duration.optional()
     })
       .refine(({ from, to }) => (from === undefined) === (to === undefined), 'set both "from" and "to", or neither')
@@ -391,18 +369,13 @@ const line = {
 const factor = z.number('expected a multiplier for "perSecond", such as 0.5').min(0).max(1000)
 
 const callsSchema = fields({
-  /** The number of calls per second across the fleet. */
   perSecond: z.number().min(0).max(1e6).default(20),
   deadline: duration.default(5000),
-  /** Whether calls come from external clients, which call continuously, or from peers, which call only while they are serving. */
   from: z.enum(['clients', 'fleet'], 'expected "clients" (external callers) or "fleet"').default('clients'),
-  /** Whether another peer can serve a call if the called one cannot. @default false if each peer has its own data */
   failover: z
     .boolean('expected true if another peer can serve a call, or false if each client stays with its host')
     .optional(),
-  /** The version at which clients call. @default clients upgrade at the same pace as the peers */
   version: version.optional(),
-  /** Factors for `perSecond` by time of day. The load is interpolated linearly between the given times. */
   overDay: z
     .record(
       z.string().refine((time) => parseTimeOfDay(time) !== undefined),
@@ -411,14 +384,11 @@ const callsSchema = fields({
     )
     .refine((all) => Object.keys(all).length > 0, 'list at least one time, such as { "12:00": 2 }')
     .optional(),
-  /** The number of calls per second that one peer can serve. */
   capacity: z.number().positive('the capacity must be a positive number of calls per second').max(1e6).optional()
 })
 
 export const requestsSchema = fields({
-  /** The number of requests per second on each peer. */
   perSecond: z.number().min(0).max(1000).default(5),
-  /** The median latency of a request. */
   latency: duration.default(20),
   noise: z.number().min(0).max(3).default(0),
   outages: z
@@ -445,19 +415,15 @@ const uploadHours = z.string(UPLOAD_HOURS_FORM).transform((text, context) => {
 
 export const documentSchema = fields({
   description: z.string().max(2000).default(''),
-  /** The wall-clock time at which the run starts. It is in `timezone` if all peers share one time zone, and in UTC otherwise. */
   startsAt: z
     .string()
     .refine((text) => parseLocalTime(text, 'UTC') !== undefined, {
       error: ({ input }) => `${show(input)} is not ${START_FORM}`
     })
     .optional(),
-  /** @default the number of peers in the inventory, or 30 without an inventory */
   peers: z.int().min(1).max(10_000_000).default(30),
-  /** A file that lists the peers: a table, or the output of `upstart status --json`. */
   inventory: z.string().min(1).optional(),
   timezone: timezoneSchema.default('UTC'),
-  /** When peers are online. The first rule that matches a peer's labels applies. @default always online */
   online: z.union([firstMatching(onlineSchema), onlineSchema.transform((one) => [one])], ONLINE_FORM).default([]),
   groups: fields({ size: z.int().min(0).max(64).default(3), unavailable: z.int().min(1).max(64).default(1) }).prefault(
     {}
@@ -471,38 +437,27 @@ export const documentSchema = fields({
   labels: z.record(label, shares).default({}),
   topology: topologySchema.default('random'),
   network: networkSchema.prefault({}),
-  /** Bandwidth limits. The first rule that matches a peer's labels applies. */
   bandwidth: z
     .union(
       [firstMatching(fields({ where: where.default({}), ...line })), fields(line)],
       'expected { up: 10Mbit/s, down: 50Mbit/s }, or a list of such rules with "where"'
     )
     .default([]),
-  /** Which peers share a network link: `group`, a label name, or a number of peers. `bandwidth` or the inventory describes the link. */
   sites: z.union([z.int().min(1), label], 'expected "group", a label name, or the number of peers per site').optional(),
-  /** The `uploadHours` setting of all peers. They upload bundles only during these hours. */
   uploadHours: uploadHours.optional(),
-  /** The price per gigabyte on links that have no price of their own. */
   price: price.optional(),
   disk: fields({ sync: range.default([0.5, 3]), store: range.default([2, 10]) }).prefault({}),
   host: hostSchema.prefault({}),
-  /** Makes every version a server with the hooks `leader` and `beforeStop`, and every group a cluster. */
   servers: fields({
     catchUp: range.default([1000, 5000]),
     leaderMoves: duration.refine((ms) => ms >= 100, 'the interval must be at least 100ms').optional(),
     notYet: share.default(0)
   }).optional(),
-  /** Shared CPUs. If this field is omitted, computation takes no simulated time. */
   processors: processorsSchema.optional(),
   limits: limitsSchema.default({}),
   bootstrap: z.int().min(1).max(32).default(3),
-  /**
-   * The period over which the peers start, or `formed` if they already know each other and run version 1.
-   * @default formed, or 1s if `install` or `servers` is set
-   */
   start: z.union([z.literal('formed'), duration], { error: ({ input }) => notAStart(input) }).optional(),
   late: fields({ share, at: duration }).optional(),
-  /** The mean times that peers stay online and offline, both exponentially distributed, and the fraction of peers that never come back. */
   churn: fields({
     stay: duration.refine((ms) => ms > 0, 'the online time must be greater than 0'),
     away: duration.default(60_000),
@@ -510,26 +465,19 @@ export const documentSchema = fields({
     from: duration.default(0),
     until: duration
   }).optional(),
-  /** The initial installation of version 1. */
+  outages: fields({ file: z.string().min(1), until: duration.optional() }).optional(),
   install: upgradeSchema.prefault({}),
-  /** The upgrades to version 2 and later. */
   upgrades: z.array(upgradeSchema).max(32).prefault([{}]),
   operator: z.array(operatorSchema).max(10_000).default([]),
   faults: z.array(faultSchema).max(10_000).default([]),
-  /** Named schedules that upgrades and --compare can refer to. */
   schedules: z.record(label, scheduleOrName).default({}),
   calls: callsSchema.prefault({}),
-  /** The traffic that guards evaluate. @default none, unless an upgrade has `slowdown` or a schedule has `minimumCalls` */
   requests: requestsSchema.optional(),
-  /** The number of client writes per second across the fleet. */
   writes: z.number().min(0).max(1e6).default(20),
-  /** The time limit for convergence. @default the run continues until no peer makes progress */
   duration: duration
     .refine((ms) => ms >= 1000, 'the duration must be at least 1s; include the unit, as in 2h')
     .optional(),
-  /** How long the run continues after the fleet has converged. */
   idle: duration.default(0),
-  /** Enables extra checks, and records the recent events of each peer. @default true for up to 300 peers */
   strict: z.boolean().optional()
 })
 

@@ -6,6 +6,7 @@ export interface TableRow {
   /** The one-based row number, as a spreadsheet shows it. */
   number: number
   cells: string[]
+  separator: string
 }
 
 /**
@@ -62,7 +63,7 @@ function parseRows(
       if (!ended) at += 1
     }
     at += text.startsWith('\r\n', at) ? 2 : 1
-    if (cells.some((cell) => cell !== '')) rows.push({ number, cells })
+    if (cells.some((cell) => cell !== '')) rows.push({ number, cells, separator })
   }
   return rows
 }

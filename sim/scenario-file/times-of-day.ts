@@ -57,10 +57,14 @@ export function isTimeZone(name: string): boolean {
 export const noTimeZone = (name: string): string =>
   `there is no time zone "${name}"; use a name like "Europe/Berlin" or "UTC"`
 
+/** Creating a format takes much longer than using it, and a trace has many dates. */
+const FORMATS = new Map<string, Intl.DateTimeFormat>()
+
 /** Returns a time zone's offset from UTC at a given time, in milliseconds. */
 function offsetAt(atMs: number, timeZone: string): number {
   const parts = { year: 'numeric', month: 'numeric', day: 'numeric', hour: 'numeric', minute: 'numeric' } as const
-  const format = new Intl.DateTimeFormat('en', { ...parts, timeZone, hourCycle: 'h23' })
+  const format = FORMATS.get(timeZone) ?? new Intl.DateTimeFormat('en', { ...parts, timeZone, hourCycle: 'h23' })
+  FORMATS.set(timeZone, format)
   const at = Object.fromEntries(format.formatToParts(atMs).map(({ type, value }) => [type, Number(value)]))
   return (
     Date.UTC(at['year']!, at['month']! - 1, at['day']!, at['hour']!, at['minute']!) - Math.floor(atMs / 60_000) * 60_000
@@ -73,7 +77,7 @@ export function parseLocalTime(text: string, timeZone: string): number | undefin
   const [isLocal, time] = /^\d{4}-\d\d-\d\d([T ]\d\d:\d\d(?::\d\d)?)?$/.exec(written) ?? []
   if (isLocal === undefined) return parseTime(written)
   const asUtc = parseTime(time === undefined ? written : `${written}Z`)
-  if (asUtc === undefined) return undefined
+  if (asUtc === undefined || timeZone === 'UTC') return asUtc
   // Look up the offset twice, because daylight saving time may start or end between the first guess and the actual time.
   return asUtc - offsetAt(asUtc - offsetAt(asUtc, timeZone), timeZone)
 }

@@ -4,14 +4,17 @@ import { readFileSync } from 'node:fs'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { z } from 'zod'
 import { readConfiguration } from '../../node/config/configuration-loader.ts'
 import { FIELDS, TASKS } from '../../node/config/settings.ts'
 import { FIGURES } from '../../node/http/metrics.ts'
 import { commandsPage } from '../../scripts/src/docs/commands.ts'
 import { configurationPage } from '../../scripts/src/docs/configuration.ts'
 import { dependenciesPage } from '../../scripts/src/docs/dependencies.ts'
+import { scenarioPage } from '../../scripts/src/docs/scenario.ts'
 import { serviceSchemaFile } from '../../scripts/src/docs/service-schema.ts'
 import { signalsPage } from '../../scripts/src/docs/signals.ts'
+import { documentSchema } from '../../sim/scenario-file/schema.ts'
 import { CALL_ERRORS, REFUSALS } from '../../src/errors.ts'
 import { ALARMS } from '../../src/overlay/protocol/alarms.ts'
 import { blocksOf } from './pages.ts'
@@ -26,6 +29,13 @@ describe('reference pages', () => {
     assert.equal(read('service-file.schema.json'), serviceSchemaFile(), FIX)
     const documented = [...read('service-file.md').matchAll(/^\| `(\w+)` \|/gm)].map(([, key]) => key)
     assert.deepEqual(documented, Object.keys(JSON.parse(serviceSchemaFile()).properties))
+  })
+  it('docs/reference/scenario.md is current, and cannot leave out a field', () => {
+    assert.equal(read('scenario.md'), scenarioPage(), FIX)
+    assert.throws(
+      () => scenarioPage(documentSchema.extend({ tides: z.array(z.object({ at: z.int() })) })),
+      /tides\[\]\.at/
+    )
   })
   it('docs/reference/dependencies.md is current, and lists the shipped packages but not the development tools', () => {
     const page = read('dependencies.md')

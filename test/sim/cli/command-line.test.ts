@@ -208,6 +208,11 @@ describe('sim/cli/command-line', () => {
     assert.equal((await say(args)).error, '')
   })
 
+  it('warns about settings that have less effect than they seem to', async () => {
+    const { error } = await say(['--peers', '2', '--set', 'limits.degree=16', '--set', 'topology=scale-free'])
+    assert.match(error, /limits\.degreeMax.*\n.*start: 1s/)
+  })
+
   it('warns about a last group that is too small to stay available', async () => {
     const { error } = await say(['--peers', '7', '--json', '--seed', '1'])
     assert.match(error, /1 of 3 members.*--peers 6/)

@@ -93,7 +93,10 @@ describe('reports for planning a roll-out', function () {
     const { out } = await say('--peers', '3', ...CALM, ...swept)
     const file = join(folder, 'swept-upgraded.max.svg')
     assert.ok(out.includes(`${file}\n`), out)
-    assert.match(await readFile(file, 'utf8'), /<svg [\s\S]*upgraded\.max over upgrades\.last\.transform/)
+    assert.match(
+      await readFile(file, 'utf8'),
+      /<svg [\s\S]*>Time until the last had upgraded<[\s\S]*>upgrades\.last\.transform/
+    )
     const { code, error, out: ran } = await say('--peers', '3', ...CALM, '--plot', 'served')
     assert.deepEqual([code, ran], [2, ''])
     assert.match(error, /--plot availability\.served\.time: .*--sweep/)

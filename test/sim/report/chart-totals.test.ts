@@ -8,7 +8,6 @@ import { buildPlots, comparisons } from '../../../sim/report/report-plots.ts'
 import type { Plot, XY } from '../../../sim/report/svg-plot.ts'
 import { sweepPlot } from '../../../sim/report/sweep-plots.ts'
 import type { Outcome, Run } from '../../../sim/runs/outcome.ts'
-import { summarize } from '../../../sim/runs/statistics.ts'
 import { UpgradeFiles } from '../upgrade-files.ts'
 
 const PEERS = 12
@@ -52,7 +51,10 @@ describe('M84: the charts of a report', function () {
       ...one,
       outcome: { ...one.outcome, variant: { peers: `${one.outcome.peers}` } }
     }))
-    const swept = sweepPlot(summarize(runs.map((one) => one.outcome)), 'upgraded.max')!
+    const swept = sweepPlot(
+      runs.map((one) => one.outcome),
+      'upgraded.max'
+    )!
     plots = [...buildPlots(run), ...comparisons(runs), swept]
   })
   after(() => files.remove())

@@ -6,8 +6,11 @@ import { join } from 'node:path'
 import { summarizeReason } from '../../../sim/checks/reason-summary.ts'
 import { simulate } from '../../../sim/cli/command-line.ts'
 import { formatCsv } from '../../../sim/report/report-files.ts'
+import { comparisons } from '../../../sim/report/report-plots.ts'
 import { type Plot, renderSvg } from '../../../sim/report/svg-plot.ts'
+import { sweepPlot } from '../../../sim/report/sweep-plots.ts'
 import { tabulate } from '../../../sim/runs/measure-table.ts'
+import type { Run } from '../../../sim/runs/outcome.ts'
 import { countByName, nameReason } from '../../../sim/runs/reason-names.ts'
 import { MEASURES } from '../../../sim/runs/statistics.ts'
 
@@ -129,6 +132,63 @@ describe('sim/report', () => {
     assert.deepEqual([of.at(-1)![column('version 2')], of.at(-1)![column('upgraded')]], ['4', '4'])
     assert.ok(of.some((row) => row[column('version 1')] === '4'))
     assert.equal(files['runs.csv']!.trim().split('\n').length, 5)
+  })
+
+  const readRuns = (): Run[] =>
+    files['runs.jsonl']!.trim()
+      .split('\n')
+      .map((line) => JSON.parse(line))
+
+  it('runs.csv has the seed and the swept value of each run', () => {
+    const rows = files['runs.csv']!.trim()
+      .split('\n')
+      .map((row) => row.split(','))
+    assert.deepEqual(
+      rows.map((row) => `${row[1]} ${row.at(-1)}`),
+      ['seed network.delay', '1 1ms', '2 1ms', '1 30ms', '2 30ms']
+    )
+  })
+
+  it('each measure that varies is plotted with its unit, its runs and the size of the sample', () => {
+    for (const measure of ['informed.p50', 'fetched.max', 'upgraded.max', 'messages.perPeer'])
+      assert.match(
+        files[`swept-${measure}.svg`]!,
+        />1ms<.*>30ms<.*>(\w*seconds|messages)<.*<circle.*4 simulated peers, 2 seeds/s
+      )
+    assert.ok(!('swept-stuck.svg' in files))
+  })
+
+  it('M84: a sweep has the median and the runs at each value, and admits an incomplete run', () => {
+    const { outcome } = readRuns()[0]!
+    const run = (bundle: string, max: number, peers = 4) => ({
+      ...outcome,
+      variant: { bundle },
+      upgraded: { ...outcome.upgraded, max, peers }
+    })
+    const plot = sweepPlot([run('1GB', 90), run('1GB', 10, 3), run('2MB', 4), run('2MB', 0, 0)], 'upgraded.max')!
+    assert.deepEqual(plot.lines, [
+      {
+        name: '',
+        points: [
+          [2e6, 4],
+          [1e9, 50]
+        ],
+        samples: [[4], [90, 10]]
+      }
+    ])
+    assert.ok(plot.x.log)
+    assert.match(renderSvg(plot), />100<.*Not all peers upgraded in 2 runs/s)
+  })
+
+  it('M84: the band of several seeds reaches from the fastest run to the slowest', () => {
+    const runs = readRuns().slice(2)
+    const band = comparisons(runs)[0]!.lines[0]!.band!
+    const [fast, slow] = runs.map(({ curves }) => curves.reached.upgraded.quantilesMs.at(-1)!).sort((a, b) => a - b)
+    assert.ok(fast! < slow!)
+    assert.deepEqual(
+      [band.find(([, , most]) => most === 1)![0], band.find(([, least]) => least === 1)![0]],
+      [fast, slow]
+    )
   })
 
   it('merging the output of a shard gives the same report', async () => {
