@@ -11,7 +11,8 @@ export type Latencies = Record<string, Record<string, number>>
 const FORM = 'write a matrix with the same regions in its first row and its first column'
 
 /** Only a unit in brackets is dropped, because a name such as "eu_w" merely looks as if it had one. */
-const keyOf = (name: string): string => (/[)\]）]$/.test(name) ? splitUnit(name).title : simple(name))
+const splitName: typeof splitUnit = (name) => (/[)\]）]$/.test(name) ? splitUnit(name) : { title: simple(name) })
+const keyOf = (name: string): string => splitName(name).title
 
 /** Finds the header and the column of names, which are the row and the column that have the most names in common. */
 function findCorner(file: string, rows: readonly TableRow[]): { head: number; column: number } {
@@ -34,8 +35,7 @@ export function parseRoundTrips(file: string, bytes: Uint8Array): Latencies {
   const header = rows[head]!
   const keys = header.cells.map((cell, at) => (at === names ? undefined : keyOf(cell)))
   const others = [...keys.keys()].filter((at) => keys[at])
-  const unitless = { ...header, cells: header.cells.map((cell) => cell.replaceAll(/[_ ](?=\p{L}+$)/gu, '-')) }
-  const table = new TimedTable(file, [unitless, ...rows.slice(head + 1)], others)
+  const table = new TimedTable(file, rows.slice(head), others, splitName)
   const regions = new Map<number, string>()
   for (const row of table.body) {
     const name = cellOf(row, names)

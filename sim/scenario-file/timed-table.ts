@@ -48,16 +48,17 @@ export class TimedTable {
   readonly #sign: DecimalSign
 
   /** @param rows the header and the rows below it @param timed the columns that have times */
-  constructor(file: string, rows: readonly TableRow[], timed: readonly number[]) {
+  constructor(file: string, rows: readonly TableRow[], timed: readonly number[], splitHeader = splitUnit) {
     this.#file = file
     this.#header = rows[0]!
     const units = rows[1]?.cells.map(parseUnit) ?? []
     const hasUnits = timed.some((column) => units[column] !== undefined)
-    this.#unitsMs = this.#header.cells.map((cell, column) => units[column] ?? splitUnit(cell).unitMs)
+    this.#unitsMs = this.#header.cells.map((cell, column) => units[column] ?? splitHeader(cell).unitMs)
     this.body = rows.slice(hasUnits ? 2 : 1)
     const cells = this.body.flatMap((row) => timed.map((column) => cellOf(row, column)))
-    this.#sign =
-      decimalSignOf(cells.filter((cell) => !cell.includes(':'))) ?? (this.#header.separator === ',' ? '.' : undefined)
+    // Programs that separate cells by commas write decimal points.
+    const isPlain = this.#header.separator === ',' && !cells.some((cell) => cell.includes(','))
+    this.#sign = isPlain ? '.' : decimalSignOf(cells.filter((cell) => !cell.includes(':')))
     const long = this.body.find((row) => row.cells.slice(this.#header.cells.length).some((cell) => cell !== ''))
     if (long !== undefined)
       throw malformed(file, `row ${long.number} has more cells than the header`, 'put cells with a comma in quotes')
