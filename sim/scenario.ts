@@ -223,7 +223,7 @@ export type Fault = { atMs: number } /** With `isClean`, the peer shuts down fir
   /** The machine stops, and then restarts from the latest backup of its data directory. */
   | { what: 'restore'; node: number; downMs: number }
   /** The machine disappears permanently, and the fleet is not told. */
-  | { what: 'depart'; node: number }
+  | { what: 'depart'; node: number; isTraced?: true }
   /** The object's process is killed, while the daemon keeps running. */
   | { what: 'kill'; node: number }
   /** Splits the network. `cells` assigns each peer to a cell, and peers in different cells cannot reach each other. */

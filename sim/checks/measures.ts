@@ -79,6 +79,9 @@ export class Measures {
   readonly informed: Times
   readonly fetched: Times
   readonly upgraded: Times
+  /** The bytes that were sent from the newest upgrade's injection until the latest peer had upgraded. */
+  rolloutBytes = 0
+  #bytesAtInjection = 0
   readonly #series: TimeSeries
   readonly #versions: Tally
   readonly #phases: Tally
@@ -114,7 +117,11 @@ export class Measures {
   }
 
   onReached(node: number, stage: Stage): void {
+    const { count } = this[stage]
     this[stage].note(node, this.#now())
+    if (stage === 'informed' && count === 0) this.#bytesAtInjection = this.#counts().bytes
+    if (stage === 'upgraded' && this.upgraded.count > count)
+      this.rolloutBytes = this.#counts().bytes - this.#bytesAtInjection
     this.onChange()
   }
   onServing(node: number, version: number): void {

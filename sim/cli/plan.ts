@@ -21,6 +21,7 @@ import {
 import type { PeerList } from '../scenario-file/inventory.ts'
 import { simple } from '../scenario-file/inventory-cells.ts'
 import { labelsNamedIn } from '../scenario-file/inventory-fleet.ts'
+import { arePeerNumbers } from '../scenario-file/outages.ts'
 import { type Override, parseOverride } from '../scenario-file/yaml-parser.ts'
 
 /** A request for more runs than this is assumed to be a typo. */
@@ -100,10 +101,10 @@ async function loadAxes(scenario: string | undefined, options: PlanOptions): Pro
     const compared = await Promise.all(compare.map(loadSchedule))
     const release = await chooseRelease(scenario, options, compared)
     const values = compare.map((label, at) => {
-      const { schedule, code } = compared[at]!
+      const { schedule, code, warnings } = compared[at]!
       const option = `--compare ${label}`
       const packed = release === undefined ? [] : [{ option, path: 'upgrades.last.file', value: release }]
-      return { label: labelOf(label), overrides: [...packed, { option, path, value: schedule, code }] }
+      return { label: labelOf(label), overrides: [...packed, { option, path, value: schedule, code, warnings }] }
     })
     axes.push({ key: 'schedule', values })
   }
@@ -230,9 +231,9 @@ function windowNotes({ timezones: { zones, otherwise }, inventory, actions }: Sc
   return [`the window "${found.cron}" uses UTC, not ${local}; to use local time, add timezone: ${local} to the window`]
 }
 
-/** Warns about settings with which an experiment would measure something else than it seems to. */
+/** Warns about settings with which an experiment would not measure what it seems to measure. */
 function experimentNotes(
-  { enclosed: { outages } }: Loaded,
+  { enclosed: { outages, inventory } }: Loaded,
   { limits, topology, start, peers, faults }: Scenario
 ): string[] {
   const notes: string[] = []
@@ -241,8 +242,12 @@ function experimentNotes(
   if (topology === 'scale-free' && start === 'formed')
     notes.push('"scale-free" shapes only how peers join, but this fleet starts formed; add "start: 1s"')
   if (outages === undefined) return notes
+  const isNumbered = inventory === undefined && [...outages.keys()].every((host) => /^\d+$/.test(host))
+  if (isNumbered && !arePeerNumbers([...outages.keys()], peers))
+    notes.push(`the trace's hosts are assigned to random peers, because peers are numbered 0 to ${peers - 1}`)
   if (outages.size > peers) notes.push(`only ${peers} of the trace's ${outages.size} hosts are simulated; see "peers"`)
-  if (faults.length === 0) notes.push('no outage of the trace falls into the run; check "startsAt" and "outages.until"')
+  if (!faults.some((fault) => 'isTraced' in fault))
+    notes.push('no outage of the trace falls into the run; check "startsAt" and "outages.until"')
   return notes
 }
 

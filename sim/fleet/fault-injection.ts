@@ -36,11 +36,12 @@ function shutDown({ kernel, machines }: FaultyFleet, { node, downMs }: Extract<F
 /** An outage from a trace also applies to a machine that has not started yet, or that is down for another reason. */
 function holdDown({ kernel, machines }: FaultyFleet, { node, downMs }: Extract<Fault, { what: 'crash' }>): void {
   const machine = machines[node]!
-  machine.isHeldDown = true
+  const held = { wouldBeUp: machine.up }
+  machine.heldDown = held
   machine.crash()
   kernel.after(downMs, EventKind.cluster, 0, 0, () => {
-    machine.isHeldDown = false
-    machine.boot()
+    machine.heldDown = undefined
+    if (held.wouldBeUp) machine.boot()
   })
 }
 

@@ -112,8 +112,8 @@ export class Machine implements ObservedMachine, HostContext {
   departed = false
   /** Whether the machine is outside its online hours. If so, nothing can start it before its next session. */
   isSwitchedOff = false
-  /** Whether a trace says that the machine is down. If so, nothing else can start it. */
-  isHeldDown = false
+  /** Set while a trace keeps the machine down. It says whether the machine would otherwise be up. */
+  heldDown: { wouldBeUp: boolean } | undefined
   /** Undefined while the machine is down. */
   peer: SimulatedPeer | undefined
   disk = new Disk()
@@ -446,7 +446,10 @@ export class Machine implements ObservedMachine, HostContext {
     // A peer that has left the fleet does not rejoin when the power comes back.
     this.departed ||= isAwayIn(this.durable)
     if (this.up || this.departed || this.isSwitchedOff) return
-    if (this.isHeldDown) return
+    if (this.heldDown !== undefined) {
+      this.heldDown.wouldBeUp = true
+      return
+    }
     this.process += 1
     this.startSkewMs = this.skewMs
     // Read the phases from the current disk, which may have been restored from an older backup.

@@ -24,7 +24,7 @@ code { white-space: nowrap; } .said code { display: block; white-space: pre-wrap
 .said { max-width: none; } summary { color: #666; cursor: pointer; } .wide { overflow-x: auto; }
 @media (max-width: 600px) { body { padding: 12px 8px; } figure { padding: 4px; } ul { padding-left: 20px; } }
 table { border-collapse: collapse; background: #fff; font-variant-numeric: tabular-nums; }
-th, td { border: 1px solid #ddd; padding: 3px 10px; text-align: right; } th:first-child, td:first-child { text-align: left; }
+td + td { white-space: pre; } th, td { border: 1px solid #ddd; padding: 3px 10px; text-align: right; } th:first-child, td:first-child { text-align: left; }
 .bad { color: #a40000; font-weight: 600; } pre { background: #fff; border: 1px solid #ddd; padding: 8px; overflow: auto; max-height: 10em; font-size: 12px; }
 `
 
@@ -42,7 +42,7 @@ function renderTables(runs: readonly Run[]): { summary: string; details: string 
   const variants = summaries.map((one) => formatVariant(one.variant))
   const head = (title: string): string => `<tr>${cellsOf([title, ...variants], 'th')}</tr>`
   const row = ({ measure, name, cells }: MeasureRow): string =>
-    `<tr><td title="${escapeXml(measure)}">${escapeXml(name)}</td>${cellsOf(cells.map((one) => one ?? 'not measured'))}</tr>`
+    `<tr><td title="${escapeXml(measure)}">${escapeXml(name)}</td>${cellsOf(cells.map((one) => one?.replace(' (', '\n(') ?? 'not measured'))}</tr>`
   const table = (rows: readonly string[]): string => `<div class="wide"><table>${rows.join('\n')}</table></div>`
   const ends = summaries.map(({ result }) => result)
   const [first, ...others] = tabulate(summaries)

@@ -56,7 +56,7 @@ export function buildPlots(run: Run): Plot[] {
 }
 
 /** The time axis is logarithmic, because gossip takes milliseconds while schedules take hours. */
-const since = { label: 'since the upgrade was accepted (logarithmic)', format: time, time: true, log: true }
+const since = { label: 'time since the injection (logarithmic)', format: time, time: true, log: true }
 
 /** Plots the fraction of peers that have reached a stage over time. */
 function reachedLine(name: string, { reached }: Curves, step: Stage): Line {
@@ -284,9 +284,15 @@ const BAND_POINTS = 200
 function encloseLines(lines: readonly Line[], median: Line): NonNullable<Line['band']> {
   const all = lines.flatMap(({ points }) => points.map(([ms]) => ms)).sort((a, b) => a - b)
   const thinned = all.filter((_, at) => at % Math.ceil(all.length / BAND_POINTS) === 0 || at === all.length - 1)
-  const times = new Set([...thinned, ...median.points.map(([ms]) => ms)].sort((a, b) => a - b))
-  return [...times].map((ms) => {
-    const { least, most } = spreadOf(lines.map(({ points }) => points.findLast(([at]) => at <= ms)?.[1] ?? 0))
+  const times = [...new Set([...thinned, ...median.points.map(([ms]) => ms)])].sort((a, b) => a - b)
+  return times.map((ms, index) => {
+    // The steps that the thinning has skipped still widen the band, so that it hides no peak.
+    const nextMs = times[index + 1] ?? Number.POSITIVE_INFINITY
+    const values = lines.flatMap(({ points }) => [
+      points.findLast(([at]) => at <= ms)?.[1] ?? 0,
+      ...points.filter(([at]) => at >= ms && at < nextMs).map(([, value]) => value)
+    ])
+    const { least, most } = spreadOf(values)
     return [ms, least, most]
   })
 }

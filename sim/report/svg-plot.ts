@@ -184,7 +184,7 @@ function axes({ x, y }: Plot, toX: Scale, toY: Scale, top: number): string {
     const half = (text.length * LETTER) / 2
     const isFree = toX(value) - half >= free
     if (isFree) free = toX(value) + half + LETTER
-    const label = `<text x="${at}" y="${bottom + 16}" text-anchor="middle">${escapeXml(text)}</text>`
+    const label = `<text x="${Math.min(toX(value), WIDTH - half - 2).toFixed(1)}" y="${bottom + 16}" text-anchor="middle">${escapeXml(text)}</text>`
     return `<line x1="${at}" x2="${at}" y1="${bottom}" y2="${bottom + 4}" stroke="#888"/>${isFree ? label : ''}`
   })
   return [

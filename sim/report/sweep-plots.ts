@@ -8,6 +8,8 @@ import type { Axis, Line, Plot } from './svg-plot.ts'
 
 /** Swept values that span this factor get a logarithmic axis. */
 const LOGARITHMIC_SPAN = 30
+/** The letters that fit along the axis. Longer names get numbers, which a note explains. */
+const AXIS_LETTERS = 75
 const TIME_UNITS = { days: 86_400_000, hours: 3_600_000, minutes: 60_000, seconds: 1000, milliseconds: 1 }
 const BYTE_UNITS = { GB: 1e9, MB: 1e6, kB: 1e3, bytes: 1 }
 /** The usual fields whose names would not tell a reader what an axis shows. */
@@ -51,13 +53,15 @@ function listUnits(measure: string): Record<string, number> {
   if (isTime(measure)) return TIME_UNITS
   if (isShare(measure) || measure === 'census.rmsError') return { percent: 0.01 }
   if (measure.endsWith('BytesPerSecond')) return { 'MB/s': 1e6, 'kB/s': 1e3 }
-  return /bytes/i.test(measure) ? BYTE_UNITS : { [nameMeasure(measure).unit]: 1 }
+  return /bytes/i.test(measure)
+    ? BYTE_UNITS
+    : { [measure === 'cost' ? 'currency' : `number of ${nameMeasure(measure).unit}`]: 1 }
 }
 
 /** Gives all ticks one unit. Only availability does not start at 0, because it differs in the last percent. */
 function buildMeasureAxis(measure: string, most: number): Axis {
   const units = Object.entries(listUnits(measure))
-  const [label, unit] = units.find(([, one]) => most >= 5 * one) ?? units.at(-1)!
+  const [label, unit] = units.find(([, one]) => most >= 2 * one) ?? units.at(-1)!
   return { label, unit, isTight: measure.includes('served') }
 }
 
@@ -81,17 +85,19 @@ export function sweepPlot(outcomes: readonly Outcome[], measure: string): Plot |
   const { least, most } = spreadOf(places)
   const log = least > 0 && most / least >= LOGARITHMIC_SPAN
   const label = Object.hasOwn(FIELD_NAMES, key) ? `${FIELD_NAMES[key]} (${key})` : key
+  const isCrowded = numbers === undefined && values.some(({ length }) => length * values.length > AXIS_LETTERS)
+  const numbered = isCrowded ? values.map((value, at) => `${at + 1}: ${value}`) : []
   return {
     name: `swept-${measure}`,
     title: nameMeasure(measure).name,
     caption: `The column ${measure} of runs.csv, for each value of ${key}.`,
-    notes: describeSample(outcomes, 'Marker: median. Bar: lowest to highest. Dots: single runs.'),
+    notes: [...numbered, ...describeSample(outcomes, 'Marker: median. Bar: lowest to highest. Dots: single runs.')],
     x: {
       label: log ? `${label}, logarithmic` : label,
       log,
       isCategorical: numbers === undefined,
       ticks: places.toSorted((a, b) => a - b),
-      format: (place) => values[places.indexOf(place)]!
+      format: (place) => (isCrowded ? String(place + 1) : values[places.indexOf(place)]!)
     },
     y: buildMeasureAxis(measure, spreadOf(measured.map(read)).most),
     lines

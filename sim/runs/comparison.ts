@@ -8,7 +8,9 @@ import { aligned, formatVariant, type Summary, shortenVariant, summarize } from 
 
 const SCREEN_COLUMNS = 120
 /** The measures outside of the summary that can decide between variants. */
-const DECISIVE = ['load.aboveMs', 'messages.bytesPerPeer', 'cost']
+const DECISIVE = ['load.aboveMs', 'rollout.bytesPerPeer', 'cost']
+/** Without these, the most reckless variant would look like the best one. */
+const RISKS = ['upgraded.peers', 'availability.served.time', 'availability.served.calls', 'badVersion.tried']
 
 /** @param chosen the measures of `--plot` @param isDetailed whether to show every measure */
 export function formatComparison(outcomes: readonly Outcome[], chosen: readonly string[], isDetailed: boolean): string {
@@ -31,7 +33,7 @@ function formatTable(summaries: readonly Summary[], chosen: readonly string[], i
   const all = sections.flatMap(({ rows }) => rows)
   const isUsual = (row: MeasureRow): boolean => sections[0]!.rows.includes(row) || DECISIVE.includes(row.measure)
   const isShown = (row: MeasureRow): boolean => {
-    if (isDetailed || ['upgraded.peers', ...chosen].includes(row.measure)) return true
+    if (isDetailed || [...RISKS, ...chosen].includes(row.measure)) return true
     return isUsual(row) && summaries.some(({ measures }) => measures[row.measure]?.most)
   }
   const toCells = (rows: readonly MeasureRow[]): string[][] => [
@@ -41,8 +43,9 @@ function formatTable(summaries: readonly Summary[], chosen: readonly string[], i
   ]
   const wide = aligned(toCells(all.filter(isShown)))
   if (isDetailed || wide.indexOf('\n') <= SCREEN_COLUMNS) return wide
-  const few = chosen.length > 0 ? chosen : ['upgraded.peers', ...MAIN_MEASURES]
-  const columns = toCells(all.filter(({ measure }) => few.includes(measure)))
+  const few = chosen.length > 0 ? chosen : MAIN_MEASURES
+  const isRisk = ({ measure, cells }: MeasureRow): boolean => RISKS.includes(measure) && new Set(cells).size > 1
+  const columns = toCells(all.filter((row) => few.includes(row.measure) || isRisk(row)))
   return aligned(columns[0]!.map((_, row) => columns.map((column) => column[row]!)))
 }
 

@@ -63,8 +63,9 @@ const SECTIONS: Readonly<Record<string, readonly Figure[]>> = {
     ['load.aboveMs', 'Time under overload', formatElapsed]
   ],
   Network: [
-    ['messages.bytesPerPeer', 'Data sent per peer', formatBytes],
-    ['messages.perPeer', 'Messages sent per peer', messages],
+    ['rollout.bytesPerPeer', 'Data sent per peer in the roll-out', formatBytes],
+    ['messages.bytesPerPeer', 'Data sent per peer in the whole run', formatBytes],
+    ['messages.perPeer', 'Messages sent per peer in the whole run', messages],
     ['messages.duplicates', 'Duplicate broadcasts', messages],
     ['sites.peakBytesPerSecond', 'Peak traffic of the busiest site', formatBandwidth],
     ['sites.source.sentBytes', 'Data sent by the injecting site', formatBytes],
@@ -114,10 +115,11 @@ function formatSpread({ measures, readsCensus }: Summary, measure: string, forma
   // Peers keep the census current only while a schedule reads it, so its error means nothing otherwise.
   if (spread === undefined || (measure === 'census.rmsError' && !readsCensus)) return undefined
   const [median, least, most] = [spread.median, spread.least, spread.most].map(format)
-  return least === most ? median : `${median} (${least} to ${most})`
+  const withoutNoun = `${least} to ${most}`.replaceAll(/ [a-z]{4,}\S*/g, '')
+  return least === most ? median : `${median} (${withoutNoun})`
 }
 
 export const SPREAD_NOTE = 'A cell has the median of the seeds, and in parentheses their lowest and highest value.'
 
 /** The measures that come first, unless the user chooses others with `--plot`. */
-export const MAIN_MEASURES: readonly string[] = ['upgraded.max', 'messages.bytesPerPeer']
+export const MAIN_MEASURES: readonly string[] = ['upgraded.max', 'rollout.bytesPerPeer']

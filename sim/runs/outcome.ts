@@ -92,6 +92,8 @@ export interface Outcome
   }
   /** The total cost of traffic. Absent if the scenario specifies no prices. */
   cost?: number
+  /** The traffic from the last injection until the last peer upgraded. Absent from results that earlier releases wrote. */
+  rollout?: { bytesPerPeer: number }
   /** Absent if no peer has a census estimate. */
   census?: CensusError
   messages: { sent: number; perPeer: number; bytesPerPeer: number; duplicates: number }
@@ -171,7 +173,8 @@ export function perform(task: Task, watch?: (progress: RunProgress) => void): Ru
   const census = censusError(machines, scenario, world.entries[operator.lastVersion - 1])
   const found = { start, ...(first === undefined ? {} : { first }), ...(census === undefined ? {} : { census }) }
   const warned = 'document' in task && task.warnings?.length ? { warnings: task.warnings } : {}
-  return { outcome: { ...outcome, ...found, ...warned }, curves: curvesOf(simulator) }
+  const rollout = { bytesPerPeer: Math.round(simulator.measures.rolloutBytes / scenario.peers) }
+  return { outcome: { ...outcome, rollout, ...found, ...warned }, curves: curvesOf(simulator) }
 }
 
 /** Returns the options with which a run that starts now reports its progress. */

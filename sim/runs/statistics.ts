@@ -80,7 +80,8 @@ export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = 
   'availability.future': (one) => one.availability.future ?? Number.NaN,
   'mostDown.cutOff': (one) => (one.partitions?.length ? (one.mostDown.cutOff ?? 0) : Number.NaN),
   'adapters.past': ({ availability }) => (availability.past ?? Number.NaN) / availability.calls,
-  'adapters.future': ({ availability }) => (availability.future ?? Number.NaN) / availability.calls
+  'adapters.future': ({ availability }) => (availability.future ?? Number.NaN) / availability.calls,
+  'rollout.bytesPerPeer': ({ upgraded, rollout }) => ofSome(upgraded, rollout?.bytesPerPeer)
 }
 
 export const isAdapterShare = (measure: string): boolean => measure.startsWith('adapters.')

@@ -197,6 +197,7 @@ async function readYamlText(path: string, fix: string): Promise<string> {
 /** A schedule for --compare. If it comes from an upgrade file, `code` has the modules of its custom conditions. */
 export interface ComparedSchedule {
   schedule: unknown
+  warnings?: string[]
   /** The file of an application's release, without which peers would apply its schedule differently. */
   file?: string
   code?: Enclosed['code']
@@ -212,7 +213,8 @@ export async function loadSchedule(written: string): Promise<ComparedSchedule> {
   }
   if (!/\.ya?ml$/.test(written)) return { schedule: parseOverride('--compare', 'schedule', written).value }
   const text = await readYamlText(written, 'specify a file that contains a schedule')
-  return { schedule: new ScenarioText(written, text).plain }
+  const { plain, warnings } = new ScenarioText(written, text)
+  return { schedule: plain, warnings }
 }
 
 /** The part of the output of `upstart rehearse --json` that is used here. */

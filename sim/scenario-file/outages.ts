@@ -26,13 +26,17 @@ const COLUMNS = {
   up: /^(comes|came)?(up|back|online)(at|again)?$/,
   duration: /^(duration|downfor)$/
 }
+const IN_UTC = /[ _]\(?utc\)?$/i
+const MONTHS = 'jan feb mar apr may jun jul aug sep oct nov dec'.split(' ')
 const FORM = 'write one row for each outage, under the header "host,down,up" or "host,down,duration"'
 /** No run lasts ten years, so a later time is a Unix time. */
 const FIRST_DATE_MS = 10 * 365 * 86_400_000
+const LAST_DATE_MS = Date.UTC(2201, 0)
 const OUTAGES_STREAM = 97
 
 function findColumns(file: string, { cells, number }: TableRow): Record<keyof typeof COLUMNS, number> {
-  const titles = cells.map((cell) => splitUnit(cell).title)
+  // "down_time" is a point in time, whereas "downtime" is a duration.
+  const titles = cells.map((cell) => splitUnit(cell.replace(IN_UTC, '').replace(/[ _]time(stamp)?/i, '')).title)
   const find = (name: keyof typeof COLUMNS): number => {
     const [first = -1, second] = [...titles.keys()].filter((at) => COLUMNS[name].test(titles[at]!))
     if (second === undefined) return first
@@ -45,12 +49,20 @@ function findColumns(file: string, { cells, number }: TableRow): Record<keyof ty
   return { host: find('host'), down: find('down'), up: find('up'), duration: find('duration') }
 }
 
-/** Reads the forms of a date in which the day cannot be mistaken for the month. */
-function parseDate(text: string, zone: string): number | undefined {
+/** Returns how to rearrange dates such as 03/04/2026. They stay unreadable unless some date of the file shows which part is the day. */
+function findDateOrder(rows: readonly TableRow[]): string {
+  const has = (pattern: RegExp): boolean => rows.some(({ cells }) => cells.some((cell) => pattern.test(cell)))
+  if (has(/^(1[3-9]|[23]\d)\/\d\d?\/\d{4}/)) return '$3-$2-$1'
+  return has(/^\d\d?\/(1[3-9]|[23]\d)\/\d{4}/) ? '$3-$1-$2' : '$&'
+}
+
+function parseDate(text: string, zone: string, order: string): number | undefined {
   const iso = text
-    .replace(/^(\d\d)\.(\d\d)\.(\d{4})/, '$3-$2-$1')
+    .replace(/[ -]([a-z]{3})[a-z]*[ -]/i, (_, month: string) => `.${MONTHS.indexOf(month.toLowerCase()) + 1}.`)
+    .replace(/^(\d\d?)\.(\d\d?)\.(\d{4})/, '$3-$2-$1')
+    .replace(/^(\d\d?)\/(\d\d?)\/(\d{4})/, order)
     .replaceAll('/', '-')
-    .replace(/ (?=\d:)/, ' 0')
+    .replaceAll(/(?<=[ -])\d\b/g, '0$&')
     .replace(/ UTC$/, 'Z')
     .replace(/:\d\d(\.\d+)?[+-]\d\d$/, '$&:00')
   const [fraction = ''] = /(?<=:\d\d:\d\d)\.\d+/.exec(iso) ?? []
@@ -67,11 +79,14 @@ function readOutages(file: string, rows: readonly TableRow[], zone: string): Out
   const { host, down, up, duration } = findColumns(file, rows[head]!)
   const end = up < 0 ? duration : up
   const table = new TimedTable(file, rows.slice(head), [down, end])
+  const order = findDateOrder(table.body)
   let hasDates: boolean | undefined
   const readTime = (row: TableRow, column: number): number => {
-    const ms = parseDate(cellOf(row, column), zone) ?? table.readMs(row, column)
+    const own = IN_UTC.test(cellOf(rows[head]!, column)) ? 'UTC' : zone
+    const ms = parseDate(cellOf(row, column), own, order) ?? table.readMs(row, column)
     if (ms === undefined)
-      throw table.refusal(row, column, 'is not a time', 'write it like 90s, 1h30m or 2026-03-14 08:00:30')
+      throw table.refusal(row, column, 'is not an unambiguous time', 'write it like 90s, 1h30m or 2026-03-14 08:00:30')
+    if (ms > LAST_DATE_MS) throw table.refusal(row, column, 'is after the year 2200', 'check its unit')
     hasDates ??= ms >= FIRST_DATE_MS
     if (ms >= FIRST_DATE_MS === (hasDates && column !== duration)) return ms
     throw table.refusal(row, column, 'mixes dates with durations', 'use one form for all times')
@@ -92,19 +107,29 @@ function readOutages(file: string, rows: readonly TableRow[], zone: string): Out
   return trace
 }
 
-/** @throws Refusal Malformed, with the row, the column, the cause and a fix */
+/**
+ * Parses a trace. If it has dates, its first outage becomes the default of `startsAt`, so that windows see the same clock.
+ * @throws Refusal Malformed, with the row, the column, the cause and a fix
+ */
 export function parseOutages(
   file: string,
   bytes: Uint8Array,
-  { startsAt, timezone }: Pick<Document, 'startsAt' | 'timezone'>
+  document: Pick<Document, 'startsAt' | 'timezone'>
 ): OutageTrace {
+  const { timezone } = document
   const zone = typeof timezone === 'string' ? timezone : 'UTC'
   const trace = readOutages(file, parseTimedRows(file, bytes), zone)
   const firstMs = [...trace.values()]
     .flat()
     .reduce((least, { downMs }) => Math.min(least, downMs), Number.POSITIVE_INFINITY)
-  const startMs = startsAt === undefined ? firstMs : parseLocalTime(startsAt, zone)!
-  const originMs = firstMs < FIRST_DATE_MS ? 0 : startMs
+  const hasDates = firstMs >= FIRST_DATE_MS && Number.isFinite(firstMs)
+  if (hasDates) document.startsAt ??= new Date(firstMs).toISOString()
+  const originMs = hasDates ? parseLocalTime(document.startsAt!, zone)! : 0
+  for (const [host, outages] of trace) {
+    const goneMs = outages.find(({ upMs }) => !Number.isFinite(upMs))?.downMs ?? Number.POSITIVE_INFINITY
+    if (outages.some(({ downMs }) => downMs > goneMs))
+      throw malformed(file, `${show(host)} goes down again after an outage without an end`, 'add the missing time')
+  }
   return new Map([...trace].map(([host, outages]) => [host, joinOverlaps(outages, originMs)]))
 }
 
@@ -121,12 +146,14 @@ function joinOverlaps(outages: readonly Outage[], originMs: number): Outage[] {
   return joined
 }
 
+export const arePeerNumbers = (hosts: readonly string[], peers: number): boolean =>
+  hosts.every((host) => /^(0|[1-9]\d*)$/.test(host) && Number(host) < peers)
+
 /** Returns the host of the trace that each peer stands for. @throws FieldError */
 function assignHosts(hosts: string[], scenario: Scenario, inventory: PeerList | undefined): (string | undefined)[] {
   const names = new Set(inventory?.peers.flatMap(({ name }) => name ?? []))
   if (names.size === 0) {
-    const areNumbers = hosts.every((host) => /^(0|[1-9]\d*)$/.test(host) && Number(host) < scenario.peers)
-    if (areNumbers) return Array.from({ length: scenario.peers }, (_, node) => String(node))
+    if (arePeerNumbers(hosts, scenario.peers)) return Array.from({ length: scenario.peers }, (_, node) => String(node))
     // The order of the file would put all unreliable hosts into the same few groups.
     const places = Array.from({ length: Math.max(hosts.length, scenario.peers) }, (_, at) => hosts[at])
     return new Generator(scenario.seed, OUTAGES_STREAM).shuffle(places).slice(0, scenario.peers)
@@ -154,7 +181,7 @@ export function replayOutages(
         ({ downMs: atMs, upMs }): Fault =>
           Number.isFinite(upMs)
             ? { atMs, what: 'crash', node, downMs: Math.min(upMs, untilMs) - atMs, isTraced: true }
-            : { atMs, what: 'depart', node }
+            : { atMs, what: 'depart', node, isTraced: true }
       )
   )
 }

@@ -8,6 +8,7 @@ import { cellOf, isBlank, MAX_TITLE_ROWS, parseTimedRows, splitUnit, TimedTable 
 /** The one-way delays in milliseconds from each region to the others, as in the field `topology.latency`. */
 export type Latencies = Record<string, Record<string, number>>
 
+const MAX_ROUND_TRIP_MS = 60_000
 const FORM = 'write a matrix with the same regions in its first row and its first column'
 
 /** Only a unit in brackets is dropped, because a name such as "eu_w" merely looks as if it had one. */
@@ -48,13 +49,17 @@ export function parseRoundTrips(file: string, bytes: Uint8Array): Latencies {
     (at) => !regions.has(at) && table.body.some((row) => /^[\d.,\s]+m?s?$/.test(cellOf(row, at)))
   )
   if (lone !== undefined) throw malformed(file, `the column ${show(cellOf(header, lone))} has no row of its own`, FORM)
-  const { unitMs = 1 } = splitUnit(cellOf(header, names))
+  const { unitMs: cornerMs = 1 } = splitUnit(cellOf(header, names))
+  // In "rtt_min", the last word is not a unit.
+  const unitMs = cornerMs > 1000 ? 1 : cornerMs
   const readRow = (row: TableRow): [string, number][] =>
     [...regions].flatMap(([column, name]) => {
       if (isBlank(cellOf(row, column))) return []
       const ms = table.readMs(row, column, unitMs)
-      if (ms === undefined) throw table.refusal(row, column, 'is not a round trip', 'write a time such as 85.5ms')
-      return [[name, ms / 2]]
+      if (ms === undefined || ms > MAX_ROUND_TRIP_MS)
+        throw table.refusal(row, column, 'is not a round trip', 'write a time of at most 60s, such as 85.5ms')
+      // A 0 on the diagonal means that nobody has measured it.
+      return ms === 0 && name === cellOf(row, names) ? [] : [[name, ms / 2]]
     })
   return Object.fromEntries(table.body.map((row) => [cellOf(row, names), Object.fromEntries(readRow(row))]))
 }

@@ -26,21 +26,21 @@ export function parseUnit(text: string): number | undefined {
 
 /** Splits a header such as "Down (s)", "down in s" or "down_s" into its simplified name and its unit. */
 export function splitUnit(header: string): { title: string; unitMs?: number } {
-  const text = header.normalize('NFKC').slice(0, 200)
+  const text = header.normalize('NFKC').slice(0, 200).replace(/^#\s*/, '')
   const [, title = '', unit = ''] = /^(.*?)(?: in |^|[\s_([]+)(\p{L}+)[)\]]?$/u.exec(text) ?? []
   // "us" is also the name of a region.
   const unitMs = /[_([]us[)\]]?$/.test(text) ? 0.001 : parseUnit(unit)
   return unitMs === undefined ? { title: simple(text) } : { title: simple(title), unitMs }
 }
 
-/** Returns the rows of a file, without comments, Markdown fences and totals. */
+/** Returns the rows of a file, without Markdown fences and totals. */
 export function parseTimedRows(file: string, bytes: Uint8Array): TableRow[] {
-  const isRemark = ({ cells }: TableRow): boolean => /^(# |```|(grand )?totals?:?$)/i.test(cells[0]!)
+  const isRemark = ({ cells }: TableRow): boolean => /^(```|(grand )?totals?:?$)/i.test(cells[0]!)
   return parseTable(file, normalText(file, bytes)).filter((row) => !isRemark(row))
 }
 
 export class TimedTable {
-  /** The rows below the header, and below its row of units if it has one. */
+  /** The rows below the header and its row of units, without comments. The header may be a comment, as NumPy writes it. */
   readonly body: TableRow[]
   readonly #file: string
   readonly #header: TableRow
@@ -54,7 +54,7 @@ export class TimedTable {
     const units = rows[1]?.cells.map(parseUnit) ?? []
     const hasUnits = timed.some((column) => units[column] !== undefined)
     this.#unitsMs = this.#header.cells.map((cell, column) => units[column] ?? splitHeader(cell).unitMs)
-    this.body = rows.slice(hasUnits ? 2 : 1)
+    this.body = rows.slice(hasUnits ? 2 : 1).filter(({ cells }) => !/^#(?!\d)|^-+$/.test(cells.join('')))
     const cells = this.body.flatMap((row) => timed.map((column) => cellOf(row, column)))
     // Programs that separate cells by commas write decimal points.
     const isPlain = this.#header.separator === ',' && !cells.some((cell) => cell.includes(','))
@@ -67,6 +67,8 @@ export class TimedTable {
   /** Returns a duration in milliseconds, or undefined if the cell has something else. @param usualMs the unit if none is given */
   readMs(row: TableRow, column: number, usualMs?: number): number | undefined {
     const text = cellOf(row, column).normalize('NFKC')
+    const clock = /^(\d+):([0-5]\d):([0-5]\d(?:\.\d+)?)$/.exec(text)
+    if (clock !== null) return clock.slice(1).reduce((total, part) => total * 60 + Number(part), 0) * 1000
     const [, digits, unit = ''] = /^(\d[\d.,'\s]*(?:e[+-]?\d+ ?)?)(\p{L}*)$/iu.exec(text) ?? []
     if (digits === undefined) return parseDuration(text)
     const number = parseNumber(digits, this.#sign)

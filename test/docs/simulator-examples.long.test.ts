@@ -12,7 +12,11 @@ async function run(args: readonly string[]): Promise<string> {
   const said: string[] = []
   const errors: string[] = []
   const streams = { out: (text: string) => said.push(text), error: (text: string) => errors.push(text) }
-  assert.equal(await simulate(args, { ...streams, screen: process.stderr, environment: {} }), 0, [...said, ...errors].join(''))
+  assert.equal(
+    await simulate(args, { ...streams, screen: process.stderr, environment: {} }),
+    0,
+    [...said, ...errors].join('')
+  )
   return said.join('')
 }
 
@@ -70,7 +74,11 @@ describe('docs/reference/simulator.md: examples', function () {
     const lines = [...page.matchAll(/^ {4}upstart sim(.*?)(?: +#.*| > (.+))?$/gm)]
     assert.ok(lines.length > 10)
     for (const [, line, target] of lines) {
-      const words = line!.replace(/--seeds \d+/, '--seeds 3').replace('*', '3').match(/'[^']*'|\S+/g) ?? []
+      const words =
+        line!
+          .replace(/--seeds \d+/, '--seeds 3')
+          .replace('*', '3')
+          .match(/'[^']*'|\S+/g) ?? []
       const out = await run([...words.map((word) => word.replaceAll("'", '')), '--peers', '3'])
       if (target !== undefined) writeFileSync(target, out)
     }

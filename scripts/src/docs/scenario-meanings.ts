@@ -198,7 +198,7 @@ export const MEANINGS: Readonly<Record<string, Record<string, string>>> = {
     'operator[].where': 'The labels of the peers.',
     'operator[].class': 'The name of the service.',
     'operator[].discardFuture': "Whether the future adapter's data is discarded.",
-    'operator[].roster': "The newest roster in which the peer is excluded.",
+    'operator[].roster': 'The newest roster in which the peer is excluded.',
     'operator[].group': 'The number of the group.',
     'operator[].number': 'The number of the roster. Each group begins with roster 1.',
     'operator[].members': 'The numbers of its peers; by default, the whole group.'

@@ -246,6 +246,16 @@ describe('sim/cli/command-line', () => {
     assert.ok(!rows.some(([name]) => name === 'Unfinished'), 'what is 0 everywhere is left out')
   })
 
+  it("the roll-out's traffic leaves out what is sent before and after it", async () => {
+    const args = ['--peers', '4', '--json', '--set', 'start=1s', '--schedule', 'immediately']
+    const [short, long] = (await say([...args, '--sweep', 'idle=0,3m'])).lines as [Outcome, Outcome]
+    assert.deepEqual(short.rollout, long.rollout)
+    assert.ok(long.messages.bytesPerPeer > short.messages.bytesPerPeer)
+    // Three of the four peers download each of the two bundles.
+    const bundles = [short.rollout!, short.messages].map(({ bytesPerPeer }) => bytesPerPeer / (0.75 * 2 ** 20))
+    assert.deepEqual(bundles.map(Math.floor), [1, 2])
+  })
+
   it('--details prints each run and every measure', async () => {
     const { out } = await say(['--peers', '2', '--seeds', '2', '--set', 'bandwidth.up=8Mbit/s', '--details'])
     assert.match(out, /^seed 1: .*\nseed 2: .*\nSimulated events .*the slowest link has 8 Mbit\/s/s)
@@ -253,7 +263,7 @@ describe('sim/cli/command-line', () => {
 
   it('variants that do not fit side by side get a row each', async () => {
     const { out } = await say(['--peers', '1', '--sweep', 'network.delay=1,2,3,4,5,6,7,8,9,10'])
-    assert.equal(out.match(/^delay=\d+ +finished +1 peer /gm)!.length, 10)
+    assert.equal(out.match(/^delay=\d+ +finished /gm)!.length, 10)
     assert.match(out, /bandwidth is unlimited/)
     assert.doesNotMatch(out, /one-way delay/)
   })

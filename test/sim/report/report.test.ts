@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { summarizeReason } from '../../../sim/checks/reason-summary.ts'
 import { simulate } from '../../../sim/cli/command-line.ts'
 import { formatCsv } from '../../../sim/report/report-files.ts'
-import { comparisons } from '../../../sim/report/report-plots.ts'
+import { buildPlots, comparisons } from '../../../sim/report/report-plots.ts'
 import { type Plot, renderSvg } from '../../../sim/report/svg-plot.ts'
 import { sweepPlot } from '../../../sim/report/sweep-plots.ts'
 import { tabulate } from '../../../sim/runs/measure-table.ts'
@@ -92,7 +92,7 @@ describe('sim/report', () => {
     assert.match(html, />Result<\/td><td>2 finished<\/td><td>2 finished</)
     assert.match(html, />Upgraded<\/td><td>4 peers</)
     assert.match(html, />Service uptime<\/td><td>[\d.]+%/)
-    assert.match(html, />Data sent per peer<\/td><td>[\d.]+ [kM]B/)
+    assert.match(html, />Data sent per peer in the whole run<\/td><td>[\d.]+ [kM]B/)
     for (const measure of Object.keys(MEASURES)) assert.ok(!html.includes(`>${measure}<`), measure)
   })
 
@@ -153,7 +153,7 @@ describe('sim/report', () => {
     for (const measure of ['informed.p50', 'fetched.max', 'upgraded.max', 'messages.perPeer'])
       assert.match(
         files[`swept-${measure}.svg`]!,
-        />1ms<.*>30ms<.*>(\w*seconds|messages)<.*<circle.*4 simulated peers, 2 seeds/s
+        />1ms<.*>30ms<.*>(\w*seconds|number of messages)<.*<circle.*4 simulated peers, 2 seeds/s
       )
     assert.ok(!('swept-stuck.svg' in files))
   })
@@ -185,10 +185,12 @@ describe('sim/report', () => {
     const band = comparisons(runs)[0]!.lines[0]!.band!
     const [fast, slow] = runs.map(({ curves }) => curves.reached.upgraded.quantilesMs.at(-1)!).sort((a, b) => a - b)
     assert.ok(fast! < slow!)
-    assert.deepEqual(
-      [band.find(([, , most]) => most === 1)![0], band.find(([, least]) => least === 1)![0]],
-      [fast, slow]
-    )
+    assert.equal(band.at(-1)![0], slow)
+    for (const run of runs)
+      for (const [ms, share] of buildPlots(run)[0]!.lines.at(-1)!.points) {
+        const [, least, most] = band.findLast(([at]) => at <= ms)!
+        assert.ok(least <= share && share <= most, `${ms}`)
+      }
   })
 
   it('merging the output of a shard gives the same report', async () => {

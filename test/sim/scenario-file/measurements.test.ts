@@ -26,6 +26,7 @@ describe('a matrix of round trips', () => {
     'three decimal places, as from ping': ',eu,us\neu,10.000,88.500\nus,90.000,16.000',
     'other columns, in another order': 'us,note,eu,region\n88.5 ms,new,10ms,eu\n16,,90,us',
     'a unit in the corner': 'rtt (s),eu,us\neu,0.01,0.0885\nus,0.09,0.016',
+    'a minimum in the corner': 'rtt_min,eu,us\neu,10,88.5\nus,90,16',
     'a row of units': ',eu (ms),us\n,,s\neu,10,0.0885\nus,90,0.016'
   }
   for (const [form, text] of Object.entries(forms))
@@ -38,7 +39,7 @@ describe('a matrix of round trips', () => {
       ['0', '1'],
       ['NA', 'SA']
     ] as const)
-      assert.deepEqual(matrix(`,${a},${b}\n${a},0,2\n${b},2,0`), { [a]: { [a]: 0, [b]: 1 }, [b]: { [a]: 1, [b]: 0 } })
+      assert.deepEqual(matrix(`,${a},${b}\n${a},0,2\n${b},2,0`), { [a]: { [b]: 1 }, [b]: { [a]: 1 } })
   })
 
   for (const [text, message] of [
@@ -68,6 +69,9 @@ describe('a trace of outages', () => {
     durations: 'host,down,duration\na,2026-03-14 08:00:30,1m',
     'dates with zones': 'host,down_at,up_at\na,2026-03-14T07:00:30.000000Z,2026-03-14 09:01:30+02',
     'local dates': 'host,down,up\na,14.03.2026 8:00:30,2026/03/14 08:01:30',
+    'a comment as its header': '# host,down_time,up_time\n#none, so far\na,00:00:30,0:01:30',
+    'a zone in its header': 'host,down (UTC),up (UTC)\na,3/14/2026 7:00:30,14 Mar 2026 07:01:30',
+    'the day first': 'host,down,duration\na,14/03/2026 08:00:30,1m',
     'Unix times': 'host,down (s),up (ms)\na,1773471630,1773471690000',
     'overlaps in any order': 'host,down,up\na,60s,90s\na,30s,60s\na,40s,50s',
     'outages before the run': 'host,down,duration\na,2026-03-13,1h\na,2026-03-14 08:00:30,1m'
@@ -79,7 +83,8 @@ describe('a trace of outages', () => {
     ['host,down,up\na,30,90', /row 2, column "down": "30" has no known unit/],
     ['host,up,down\na,30s,90s', /before the host goes down/],
     ['host,start,end\na,30s,90s', /host,down,up/],
-    ['host,down,up\na,03/04/2026 08:00,', /is not a time/],
+    ['host,down,up\na,03/04/2026 08:00,', /unambiguous time/],
+    ['host,down,up\na,1s,n/a\na,5s,6s', /without an end/],
     ['host,down,up\na,30s,2026-03-14', /mixes dates/],
     ['host,down,up\n', /no hosts/]
   ] as const)
@@ -87,8 +92,11 @@ describe('a trace of outages', () => {
 
   for (const start of ['formed', '1s'])
     it(`keeps a peer down for just that time, with "start: ${start}" and another crash`, () => {
-      const outages = trace('host,down,up\n1,0s,40s\n2,10s,30s\n2,50s,')
-      const faults = [{ at: '8s', what: 'crash', nodes: [2] }]
+      const outages = trace('host,down,up\n1,0s,40s\n2,10s,30s\n2,33s,34s\n2,50s,')
+      const faults = [
+        { at: '8s', what: 'crash', nodes: [2] },
+        { at: '32s', what: 'crash', nodes: [2], down: '8s' }
+      ]
       const simulator = new Simulator(
         compiled({ start, faults, upgrades: [{ schedule: 'immediately' }] }, { outages }),
         {}
@@ -97,10 +105,17 @@ describe('a trace of outages', () => {
         simulator.advance(seconds * 1000)
         return simulator.machines.filter(({ up }) => !up).map(({ index }) => index)
       }
-      assert.deepEqual([5, 29, 31, 39, 41, 51].map(downAt), [[1], [1, 2], [1], [1], [], [2]])
+      assert.deepEqual([5, 29, 31, 39, 41, 51].map(downAt), [[1], [1, 2], [1], [1, 2], [], [2]])
       const { converged, violations } = simulator.run()
       assert.deepEqual([converged, violations], [true, []])
     })
+
+  it('sets the clock of a run that has no start of its own', () => {
+    const document = documentSchema.parse({})
+    const outages = parseOutages('t.csv', Buffer.from('host,down,up\n1,2026-03-14 02:00,'), document)
+    const { startsAtMs, faults } = compile(document, { upgrades: {}, rehearsals: {}, outages }, 1)
+    assert.deepEqual([startsAtMs, faults[0]!.atMs], [Date.UTC(2026, 2, 14, 2), 0])
+  })
 
   it('follows the names of an inventory, and can be cut off', () => {
     const inventory = parseInventory('i.csv', Buffer.from('name\na\nb\nc'))
