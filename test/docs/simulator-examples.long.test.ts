@@ -93,7 +93,7 @@ describe('docs/guides/experiment.md', function () {
     const reader = await Reader.begin('docs/guides/experiment.md', { awaited: /^$/, ports: [] })
     try {
       await reader.followBlocks(blocksOf(page.replaceAll(/(peers:?) \d+/g, '$1 12')))
-      const plots = [...page.matchAll(/\.\.\/pictures\/(.+\.svg)/g)]
+      const plots = [...page.matchAll(/\/(swept-[\w.]+\.svg)/g)]
       assert.ok(plots.length > 1)
       for (const [, name] of plots) assert.ok(existsSync(join(reader.directory, 'results', name!)), name)
     } finally {
