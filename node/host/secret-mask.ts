@@ -3,8 +3,10 @@
  * a database URL. Code that wants to reveal a secret can always encode it.
  */
 import { unescape as decodePercents } from 'node:querystring'
+import { LONG_RUN_LENGTH, type Range, RUN_LENGTH, type SecretPart, SecretRuns } from './secret-runs.ts'
 
 export type Mask = (text: string) => string
+type Variable = readonly [name: string, value: string]
 
 /** A shorter value cannot be told from ordinary text, such as an exit code. */
 const MIN_LENGTH = 4
@@ -24,11 +26,12 @@ const URL_PASSWORD = /(:\/\/[^\s:/@]*:)([^\s/]+)@/g
 
 const HTML_ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' }
 
-interface Range {
-  start: number
-  end: number
-  name: string
-}
+const URL_PARTS = /^(?<scheme>[\w+.:-]+):\/\/(?:(?<user>.*)@)?(?<host>[^/?#]*)(?<path>[^?#]*)(?<query>.*)$/
+const NEXT_URL = /[,;\s]+(?=[\w+.:-]+:\/\/)/
+const CONNECTION_STRING = /@(?:tcp|unix)\(|\b(?:host|server|data source|dbname)=/i
+/** Ordinary output shares runs with a path, and with a list of host names, modules or email addresses. */
+const PATH = /^(?:\/[a-z\d._-]+){2,}\/?$/
+const DOTTED_NAMES = /^[a-z\d.,:@ _-]+\.[a-z_]+(?::\d+)?$/
 
 const listPasswords = (value: string): string[] =>
   [...PASSWORDS, URL_PASSWORD].flatMap((one) => [...value.matchAll(one)].map((match) => match.at(-1)!))
@@ -42,6 +45,29 @@ function listParts(value: string): string[] {
   const lines = value.split(/\n|\\n/).map((line) => line.trim())
   const distinctLines = lines.filter((line) => line.length >= DISTINCT_LENGTH)
   return [value.trim(), ...distinctLines, ...passwords, ...passwords.map((one) => decodePercents(one))]
+}
+
+/** Divides a value into the parts of which no long run may show, and the address that an operator needs to see. */
+function divideValue(name: string, value: string): { parts: SecretPart[]; address?: string } {
+  const toParts = (minLength: number, texts: readonly string[]): SecretPart[] =>
+    [...new Set(texts.flatMap((one) => [one, decodePercents(one)]))].map((text) => ({ name, text, minLength }))
+  const passwords = toParts(RUN_LENGTH, listPasswords(value))
+  const { scheme, user = '', host, path = '', query = '' } = URL_PARTS.exec(value)?.groups ?? {}
+  if (scheme !== undefined) {
+    // A token may take the place of the user, and a webhook has one in its path.
+    const isWeb = /^(?:http|ws)s?$/.test(scheme)
+    const tokens = isWeb ? [user, path + query] : [user].filter((one) => !one.includes(':'))
+    return { parts: [...passwords, ...toParts(LONG_RUN_LENGTH, tokens)], address: `${scheme}://${host}${isWeb ? '' : path}` }
+  }
+  if (CONNECTION_STRING.test(value) || PATH.test(value)) return { parts: passwords }
+  if (CONFIDENTIAL_NAME.test(name)) return { parts: toParts(RUN_LENGTH, [value]) }
+  return { parts: [...passwords, ...toParts(LONG_RUN_LENGTH, DOTTED_NAMES.test(value) ? [] : [value])] }
+}
+
+function indexRuns(variables: readonly Variable[]): SecretRuns {
+  const divided = variables.flatMap(([name, value]) => value.split(NEXT_URL).map((one) => divideValue(name, one)))
+  const addresses = divided.flatMap(({ address }) => address ?? [])
+  return new SecretRuns(divided.flatMap(({ parts }) => parts), addresses.join('\n'))
 }
 
 const listSpellings = (part: string): string[] => [
@@ -91,10 +117,11 @@ function replaceRanges(text: string, ranges: readonly Range[]): string {
 }
 
 /** Returns a function that replaces each value with `[secret NAME]`, and the password of any other URL with `[secret]`. */
-export function createMask(variables: Iterable<readonly [name: string, value: string]>): Mask {
+export function createMask(variables: Iterable<Variable>): Mask {
+  const secrets = [...variables].filter(([name, value]) => !SETTING.test(value) || CONFIDENTIAL_NAME.test(name))
+  const runs = indexRuns(secrets)
   const names = new Map<string, string>()
-  for (const [name, value] of variables) {
-    if (SETTING.test(value) && !CONFIDENTIAL_NAME.test(name)) continue
+  for (const [name, value] of secrets) {
     const parts = listParts(value).filter((part) => part.length >= MIN_LENGTH)
     for (const secret of parts.flatMap(listSpellings)) names.set(secret, name)
   }
@@ -107,6 +134,6 @@ export function createMask(variables: Iterable<readonly [name: string, value: st
       if (text.includes(secret)) for (const range of findWhole(text, secret, name)) ranges.push(range)
       for (const cut of cuts) ranges.push(...findRemains(text, cut, secret, name))
     }
-    return replaceRanges(text, ranges).replace(URL_PASSWORD, '$1[secret]@')
+    return replaceRanges(text, [...ranges, ...runs.find(text)]).replace(URL_PASSWORD, '$1[secret]@')
   }
 }

@@ -8,6 +8,7 @@ import { maskLine, openMask } from '../../../node/host/process-secrets.ts'
 import { createMask } from '../../../node/host/secret-mask.ts'
 
 const URL = 'postgres://shop:p%40ss-word@db.example/shop'
+const GENERATED = 'postgres://shop:Kq81vT22xW7/w==@database.example/shop_production'
 const FILLER = '.'.repeat(1_000)
 const HIDDEN: [what: string, value: string, printed: string, masked: string][] = [
   ['a value', URL, `cannot reach ${URL}, ${URL}`, 'cannot reach [secret A], [secret A]'],
@@ -16,6 +17,11 @@ const HIDDEN: [what: string, value: string, printed: string, masked: string][] =
   ['the password of a Go DSN', 'shop:hunter2@tcp(db)/shop', 'bad hunter2', 'bad [secret A]'],
   ['the password of a connection string', 'Host=db;Password=hunter2;', 'bad hunter2', 'bad [secret A]'],
   ['the password of any other URL', '', 'redis://:x@cache:6379/0', 'redis://:[secret]@cache:6379/0'],
+  ['a part of a password', GENERATED, "bad port 'Kq81vT22xW7', 81vT22xW", "bad port '[secret A]', [secret A]"],
+  ['a part in lower case', GENERATED, 'no host kq81vt22xw7', 'no host [secret A]'],
+  ['a part of any value', 'x7#k:Tq2@9fLw0-Zp4Rr', 'bad Tq2@9fLw0-Zp', 'bad [secret A]'],
+  ['the token of a webhook', 'https://hooks.example/T01/x7kTq29fLw0Zp4', 'hooks.example: x7kTq29fLw0Zp4', 'hooks.example: [secret A]'],
+  ['a token in the place of a user', 'nats://x7kTq29fLw0Zp4@queue', 'bad x7kTq29fLw0Z', 'bad [secret A]'],
   ['one line of a key', 'BEGIN\nMIIEvQIBADAN\nEND', 'MIIEvQIBADAN', '[secret A]'],
   ['escaped forms', 'a"b&c', 'a\\"b&c a%22b%26c a&quot;b&amp;c', '[secret A] [secret A] [secret A]'],
   ['a short value as a whole word', 'shop', 'shop, workshop, \x1b[1mshop', '[secret A], workshop, \x1b[1m[secret A]'],
@@ -53,5 +59,34 @@ describe('the mask of secrets', () => {
     rmSync(directory, { recursive: true })
     await nextTurn()
     assert.deepEqual([replaced, mask('first second')], Array(2).fill('[secret A] [secret A]'))
+  })
+
+  it('Y46: it hides a password whichever of its characters are escaped', () => {
+    const mask = createMask([['PASSWORD', "k9/T'ä 2!x"]])
+    const forms = ['k9/T%27%C3%A4+2%21x', 'k9%2fT%2527%c3%a4%202', "k9\\/T'\\u00e4 2!x", "k9/T\\'\\xc3\\xa4 2!x", 'k9&#x2F;T&#39;ä 2!x']
+    for (const form of forms) assert.equal(mask(`%20 (${form}) &amp;`), '%20 ([secret PASSWORD]) &amp;', form)
+  })
+
+  it('Y46: it hides a password in Base64 and in hexadecimal, whatever precedes it', () => {
+    const mask = createMask([['A', GENERATED]])
+    for (const encoding of ['base64', 'base64url', 'hex'] as const)
+      for (const user of ['', 'a', 'ab']) {
+        const encoded = Buffer.from(`${user}Kq81vT22xW7/w==`).toString(encoding)
+        assert.match(mask(encoded), /^.{0,4}\[secret A\]$/)
+      }
+  })
+
+  it('Y46: it leaves hosts, databases and directories readable', () => {
+    const text = 'postgres: database.example has no shop_production, see /etc/upstart-peer/peer.yaml'
+    for (const value of [
+      GENERATED,
+      `${GENERATED},${GENERATED}`,
+      'postgres://shop:shop_production7@database.example/shop_production',
+      'Host=database.example;Database=shop_production;Password=Kq81vT22xW7',
+      'shop:Kq81vT22xW7@tcp(database.example)/shop_production',
+      'www.database.example',
+      '/etc/upstart-peer/shop.pem'
+    ])
+      assert.equal(createMask([['A', value]])(text), text, value)
   })
 })
