@@ -151,11 +151,11 @@ export class Command {
 
   async #stop(signal: NodeJS.Signals, graceMs: number): Promise<Stop> {
     const processes = new ProcessStop(signal, graceMs, this.#init.findOrphans)
-    const isShell = !this.isOver && processes.remember(this.pid).isShell
+    const isLauncher = !this.isOver && processes.remember(this.pid).isLauncher
     this.#isStopping = true
     const timer = this.#killAfter(graceMs)
     // Nothing else is due while a program is the main process. This also works where /proc cannot be read.
-    if (!isShell) {
+    if (!isLauncher) {
       this.#child.kill(signal)
       await this.#exited
     }

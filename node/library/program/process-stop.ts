@@ -1,9 +1,10 @@
 /**
  * Decides which processes of a command get its stop signal, and when (SPEC Y44). The signal is meant for the topmost programs, which
- * stop their own children. The shells above them exit first, so that they start nothing else. Linux only.
+ * stop their own children. The shells above them exit first, so that they start nothing else. Each package manager passes on
+ * different signals, and only to its shell, so it gets none and exits after its command. Linux only.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { catches, ignores, isShell, signalIfPermitted } from '../../os/process-signals.ts'
+import { catches, ignores, isLauncher, isScriptRunner, isShell, signalIfPermitted } from '../../os/process-signals.ts'
 import {
   childrenOf,
   familyOf,
@@ -36,6 +37,8 @@ interface Member {
   overdueAt?: number
   /** The command line of the child that was signalled although this shell kept running. */
   stoppedLine?: string
+  /** Set for a package manager whose children get the signal in its place. */
+  isBypassed?: boolean
   isSignalled: boolean
   isGone: boolean
 }
@@ -62,14 +65,14 @@ export class ProcessStop {
   }
 
   /** Records the main process and its descendants, which cannot be found through it once it has exited. */
-  remember(main: number): { isShell: boolean } {
+  remember(main: number): { isLauncher: boolean } {
     try {
       this.#add(familyOf(main))
       this.#main = this.#running.get(main)
-      return { isShell: isShell(main) }
+      return { isLauncher: isLauncher(main) }
     } catch (error) {
       tolerateLimit(error)
-      return { isShell: false }
+      return { isLauncher: false }
     }
   }
 
@@ -112,7 +115,7 @@ export class ProcessStop {
   /** A process that has detached itself after a program started may serve that program's job, so it is stopped like its child. */
   #addOrphans(): void {
     const known = [...this.#running.values()]
-    const programs = known.filter(({ pid, writers }) => writers.length === 0 && !isShell(pid))
+    const programs = known.filter(({ pid, writers }) => writers.length === 0 && !isLauncher(pid))
     this.#add(this.#findOrphans())
     for (const orphan of [...this.#running.values()].slice(known.length))
       orphan.parent ??= programs.find(({ started }) => Number(started) < Number(orphan.started))
@@ -145,7 +148,7 @@ export class ProcessStop {
     // A process without a handler would lose its work, so it may as well use the rest of the time.
     const isOverdue = performance.now() >= (member.overdueAt ?? Number.POSITIVE_INFINITY)
     if (isOverdue && this.#hasHandler(member)) return true
-    for (let above = member.parent; above !== undefined; above = above.parent) if (!above.isGone) return false
+    for (let above = member.parent; above !== undefined; above = above.parent) if (!above.isGone && above.isBypassed !== true) return false
     if (member.writers.length === 0) return true
     // A reader exits at the end of its input, but the server in `tail -f commands | server` does not.
     if (member.writers.every(({ isGone }) => isGone))
@@ -154,8 +157,8 @@ export class ProcessStop {
   }
 
   #hasHandler({ pid }: Member): boolean {
-    if (catches(pid, this.#signal)) return true
-    const command = isShell(pid) ? this.#listCommands(pid).at(-1) : undefined
+    if (catches(pid, this.#signal) && !isScriptRunner(pid)) return true
+    const command = isLauncher(pid) ? this.#listCommands(pid).at(-1) : undefined
     return command !== undefined && this.#hasHandler(command)
   }
 
@@ -168,9 +171,10 @@ export class ProcessStop {
   async #send(member: Member): Promise<void> {
     const { pid } = member
     const name = chooseSignal(pid, this.#signal)
+    member.isBypassed = isScriptRunner(pid) && childrenOf(pid).length > 0
     const send = (): void => {
       if (member.parent?.isGone === false) member.parent.stoppedLine = readProcessFile(pid, 'cmdline')
-      signalIfPermitted(pid, name)
+      if (!member.isBypassed) signalIfPermitted(pid, name)
       member.isSignalled = true
       member.parent = undefined
     }
@@ -208,6 +212,8 @@ export class ProcessStop {
 }
 
 function chooseSignal(pid: number, wanted: NodeJS.Signals): NodeJS.Signals {
+  // It has started nothing yet, and SIGUSR1 would only open the debugger of npm.
+  if (isScriptRunner(pid)) return 'SIGTERM'
   // bash ignores SIGQUIT, and every shell makes its background jobs ignore that signal and SIGINT. Any other signal is ignored on
   // purpose, and SIGTERM may not be a safe way to stop that program.
   if (ignores(pid, wanted)) return wanted === 'SIGINT' || wanted === 'SIGQUIT' ? 'SIGTERM' : wanted

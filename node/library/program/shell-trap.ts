@@ -5,7 +5,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { STOP_SIGNALS } from '../../../src/upgrade/stop-signals.ts'
-import { isPending, isShell, signalIfPermitted } from '../../os/process-signals.ts'
+import { isLauncher, isPending, signalIfPermitted } from '../../os/process-signals.ts'
 import { childrenOf, isEnding, isStopped, statusOf } from '../../os/processes.ts'
 
 const POLL_MS = 2
@@ -59,8 +59,8 @@ export async function observeTrap(shell: number, trigger: () => void, deadline: 
   }
 }
 
-/** Returns a process and, if it is a shell, all processes down to the topmost programs. */
-const withLaunched = (pid: number): number[] => [pid, ...(isShell(pid) ? childrenOf(pid).flatMap(withLaunched) : [])]
+/** Returns a process and, if it is a shell or a package manager, all processes down to the topmost programs. */
+const withLaunched = (pid: number): number[] => [pid, ...(isLauncher(pid) ? childrenOf(pid).flatMap(withLaunched) : [])]
 
 /** Whether a process leads a process group in the session of a shell. */
 function leadsGroupOf(pid: number, shell: number): boolean {

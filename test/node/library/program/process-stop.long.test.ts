@@ -14,12 +14,14 @@ const WORKER = `#!/usr/bin/perl
 sub note { open my $file, '>>', 'journal'; print $file "@_ " }
 pipe my $asked, my $ask;
 if (!fork) { close $ask; <$asked>; select undef, undef, undef, 0.3; note 'finished'; exit }
-$SIG{$_} = sub { note $_[0]; close $ask } for qw(TERM INT QUIT);
+$SIG{$_} = sub { note $_[0]; close $ask } for qw(TERM INT QUIT USR1);
 open my $file, '>', 'pid'; print $file $$; close $file;
 note 'ready';
 wait;
 print "last words\\n";
 `
+
+const SCRIPTS = { start: './worker', direct: 'exec ./worker', nested: 'npm start' }
 
 describe('the stop of a command', function () {
   this.timeout(3 * BOUND_MS)
@@ -36,6 +38,7 @@ describe('the stop of a command', function () {
     const cwd = place.directory
     const files = { worker: WORKER, 'start.sh': `${script}\n`, 'inner.sh': './worker\ntrue\n', journal: '' }
     for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text, { mode: 0o755 })
+    writeFileSync(join(cwd, 'package.json'), JSON.stringify({ scripts: SCRIPTS }))
     const read = (): string => readFileSync(join(cwd, 'journal'), 'utf8')
     const words = withPipeFailures(toCommandWords(line))
     const findOrphans = (): number[] =>
@@ -44,7 +47,7 @@ describe('the stop of a command', function () {
       words,
       cwd,
       findOrphans,
-      env: { PATH: '/usr/bin:/bin' },
+      env: { PATH: process.env['PATH']!, HOME: cwd, npm_config_update_notifier: 'false' },
       said: () => undefined
     })
     await until('the worker is ready', () => read().includes('ready'), BOUND_MS)
@@ -107,6 +110,16 @@ describe('the stop of a command', function () {
       assert.match(await stop(line, `trap exit TERM; while true; do ${job}; done`), /finished$/)
     })
   }
+
+  for (const line of ['npm start', 'npm run direct', 'npm run nested | cat', 'node --run start', 'sh start.sh'])
+    it(`Y44: the signal passes the package manager of "${line}", and arrives once`, async () => {
+      for (const name of ['TERM', 'INT', 'QUIT', 'USR1'] as const)
+        assert.equal(await stop(line, 'trap exit TERM INT QUIT USR1; npm start', `SIG${name}`), `${name} finished`)
+    })
+
+  it('Y44: a worker below a package manager gets no second signal after a trap', async () => {
+    assert.equal(await stop('sh start.sh', `trap 'read pid < pid; kill -INT $pid' TERM; npm start & wait`), 'INT finished')
+  })
 
   it('Y44: a later job of a shell is not interrupted, although it has a handler', async () => {
     const job = `perl -e '$| = 1; $SIG{TERM} = sub { exit }; print "ready"; sleep 1; print "finished"' >> journal`
