@@ -73,13 +73,15 @@ export function formatDropIn(volume: Pick<RemoteVolume, 'directory' | 'real' | '
 
 /**
  * Writes the drop-ins of the examined directories, and removes those of the directories that are no longer allowed.
- * @returns whether the peer has to restart
+ * @returns whether the peer has to restart, which is also the case if one of those directories has been replaced
  */
 export async function arrangeUnit(
   ssh: Ssh,
   allowed: readonly string[],
   examined: readonly RemoteVolume[]
 ): Promise<boolean> {
+  for (const { real, isWritable } of examined)
+    if (isWritable) await call(ssh, `examining ${real} in the peer's unit`, ['mark_pinned', real])
   const words = allowed.flatMap((directory) => {
     const volume = examined.find((one) => one.directory === directory)
     return [hash('sha256', directory).slice(0, 16), volume === undefined ? '' : formatDropIn(volume)]

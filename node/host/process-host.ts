@@ -141,7 +141,7 @@ interface Places {
   writable: string[]
   readable: string[]
   needs?: Needs | undefined
-  volumes?: OpenVolumes | undefined
+  volumes?: (OpenVolumes & { isMounted: boolean }) | undefined
   /** The directory that an application would see at its stable path. */
   attemptDirectory?: string | undefined
   /** The modules that decide whether the root file system is read-only. @default it is writable */
@@ -267,8 +267,9 @@ export class ProcessHost implements ServerHost {
     const { sandbox, volumes: source = DISPOSABLE_VOLUMES } = this.#settings
     // A trial also shows that the real directories can be used.
     const checked = await source.open(application.volumes, user)
-    const volumes = user.isTrial === true ? await DISPOSABLE_VOLUMES.open(application.volumes, user) : checked
-    if ((await resolveSandbox(sandbox)).bwrap === null) return { volumeTargets: volumes.directories }
+    const opened = user.isTrial === true ? await DISPOSABLE_VOLUMES.open(application.volumes, user) : checked
+    const volumes = { ...opened, isMounted: (await resolveSandbox(sandbox)).bwrap !== null }
+    if (!volumes.isMounted) return { volumes, volumeTargets: volumes.directories }
     const targets = Object.keys(volumes.directories).map((path) => [path, join(STABLE_VOLUMES, path)])
     return { volumes, volumeTargets: Object.fromEntries(targets) }
   }
@@ -596,7 +597,7 @@ export class ProcessHost implements ServerHost {
       }
     )
     void hosted.ended.then(release)
-    places.volumes?.mountedUntil?.(hosted.ended)
+    places.volumes?.usedUntil?.(hosted.ended, places.volumes.isMounted)
     if (places.watchedAs !== undefined && reach.hasReadOnlyRoot !== true) {
       const watch = new RootWatch(places.watchedAs, hosted.pid)
       this.#watches.add(watch)

@@ -2,6 +2,9 @@
 import { join, relative } from 'node:path'
 
 export interface Mount {
+  id: string
+  /** The id of the mount that this one is mounted on. */
+  parent: string
   device: string
   /** The directory within the device that this mount exposes. */
   root: string
@@ -17,10 +20,10 @@ export const unescapeMountField = (field: string): string =>
 export function parseMounts(text: string): Mount[] {
   return text.split('\n').flatMap((line) => {
     const fields = line.split(' ')
-    const [, , device, root, point] = fields
+    const [id, parent, device, root, point] = fields
     if (point === undefined) return []
     const type = fields[fields.indexOf('-') + 1]!
-    return [{ device: device!, root: unescapeMountField(root!), point: unescapeMountField(point), type }]
+    return [{ id: id!, parent: parent!, device: device!, root: unescapeMountField(root!), point: unescapeMountField(point), type }]
   })
 }
 
@@ -38,6 +41,37 @@ export function listMountsAbove(path: string, mounts: readonly Mount[]): Mount[]
       .filter((outer) => outer.device === device && outer.point.length < point.length)
       .some((outer) => join(outer.root, relative(outer.point, point)) === root)
   return above.filter((one) => one.point !== '/' && !isOntoItself(one)).sort((a, b) => a.point.length - b.point.length)
+}
+
+/** Lists the mounts through which the kernel reaches a path, outermost first. The path is on the last one. */
+function traceMounts(path: string, mounts: readonly Mount[]): Mount[] {
+  const above = mounts.filter(({ point }) => isBelow(path, point)).sort((a, b) => a.point.length - b.point.length)
+  const trace = above.slice(0, 1)
+  for (const { id } of trace) {
+    const next = above.find((one) => one.parent === id && !trace.includes(one))
+    if (next !== undefined) trace.push(next)
+  }
+  return trace
+}
+
+const locateOn = ({ device, root, point }: Mount, path: string): string => `${device} ${join(root, relative(point, path))}`
+
+/** Returns the device of a path and its place on that device, which can be compared between mount namespaces. */
+export function locatePath(path: string, mounts: readonly Mount[]): string | undefined {
+  const mount = traceMounts(path, mounts).at(-1)
+  return mount && locateOn(mount, path)
+}
+
+/**
+ * Whether a path is on a mount that hides its own replacement. A mount stays in a namespace in which something is mounted below it,
+ * and the kernel puts the host's next mount underneath it. The table lists mounts in the order of their creation.
+ */
+export function hidesReplacement(path: string, mounts: readonly Mount[]): boolean {
+  const trace = traceMounts(path, mounts).filter(({ point }) => point !== '/')
+  const newest = mounts.findLast((one) => trace.includes(one))
+  if (newest === undefined) return false
+  const isCovered = trace[trace.indexOf(newest) + 1]?.point === newest.point
+  return isCovered && locateOn(newest, path) !== locatePath(path, mounts)
 }
 
 /** Lists the mount points, other than the root, that are mounted at boot. @param text the contents of /etc/fstab */

@@ -25,6 +25,14 @@ inspect_volume() {
   esac
 }
 
+# mark_pinned DIRECTORY: the unit keeps the directory that had this path when the peer started, so only a restart gives it another.
+mark_pinned() {
+  cd / || exit
+  pid=$(systemctl show --property MainPID --value upstart-peer)
+  [ "${pid:-0}" != 0 ] || return 0
+  as_peer timeout -s KILL 10 test "/proc/$pid/root$1" -ef "$1" -a -w "/proc/$pid/root$1" || touch "$restart_mark"
+}
+
 # arrange_volumes [NAME CONTENTS]...: leaves exactly these drop-ins. One without contents stays as it is.
 arrange_volumes() {
   umask 022

@@ -23,7 +23,7 @@ import { findOrderedCopy, isOrdered, listRestorable } from './restore-orders.ts'
 import type { StraySearch } from './stray-search.ts'
 import { StateUsers } from './tasks/state-users.ts'
 import { TaskServer } from './tasks/task-server.ts'
-import { listVolumeProblems } from './volume-problems.ts'
+import { watchVolumes } from './volume-problems.ts'
 import { reportWorkers } from './workers/worker-reports.ts'
 
 type Below = Resources & RunningCore & Monitors
@@ -52,7 +52,7 @@ export class Applications {
     this.#below = { ...below, directories }
     this.#stateUsers = new StateUsers(this.#below)
     this.#taskServer = new TaskServer(below, this.#stateUsers)
-    below.settings.add(() => listVolumeProblems(core, below.volumes))
+    watchVolumes(below)
 
     this.#assets = new ReleaseAssets(below)
     this.findAsset = this.#assets.find

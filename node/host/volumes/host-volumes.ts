@@ -14,6 +14,7 @@ import {
   describeUnchecked,
   describeUnmounted,
   HANGING,
+  PINNED,
   type VolumeFault
 } from './volume-faults.ts'
 import { type Sight, startProbe, type VolumeProbe } from './volume-probe.ts'
@@ -41,6 +42,8 @@ type Verdict = Usable | VolumeFault
 const LIMIT_MS = 10_000
 /** Each check starts Node, which takes about 40 ms of CPU time. */
 const POLL_MS = 15_000
+/** A service may be down until the next check of a directory that has a fault. */
+const FAULT_POLL_MS = 3_000
 
 const listObjects = (users: readonly { object: string }[]): string[] => [...new Set(users.map(({ object }) => object))]
 
@@ -49,17 +52,21 @@ const listObjects = (users: readonly { object: string }[]): string[] => [...new 
  * system call on such a directory, and every check has a verdict within the time limit.
  */
 export class HostVolumes implements VolumeSource {
+  /** Called when a directory can be used again, with the services that have asked for it. */
+  onRecovered: ((objects: string[]) => void) | undefined
   readonly #init: HostVolumesInit
   #allowed: readonly string[] = []
   readonly #verdicts = new Map<string, Verdict>()
   readonly #checks = new Map<string, Promise<Verdict>>()
   /** The processes that have not exited, each with its directory and the mounts that it has started on. */
   readonly #probes = new Map<VolumeProbe, string>()
-  /** The directories that running sandboxes have mounted. */
-  readonly #mounted = new Set<{ object: string; directory: string; identity: string }>()
+  /** The directories that running processes have got. */
+  readonly #used = new Set<Usable & { object: string; directory: string; isMounted: boolean }>()
+  /** The identity that each directory had when it was last usable. */
+  readonly #identities = new Map<string, string>()
   /** The versions that have asked for a directory. */
   readonly #users = new Map<string, { object: string; version: number; directory: string }>()
-  #endPolls: (() => void) | undefined
+  #endPolls: (() => void)[] = []
 
   constructor(init: HostVolumesInit) {
     this.#init = init
@@ -68,9 +75,18 @@ export class HostVolumes implements VolumeSource {
   /** @param allowed all values of the setting `allow` */
   allow(allowed: readonly string[]): void {
     this.#allowed = [...new Set(listWritable(allowed))]
-    this.#endPolls?.()
-    this.#endPolls = this.#allowed.length === 0 ? undefined : repeat(POLL_MS, () => void this.checkAll())
+    for (const end of this.#endPolls.splice(0)) end()
+    if (this.#allowed.length === 0) return
+    this.#endPolls = [repeat(POLL_MS, () => void this.checkAll()), repeat(FAULT_POLL_MS, () => this.#checkFaulty())]
     void this.checkAll()
+  }
+
+  #checkFaulty(): void {
+    for (const directory of this.#allowed) if (this.#hasFault(directory)) void this.#check(directory)
+  }
+
+  #hasFault(directory: string): boolean {
+    return 'cause' in (this.#verdicts.get(directory) ?? {})
   }
 
   async checkAll(): Promise<void> {
@@ -86,13 +102,14 @@ export class HostVolumes implements VolumeSource {
         return { object, path, directory, ...verdict }
       })
     )
-    const mountedUntil = (ended: Promise<unknown>): void => {
+    const usedUntil = (ended: Promise<unknown>, isMounted: boolean): void => {
       for (const one of opened) {
-        this.#mounted.add(one)
-        void ended.then(() => this.#mounted.delete(one))
+        const use = { ...one, isMounted }
+        this.#used.add(use)
+        void ended.then(() => this.#used.delete(use))
       }
     }
-    return { directories: Object.fromEntries(opened.map(({ path, real }) => [path, real])), mountedUntil }
+    return { directories: Object.fromEntries(opened.map(({ path, real }) => [path, real])), usedUntil }
   }
 
   /**
@@ -111,12 +128,13 @@ export class HostVolumes implements VolumeSource {
     })
   }
 
-  #listStale(directory: string, { identity }: Usable): FaultyVolume[] {
-    const stale = [...this.#mounted].filter((one) => one.directory === directory && one.identity !== identity)
+  #listStale(directory: string, { real, identity }: Usable): FaultyVolume[] {
+    const stale = [...this.#used].filter((one) => one.directory === directory).filter((one) => (one.isMounted ? one.identity !== identity : one.real !== real))
     return listObjects(stale).map((object) => ({ directory, object, ...describeReplaced(object) }))
   }
 
   close(): void {
+    this.onRecovered = undefined
     this.allow([])
     for (const probe of this.#probes.keys()) probe.kill()
   }
@@ -131,11 +149,19 @@ export class HostVolumes implements VolumeSource {
       })
       .then((verdict) => {
         this.#checks.delete(directory)
-        this.#verdicts.set(directory, verdict)
+        this.#record(directory, verdict)
         return verdict
       })
     this.#checks.set(directory, check)
     return check
+  }
+
+  #record(directory: string, verdict: Verdict): void {
+    const hadFault = this.#hasFault(directory)
+    this.#verdicts.set(directory, verdict)
+    if ('cause' in verdict) return
+    this.#identities.set(directory, verdict.identity)
+    if (hadFault) this.onRecovered?.(listObjects([...this.#users.values()].filter((one) => one.directory === directory)))
   }
 
   async #examine(directory: string): Promise<Verdict> {
@@ -148,6 +174,10 @@ export class HostVolumes implements VolumeSource {
     // This comes first, because the advice for the other faults would make the operator prepare the empty mount point.
     const absent = this.#init.mounts.check(directory, real)
     if (absent !== undefined) return describeUnmounted(absent)
+    if (this.#init.mounts.isPinned(real ?? directory)) return PINNED
+    // The unit makes only the directory writable that had this path when the peer started.
+    const isAnother = identity !== (this.#identities.get(directory) ?? identity)
+    if (code === 'EROFS' && isAnother) return PINNED
     return code === undefined ? { real: real!, identity: identity! } : describeError(directory, code)
   }
 

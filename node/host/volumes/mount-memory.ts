@@ -12,7 +12,7 @@ import { isWithin } from '../../files/byte-paths.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import { syncNow } from '../../files/file-sync.ts'
 import { writeAtomically } from '../../files/whole-file.ts'
-import { listBootMounts, listMountsAbove, parseMounts } from '../../os/mount-table.ts'
+import { hidesReplacement, listBootMounts, listMountsAbove, locatePath, type Mount, parseMounts } from '../../os/mount-table.ts'
 import { readProcessFile } from '../../os/processes.ts'
 
 /** The name of the directory in the peer's data directory. */
@@ -20,6 +20,8 @@ const MOUNT_RECORDS = 'mounts'
 
 export interface MountTables {
   mounted: string
+  /** The mounts of process 1, which is outside of the peer's unit. The table is empty if /proc hides that process. */
+  ofInit: string
   atBoot: string
 }
 
@@ -31,6 +33,7 @@ export interface AbsentMount {
 
 const readHostTables = (): MountTables => ({
   mounted: readProcessFile('self', 'mountinfo', 'utf8'),
+  ofInit: readProcessFile(1, 'mountinfo', 'utf8'),
   atBoot: unlessCode(() => readFileSync('/etc/fstab', 'utf8'), '', 'ENOENT', 'EACCES')
 })
 
@@ -39,6 +42,8 @@ const nameOf = (directory: string): string => hash('sha256', directory).slice(0,
 export class MountMemory {
   readonly #records: string
   readonly #readTables: () => MountTables
+  /** For each path, the last place that the peer shared with process 1. Any other place may be mounted for the peer alone. */
+  readonly #shared = new Map<string, string | undefined>()
 
   constructor(data: string, readTables: () => MountTables = readHostTables) {
     this.#records = join(data, MOUNT_RECORDS)
@@ -50,16 +55,31 @@ export class MountMemory {
     return hash('sha256', this.#readTables().mounted)
   }
 
+  /** Whether the peer's unit keeps a directory on a mount that the host has replaced. */
+  isPinned(real: string): boolean {
+    const tables = this.#readTables()
+    const own = parseMounts(tables.mounted)
+    return hidesReplacement(real, own) || locatePath(real, own) !== locatePath(real, this.#selectHostMounts(real, tables))
+  }
+
+  #selectHostMounts(path: string, tables: MountTables): Mount[] {
+    const own = parseMounts(tables.mounted)
+    const ofInit = parseMounts(tables.ofInit)
+    const place = locatePath(path, own)
+    if (place === locatePath(path, ofInit)) this.#shared.set(path, place)
+    return ofInit.length > 0 && this.#shared.get(path) === place ? ofInit : own
+  }
+
   /**
    * Returns the mount that a directory lacks. If it lacks none, its present mount is on disk when this returns.
    * @param real its path without symlinks, or undefined if it does not exist
    */
   check(directory: string, real: string | undefined): AbsentMount | undefined {
-    const { mounted, atBoot } = this.#readTables()
-    const mounts = parseMounts(mounted)
+    const tables = this.#readTables()
+    const mounts = this.#selectHostMounts(real ?? directory, tables)
     const findPoint = (path: string): string => listMountsAbove(path, mounts).at(-1)?.point ?? '/'
     const isAbsent = (point: string): boolean => !isWithin(findPoint(real ?? point), point)
-    const listed = listBootMounts(atBoot).find((point) => isWithin(real ?? directory, point) && isAbsent(point))
+    const listed = listBootMounts(tables.atBoot).find((point) => isWithin(real ?? directory, point) && isAbsent(point))
     if (listed !== undefined) return { point: listed }
     const record = join(this.#records, nameOf(directory))
     const recorded = unlessMissing(() => readFileSync(record, 'utf8'), '/')

@@ -5,7 +5,7 @@ import type { AbsentMount } from './mount-memory.ts'
 
 export interface VolumeFault {
   /** Other peers derive their advice from it. */
-  reason: 'forbidden' | 'missing' | 'unmounted' | 'hanging' | 'denied' | 'read-only' | 'replaced' | 'other'
+  reason: 'forbidden' | 'missing' | 'unmounted' | 'hanging' | 'denied' | 'read-only' | 'replaced' | 'pinned' | 'other'
   /** A predicate, whose subject is the directory. */
   cause: string
   fix: string
@@ -18,6 +18,12 @@ export const HANGING: VolumeFault = {
   reason: 'hanging',
   cause: 'does not respond',
   fix: 'check its mount and the server behind it'
+}
+
+export const PINNED: VolumeFault = {
+  reason: 'pinned',
+  cause: "has been replaced, and the peer's unit still has the earlier directory",
+  fix: 'restart the peer'
 }
 
 export const describeForbidden = (directory: string): VolumeFault => ({

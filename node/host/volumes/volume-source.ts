@@ -7,8 +7,11 @@ import { makeDirectories } from '../../files/directories.ts'
 export interface OpenVolumes {
   /** The directory for each path in the application's directory. */
   directories: Volumes
-  /** Called when a sandbox has mounted them. It keeps those very directories until it has ended. */
-  mountedUntil?(ended: Promise<unknown>): void
+  /**
+   * Called when a process has got them.
+   * @param isMounted whether a sandbox keeps those very directories. Otherwise the process keeps only their paths.
+   */
+  usedUntil?(ended: Promise<unknown>, isMounted: boolean): void
 }
 
 export interface VolumeUser {

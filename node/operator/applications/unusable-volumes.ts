@@ -1,5 +1,6 @@
 /** Reads from a peer's report which volumes a new process could not get there (SPEC Y61). */
 import type { Fault } from '../../../src/overlay/protocol/annex.ts'
+import { option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import type { PeerStatus } from '../status/status.ts'
 
 /** Ignores the outdated report of an offline peer, and a replaced directory, which the next process mounts again. */
@@ -7,3 +8,13 @@ export function listUnusableVolumes(peer: PeerStatus | undefined): Fault[] {
   if (peer === undefined || peer.missed) return []
   return (peer.faults ?? []).filter(({ kind, fields }) => kind === 'volume' && fields?.['reason'] !== 'replaced')
 }
+
+/** The command names its hosts, because it would otherwise allow the directory on all of them. */
+export const remedyForPinned = (path: string, hosts: readonly string[]): Remedy => [
+  option(
+    'repair',
+    null,
+    step('restart the peer', upstart`host set ${[...hosts]} ${`allow+=write:${path}`}`),
+    step('copy the newest files from the earlier directory')
+  )
+]

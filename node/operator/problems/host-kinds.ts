@@ -4,7 +4,9 @@ import { z } from 'zod'
 import { nameSchema, versionSchema } from '../../../src/names.ts'
 import { remedyForAlarm, summarizeAlarm } from '../../../src/overlay/protocol/alarms.ts'
 import { advise, ITS_HOST, option, type Remedy, type RemedyStep, step, system, upstart } from '../../../src/remedy.ts'
-import { onItsHost, seeOutput, signRoster } from '../remedies/peer-remedies.ts'
+import { listUnusableVolumes, remedyForPinned } from '../applications/unusable-volumes.ts'
+import type { Status } from '../status/status.ts'
+import { peerArgument, onItsHost, seeOutput, signRoster } from '../remedies/peer-remedies.ts'
 import { forceRestart } from '../remedies/repairs.ts'
 import { findMembers } from '../remedies/server-rollback.ts'
 import { findNewestOf, replaceVersion } from '../remedies/version-remedies.ts'
@@ -48,7 +50,14 @@ export function explainExit(facts: Facts): { why: string; remedy: Remedy } {
   }
 }
 
-function remedyForVolume(path: string, reason: string, object = 'SERVICE'): Remedy {
+function listPinningHosts(status: Status, path: string): string[] {
+  const hosts = status.peers.filter((one) =>
+    listUnusableVolumes(one).some(({ fields }) => fields?.['path'] === path && fields['reason'] === 'pinned')
+  )
+  return hosts.length === 0 ? ['HOST'] : hosts.map(({ peer }) => peerArgument(status, peer))
+}
+
+function remedyForVolume(status: Status, path: string, reason: string, object = 'SERVICE'): Remedy {
   const allow = upstart`host set ${`allow+=write:${path}`}`
   switch (reason) {
     case 'forbidden':
@@ -66,6 +75,8 @@ function remedyForVolume(path: string, reason: string, object = 'SERVICE'): Reme
       return onItsHost(`check the mount of ${path} and the server behind it`)
     case 'denied':
       return onItsHost(`give ${path} to the account that the peer runs as`)
+    case 'pinned':
+      return remedyForPinned(path, listPinningHosts(status, path))
     case 'replaced':
       return advise('repair', 'restart the service', upstart`restart ${object}`)
     default:
@@ -260,7 +271,7 @@ export const HOST_KINDS = {
     title: 'the directory of a volume cannot be used',
     concern: 'setting',
     facts: z.object({ path: wordSchema.catch('PATH'), reason: z.string() }),
-    remedy: ({ facts, subject }) => remedyForVolume(facts.path, facts.reason, subject.object),
+    remedy: ({ facts, subject }, status) => remedyForVolume(status, facts.path, facts.reason, subject.object),
     explainsFailures: ({ subject }) => subject.object !== undefined,
     example: { subject: { object: 'Cart' }, severity: 'bad', facts: { path: '/mnt/uploads', reason: 'missing' } }
   }),

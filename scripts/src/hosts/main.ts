@@ -33,6 +33,8 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
                    roll back without writing unchanged files.
       redmine      Release and roll back Redmine on two hosts that share MariaDB and a volume. Replace a host, boot it
                    without the mount, and remove the service. Both hosts must serve every attachment.
+      volumes      Replace the disk and the directory of a volume, and follow the advice of "status". Then boot the
+                   host without the disk.
       maintenance  Under load, replace the certificate of an etcd cluster, reboot all hosts, maintain two hosts at the
                    same moment, and change a setting. At most one member may be down at a time.
       units        Upgrade Redis, PostgreSQL and NATS under Debian's own units, with kills and reboots at each step.
@@ -83,6 +85,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   maintenance: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client', openssl: 'openssl' },
   applications: { ...WITH_SSH, script: 'bsdutils' },
   redmine: WITH_SSH,
+  volumes: WITH_SSH,
   units: WITH_SSH,
   systemd: WITH_SSH,
   recipes: WITH_SSH,

@@ -25,6 +25,7 @@ import { PatroniRun } from './patroni-run.ts'
 import { Pods } from './pods.ts'
 import { ProductionRun } from './production-run.ts'
 import { RecipeRun } from './recipe-run.ts'
+import { VolumeRun } from './volume-run.ts'
 import { RedmineRun } from './redmine-run.ts'
 import { SimulatorRun } from './simulator-run.ts'
 import { BARE_PLACES, BRIDGE, GROUP, OPERATOR, type Order, type Site } from './site.ts'
@@ -150,6 +151,7 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
   if (on === 'packages') return new PackageRun(directory, order, say)
   if (on === 'production') return new ProductionRun(directory, order, say)
   if (on === 'applications') return new ApplicationRun(directory, order, say)
+  if (on === 'volumes') return new VolumeRun(directory, order, say)
   if (on === 'redmine') return new RedmineRun(directory, order, say)
   if (on === 'maintenance') return new MaintenanceRun(directory, order, say)
   if (on === 'systemd') return new SystemdRun(directory, order, say)

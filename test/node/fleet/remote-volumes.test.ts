@@ -14,7 +14,7 @@ import { removeDirectory } from '../../harness/removal.ts'
 import { StandInHosts } from './stand-in-hosts.ts'
 
 function volumeAt(directory: string, point?: string, type = 'nfs4'): RemoteVolume {
-  const mounts = point === undefined ? [] : [{ device: '0:50', root: '/', point, type }]
+  const mounts = point === undefined ? [] : [{ id: '2', parent: '1', device: '0:50', root: '/', point, type }]
   return { directory, real: directory, mounts, fault: undefined, isWritable: true, account: '900' }
 }
 

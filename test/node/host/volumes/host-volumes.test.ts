@@ -14,6 +14,10 @@ const mount = (device: string, root: string, point: string, type: string): strin
   `1 1 ${device} ${root} ${point} rw shared:1 - ${type} source rw\n`
 const ROOT = mount('8:1', '/', '/', 'ext4')
 const NFS = mount('0:50', '/', FILES, 'nfs4')
+/** The unit has mounted the directory onto itself, which keeps the disk at /mnt in its namespace. */
+const OLD_DISK = '2 1 8:2 / /mnt rw - ext4 source rw\n'
+const NEW_DISK = '4 1 8:3 / /mnt rw - ext4 source rw\n'
+const PIN = `3 2 8:2 /files ${FILES} rw - ext4 source rw\n`
 
 describe('the volumes of a host', function () {
   this.timeout(60_000)
@@ -42,7 +46,7 @@ describe('the volumes of a host', function () {
   beforeEach(() => {
     directory = realpathSync(mkdtempSync(join(tmpdir(), 'upstart-volumes-')))
     mkdirSync(at('data'))
-    tables = { mounted: ROOT, atBoot: '' }
+    tables = { mounted: ROOT, ofInit: '', atBoot: '' }
     identity = 'first'
   })
   afterEach(() => {
@@ -150,12 +154,75 @@ describe('the volumes of a host', function () {
     const { promise, resolve } = Promise.withResolvers<void>()
     await startPeer()
     const opened = await open()
-    opened.mountedUntil!(promise)
+    opened.usedUntil!(promise, true)
     identity = 'second'
     await volumes!.checkAll()
     assert.deepEqual(listReasons(), ['replaced'])
     resolve()
     await promise
     assert.deepEqual(listReasons(), [])
+  })
+
+  async function checkWith(changed: Partial<MountTables>): Promise<string[]> {
+    Object.assign(tables, changed)
+    await volumes!.checkAll()
+    return listReasons()
+  }
+
+  it('Y61: a disk that only the unit still has is a problem, until it is back or the peer has restarted', async () => {
+    Object.assign(tables, { mounted: ROOT + OLD_DISK + PIN, ofInit: ROOT + OLD_DISK })
+    await startPeer()
+    assert.deepEqual(await checkWith({ ofInit: ROOT }), ['unmounted'])
+    assert.deepEqual(await checkWith({ ofInit: ROOT + OLD_DISK }), [])
+    assert.deepEqual(await checkWith({ ofInit: ROOT + NEW_DISK }), ['pinned'])
+    await assert.rejects(open(), { name: 'NotStarted' })
+    tables.mounted = tables.ofInit
+    await startPeer()
+    await open()
+  })
+
+  it("Y61: without the host's table, another disk underneath the unit's disk shows the replacement", async () => {
+    const covering = ROOT + OLD_DISK.replace('2 1', '2 4') + PIN
+    await startPeer()
+    assert.deepEqual(await checkWith({ mounted: covering + NEW_DISK }), ['pinned'])
+    assert.deepEqual(await checkWith({ mounted: covering + NEW_DISK.replace('8:3', '8:2') }), [])
+    assert.deepEqual(await checkWith({ mounted: ROOT + OLD_DISK + PIN + NEW_DISK.replace('4 1', '4 2') }), [])
+  })
+
+  it('Y61: a disk may be mounted for the peer alone', async () => {
+    tables.ofInit = ROOT
+    await startPeer()
+    assert.deepEqual(await checkWith({ mounted: ROOT + OLD_DISK }), [])
+  })
+
+  it('Y61: a read-only directory counts as replaced only if it is another one', async () => {
+    const sight = { real: FILES, identity }
+    await startPeer(undefined, { startProbe: () => ({ ended: Promise.resolve(sight), kill: () => undefined }) })
+    Object.assign(sight, { code: 'EROFS' })
+    assert.deepEqual(await checkWith({}), ['read-only'])
+    sight.identity = 'second'
+    assert.deepEqual(await checkWith({}), ['pinned'])
+  })
+
+  it('Y61: a process without a sandbox follows a new directory, but not a changed symlink', async () => {
+    const sight = { real: FILES, identity }
+    await startPeer(undefined, { startProbe: () => ({ ended: Promise.resolve(sight), kill: () => undefined }) })
+    const opened = await open()
+    opened.usedUntil!(new Promise(() => undefined), false)
+    sight.identity = 'second'
+    assert.deepEqual(await checkWith({}), [])
+    sight.real = '/mnt/other'
+    assert.deepEqual(await checkWith({}), ['replaced'])
+  })
+
+  it('Y61: the return of a mount is announced once, with the services that wait for it', async () => {
+    const announced: string[][] = []
+    tables.atBoot = `files:/shop ${FILES} nfs nofail 0 0\n`
+    await startPeer()
+    volumes!.onRecovered = (objects) => announced.push(objects)
+    await assert.rejects(open(), { name: 'NotStarted' })
+    await checkWith({ mounted: ROOT + NFS })
+    await open()
+    assert.deepEqual(announced, [['Shop']])
   })
 })
