@@ -101,7 +101,9 @@ export function serviceReadiness(peer: Judged, className: string): Readiness {
   const hosted = core.objects.get(object)
   if (hosted === undefined || hosted.isElsewhere) return forwardingReadiness(core, object, others)
   const record = hosted.record()
-  if (record.version === 0) return { isReady: false, reason: describeDown(object, record) }
+  // A peer that has just started has not heard from the others yet, and would take itself for the last host.
+  const isBooting = !hosted.isUp && !hosted.current.hasBeenUp
+  if (record.version === 0 || isBooting) return { isReady: false, reason: describeDown(object, record) }
 
   const own = conditionOf(core, core.id, object, record)
   const group = core.view.get(core.id)?.group ?? null

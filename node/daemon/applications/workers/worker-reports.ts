@@ -23,6 +23,7 @@ export function reportWorkers(
     let posted = ''
     return {
       findCrashing,
+      isSettled: () => core.objects.get(object)?.current.isSettled === true,
       changed: (version, reports, crashing) => {
         // After a change of the labels, the worker that kept crashing may no longer run here.
         const isUninvolved = reports.length === 0 && !workers.has(object) && findCrashing() === undefined

@@ -2,6 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../../src/error-codes.ts'
 import type { WorkerReport } from '../../../../src/overlay/protocol/annex-reports.ts'
+import { extendLongestRun, findRecoveryMs } from '../../../../src/overlay/rollout/objects/restart-backoff.ts'
 import { shortened } from '../../../../src/waiting-times.ts'
 import type { CommandExit, HostedCommand } from '../../../host-protocol/command.ts'
 import { isTransient } from '../../objects/upgrade-attempt.ts'
@@ -9,6 +10,8 @@ import { isTransient } from '../../objects/upgrade-attempt.ts'
 /** The delay before a restart doubles between these limits. */
 const FIRST_DELAY_MS = 500
 const LONGEST_DELAY_MS = 30_000
+/** A launch that the host refuses, for example for lack of a volume, costs little. */
+const LONGEST_REFUSAL_DELAY_MS = 5_000
 /**
  * A worker may exit with 0 on purpose, for example after a number of jobs. An exit before this time is early. The worker may have had
  * a few fast jobs, or it may have loaded its framework and be unable to wait for any.
@@ -40,6 +43,8 @@ export interface WorkerInit {
   earlierFault: string | undefined
   /** @param lastStart the Unix time in milliseconds at which the previous process was launched, if there was one */
   launch(lastStart: number | undefined): Promise<HostedCommand>
+  /** Whether a run of less than a minute can show that the worker has recovered. */
+  isSettled(): boolean
   changed(): void
 }
 
@@ -62,6 +67,9 @@ export class Worker {
   readonly #init: WorkerInit
   #run: Run | undefined
   #crashes = 0
+  /** How many of the `exits` are launches that the host has refused. The next process proves that their cause is gone. */
+  #refusals = 0
+  #longestRunMs = 0
   /** The total time of the runs that have ended with 0, since the last other exit or planned start. */
   #cleanMs = 0
   #earlyExits = 0
@@ -145,11 +153,15 @@ export class Worker {
     try {
       this.process = await this.#init.launch(lastStart)
     } catch (error) {
+      if (isTransient(error)) this.#refusals += 1
       return { code: null, reason: errorMessage(error), isInterrupted: isTransient(error), ranMs: 0 }
     }
+    this.exits = Math.max(this.#crashes, this.exits - this.#refusals)
+    this.#refusals = 0
     const began = performance.now()
     const timers = [
       setTimeout(() => this.#onStayedUp(), shortened(STARTING_MS)),
+      setTimeout(() => this.#onOutlastedCrashes(), findRecoveryMs(this.#longestRunMs)),
       setTimeout(() => this.#onSteady(), shortened(STEADY_MS))
     ]
     this.#init.changed()
@@ -188,6 +200,12 @@ export class Worker {
     this.#init.changed()
   }
 
+  #onOutlastedCrashes(): void {
+    if (this.fault === undefined || !this.#init.isSettled()) return
+    this.#forgetExits()
+    this.#init.changed()
+  }
+
   #onSteady(): void {
     this.wasSteady = true
     this.#forgetExits()
@@ -210,7 +228,9 @@ export class Worker {
     this.#hasExited = true
     this.exits += 1
     if (!isInterrupted) this.#crashes += 1
-    return shortened(findRestartDelay(this.exits))
+    this.#longestRunMs = extendLongestRun(this.#longestRunMs, ranMs)
+    const delayMs = findRestartDelay(this.exits)
+    return shortened(this.#refusals > 0 ? Math.min(LONGEST_REFUSAL_DELAY_MS, delayMs) : delayMs)
   }
 
   #countCleanExit(ranMs: number): number {

@@ -26,6 +26,8 @@ export interface WorkerLaunch extends Pick<Committed, 'attempt' | 'version'> {
 export interface WorkerReports {
   /** Returns the workers of the current version that kept crashing when the peer stopped. */
   findCrashing(): CrashingWorkers | undefined
+  /** @see CurrentObject */
+  isSettled(): boolean
   changed(version: number, workers: WorkerReport[], crashing: CrashingWorkers | undefined): void
   /** Reports the labels that the workers of the serving version need. */
   declared(labels: WorkerLabels): void
@@ -142,6 +144,7 @@ export class Workers {
             this.launches += 1
           })
         },
+        isSettled: () => reports?.isSettled() === true,
         changed: () => this.#report()
       })
       installed.workers.push(worker)

@@ -4,6 +4,7 @@
  */
 import type { StatementSet } from '../../../statements/statement-set.ts'
 import { listNeeds } from '../../../upgrade/permissions.ts'
+import { findVersion } from '../../../upgrade/standing/evidence.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../../../upgrade/version-schema.ts'
 import type { Done, EventOf, HostCommand } from '../../protocol/events.ts'
@@ -42,6 +43,8 @@ interface Owner extends FutureSosOwner {
  * command changes it at a time, and a process that has failed is always started again unless the owner has stopped it.
  */
 export class CurrentObject {
+  /** Whether any version has been ready since the peer started. */
+  hasBeenUp = false
   readonly #owner: Owner
   readonly #futures: FutureSimulationObjects
   #deaths: RestartBackoff
@@ -90,6 +93,15 @@ export class CurrentObject {
   get restartAt(): number {
     return this.#state.name === 'failing' ? this.#state.restartAt : Number.POSITIVE_INFINITY
   }
+  /** Whether the version is a release that is known to stay up, and all hosts have it. No guard then depends on its crashes. */
+  get isSettled(): boolean {
+    const { state, host } = this.#owner
+    const service = host.standings.of(state.object)
+    const release = findVersion(service, state.current?.version ?? 0)
+    if (release?.isOfApplication !== true) return false
+    const isProven = release.isCleared && release.hasBeenSteady
+    return isProven && service.installed.every(({ version }) => version === release.version)
+  }
   get #isReady(): boolean {
     const readiness = this.#owner.server?.readiness
     return readiness === undefined || readiness.last?.ready === true
@@ -135,7 +147,9 @@ export class CurrentObject {
   tick(now: number): number {
     if (this.restartAt <= now) this.start()
     if (this.#isReady) this.#deaths.onReady(now)
-    const steadyAt = this.#deaths.tick(this.service === 'serving', now)
+    const serves = this.service === 'serving'
+    if (serves && this.#isReady) this.hasBeenUp = true
+    const steadyAt = this.#deaths.tick(serves, now, this.crashes > 0 && this.isSettled)
     const { state } = this.#owner
     const crashing = this.crashes > 0 ? state.current?.entry : undefined
     if (crashing !== state.crashing) this.#owner.persistState({ ...state, crashing })

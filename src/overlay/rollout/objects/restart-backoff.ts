@@ -4,7 +4,7 @@
  *
  * The first restart is immediate. While the object keeps exiting within five seconds, the delay doubles from 200 ms up to 30 s.
  * Two consecutive crashes make the object unstable, and after three crashes it is started without its future simulation
- * objects. Serving for a minute resets the count.
+ * objects. Serving for a minute resets the count, and less time is enough for a settled release.
  */
 import { shortened } from '../../../waiting-times.ts'
 
@@ -20,10 +20,20 @@ const PROMPT_MS = 5_000
 const UNSTEADY = 2
 /** This long after an object has first been ready, its earlier crashes are forgotten. */
 export const STEADY_MS = 60_000
+const LEAST_RECOVERY_MS = 10_000
+const RECOVERY_FACTOR = 3
 const NEVER = Number.POSITIVE_INFINITY
 
 /** Why a process exited: it crashed, another program killed it, or the disk was full. */
 export type Cause = 'own' | 'kill' | 'space'
+
+/** Returns the longest run that has ended in a crash, given one more such run. A steady run begins a new series. */
+export const extendLongestRun = (longestMs: number, ranMs: number): number =>
+  ranMs >= shortened(STEADY_MS) ? 0 : Math.max(longestMs, ranMs)
+
+/** Returns how long a process of a settled release has to run to show that the cause of its crashes is gone. */
+export const findRecoveryMs = (longestRunMs: number): number =>
+  Math.min(shortened(STEADY_MS), Math.max(shortened(LEAST_RECOVERY_MS), RECOVERY_FACTOR * longestRunMs))
 
 export class RestartBackoff {
   /** The number of consecutive crashes and kills. */
@@ -31,6 +41,7 @@ export class RestartBackoff {
   /** The number of consecutive exits that happened soon after a start. */
   #earlyExits = 0
   #kills = 0
+  #longestRunMs = 0
   servingSince = 0
   /** When the process was first ready. A server may spend minutes on its start, and still crash as soon as it serves. */
   #readySince = NEVER
@@ -53,6 +64,7 @@ export class RestartBackoff {
   add(wasServing: boolean, cause: Cause, now: number): number {
     const servedMs = wasServing ? now - this.servingSince : 0
     if (wasServing && now > this.#readySince + shortened(STEADY_MS)) this.count = this.#kills = 0
+    this.#longestRunMs = extendLongestRun(this.#longestRunMs, servedMs)
     if (servedMs > PROMPT_MS) this.#earlyExits = 0
     const waitMs =
       this.#earlyExits === 0
@@ -72,9 +84,9 @@ export class RestartBackoff {
   }
 
   /** Forgets the crashes of an object that has served long enough. Returns the time at which an unstable object becomes stable. */
-  tick(serves: boolean, now: number): number {
+  tick(serves: boolean, now: number, isSettled = false): number {
     if (this.count === 0 || !serves) return NEVER
-    const steadyAt = this.#readySince + shortened(STEADY_MS)
+    const steadyAt = this.#readySince + (isSettled ? findRecoveryMs(this.#longestRunMs) : shortened(STEADY_MS))
     if (now <= steadyAt) return this.crashes === 0 ? NEVER : steadyAt + 1
     this.count = this.#kills = 0
     return NEVER

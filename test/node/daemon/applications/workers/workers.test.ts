@@ -3,9 +3,11 @@ import assert from 'node:assert/strict'
 import { findRestartDelay } from '../../../../../node/daemon/applications/workers/worker.ts'
 import { type Committed, type WorkerLaunch, Workers } from '../../../../../node/daemon/applications/workers/workers.ts'
 import type { CommandExit, HostedCommand } from '../../../../../node/host-protocol/command.ts'
+import { setTimeout as delay } from 'node:timers/promises'
+import { NotStarted } from '../../../../../node/host-protocol/host.ts'
 import type { WorkerReport } from '../../../../../src/overlay/protocol/annex-reports.ts'
 import type { CrashingWorkers } from '../../../../../src/overlay/protocol/lifecycle.ts'
-import { shortenWaitingTimes } from '../../../../../src/waiting-times.ts'
+import { shortened, shortenWaitingTimes } from '../../../../../src/waiting-times.ts'
 import { until } from '../../../../harness/fleet.ts'
 
 class FakeCommand implements HostedCommand {
@@ -50,7 +52,7 @@ describe('the workers of one application', () => {
   let crashingAt: number | undefined
   let workers: Workers
 
-  function open(earlier?: CrashingWorkers): Workers {
+  function open(earlier?: CrashingWorkers, isSettled = false): Workers {
     return new Workers({
       labels: { clock: 'there' },
       launch: async (launch) => {
@@ -63,6 +65,7 @@ describe('the workers of one application', () => {
       },
       reports: {
         findCrashing: () => earlier,
+        isSettled: () => isSettled,
         declared: () => undefined,
         changed: (_, all, found) => {
           reports = all
@@ -118,6 +121,23 @@ describe('the workers of one application', () => {
       await until('it has recovered', () => crashing === undefined)
       assert.deepEqual(reports, [{ name: 'jobs', version: 1, state: 'running', restarts: count }])
       assert.deepEqual([launched[0]!.staleSince, typeof launched[1]!.staleSince], [undefined, 'number'])
+    })
+
+  it('Y39: launches that the host has refused stop counting as soon as one succeeds', async () => {
+    exits = [...Array(5).fill(new NotStarted('the volume is not mounted')), 1]
+    workers.start(committed(1))
+    await untilLaunched(7)
+    assert.deepEqual([crashingAt, crashing], [5, undefined])
+  })
+
+  for (const isSettled of [true, false])
+    it(`Y39: a worker ${isSettled ? 'of a settled release recovers early' : 'of another release needs a minute'}`, async () => {
+      workers = open({ names: ['jobs'], crashes: 2, reason: 'it exited' }, isSettled)
+      workers.start(committed(1))
+      await new Promise(setImmediate)
+      // Timers fire in the order of their deadlines, however busy the machine is.
+      await delay(shortened(11_000))
+      assert.equal(crashing === undefined, isSettled)
     })
 
   it('Y39: a worker may exit with 0 after it has worked for a while', async () => {
