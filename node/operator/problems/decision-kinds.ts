@@ -7,9 +7,9 @@ import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } f
 import { commandToLift, endOfPause } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { passWithCurrentData } from '../applications/kept-copies.ts'
-import { isRelease } from '../applications/logged-kind.ts'
+import { adviseSending, findSecretsFile } from '../remedies/secrets-remedies.ts'
 import { readFetchedVersion } from '../earlier-releases.ts'
-import { hostOf, onItsHost, placeOn, removePeer, seeOutput, signRoster } from '../remedies/peer-remedies.ts'
+import { hostOf, onItsHost, peerArgument, placeOn, removePeer, seeOutput, signRoster } from '../remedies/peer-remedies.ts'
 import { findMembers, isFinishing, needsFinish } from '../remedies/server-rollback.ts'
 import { leaveVersion, replaceVersion } from '../remedies/version-remedies.ts'
 import { endOf, listNewestInUse } from '../rollout/upgrade-end.ts'
@@ -107,10 +107,12 @@ function remedyForHold(kind: string, group: string | undefined, { rosters, peers
 }
 
 /** A new host lacks the permission for an application's secrets file until the file has been sent. */
-const adviseOnSecrets = ({ log }: Known, version: number): Remedy =>
-  isRelease(log, version)
-    ? [option('repair', 'if it is the secrets file', step('send the secrets', upstart`secrets FILE`))]
-    : []
+function withSecrets(allowing: Remedy, status: Known, version: number, peers: readonly string[], reason = ''): Remedy {
+  const file = findSecretsFile(status, version)
+  if (file === undefined || !reason.includes(file)) return allowing
+  const hosts = peers.map((peer) => peerArgument(status, peer))
+  return [...adviseSending(status, version, hosts, null), { ...allowing[0]!, when: 'if another permission is missing too' }]
+}
 
 const listUnfinished = (status: Known): { object: string; version: number }[] =>
   status.log.flatMap((one) =>
@@ -172,13 +174,12 @@ export const DECISION_KINDS = {
     groupBy: ({ subject, detail }) => `${subject.version} ${detail}`,
     text: ({ subject, facts }, { status, peers }) =>
       `version ${subject.version} is held at ${facts.wait === 'allow' ? namesIn(status, peers) : formatCount(peers.length, 'peer')}`,
-    remedy: ({ subject, facts: { wait, group } }, { status, peers }) => [
-      ...placeOn(remedyForHold(wait, group, status), peers.length === 1 ? hostOf(status, peers[0]!) : ITS_HOST),
+    remedy: ({ subject, detail, facts: { wait, group } }, { status, peers }) => {
+      const remedy = placeOn(remedyForHold(wait, group, status), peers.length === 1 ? hostOf(status, peers[0]!) : ITS_HOST)
       // If a host withholds a permission, the schedule is not the problem.
-      ...(wait === 'allow'
-        ? adviseOnSecrets(status, subject.version!)
-        : [replaceVersion(status, subject.version!, 'if its schedule is wrong')])
-    ],
+      if (wait === 'allow') return withSecrets(remedy, status, subject.version!, peers, detail)
+      return [...remedy, replaceVersion(status, subject.version!, 'if its schedule is wrong')]
+    },
     example: {
       subject: { peer: 'PEER', version: 2 },
       severity: 'asks',

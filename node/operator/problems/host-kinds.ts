@@ -7,6 +7,7 @@ import { advise, ITS_HOST, option, type Remedy, type RemedyStep, step, system, u
 import { listUnusableVolumes, remedyForPinned } from '../applications/unusable-volumes.ts'
 import type { Status } from '../status/status.ts'
 import { peerArgument, onItsHost, seeOutput, signRoster } from '../remedies/peer-remedies.ts'
+import { adviseOnFile } from '../remedies/secrets-remedies.ts'
 import { forceRestart } from '../remedies/repairs.ts'
 import { findMembers } from '../remedies/server-rollback.ts'
 import { findNewestOf, replaceVersion } from '../remedies/version-remedies.ts'
@@ -252,8 +253,8 @@ export const HOST_KINDS = {
     title: 'a version needs a permission that the peer withholds',
     concern: 'setting',
     facts: z.object({ need: wordSchema }),
-    remedy: ({ facts }) =>
-      onItsHost(
+    remedy: ({ facts, subject }, status) =>
+      adviseOnFile(status, facts.need, subject.peer) ?? onItsHost(
         `restart the peer with --allow ${facts.need}, or with that value under "allow" in its configuration file`
       ),
     explainsFailures: () => true,
@@ -263,7 +264,7 @@ export const HOST_KINDS = {
     title: 'a version needs a file that is missing',
     concern: 'setting',
     facts: z.object({ path: wordSchema }),
-    remedy: ({ facts }) => onItsHost(`create ${facts.path} so that the peer can read it, and restart the peer`),
+    remedy: ({ facts, subject }, status) => adviseOnFile(status, facts.path, subject.peer) ?? onItsHost(`create ${facts.path} so that the peer can read it, and restart the peer`),
     explainsFailures: () => true,
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: { path: '/etc/cart.conf' } }
   }),

@@ -24,6 +24,7 @@ import {
   replaceVersion,
   stepToDeploy
 } from '../remedies/version-remedies.ts'
+import { suspectSecrets } from '../remedies/secrets-remedies.ts'
 import { standingOf } from '../status/logged-standing.ts'
 import { findLogged } from '../status/logged-versions.ts'
 import {
@@ -209,7 +210,9 @@ export const VERSION_KINDS = {
         .join('; '),
     remedy: (problem, { status, peers }) => {
       const remedy = chooseRemedy(status, versionIn(problem), peers, !OF_CALLS.has(problem.facts.symptom))
-      const ofHost = withRestore(withPatch(remedy, problem, status), problem, status)
+      // A restart does not help a host with older secrets, so this comes right after the usual option.
+      const secrets = problem.facts.well > 0 ? suspectSecrets(status, versionIn(problem).version, peers) : []
+      const ofHost = withRestore(withPatch(remedy.toSpliced(1, 0, ...secrets), problem, status), problem, status)
       return withAbsentMembers(withTimeoutAdvice(ofHost, problem, status), problem, status)
     },
     affectsClients: () => true,
@@ -350,7 +353,7 @@ export const VERSION_KINDS = {
           ...repair,
           step('retry', retry)
         ),
-        ...(known === undefined ? otherCode : [])
+        ...(known === undefined ? [...suspectSecrets(status, version, [first]), ...otherCode] : [])
       ]
     },
     example: {

@@ -30,6 +30,7 @@ import { type FailedAddress, mostTelling } from '../../network/dial-failure.ts'
 import type { RelaysReport } from '../../network/relays.ts'
 import { describeRunOf, describeRuns } from '../applications/migration-runs.ts'
 import { independenceOf } from '../applications/offline-hosts.ts'
+import { isManagedSecrets } from '../../library/program/host-variables.ts'
 import { describeOutdated, describeRelease, describeStanding } from '../applications/release-status.ts'
 import { headlineOf } from '../health/headline.ts'
 import { findUnobserved } from '../health/unobserved.ts'
@@ -291,7 +292,7 @@ function rootStatus(peer: Peer): RootStatus {
 /** Caches parsed roots, because the status is requested often and roots never change. */
 const parsed = memoize((root: TrustedRoot) => parseRoot(root.bytes))
 
-type KindFields = Pick<LoggedUpgrade, 'application' | 'restores' | 'fromServiceFile'>
+type KindFields = Pick<LoggedUpgrade, 'application' | 'restores' | 'fromServiceFile' | 'secretsFile'>
 
 /**
  * Writes the kind of a version into the released fields of the status.
@@ -303,8 +304,10 @@ function describeKind({ classes }: Manifest, record: string | null | undefined):
   const { kind, repeats } = decodeVersion(classes[0]!)
   const hasReleaseRecord = record === undefined ? undefined : record !== null
   const isDeployed = application === 'release' && isFromServiceFile(kind, hasReleaseRecord)
+  const secretsFile = classes[0]!.needs?.files?.findLast(isManagedSecrets)
   return {
     application,
+    ...(secretsFile && { secretsFile }),
     ...(kind === 'rollback' && { restores: repeats }),
     ...(isDeployed && { fromServiceFile: true })
   }

@@ -309,6 +309,8 @@ export interface LoggedUpgrade {
   fromServiceFile?: true
   /** Present if the version belongs to an application, which an abort of another service does not stop. Release 0.5.0 omits it. */
   application?: 'release' | 'rollback' | undefined
+  /** The path of an application's secrets file, if `upstart secrets` can write it. Releases up to 0.7.0 omit this field. */
+  secretsFile?: string
   /** For the rollback of an application, the version whose code it has. */
   restores?: number | undefined
   /** The run that decides whether hosts may start the release. It is present only if the release has `migrateOnce`. */

@@ -22,6 +22,7 @@ import { awaitListeners, checkListeners } from './host-listeners.ts'
 import { applySettings, changeSettings } from './host-set.ts'
 import { type HostOptions, HostSetup, isElsewhere, remoteOf, type SshHost } from './host-setup.ts'
 import { onAllHosts } from './host-turns.ts'
+import { describeMissingSecrets } from './missing-secrets.ts'
 
 export interface AddOptions extends HostOptions, ManageOptions {
   group?: string
@@ -240,7 +241,7 @@ async function start(setup: HostSetup, host: FleetHost, state: HostState): Promi
 }
 
 /**
- * Adds the hosts to the roster of their group.
+ * Adds the hosts to the roster of their group, and notes the secrets that they lack.
  * @returns The hosts that have to wait for a later roster.
  */
 async function extendRoster(setup: HostSetup, hosts: readonly FleetHost[]): Promise<FleetHost[]> {
@@ -254,6 +255,7 @@ async function extendRoster(setup: HostSetup, hosts: readonly FleetHost[]): Prom
     ])
   ]
   const status = await steps.connected(peer, (connection) => connection.status())
+  for (const host of hosts) setup.notes.push(...(await describeMissingSecrets(status, host)))
   const { members, excluded = [] } = status.rosters.find((roster) => roster.group === group) ?? {}
   const staying = members?.filter((member) => !excluded.includes(member))
   const added = hosts.filter((host) => staying?.includes(peerOfHost(host)) !== true)

@@ -200,4 +200,38 @@ describe('problems that are easy to miss', () => {
     second.faults = ['a', 'b'].map((text) => ({ kind: 'setting', grade: 'bad', text, fix: '' }))
     assert.equal(concerns().length, 2)
   })
+
+  describe('of secrets and volumes', () => {
+    const FILE = '/etc/upstart-peer/shop.env'
+    const SENDING = /^send the secrets: upstart secrets FILE --host p3/
+    beforeEach(() => Object.assign(status.log[1]!, { fromServiceFile: true, secretsFile: FILE }))
+
+    it('C68: a host that fails alone is advised to get the secrets before a restart, if the service has any', () => {
+      third.traffic = { IntSet: { version: 2, served: 900, perSecond: 5, recent: { calls: 500, failed: 500 } } }
+      assert.match(concerns()[0]!.fix, /upstart secrets FILE --host p3.*upstart restart/)
+      delete status.log[1]!.secretsFile
+      assert.doesNotMatch(concerns()[0]!.fix, /secrets/)
+    })
+
+    it('C68: a new host is advised to get the secrets first, unless it lacks only another permission', () => {
+      const why = { kind: 'allow', peers: [] }
+      change(third, { version: 0, target: 2, phase: 'waiting', serving: false, why, reason: `version 2 needs ${FILE}` })
+      assert.match(concerns()[0]!.fix, SENDING)
+      change(third, { reason: 'version 2 needs the network' })
+      assert.doesNotMatch(concerns()[0]!.fix, /secrets/)
+    })
+
+    it('C68: so is a host that has lost the file or its permission', () => {
+      for (const kind of ['file', 'permission']) {
+        third.faults = [{ kind, grade: 'bad', text: 'it is missing', fields: { path: FILE, need: FILE } }]
+        assert.match(concerns()[0]!.fix, SENDING)
+      }
+    })
+
+    it('Y62: the fix for a pinned volume names only the hosts that have it', () => {
+      const fields = { path: '/mnt/files', reason: 'pinned' }
+      for (const peer of [second, third]) peer.faults = [{ kind: 'volume', grade: 'bad', text: 'replaced', fields }]
+      assert.match(concerns()[0]!.fix, /upstart host set p2 p3 allow\+=write:\/mnt\/files/)
+    })
+  })
 })
