@@ -15,7 +15,7 @@ import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { pin, pinnedOf, selectsListener } from '../../config/http-address.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import type { Sandbox } from '../../host/sandbox.ts'
-import { locateSecrets } from '../../library/program/host-variables.ts'
+import { isManagedSecrets, locateSecrets } from '../../library/program/host-variables.ts'
 import { signRoster } from '../../operator/remedies/peer-remedies.ts'
 import { findProgram } from '../../os/processes.ts'
 import { isRemoved } from '../calls/service-directory.ts'
@@ -179,7 +179,7 @@ export function needProblems(core: Peer, source: string, allowed: readonly strin
             value: need,
             grade: 'bad',
             cause: `${className} ${version} needs it, but this peer does not allow it`,
-            fix: `restart the peer with --allow ${need}, or with that value under "allow" in its configuration file`,
+            ...adviseOnNeed(core, need, `restart the peer with --allow ${need}, or with that value under "allow" in its configuration file`),
             fault: { kind: 'permission', fields: { object, need } }
           })
         ),
@@ -190,13 +190,19 @@ export function needProblems(core: Peer, source: string, allowed: readonly strin
             // A class may be able to work without the file. If the class does fail on this host, `status` raises the severity.
             grade: allowed.includes(path) ? 'bad' : 'poor',
             cause: `${className} ${version} needs it, but ${pathObstacle(path)?.cause ?? 'it was missing'}`,
-            fix: `create ${path}, make it readable by the account that the peer runs as, and restart the peer`,
+            ...adviseOnNeed(core, path, `create ${path}, make it readable by the account that the peer runs as, and restart the peer`),
             fault: { kind: 'file', fields: { object, path } }
           })
         )
       ]
     })
   })
+}
+
+function adviseOnNeed(core: Peer, need: string, fix: string): Pick<Problem, 'fix' | 'remedy'> {
+  if (!isManagedSecrets(need)) return { fix }
+  const send = step('send the secrets', upstart`secrets FILE --host ${core.annexOf(core.id).name ?? 'HOST'}`)
+  return withFix([option('repair', 'if a service file names it', send), option('repair', 'otherwise', step(fix))])
 }
 
 /** @param allowed the values of `--allow` */

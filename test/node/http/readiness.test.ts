@@ -188,6 +188,17 @@ describe('the readiness of one service (SPEC W7)', () => {
     assert.deepEqual(fleet.ready, NAMES.slice(1))
   })
 
+  it('W7: a host that knows no other one is not ready while it boots, but stays ready after a later crash', () => {
+    const fleet = new BalancedFleet()
+    fleet.unreachable.add('peerTwo').add('peerThree')
+    fleet.network.restart('peerOne')
+    assert.equal(fleet.readinessOf('peerOne').isReady, false)
+    fleet.network.run(3_000)
+    assert.deepEqual(fleet.readinessOf('peerOne'), { isReady: true })
+    fleet.crash('peerOne')
+    assert.equal(fleet.readinessOf('peerOne').isReady, true)
+  })
+
   it('W7: an unknown class is an error', () => {
     assert.throws(() => new BalancedFleet().readinessOf('peerOne', 'Av2x'), /knows no service Av2x/)
   })

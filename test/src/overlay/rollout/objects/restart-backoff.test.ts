@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { RestartBackoff } from '../../../../../src/overlay/rollout/objects/restart-backoff.ts'
+import { LonePeer, OBJECT } from '../../lone-peer.ts'
 
 describe('crashes of an object (SPEC L4, L14, L20)', () => {
   it('the first restart is immediate, and the delay doubles up to half a minute while the object keeps exiting early', () => {
@@ -62,5 +63,39 @@ describe('crashes of an object (SPEC L4, L14, L20)', () => {
     const waits = Array.from({ length: 20 }, () => deaths.add(true, 'space', 0))
     assert.deepEqual([deaths.blameFutures, deaths.crashes, deaths.count], [false, 0, 0])
     assert.deepEqual([waits[0], waits[1], waits.at(-1)], [0, 200, 30_000])
+  })
+})
+
+describe('the recovery of an application (SPEC L4)', () => {
+  /** Returns for how many seconds a release counts as crashing after processes that have run for these times. */
+  function measureRecovery(runsMs: readonly number[], hasOlderHost = false): number {
+    const lone = new LonePeer()
+    const answerAll = (): void => {
+      while (lone.commands.length > 0) lone.answerNext()
+    }
+    lone.installed()
+    const { objects } = lone.record!
+    lone.isRelease = true
+    lone.inject()
+    answerAll()
+    const hosted = lone.peer.objects.get(OBJECT)!
+    for (const ms of runsMs) {
+      lone.passes(ms)
+      lone.step({ type: 'died', object: OBJECT, attempt: hosted.state.current!.attempt, reason: 'it crashed' })
+      lone.passes(1_000)
+      answerAll()
+    }
+    if (hasOlderHost) lone.hear('peer-older', { objects })
+    let seconds = 0
+    for (; hosted.isUnstable && seconds < 100; seconds++) lone.passes(1_001)
+    return seconds
+  }
+
+  it('L4: a settled release recovers once it has clearly outlasted the processes that crashed', () => {
+    assert.deepEqual([500, 8_000, 30_000].map((ms) => measureRecovery([90_000, ms, 500])), [10, 24, 60])
+  })
+
+  it('L4: a release needs a minute if it has never stayed up, or if a host has yet to install it', () => {
+    assert.deepEqual([measureRecovery([500, 500]), measureRecovery([90_000, 500], true)], [60, 60])
   })
 })
