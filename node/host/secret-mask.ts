@@ -57,7 +57,10 @@ function divideValue(name: string, value: string): { parts: SecretPart[]; addres
     // A token may take the place of the user, and a webhook has one in its path.
     const isWeb = /^(?:http|ws)s?$/.test(scheme)
     const tokens = isWeb ? [user, path + query] : [user].filter((one) => !one.includes(':'))
-    return { parts: [...passwords, ...toParts(LONG_RUN_LENGTH, tokens)], address: `${scheme}://${host}${isWeb ? '' : path}` }
+    return {
+      parts: [...passwords, ...toParts(LONG_RUN_LENGTH, tokens)],
+      address: `${scheme}://${host}${isWeb ? '' : path}`
+    }
   }
   if (CONNECTION_STRING.test(value) || PATH.test(value)) return { parts: passwords }
   if (CONFIDENTIAL_NAME.test(name)) return { parts: toParts(RUN_LENGTH, [value]) }
@@ -67,7 +70,10 @@ function divideValue(name: string, value: string): { parts: SecretPart[]; addres
 function indexRuns(variables: readonly Variable[]): SecretRuns {
   const divided = variables.flatMap(([name, value]) => value.split(NEXT_URL).map((one) => divideValue(name, one)))
   const addresses = divided.flatMap(({ address }) => address ?? [])
-  return new SecretRuns(divided.flatMap(({ parts }) => parts), addresses.join('\n'))
+  return new SecretRuns(
+    divided.flatMap(({ parts }) => parts),
+    addresses.join('\n')
+  )
 }
 
 const listSpellings = (part: string): string[] => [

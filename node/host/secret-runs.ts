@@ -8,7 +8,8 @@ export const LONG_RUN_LENGTH = 12
 const MAX_ENCODED_LENGTH = 256
 const MAX_RUNS = 50_000
 
-const ESCAPE = /(?:%(?:25)?|\\x)([\da-f]{2})|\\u([\da-f]{4})|&#x([\da-f]{1,4});|&#(\d{1,5});|&(amp|lt|gt|quot|apos);|\\(\W)/gi
+const ESCAPE =
+  /(?:%(?:25)?|\\x)([\da-f]{2})|\\u([\da-f]{4})|&#x([\da-f]{1,4});|&#(\d{1,5});|&(amp|lt|gt|quot|apos);|\\(\W)/gi
 const ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', apos: "'" }
 
 export interface Range {
@@ -93,7 +94,11 @@ export class SecretRuns {
     const plain = this.#findPlain(text)
     if (text.search(ESCAPE) === -1) return plain
     const { decoded, offsets } = decodeEscapes(text)
-    const escaped = this.#findPlain(decoded).map((one) => ({ ...one, start: offsets[one.start]!, end: offsets[one.end]! }))
+    const escaped = this.#findPlain(decoded).map((one) => ({
+      ...one,
+      start: offsets[one.start]!,
+      end: offsets[one.end]!
+    }))
     return [...plain, ...escaped]
   }
 

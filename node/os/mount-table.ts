@@ -23,7 +23,16 @@ export function parseMounts(text: string): Mount[] {
     const [id, parent, device, root, point] = fields
     if (point === undefined) return []
     const type = fields[fields.indexOf('-') + 1]!
-    return [{ id: id!, parent: parent!, device: device!, root: unescapeMountField(root!), point: unescapeMountField(point), type }]
+    return [
+      {
+        id: id!,
+        parent: parent!,
+        device: device!,
+        root: unescapeMountField(root!),
+        point: unescapeMountField(point),
+        type
+      }
+    ]
   })
 }
 
@@ -54,7 +63,8 @@ function traceMounts(path: string, mounts: readonly Mount[]): Mount[] {
   return trace
 }
 
-const locateOn = ({ device, root, point }: Mount, path: string): string => `${device} ${join(root, relative(point, path))}`
+const locateOn = ({ device, root, point }: Mount, path: string): string =>
+  `${device} ${join(root, relative(point, path))}`
 
 /** Returns the device of a path and its place on that device, which can be compared between mount namespaces. */
 export function locatePath(path: string, mounts: readonly Mount[]): string | undefined {

@@ -1,9 +1,9 @@
 /** Reports a volume that cannot be used as a problem of each service that has it (SPEC Y61). */
 import type { Peer } from '../../../src/overlay/peer.ts'
+import { withFix } from '../../../src/remedy.ts'
 import { toWritePermission } from '../../../src/upgrade/application/volumes.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import type { FaultyVolume, HostVolumes } from '../../host/volumes/host-volumes.ts'
-import { withFix } from '../../../src/remedy.ts'
 import { remedyForPinned } from '../../operator/applications/unusable-volumes.ts'
 import type { Monitors } from '../monitors.ts'
 import type { Resources } from '../resources.ts'
@@ -24,7 +24,10 @@ function listVolumeProblems(core: Peer, volumes: HostVolumes): Problem[] {
   }
   return volumes.listFaults(isWanted).map((one) => {
     const { directory: path, object, reason } = one
-    return { ...toProblem(one, core.annexOf(core.id).name), fault: { kind: 'volume', fields: { path, reason, ...(object && { object }) } } }
+    return {
+      ...toProblem(one, core.annexOf(core.id).name),
+      fault: { kind: 'volume', fields: { path, reason, ...(object && { object }) } }
+    }
   })
 }
 

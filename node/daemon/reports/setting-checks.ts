@@ -179,7 +179,11 @@ export function needProblems(core: Peer, source: string, allowed: readonly strin
             value: need,
             grade: 'bad',
             cause: `${className} ${version} needs it, but this peer does not allow it`,
-            ...adviseOnNeed(core, need, `restart the peer with --allow ${need}, or with that value under "allow" in its configuration file`),
+            ...adviseOnNeed(
+              core,
+              need,
+              `restart the peer with --allow ${need}, or with that value under "allow" in its configuration file`
+            ),
             fault: { kind: 'permission', fields: { object, need } }
           })
         ),
@@ -190,7 +194,11 @@ export function needProblems(core: Peer, source: string, allowed: readonly strin
             // A class may be able to work without the file. If the class does fail on this host, `status` raises the severity.
             grade: allowed.includes(path) ? 'bad' : 'poor',
             cause: `${className} ${version} needs it, but ${pathObstacle(path)?.cause ?? 'it was missing'}`,
-            ...adviseOnNeed(core, path, `create ${path}, make it readable by the account that the peer runs as, and restart the peer`),
+            ...adviseOnNeed(
+              core,
+              path,
+              `create ${path}, make it readable by the account that the peer runs as, and restart the peer`
+            ),
             fault: { kind: 'file', fields: { object, path } }
           })
         )

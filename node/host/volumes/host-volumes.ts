@@ -129,7 +129,9 @@ export class HostVolumes implements VolumeSource {
   }
 
   #listStale(directory: string, { real, identity }: Usable): FaultyVolume[] {
-    const stale = [...this.#used].filter((one) => one.directory === directory).filter((one) => (one.isMounted ? one.identity !== identity : one.real !== real))
+    const stale = [...this.#used]
+      .filter((one) => one.directory === directory)
+      .filter((one) => (one.isMounted ? one.identity !== identity : one.real !== real))
     return listObjects(stale).map((object) => ({ directory, object, ...describeReplaced(object) }))
   }
 
@@ -161,7 +163,8 @@ export class HostVolumes implements VolumeSource {
     this.#verdicts.set(directory, verdict)
     if ('cause' in verdict) return
     this.#identities.set(directory, verdict.identity)
-    if (hadFault) this.onRecovered?.(listObjects([...this.#users.values()].filter((one) => one.directory === directory)))
+    if (hadFault)
+      this.onRecovered?.(listObjects([...this.#users.values()].filter((one) => one.directory === directory)))
   }
 
   async #examine(directory: string): Promise<Verdict> {

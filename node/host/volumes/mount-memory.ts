@@ -12,7 +12,14 @@ import { isWithin } from '../../files/byte-paths.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import { syncNow } from '../../files/file-sync.ts'
 import { writeAtomically } from '../../files/whole-file.ts'
-import { hidesReplacement, listBootMounts, listMountsAbove, locatePath, type Mount, parseMounts } from '../../os/mount-table.ts'
+import {
+  hidesReplacement,
+  listBootMounts,
+  listMountsAbove,
+  locatePath,
+  type Mount,
+  parseMounts
+} from '../../os/mount-table.ts'
 import { readProcessFile } from '../../os/processes.ts'
 
 /** The name of the directory in the peer's data directory. */
@@ -59,7 +66,9 @@ export class MountMemory {
   isPinned(real: string): boolean {
     const tables = this.#readTables()
     const own = parseMounts(tables.mounted)
-    return hidesReplacement(real, own) || locatePath(real, own) !== locatePath(real, this.#selectHostMounts(real, tables))
+    return (
+      hidesReplacement(real, own) || locatePath(real, own) !== locatePath(real, this.#selectHostMounts(real, tables))
+    )
   }
 
   #selectHostMounts(path: string, tables: MountTables): Mount[] {

@@ -148,7 +148,8 @@ export class ProcessStop {
     // A process without a handler would lose its work, so it may as well use the rest of the time.
     const isOverdue = performance.now() >= (member.overdueAt ?? Number.POSITIVE_INFINITY)
     if (isOverdue && this.#hasHandler(member)) return true
-    for (let above = member.parent; above !== undefined; above = above.parent) if (!above.isGone && above.isBypassed !== true) return false
+    for (let above = member.parent; above !== undefined; above = above.parent)
+      if (!above.isGone && above.isBypassed !== true) return false
     if (member.writers.length === 0) return true
     // A reader exits at the end of its input, but the server in `tail -f commands | server` does not.
     if (member.writers.every(({ isGone }) => isGone))

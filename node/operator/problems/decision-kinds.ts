@@ -7,9 +7,17 @@ import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } f
 import { commandToLift, endOfPause } from '../../../src/statements/describe.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { passWithCurrentData } from '../applications/kept-copies.ts'
-import { adviseSending, findSecretsFile } from '../remedies/secrets-remedies.ts'
 import { readFetchedVersion } from '../earlier-releases.ts'
-import { hostOf, onItsHost, peerArgument, placeOn, removePeer, seeOutput, signRoster } from '../remedies/peer-remedies.ts'
+import {
+  hostOf,
+  onItsHost,
+  peerArgument,
+  placeOn,
+  removePeer,
+  seeOutput,
+  signRoster
+} from '../remedies/peer-remedies.ts'
+import { adviseSending, findSecretsFile } from '../remedies/secrets-remedies.ts'
 import { findMembers, isFinishing, needsFinish } from '../remedies/server-rollback.ts'
 import { leaveVersion, replaceVersion } from '../remedies/version-remedies.ts'
 import { endOf, listNewestInUse } from '../rollout/upgrade-end.ts'
@@ -111,7 +119,10 @@ function withSecrets(allowing: Remedy, status: Known, version: number, peers: re
   const file = findSecretsFile(status, version)
   if (file === undefined || !reason.includes(file)) return allowing
   const hosts = peers.map((peer) => peerArgument(status, peer))
-  return [...adviseSending(status, version, hosts, null), { ...allowing[0]!, when: 'if another permission is missing too' }]
+  return [
+    ...adviseSending(status, version, hosts, null),
+    { ...allowing[0]!, when: 'if another permission is missing too' }
+  ]
 }
 
 const listUnfinished = (status: Known): { object: string; version: number }[] =>
@@ -175,7 +186,10 @@ export const DECISION_KINDS = {
     text: ({ subject, facts }, { status, peers }) =>
       `version ${subject.version} is held at ${facts.wait === 'allow' ? namesIn(status, peers) : formatCount(peers.length, 'peer')}`,
     remedy: ({ subject, detail, facts: { wait, group } }, { status, peers }) => {
-      const remedy = placeOn(remedyForHold(wait, group, status), peers.length === 1 ? hostOf(status, peers[0]!) : ITS_HOST)
+      const remedy = placeOn(
+        remedyForHold(wait, group, status),
+        peers.length === 1 ? hostOf(status, peers[0]!) : ITS_HOST
+      )
       // If a host withholds a permission, the schedule is not the problem.
       if (wait === 'allow') return withSecrets(remedy, status, subject.version!, peers, detail)
       return [...remedy, replaceVersion(status, subject.version!, 'if its schedule is wrong')]

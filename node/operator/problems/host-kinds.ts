@@ -5,13 +5,13 @@ import { nameSchema, versionSchema } from '../../../src/names.ts'
 import { remedyForAlarm, summarizeAlarm } from '../../../src/overlay/protocol/alarms.ts'
 import { advise, ITS_HOST, option, type Remedy, type RemedyStep, step, system, upstart } from '../../../src/remedy.ts'
 import { listUnusableVolumes, remedyForPinned } from '../applications/unusable-volumes.ts'
-import type { Status } from '../status/status.ts'
-import { peerArgument, onItsHost, seeOutput, signRoster } from '../remedies/peer-remedies.ts'
-import { adviseOnFile } from '../remedies/secrets-remedies.ts'
+import { onItsHost, peerArgument, seeOutput, signRoster } from '../remedies/peer-remedies.ts'
 import { forceRestart } from '../remedies/repairs.ts'
+import { adviseOnFile } from '../remedies/secrets-remedies.ts'
 import { findMembers } from '../remedies/server-rollback.ts'
 import { findNewestOf, replaceVersion } from '../remedies/version-remedies.ts'
 import { CLOCK_FIX, ROOM_FIX } from '../status/peer-status.ts'
+import type { Status } from '../status/status.ts'
 import { reportedKind } from './kind-definition.ts'
 import type { Facts } from './problem.ts'
 
@@ -254,7 +254,8 @@ export const HOST_KINDS = {
     concern: 'setting',
     facts: z.object({ need: wordSchema }),
     remedy: ({ facts, subject }, status) =>
-      adviseOnFile(status, facts.need, subject.peer) ?? onItsHost(
+      adviseOnFile(status, facts.need, subject.peer) ??
+      onItsHost(
         `restart the peer with --allow ${facts.need}, or with that value under "allow" in its configuration file`
       ),
     explainsFailures: () => true,
@@ -264,7 +265,9 @@ export const HOST_KINDS = {
     title: 'a version needs a file that is missing',
     concern: 'setting',
     facts: z.object({ path: wordSchema }),
-    remedy: ({ facts, subject }, status) => adviseOnFile(status, facts.path, subject.peer) ?? onItsHost(`create ${facts.path} so that the peer can read it, and restart the peer`),
+    remedy: ({ facts, subject }, status) =>
+      adviseOnFile(status, facts.path, subject.peer) ??
+      onItsHost(`create ${facts.path} so that the peer can read it, and restart the peer`),
     explainsFailures: () => true,
     example: { subject: { object: 'Cart' }, severity: 'poor', facts: { path: '/etc/cart.conf' } }
   }),

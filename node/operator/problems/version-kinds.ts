@@ -15,6 +15,7 @@ import { findSharedOutage, mayBeOutage } from '../health/shared-outage.ts'
 import { suspectPatch } from '../remedies/patch-remedies.ts'
 import { hostOf, placeOn, removePeer, searchHost, seeOutput } from '../remedies/peer-remedies.ts'
 import { IF_FAULTY, remedyForKill } from '../remedies/remedies.ts'
+import { suspectSecrets } from '../remedies/secrets-remedies.ts'
 import { findMembers } from '../remedies/server-rollback.ts'
 import {
   findNewestOf,
@@ -24,7 +25,6 @@ import {
   replaceVersion,
   stepToDeploy
 } from '../remedies/version-remedies.ts'
-import { suspectSecrets } from '../remedies/secrets-remedies.ts'
 import { standingOf } from '../status/logged-standing.ts'
 import { findLogged } from '../status/logged-versions.ts'
 import {

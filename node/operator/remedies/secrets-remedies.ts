@@ -19,7 +19,13 @@ export function adviseSending(status: Known, version: number, names: readonly st
   const { name, object } = findLogged(status, version)!.classes[0]!
   const isAlone = status.log.every(({ classes }) => classes[0]?.object === object)
   const hosts = names.flatMap((one) => ['--host', one])
-  return [option('repair', when, step('send the secrets', upstart`secrets FILE ${isAlone ? [] : ['--service', name]} ${hosts}`))]
+  return [
+    option(
+      'repair',
+      when,
+      step('send the secrets', upstart`secrets FILE ${isAlone ? [] : ['--service', name]} ${hosts}`)
+    )
+  ]
 }
 
 /** Returns undefined unless the path is the secrets file of a release. */
@@ -30,4 +36,9 @@ export function adviseOnFile(status: Known, path: string, peer: string | undefin
 
 /** The advice for hosts on which a version fails that works elsewhere. */
 export const suspectSecrets = (status: Known, version: number, peers: readonly string[]): Remedy =>
-  adviseSending(status, version, peers.map((peer) => peerArgument(status, peer)), 'if a host has missed a change of the secrets')
+  adviseSending(
+    status,
+    version,
+    peers.map((peer) => peerArgument(status, peer)),
+    'if a host has missed a change of the secrets'
+  )

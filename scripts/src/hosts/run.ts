@@ -25,7 +25,6 @@ import { PatroniRun } from './patroni-run.ts'
 import { Pods } from './pods.ts'
 import { ProductionRun } from './production-run.ts'
 import { RecipeRun } from './recipe-run.ts'
-import { VolumeRun } from './volume-run.ts'
 import { RedmineRun } from './redmine-run.ts'
 import { SimulatorRun } from './simulator-run.ts'
 import { BARE_PLACES, BRIDGE, GROUP, OPERATOR, type Order, type Site } from './site.ts'
@@ -33,6 +32,7 @@ import { SystemdRun } from './systemd-run.ts'
 import { TimerRun } from './timer-run.ts'
 import { UnitRun } from './unit-run.ts'
 import { verdictOf } from './verdict.ts'
+import { VolumeRun } from './volume-run.ts'
 
 const SITES = { hosts: Hosts, containers: Containers, pods: Pods }
 /** The load goes on for a while before and after the roll-out. */

@@ -120,7 +120,9 @@ export class VolumeRun {
     const other = this.#hosts.machines[0]!
     await other.run('systemctl stop upstart-peer')
     await this.#machine.reboot()
-    const code = await this.#machine.run("curl --silent --output /dev/null --write-out '%{http_code}' 127.0.0.1:7070/readyz/Shop")
+    const code = await this.#machine.run(
+      "curl --silent --output /dev/null --write-out '%{http_code}' 127.0.0.1:7070/readyz/Shop"
+    )
     this.#checks.note(code === '503', `A boot without the disk: the load balancer gets ${code}`)
     await other.run('systemctl start upstart-peer')
     await this.#awaitFix('unmounted')

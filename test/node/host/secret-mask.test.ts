@@ -20,7 +20,12 @@ const HIDDEN: [what: string, value: string, printed: string, masked: string][] =
   ['a part of a password', GENERATED, "bad port 'Kq81vT22xW7', 81vT22xW", "bad port '[secret A]', [secret A]"],
   ['a part in lower case', GENERATED, 'no host kq81vt22xw7', 'no host [secret A]'],
   ['a part of any value', 'x7#k:Tq2@9fLw0-Zp4Rr', 'bad Tq2@9fLw0-Zp', 'bad [secret A]'],
-  ['the token of a webhook', 'https://hooks.example/T01/x7kTq29fLw0Zp4', 'hooks.example: x7kTq29fLw0Zp4', 'hooks.example: [secret A]'],
+  [
+    'the token of a webhook',
+    'https://hooks.example/T01/x7kTq29fLw0Zp4',
+    'hooks.example: x7kTq29fLw0Zp4',
+    'hooks.example: [secret A]'
+  ],
   ['a token in the place of a user', 'nats://x7kTq29fLw0Zp4@queue', 'bad x7kTq29fLw0Z', 'bad [secret A]'],
   ['one line of a key', 'BEGIN\nMIIEvQIBADAN\nEND', 'MIIEvQIBADAN', '[secret A]'],
   ['escaped forms', 'a"b&c', 'a\\"b&c a%22b%26c a&quot;b&amp;c', '[secret A] [secret A] [secret A]'],
@@ -63,7 +68,13 @@ describe('the mask of secrets', () => {
 
   it('Y46: it hides a password whichever of its characters are escaped', () => {
     const mask = createMask([['PASSWORD', "k9/T'ä 2!x"]])
-    const forms = ['k9/T%27%C3%A4+2%21x', 'k9%2fT%2527%c3%a4%202', "k9\\/T'\\u00e4 2!x", "k9/T\\'\\xc3\\xa4 2!x", 'k9&#x2F;T&#39;ä 2!x']
+    const forms = [
+      'k9/T%27%C3%A4+2%21x',
+      'k9%2fT%2527%c3%a4%202',
+      "k9\\/T'\\u00e4 2!x",
+      "k9/T\\'\\xc3\\xa4 2!x",
+      'k9&#x2F;T&#39;ä 2!x'
+    ]
     for (const form of forms) assert.equal(mask(`%20 (${form}) &amp;`), '%20 ([secret PASSWORD]) &amp;', form)
   })
 

@@ -20,7 +20,9 @@ export async function describeMissingSecrets(status: Status, host: FleetHost): P
     if (removed === true || isPlacedElsewhere(objects[object] ?? { version: 0 })) continue
     const [readable] = await probe(remoteOf(host).ssh, [['readable', file]])
     if (readable === undefined)
-      notes.push(`${host.name} cannot run ${name} without ${file}; ${formatRemedy(adviseSending(status, version, [host.name], null))}`)
+      notes.push(
+        `${host.name} cannot run ${name} without ${file}; ${formatRemedy(adviseSending(status, version, [host.name], null))}`
+      )
   }
   return notes
 }

@@ -118,7 +118,10 @@ describe('the stop of a command', function () {
     })
 
   it('Y44: a worker below a package manager gets no second signal after a trap', async () => {
-    assert.equal(await stop('sh start.sh', `trap 'read pid < pid; kill -INT $pid' TERM; npm start & wait`), 'INT finished')
+    assert.equal(
+      await stop('sh start.sh', `trap 'read pid < pid; kill -INT $pid' TERM; npm start & wait`),
+      'INT finished'
+    )
   })
 
   it('Y44: a later job of a shell is not interrupted, although it has a handler', async () => {

@@ -1,9 +1,9 @@
 /** How the workers of an application are kept running (SPEC Y39). Their processes are fakes that exit when a test says so. */
 import assert from 'node:assert/strict'
+import { setTimeout as delay } from 'node:timers/promises'
 import { findRestartDelay } from '../../../../../node/daemon/applications/workers/worker.ts'
 import { type Committed, type WorkerLaunch, Workers } from '../../../../../node/daemon/applications/workers/workers.ts'
 import type { CommandExit, HostedCommand } from '../../../../../node/host-protocol/command.ts'
-import { setTimeout as delay } from 'node:timers/promises'
 import { NotStarted } from '../../../../../node/host-protocol/host.ts'
 import type { WorkerReport } from '../../../../../src/overlay/protocol/annex-reports.ts'
 import type { CrashingWorkers } from '../../../../../src/overlay/protocol/lifecycle.ts'

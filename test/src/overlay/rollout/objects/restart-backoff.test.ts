@@ -92,7 +92,10 @@ describe('the recovery of an application (SPEC L4)', () => {
   }
 
   it('L4: a settled release recovers once it has clearly outlasted the processes that crashed', () => {
-    assert.deepEqual([500, 8_000, 30_000].map((ms) => measureRecovery([90_000, ms, 500])), [10, 24, 60])
+    assert.deepEqual(
+      [500, 8_000, 30_000].map((ms) => measureRecovery([90_000, ms, 500])),
+      [10, 24, 60]
+    )
   })
 
   it('L4: a release needs a minute if it has never stayed up, or if a host has yet to install it', () => {
