@@ -34,7 +34,7 @@ function listEncodings(part: SecretPart): SecretPart[] {
     part.text,
     // A URL parser may take the part for a host name.
     part.text.toLowerCase(),
-    part.text.replaceAll(' ', '+'),
+    bytes.toString('latin1').replaceAll(' ', '+'),
     bytes.toString('latin1'),
     ...shifted.flatMap((one) => [one.toString('base64'), one.toString('base64url')])
   ]
