@@ -112,10 +112,10 @@ describe('the stop of a command', function () {
   }
 
   for (const line of ['npm start', 'npm run direct', 'npm run nested | cat', 'node --run start', 'sh start.sh'])
-    it(`Y44: the signal passes the package manager of "${line}", and arrives once`, async () => {
-      for (const name of ['TERM', 'INT', 'QUIT', 'USR1'] as const)
+    for (const name of ['TERM', 'INT', 'QUIT', 'USR1'] as const)
+      it(`Y44: SIG${name} passes the package manager of "${line}", and arrives once`, async () => {
         assert.equal(await stop(line, 'trap exit TERM INT QUIT USR1; npm start', `SIG${name}`), `${name} finished`)
-    })
+      })
 
   it('Y44: a worker below a package manager gets no second signal after a trap', async () => {
     assert.equal(
