@@ -21,12 +21,21 @@ const SETTING =
 const CONFIDENTIAL_NAME = /PASS|PWD|SECRET|TOKEN|KEY|PIN$/i
 
 /** The password of a URL, which people do not always escape, and those of a query or a connection string. */
-const PASSWORDS = [/^(?:[\w+.:-]+:\/\/)?[^\s:/@]*:(?!\/\/)(.+)@/g, /(?:password|pwd|secret|token|key)=([^\s&;]+)/gi]
+const PASSWORDS = [
+  /^(?:[\w+.:-]+:\/\/)?[^\s:/@]*:(?!\/\/)(.+)@/g,
+  /(?:password|pwd|secret|token|key)=([^\s&;]+)/gi,
+  /[?&;](?:auth|pass)=([^\s&;]{8,})/gi
+]
 const URL_PASSWORD = /(:\/\/[^\s:/@]*:)([^\s/]+)@/g
 
 const HTML_ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' }
 
-const URL_PARTS = /^(?<scheme>[\w+.:-]+):\/\/(?:(?<user>.*)@)?(?<host>[^/?#]*)(?<path>[^?#]*)(?<query>.*)$/
+/** An "@" after a parameter belongs to that parameter, as in the passwords of JDBC. */
+const URL_PARTS =
+  /^(?<scheme>[\w+.:-]+):\/\/(?:(?<user>(?:(?![;?&]\w+=|:password=).)*)@)?(?<host>(?:[\w.,-]|:\d{1,5}\b)*)(?<path>\/[\w./-]*)?(?<rest>.*)$/s
+/** Matches the name of a parameter, together with its value if that is known to be no secret. */
+const PARAMETER =
+  /(?:^|[?&;\s])(?:(?:host|server|data source|dbname|database(?:name)?|initial catalog|user(?:name| id)?)=[\w.,:/-]*|[a-z_]+=)|@(?:tcp|unix)\(.*?\)\/[\w-]*/i
 const NEXT_URL = /[,;\s]+(?=[\w+.:-]+:\/\/)/
 const CONNECTION_STRING = /@(?:tcp|unix)\(|\b(?:host|server|data source|dbname)=/i
 /** Ordinary output shares runs with a path, and with a list of host names, modules or email addresses. */
@@ -52,19 +61,24 @@ function divideValue(name: string, value: string): { parts: SecretPart[]; addres
   const toParts = (minLength: number, texts: readonly string[]): SecretPart[] =>
     [...new Set(texts.flatMap((one) => [one, decodePercents(one)]))].map((text) => ({ name, text, minLength }))
   const passwords = toParts(RUN_LENGTH, listPasswords(value))
-  const { scheme, user = '', host, path = '', query = '' } = URL_PARTS.exec(value)?.groups ?? {}
+  const withLongRuns = (texts: readonly string[]): SecretPart[] => {
+    const unusual = texts.filter((one) => !PATH.test(one) && !DOTTED_NAMES.test(one))
+    return [...passwords, ...toParts(LONG_RUN_LENGTH, unusual)]
+  }
+  const { scheme, user = '', host, path = '', rest = '' } = URL_PARTS.exec(value)?.groups ?? {}
   if (scheme !== undefined) {
-    // A token may take the place of the user, and a webhook has one in its path.
-    const isWeb = /^(?:http|ws)s?$/.test(scheme)
-    const tokens = isWeb ? [user, path + query] : [user].filter((one) => !one.includes(':'))
+    // Without a password, a token may take the place of the user, and a webhook has one in its path.
+    const hasPassword = user.includes(':')
+    const isWebhook = !hasPassword && /^(?:http|ws)s?$/.test(scheme)
+    const tokens = toParts(LONG_RUN_LENGTH, [hasPassword ? '' : user, isWebhook ? path + rest : ''])
     return {
-      parts: [...passwords, ...toParts(LONG_RUN_LENGTH, tokens)],
-      address: `${scheme}://${host}${isWeb ? '' : path}`
+      parts: [...tokens, ...withLongRuns(rest.split(PARAMETER))],
+      address: `${scheme}://${host}${isWebhook ? '' : path}`
     }
   }
-  if (CONNECTION_STRING.test(value) || PATH.test(value)) return { parts: passwords }
+  if (CONNECTION_STRING.test(value) || PATH.test(value)) return { parts: withLongRuns(value.split(PARAMETER)) }
   if (CONFIDENTIAL_NAME.test(name)) return { parts: toParts(RUN_LENGTH, [value]) }
-  return { parts: [...passwords, ...toParts(LONG_RUN_LENGTH, DOTTED_NAMES.test(value) ? [] : [value])] }
+  return { parts: withLongRuns([value]) }
 }
 
 function indexRuns(variables: readonly Variable[]): SecretRuns {

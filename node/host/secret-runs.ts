@@ -8,6 +8,8 @@ export const LONG_RUN_LENGTH = 12
 const MAX_ENCODED_LENGTH = 256
 const MAX_RUNS = 50_000
 
+/** Hiding a word in a well-known message would tell the reader that the password has that word. */
+const WORD = /^[A-Za-z][a-z]{7}$/
 const ESCAPE =
   /(?:%(?:25)?|\\x)([\da-f]{2})|\\u([\da-f]{4})|&#x([\da-f]{1,4});|&#(\d{1,5});|&(amp|lt|gt|quot|apos);|\\(\W)/gi
 const ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', apos: "'" }
@@ -81,10 +83,12 @@ export class SecretRuns {
       let hash = 0
       for (let end = 1; end <= text.length && this.#names.size < MAX_RUNS; end++) {
         hash = rollHash(hash, text.charCodeAt(end - 1))
-        const run = text.slice(end - minLength, end)
-        if (end < minLength || readable.includes(run)) continue
-        this.#names.set(run, name)
-        this.#hashes[hash] = 1
+        for (const length of [minLength, LONG_RUN_LENGTH].filter((one) => one <= end)) {
+          const run = text.slice(end - length, end)
+          if (WORD.test(run) || readable.includes(run)) continue
+          this.#names.set(run, name)
+          this.#hashes[hash] = 1
+        }
       }
     }
   }

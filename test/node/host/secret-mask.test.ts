@@ -95,9 +95,28 @@ describe('the mask of secrets', () => {
       'postgres://shop:shop_production7@database.example/shop_production',
       'Host=database.example;Database=shop_production;Password=Kq81vT22xW7',
       'shop:Kq81vT22xW7@tcp(database.example)/shop_production',
+      'https://shop:Kq81vT22xW7@database.example/shop_production',
+      'sqlserver://database.example:1433;database=shop_production;password=Kq81vT22xW7',
       'www.database.example',
       '/etc/upstart-peer/shop.pem'
     ])
       assert.equal(createMask([['A', value]])(text), text, value)
+  })
+
+  it('Y46: it hides a part of a password wherever a connection string has it', () => {
+    for (const value of [
+      'sqlserver://db:1433;database=shop;password=a@Kq81vT22xW7Zp4',
+      'jdbc:db2://db/shop:password=Kq81vT22xW7Zp4;',
+      'tcp://cache:6379?auth=Kq81vT22xW7Zp4',
+      'tcp://cache:6379?signature=Kq81vT22xW7Zp4',
+      "host=db password='a Kq81vT22xW7Zp4'",
+      'Server=db;Password="ab;Kq81vT22xW7Zp4"'
+    ])
+      assert.equal(createMask([['A', value]])('bad (Kq81vT22xW7Z)'), 'bad ([secret A])', value)
+  })
+
+  it('Y46: it does not point at a word that a password contains', () => {
+    const mask = createMask(Object.entries({ PASS: 'password2027', KEY: 'correcthorsebattery' }))
+    assert.equal(mask('password is wrong: correcthorse'), 'password is wrong: [secret KEY]')
   })
 })

@@ -22,7 +22,7 @@ import { awaitListeners, checkListeners } from './host-listeners.ts'
 import { applySettings, changeSettings } from './host-set.ts'
 import { type HostOptions, HostSetup, isElsewhere, remoteOf, type SshHost } from './host-setup.ts'
 import { onAllHosts } from './host-turns.ts'
-import { describeMissingSecrets } from './missing-secrets.ts'
+import { noteMissingSecrets } from './missing-secrets.ts'
 
 export interface AddOptions extends HostOptions, ManageOptions {
   group?: string
@@ -121,6 +121,7 @@ export async function addHosts(
     waiting.push(...(await extendRoster(setup, members)))
   for (const host of hosts) await setup.startBackups(host)
   if (setup.formerAddresses.size > 0) await setup.updateBootstrap([])
+  await noteMissingSecrets(setup, hosts)
 
   const names = (some: readonly FleetHost[]): string => some.map(({ name }) => name).join(', ')
   const json = { hosts, waiting: waiting.map(({ name }) => name), restarted, notes: setup.notes }
@@ -241,7 +242,7 @@ async function start(setup: HostSetup, host: FleetHost, state: HostState): Promi
 }
 
 /**
- * Adds the hosts to the roster of their group, and notes the secrets that they lack.
+ * Adds the hosts to the roster of their group.
  * @returns The hosts that have to wait for a later roster.
  */
 async function extendRoster(setup: HostSetup, hosts: readonly FleetHost[]): Promise<FleetHost[]> {
@@ -255,7 +256,6 @@ async function extendRoster(setup: HostSetup, hosts: readonly FleetHost[]): Prom
     ])
   ]
   const status = await steps.connected(peer, (connection) => connection.status())
-  for (const host of hosts) setup.notes.push(...(await describeMissingSecrets(status, host)))
   const { members, excluded = [] } = status.rosters.find((roster) => roster.group === group) ?? {}
   const staying = members?.filter((member) => !excluded.includes(member))
   const added = hosts.filter((host) => staying?.includes(peerOfHost(host)) !== true)

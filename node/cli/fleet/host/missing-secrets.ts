@@ -1,14 +1,14 @@
 /** Tells the operator of `host add` which secrets the hosts still need (SPEC C68). */
+import { toRefusal } from '../../../../src/errors.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
 import { isPlacedElsewhere } from '../../../../src/wait-kinds.ts'
 import { type FleetHost, peerOfHost } from '../../../fleet/context-file.ts'
 import { probe } from '../../../fleet/host-probes.ts'
 import { adviseSending, findSecretsFile } from '../../../operator/remedies/secrets-remedies.ts'
 import type { Status } from '../../../operator/status/status.ts'
-import { remoteOf } from './host-setup.ts'
+import { type HostSetup, remoteOf } from './host-setup.ts'
 
-/** @param status of a peer that has been in the fleet for a while, because a new one may lack the upgrade log */
-export async function describeMissingSecrets(status: Status, host: FleetHost): Promise<string[]> {
+async function describeMissingSecrets(status: Status, host: FleetHost): Promise<string[]> {
   const peer = peerOfHost(host)
   const objects = status.peers.find((one) => one.peer === peer)?.objects ?? {}
   const newest = new Map(status.log.filter(({ aborted }) => !aborted).map((one) => [one.classes[0]?.object, one]))
@@ -25,4 +25,18 @@ export async function describeMissingSecrets(status: Status, host: FleetHost): P
       )
   }
   return notes
+}
+
+/** The hosts have been added, so a failure of this check is only a note too. */
+export async function noteMissingSecrets(
+  { steps, context, notes }: HostSetup,
+  hosts: readonly FleetHost[]
+): Promise<void> {
+  try {
+    // The older hosts come first in the context file. A new one may still lack the upgrade log.
+    const status = await steps.connected(context.addresses, (connection) => connection.status())
+    for (const host of hosts) notes.push(...(await describeMissingSecrets(status, host)))
+  } catch (error) {
+    notes.push(`it is not known whether the hosts have their secrets: ${toRefusal(error).problem}`)
+  }
 }
