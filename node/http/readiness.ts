@@ -4,6 +4,7 @@ import { didYouMean } from '../../src/did-you-mean.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import type { ObjectRecord, PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { trafficAt } from '../../src/overlay/protocol/traffic-report.ts'
+import type { HostedObject } from '../../src/overlay/rollout/objects/hosted-object.ts'
 import { type CallCounts, exceedsLimits, failureRate, mostlyFails } from '../../src/schedule/traffic-comparison.ts'
 import { isPlacedElsewhere } from '../../src/wait-kinds.ts'
 import { HttpError } from '../http1/problem.ts'
@@ -102,8 +103,7 @@ export function serviceReadiness(peer: Judged, className: string): Readiness {
   if (hosted === undefined || hosted.isElsewhere) return forwardingReadiness(core, object, others)
   const record = hosted.record()
   // A peer that has just started has not heard from the others yet, and would take itself for the last host.
-  const isBooting = !hosted.isUp && !hosted.current.hasBeenUp
-  if (record.version === 0 || isBooting) return { isReady: false, reason: describeDown(object, record) }
+  if (record.version === 0 || isBooting(hosted)) return { isReady: false, reason: describeDown(object, record) }
 
   const own = conditionOf(core, core.id, object, record)
   const group = core.view.get(core.id)?.group ?? null
@@ -129,6 +129,12 @@ export function serviceReadiness(peer: Judged, className: string): Readiness {
     other.recent !== undefined && !mostlyFails(other.recent) && exceedsLimits(recent, other.recent)
   const reason = `${object}: ${Math.round(100 * failureRate(recent))} % of the recent calls have failed`
   return { isReady: !alternatives.some(isBetter), reason }
+}
+
+/** A server whose `ready` hook is overdue may serve all the same, because the hook can be wrong. */
+function isBooting({ isUp, current, server }: HostedObject): boolean {
+  if (isUp || current.hasBeenUp) return false
+  return server?.readiness?.last?.overdue !== true
 }
 
 const isHost = ({ objects }: PeerRecord, object: string): boolean => (objects[object]?.version ?? 0) > 0

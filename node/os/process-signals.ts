@@ -13,10 +13,14 @@ export const isShell = (pid: number): boolean =>
 /** These patterns match command lines. npm replaces its own with a title, such as "npm run jobs". */
 const SCRIPT_RUNNERS: readonly RegExp[] = [
   /^npm[ \0]/,
+  /^([^\0]*\/)?php[\d.]*\0([^\0]*\/)?composer\.phar\0/,
   /^([^\0]*\/)?(pnpm|uvx?|node\0--run|deno\0task)[\0=]/,
   /^([^\0]*\/)?(node|nodejs|php|python)[\d.]*\0(-[^\0]*\0)*[^\0]*\b(bin|releases)\/(np[mx]|pnp[mx]|yarn|yarnpkg|corepack|composer|pdm)(-cli|-[\d.]+)?(\.[cm]?js)?\0/
 ]
 const BUN = /^([^\0]*\/)?bun\0/
+
+/** @param line the contents of /proc/PID/cmdline */
+export const namesScriptRunner = (line: string): boolean => SCRIPT_RUNNERS.some((pattern) => pattern.test(line))
 
 const readScriptName = (pid: number): string | undefined =>
   /(?:^|\0)npm_lifecycle_event=([^\0]*)/.exec(readProcessFile(pid, 'environ'))?.[1]
@@ -24,7 +28,7 @@ const readScriptName = (pid: number): string | undefined =>
 /** Whether a process is a package manager, which only waits for the command that it has started. */
 export function isScriptRunner(pid: number): boolean {
   const line = readProcessFile(pid, 'cmdline')
-  if (!BUN.test(line)) return SCRIPT_RUNNERS.some((pattern) => pattern.test(line))
+  if (!BUN.test(line)) return namesScriptRunner(line)
   // `bun run` may also be the application itself, whose children are its jobs.
   const own = readScriptName(pid)
   return childrenOf(pid).some((child) => (readScriptName(child) ?? own) !== own)

@@ -45,6 +45,9 @@ const POLL_MS = 15_000
 /** A service may be down until the next check of a directory that has a fault. */
 const FAULT_POLL_MS = 3_000
 
+/** Compares two identities. A directory on another disk may be read-only for the host too. */
+const isAnotherOnDisk = (one = '', other = ''): boolean => one !== other && one.split(':')[0] === other.split(':')[0]
+
 const listObjects = (users: readonly { object: string }[]): string[] => [...new Set(users.map(({ object }) => object))]
 
 /**
@@ -179,8 +182,7 @@ export class HostVolumes implements VolumeSource {
     if (absent !== undefined) return describeUnmounted(absent)
     if (this.#init.mounts.isPinned(real ?? directory)) return PINNED
     // The unit makes only the directory writable that had this path when the peer started.
-    const isAnother = identity !== (this.#identities.get(directory) ?? identity)
-    if (code === 'EROFS' && isAnother) return PINNED
+    if (code === 'EROFS' && isAnotherOnDisk(identity, this.#identities.get(directory))) return PINNED
     return code === undefined ? { real: real!, identity: identity! } : describeError(directory, code)
   }
 

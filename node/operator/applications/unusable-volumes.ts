@@ -1,6 +1,6 @@
 /** Reads from a peer's report which volumes a new process could not get there (SPEC Y61). */
 import type { Fault } from '../../../src/overlay/protocol/annex.ts'
-import { option, type Remedy, step, upstart } from '../../../src/remedy.ts'
+import { ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import type { PeerStatus } from '../status/status.ts'
 
 /** Ignores the outdated report of an offline peer, and a replaced directory, which the next process mounts again. */
@@ -14,7 +14,11 @@ export const remedyForPinned = (path: string, hosts: readonly string[]): Remedy 
   option(
     'repair',
     null,
-    step('restart the peer', upstart`host set ${[...hosts]} ${`allow+=write:${path}`}`),
-    step('copy the newest files from the earlier directory')
-  )
+    step(
+      'keep the old disk or directory, and restart the peer',
+      upstart`host set ${[...hosts]} ${`allow+=write:${path}`}`
+    ),
+    step('copy the newest files from it, after mounting the disk elsewhere if necessary')
+  ),
+  option('repair', 'if you have installed the peer by hand', step('restart it yourself', null, ITS_HOST))
 ]

@@ -14,6 +14,8 @@ const ALLOW = `allow+=write:${VOLUME}`
 const MOUNT = `mount --mkdir --types tmpfs --options mode=0755 disk ${DISK}`
 const CREATE = `install --directory --owner upstart-peer ${VOLUME}`
 
+const upload = (name: string): string => `curl --silent --fail --request POST 127.0.0.1:8080/${name}`
+
 const FILES = {
   'upstart-service.yaml': `name: Shop
 command: node server.cjs
@@ -49,9 +51,12 @@ export class VolumeRun {
   /** @returns whether every check passed @throws Error if a command fails */
   async run(): Promise<boolean> {
     await this.#setUp()
-    await this.#machine.run(`umount ${DISK}`)
+    // The second mount keeps the files of a tmpfs, as a real disk would.
+    await this.#machine.run(`mount --mkdir --bind ${DISK} /mnt/old`, `umount ${DISK}`)
     await this.#awaitFix('unmounted')
-    await this.#replace('Another disk', 'pinned', [MOUNT, CREATE])
+    await this.#replace('Another disk', 'pinned', [MOUNT, CREATE, upload('late')])
+    const copied = await this.#machine.run(`cp -au /mnt/old/files/. ${VOLUME}`, `echo $(ls ${VOLUME})`)
+    this.#checks.note(copied === 'late upload-1 upload-2', `After the last copy, the new disk has [${copied}]`)
     await this.#replace('A renamed directory', 'pinned', [`mv ${VOLUME} ${VOLUME}.old`, CREATE])
     await this.#replace('A disk on top of the old one', 'replaced', [MOUNT, CREATE])
     await this.#mountLate()
@@ -111,7 +116,7 @@ export class VolumeRun {
     const seconds = Math.round((performance.now() - began) / 1000)
     this.#uploads += 1
     const name = `upload-${this.#uploads}`
-    const found = await this.#machine.run(`curl --silent --fail --request POST 127.0.0.1:8080/${name}`, `ls ${VOLUME}`)
+    const found = await this.#machine.run(upload(name), `ls ${VOLUME}`)
     this.#checks.note(found === name, `${title}: no problem was left after ${seconds} s, and the volume has [${found}]`)
   }
 

@@ -91,6 +91,8 @@ export class Worker {
     this.#lastReason = init.earlierFault
     this.#crashes = MANY_CRASHES
     this.exits = MANY_CRASHES
+    // How long the earlier processes ran is not stored.
+    this.#longestRunMs = STEADY_MS
   }
 
   /** The reason for the last exit, if the worker keeps crashing. */

@@ -48,7 +48,10 @@ export class RestartBackoff {
 
   /** @param wasUnstable whether the object was unstable when its peer stopped */
   constructor(wasUnstable = false) {
-    if (wasUnstable) this.count = UNSTEADY
+    if (!wasUnstable) return
+    this.count = UNSTEADY
+    // How long the earlier processes ran is not stored.
+    this.#longestRunMs = STEADY_MS
   }
 
   served(now: number, isReady = true): void {

@@ -195,12 +195,14 @@ describe('the volumes of a host', function () {
     assert.deepEqual(await checkWith({ mounted: ROOT + OLD_DISK }), [])
   })
 
-  it('Y61: a read-only directory counts as replaced only if it is another one', async () => {
-    const sight = { real: FILES, identity }
+  it('Y61: a read-only directory counts as replaced only if it is another one on the same disk', async () => {
+    const sight = { real: FILES, identity: '8:100' }
     await startPeer(undefined, { startProbe: () => ({ ended: Promise.resolve(sight), kill: () => undefined }) })
     Object.assign(sight, { code: 'EROFS' })
     assert.deepEqual(await checkWith({}), ['read-only'])
-    sight.identity = 'second'
+    sight.identity = '9:200'
+    assert.deepEqual(await checkWith({}), ['read-only'])
+    sight.identity = '8:200'
     assert.deepEqual(await checkWith({}), ['pinned'])
   })
 

@@ -223,14 +223,15 @@ describe('problems that are easy to miss', () => {
 
     it('C68: so is a host that has lost the file or its permission', () => {
       for (const kind of ['file', 'permission']) {
-        third.faults = [{ kind, grade: 'bad', text: 'it is missing', fields: { path: FILE, need: FILE } }]
+        third.faults = [{ kind, grade: 'bad', text: 'it is missing', fix: '', fields: { path: FILE, need: FILE } }]
         assert.match(concerns()[0]!.fix, SENDING)
       }
     })
 
     it('Y62: the fix for a pinned volume names only the hosts that have it', () => {
       const fields = { path: '/mnt/files', reason: 'pinned' }
-      for (const peer of [second, third]) peer.faults = [{ kind: 'volume', grade: 'bad', text: 'replaced', fields }]
+      for (const peer of [second, third])
+        peer.faults = [{ kind: 'volume', grade: 'bad', text: 'replaced', fix: '', fields }]
       assert.match(concerns()[0]!.fix, /upstart host set p2 p3 allow\+=write:\/mnt\/files/)
     })
   })

@@ -130,14 +130,19 @@ describe('the workers of one application', () => {
     assert.deepEqual([crashingAt, crashing], [5, undefined])
   })
 
-  for (const isSettled of [true, false])
-    it(`Y39: a worker ${isSettled ? 'of a settled release recovers early' : 'of another release needs a minute'}`, async () => {
-      workers = open({ names: ['jobs'], crashes: 2, reason: 'it exited' }, isSettled)
+  for (const [title, isSettled, earlier, recovers] of [
+    ['of a settled release recovers early', true, undefined, true],
+    ['of another release needs a minute', false, undefined, false],
+    ['that crashed before its peer started needs a minute', true, { names: ['jobs'], crashes: 2, reason: '' }, false]
+  ] satisfies [string, boolean, CrashingWorkers | undefined, boolean][])
+    it(`Y39: a worker ${title}`, async () => {
+      workers = open(earlier, isSettled)
+      exits = [new Error('no queue'), new Error('no queue')]
       workers.start(committed(1))
-      await new Promise(setImmediate)
+      while (launched.length < 3) await new Promise(setImmediate)
       // Timers fire in the order of their deadlines, however busy the machine is.
       await delay(shortened(11_000))
-      assert.equal(crashing === undefined, isSettled)
+      assert.equal(crashing === undefined, recovers)
     })
 
   it('Y39: a worker may exit with 0 after it has worked for a while', async () => {
