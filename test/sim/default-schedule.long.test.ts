@@ -12,9 +12,11 @@ describe('a version that fails on one peer in a hundred, with waves, in a fleet 
   this.timeout(3_600_000)
   const growing: Schedule = { when: waves([0.01, 0.1, 0.5, 1], { every: '10m' }), constraints: [] }
 
-  it('with the guard that pack adds it stops before the last wave; without it all peers may try it', () => {
+  it('with the guard that pack adds it stops before the last wave; without it most peers try it', () => {
     const tries = (schedule: Schedule) => countTries({ seed: 7, peers: 1_000, schedule, share: 0.01 })
     assert.ok(tries(withWaveGuard(growing, [])) < 550)
-    assert.equal(tries(growing), 1_000)
+    // Few peers see a failure without a guard, but those remember it (S58), and keep waiting for their wave.
+    const unguarded = tries(growing)
+    assert.ok(unguarded > 900 && unguarded < 1_000, `${unguarded} peers`)
   })
 })
