@@ -84,7 +84,12 @@ export interface Client {
   strayFiles(
     object: string,
     rules: { data: string[]; scratch: string[] }
-  ): Promise<{ files: { path: string; bytes: number }[]; problem?: string | undefined; fix?: string | undefined }>
+  ): Promise<{
+    files: { path: string; bytes: number }[]
+    notDirectories?: string[] | undefined
+    problem?: string | undefined
+    fix?: string | undefined
+  }>
   /**
    * Resolves when a roll-out or a peer has changed since the last `status`, and after at most `ms` or five seconds.
    * @throws Refusal `Malformed` if the peer runs release 0.5.0 or older

@@ -5,7 +5,7 @@ import { ApplicationPaths } from '../../src/upgrade/application/application-path
 import type { TransformProgram } from '../../src/upgrade/program.ts'
 import type { ObjectContext } from '../../src/versions/author-api.ts'
 import { checkEarly } from '../library/program/early-check.ts'
-import { programVariables } from '../library/program/host-variables.ts'
+import { variablesWithNode } from '../library/program/named-node.ts'
 import { endBy, ProgramProcess } from '../library/program/process.ts'
 import type { Period } from './application-record.ts'
 import { ChangeWatch } from './change-watch.ts'
@@ -32,12 +32,12 @@ export interface CommandOutcome {
 
 export const NOT_RUN: CommandOutcome = { isDataChanged: false }
 
-/** Returns the variables of every command other than the web process. @throws Error if the host lacks a secret */
+/** Returns the variables of every command other than the web process. @throws Error if the host lacks a secret or the named Node.js */
 export const commandEnvironment = (
   commands: ApplicationCommands,
   { peer, group, version, directory, variables }: Omit<CommandContext, 'log'>
 ): Record<string, string> => ({
-  ...programVariables(commands),
+  ...variablesWithNode(commands, directory),
   ...variables,
   UPSTART_STATE: directory,
   UPSTART_PEER: peer,

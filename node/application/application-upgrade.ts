@@ -8,6 +8,7 @@ import type {
 } from '../../src/versions/in-place-transform.ts'
 import { shownPath } from '../files/byte-paths.ts'
 import { listPaths } from '../library/program/installation-plan.ts'
+import { checkNodeVersion } from '../library/program/named-node.ts'
 import { checkMigrate, NOT_RUN, runDataCommand } from './application-commands.ts'
 import { readMigration, recordHop } from './application-record.ts'
 import { type ApplicationCode, FreshDirectory } from './fresh-directory.ts'
@@ -56,6 +57,7 @@ export class ApplicationUpgrade implements InPlaceTransform {
     const survey = this.#finder.survey()
     if (this.#code.application.migrate === undefined) this.#former.checkDropped(survey, false)
     await this.#fresh.fill(this.#finder.installed, survey, this.#paths)
+    if (this.#checkedAt === undefined) await checkNodeVersion(this.#code, this.#fresh.path)
     await this.#refuseLastingStrays(survey)
     this.#checkedAt = performance.now()
   }

@@ -16,6 +16,7 @@ import { PACKAGES } from '../files/state-files.ts'
 import type { Seals } from '../host-protocol/code-seals.ts'
 import { installWithoutCache, type PackedFiles } from '../library/program/installation.ts'
 import { isMissing, readRecord, writeRecord } from '../library/program/installation-record.ts'
+import { checkNodeVersion } from '../library/program/named-node.ts'
 import { objectOf, type Supervision } from '../library/program/object.ts'
 import { type ApplicationCommands, NOT_RUN, runDataCommand } from './application-commands.ts'
 import { readMigration, recordHop, writeMigration } from './application-record.ts'
@@ -117,6 +118,7 @@ async function installIfMissing(code: ApplicationCode, context: InstallationCont
   const installed = await installCode(code, directory)
   for (const message of installed?.messages ?? []) log(message)
   if (earlier?.archive === packed.sha256) return
+  await checkNodeVersion(code, directory)
   createStandIns(directory, application.volumes)
   const data = [...new Set([...(earlier?.data ?? []), ...application.data])]
   const received = placeInitialContents(directory, new ApplicationPaths({ data, scratch: [] }), earlier, log)

@@ -3,10 +3,12 @@
  * a sandboxed process, because it loads the application's module and reads its files.
  */
 import { lstatSync } from 'node:fs'
+import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
 import { bytePath, shownPath, systemPath } from '../files/byte-paths.ts'
 import type { StrayFiles, StrayRules } from '../host-protocol/stray-files.ts'
+import { statusOf } from '../library/program/installation-record.ts'
 import { filesOf } from '../sqlite/object-state.ts'
 import { codeOf } from './application.ts'
 import { StrayFinder, type StrayKeys, waitForDrafts } from './stray-files.ts'
@@ -14,7 +16,7 @@ import { StrayFinder, type StrayKeys, waitForDrafts } from './stray-files.ts'
 const MAX_LISTED = 100
 
 /**
- * Any client may ask, so this never names what the running version lists as data or scratch. The upgrade checks those files itself.
+ * Any client may ask, so this never reveals names inside the running version's data or scratch. The upgrade checks those files itself.
  * @param module that of the running version
  * @param next the rules of the release that is to be built
  * @param described the rules of the running version, unless only the compiled copy in its module has them
@@ -36,11 +38,15 @@ export default async function findLastingStrays(
     const status = lstatSync(systemPath(`${bytePath(directory)}/${path}`), { throwIfNoEntry: false })
     return status === undefined ? [] : [{ path, bytes: status.size }]
   })
-  if (lasting.length === 0) return { files: [] }
+  const notDirectories = new ApplicationPaths(running).data.filter(
+    (path) => next.data.includes(`${path}/`) && statusOf(join(directory, path))?.isFile() === true
+  )
+  const misread = notDirectories.length === 0 ? {} : { notDirectories }
+  if (lasting.length === 0) return { files: [], ...misread }
   const { problem, fix } = finder.refuse(
     lasting.map(({ path }) => path),
     { ...running, data: next.data }
   )
   const files = lasting.slice(0, MAX_LISTED).map(({ path, bytes }) => ({ path: shownPath(path), bytes }))
-  return { files, problem, fix }
+  return { files, problem, fix, ...misread }
 }

@@ -11,6 +11,7 @@ import { Refusal } from '../../src/errors.ts'
 import type { ApplicationFields } from '../../src/upgrade/application/application.ts'
 import {
   ApplicationPaths,
+  isBareName,
   withoutCompanionSuffix,
   withoutTrailingSlash
 } from '../../src/upgrade/application/application-paths.ts'
@@ -171,6 +172,14 @@ export class StrayFinder {
     return unlessCode(() => unlessCode(read, false, 'ENOENT'), true, 'EACCES')
   }
 
+  /** `deploy` may have taken a file for a directory, and its earlier releases mark no directory with a slash. */
+  #markAsFound(entry: string): string {
+    const path = withoutTrailingSlash(entry)
+    const status = statusOf(join(this.#directory, path))
+    if (status?.isDirectory() === true) return `${path}/`
+    return status?.isFile() === true ? path : entry
+  }
+
   /** Whether a file was last written while `migrate` was running. */
   isOfMigration(path: string): boolean {
     const written = statusOf(join(this.#directory, path))?.mtimeMs
@@ -197,7 +206,8 @@ export class StrayFinder {
           ? 'an earlier "migrate" has'
           : 'the service and "migrate" have'
     const code = [...this.installed.files.keys()].filter((path) => !isPlaceholder(path))
-    return describeStrays(writer, all, adviseOn(all, new Set(code.flatMap(parentsOf)), next))
+    const data = next.data.map((entry) => this.#markAsFound(entry))
+    return describeStrays(writer, all, adviseOn(all, new Set(code.flatMap(parentsOf)), { ...next, data }))
   }
 }
 
@@ -217,8 +227,8 @@ function adviseOn(paths: readonly string[], ofCode: ReadonlySet<string>, next: S
   }
   const known = new Set(paths)
   const additions = [...new Set(paths.map((path) => suggestEntry(path, ofCode, known)))].slice(0, MAX_SUGGESTED)
-  const list = (entries: string[]): string => entries.map(quoteForYaml).join(', ')
-  const line = `"data: [${list([...next.data.map(withoutTrailingSlash), ...additions])}]"`
+  const list = (entries: string[]): string => entries.map(formatEntry).join(', ')
+  const line = `"data: [${list([...next.data, ...additions])}]"`
   return [
     `write ${line} in upstart-service.yaml, or list ${it} in "scratch" to drop ${it}`,
     `write ${line}, or list ${it} in "scratch"`,
@@ -233,7 +243,7 @@ function suggestVolume(
   ofCode: ReadonlySet<string>,
   { data, volumes = {} }: StrayKeys
 ): string | undefined {
-  const taken = new Set([...data, ...Object.keys(volumes)].flatMap(parentsOf))
+  const taken = new Set([...data.map(withoutTrailingSlash), ...Object.keys(volumes)].flatMap(parentsOf))
   const directories = paths.flatMap((path) => {
     const free = parentsOf(path).findLast((one) => !ofCode.has(one) && !taken.has(one))
     // A directory that is named after a year or an id will get siblings.
@@ -262,8 +272,17 @@ function describeStrays(writer: string, paths: string[], fixes: string[]): Refus
 
 /** Suggests the outermost directory that holds no code, since more files are likely to appear in it. */
 function suggestEntry(path: string, ofCode: ReadonlySet<string>, strays: ReadonlySet<string>): string {
+  const directory = parentsOf(path).findLast((one) => !ofCode.has(one))
+  if (directory !== undefined) return `${directory}/`
   const database = withoutCompanionSuffix(path)
-  return parentsOf(path).findLast((one) => !ofCode.has(one)) ?? (strays.has(database) ? database : path)
+  return strays.has(database) ? database : path
+}
+
+/** Writes an entry so that a new host, which has nothing at that path, creates a directory only if the entry is one. */
+function formatEntry(entry: string): string {
+  if (isBareName(entry)) return `{ file: ${quoteForYaml(entry)} }`
+  const name = withoutTrailingSlash(entry)
+  return quoteForYaml(isBareName(name) ? name : entry)
 }
 
 const quoteForYaml = (path: string): string =>

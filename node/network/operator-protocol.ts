@@ -120,6 +120,7 @@ const pathsSchema = z.array(z.string().max(200)).max(256)
 const strayRulesSchema = z.strictObject({ data: pathsSchema, scratch: pathsSchema })
 const strayFilesSchema = z.object({
   files: z.array(z.object({ path: z.string().max(4 * MAX_PATH), bytes: z.number() })),
+  notDirectories: pathsSchema.optional(),
   problem: z.string().max(MAX_TEXT).optional(),
   fix: z.string().max(MAX_TEXT).optional()
 })

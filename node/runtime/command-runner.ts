@@ -13,6 +13,7 @@ import type { ApplicationSetting } from '../host-protocol/host.ts'
 import type { IpcChannel } from '../host-protocol/ipc.ts'
 import { enterStablePaths } from '../host-protocol/stable-paths.ts'
 import { DamagedArchive } from '../library/program/archived-files.ts'
+import { checkNodeVersion } from '../library/program/named-node.ts'
 import { basicEnvironment, nameLoopback, ProgramProcess } from '../library/program/process.ts'
 import { explainUnrunnable } from '../os/program-lookup.ts'
 import { filesOf } from '../sqlite/object-state.ts'
@@ -42,7 +43,12 @@ export async function startCommand(request: CommandRequest, daemon: IpcChannel):
     await removeStaleFiles(directory, (message) => daemon.log(message, {}), request.staleSince)
   const start = (): Promise<RunningCommand> => startLogged(request, directory, environment, daemon)
   const link = (): void => linkVolumes(directory, request.volumeTargets)
-  if (request.installs === true) return startAfter(installCode(code, directory).then(link), start)
+  const install = async (): Promise<void> => {
+    await installCode(code, directory)
+    await checkNodeVersion(code, directory)
+    link()
+  }
+  if (request.installs === true) return startAfter(install(), start)
   link()
   if (streams === undefined) return await start()
 

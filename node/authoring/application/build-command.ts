@@ -1,7 +1,6 @@
 /** Runs the `build` command of a service file on the deploying machine. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { delimiter, dirname } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { withProcesses } from '../../files/temporary-directories.ts'
 import { eachLine } from '../../host-protocol/log-throttle.ts'
@@ -12,12 +11,10 @@ const NOT_FOUND = 127
 const KEPT_LINES = 20
 
 /** The build runs the scripts of third-party packages, which have no use for the variables that name the fleet's keys. */
-function buildEnvironment(line: string): NodeJS.ProcessEnv {
+function buildEnvironment(line: string, path: string): NodeJS.ProcessEnv {
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('UPSTART_'))
   // Without this setting, pip leaves the packages in its target as they are, although the requirements have changed.
   const pip = line.includes('--target') ? { PIP_UPGRADE: '1' } : {}
-  // Peers run `node` with their own Node, so native packages have to be built for that version and not for the user's.
-  const path = `${dirname(process.execPath)}${delimiter}${process.env['PATH'] ?? ''}`
   return { ...pip, ...Object.fromEntries(inherited), PATH: path }
 }
 
@@ -30,8 +27,11 @@ export interface BuildOutput {
   failure(lines: readonly string[]): void
 }
 
-/** @throws Refusal CheckFailed if the command fails */
-export async function runBuild(line: string, directory: string, output: BuildOutput): Promise<void> {
+/**
+ * @param path the value of PATH
+ * @throws Refusal CheckFailed if the command fails
+ */
+export async function runBuild(line: string, directory: string, path: string, output: BuildOutput): Promise<void> {
   const last: string[] = []
   const keep = (text: string): void => {
     output.progress(text)
@@ -41,7 +41,7 @@ export async function runBuild(line: string, directory: string, output: BuildOut
   // The command gets a process group, so that an interrupted deployment leaves nothing running.
   const child = spawn('/bin/sh', ['-e', '-c', line], {
     cwd: directory,
-    env: buildEnvironment(line),
+    env: buildEnvironment(line, path),
     stdio: ['ignore', 'pipe', 'pipe'],
     detached: true
   })

@@ -42,6 +42,8 @@ const recordSchema = z.object({
   data: z.array(z.string()).optional(),
   /** The entries of `data` in the version that the rollback restores, which this release or one in between has removed. */
   droppedData: z.array(z.string()).optional(),
+  /** The Node.js that the service file names. */
+  node: z.object({ version: z.number(), path: z.string() }).optional(),
   /** The paths of `volumes`. */
   volumes: z.array(z.string()).optional(),
   /** The variables that its secrets file must set. It is missing if upstart-peer 0.5.0 packed the release. */

@@ -3,11 +3,13 @@ import { existsSync } from 'node:fs'
 import { isAbsolute, join, normalize } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { shortenAtWord } from '../../../src/format.ts'
+import { quoted } from '../../../src/shell-words.ts'
 import { findNeededPrograms } from '../../os/shell-line.ts'
 import { PROGRAM } from '../pack/checks/secrets.ts'
 import type { FoundFile } from '../pack/programs/file-trees.ts'
 import { findStarted } from '../pack/programs/started-program.ts'
 import { type BuildOutput, runBuild } from './build-command.ts'
+import { chooseBuildPath } from './build-node.ts'
 import { describeRecentChanges } from './contained-changes.ts'
 import { Checkout, type Commit } from './git.ts'
 import { type Predecessor, packInitialFiles } from './initial-files.ts'
@@ -59,6 +61,7 @@ function listNeededFiles(line: string): { path: string; isRun: boolean }[] {
 /** @throws Refusal if a command starts a file of the application that the hosts would not have, or could not run */
 function checkCommands({ settings, directory, placeOf }: ServiceFile, files: readonly FoundFile[]): void {
   const lines = [
+    ['node', settings.node === undefined ? '' : quoted(settings.node.path)] as const,
     ...(['command', 'migrate', 'migrateOnce', 'revert', 'health'] as const).map(
       (key) => [key, settings[key] ?? ''] as const
     ),
@@ -75,7 +78,7 @@ function checkCommands({ settings, directory, placeOf }: ServiceFile, files: rea
           ? ['is not executable', `run "chmod +x ${path}", and commit it after "git add --chmod=+x ${path}"`]
           : existsSync(join(directory, path))
             ? ['is not among the shipped files', 'add it to "include", or remove it from "exclude"']
-            : ['does not exist', 'correct the command, or let "build" create the file']
+            : ['does not exist', `correct the ${key === 'node' ? 'path' : 'command'}, or let "build" create the file`]
       throw new Refusal('Usage', `${placeOf(key)}: ${key}: ${path} ${problem}`, { fix })
     }
 }
@@ -89,7 +92,7 @@ export async function buildContents(
   const { directory, settings } = service
   const checkout = await Checkout.find(directory)
   const commit = await checkout?.readCommit()
-  if (settings.build !== undefined) await runBuild(settings.build, directory, output)
+  if (settings.build !== undefined) await runBuild(settings.build, directory, chooseBuildPath(service), output)
   output.begin?.('reading the files')
   const shipped = await collectFiles(service, checkout, commit?.hash)
   checkCommands(service, shipped.files)

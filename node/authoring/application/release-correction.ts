@@ -13,7 +13,7 @@ import { leaveVersion, needsReplacement, replaceVersion } from '../../operator/r
 import { findOpenAbort } from '../../operator/rollout/upgrade-end.ts'
 import { standingOf } from '../../operator/status/logged-standing.ts'
 import { findLogged } from '../../operator/status/logged-versions.ts'
-import { hostsService, isGone, nameOf } from '../../operator/status/peer-status.ts'
+import { hostsService, isGone, nameOf, waitOf } from '../../operator/status/peer-status.ts'
 import { findRestored } from '../pack/rollback/restored-class.ts'
 import { findFirstLost } from './lost-releases.ts'
 import type { ReleaseHistory, ServiceVersion } from './release-history.ts'
@@ -46,9 +46,20 @@ function findStopped(history: ReleaseHistory): ServiceVersion | undefined {
   return standing[standing.findLastIndex((one, at) => at < stopped && !isStopped(one)) + 1]
 }
 
+/** An adoption installs the first version that has not been replaced (Z2), so no later release could correct that version. */
+async function findUnadopted(history: ReleaseHistory): Promise<ServiceVersion | undefined> {
+  const { versions, replaced, object, fleet } = history
+  const first = versions.find(({ entry }) => !replaced.has(entry.hash))
+  if (first === undefined || history.isInstalled(first)) return undefined
+  const hosts = fleet.status.peers.filter((peer) => !isGone(peer) && object in peer.objects)
+  if (!hosts.some((peer) => waitOf(peer, object).kind === 'adoption')) return undefined
+  // A version from a numbered directory may be the only one that can read the service's data.
+  return (await history.recordOf(first)) === undefined ? undefined : first
+}
+
 /** Returns the number of the first faulty version. A faulty correction or rollback leaves the versions before it faulty. */
 async function findFirst(history: ReleaseHistory): Promise<number | undefined> {
-  const candidates = [findStopped(history), await findFirstLost(history)]
+  const candidates = [findStopped(history), await findUnadopted(history), await findFirstLost(history)]
   const stopped = history.versions.find((one) => candidates.includes(one))
   if (stopped === undefined) return history.fleet.firstFaulty
   const restored = findRestored(stopped, history.entries)
@@ -116,6 +127,15 @@ export async function findCorrection(history: ReleaseHistory): Promise<Correctio
   const faulty = [...history.versions.filter(({ version }) => version > (good?.version ?? 0)), ...history.rivals]
   const replaced = listReplaced(history, faulty)
   if (faulty.length === 0) return undefined
+  const unadopted = await findUnadopted(history)
+  if (unadopted !== undefined && !replaced.includes(unadopted.entry))
+    throw new Refusal(
+      'StaleParent',
+      `"upstart adopt" would still install version ${unadopted.version}, which cannot be replaced because another service was deployed since`,
+      {
+        fix: `adopt the data first. If that version cannot start, run "upstart remove ${history.object}", and begin again with another "name"`
+      }
+    )
   // The rollback needs a way from the good version and from each faulty one.
   if (faulty.length >= MAX_WAYS)
     throw new Refusal('StaleParent', `${faulty.length} versions in a row were faulty, and a release cannot skip more`, {

@@ -4,7 +4,6 @@
  */
 
 import { hash } from 'node:crypto'
-import { extname, join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import { type ApplicationFields, pickKeys, SETTABLE_KEYS } from '../../../src/upgrade/application/application.ts'
@@ -16,7 +15,7 @@ import {
 } from '../../../src/upgrade/define.ts'
 import { nameRunHost } from '../../operator/applications/run-hosts.ts'
 import { toCommandWords } from '../../os/shell-line.ts'
-import { type FoundFile, isFile } from '../pack/programs/file-trees.ts'
+import type { FoundFile } from '../pack/programs/file-trees.ts'
 import type { BuildOutput } from './build-command.ts'
 import { checkLost } from './lost-releases.ts'
 import { checkNativeCode } from './native-code.ts'
@@ -37,7 +36,7 @@ import {
   scheduleRelease
 } from './release-hosts.ts'
 import { listDroppedData } from './removed-entries.ts'
-import { listScratch, listWorkers, type ServiceFile } from './service-file.ts'
+import { listScratch, listWorkers, markDirectories, type ServiceFile } from './service-file.ts'
 import { listReplacedSymlinks } from './shipped-assets.ts'
 import { describeSuperseded, listSuperseded } from './superseded-releases.ts'
 
@@ -80,23 +79,14 @@ const toWords = (line: string): string[] => toCommandWords(line.includes('\n') ?
 const toOptionalWords = (line: string | undefined): string[] | undefined =>
   line === undefined ? undefined : toWords(line)
 
-/** Peers create a missing directory, but must not create one where the service expects to create a file. */
-function markDirectory(directory: string, path: string): string {
-  const isDirectory = !path.endsWith('/') && extname(path) === '' && !isFile(join(directory, path))
-  return isDirectory ? `${path}/` : path
-}
-
 /** Copies the keys of an application from its service file. Only those with another form in that file are named here. */
-function toApplication(
-  { settings, directory }: ServiceFile,
-  files: readonly FoundFile[],
-  strict: boolean
-): ApplicationFields {
-  const { data, migrate, revert, migrateOnce, assets } = settings
+function toApplication(service: ServiceFile, files: readonly FoundFile[], strict: boolean): ApplicationFields {
+  const { settings } = service
+  const { migrate, revert, migrateOnce, assets } = settings
   const workers = listWorkers(settings).map(({ name, ...one }) => [name, { ...one, command: toWords(one.command) }])
   const converted = {
     ...settings,
-    data: data.map((path) => markDirectory(directory, path)),
+    data: markDirectories(service),
     scratch: listScratch(settings),
     migrate: toOptionalWords(migrate),
     revert: toOptionalWords(revert),
@@ -188,6 +178,7 @@ const beginRecord = (
   hasUncommitted: contents.hasUncommitted,
   ...contents.forSuccessor,
   data: settings.data,
+  node: settings.node,
   volumes: settings.volumes && Object.keys(settings.volumes),
   secretNames: settings.secrets?.names,
   adapter: adapter ?? null

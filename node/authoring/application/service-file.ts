@@ -23,14 +23,18 @@ import {
   tablePatternSchema,
   workerFields
 } from '../../../src/upgrade/application/application.ts'
-import { ApplicationPaths, withoutTrailingSlash } from '../../../src/upgrade/application/application-paths.ts'
-import { filePathSchema, needsSchema } from '../../../src/upgrade/permissions.ts'
+import {
+  ApplicationPaths,
+  isBareName,
+  withoutTrailingSlash
+} from '../../../src/upgrade/application/application-paths.ts'
+import { filePathSchema, missingPermissions, type Needs, needsSchema } from '../../../src/upgrade/permissions.ts'
 import { objectProgramSchema } from '../../../src/upgrade/program.ts'
 import { variableNameSchema } from '../../../src/upgrade/program-fields.ts'
 import { writtenScheduleSchema } from '../../../src/upgrade/written-schedule.ts'
 import { parseYamlFile, readYamlBytes, type YamlFile } from '../../encoding/yaml-file.ts'
 import { unreadable } from '../../os/system-errors.ts'
-import { SYSTEM } from '../pack/programs/file-trees.ts'
+import { isFile, SYSTEM } from '../pack/programs/file-trees.ts'
 
 export const SERVICE_FILE = 'upstart-service.yaml'
 const SERVICE_FILE_NAMES: readonly string[] = [SERVICE_FILE, 'upstart-service.yml']
@@ -66,7 +70,10 @@ const SYNONYMS: Readonly<Record<string, string>> = {
   permissions: 'needs',
   processes: 'workers',
   jobs: 'workers',
-  cmd: 'command'
+  cmd: 'command',
+  engines: 'node',
+  runtime: 'node',
+  nodeVersion: 'node'
 }
 /** Keys that would apply to one release only. */
 const PER_RELEASE: Readonly<Record<string, string>> = {
@@ -178,6 +185,27 @@ const COPY_INSIDE = 'let "build" copy it into that directory'
 const DATA_OUTSIDE =
   'let the service keep its data below its working directory, and write a relative path, or use "volumes"'
 
+const dataPath = innerPath(DATA_OUTSIDE).pipe(application.data.element)
+const dataFile = mapping({
+  file: dataPath.refine((path) => !path.endsWith('/'), 'a path that ends with a slash is a directory; remove the slash')
+})
+const dataEntry = z.union([dataPath, dataFile], {
+  error: ({ input, errors: [ofPath] }) =>
+    typeof input === 'string'
+      ? ofPath?.[0]?.message
+      : `${show(input)} is not valid; write a path, or a file as in { file: htpasswd }`
+})
+const pathOf = (entry: z.infer<typeof dataEntry>): string => (typeof entry === 'string' ? entry : entry.file)
+
+/** A sandbox has only the system directories, and the paths in `needs`. */
+function checkNodeVisible(path: string, files: readonly string[], context: z.core.$RefinementCtx): void {
+  if (!isAbsolute(path) || SYSTEM.test(path)) return
+  if (missingPermissions({ files: [path] }, files).length === 0) return
+  const installation = path.replace(/(?<=.)\/bin\/node$/, '')
+  const message = `the sandbox would hide ${path}; add "needs: { files: [${installation}] }", or install Node.js below /usr`
+  context.addIssue({ code: 'custom', path: ['node', 'path'], message })
+}
+
 /** A cache is a scratch file too, so it is neither shipped nor taken for a stray file. */
 export function listScratch({ scratch, caches = [] }: { scratch: string[]; caches?: string[] | undefined }): string[] {
   return [...scratch, ...caches]
@@ -217,8 +245,8 @@ const orderedKeys = {
       .max(200)
       .refine((pattern) => !pattern.startsWith('!'), 'a pattern cannot be negated; list what to leave out')
   ).describe('Glob patterns not to ship. A pattern without a slash matches at any depth.'),
-  data: list(innerPath(DATA_OUTSIDE).pipe(application.data.element)).describe(
-    'The files and directories that every release keeps. Only their committed files are shipped, as initial contents.'
+  data: list(dataEntry).describe(
+    'The files and directories that every release keeps. Write a file without an extension as `{ file: PATH }`. Only committed files are shipped, as initial contents.'
   ),
   volumes: z
     .preprocess(normalizeVolumes, application.volumes)
@@ -254,7 +282,7 @@ const orderedKeys = {
   secrets: mapping({ file: filePathSchema, names: list(variableNameSchema) })
     .optional()
     .describe('An environment `file` on each host, and the `names` that it must set.'),
-  needs: mapping(needsSchema.shape)
+  needs: mapping({ ...needsSchema.shape, network: z.boolean().optional() })
     .optional()
     .describe('Whether the service uses the `network`, and the `files` of the host that it reads.'),
   healthPath: program.healthPath.describe(
@@ -290,7 +318,8 @@ const isUnordered = <Key extends string>(key: Key): key is Exclude<Key, keyof ty
 const otherKeys = shapeOf(SETTABLE_KEYS.filter(isUnordered))
 
 export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
-  .superRefine(checkVolumePlaces)
+  .superRefine((settings, context) => checkVolumePlaces({ ...settings, data: settings.data.map(pathOf) }, context))
+  .superRefine(({ node, needs }, context) => checkNodeVisible(node?.path ?? '', needs?.files ?? [], context))
   .refine(({ migrate, revert }) => migrate !== undefined || revert === undefined, {
     path: ['revert'],
     error: 'there is no "migrate" to reverse; add that key, or remove this one'
@@ -308,7 +337,7 @@ export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
     error: `this key and "scratch" have more than ${MAX_PATHS} patterns together; combine some of them`
   })
   .superRefine(({ assets = {}, data }, context) => {
-    const paths = new ApplicationPaths({ data, scratch: [] })
+    const paths = new ApplicationPaths({ data: data.map(pathOf), scratch: [] })
     for (const [prefix, directory] of Object.entries(assets).filter(([, one]) => paths.isData(one))) {
       const message = `${directory} is in "data", which the peers never send; let the service or a web server send those files`
       context.addIssue({ code: 'custom', path: ['assets', prefix], message })
@@ -336,7 +365,37 @@ export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
     }
   )
 
-export type ServiceSettings = z.infer<typeof serviceSchema>
+type WrittenSettings = z.infer<typeof serviceSchema>
+
+export type ServiceSettings = Omit<WrittenSettings, 'data' | 'needs'> & {
+  data: string[]
+  /** The entries of `data` that are declared to be files. */
+  dataFiles?: string[]
+  needs?: Needs | undefined
+  /** Whether the file states that the service needs no network. */
+  isOffline?: true
+}
+
+/** Separates the forms that only `deploy` reads from those that peers of all releases know. The order of the keys stays. */
+function toSettings(written: WrittenSettings): ServiceSettings {
+  const dataFiles = written.data.filter((entry) => typeof entry !== 'string').map(pathOf)
+  const { network, files } = written.needs ?? {}
+  return {
+    ...(written as ServiceSettings),
+    data: written.data.map(pathOf),
+    ...(dataFiles.length > 0 && { dataFiles }),
+    ...(network === false && { needs: files && { files }, isOffline: true })
+  }
+}
+
+/**
+ * Returns `data` as the peers read it, where a slash marks a directory. They create a missing directory, but must not create one
+ * where the service expects to create a file.
+ */
+export function markDirectories({ settings: { data, dataFiles = [] }, directory }: ServiceFile): string[] {
+  const isKnownFile = (path: string): boolean => dataFiles.includes(path) || isFile(join(directory, path))
+  return data.map((path) => (isBareName(path) && !isKnownFile(path) ? `${path}/` : path))
+}
 
 /** Returns the workers in their long form. */
 export const listWorkers = ({ workers = {} }: ServiceSettings): ({ name: string } & z.infer<typeof longWorker>)[] =>
@@ -426,7 +485,7 @@ export function parseServiceFile(path: string, bytes: Buffer): ServiceFile {
     return {
       path,
       directory: resolve(dirname(path)),
-      settings: parsed.data,
+      settings: toSettings(parsed.data),
       placeOf: (key) => read.placeOf([key]),
       warnings: read.warnings
     }

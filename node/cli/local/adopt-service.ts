@@ -21,6 +21,7 @@ import {
   type TrialReach
 } from '../../relocation/adoption/adoption.ts'
 import { asPeer, directoryOf } from '../../relocation/adoption/adoption-directory.ts'
+import { checkLeftBehind, compareWithData, fromFlag, pickData } from '../../relocation/adoption/application-sources.ts'
 import { ClientHold } from '../../relocation/adoption/client-hold.ts'
 import { type Journal, type KnownJournal, lockAdoption, readJournal } from '../../relocation/adoption/journal.ts'
 import { describeProbes, readAddresses } from '../../relocation/adoption/old-addresses.ts'
@@ -45,6 +46,7 @@ export interface AdoptOptions extends Partial<Commands> {
   undo?: boolean
   discardFuture?: boolean
   empty?: boolean
+  stopped?: boolean
   json?: boolean
 }
 
@@ -72,7 +74,7 @@ async function readCommands(options: AdoptOptions, last?: Journal, isUnderWay = 
     all[name] = options[name] ?? all[name]
     if (all[name] === undefined)
       throw new Refusal('Usage', `--${name} COMMAND is missing`, {
-        fix: 'pass that option, or pass --unit NAME for a systemd service'
+        fix: 'pass that option, or pass --unit NAME for a systemd service, or --stopped if no service runs on this host'
       })
   }
   // Earlier builds ran `systemctl disable`, which removes the symlinks that start the unit, so they have to be recreated.
@@ -348,6 +350,8 @@ async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answe
   const { name, options, view, begin, say } = run
   if (options.undo === true)
     throw new Refusal('Usage', `${name} has not been adopted on this host, so there is nothing to undo`)
+  // The peer needs the code of an application to name its data.
+  if (view.mayBeApplication === true && options.dryRun !== true) await waitUntilInstallable(options.data, name, true)
   const { notes, ...plan } = await readPlan(name, options, view, last)
   const hidden = hiddenProcesses(plan.sources.map(({ path }) => path))
   if (hidden !== undefined) notes.push(hidden)
@@ -390,7 +394,7 @@ async function readResumedJournal(
   // The operator has to confirm its contents by passing them as options.
   const missing = [
     ...(options.from === undefined ? journal.sources.map(fromFlag) : []),
-    ...(options.unit === undefined ? COMMANDS : []).flatMap((one) =>
+    ...((options.unit ?? options.stopped) === undefined ? COMMANDS : []).flatMap((one) =>
       options[one] === undefined ? [`--${one} ${quoted(String(journal.commands[one]))}`] : []
     )
   ]
@@ -416,8 +420,6 @@ function sourcesToReturn({ sources }: Journal, { data, from }: AdoptOptions): So
     return readSources(data, from)
   }
 }
-
-const fromFlag = ({ path, name }: Source): string => `--from ${quoted(name === '' ? path : `${path}=${name}`)}`
 
 /**
  * Handles the case where the peer has adopted the data but the journal is missing. For `--undo`, the options have to describe
@@ -446,7 +448,9 @@ async function resume(run: Run, journal: Journal): Promise<Answer> {
     )
   const adoption = begin(journal)
   if (step !== 'adopted') say(`resuming the run that started at ${since}`)
-  const returned = `the service has its data again, and ${name} is waiting to be adopted again`
+  const owner =
+    journal.hasNoService === true ? 'the data is in its old place, nothing serves it' : 'the service has its data again'
+  const returned = `${owner}, and ${name} is waiting to be adopted again`
   const hasData = view.version > 0
   if (options.undo === true && (hasData || step === 'returning')) {
     const outcome = await adoption.undo(view, options.discardFuture === true)
@@ -502,6 +506,39 @@ function readinessLines({ name, options }: Run, server: Outcome['server']): stri
   ]
 }
 
+/** Without a service on this host, there is no port to take over, and nothing to restart after a failure. */
+async function planStopped(name: string, { port: given }: AdoptOptions, view: View): Promise<Omit<Plan, 'sources'>> {
+  const port = readPort(name, given, view)
+  const isOfService = port !== null && view.step === 'awaited'
+  if (isOfService && (await isPortTaken(port)))
+    throw new Refusal('Usage', `--stopped: something still listens on port ${port}`, {
+      fix: 'stop and disable that service, or pass --unit NAME instead'
+    })
+  return {
+    hasNoService: true,
+    port: null,
+    commands: { stop: 'true', disable: 'true', enable: 'true', start: 'true' },
+    bytes: 0
+  }
+}
+
+/** The service file of an application says which files are its data. */
+async function matchSources(
+  name: string,
+  options: AdoptOptions,
+  view: View,
+  given: Source[]
+): Promise<Pick<Plan, 'sources' | 'isApplication'> & { notes: string[] }> {
+  const { data } = view.mayBeApplication === true ? await askPeer(options.data, name, { order: 'describe' }) : view
+  if (data === undefined) return { sources: given, notes: [] }
+  const whole = given.find((one) => one.name === '')
+  const sources = whole === undefined ? given : pickData(whole.path, data)
+  checkSeparate(sources)
+  if (options.undo === true) return { sources, isApplication: true, notes: [] }
+  compareWithData(sources, data)
+  return { sources, isApplication: true, notes: whole === undefined ? [] : checkLeftBehind(whole.path, sources) }
+}
+
 /**
  * Builds the plan from the options, and takes missing values from the previous attempt.
  * @param begun The journal of an adoption in progress, whose service may already be stopped.
@@ -513,11 +550,21 @@ async function readPlan(
   last?: Journal,
   begun = last
 ): Promise<Plan & { notes: string[] }> {
-  const sources =
+  const given =
     options.from === undefined && last !== undefined ? last.sources : readSources(options.data, options.from)
+  const matched = await matchSources(name, options, view, given)
+  const isStillStopped = last?.hasNoService === true && (options.unit ?? options.stop) === undefined
+  if (options.stopped === true || isStillStopped) return { ...matched, ...(await planStopped(name, options, view)) }
+  const { sources } = matched
   const commands = await readCommands(options, begun)
   const port = options.port ?? last?.port ?? findPort(view, sources, commands.unit)
-  const plan = { sources, port: readPort(name, port, view), ...commands, bytes: 0 }
+  const plan = {
+    ...matched,
+    port: readPort(name, port, view),
+    ...commands,
+    notes: [...matched.notes, ...commands.notes],
+    bytes: 0
+  }
   // Once the peer has the data, the processes listening on the ports belong to the peer and not to the old service.
   if (view.version > 0) return plan
   if (view.server === undefined) {

@@ -40,10 +40,16 @@ export const adoptCommand = defineCommand<AdoptOptions>({
       .addOption(dataOption().makeOptionMandatory())
       .option(
         '--from <dir>',
-        'data directory of the service; if the data is in several places, repeat the option with PATH=NAME',
+        'data directory of the service, from which an application takes the paths in its "data"; if the data is in several places, repeat the option with PATH=NAME',
         collect
       )
       .option('--unit <name>', 'systemd unit of the service; replaces --stop, --disable, --enable and --start')
+      .addOption(
+        new Option(
+          '--stopped',
+          'no service uses the data any more, for example because it was copied from another machine'
+        ).conflicts(['unit', 'stop', 'disable', 'enable', 'start', 'hold'])
+      )
       .option('--stop <command>', 'command that stops the service')
       .option('--disable <command>', 'command that prevents the service from starting, including at boot')
       .option('--enable <command>', 'command that allows the service to start again')

@@ -15,7 +15,7 @@ import type { AdoptionOrder } from '../../../src/overlay/protocol/events.ts'
 import { hasLeft } from '../../../src/overlay/protocol/record.ts'
 import { type Adoption, adoptedVersion, hasData, notHosted } from '../../../src/overlay/rollout/objects/adoptions.ts'
 import { advise, ITS_HOST, upstart, withFix } from '../../../src/remedy.ts'
-import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
+import { decodeVersion, isApplication } from '../../../src/upgrade/version-facts.ts'
 import type { Problem } from '../../config/setting-problems.ts'
 import type { Configuration } from '../../config/settings.ts'
 import { makeDirectories } from '../../files/directories.ts'
@@ -191,6 +191,7 @@ export class AdoptionRequests {
   async #execute(name: string, request: Request): Promise<View> {
     const { order } = request
     if (order === 'look') return this.#view(name)
+    if (order === 'describe') return { data: await this.#readData(name), ...this.#view(name) }
     this.#init.log.info({ class: name, order }, 'upstart adopt')
     switch (order) {
       case 'check':
@@ -214,6 +215,15 @@ export class AdoptionRequests {
         await this.#order(name, order, request)
     }
     return this.#view(name)
+  }
+
+  async #readData(name: string): Promise<string[] | undefined> {
+    const { core, loop } = this.#init
+    const first = adoptedVersion(core.log, name)
+    if (first === undefined || !core.pieces.isReady(first.entry.manifest.bundle.sha256)) return undefined
+    const { readDescription } = await import('../../bundles/description-file.ts')
+    const code = await loop.bundles.codeOf(first.entry.manifest.bundle.sha256)
+    return readDescription(join(code, first.upgrade.object))?.data
   }
 
   async #order(name: string, order: AdoptionOrder, { discardFuture, holdsPorts = false }: Request): Promise<void> {
@@ -349,6 +359,7 @@ export class AdoptionRequests {
     if (object === undefined && hasData(adoption)) throw new Refusal('Usage', notHosted(name))
     const current = object?.state.current ?? null
     const phase = object?.state.phase
+    const first = adoptedVersion(core.log, name)
     const hosts = (record: { peer: string; objects: Readonly<Record<string, { version: number }>> }): boolean =>
       record.peer !== core.id && (record.objects[name]?.version ?? 0) > 0
     return {
@@ -371,8 +382,9 @@ export class AdoptionRequests {
       trial: this.#trials.get(name) ?? null,
       isHeld: returning.get(name)?.step === 'stopping',
       isConfined: sandbox.bwrap !== null,
-      isKnown: adoptedVersion(core.log, name) !== undefined,
-      isHttp: Object.hasOwn(adoptedVersion(core.log, name)?.upgrade.interface.methods ?? {}, HTTP_METHOD),
+      isKnown: first !== undefined,
+      mayBeApplication: first !== undefined && isApplication(decodeVersion(first.upgrade).kind),
+      isHttp: Object.hasOwn(first?.upgrade.interface.methods ?? {}, HTTP_METHOD),
       server: this.#serverView(name)
     }
   }

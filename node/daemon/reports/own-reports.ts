@@ -54,7 +54,11 @@ export function connectReports(below: Below): LostPeers {
   watchData(below)
   watchObjects(below)
   watchDisk(below)
-  annex.addFields(() => ({ architecture: process.arch, isUnconfined: below.sandbox.bwrap === null || undefined }))
+  annex.addFields(() => ({
+    architecture: process.arch,
+    node: process.versions.node.split('-')[0],
+    isUnconfined: below.sandbox.bwrap === null || undefined
+  }))
   annex.addFields(() => ({ mayBeOffMs: below.settings.followed.mayBeOffMs ?? undefined }))
   problems.add(() => below.stateGuard.problems())
   // Only systemd sets this variable. A peer on a developer's machine has no business reporting that machine's updates.

@@ -3,7 +3,8 @@ import { isAbsolute, join } from 'node:path'
 import type { TransformProgram } from '../../../src/upgrade/program.ts'
 import { findObstacle, findObstacleIn, isCreatable, type Lookup } from '../../os/program-lookup.ts'
 import { findNeededPrograms } from '../../os/shell-line.ts'
-import { programVariables, type WithVariables } from './host-variables.ts'
+import type { WithVariables } from './host-variables.ts'
+import { variablesWithNode } from './named-node.ts'
 import { PATH } from './process.ts'
 
 /**
@@ -13,7 +14,7 @@ import { PATH } from './process.ts'
 export function checkEarly(program: TransformProgram & WithVariables, bundle: string): void {
   const { command, files } = program
   const lookup: Lookup = {
-    path: programVariables(program)['PATH'] ?? PATH,
+    path: variablesWithNode(program, '.')['PATH'] ?? PATH,
     locate: (path) => (isAbsolute(path) ? [path] : []),
     mayAppear: isCreatable
   }

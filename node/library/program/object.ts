@@ -24,10 +24,10 @@ import type { ServiceAddress } from '../../http1/service-address.ts'
 import { HttpTunnels, type Step } from '../../http1/tunnel.ts'
 import { probePort } from '../../os/listening-ports.ts'
 import { checkEarly } from './early-check.ts'
-import { programVariables } from './host-variables.ts'
 import { type ProgramResponse, passRequest, reusedConnections, sendRequest } from './http-request.ts'
 import type { Installer } from './installation.ts'
 import { decodeBody, fromJson, toJson } from './json-values.ts'
+import { variablesWithNode } from './named-node.ts'
 import { OutgoingCalls } from './outgoing-calls.ts'
 import { endBy, hasOwnNetwork, type ProgramExit, ProgramProcess } from './process.ts'
 import type { ReusedConnections } from './reused-connections.ts'
@@ -275,7 +275,7 @@ class ProgramObject implements HostedObject {
   #environment(port: number | null): Record<string, string> {
     const { peer, group, version, directory } = this.#context
     return {
-      ...programVariables(this.#program),
+      ...variablesWithNode(this.#program, directory),
       UPSTART_STATE: directory,
       UPSTART_PEER: peer,
       UPSTART_GROUP: group ?? '',

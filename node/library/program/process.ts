@@ -17,8 +17,9 @@ import { untilIdle } from './idle.ts'
 import type { Installer } from './installation.ts'
 import { LastLine } from './last-line.ts'
 
+export const SYSTEM_PATH: readonly string[] = ['/usr/local/bin', '/usr/bin', '/bin']
 /** The PATH of every program, which is independent of the daemon's PATH. The directory of the running Node binary comes first. */
-export const PATH = [dirname(process.execPath), '/usr/local/bin', '/usr/bin', '/bin'].join(delimiter)
+export const PATH = [dirname(process.execPath), ...SYSTEM_PATH].join(delimiter)
 
 /** Returns the environment variables that every program receives. */
 export function basicEnvironment(home: string, temporary: string): Record<string, string> {

@@ -463,6 +463,7 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: VersionVector): P
     finish: { ...finish },
     lastBackupAt: backupAt === undefined ? null : new Date(backupAt * 1000).toISOString(),
     ...(architecture === undefined ? {} : { architecture }),
+    ...(annex.node === undefined ? {} : { nodeVersion: annex.node }),
     ...(rebootNeed === undefined ? {} : { rebootNeed }),
     ...(annex.forcedStops && { forcedStops: annex.forcedStops }),
     ...workersIn(annex),

@@ -200,6 +200,8 @@ export interface PeerStatus {
   boot?: string
   /** The CPU architecture of the peer's host, such as `x64`. Releases up to 0.4.0 omit this field. */
   architecture?: string
+  /** The version of the peer's Node.js, such as `26.10.0`. Releases up to 0.7.0 omit this field. */
+  nodeVersion?: string
   /** The results of the peer's last restarts. */
   restarts?: readonly RestartResult[]
   /** A number that increases whenever the peer starts. Peers of earlier releases omit this field. */

@@ -24,6 +24,7 @@ import { isEnding } from '../../os/processes.ts'
 import { sayBytes } from '../../os/text-layout.ts'
 import { DatabaseTracker } from '../../sqlite/database-tracker.ts'
 import { asPeer, copyOf, trialCopyOf, withdrawnCopyOf } from './adoption-directory.ts'
+import { clearAroundSources } from './application-sources.ts'
 import type { ClientHold } from './client-hold.ts'
 import { enterStep, type Journal, makeJournalDirectory, type Step } from './journal.ts'
 import { describeProbes, type Probe, probeAddresses } from './old-addresses.ts'
@@ -42,9 +43,24 @@ const PORT_MS = 5_000
 const WATCH_MS = 2_000
 const POLL_MS = 10
 
+const CORRECT_RELEASE = option(
+  'repair',
+  'if the release is at fault',
+  step('deploy a correction, and run this command again')
+)
+
 export type Plan = Pick<
   Journal,
-  'sources' | 'port' | 'addresses' | 'commands' | 'unit' | 'owner' | 'bytes' | 'untouchedSince'
+  | 'sources'
+  | 'port'
+  | 'addresses'
+  | 'commands'
+  | 'unit'
+  | 'owner'
+  | 'bytes'
+  | 'untouchedSince'
+  | 'isApplication'
+  | 'hasNoService'
 >
 
 /**
@@ -219,6 +235,7 @@ export class ServiceAdoption {
       if (changedBytes === 0 || trials === MAX_TRIALS) {
         const fix = [
           this.#offerLogs(),
+          ...(this.#init.plan.isApplication === true ? [CORRECT_RELEASE] : []),
           ...(isServer
             ? []
             : [option('repair', 'if the program needs the network to start', step('add --trial network'))])
@@ -355,7 +372,7 @@ export class ServiceAdoption {
       await this.#ask('release')
     }
     this.#enter('restarting')
-    say('restarting the service')
+    if (this.#init.plan.hasNoService !== true) say('restarting the service')
     const backAt = await this.restartService(isHeld)
     return this.#outcome(copied, backAt - begun)
   }
@@ -473,7 +490,9 @@ export class ServiceAdoption {
 
   /** Copies the service's data to the peer. Absolute symlinks into the data are redirected to its future location. */
   async #copyToPeer(): Promise<Mirrored> {
-    const moves = this.#init.plan.sources.map((one) => ({ from: one.path, to: placeIn(this.#place, one) }))
+    const { data, name, plan } = this.#init
+    if (plan.isApplication === true) asPeer(data, (at) => clearAroundSources(copyOf(at, name), plan.sources))
+    const moves = plan.sources.map((one) => ({ from: one.path, to: placeIn(this.#place, one) }))
     return await this.#copy(this.#pairsToPeer(), { moves })
   }
 
@@ -566,7 +585,7 @@ export class ServiceAdoption {
 
   async #stopService(): Promise<void> {
     const { plan, isServer, say } = this.#init
-    say('stopping the service')
+    if (plan.hasNoService !== true) say('stopping the service')
     // Ignore PID 1, which may hold the port for a systemd socket unit.
     if (isServer && plan.port !== null)
       this.#listeners = holdersOf(plan.port).flatMap(({ pid }) => (pid === 1 ? [] : pid))
@@ -638,10 +657,12 @@ export class ServiceAdoption {
   async #cancelAndFail(error: unknown): Promise<never> {
     const { say } = this.#init
     const cause = errorMessage(error)
-    say(`${cause}; restarting the service`)
+    const hasService = this.#init.plan.hasNoService !== true
+    if (hasService) say(`${cause}; restarting the service`)
     await this.cancel()
     const problem = error instanceof Refusal ? error.problem : cause
-    throw new Refusal('Usage', `${problem}; the service is running again with its data unchanged`, { cause: error })
+    const state = hasService ? 'the service is running again with its data unchanged' : 'the original data is unchanged'
+    throw new Refusal('Usage', `${problem}; ${state}`, { cause: error })
   }
 
   /**

@@ -38,6 +38,10 @@ export interface Journal {
   /** When the step began, in ISO 8601 format. */
   since: string
   sources: Source[]
+  /** Whether the adopted version is from a service file. Releases up to 0.7.0 omit this field. */
+  isApplication?: true
+  /** Whether `--stopped` was passed, so that the commands do nothing. */
+  hasNoService?: true
   /** The port of the service, or null if it has none. */
   port: number | null
   /** The addresses that the service listened on. Earlier releases did not record them. */
@@ -157,7 +161,7 @@ export function lockAdoption(data: string, name: string): DatabaseSync {
   } catch (cause) {
     if (!hasCode(cause, 'ENOENT')) throw accessRefusal(data, cause)
     throw new Refusal('Usage', `the peer of ${data} is not waiting for the data of ${name}`, {
-      fix: `start the peer with --adopt ${name}. The peer must not have any state for ${name} yet`
+      fix: `start the peer with --adopt ${name}, or run "upstart host set adopt+=${name}", before you deploy. If ${name} already runs on this host, see docs/tasks/application-import.md#other-situations`
     })
   }
   // Wait briefly, because the peer takes the lock for an instant to check whether a command is running.

@@ -16,12 +16,13 @@ import { asPeer, directoryOf, readJson, writeJson } from './adoption-directory.t
 /**
  * The core's adoption commands, plus the following:
  * - `look` only returns the current view.
+ * - `describe` adds the `data` of an application to the view.
  * - `check` fails if a listener of the class could not be opened after the service stops.
  * - `try` starts the class on the copy while the service is running. For a server, only its `check` hook runs.
  * - `listen` opens the listeners as soon as the service has stopped, and holds their requests.
  * - `vacate` closes the listeners that `stop` kept open, so that the service can start.
  */
-export type RequestedOrder = AdoptionOrder | 'look' | 'check' | 'try' | 'listen' | 'vacate'
+export type RequestedOrder = AdoptionOrder | 'look' | 'describe' | 'check' | 'try' | 'listen' | 'vacate'
 
 export interface Request {
   id: string
@@ -107,6 +108,10 @@ export interface View {
   isKnown?: boolean
   /** Whether the class serves HTTP, so that `check` can configure its listeners. Undefined for earlier releases. */
   isHttp?: boolean
+  /** Whether `describe` may find an application. Releases up to 0.7.0 omit this field, and do not know that request. */
+  mayBeApplication?: boolean
+  /** For `describe`, the entries of an application's `data`, once the peer has its code. A slash marks a directory. */
+  data?: readonly string[] | undefined
   /** Undefined if the class is not a server. */
   server?: ServerView | undefined
 }

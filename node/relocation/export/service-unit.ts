@@ -15,6 +15,7 @@ import {
   listInvalidVariables,
   parseVariables
 } from '../../library/program/host-variables.ts'
+import { type NamedNode, putNodeFirst } from '../../library/program/named-node.ts'
 import { PATH } from '../../library/program/process.ts'
 import { findProgram } from '../../os/processes.ts'
 import { leavesShell } from '../../os/shell-line.ts'
@@ -72,6 +73,7 @@ export function buildProgramUnit(init: UnitInit): ServiceUnit {
     command,
     environment,
     defaults: program.application?.variables ?? {},
+    node: program.application?.node,
     variables: listens === null ? { UPSTART_SOCKET: `/run/${unit}/http.sock` } : { PORT: String(listens) },
     ofUnit: requireMounts(program),
     ofService: [
@@ -101,6 +103,7 @@ function buildWorkerUnits(init: UnitInit, webUnit: string): NonNullable<ServiceU
         command,
         environment: program.environment,
         defaults: variables,
+        node: program.application?.node,
         variables: {},
         ofUnit: [`After=${webUnit}`, `PartOf=${webUnit}`, 'StartLimitIntervalSec=0', ...requireMounts(program)],
         ofService: [
@@ -168,6 +171,7 @@ interface UnitParts {
   worker?: string
   command: readonly string[]
   environment: ObjectProgram['environment']
+  node?: NamedNode | undefined
   /** The variables that the environment file overrides. */
   defaults?: Record<string, string>
   /** The variables that override the environment file. */
@@ -185,8 +189,10 @@ function formatUnit(
     ...{ UPSTART_STATE: state, UPSTART_PEER: peer, UPSTART_GROUP: group, UPSTART_VERSION: String(version) },
     ...parts.variables
   }
-  const variables = { PATH, HOME: directory, LANG: 'C.UTF-8', ...parts.defaults, ...fixed }
-  const { corrected, obstacles, path = variables.PATH } = compareReadings(environment, fixed)
+  const withNode = (some: Record<string, string>): Record<string, string> =>
+    'PATH' in some ? putNodeFirst(some, parts.node, directory) : some
+  const variables = withNode({ PATH, HOME: directory, LANG: 'C.UTF-8', ...parts.defaults, ...fixed })
+  const { corrected, obstacles, path = variables['PATH']! } = compareReadings(environment, fixed, withNode)
   // Add a suffix, because the plain name may belong to the unit of the adopted service, which is still disabled.
   const base = `${unitName(name)}-exported${worker === undefined ? '' : `-${worker}`}`
   const title = `${worker === undefined ? name : `The worker ${worker} of ${name}`}, version ${version}`
@@ -232,9 +238,13 @@ const CORRECTIONS =
  * @param fixed the variables that the peer sets
  * @returns the differing variables, with the values that the peer gave them, and PATH if the file sets it
  */
-function compareReadings(environment: ObjectProgram['environment'], fixed: Readonly<Record<string, string>>) {
+function compareReadings(
+  environment: ObjectProgram['environment'],
+  fixed: Readonly<Record<string, string>>,
+  withNode: (variables: Record<string, string>) => Record<string, string>
+) {
   try {
-    const ofPeer: Record<string, string> = { ...hostVariables(environment), ...fixed }
+    const ofPeer = withNode({ ...hostVariables(environment), ...fixed })
     const bytes = environment === undefined ? Buffer.alloc(0) : readFileSync(environment.file)
     const ofSystemd = { ...fixed, ...parseVariables(bytes.toString(), 'systemd') }
     return {
@@ -280,7 +290,7 @@ function listProgramNotes(
     ...Object.entries(program.application?.workers ?? {})
       .filter(([, worker]) => !runsWorker(labels, worker))
       .map(([worker, { label }]) => `the worker ${worker} has no unit, because this host lacks the label ${label}`),
-    ...nodeNotes(name, command)
+    ...(program.application?.node === undefined ? nodeNotes(name, command) : [])
   ].filter((note) => note !== false)
 }
 

@@ -363,6 +363,8 @@ export const reportFields = {
   boot: lenient(z.string().max(8)),
   /** The CPU architecture of the peer's host, such as `x64`. */
   architecture: lenient(z.string().regex(/^\w{1,12}$/)),
+  /** The version of the peer's Node.js, which an application gets unless it names another. */
+  node: lenient(z.string().regex(/^\d{1,3}\.\d{1,3}\.\d{1,3}$/)),
   /** Present if the peer runs code without a sandbox. */
   isUnconfined: lenient(z.literal(true)),
   recentTurns: lenient(z.array(recentTurnSchema).max(MAX_RECENT_TURNS)),

@@ -69,7 +69,26 @@ export const withoutCompanionSuffix = (path: string): string => path.replace(COM
 
 export const withoutTrailingSlash = (path: string): string => path.replace(/\/$/, '')
 
-/** Translates a pattern as in .gitignore. The result matches a path, and everything below that path. */
+/** Whether an entry of `data` has neither an extension nor a trailing slash. A service file takes such an entry for a directory. */
+export const isBareName = (entry: string): boolean => /(^|\/)[^/][^/.]*$/.test(entry)
+
+/** The forms of a pattern that mean something else in .gitignore. Released patterns must keep their meaning. */
+const UNLIKE_GIT: readonly [form: RegExp, meaning: string][] = [
+  [/\[/, 'brackets match only themselves. Use ? for any one character, or list each name'],
+  [/[^/]\*\*|\*\*[^/]/, '** matches slashes even inside a name. Use *, or put ** between slashes'],
+  [/ $/, 'its trailing space is a part of the name. Remove the space'],
+  [/^#/, 'it is not a comment. Remove it, or put **/ in front of it']
+]
+
+/** Says how a pattern of `scratch` is read and what to write instead, if git would read it differently. */
+export function findUnlikeGit(pattern: string): string | undefined {
+  const [, meaning] = UNLIKE_GIT.find(([form]) => form.test(pattern)) ?? []
+  if (meaning !== undefined || !pattern.endsWith('/')) return meaning
+  const isAnchored = withoutTrailingSlash(pattern).includes('/')
+  return `it also matches a file of that name. Remove the last slash, or write "${isAnchored ? '' : '**/'}${pattern}*" for directories only`
+}
+
+/** Translates a pattern of `scratch`. The result matches a path, and everything below that path. */
 function toExpression(pattern: string): string {
   const plain = withoutTrailingSlash(pattern).replace(/^\.\//, '/')
   const wildcards: Record<string, string> = { '**/': '(.*/)?', '**': '.*', '*': '[^/]*', '?': '[^/]' }

@@ -25,7 +25,7 @@ const dataPathSchema = z
 const scratchPatternSchema = z
   .string()
   .max(200)
-  .regex(/^(?!!|\.?\/?$|(.*\/)?\.\.(\/|$))[^\0]+$/, 'expected a pattern as in .gitignore, like "*.bak" or "/var/cache"')
+  .regex(/^(?!!|\.?\/?$|(.*\/)?\.\.(\/|$))[^\0]+$/, 'expected a pattern like "*.bak" or "/var/cache"')
 
 const TABLE_ADVICE = 'write only its name, such as objectcache, or a pattern such as "cache_*"'
 
@@ -141,6 +141,20 @@ const variableValueSchema = z
   .max(4000)
   .regex(/^[^\0]*$/)
 
+const NODE_FORM = 'write it as in { version: 22, path: /usr/bin/node }'
+const MAJOR_FORM = 'expected the major version alone; write a number such as 22'
+const NODE_PATH_FORM =
+  'expected the path of a program named "node", on the host or in the release; write it as in /usr/bin/node or vendor/bin/node'
+
+const nodeFields = {
+  version: z.int(MAJOR_FORM).min(1, MAJOR_FORM).max(999, MAJOR_FORM),
+  // The program is found through PATH, where a colon separates the directories.
+  path: z
+    .string(NODE_PATH_FORM)
+    .max(200)
+    .regex(/^\/?((?!\.\.\/|[~$])[^/:\0\n]+\/)+node$/, NODE_PATH_FORM)
+}
+
 interface KeyDeclaration {
   /** Validates the value. Its `describe` is the help that editors show for a service file, unless that file has a form of its own. */
   schema: z.ZodType
@@ -164,7 +178,7 @@ const APPLICATION_KEYS = {
    * parent directory is created.
    */
   data: { schema: z.array(dataPathSchema).max(MAX_PATHS) },
-  /** Patterns, as in .gitignore, for the files that a version may drop. They are added to `DEFAULT_SCRATCH`. */
+  /** Patterns with `*`, `?` and `**` for the files that a version may drop. They are added to `DEFAULT_SCRATCH`. */
   scratch: { schema: z.array(scratchPatternSchema).max(MAX_PATHS).default([]) },
   /** Environment variables for all commands of the program. The host's secrets take precedence. */
   variables: {
@@ -258,7 +272,18 @@ const APPLICATION_KEYS = {
    * Maps paths in the program's `directory` to directories of the host, like `{ uploads: '/mnt/uploads' }`. The peers never copy or
    * change those. Each host must allow them with `write:PATH`. It needs peers of release 0.7.0.
    */
-  volumes: { schema: volumesSchema.optional(), feature: { name: 'volumes', since: '0.7.0' } }
+  volumes: { schema: volumesSchema.optional(), feature: { name: 'volumes', since: '0.7.0' } },
+  /**
+   * The Node.js of all commands: its major version, and the path of its program on the host or in the program's `directory`. It
+   * needs peers of release 0.8.0. The default is the peer's own Node.js.
+   */
+  node: {
+    schema: z
+      .strictObject(nodeFields, `expected a major version and a path; ${NODE_FORM}`)
+      .optional()
+      .describe('The major `version` of Node.js for all commands, and its `path` on the hosts or in the release.'),
+    feature: { name: 'node', since: '0.8.0' }
+  }
 } as const satisfies Record<string, KeyDeclaration>
 
 type Declarations = typeof APPLICATION_KEYS

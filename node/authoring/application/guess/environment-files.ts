@@ -17,6 +17,10 @@ export function listValues(project: Project): string[] {
   return Object.values(Object.assign({}, ...files.toReversed()))
 }
 
+/** Lists the variables that production would get from these files. */
+export const listNames = (project: Project): string[] =>
+  FILES.flatMap((file) => Object.keys(parseEnv(project.read(file))))
+
 export function noteEnvironmentFiles(project: Project, { variables = {}, secrets }: Values): Findings {
   const provided = ['PORT', ...Object.keys(variables), ...(secrets?.names ?? [])]
   const notes = FILES.flatMap((file) => {

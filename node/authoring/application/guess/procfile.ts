@@ -1,7 +1,7 @@
 /** Reads a Procfile: `web` is the command, `release` is the migration, and the other processes are workers. */
 
 import { workerNameSchema } from '../../../../src/names.ts'
-import { type Findings, type Framework, guessed, noteIf, type Values } from './findings.ts'
+import { type Findings, type Framework, guessed, noteIf } from './findings.ts'
 import { doubtLine } from './procfile-doubts.ts'
 import type { Project } from './project.ts'
 import { renamePrograms, withPortVariable } from './shell-edits.ts'
@@ -31,9 +31,6 @@ export function readProcesses(project: Project): Map<string, string> {
 const ONE_OFF_TYPES: ReadonlySet<string> = new Set(['console', 'shell', 'rake', 'migrate', 'postdeploy'])
 /** The usual names of schedulers, each copy of which would enqueue the same jobs. */
 const CLOCK_TYPE = /clock|beat|cron|schedul/i
-
-/** These tools get their jobs from a broker. Without the network, most of them keep retrying instead of exiting. */
-const BROKER_CLIENT = /\b(celery|rq|rqworker|dramatiq|rundramatiq|arq|sidekiq|resque|shoryuken)\b/
 
 const isWorker = (type: string): boolean => !ONE_OFF_TYPES.has(type) && workerNameSchema.safeParse(type).success
 
@@ -67,12 +64,4 @@ export function fromProcfile(project: Project, framework: Framework, hasCommand:
     guesses: guessed('Procfile', { command, workers, migrate: lineOf('release') }),
     notes: others.flatMap(([type, line]) => noteProcess(type, line))
   }
-}
-
-export function checkBroker(project: Project, { workers = {}, needs }: Values): void {
-  const [client] = BROKER_CLIENT.exec(Object.values(workers).join('\n')) ?? []
-  if (client === undefined || needs !== undefined) return
-  project.noteUnsure(
-    `that ${client} can reach its broker. If that is a server, add "needs: { network: true }", put its URL in "secrets", and allow that on the hosts with "upstart host set allow+=network"`
-  )
 }

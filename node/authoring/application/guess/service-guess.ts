@@ -7,7 +7,7 @@ import { basename } from 'node:path'
 import { nameSchema } from '../../../../src/names.ts'
 import { applicationSchema } from '../../../../src/upgrade/application/application.ts'
 import { ApplicationPaths } from '../../../../src/upgrade/application/application-paths.ts'
-import { noteEnvironmentFiles } from './environment-files.ts'
+import { listNames, noteEnvironmentFiles } from './environment-files.ts'
 import { asDatabases, explainMissingData, searchData } from './file-search.ts'
 import {
   combine,
@@ -21,9 +21,11 @@ import {
   toValues,
   type Values
 } from './findings.ts'
+import { checkMissingNetwork } from './network-signs.ts'
 import { NodeProject } from './node.ts'
 import { NodePackage } from './node-package.ts'
-import { checkBroker, fromProcfile, readProcesses } from './procfile.ts'
+import { checkNodePins } from './node-pins.ts'
+import { fromProcfile, readProcesses } from './procfile.ts'
 import { Project } from './project.ts'
 import { findRequirements, forPythonHosts, readPython } from './python.ts'
 import { isRails, readRails } from './rails.ts'
@@ -126,6 +128,14 @@ function noteUnignored(project: Project, { include = [] }: Values): string[] {
   return noteIf(missing.length > 0, `add ${missing.join(' and ')} to .gitignore`)
 }
 
+/** Names what the service seems to need, and would not get with these values. */
+function listLacks(project: Project, values: Values): string[] {
+  const workers = Object.values(values.workers ?? {})
+  const secrets = { names: [...(values.secrets?.names ?? []), ...listNames(project)] }
+  const ofNetwork = values.needs === undefined ? checkMissingNetwork(project, { ...values, workers, secrets }) : []
+  return [...ofNetwork, ...checkNodePins(project, [process.versions.node])]
+}
+
 /** @param given the values from the command line, which take precedence */
 export function guessService(directory: string, given: Values): GuessedService {
   const project = new Project(directory)
@@ -180,13 +190,13 @@ export function guessService(directory: string, given: Values): GuessedService {
       '"revert" is only a comment, because a reverse migration drops what was written to new tables and columns'
     )
   ]
-  checkBroker(project, values)
+  const lacks = listLacks(project, values)
   const written = withStopSignals(project, guesses)
   return {
     text: formatServiceFile(written, revert),
     name: values.name,
     guesses: written.filter(({ source }) => source !== ''),
     missing: listMissing(guesses),
-    notes: [...new Set([...project.doubts, ...project.notes, ...notes])]
+    notes: [...new Set([...project.doubts, ...lacks, ...project.notes, ...notes])]
   }
 }

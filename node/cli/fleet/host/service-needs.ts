@@ -40,6 +40,7 @@ function readProgram(module: string): CommandNeeds {
   const { command, health, environment, application } = programIn(module)?.program ?? {}
   const workers = Object.values(application?.workers ?? {}).map((one) => one.command)
   const programs = listPrograms([command, health, application?.migrate, application?.migrateOnce, ...workers])
+  if (application?.node !== undefined) programs.push(application.node.path)
   return { programs, secrets: environment, path: application?.variables?.['PATH'] }
 }
 

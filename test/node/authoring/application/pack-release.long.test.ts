@@ -136,6 +136,11 @@ describe('the bundles of a large application', function () {
     const { files: strays, fix } = await findLastingStrays(attempt, moduleOf(3), { data: ['notes.db'], scratch: [] })
     assert.deepEqual(strays, [{ path: 'upload.png', bytes: 3 }])
     assert.match(fix!, /data: \[notes\.db, upload\.png\]/)
+    writeFileSync(join(filesOf(attempt, 'object'), 'htpasswd'), '')
+    const rules = { data: ['htpasswd/'], scratch: [] }
+    const mistaken = await findLastingStrays(attempt, moduleOf(3), rules, rules)
+    assert.deepEqual(mistaken.notDirectories, ['htpasswd'])
+    assert.match(mistaken.fix!, /data: \[\{ file: htpasswd \}, /)
   })
 
   it('U36: the rollback finds the previous files, in a rehearsal and as a version', async () => {

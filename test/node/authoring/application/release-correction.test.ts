@@ -97,6 +97,16 @@ describe('the correction of a release', () => {
     assert.equal(await correct([{}], [1], [2]), undefined)
   })
 
+  it('Z4: replaces a first release that awaits its adoption, or is refused if another service is in the way', async () => {
+    const awaiting = (later: Shipped[]): ReleaseHistory => {
+      const history = historyOf(later, [[0]])
+      Object.assign(history.fleet.status.peers[0]!.objects['Desk']!, { why: { kind: 'adoption', peers: [] } })
+      return history
+    }
+    assert.equal((await findCorrection(awaiting([])))?.replaced[0]?.hash, hashOf(1))
+    await assert.rejects(findCorrection(awaiting([{ name: 'Blog' }])), { name: 'StaleParent' })
+  })
+
   it('U34: replaces a failed or aborted version, and the versions that wait behind it', async () => {
     assert.deepEqual(await correct([{}], [1, 2]), { good: 1, replaced: [2], ways: ['h1'] })
     assert.deepEqual(await correct([{ aborted: true }, {}], [1]), { good: 1, replaced: [2, 3], ways: ['h1', 'h2'] })

@@ -79,6 +79,12 @@ describe('the plan of a release', function () {
     assert.deepEqual(await applicationOf(`${MINIMAL}overlap: false`), defaults)
   })
 
+  it('U30: a declared file and "network: false" reach the peers in the forms that every release knows', async () => {
+    const { definition } = await plan(`${MINIMAL}data: [./storage, { file: ./htpasswd }]\nneeds: { network: false }`)
+    assert.deepEqual(definition.classes[0]!.application!.data, ['storage/', 'htpasswd'])
+    assert.deepEqual(definition.classes[0]!.needs, (await plan(MINIMAL)).definition.classes[0]!.needs)
+  })
+
   it('U33: the contents have the hash that release 0.6.0 recorded, so an unchanged service is not deployed again', async () => {
     assert.equal(
       (await plan(MINIMAL)).record.contents,

@@ -96,7 +96,7 @@ describe('an application on a real peer', function () {
     await fetchText(peer.port, '/stray')
     const run = await fetchText(peer.port, '/run')
     await send('f', {})
-    assert.match((await peer.settle(SETTLE_MS))!, /stray\.txt.*"data: \[db, stray\.txt\]"/)
+    assert.match((await peer.settle(SETTLE_MS))!, /stray\.txt.*"data: \[\{ file: db \}, stray\.txt\]"/)
     assert.equal(await fetchText(peer.port, '/run'), run)
   })
 })

@@ -105,7 +105,7 @@ describe('an application from a service file', function () {
       const halted = site.upgrade(await site.version({ 'app/a': '2' }, { data, scratch: ['*.bak'] }), assert.fail)
       await assert.rejects(halted, {
         name: 'StrayFiles',
-        message: /written app\/notes\.db, .*"data: \[db, var\/media, app\/notes\.db, uploads\]"/
+        message: /written app\/notes\.db, .*"data: \[\{ file: db \}, var\/media, app\/notes\.db, uploads\]"/
       })
       await site.upgrade(await site.version({ 'app/a': '2' }, { data: ['app/notes.db', 'uploads/', 'x.bak'] }))
       assert.deepEqual(site.read(), { 'app/a': '2', 'uploads/.gitkeep': '', ...strays })
@@ -135,7 +135,7 @@ describe('an application from a service file', function () {
         live.exec('INSERT INTO t VALUES (1)')
       }
       const next = await site.version({ ...files, a: '2' }, { data: [] })
-      await assert.rejects(site.upgrade(next, write), { name: 'StrayFiles', message: /data: \[db\]/ })
+      await assert.rejects(site.upgrade(next, write), { name: 'StrayFiles', message: /data: \[\{ file: db \}\]/ })
     })
 
     for (const path of ['tmp/uploads/a.png', 'tmp/sessions.json', 'logs/workouts.json']) {
@@ -179,10 +179,12 @@ describe('an application from a service file', function () {
         ['db.sqlite3'],
         /portrait\.png.*"data: \[db\.sqlite3, uploads\]"/
       ],
+      ['a file without an extension', ['htpasswd'], ['storage/'], /"data: \[storage, \{ file: htpasswd \}\]"/],
+      ['a directory with an extension', ['a.d/x'], ['.key', 'b.d/'], /"data: \[\{ file: \.key \}, b\.d\/, a\.d\/\]"/],
       ['much data', ['uploads/a.png'], MANY, /uploads\/a\.png.*add uploads to "data"/],
       ['a long path', [`uploads/${LONG.repeat(5)}/a.png`], [], /\/a\.png, .*"data: \[uploads\]"/],
       ['many entries', ['1', '2', '3', '4', '5'].map((one) => `${LONG}${one}/a`), [], /ments1\/a, .*add \S+ments1 to/],
-      ['a long entry', [LONG.repeat(2)], [], new RegExp(`${LONG.repeat(2)}(]"| to "data")`)]
+      ['a long entry', [LONG.repeat(2)], [], new RegExp(`${LONG.repeat(2)} }(]"| to "data")`)]
     ]
     for (const [title, strays, listed, message] of WORDINGS) {
       it(`Y30: a rehearsal can publish the file and the fix uncut, with ${title}`, async () => {

@@ -58,6 +58,21 @@ describe('the units of an export', () => {
     assert.equal(readFileSync(join(directory, 'seen'), 'utf8'), 'secret a b\n')
   })
 
+  it("Y37: the units keep the named Node.js, even if the host's file sets PATH", async () => {
+    writeFileSync(join(dirname(write('own/README', '')), 'node'), '#!/bin/sh\necho "$1" > seen', { mode: 0o755 })
+    const workers = { jobs: { command: ['sh', '-c', 'node work'] } }
+    const application = { data: [], node: { version: 22, path: 'own/node' }, workers }
+    for (const variables of ['TOKEN=a\n', 'TOKEN=a\nPATH=/usr/bin:/bin\n']) {
+      const unit = exportWith(variables, { directory: './app', application, command: ['node', 'serve'] })
+      assert.equal(unit.program, join(directory, 'own/node'))
+      const jobs = unit.workers![0]!
+      if (jobs.variables !== undefined) write(jobs.variables.file, jobs.variables.text)
+      write('seen', '')
+      await once(await startUnit(write(jobs.file, jobs.text)), 'exit')
+      assert.equal(readFileSync(join(directory, 'seen'), 'utf8'), 'work\n')
+    }
+  })
+
   it("each worker of the host gets a unit with the service's variables", async () => {
     const workers = {
       jobs: { command: toCommandWords('echo "$TOKEN $PLAIN" > seen') },

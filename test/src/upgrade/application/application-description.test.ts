@@ -23,7 +23,7 @@ const PROGRAM = objectProgramSchema.parse({ command: ['./serve'], http: true, di
 const DEFAULTS = { data: [], scratch: [], variables: {}, strict: false }
 
 /** The keys of release 0.6.0. */
-const EARLIER_KEYS: Required<Omit<Application, 'scratchTables' | 'stopSignal' | 'volumes'>> = {
+const EARLIER_KEYS: Required<Omit<Application, 'scratchTables' | 'stopSignal' | 'volumes' | 'node'>> = {
   data: ['db.sqlite3'],
   scratch: ['*.bak'],
   variables: { MODE: 'live' },
@@ -45,7 +45,8 @@ const EVERY_KEY: Required<Application> = {
   ...EARLIER_KEYS,
   scratchTables: ['cache_*'],
   stopSignal: 'SIGINT',
-  volumes: { files: '/mnt/files' }
+  volumes: { files: '/mnt/files' },
+  node: { version: 22, path: '/usr/bin/node' }
 }
 const WITH_EARLIER_KEYS: ApplicationProgram = { ...PROGRAM, application: EARLIER_KEYS }
 const WITH_EVERY_KEY: ApplicationProgram = { ...PROGRAM, application: EVERY_KEY }

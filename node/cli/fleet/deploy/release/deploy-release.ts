@@ -3,6 +3,7 @@
 import { combinedCondition, conditionsOf } from '../../../../../src/schedule/schedule.ts'
 import { refuseRemovedName } from '../../../../../src/statements/statement.ts'
 import { type FleetUpgrades, ReleaseHistory } from '../../../../authoring/application/release-history.ts'
+import { chooseHosts } from '../../../../authoring/application/release-hosts.ts'
 import { planRelease, type Release, type ReleaseOptions } from '../../../../authoring/application/release-plan.ts'
 import type { ServiceFile } from '../../../../authoring/application/service-file.ts'
 import { buildApplicationRuntime } from '../../../../authoring/pack/modules/build.ts'
@@ -19,6 +20,7 @@ import { type DeployOptions, listRepeatedFlags } from '../deploy-delivery.ts'
 import { checkHostNeeds } from './deploy-needs.ts'
 import { refuseRemovedData } from './deploy-removed-entries.ts'
 import { askForStrays, refuseStrays, refuseStraysBeforeBuild } from './deploy-strays.ts'
+import { listWarnings, listWarningsAfterBuild } from './deploy-warnings.ts'
 import { FleetReader } from './fleet-reader.ts'
 import { rebuildLost } from './rebuilt-release.ts'
 import { ReleaseDelivery } from './release-delivery.ts'
@@ -36,9 +38,11 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
   refuseRemoved(service, fleet)
   const options = await readReleaseOptions(steps, service, fleet)
   await checkHostNeeds(steps, service, fleet, output)
+  const history = new ReleaseHistory(fleet, service.settings.name)
+  const hosts = chooseHosts(service, fleet.status.peers, history.object, options.defaultPeer)
+  for (const warning of listWarnings(service, hosts)) output.warn(warning)
 
   // Without a build, the hosts search while this machine reads and packs its files.
-  const history = new ReleaseHistory(fleet, service.settings.name)
   const strays = background.add('the search for stray files', askForStrays(steps, service, history, output))
   if (service.settings.build !== undefined) {
     await refuseStraysBeforeBuild(await strays.join(), service, history)
@@ -54,6 +58,7 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
     if (release.isUnchanged) return output.finish(await delivery.awaitUnchanged())
 
     if (steps.options.hostCheck !== false) release.notes.push(...(await refuseRemovedData(release)))
+    for (const warning of await listWarningsAfterBuild(release)) output.warn(warning)
     const packed = await delivery.pack(scratch)
     refuseStrays(await strays.join(), release)
     if (steps.options.dryRun === true) return output.finish(await delivery.forecast(packed, scratch))

@@ -8,11 +8,13 @@ import { join } from 'node:path'
 import { Refusal, toRefusal } from '../../../../../src/errors.ts'
 import { formatSome } from '../../../../../src/format.ts'
 import { option, step } from '../../../../../src/remedy.ts'
+import { isBareName } from '../../../../../src/upgrade/application/application-paths.ts'
 import { describeHidden } from '../../../../../src/upgrade/application/volumes.ts'
 import { Checkout } from '../../../../authoring/application/git.ts'
 import type { ReleaseHistory } from '../../../../authoring/application/release-history.ts'
+import { isAtLeast } from '../../../../authoring/application/release-hosts.ts'
 import type { Release } from '../../../../authoring/application/release-plan.ts'
-import { listScratch, type ServiceFile } from '../../../../authoring/application/service-file.ts'
+import { listScratch, markDirectories, type ServiceFile } from '../../../../authoring/application/service-file.ts'
 import { within } from '../../../../host-protocol/deadlines.ts'
 import type { StrayFiles } from '../../../../host-protocol/stray-files.ts'
 import { statusOf } from '../../../../library/program/installation-record.ts'
@@ -35,15 +37,17 @@ const CONTACT_MS = 5_000
 /** Returns the responses of the hosts that have stray files. No host has any before the first release. */
 export async function askForStrays(
   { connect, options }: Steps<DeployOptions>,
-  { settings }: ServiceFile,
+  service: ServiceFile,
   { fleet: { status }, object, newest }: ReleaseHistory,
-  output: Pick<ReleaseOutput, 'begin' | 'detail'>
+  output: Pick<ReleaseOutput, 'begin' | 'detail' | 'warn'>
 ): Promise<HostStrays[]> {
   if (options.hostCheck === false || newest === undefined) return []
   output.begin('asking the hosts for stray files')
   const root = await readRoot(options.root)
-  const rules = { data: settings.data, scratch: listScratch(settings) }
+  const { settings } = service
+  const rules = { data: markDirectories(service), scratch: listScratch(settings) }
   const hosts = status.peers.filter((one) => !one.missed && !isGone(one) && (one.objects[object]?.version ?? 0) > 0)
+  const notDirectories = new Set<string>()
   const ask = async (host: PeerStatus): Promise<HostStrays[]> => {
     // The address that has worked may be the only way to that peer.
     const given = options.peer?.filter((address) => address.endsWith(`/p2p/${host.peer}`)) ?? []
@@ -56,14 +60,21 @@ export async function askForStrays(
         return await connection.strayFiles?.(object, rules)
       }
     ).catch(toRefusal)
-    if (strays instanceof Refusal) output.detail(`${nameOf(host)} was not searched for stray files: ${strays.problem}`)
-    else if (strays?.problem !== undefined) {
-      const paths = strays.files.map(({ path }) => path)
-      return [{ ...strays, ...describeHidden(paths, settings.volumes), host: nameOf(host) }]
+    if (strays instanceof Refusal) {
+      output.detail(`${nameOf(host)} was not searched for stray files: ${strays.problem}`)
+      return []
     }
-    return []
+    for (const path of strays?.notDirectories ?? []) notDirectories.add(path)
+    if (strays?.problem === undefined) return []
+    const paths = strays.files.map(({ path }) => path)
+    const lacksForm = !isAtLeast(host, '0.8.0') && [...paths, ...rules.data].some(isBareName)
+    const fix = lacksForm ? `${strays.fix}. In "data", write a file without an extension as { file: PATH }` : strays.fix
+    return [{ ...strays, fix, ...describeHidden(paths, settings.volumes), host: nameOf(host) }]
   }
-  return (await Promise.all(hosts.slice(0, MAX_HOSTS).map(ask))).flat()
+  const found = await Promise.all(hosts.slice(0, MAX_HOSTS).map(ask))
+  for (const path of notDirectories)
+    output.warn(`a new host would create the file ${path} as a directory. Write it as { file: ${path} } in "data"`)
+  return found.flat()
 }
 
 /** A release that ships a file exactly as the service has written it loses nothing. @throws Refusal StrayFiles */

@@ -15,8 +15,8 @@ import { DeployReport } from '../deploy-report.ts'
 import { adviseOnNewClients, hostKindOf } from '../missing-listeners.ts'
 
 /**
- * The output of a release until its version is defined, which covers the checks of the hosts and the build. It remembers the warning
- * about unchecked hosts, so that the JSON has that warning whichever way the command finishes.
+ * The output of a release until its version is defined, which covers the checks of the hosts and the build. It remembers its
+ * warnings, so that the JSON has them whichever way the command finishes.
  */
 export class ReleaseOutput implements BuildOutput {
   readonly #steps: Steps<DeployOptions>

@@ -69,8 +69,8 @@ describe('the lines of a Procfile that cannot start as they are', () => {
 
   it('a worker with a broker is named, unless the service has the network', () => {
     const line = 'gunicorn a\nworker: celery -A a worker'
-    assert.match(guessWeb(line).notes, /^I am not sure that celery can reach its broker/)
-    assert.doesNotMatch(guessWeb(line, { 'alembic.ini': 'sqlalchemy.url = postgresql://db' }).notes, UNSURE)
+    assert.match(guessWeb(line).notes, /^the service has no network, although a worker runs celery/)
+    assert.doesNotMatch(guessWeb(line, { 'alembic.ini': 'sqlalchemy.url = postgresql://db' }).notes, /has no network/)
   })
 })
 

@@ -50,12 +50,13 @@ describe('the early check for stray files', () => {
 
   it('C68: a host that cannot be asked holds nobody back', async () => {
     const asked: unknown[] = []
+    const warnings: string[] = []
     const connect = async (_: unknown, [address]: string[]) => {
       if (address!.includes('malformed')) throw new Refusal('Usage', 'not an address')
       const strayFiles = async (...request: unknown[]) => {
         if (address!.includes('earlier')) throw new Refusal('Malformed', 'unknown request')
         asked.push(request)
-        return { ...FINDING, files: [] }
+        return { ...FINDING, files: [{ path: 'htpasswd', bytes: 1 }], notDirectories: ['db'] }
       }
       return { status: async () => ({}), strayFiles, close: async () => undefined }
     }
@@ -69,14 +70,16 @@ describe('the early check for stray files', () => {
     } as never
     const found = await askForStrays(
       steps,
-      { settings } as never,
+      { directory: app.directory, settings } as never,
       { fleet: { status: { peers } }, object: 'Desk', newest: {} } as never,
-      { begin: () => undefined, detail: () => undefined }
+      { begin: () => undefined, detail: () => undefined, warn: (text) => void warnings.push(text) }
     )
     assert.deepEqual(
       found.map(({ host }) => host.split(' ')[0]),
       ['web-1']
     )
-    assert.deepEqual(asked, [['Desk', { data: ['db'], scratch: ['*.bak', '/cache'] }]])
+    assert.match(warnings.join(), /\{ file: db \}/)
+    assert.match(found[0]!.fix!, /\{ file: PATH \}/, 'the advice of an earlier peer is completed')
+    assert.deepEqual(asked, [['Desk', { data: ['db/'], scratch: ['*.bak', '/cache'] }]])
   })
 })
