@@ -197,11 +197,13 @@ async function waitUntilInstallable(data: string, name: string, eachHost: boolea
 
 function planText(
   name: string,
-  { sources, port, commands }: Plan,
+  { sources, port, commands, hasNoService }: Plan,
   notes: readonly string[],
   { trial, hold }: AdoptOptions,
   isServer: boolean
 ): string {
+  const copy = `copy ${sources.map(({ path }) => path).join(', ')}`
+  if (hasNoService === true) return [`1. ${copy}`, `2. start ${name} on the copy`, ...noteLines(notes)].join('\n')
   const { stop, disable, enable, start } = commands
   const [tried, ...last] = isServer
     ? [
@@ -215,7 +217,7 @@ function planText(
         `copy what has changed, start ${name} on it, and serve requests once it is healthy`
       ]
   const steps = [
-    `copy ${sources.map(({ path }) => path).join(', ')} while the service runs`,
+    `${copy} while the service runs`,
     ...(trial === 'none' ? [] : [tried]),
     `run: ${disable}`,
     ...(hold === undefined ? [] : [`make clients wait, and let the service drain for ${formatDuration(hold)}`]),
