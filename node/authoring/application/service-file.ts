@@ -235,6 +235,7 @@ const orderedKeys = {
     })
     .describe('Whether one host, each host, or each host with a `label` runs the service. Each host has its own data.'),
   build: line('npm ci').optional().describe('A shell line that `deploy` runs on the deploying machine first.'),
+  node: application.node,
   include: list(innerPath(COPY_INSIDE)).describe(
     'Paths or glob patterns to ship although git ignores them, such as the output of `build`.'
   ),
