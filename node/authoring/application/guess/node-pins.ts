@@ -1,6 +1,6 @@
 /** Compares the Node.js that a project asks for with the one that will run it. */
 // @ts-expect-error The package has no type declarations.
-import semver from 'semver'
+import { intersects, validRange } from 'semver'
 import { z } from 'zod'
 import type { Project } from './project.ts'
 
@@ -26,7 +26,7 @@ function listPins(project: Project): Pin[] {
   const range = enginesSchema.safeParse(project.readJson('package.json')).data?.engines.node
   const ofPackage = range === undefined ? [] : [{ source: '"engines" in package.json', range }]
   const pins = [...ofPackage, ...PIN_FILES.flatMap((file) => readPinFile(project, file))]
-  return pins.filter((pin) => semver.validRange(pin.range) !== null)
+  return pins.filter((pin) => validRange(pin.range) !== null)
 }
 
 /**
@@ -36,10 +36,10 @@ function listPins(project: Project): Pin[] {
 export function checkNodePins(project: Project, versions: readonly string[]): string[] {
   const pins = listPins(project)
   for (const version of versions) {
-    const excluding = pins.filter(({ range }) => !semver.intersects(range, version))
+    const excluding = pins.filter(({ range }) => !intersects(range, version))
     if (excluding.length === 0) continue
     const wishes = excluding.map(({ source, range }) => `${source} asks for ${range}`).join(', and ')
-    const isAllowed = (one: number): boolean => pins.every(({ range }) => semver.intersects(range, String(one)))
+    const isAllowed = (one: number): boolean => pins.every(({ range }) => intersects(range, String(one)))
     const major = [...LTS_LETTERS].map(toMajor).findLast(isAllowed) ?? 'MAJOR'
     return [
       `the service gets Node.js ${version}, but ${wishes}. Choose another with a line like "node: { version: ${major}, path: /usr/local/node-${major}/bin/node }" (docs/reference/service-file.md#nodejs)`
