@@ -5,7 +5,9 @@ import { FakeFleet } from '../../cli/fake-fleet.ts'
 function adviseWithBroken(value: string): string {
   const { status } = new FakeFleet()
   Object.assign(status.peers[1]!, { missed: true, connected: false })
-  status.problems = [{ source: 'peer.yaml', value, grade: 'bad', cause: 'it is missing', fix: 'check the VPN' }]
+  status.problems = [
+    { source: 'peer.yaml', value, grade: 'bad', since: status.at, cause: 'it is missing', fix: 'check the VPN' }
+  ]
   return assess(status, []).fleetProblems.find(({ kind }) => kind === 'unreachable')!.fix
 }
 
