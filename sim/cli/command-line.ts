@@ -200,6 +200,7 @@ function createProgram(args: readonly string[], streams: Streams, ended: (failed
     .option('--idle <minutes>', 'keep simulating for this many minutes after the fleet has converged', whole)
     .option('--faults', 'generate a random scenario with faults from the seed', false)
     .helpCommand('help [command]', 'show this help, or the help for a command')
+    .addHelpText('after', '\nAll fields and measures are listed in docs/reference/scenario.md.')
     .exitOverride()
     .configureOutput({ writeOut: (text) => streams.out(text), writeErr: () => undefined })
   addResultOptions(program)

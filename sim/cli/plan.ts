@@ -6,6 +6,8 @@ import { DEFAULT_LIMITS } from '../../src/overlay/protocol/peer-defaults.ts'
 import { unknownPeers } from '../../src/schedule/limits-of-schedules.ts'
 import { PEER_LABEL } from '../../src/schedule/peer-label.ts'
 import { combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
+import { MIN_PIECE_BYTES } from '../../src/upgrade/manifest.ts'
+import { formatBytes } from '../format.ts'
 import { peerName, realVersion } from '../names.ts'
 import { type Estimate, estimateRun } from '../runs/estimate.ts'
 import type { Task, Variant } from '../runs/outcome.ts'
@@ -233,19 +235,28 @@ function windowNotes({ timezones: { zones, otherwise }, inventory, actions }: Sc
 
 /** Warns about settings with which an experiment would not measure what it seems to measure. */
 function experimentNotes(
-  { enclosed: { outages, inventory } }: Loaded,
+  { document, enclosed: { outages, inventory } }: Loaded,
   { limits, topology, start, peers, faults }: Scenario
 ): string[] {
   const notes: string[] = []
   const { degree, degreeMax } = { ...DEFAULT_LIMITS, ...limits }
-  if (degree > degreeMax) notes.push(`peers refuse more than ${degreeMax} neighbours; raise limits.degreeMax too`)
+  if (degree > degreeMax)
+    notes.push(`peers seek ${degree} neighbours, but refuse more than ${degreeMax}; raise limits.degreeMax too`)
   if (topology === 'scale-free' && start === 'formed')
     notes.push('"scale-free" shapes only how peers join, but this fleet starts formed; add "start: 1s"')
+  for (const { bundle = MIN_PIECE_BYTES } of document.upgrades) {
+    const simulated = Math.ceil(bundle / MIN_PIECE_BYTES) * MIN_PIECE_BYTES
+    if (simulated > bundle * 1.1)
+      notes.push(
+        `a bundle of ${formatBytes(bundle)} is simulated as ${formatBytes(simulated)}; use a multiple of 256KiB`
+      )
+  }
   if (outages === undefined) return notes
   const isNumbered = inventory === undefined && [...outages.keys()].every((host) => /^\d+$/.test(host))
   if (isNumbered && !arePeerNumbers([...outages.keys()], peers))
     notes.push(`the trace's hosts are assigned to random peers, because peers are numbered 0 to ${peers - 1}`)
-  if (outages.size > peers) notes.push(`only ${peers} of the trace's ${outages.size} hosts are simulated; see "peers"`)
+  if (outages.size > peers)
+    notes.push(`only ${peers} of the trace's ${outages.size} hosts are simulated, and every peer follows one of them`)
   if (!faults.some((fault) => 'isTraced' in fault))
     notes.push('no outage of the trace falls into the run; check "startsAt" and "outages.until"')
   return notes

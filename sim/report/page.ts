@@ -24,7 +24,7 @@ code { white-space: nowrap; } .said code { display: block; white-space: pre-wrap
 .said { max-width: none; } summary { color: #666; cursor: pointer; } .wide { overflow-x: auto; }
 @media (max-width: 600px) { body { padding: 12px 8px; } figure { padding: 4px; } ul { padding-left: 20px; } }
 table { border-collapse: collapse; background: #fff; font-variant-numeric: tabular-nums; }
-td + td { white-space: pre; } th, td { border: 1px solid #ddd; padding: 3px 10px; text-align: right; } th:first-child, td:first-child { text-align: left; }
+th { overflow-wrap: anywhere; } td + td { white-space: pre; } th, td { border: 1px solid #ddd; padding: 3px 10px; text-align: right; } th:first-child, td:first-child { text-align: left; }
 .bad { color: #a40000; font-weight: 600; } pre { background: #fff; border: 1px solid #ddd; padding: 8px; overflow: auto; max-height: 10em; font-size: 12px; }
 `
 
@@ -36,7 +36,7 @@ const cellsOf = (cells: readonly string[], tag = 'td'): string =>
   cells.map((one) => `<${tag}>${escapeXml(one)}</${tag}>`).join('')
 
 /** Renders the table of the first section of measures, and the table of the other sections. Each variant has a column. */
-function renderTables(runs: readonly Run[]): { summary: string; details: string } {
+function renderTables(runs: readonly Run[], chosen: readonly string[]): { summary: string; details: string } {
   const outcomes = runs.map(({ outcome }) => outcome)
   const summaries = summarize(outcomes)
   const variants = summaries.map((one) => formatVariant(one.variant))
@@ -46,6 +46,7 @@ function renderTables(runs: readonly Run[]): { summary: string; details: string 
   const table = (rows: readonly string[]): string => `<div class="wide"><table>${rows.join('\n')}</table></div>`
   const ends = summaries.map(({ result }) => result)
   const [first, ...others] = tabulate(summaries)
+  first!.rows.push(...others.flatMap(({ rows }) => rows.filter(({ measure }) => chosen.includes(measure))))
   return {
     summary: table([head(''), `<tr>${cellsOf(['Result', ...ends])}</tr>`, ...first!.rows.map(row)]),
     details: table(others.flatMap(({ title, rows }) => [head(title), ...rows.map(row)]))
@@ -122,7 +123,7 @@ export function renderReport(
     const told = `${renderList(formatFindings(run.outcome).filter(isOwn))}<details><summary>The figures of this run in detail</summary>${figures}</details>`
     return `<h2>${escapeXml(titleOf(run))}</h2><p class="dim">${escapeXml(said)}</p>${brief}${told}`
   })
-  const { summary, details } = renderTables(runs)
+  const { summary, details } = renderTables(runs, chosen)
   const spread = runs.length > single.length ? ` ${SPREAD_NOTE}` : ''
   const body = `<h1>${escapeXml(title)}</h1>
 <p>${escapeXml(description)}</p>

@@ -8,7 +8,7 @@ import { sum } from '../numbers.ts'
 import { countDown } from '../runs/earlier-releases.ts'
 import type { Curves, Run } from '../runs/outcome.ts'
 import { countByName } from '../runs/reason-names.ts'
-import { formatVariant, spreadOf } from '../runs/statistics.ts'
+import { formatVariant, shortenVariant, spreadOf } from '../runs/statistics.ts'
 import { numberOf } from '../runs/version-numbers.ts'
 import type { Axis, Line, Plot, XY } from './svg-plot.ts'
 import { describeSample } from './sweep-plots.ts'
@@ -42,6 +42,9 @@ export function buildPlots(run: Run): Plot[] {
   const { curves } = run
   const { points } = curves
   if (points.length < 2) return []
+  const { variant, seed } = run.outcome
+  const which = Object.keys(variant).length === 0 ? '' : ` of ${formatVariant(variant)}`
+  const notes = [`Seed ${seed}${which}. The last injection is at ${time(Math.max(0, curves.acceptedAtMs))}.`]
   return [
     spread(run),
     versions(run),
@@ -52,7 +55,9 @@ export function buildPlots(run: Run): Plot[] {
     load(points),
     traffic(points),
     perPeer(curves)
-  ].filter((plot) => plot.lines.some((one) => one.points.length > 0))
+  ]
+    .filter((plot) => plot.lines.some((one) => one.points.length > 0))
+    .map((plot) => ({ ...plot, notes }))
 }
 
 /** The time axis is logarithmic, because gossip takes milliseconds while schedules take hours. */
@@ -257,7 +262,8 @@ function traffic(points: readonly Point[]): Plot {
   return {
     name: 'traffic',
     title: 'Fleet traffic',
-    caption: 'The total number of bytes per second that the peers sent.',
+    caption:
+      'The bytes per second that all peers handed to their links between two samples. Links queue them, so a peak can exceed the bandwidth.',
     x: simulated,
     y: { label: 'per second', format: formatBytes },
     lines: [overIntervals('sent', intervals, perSecond)],
@@ -306,7 +312,7 @@ function downSinceInjection(name: string, { points, acceptedAtMs }: Curves): Lin
 /** Returns plots that compare the progress of several runs, or an empty array if there is only one. */
 export function comparisons(runs: readonly Run[]): Plot[] {
   if (runs.length < 2 || runs.some(({ curves }) => curves.points.length < 2)) return []
-  const variants = [...Map.groupBy(runs, ({ outcome }) => formatVariant(outcome.variant))]
+  const variants = [...Map.groupBy(runs, ({ outcome }) => formatVariant(shortenVariant(outcome.variant)))]
   const outcomes = runs.map(({ outcome }) => outcome)
   const notes = describeSample(outcomes, 'Line: the median run. Band: lowest to highest of all runs.')
   if (variants.length > MOST_LINES) notes.push(`Only the first ${MOST_LINES} of ${variants.length} variants are drawn.`)

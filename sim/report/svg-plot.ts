@@ -36,7 +36,7 @@ const COLOURS = [
 /** Markers tell the lines apart in print without colours. */
 const MARKERS = [symbolCircle, symbolSquare, symbolTriangle, symbolDiamond]
 /** The distance in pixels between the markers of different lines at the same value, whose bars would otherwise hide each other. */
-const DODGE = 9
+const DODGE = 14
 
 export type XY = readonly [x: number, y: number]
 
@@ -208,7 +208,7 @@ function drawSamples({ lines, x: axis }: Plot, index: number, toX: Scale, toY: S
     const heights = samples[at]!.map((value) => Number(toY(value).toFixed(1)))
     if (heights.length === 1) return marker(index, x, y)
     const bar = `<path d="M${(x - 4).toFixed(1)},${Math.min(...heights)}h8h-4V${Math.max(...heights)}h-4h8" fill="none" stroke="${colour}"/>`
-    const dots = [...new Set(heights)].map((one) => `<circle cx="${x.toFixed(1)}" cy="${one}" r="2"/>`)
+    const dots = [...new Set(heights)].map((one) => `<circle cx="${(x + 7).toFixed(1)}" cy="${one}" r="1.7"/>`)
     return `${bar}<g fill="${colour}" fill-opacity="0.5">${dots.join('')}</g>${marker(index, x, y)}`
   })
   const joined = `<path d="${line().digits(1)(placed)}" fill="none" stroke="${colour}" stroke-width="1.5"/>`

@@ -7,9 +7,10 @@ import { duration, rate, size, weight } from '../scenario-file/quantities.ts'
 import type { Axis, Line, Plot } from './svg-plot.ts'
 
 /** Swept values that span this factor get a logarithmic axis. */
-const LOGARITHMIC_SPAN = 30
+const LOGARITHMIC_SPAN = 10
 /** The letters that fit along the axis. Longer names get numbers, which a note explains. */
 const AXIS_LETTERS = 75
+const MAX_WARNINGS = 3
 const TIME_UNITS = { days: 86_400_000, hours: 3_600_000, minutes: 60_000, seconds: 1000, milliseconds: 1 }
 const BYTE_UNITS = { GB: 1e9, MB: 1e6, kB: 1e3, bytes: 1 }
 /** The usual fields whose names would not tell a reader what an axis shows. */
@@ -17,6 +18,7 @@ const FIELD_NAMES: Readonly<Record<string, string>> = {
   'limits.degree': 'neighbours per peer',
   'churn.stay': 'mean time between the outages of a peer',
   'churn.away': 'mean length of an outage',
+  'upgrades.last.bundle': 'size of the bundle',
   'network.delay': 'one-way delay',
   'network.loss': 'share of lost messages'
 }
@@ -32,7 +34,16 @@ export function describeSample(outcomes: readonly Outcome[], marks: string): str
   const sample = `${formatRange(peers, 'simulated peer')}, ${formatRange(seeds, 'seed')}.`
   const partial = outcomes.filter((one) => one.upgraded.peers < one.peers)
   const caveat = `Not all peers upgraded in ${formatCount(partial.length, 'run')} (${describeEnds(partial)}). Times cover the peers that got that far.`
-  return [outcomes.length > seeds.length ? `${sample} ${marks}` : sample, ...(partial.length > 0 ? [caveat] : [])]
+  const lost = outcomes.filter(({ lostSource }) => lostSource).length
+  const warnings = [...new Set(outcomes.flatMap((one) => one.warnings ?? []))].slice(0, MAX_WARNINGS)
+  return [
+    outcomes.length > seeds.length ? `${sample} ${marks}` : sample,
+    ...(partial.length > 0 ? [caveat] : []),
+    ...(lost > 0
+      ? [`In ${formatCount(lost, 'run')}, the injecting peer went down before half of the peers had the bundle.`]
+      : []),
+    ...warnings.map((one) => `Warning: ${one.split(/[;:] /)[0]}.`)
+  ]
 }
 
 /** Parses values that are all numbers, durations, sizes or rates. */
@@ -91,7 +102,11 @@ export function sweepPlot(outcomes: readonly Outcome[], measure: string): Plot |
     name: `swept-${measure}`,
     title: nameMeasure(measure).name,
     caption: `The column ${measure} of runs.csv, for each value of ${key}.`,
-    notes: [...numbered, ...describeSample(outcomes, 'Marker: median. Bar: lowest to highest. Dots: single runs.')],
+    notes: [
+      ...numbered,
+      ...describeSample(outcomes, 'Marker: median. Bar: lowest to highest. Dots: single runs.'),
+      ...(lines.length > 1 ? ['The series are shifted sideways so that they do not hide each other.'] : [])
+    ],
     x: {
       label: log ? `${label}, logarithmic` : label,
       log,

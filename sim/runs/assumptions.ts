@@ -1,11 +1,14 @@
 /** States what a run has assumed, where its figures would be misread without that. */
 
+import { formatCount } from '../../src/format.ts'
 import { namesPeers } from '../../src/schedule/selected-peers.ts'
 import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import { formatBandwidth, formatElapsed } from '../format.ts'
 import { realVersion } from '../names.ts'
 import { listServiceHosts } from '../network/service-hosts.ts'
 import { isRehearsed, isUpgrade, type Scenario } from '../scenario.ts'
+import type { Enclosed } from '../scenario-file/attachments.ts'
+import type { Document } from '../scenario-file/schema.ts'
 
 /** Who makes the calls, and which other peers they try if the called one is down. */
 export interface Callers {
@@ -39,6 +42,8 @@ export function listAssumptions(scenario: Scenario): string[] {
   const { perSecond, deadlineMs } = scenario.calls
   const waiting = `a call waits for up to ${formatElapsed(deadlineMs)}, so a shorter outage fails none (calls.deadline)`
   const found = perSecond > 0 ? [describeCalledVersion(scenario), waiting] : []
+  if (scenario.faults.some(({ what }) => what === 'crash'))
+    found.push('the times of a peer include its outages, which can dominate the high percentiles')
   const hosts = listServiceHosts(scenario)
   if (hosts !== undefined) found.push(`the service runs on ${hosts.length} of the peers, as its schedule says`)
   return [
@@ -50,13 +55,27 @@ export function listAssumptions(scenario: Scenario): string[] {
   ]
 }
 
+/** Confirms what was read from the CSV files. */
+export function listMeasuredInputs({ topology, outages }: Document, enclosed: Enclosed): string[] {
+  const found: string[] = []
+  const matrix = typeof topology === 'object' && topology.kind === 'regions' ? topology.roundTrips : undefined
+  if (matrix !== undefined) found.push(`the delays are half of the round trips in ${matrix}`)
+  if (outages === undefined) return found
+  const hosts = [...(enclosed.outages?.values() ?? [])]
+  const counts = `${formatCount(hosts.flat().length, 'outage')} of ${formatCount(hosts.length, 'host')}`
+  return [
+    ...found,
+    `peers follow ${outages.file}, which has ${counts}; a run lasts until they are over (outages.until)`
+  ]
+}
+
 const formatRange = (range: readonly number[]): string => [...new Set(range.map(formatElapsed))].join(' to ')
 
 function describeDelay({ places, network }: Scenario): string {
   const delaysMs = (places?.delaysMs ?? [[network.delayMs]]).flatMap((row) => [Math.min(...row), Math.max(...row)])
   const ends = new Set([Math.min(...delaysMs), Math.max(...delaysMs)].map((ms) => `${Number(ms.toPrecision(3))}ms`))
   const field = places === null ? 'network.delay' : 'topology'
-  return `the one-way delay is ${[...ends].join(' to ')} (${field})`
+  return `the one-way delay is ${[...ends].join(' to ')}, ±50% for each connection (${field})`
 }
 
 function describeBandwidth({ bandwidth, inventory, places }: Scenario): string {

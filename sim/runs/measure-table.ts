@@ -67,7 +67,7 @@ const SECTIONS: Readonly<Record<string, readonly Figure[]>> = {
     ['messages.bytesPerPeer', 'Data sent per peer in the whole run', formatBytes],
     ['messages.perPeer', 'Messages sent per peer in the whole run', messages],
     ['messages.duplicates', 'Duplicate broadcasts', messages],
-    ['sites.peakBytesPerSecond', 'Peak traffic of the busiest site', formatBandwidth],
+    ['sites.peakBytesPerSecond', 'Traffic of a site or region in its busiest minute', formatBandwidth],
     ['sites.source.sentBytes', 'Data sent by the injecting site', formatBytes],
     ['cost', "Cost of traffic, in the scenario's currency", plain]
   ],
@@ -114,6 +114,7 @@ function formatSpread({ measures, readsCensus }: Summary, measure: string, forma
   const spread = measures[measure]
   // Peers keep the census current only while a schedule reads it, so its error means nothing otherwise.
   if (spread === undefined || (measure === 'census.rmsError' && !readsCensus)) return undefined
+  if (measure === 'availability.served.calls' && measures['availability.calls']?.most === 0) return undefined
   const [median, least, most] = [spread.median, spread.least, spread.most].map(format)
   const withoutNoun = `${least} to ${most}`.replaceAll(/ [a-z]{4,}\S*/g, '')
   return least === most ? median : `${median} (${withoutNoun})`

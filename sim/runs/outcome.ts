@@ -16,7 +16,7 @@ import type { Enclosed } from '../scenario-file/attachments.ts'
 import { compile } from '../scenario-file/compile.ts'
 import { expectedEndMs } from '../scenario-file/expected-duration.ts'
 import type { Document } from '../scenario-file/schema.ts'
-import { type Callers, findCallers, listAssumptions } from './assumptions.ts'
+import { type Callers, findCallers, listAssumptions, listMeasuredInputs } from './assumptions.ts'
 import { firstPeers } from './first-peers.ts'
 import { withListedNames } from './listed-names.ts'
 import { optimizeFor } from './optimizing.ts'
@@ -94,6 +94,8 @@ export interface Outcome
   cost?: number
   /** The traffic from the last injection until the last peer upgraded. Absent from results that earlier releases wrote. */
   rollout?: { bytesPerPeer: number }
+  /** Present if the peer that got the last upgrade first went down before half of the peers had its bundle. */
+  lostSource?: true
   /** Absent if no peer has a census estimate. */
   census?: CensusError
   messages: { sent: number; perPeer: number; bytesPerPeer: number; duplicates: number }
@@ -169,12 +171,20 @@ export function perform(task: Task, watch?: (progress: RunProgress) => void): Ru
     timezone: scenario.timezones.otherwise,
     injectedMs: Math.round(operator.lastAcceptedMs)
   }
+  if ('document' in task) outcome.assumptions?.push(...listMeasuredInputs(task.document, task.enclosed))
+  const lostSource = scenario.faults
+    .filter((fault) => fault.what === 'crash' || fault.what === 'depart')
+    .filter(({ node }) => node === operator.lastSource)
+    .some(({ atMs }) => atMs >= start.injectedMs && atMs < start.injectedMs + result.fetched.p50)
   const first = firstPeers(scenario)
   const census = censusError(machines, scenario, world.entries[operator.lastVersion - 1])
   const found = { start, ...(first === undefined ? {} : { first }), ...(census === undefined ? {} : { census }) }
   const warned = 'document' in task && task.warnings?.length ? { warnings: task.warnings } : {}
   const rollout = { bytesPerPeer: Math.round(simulator.measures.rolloutBytes / scenario.peers) }
-  return { outcome: { ...outcome, rollout, ...found, ...warned }, curves: curvesOf(simulator) }
+  return {
+    outcome: { ...outcome, rollout, ...(lostSource && { lostSource }), ...found, ...warned },
+    curves: curvesOf(simulator)
+  }
 }
 
 /** Returns the options with which a run that starts now reports its progress. */

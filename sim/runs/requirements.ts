@@ -18,7 +18,9 @@ export function measureNamed(name: string, refusal: (problem: string) => Error):
   const measure = ALIASES.get(name) ?? name
   if (Object.hasOwn(MEASURES, measure)) return measure
   const names = [...ALIASES.keys(), ...Object.keys(MEASURES)]
-  throw refusal(`there is no measure "${name}"${didYouMean(name, names) || `; the measures are ${names.join(', ')}`}`)
+  const family = names.filter((one) => one.startsWith(`${name.split('.')[0]}.`))
+  const hint = family.length > 0 ? `; use one of ${family.join(', ')}` : didYouMean(name, names)
+  throw refusal(`there is no measure "${name}"${hint || `; the measures are ${names.join(', ')}`}`)
 }
 
 const COMPARISONS = {

@@ -44,7 +44,7 @@ export function formatSummary(outcome: Outcome): string {
     `${variant}seed ${seed}: ${formatResult(outcome)}`,
     ...formatFigures(outcome),
     ...formatFindings(outcome),
-    `  overlay: ${components} component${components === 1 ? '' : 's'}, ${oneSided} one-sided links; ${neighbours.least} to ${neighbours.most} neighbours per peer (mean ${neighbours.mean}); each peer is in ${known.least} to ${known.most} passive sets (mean ${known.mean}, deviation ${known.deviation})`,
+    `  overlay: ${components} component${components === 1 ? '' : 's'}, ${formatCount(oneSided, 'one-sided link')}; ${neighbours.least} to ${neighbours.most} neighbours per peer (mean ${neighbours.mean}); each peer is in ${known.least} to ${known.most} passive sets (mean ${known.mean}, deviation ${known.deviation})`,
     ...describeVersions(outcome),
     ...describeStragglers(outcome),
     ...violations
@@ -83,6 +83,7 @@ export function formatFindings(outcome: Outcome): string[] {
   if (!hasPlanningMeasures(outcome)) return []
   return [
     ...describePartitions(outcome),
+    ...(outcome.lostSource ? ['  source: the injecting peer went down before half of the peers had the bundle'] : []),
     ...describeAssumptions(outcome),
     ...describeBadVersions(outcome),
     ...describeTraffic(outcome),
@@ -141,7 +142,9 @@ function describeTraffic({ lines, cost }: Outcome): string[] {
 }
 
 const peakIn = (peak: Peak | undefined): string =>
-  peak === undefined || peak.bytesPerSecond === 0 ? '' : ` (at most ${formatBandwidth(peak.bytesPerSecond)})`
+  peak === undefined || peak.bytesPerSecond === 0
+    ? ''
+    : ` (${formatBandwidth(peak.bytesPerSecond)} over the busiest minute)`
 
 /** Reports the site at which the upgrade was injected, and the site with the busiest link. */
 function describeSites({ sites }: Outcome): string[] {

@@ -4,7 +4,7 @@ import { Refusal } from '../../src/errors.ts'
 import { deepest, describeIssue } from '../../src/field-issues.ts'
 import { describeThousands, YamlText } from '../../src/yaml-reader.ts'
 import { malformed } from './input-files.ts'
-import { type Document, documentSchema } from './schema.ts'
+import { type Document, documentSchema, upgradeSchema } from './schema.ts'
 
 /** A field that is set on the command line, as in `--peers 300` or `--set network.loss=0.1`. */
 export interface Override {
@@ -55,6 +55,9 @@ export class ScenarioText {
     const parsed = documentSchema.safeParse(this.plain, { error: describeIssue })
     if (parsed.success) return parsed.data
     const { path, message } = deepest(parsed.error.issues)
+    const isOfUpgrade = path.length === 1 && Object.hasOwn(upgradeSchema.shape, path[0]!)
+    if (isOfUpgrade)
+      throw this.refusal(path as string[], `this is a field of an upgrade; use upgrades.last.${String(path[0])}`)
     throw this.refusal(path as (string | number)[], message)
   }
 

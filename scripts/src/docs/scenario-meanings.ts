@@ -87,7 +87,7 @@ export const MEANINGS: Readonly<Record<string, Record<string, string>>> = {
     'network.dialTimeout': 'The time after which an attempt to connect across a partition fails.',
     'network.pass': 'How long a peer takes to validate a broadcast before it forwards it.',
     bandwidth:
-      'One rule for all links, or a list in which the first match applies. Without a rule, bandwidth is unlimited.',
+      'The link of each peer, or of each site with `sites`: one rule, or a list in which the first match applies. Without a rule, bandwidth is unlimited.',
     'bandwidth[].where': 'The labels of the peers, as in `{ region: [eu, us], link: slow }`.',
     'bandwidth[].up': 'The bandwidth for sending.',
     'bandwidth[].down': 'The bandwidth for receiving.',
@@ -97,7 +97,8 @@ export const MEANINGS: Readonly<Record<string, Record<string, string>>> = {
     price: 'The price of traffic in any currency. A number is the price per GB sent.',
     'price.sent': 'The price per GB sent.',
     'price.received': 'The price per GB received.',
-    sites: 'Which peers share one link: a number of peers, the name of a label, or `group`.',
+    sites:
+      'Which peers share one link: a number of peers, the name of a label, or `group`. Without it, the results call each region a site.',
     uploadHours: 'When peers send bundles, as in `22:00-06:00 Europe/Berlin`.'
   },
   Upgrades: {

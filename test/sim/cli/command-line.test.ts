@@ -213,6 +213,23 @@ describe('sim/cli/command-line', () => {
     assert.match(error, /limits\.degreeMax.*\n.*start: 1s/)
   })
 
+  it('says what it has made of a trace and of a small bundle', async () => {
+    const file = join(folder, 'outages.csv')
+    await writeFile(file, 'host,down,up\n0,21s,25s\n1,21s,25s\n2,21s,25s')
+    const fields = [`outages.file=${file}`, 'upgrades.last.bundle=100kB', 'bandwidth.up=1Mbit/s', 'calls.perSecond=0']
+    const { out, error } = await say([
+      '--peers',
+      '3',
+      '--seeds',
+      '2',
+      '--details',
+      ...fields.flatMap((one) => ['--set', one])
+    ])
+    assert.match(error, /100 kB is simulated as 262 kB/)
+    assert.match(out, /the injecting peer went down.*outages\.csv, which has 3 outages of 3 hosts/s)
+    assert.doesNotMatch(out, /Successful calls/)
+  })
+
   it('warns about a last group that is too small to stay available', async () => {
     const { error } = await say(['--peers', '7', '--json', '--seed', '1'])
     assert.match(error, /1 of 3 members.*--peers 6/)
@@ -325,6 +342,7 @@ describe('sim/cli/command-line', () => {
     [['--set', 'peers=none.csv'], /--set peers=none\.csv: inventory: .*none\.csv: /],
     [['--set', 'grops.size=3'], /Malformed: --set grops\.size=3: grops: .* groups\?/],
     [['./nonesuch.yaml'], /Usage: \.\/nonesuch\.yaml: there is no such file/],
+    [['--sweep', 'bundle=1MB,2MB'], /use upgrades\.last\.bundle/],
     [['--shard', '3/2'], /Usage: --shard 3\/2: .*I\/N/],
     [['--faults', '--set', 'peers=3'], /Usage: --faults .*--set/],
     [['--set', 'upgrades.bundle=3MiB'], /Usage: --set upgrades\.bundle=3MiB: .*upgrades\.last/],

@@ -77,7 +77,7 @@ describe('reports for planning a roll-out', function () {
       /^upstart: requirement not met: all runs seed 1: fetched\.max < 1ms: the actual value is \d+ms\n$/
     )
     for (const [wrong, expected] of [
-      ['upgraded.maxx <= 1h', /Usage: .*"upgraded\.maxx".* upgraded\?/],
+      ['upgraded.maxx <= 1h', /Usage: .*"upgraded\.maxx".* upgraded\.p95, .*upgraded\.max/],
       ['constructor > 1', /Usage: .*measure "constructor"/],
       ['served 99%', /--require "served 99%": .*comparison/],
       ['upgraded.max <= 99%', /Usage: .*"99%" .*duration/]
