@@ -9,7 +9,7 @@
 
 import { Refusal } from '../errors.ts'
 import { formatCommand, upstart } from '../remedy.ts'
-import type { Halt } from '../schedule/guard.ts'
+import { chooseHalt, type Halt } from '../schedule/guard.ts'
 import type { SmallMap } from '../small-map.ts'
 import type { Directive } from '../statements/statement.ts'
 import type { StatementSet } from '../statements/statement-set.ts'
@@ -271,8 +271,7 @@ export class Peer {
     const { guards, standings, halts } = this.#host
     const reports = halts?.listUnconfirmed(one.entry, object, isAbsent) ?? []
     const halt =
-      guards.findHalt(one.entry, object, decodeVersion(one.upgrade)) ??
-      standings.findHalt(object, one, 0) ??
+      chooseHalt([guards.findHalt(one.entry, object, decodeVersion(one.upgrade)), standings.findHalt(object, one, 0)]) ??
       findStoredHalt(this.#host, object, one, reports)
     if (halt === undefined) return undefined
     const sparesNewHosts = findWaiver(standings.of(object), standings.at(object, one), 0) === 'timing and guard'
@@ -280,7 +279,8 @@ export class Peer {
     const waiting = guards.countHeld(halt, one, object, guarded)
     const reporters = reports.map(({ peer }) => peer)
     const unconfirmed = [...new Set([...reporters, ...(halts?.listDamagedPeers(one.version) ?? [])])]
-    return waiting === 0 ? undefined : { ...halt, waiting, unconfirmed }
+    const isShown = waiting > 0 || (halt.cause === 'route' && standings.isFaultUnseen(object, one))
+    return isShown ? { ...halt, waiting, unconfirmed } : undefined
   }
   /** The addresses of other live processes with this peer's identity, or undefined if none is known. */
   get duplicates(): readonly string[] | undefined {

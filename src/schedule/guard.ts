@@ -9,6 +9,7 @@
 import { formatCount, formatPercent, peersInReason } from '../format.ts'
 import { type Constraint, MILLION, type Slower, type Worse } from './schedule.ts'
 import {
+  type BrokenRoute,
   type CallCounts,
   DECISIVE_FAILURES,
   exceedsLimits,
@@ -70,6 +71,7 @@ export interface PeerTraffic {
   /** The peer's usual figures at its version. They are present only while its current figures are worse than usual. */
   readonly usual?: Figures | undefined
   readonly baseline?: Figures | undefined
+  readonly brokenRoute?: BrokenRoute | undefined
   /** The description of its failures from its record, or an empty string. */
   readonly reason: string
 }
@@ -88,7 +90,7 @@ export interface Culprit {
 
 /**
  * `shared-…` means that peers on the old version are affected too. `no-baseline` means that most calls fail, but there are no
- * earlier calls to compare with.
+ * earlier calls to compare with. `route` means that one route of an application fails, which any visitor may have caused.
  */
 export type HaltCause =
   | 'rolled-back'
@@ -98,6 +100,7 @@ export type HaltCause =
   | 'shared-errors'
   | 'shared-latency'
   | 'no-baseline'
+  | 'route'
 
 export interface Halt {
   readonly cause: HaltCause
@@ -126,13 +129,18 @@ export function findHalt(guard: Guard, evidence: readonly Evidence[]): Halt | un
       tooManyFailed(one, guard.failedPerMillion),
       tooManyUnhealthy(one, guard.unhealthyPerMillion),
       guard.worse && tooManyErrors(one, guard.worse),
-      guard.slower && tooSlow(one, guard.slower)
+      guard.slower && tooSlow(one, guard.slower),
+      guard.worse && routeFails(one)
     ]
     const found = halts.find((halt) => halt !== undefined && !(one.repairs !== undefined && halt.spares(one.repairs)))
     if (found !== undefined) return found
   }
   return undefined
 }
+
+/** A broken route is the weakest cause, so it must not hide one that a retry cannot end, or that calls for a rollback. */
+export const chooseHalt = (halts: readonly (Halt | undefined)[]): Halt | undefined =>
+  halts.find((one) => one !== undefined && one.cause !== 'route') ?? halts.find((one) => one !== undefined)
 
 function halt(cause: HaltCause, finding: string, examples: readonly Example[], spares: Halt['spares']): Halt {
   const [first] = examples
@@ -251,6 +259,22 @@ function peersWithErrors(
       (failsMore(recent, before, limits) && !exceedsLimits(now, recent, limits))
   )
   return suffering.length >= SHARED_BY * behind.length ? suffering : []
+}
+
+/** Only the host has the counts of each route, so it has already compared them with the guard's limits (S65). */
+function routeFails({ upgraded = [] }: Evidence): Halt | undefined {
+  const hosts = upgraded.filter(({ brokenRoute }) => brokenRoute !== undefined)
+  if (hosts.length === 0) return undefined
+  const { route, now, before, others, fault } = hosts[0]!.brokenRoute!
+  const failures = `${now.failed} of ${now.calls} requests for ${route} have failed on ${peersInReason(hosts[0]!.peer)}`
+  const more = others === 0 ? '' : `, and so have those for ${formatCount(others, 'other route')}`
+  const error = fault === undefined ? '' : `: ${fault}`
+  return {
+    cause: 'route',
+    sentence: `${failures}, compared with ${before.failed} of ${before.calls} before the upgrade${more}${error}`,
+    peers: hosts.slice(0, MAX_PEERS).map(({ peer }) => peer),
+    spares: ({ isHealthy, recent }) => !isHealthy || (recent?.failed ?? 0) > 0
+  }
 }
 
 // ---- latency

@@ -18,6 +18,17 @@ export interface Figures extends CallCounts {
   readonly p99FloorMs?: number | undefined
 }
 
+/** A route of an application that worked before a host's upgrade, and now fails most of its requests there. */
+export interface BrokenRoute {
+  readonly route: string
+  readonly now: CallCounts
+  readonly before: CallCounts
+  /** The number of further such routes. */
+  readonly others: number
+  /** The latest error at the time of a failure. */
+  readonly fault?: string | undefined
+}
+
 export const DEFAULT_WORSE: Worse = { factorPercent: 200, differencePerMillion: 10_000, calls: 100 }
 export const DEFAULT_SLOWER: Slower = { factorPercent: 200, differenceMs: 20, calls: 100 }
 

@@ -195,7 +195,8 @@ function retryEffect({ peer }: Command<'retry'>, upgrade: LoggedUpgrade, status:
   const isRemembered = status.halts?.some((one) => {
     if (one.version !== version) return false
     if (one.unconfirmed?.some((reporter) => (peer ?? reporter) === reporter)) return true
-    return one.cause === 'rolled-back' && (peer === null || one.peers.includes(peer))
+    const isRetriable = one.cause === 'rolled-back' || one.cause === 'route'
+    return isRetriable && (peer === null || one.peers.includes(peer))
   })
   if (hasFailed || isCounted || isRemembered === true || (peer !== null && known.length === 0)) return ACTS
   // Such a report also keeps a version faulty when it holds no host back.

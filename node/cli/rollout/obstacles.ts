@@ -251,10 +251,11 @@ async function findAfterDecision(
     const addressed = status.peers.filter(({ peer }) => (command.peer ?? peer) === peer)
     if (command.discardFuture === true) return findUnreachable(status, addressed, NOT_RECEIVED)
     const retried = selectUpgrades(status, target)[0]?.version
-    const unconfirmed = status.halts?.flatMap((one) => (one.version === retried && one.unconfirmed) || []) ?? []
+    const halts = status.halts?.filter(({ version }) => version === retried) ?? []
+    const dismissed = halts.flatMap(({ cause, peers, unconfirmed = [] }) => (cause === 'route' ? peers : unconfirmed))
     const isCleared = ({ kind, version, peers }: Obstacle): boolean => {
       if (version !== retried || peers.some((peer) => (command.peer ?? peer) !== peer)) return false
-      return RETRIED.has(kind) || (peers.length > 0 && peers.every((peer) => unconfirmed.includes(peer)))
+      return RETRIED.has(kind) || (peers.length > 0 && peers.every((peer) => dismissed.includes(peer)))
     }
     return (await findOnTheWay(source, status, target)).filter((one) => !isCleared(one))
   }

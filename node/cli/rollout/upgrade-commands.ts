@@ -184,7 +184,7 @@ export const retryCommand = defineStatement<RetryOptions>({
   name: 'retry',
   formerFlags: { '--node': '--host' },
   summary: 'try a failed upgrade again',
-  description: 'retry an upgrade on the peers on which it failed',
+  description: 'retry an upgrade on the peers on which it failed, or let it go on although a route fails',
   examples: {
     'retry 2 --sign operator': 'retry on every peer on which it failed',
     'retry 2 --host SCVe2Xo --sign operator': 'retry on one peer'

@@ -138,7 +138,9 @@ export function readOutcome(told: Status, name: string, review?: Review, isLast 
   const text = [verdict, ...usualOptions(remedy).map(formatOption), ...notes].join('; ')
   const result = { version, hash, done, of, remedy, canaries, halt, otherConcerns, forecast: found }
   const awaitsPeer = mayRecover && status.peers.some(({ peer, missed }) => missed && found.peers.includes(peer))
-  const awaitsGuard = outcome === 'waits for you' && guard === null && hasFewFailures(status, canaries)
+  // A version that fails everywhere is first noticed on one route.
+  const isUndecided = guard === null || guard.cause === 'route'
+  const awaitsGuard = outcome === 'waits for you' && isUndecided && hasFewFailures(status, canaries)
   return { ...result, outcome, text, notes, hasRestarted, mayRecover, awaitsPeer, awaitsGuard }
 }
 

@@ -138,11 +138,18 @@ function listCrashingFirst(status: Known): ReturnType<typeof listVersions> {
 const haltOf = ({ halts = [] }: Known, { object, version }: OfVersion): HaltStatus | undefined =>
   halts.find((one) => one.object === object && one.version === version)
 
+/** The failures of a broken route may raise the error rate too, but the halt says more about them. */
+function isOfBrokenRoute(halt: HaltStatus | undefined, { peer, symptom }: Pick<Case, 'peer' | 'symptom'>): boolean {
+  if (halt?.cause !== 'route' || !halt.peers.includes(peer)) return false
+  return symptom === 'worse' || symptom === 'failing'
+}
+
 const listAbsent = (status: Known, peers: readonly string[]): string[] =>
   peers.filter((id) => status.peers.some((one) => one.peer === id && one.missed && !isGone(one)))
 
 /** Whether another problem reports the cause of a halt. The crashes of a host that is off, or was restored, show in no other problem. */
 function isExplained(status: Known, halt: HaltStatus, cases: number, failed: number): boolean {
+  if (halt.cause === 'route') return false
   if (halt.unconfirmed !== undefined && cases + failed === 0) return false
   if (cases > 0 && isAboutCalls(halt))
     return halt.blamesVersion || findSharedOutage(status.peers, halt.object) !== undefined
@@ -176,6 +183,7 @@ export const VERSION_KINDS = {
           // The problem of a host that explains a failure also reports that failure.
           .filter(({ peer }) => findHostFix(peer, object) === undefined)
           .filter((one) => !failsOnNewSchema(status, object, one))
+          .filter((one) => !isOfBrokenRoute(haltOf(status, { object, version }), one))
           .map(({ peer, symptom, reason }) => {
             const host = status.peers.find((one) => one.peer === peer)!
             const isOutage =
@@ -237,6 +245,7 @@ export const VERSION_KINDS = {
       }),
     text: ({ subject, facts }) => `the roll-out of ${facts.className} ${subject.version} is halted`,
     remedy: (problem, { status, peers }) => {
+      if (haltOf(status, versionIn(problem))?.cause === 'route') return remedyForRoute(status, versionIn(problem))
       const [absent] = listAbsent(status, peers)
       const isStored = haltOf(status, versionIn(problem))?.unconfirmed !== undefined
       if (absent === undefined && (isStored || isFailureLost(status, versionIn(problem))))
@@ -427,6 +436,11 @@ function repairOrLeave(status: Known, version: number, repairs: Remedy): Remedy 
   const leave = leaveVersion(status, version, IF_FAULTY)
   return mayStay(status, version) ? [...repairs, ...leave] : [...leave, ...repairs]
 }
+
+const remedyForRoute = (status: Known, { version }: OfVersion): Remedy =>
+  repairOrLeave(status, version, [
+    option('retry', 'if those requests may fail', step('let the roll-out go on', upstart`retry ${version}`))
+  ])
 
 const retryOrLeave = (status: Known, { version }: OfVersion): Remedy =>
   repairOrLeave(status, version, [option('retry', 'if the cause is fixed', step('retry', upstart`retry ${version}`))])

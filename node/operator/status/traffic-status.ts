@@ -63,7 +63,7 @@ export interface HaltStatus {
   object: string
   version: number
   cause: HaltCause
-  /** False if the old version is affected too, or if there is no baseline to compare with. A rollback may not help in those cases. */
+  /** False if the old version is affected too, if there is no baseline, or if only a route fails. A rollback may not help then. */
   blamesVersion: boolean
   /** The finding as a sentence without its full stop. */
   text: string
@@ -115,7 +115,8 @@ export function trafficStatusOf(peer: Peer, isUnreachable?: (peer: string) => bo
       if (replaced.has(one.entry.hash) || abortOf(peer, one.entry) !== undefined) continue
       const canaries = findCanaries(peer, object, one, records)
       if (canaries !== undefined) status.canaries.push(canaries)
-      const halt = one.version > oldest ? peer.haltOf(one, object, isUnreachable) : undefined
+      const hasBrokenRoute = records.some((record) => reportOf(peer, record, object)?.routeFindings?.broken)
+      const halt = one.version > oldest || hasBrokenRoute ? peer.haltOf(one, object, isUnreachable) : undefined
       if (halt === undefined) continue
       const { cause, sentence: text, peers, waiting, unconfirmed } = halt
       status.halts.push({

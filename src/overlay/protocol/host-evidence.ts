@@ -40,6 +40,7 @@ export function readHostEvidence(host: ObservedHost, judged: JudgedVersion, time
     isReachable,
     state,
     badRequests: findBadRequests(host, judged.slower),
+    ...(traffic?.routeFindings?.broken && { hasBrokenRoute: true }),
     isBusy: calls - failed >= PROVING_SUCCESSES
   }
 }

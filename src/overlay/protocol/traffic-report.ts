@@ -1,7 +1,7 @@
 /** What a peer publishes in its annex about the calls of each object (SPEC S52). */
 import { z } from 'zod'
 import { countSchema as count, versionSchema } from '../../names.ts'
-import type { CallCounts, Figures } from '../../schedule/traffic-comparison.ts'
+import type { BrokenRoute, CallCounts, Figures } from '../../schedule/traffic-comparison.ts'
 import { byObjectSchema, lenient } from './record.ts'
 
 /** The calls of the same peer before its upgrade. A baseline that an earlier release stored has only the two counts. */
@@ -10,6 +10,19 @@ export interface Baseline extends Figures {
   readonly perSecond?: number | undefined
   /** The HTTP responses, with those that had a 4xx status as `failed`. Releases up to 0.2.0 do not count them. */
   readonly clientErrors?: CallCounts | undefined
+}
+
+export const MAX_LISTED_ROUTES = 8
+
+/** What the host of an application has found out about single routes. A list of eight routes stands for all routes. */
+export interface RouteFindings {
+  readonly broken?: BrokenRoute | undefined
+  /** The routes that have just failed here, while a neighbour runs a newer version. */
+  readonly failing?: readonly string[] | undefined
+  /** The routes that no longer halt this version, because an operator has retried it. */
+  readonly waived?: readonly string[] | undefined
+  /** How often `broken` has ended at this version. It tells a recovery from a loss of the host's data. */
+  readonly ended?: number | undefined
 }
 
 export interface TrafficReport {
@@ -33,6 +46,8 @@ export interface TrafficReport {
   readonly hadWorked?: true | undefined
   /** Set just after the routes that failed have worked again. */
   readonly hasRecovered?: true | undefined
+  /** Releases up to 0.7.0 neither publish nor read this field. */
+  readonly routeFindings?: RouteFindings | undefined
 }
 
 const amount = z.number().min(0).max(1e12)
@@ -46,6 +61,17 @@ const figuresSchema = z.object({
   p99FloorMs: amount.optional()
 })
 
+const routeSchema = z.string().max(200)
+const faultSchema = lenient(z.string().max(300))
+const routeListSchema = z.array(routeSchema).max(MAX_LISTED_ROUTES).optional()
+
+const routeFindingsSchema = z.object({
+  broken: z.object({ route: routeSchema, now: figuresSchema, before: figuresSchema, others: count, fault: faultSchema }).optional(),
+  failing: routeListSchema,
+  waived: routeListSchema,
+  ended: count.optional()
+})
+
 const reportSchema = z.object({
   version: versionSchema,
   served: count,
@@ -57,10 +83,11 @@ const reportSchema = z.object({
     .extend({ version: versionSchema.optional(), perSecond: amount.optional() })
     .refine(isPossible)
     .optional(),
-  fault: lenient(z.string().max(300)),
-  route: lenient(z.string().max(200)),
+  fault: faultSchema,
+  route: lenient(routeSchema),
   hadWorked: lenient(z.literal(true)),
-  hasRecovered: lenient(z.literal(true))
+  hasRecovered: lenient(z.literal(true)),
+  routeFindings: lenient(routeFindingsSchema)
 })
 
 export const trafficSchema = byObjectSchema(reportSchema)

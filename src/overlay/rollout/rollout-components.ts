@@ -240,7 +240,7 @@ export class ObjectHost {
 
   createTraffic(owner: { readonly state: ObjectState }): ObjectTraffic {
     const stored = this.#histories?.get(owner.state.object)
-    return new ObjectTraffic(owner, this.context, this.#gossip.view.judged, stored, this.runs)
+    return new ObjectTraffic(owner, this.context, this.#gossip.view, stored, this.runs)
   }
   /** Returns undefined if earlier processes have stored nothing about the object's calls. */
   restoreTraffic(owner: { readonly state: ObjectState }): ObjectTraffic | undefined {

@@ -13,6 +13,8 @@ export interface HostEvidence {
   readonly state: 'failed' | 'migrating' | 'crashing' | 'serving'
   /** This is undefined unless more than a few requests fail or are too slow. */
   readonly badRequests?: BadRequests | undefined
+  /** Set if a route fails that worked before the upgrade. That can halt a version, but never makes a cleared one faulty. */
+  readonly hasBrokenRoute?: true
   /** Whether the host has recently had enough successful requests to show that the version works in general. */
   readonly isBusy: boolean
 }

@@ -42,9 +42,11 @@ function findFault(one: VersionEvidence): VersionFault | undefined {
   if (unfinished !== undefined) return unfinished
   if (one.isCleared) return findUnexplainedFault(one)
   if (!one.exceedsLimits) return undefined
-  const troubled = one.hosts.filter(({ state, badRequests }) => state !== 'serving' || badRequests !== undefined)
-  return { cause: 'halted', peers: troubled.map(({ peer }) => peer) }
+  return { cause: 'halted', peers: one.hosts.filter(isTroubled).map(({ peer }) => peer) }
 }
+
+const isTroubled = ({ state, badRequests, hasBrokenRoute }: HostEvidence): boolean =>
+  state !== 'serving' || (badRequests ?? hasBrokenRoute) !== undefined
 
 /** Once a host has served a version, its migration and its installation have shown that they can succeed. */
 function findInstallationFault({ run, hosts }: VersionEvidence): VersionFault | undefined {

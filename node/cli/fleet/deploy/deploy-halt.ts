@@ -105,7 +105,8 @@ export function omitQuoted(output: readonly string[], causes: readonly string[])
 const splitLine = (line: string, width: number): string[] =>
   line.length <= width || width < 1 ? [line] : [line.slice(0, width), ...splitLine(line.slice(width), width)]
 
-const isExplainedByOutput = ({ fleetProblems = [] }: Status, { forecast }: WaitResult): boolean =>
+const isExplainedByOutput = ({ fleetProblems = [] }: Status, { forecast, halt }: WaitResult): boolean =>
+  halt?.cause === 'route' ||
   fleetProblems.some(({ key, kind }) => ['unhealthy', 'migration-failed'].includes(kind) && forecast.keys.includes(key))
 
 /** The output of a rehearsal may contain users' data, so a peer shows it only to a holder of the operator key. */
@@ -160,7 +161,7 @@ async function readServiceOutput(steps: Steps, { log }: Status, peer: string, wa
     const lines = await readLastLines({ host, context: context!.file, last: SEARCHED_LINES }, object)
     output.push(...lines.filter(({ by }) => by.endsWith(`@${version}`)).flatMap(withStack))
   }
-  return { lines: output, isAboutRequests: waited.halt?.cause === 'errors' }
+  return { lines: output, isAboutRequests: waited.halt?.cause === 'errors' || waited.halt?.cause === 'route' }
 }
 
 /** The peer logs an error of a class with a text such as "start failed". The error itself is in a field. */

@@ -8,6 +8,7 @@
 
 import {
   type Culprit,
+  chooseHalt,
   type Evidence,
   findHalt,
   type Halt,
@@ -76,7 +77,7 @@ export class Guards {
     const guards = schedule.constraints.filter((one) => one.kind === 'guard')
     if (guards.length === 0) return undefined
     const evidence = this.#withCensus(this.#count(entry, object, undefined, false), entry, object)
-    return guards.map((guard) => findHalt(guard, evidence)).find((one) => one !== undefined)
+    return chooseHalt(guards.map((guard) => findHalt(guard, evidence)))
   }
 
   /** Counts the known peers that a halt holds back. */
@@ -255,8 +256,8 @@ function withReported(view: View, reported: Map<string, ReportedHost> | undefine
 /** Returns the peer's traffic as a list of one element, or an empty list if it has had no calls. */
 function withCalls(peer: string, { reason }: ObjectRecord, report: TrafficReport | undefined): PeerTraffic[] {
   if (report === undefined || report.recent.calls === 0) return []
-  const { recent, usual, baseline } = report
-  return [{ peer, recent, usual, baseline, reason: describeFailures(reason, report) }]
+  const { recent, usual, baseline, routeFindings } = report
+  return [{ peer, recent, usual, baseline, brokenRoute: routeFindings?.broken, reason: describeFailures(reason, report) }]
 }
 
 /** Adds one peer's calls to `all`. Returns a description if the peer's calls have got worse, and false otherwise. */

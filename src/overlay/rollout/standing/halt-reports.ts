@@ -349,6 +349,7 @@ function outline(report: HaltReport): string {
   const { kind, object, hasEnded, sighting } = report
   const { incarnation, objects } = sighting.signed.record
   const { lastFailures, findings } = sighting.annex?.annex ?? {}
-  const figures = kind === 'calls' ? [objects[object]?.calls, trafficIn(sighting, report)?.recent] : []
+  const { recent, routeFindings } = trafficIn(sighting, report) ?? {}
+  const figures = kind === 'calls' ? [objects[object]?.calls, recent, routeFindings] : []
   return JSON.stringify([hasEnded, incarnation, lastFailures?.[object], findings, figures, countEarlierRetries(report)])
 }

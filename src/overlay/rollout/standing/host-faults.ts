@@ -64,7 +64,7 @@ export function isEvidenceOf(sighting: Sighting, fault: HostFault): boolean {
   const { record } = sighting.signed
   const own = record.objects[object]
   if (own === undefined || own.version > release.version) return false
-  if (kind === 'calls') return hasStarted(record, fault) && areCallsBad(sighting, fault)
+  if (kind === 'calls') return hasStarted(record, fault) && (areCallsBad(sighting, fault) || hasBrokenRoute(sighting, fault))
   if (kind === 'killed') return findKill(own)?.version === release.version
   if (statusIn(record, object, release.entry).state !== kind) return false
   // A member of a cluster may be down or unready only because other members are.
@@ -79,6 +79,9 @@ function hasStarted(record: PeerRecord, { object, release }: HostFault): boolean
 
 export const trafficIn = ({ annex }: Sighting, { object, release }: HostFault): TrafficReport | undefined =>
   trafficAt(annex?.annex, object, release.version)
+
+const hasBrokenRoute = (sighting: Sighting, fault: HostFault): boolean =>
+  trafficIn(sighting, fault)?.routeFindings?.broken !== undefined
 
 /** A guard adds up the calls of many hosts, so it also needs figures that prove nothing by themselves. */
 function areCallsBad(sighting: Sighting, fault: HostFault): boolean {
@@ -111,6 +114,11 @@ function tellsAboutCalls(later: Sighting, fault: HostFault, reported: Sighting |
   if (reported === undefined) return countRecent(later, fault).calls >= DEFAULT_WORSE.calls
   if (later.signed.record.incarnation === reported.signed.record.incarnation) return true
   if (later.annex === undefined) return false
+  if (hasBrokenRoute(reported, fault) && !mostlyFails(countRecent(reported, fault))) {
+    // The requests for other routes prove nothing.
+    const countEnded = (one: Sighting): number => trafficIn(one, fault)?.routeFindings?.ended ?? 0
+    return hasBrokenRoute(later, fault) || countEnded(later) > countEnded(reported)
+  }
   const now = countRecent(later, fault)
   const isDecisive = now.calls >= DEFAULT_WORSE.calls || mostlyFails(now)
   const hasImproved = trafficIn(later, fault)?.hasRecovered === true || failsMore(countRecent(reported, fault), now)

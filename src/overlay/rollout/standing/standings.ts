@@ -44,6 +44,12 @@ export class Standings {
     return judgeVersion(this.of(object), this.at(object, one))
   }
 
+  /** Whether a version is faulty although the error rate of no host shows that, so that only its halt can explain it. */
+  isFaultUnseen(object: string, one: Numbered): boolean {
+    const isFaulty = this.judge(object, one).standing === 'faulty'
+    return isFaulty && this.at(object, one).hosts.every(({ badRequests }) => badRequests === undefined)
+  }
+
   findCurrent(object: string): number | undefined {
     return findCurrent(this.of(object))?.version
   }

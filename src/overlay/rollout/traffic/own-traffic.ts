@@ -29,7 +29,10 @@ import {
 } from '../../../schedule/traffic-comparison.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import { shortened } from '../../../waiting-times.ts'
-import type { JudgedPeers } from '../../gossip/judged-peers.ts'
+import type { View } from '../../gossip/view.ts'
+import { showsCleared } from '../../protocol/release-facts.ts'
+import { countRoutes, inheritRoutes } from './route-counts.ts'
+import { isUnsettled, listFailing, reviewRoutes, type RouteCircumstances, toFindings } from './route-watch.ts'
 import { changedFields } from '../../protocol/annex.ts'
 import { WINDOW_MS } from '../../protocol/call-sample.ts'
 import type { EventOf } from '../../protocol/events.ts'
@@ -37,7 +40,7 @@ import type { ObjectState } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { ObjectRecord } from '../../protocol/record.ts'
 import { entriesUnder, TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
-import type { Baseline, TrafficReport } from '../../protocol/traffic-report.ts'
+import type { Baseline, RouteFindings, TrafficReport } from '../../protocol/traffic-report.ts'
 import type { MigrationRuns } from '../applications/migration-runs.ts'
 import { addResponses, describeJump } from './client-errors.ts'
 import { dismissRoutes, followRoutes, showsFailures } from './incident.ts'
@@ -77,6 +80,8 @@ const RECOVERED_MS = 20_000
 const RECOVERED_BEHIND_MS = 30_000
 /** A changed error is published at most this often, because each error may have a text of its own. */
 const CAUSE_MS = 30_000
+/** Routes that have just failed are reviewed at this interval. */
+const ROUTE_REVIEW_MS = 1_000
 
 /** Allows a burst of publications, and then one in each interval. */
 class Budget {
@@ -139,7 +144,7 @@ interface Demands {
 export class ObjectTraffic {
   readonly #owner: { readonly state: ObjectState }
   readonly #context: PeerContext
-  readonly #judged: JudgedPeers
+  readonly #view: Pick<View, 'judged' | 'annexes'>
   readonly #runs: Pick<MigrationRuns, 'ledger' | 'suspects'> | undefined
   readonly #withdrawals = new Budget(8, 5 * MINUTE_MS)
   readonly #moves = new Budget(6, 10 * MINUTE_MS)
@@ -155,22 +160,25 @@ export class ObjectTraffic {
   #publishedAt = 0
   /** It is created on demand, because most objects never fail. */
   #causes: Budget | undefined
+  #routeLists: Budget | undefined
+  #routeFindings: RouteFindings | undefined
 
   /** @param stored the history that an earlier process stored, which may be for another version */
   constructor(
     owner: { readonly state: ObjectState },
     context: PeerContext,
-    judged: JudgedPeers,
+    view: Pick<View, 'judged' | 'annexes'>,
     stored?: TrafficHistory,
     runs?: Pick<MigrationRuns, 'ledger' | 'suspects'>
   ) {
     this.#runs = runs
     this.#owner = owner
     this.#context = context
-    this.#judged = judged
+    this.#view = view
     const entry = owner.state.current?.entry ?? ''
     this.#history = stored?.entry === entry ? stored : emptyHistory(entry)
     this.#stored = { served: this.#history.served, at: context.time }
+    this.#routeFindings = this.#history.routeWatch && toFindings(this.#history.routeWatch, [])
   }
 
   get #baseline(): Baseline | undefined {
@@ -204,6 +212,7 @@ export class ObjectTraffic {
     const isOldCode = this.#runs !== undefined && this.#runs.ledger.findNewestBegun(object) > current!.version
     this.#history = (isOldCode ? addOldCodeWindow : addWindow)(this.#history, { calls, failed, durations }, ms, fault)
     this.#followRoutes(measured, ms)
+    this.#countRoutes(measured)
     if (isOldCode) this.#publishOldCode(now)
     if (probes > 0) this.#history = { ...this.#history, probes: (this.#history.probes ?? 0) + probes }
     this.#dueAt = now
@@ -227,10 +236,58 @@ export class ObjectTraffic {
     }
   }
 
+  #countRoutes({ routes: window, fault }: EventOf<'measured'>): void {
+    if (window === undefined) return
+    const watch = this.#history.routeWatch
+    const routes = countRoutes(watch?.routes ?? [], window, this.#context.unixTime(), fault)
+    this.#history = { ...this.#history, routeWatch: { ...watch, routes } }
+  }
+
+  /** Only neighbours count, because the last report of an offline host would excuse a route for good. */
+  #readCircumstances(): RouteCircumstances & { hasNewer: boolean } {
+    const { neighbours, log, statements, annex, self } = this.#context
+    const { object, current } = this.#owner.state
+    const { version, entry } = current!
+    const release = log.schemaOf(entry).at(object, version)!
+    const reports = neighbours.flatMap((peer) => this.#view.annexes.get(peer)?.annex.traffic?.[object] ?? [])
+    const isCleared = showsCleared(annex.releases, release.entry)
+    const protects = !isCleared || this.#view.judged.hasPeerBefore(object, version)
+    return {
+      at: this.#context.unixTime(),
+      limits: protects && decodeVersion(release.upgrade).kind !== 'rollback' ? this.#demands.worse : undefined,
+      isCleared,
+      retries: statements.retries(entry, self),
+      older: reports.filter((one) => one.version < version).flatMap((one) => one.routeFindings ?? []),
+      alike: reports.filter((one) => one.version === version).flatMap((one) => one.routeFindings ?? []),
+      hasNewer: reports.some((one) => one.version > version)
+    }
+  }
+
+  /** Stores and publishes the findings about routes if they have changed. Returns the time of the next review. */
+  #reviewRoutes(now: number): number {
+    const known = this.#history.routeWatch
+    const last = this.#routeFindings
+    if (last?.failing === undefined && known?.routes.some(({ streak }) => streak !== undefined) !== true) return NEVER
+    const circumstances = this.#readCircumstances()
+    const routeWatch = reviewRoutes(known!, circumstances)
+    this.#history = { ...this.#history, routeWatch }
+    this.#routeLists ??= new Budget(32, MINUTE_MS)
+    const mayList = circumstances.hasNewer && this.#routeLists.availableAt <= now
+    const findings = toFindings(routeWatch, mayList ? listFailing(routeWatch, circumstances.at) : [])
+    this.#routeFindings = findings
+    if (outlineRoutes(findings) !== outlineRoutes(last)) {
+      if (findings?.failing !== undefined) this.#routeLists.spend(now)
+      const { routeFindings: _, ...report } = this.#published ?? this.report(now)!
+      this.#persist(now)
+      this.#publish({ ...report, ...(findings && { routeFindings: findings }) }, true)
+    }
+    return isUnsettled(routeWatch, circumstances.at) ? now + ROUTE_REVIEW_MS : NEVER
+  }
+
   /** Whether an alarm keeps the version from other hosts. Its routes then have to work, however long nobody requests them. */
   get #isGuarding(): boolean {
     const { object, current } = this.#owner.state
-    return this.#history.incident !== undefined && this.#judged.hasPeerBefore(object, current!.version)
+    return this.#history.incident !== undefined && this.#view.judged.hasPeerBefore(object, current!.version)
   }
 
   /** Tells the fleet when the calls begin or cease to fail on the schema of a later release. */
@@ -282,11 +339,15 @@ export class ObjectTraffic {
   /** Resets the history, because the object now runs another version or none. */
   onVersion(): void {
     const now = this.#context.time
-    this.#history = emptyHistory(this.#owner.state.current?.entry ?? '')
+    const { current } = this.#owner.state
+    const routes = current === null ? [] : inheritRoutes(this.#history.routeWatch?.routes ?? [])
+    this.#history = { ...emptyHistory(current?.entry ?? ''), ...(routes.length > 0 && { routeWatch: { routes } }) }
+    this.#routeFindings = undefined
     this.#rate = new RequestRate()
     this.#calm = undefined
     this.#stored = { served: 0, at: now }
-    this.#context.outbox.forget(TRAFFIC_KEYS + this.#owner.state.object)
+    if (routes.length > 0) this.#persist(now)
+    else this.#context.outbox.forget(TRAFFIC_KEYS + this.#owner.state.object)
     if (this.#context.annex.oldCodeFailures !== undefined) this.#publishOldCode(now)
     this.#publish(this.report(now), false)
   }
@@ -306,6 +367,7 @@ export class ObjectTraffic {
       ...figures,
       ...(showsFailures({ ...figures, baseline }) && causeIn(this.#history)),
       ...(incident?.state === 'recovered' && { hasRecovered: true }),
+      ...(this.#routeFindings && { routeFindings: this.#routeFindings }),
       ...(baseline === undefined ? {} : { baseline })
     }
   }
@@ -347,6 +409,10 @@ export class ObjectTraffic {
 
   /** Publishes the figures if that is due. Returns the time of the next run. */
   tick(now: number): number {
+    return Math.min(this.#reviewFigures(now), this.#reviewRoutes(now))
+  }
+
+  #reviewFigures(now: number): number {
     if (now < this.#dueAt) return this.#dueAt
     const report = this.report(now)
     const deferredAt = report === undefined ? NEVER : this.#consider(report, now)
@@ -428,7 +494,7 @@ export class ObjectTraffic {
   /** Whether the number of calls has passed a step. The step is `awaited` if other peers wait for it or an operator is watching it. */
   #stepBetween(from: number, to: number, { minimumCalls }: Demands): 'awaited' | 'plain' | undefined {
     const { self, fleet } = this.#context
-    if (to > from && this.#judged.isAwaited(self)) {
+    if (to > from && this.#view.judged.isAwaited(self)) {
       if (from < minimumCalls && to >= Math.min(minimumCalls, AWAITED_GROWTH * from)) return 'awaited'
       if (fleet.awaitsEveryChange && from < STEPS.at(-1)! && to >= 2 * from) return 'awaited'
     }
@@ -436,7 +502,10 @@ export class ObjectTraffic {
   }
 
   #store(now: number): void {
-    if (this.#history.served === this.#stored.served) return
+    if (this.#history.served !== this.#stored.served) this.#persist(now)
+  }
+
+  #persist(now: number): void {
     this.#stored = { served: this.#history.served, at: now }
     this.#context.outbox.persist(TRAFFIC_KEYS + this.#owner.state.object, encodeHistory(this.#history))
   }
@@ -470,6 +539,10 @@ export function storedHistories(snapshot: ReadonlyMap<string, unknown>): Map<str
   if (entries.length === 0) return undefined
   return new Map(entries.map(([key, value]) => [key.slice(TRAFFIC_KEYS.length), decodeHistory(value as StoredHistory)]))
 }
+
+/** The counts of a broken route change with each request, and are published along with other changes. */
+const outlineRoutes = (findings: RouteFindings | undefined): string =>
+  JSON.stringify({ ...findings, broken: findings?.broken && [findings.broken.route, findings.broken.others] })
 
 const pickCounts = ({ calls, failed }: Figures) => ({ calls, failed })
 

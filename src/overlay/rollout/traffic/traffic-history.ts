@@ -24,6 +24,7 @@ import type { Baseline } from '../../protocol/traffic-report.ts'
 import { type OldCodeWatch, watchOldCode } from '../applications/old-code.ts'
 import { type ClientErrors, usualClientErrors } from './client-errors.ts'
 import type { RouteHistory } from './route-history.ts'
+import type { RouteWatch } from './route-watch.ts'
 
 const MINUTE_MS = 60_000
 /** New calls are kept separate until there are this many, so that earlier calls do not dilute a change. */
@@ -70,7 +71,8 @@ export interface TrafficHistory {
   readonly rise: Period
   /** Present once the `migrateOnce` of a later release has begun. `before` and `last` are the usual and the recent calls of that moment. */
   readonly oldCode?: OldCodeWatch & { readonly before: Period; readonly last: CallCounts; readonly hasFailed: boolean }
-  /** Only applications have these two. */
+  /** Only applications have these three. */
+  readonly routeWatch?: RouteWatch
   readonly routes?: RouteHistory
   readonly incident?: Incident
 }
