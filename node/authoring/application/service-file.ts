@@ -289,6 +289,7 @@ const orderedKeys = {
   healthPath: program.healthPath.describe(
     'The path that must respond with a status below 500. The default is /health.'
   ),
+  healthHost: application.healthHost,
   health: line('./bin/check')
     .refine(
       (text) => !/^\/\S*$/.test(text) || SYSTEM.test(text),

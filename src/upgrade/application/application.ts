@@ -155,6 +155,8 @@ const nodeFields = {
     .regex(/^\/?((?!\.\.\/|[~$])[^/:\0\n]+\/)+node$/, NODE_PATH_FORM)
 }
 
+const HOST_ADVICE = 'this is not a host name; write one that the service accepts, such as shop.example'
+
 interface KeyDeclaration {
   /** Validates the value. Its `describe` is the help that editors show for a service file, unless that file has a form of its own. */
   schema: z.ZodType
@@ -283,6 +285,15 @@ const APPLICATION_KEYS = {
       .optional()
       .describe('The major `version` of Node.js for all commands, and its `path` on the hosts or in the release.'),
     feature: { name: 'node', since: '0.8.0' }
+  },
+  /** The `Host` header of the peer's own requests, like 'shop.example'. It needs peers of release 0.8.0. The default is '127.0.0.1'. */
+  healthHost: {
+    schema: z
+      .string(HOST_ADVICE)
+      .regex(/^\w[\w.-]{0,252}(:\d{1,5})?$/, HOST_ADVICE)
+      .optional()
+      .describe('The name in the Host header of health checks. The default is 127.0.0.1.'),
+    feature: { name: 'health-host', since: '0.8.0' }
   }
 } as const satisfies Record<string, KeyDeclaration>
 
