@@ -38,5 +38,9 @@ export const FAILURE_STATUSES = Symbol.for('upstart-peer.failure-statuses')
 /** The name of the object property that holds the path of health checks, if the author has specified one. */
 export const HEALTH_PATH = Symbol.for('upstart-peer.health-path')
 export const DEFAULT_HEALTH_PATH = '/health'
-/** The name of the object property that is true if the author has named no health check, and the default path gives a 404. */
+/** The name of the object property that is true if the health check gets a 400, or any 4xx status from the default path. */
 export const HAS_WEAK_CHECK = Symbol.for('upstart-peer.has-weak-check')
+/** The name of the object property that holds the status of the last health check. */
+export const HEALTH_STATUS = Symbol.for('upstart-peer.health-status')
+/** Django responds with this status to a `Host` that it does not know, before it looks at the path. */
+export const BAD_REQUEST = 400

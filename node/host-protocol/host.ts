@@ -251,8 +251,12 @@ export interface ObjectProcess {
   readonly failureStatuses?: readonly FailureStatus[] | undefined
   /** The path of health checks, if the author has specified one. This is known after `start`. */
   readonly healthPath?: string | undefined
-  /** Whether it is an application that names no health check, and whose default path gives a 404. This is known after `start`. */
+  /** Whether it is an application whose health check gets a 400, or any 4xx from the default path. This is known after `start`. */
   readonly hasWeakCheck?: boolean
+  /** The HTTP status of the health check at the start. */
+  readonly healthStatus?: number | undefined
+  /** It is present if the application rejects its health checks, and then decides which of them are made. */
+  readonly rareChecks?: { onClientRequest(status: number | undefined): void; takeTurn(): boolean } | undefined
   /** Returns the latest error that an application has printed since a time of `performance.now`, with its secrets masked. */
   quoteError?(since: number): string | undefined
   /** Called after a client has requested the path of health checks, so that its line in the output is not taken for the peer's. */

@@ -3,7 +3,8 @@
 import type { Socket } from 'node:net'
 import { z } from 'zod'
 import { CallError } from '../../src/errors.ts'
-import { DEFAULT_HEALTH_PATH, type FailureStatus, HTTP_METHOD } from '../../src/http-method.ts'
+import { RareChecks } from './rare-checks.ts'
+import { BAD_REQUEST, DEFAULT_HEALTH_PATH, type FailureStatus, HTTP_METHOD } from '../../src/http-method.ts'
 import { versionSchema } from '../../src/names.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import { Encoded } from '../encoding/encoded-value.ts'
@@ -35,6 +36,7 @@ const startedSchema = z.strictObject({
     .max(200)
     .optional(),
   healthPath: z.string().max(200).optional(),
+  healthStatus: z.int().min(0).max(999).optional(),
   hasWeakCheck: z.boolean().optional()
 })
 
@@ -66,6 +68,8 @@ export class ChildObject implements ObjectProcess {
   failureStatuses: readonly FailureStatus[] | undefined
   healthPath: string | undefined
   hasWeakCheck = false
+  healthStatus: number | undefined
+  rareChecks: RareChecks | undefined
   #serving = false
   #stopping = false
   /** The pending responses to the calls that were sent during the stop. */
@@ -123,6 +127,8 @@ export class ChildObject implements ObjectProcess {
     this.failureStatuses = answer.failureStatuses
     this.healthPath = answer.healthPath
     this.hasWeakCheck = this.application !== undefined && answer.hasWeakCheck === true
+    this.healthStatus = answer.healthStatus
+    if (this.hasWeakCheck && this.healthStatus === BAD_REQUEST) this.rareChecks = new RareChecks()
     return { stale: answer.stale }
   }
 

@@ -87,11 +87,12 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
     install: () => reported('the installation failed', runtime().install()).catch(rethrowHostFailure),
     start: async () => {
       const started = await reported('start failed', runtime().start()).catch(rethrowHostFailure)
-      const { acceptsConnections, failureStatuses, healthPath, hasWeakCheck } = runtime()
+      const { acceptsConnections, failureStatuses, healthPath, hasWeakCheck, healthStatus } = runtime()
       return {
         ...started,
         acceptsConnections,
         ...(hasWeakCheck && { hasWeakCheck }),
+        ...(healthStatus !== undefined && { healthStatus }),
         ...(failureStatuses === undefined ? {} : { failureStatuses }),
         ...(healthPath === undefined ? {} : { healthPath })
       }

@@ -16,6 +16,7 @@ import {
   FIRST_INSTALLATION,
   HAS_WEAK_CHECK,
   HEALTH_PATH,
+  HEALTH_STATUS,
   HTTP_METHOD,
   PROGRAM_ADDRESS,
   START_EARLY
@@ -261,6 +262,10 @@ export class ObjectRuntime {
 
   get healthPath(): string | undefined {
     return (this.#object as { [HEALTH_PATH]?: string } | undefined)?.[HEALTH_PATH]
+  }
+
+  get healthStatus(): number | undefined {
+    return (this.#object as { [HEALTH_STATUS]?: number } | undefined)?.[HEALTH_STATUS]
   }
 
   get hasWeakCheck(): boolean {

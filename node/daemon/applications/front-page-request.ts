@@ -8,12 +8,12 @@ import type { ObjectProcess } from '../../host-protocol/host.ts'
 
 /** The output takes another way to the peer than the response, and many programs log an error after they have responded. */
 const OUTPUT_LAG_MS = 250
-const HEADERS = { host: '127.0.0.1', accept: '*/*', 'user-agent': 'upstart-peer', connection: 'close' }
+const HEADERS = { accept: '*/*', 'user-agent': 'upstart-peer', connection: 'close' }
 const MAX_HEAD_BYTES = 256 * 1024
 
 export interface Started {
   readonly version: number
-  readonly process: Pick<ObjectProcess, 'connect' | 'failureStatuses' | 'hasWeakCheck' | 'quoteError'>
+  readonly process: Pick<ObjectProcess, 'connect' | 'failureStatuses' | 'hasWeakCheck' | 'healthStatus' | 'application' | 'quoteError'>
 }
 
 /** Both fields are missing if the time has run out, which says nothing about the page. */
@@ -46,7 +46,8 @@ async function readStatus({ process, version }: Started, signal: AbortSignal): P
   const socket = await process.connect(version)
   // Only the status is read, so any response that a browser would accept will do.
   const parsing = { insecureHTTPParser: true, maxHeaderSize: MAX_HEAD_BYTES }
-  const sent = request({ createConnection: () => socket, path: '/', headers: HEADERS, signal, ...parsing })
+  const headers = { host: process.application?.healthHost ?? '127.0.0.1', ...HEADERS }
+  const sent = request({ createConnection: () => socket, path: '/', headers, signal, ...parsing })
   // `once` reports an error before the response. A later one, such as the end of the time for a stream, changes nothing.
   sent.on('error', () => undefined).end()
   const [response] = (await once(sent, 'response')) as [IncomingMessage]

@@ -1,4 +1,4 @@
-/** Makes up for a health check that gets only a 404, by requesting `/` once when a release or a restart begins to serve (SPEC Y52). */
+/** Makes up for a health check that gets only a 4xx, by requesting `/` once when a release or a restart begins to serve (SPEC Y52). */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { FrontPage } from '../../../src/overlay/protocol/annex-reports.ts'
 import { NotStarted } from '../../host-protocol/host.ts'
@@ -113,7 +113,8 @@ export class FrontPages {
 
   /** A client has requested the page successfully. */
   onServed(object: string, version: number, status: number): void {
-    if (this.#find(object, version)?.failure !== undefined) this.#set(object, { version, status })
+    const { failure, ...report } = this.#find(object, version) ?? { version }
+    if (failure !== undefined) this.#set(object, { ...report, status })
   }
 
   onRemoved(object: string): void {
@@ -136,7 +137,7 @@ export class FrontPages {
     else this.#report(object, version, result, before)
   }
 
-  async #askNew(next: Started): Promise<PageResult> {
+  async #askNew(next: Started): Promise<PageResult & Pick<FrontPage, 'healthStatus'>> {
     const end = performance.now() + NEW_PROCESS_MS
     let result = await this.#request(next, NEW_PROCESS_MS)
     for (const delayMs of RETRY_DELAYS_MS) {
@@ -148,7 +149,8 @@ export class FrontPages {
       // A retry that runs out of time does not take back the error.
       if ((again.status ?? again.failure) !== undefined) result = again
     }
-    return result
+    const { healthStatus } = next.process
+    return { ...result, ...(healthStatus !== undefined && { healthStatus }) }
   }
 
   async #askOld(old: Started | undefined): Promise<Before> {

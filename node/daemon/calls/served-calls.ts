@@ -18,7 +18,7 @@ import { FailureStreak } from './failure-streak.ts'
 interface Served {
   readonly attempt: number
   readonly version: number
-  readonly process?: Pick<ObjectProcess, 'failureStatuses' | 'healthPath' | 'onClientProbe' | 'application'>
+  readonly process?: Pick<ObjectProcess, 'failureStatuses' | 'healthPath' | 'onClientProbe' | 'rareChecks' | 'application'>
 }
 
 /** An HTTP request is a `probe` of the health path, or was `rejected` with a 4xx status, or was `accepted`. */
@@ -118,6 +118,7 @@ export class ServedCalls {
         if (latest.attempt === attempt) metrics.onCallEnded(object, attempt, error, durationMs, kind)
         if (error === ABANDONED_CONNECTION) totals.abandoned = (totals.abandoned ?? 0) + 1
         if (isCancellation(error)) return
+        process?.rareChecks?.onClientRequest(http?.status)
         if (latest.attempt === attempt) latest.streak.count(isFault(error), totals.lastCallMs)
         if (latest.attempt === attempt && http !== undefined) this.#countRoute(object, served, http, error)
         totals.calls += 1

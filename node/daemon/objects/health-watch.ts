@@ -21,6 +21,7 @@ export function watchHealth(process: ObjectProcess, evidence: CrashEvidence, ini
   return repeatWithoutOverlap(init.intervalMs ?? HEALTH_MS, async () => {
     init.onCheck()
     evidence.onCheck()
+    if (failures === 0 && process.rareChecks?.takeTurn() === false) return
     try {
       await process.health()
       failures = 0

@@ -49,6 +49,28 @@ export async function sendRequest(
   return { status: answer.status, type, body: Buffer.concat(chunks) }
 }
 
+const MAX_PAGE_LENGTH = 64 * 1024
+const INVISIBLE = /<(script|style|svg)\b.*?(?:<\/\1>|$)|<!--.*?(?:-->|$)/gis
+const INLINE_TAG = /<\/?(?:a|b|code|em|i|span|strong)\b[^<>]*>/gi
+const ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', nbsp: ' ', '#39': "'", '#039': "'", '#x27': "'" }
+
+/** Returns the first two texts of a page, which are usually its title and its error. */
+function summarizePage(page: string): string {
+  const visible = page.slice(0, MAX_PAGE_LENGTH).replace(INVISIBLE, '').replace(INLINE_TAG, '')
+  const texts = visible
+    .split(/<[^<>]*>/)
+    .map((text) => text.replace(/&(#\w+|amp|lt|gt|quot|nbsp);/g, (entity, name: string) => ENTITIES[name] ?? entity))
+    .map((text) => text.replace(/\s+/g, ' ').trim())
+  return [...new Set(texts.filter((text) => text !== ''))].slice(0, 2).join(': ')
+}
+
+/** Describes an error response. Only the beginning of a cause is published, and that of a page is all markup. */
+export function describeResponse(status: number, body: Uint8Array): string {
+  const text = new TextDecoder().decode(body).trim()
+  const said = text.startsWith('<') ? summarizePage(text) : text
+  return said === '' ? `status ${status}` : `status ${status}: ${said}`
+}
+
 const noResponseError = (method: string, target: string, cause: unknown): CallError =>
   new CallError('OutcomeUnknown', `the program did not respond to ${method} ${target}: ${(cause as Error).message}`, {
     cause

@@ -11,6 +11,8 @@ import {
   DEFAULT_HEALTH_PATH,
   FAILURE_STATUSES,
   HAS_WEAK_CHECK,
+  BAD_REQUEST,
+  HEALTH_STATUS,
   HEALTH_PATH,
   PROGRAM_ADDRESS,
   START_EARLY
@@ -24,7 +26,7 @@ import type { ServiceAddress } from '../../http1/service-address.ts'
 import { HttpTunnels, type Step } from '../../http1/tunnel.ts'
 import { probePort } from '../../os/listening-ports.ts'
 import { checkEarly } from './early-check.ts'
-import { type ProgramResponse, passRequest, reusedConnections, sendRequest } from './http-request.ts'
+import { describeResponse, type ProgramResponse, passRequest, reusedConnections, sendRequest } from './http-request.ts'
 import type { Installer } from './installation.ts'
 import { decodeBody, fromJson, toJson } from './json-values.ts'
 import { variablesWithNode } from './named-node.ts'
@@ -204,7 +206,7 @@ class ProgramObject implements HostedObject {
       throw error
     })
     if (status >= 300)
-      throw new Error(`the program responded to POST /start with status ${status}: ${new TextDecoder().decode(body)}`)
+      throw new Error(`the program responded to POST /start with ${describeResponse(status, body)}`)
   }
 
   async stop(): Promise<void> {
@@ -230,10 +232,11 @@ class ProgramObject implements HostedObject {
   }
 
   async health(): Promise<void> {
-    const { health, healthPath: path = DEFAULT_HEALTH_PATH } = this.#program
+    const { health, healthPath: path = DEFAULT_HEALTH_PATH, application } = this.#program
     if (health !== undefined) return await this.#process!.probe(health, HEALTH_MS)
+    const headers: Record<string, string> = application?.healthHost === undefined ? {} : { Host: application.healthHost }
     // Use a new connection, because a program that no longer accepts connections is unhealthy.
-    const { status, body } = await sendRequest(this.#address, { method: 'GET', path, headers: {} }).catch(
+    const { status, body } = await sendRequest(this.#address, { method: 'GET', path, headers }).catch(
       (error: Error) => {
         const code = errorCode(error.cause)
         throw LIMITS.has(code) ? new NotStarted(error.message) : error
@@ -241,11 +244,16 @@ class ProgramObject implements HostedObject {
     )
     this.#healthStatus = status
     if (status >= 500)
-      throw new Error(`the program responded to GET ${path} with status ${status}: ${new TextDecoder().decode(body)}`)
+      throw new Error(`the program responded to GET ${path} with ${describeResponse(status, body)}`)
   }
 
   get [HAS_WEAK_CHECK](): boolean {
-    return this.#program.healthPath === undefined && this.#healthStatus === 404
+    const status = this.#healthStatus ?? 0
+    return this.#program.healthPath === undefined ? status >= BAD_REQUEST : status === BAD_REQUEST
+  }
+
+  get [HEALTH_STATUS](): number | undefined {
+    return this.#healthStatus
   }
 
   http(step: Step): Promise<Value> {

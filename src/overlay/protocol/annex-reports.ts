@@ -150,11 +150,13 @@ const forcedStopSchema = z.object({
 })
 export type ForcedStop = Readonly<z.infer<typeof forcedStopSchema>>
 
-/** The request of `/` that an application gets at its start if its health check gives only a 404 (SPEC Y52). */
+/** The request of `/` that an application gets at its start if its health check gives only a 4xx status (SPEC Y52). */
 const frontPageSchema = z.object({
   version: versionSchema,
   /** It is missing if there was no response. */
   status: count.max(999).optional(),
+  /** The status of the health check. Release 0.7.0 omits it, and reports only a 404. */
+  healthStatus: count.max(999).optional(),
   failure: z
     .object({
       text: z.string().max(MAX_FAULT_TEXT),
