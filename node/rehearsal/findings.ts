@@ -95,6 +95,10 @@ export const UNREADABLE = 'the rehearsal cannot read this format'
 export const isAboutResponses = ({ kind, unit }: Finding): boolean =>
   kind === 'stored' || (kind !== 'failure' && kind !== 'irreversible' && (unit === 'request' || unit === 'call'))
 
+/** Whether requests that used to succeed get a 5xx status from the new version, which nobody intends. */
+export const isServerError = ({ kind, after, statuses = [] }: Finding): boolean =>
+  kind === 'fails' && after === 'upgrade' && statuses.some((status) => status.startsWith('5'))
+
 const RANKS: Readonly<Record<FindingKind, FindingRank>> = {
   lost: 'data',
   changed: 'data',
@@ -230,14 +234,27 @@ export function summarize(finding: Finding): string {
 function describeFields({ fields, unit }: Finding): string {
   const isBody = unit === 'request' && fields.every((one) => one === ROOT || one.startsWith('header.'))
   const unnamed = isBody ? 'the body' : 'other content'
-  const names = fields.map((one) => (one === ROOT ? unnamed : one))
-  return formatSome(names, SHOWN_FIELDS)
+  const named = fields.filter(hasName)
+  if (named.length > 0) return formatSome(named.length < fields.length ? [...named, unnamed] : named, SHOWN_FIELDS)
+  if (fields.some((one) => one.includes('[]'))) return 'the items of a list'
+  return unit === 'request' ? 'the body' : 'unnamed values'
 }
+
+/** A name that may be users' data has been replaced by "*", which can leave nothing but punctuation. */
+const hasName = (path: string): boolean => /[\p{L}\p{N}]/u.test(path)
+
+/** Puts a route such as "GET /*" into words, and returns undefined for any route with a name. */
+function describeNameless(route: string): string | undefined {
+  const method = /^([A-Z]+) \/\*[*/.]*$/.exec(route)?.[1]
+  return method && `${method} requests for variable paths`
+}
+
+export const describeRoute = (route: string): string => describeNameless(route) ?? route
 
 function describe(finding: Finding, why: string): string {
   const { kind, after, subject, fields, statuses, count, of, unit, cause, emptied } = finding
   if (kind === 'irreversible')
-    return `this release cannot be rolled back, because ${formatSome(fields, SHOWN_ROUTES)} would then fail`
+    return `this release cannot be rolled back, because ${formatSome(fields.map(describeRoute), SHOWN_ROUTES)} would then fail`
   if (kind === 'failure' && cause !== undefined) return cause
   if (kind === 'failure' && subject === MIGRATION)
     return `the ${after === 'upgrade' ? 'migration' : 'reverse migration'} failed${why}`
@@ -253,7 +270,9 @@ function describe(finding: Finding, why: string): string {
   const amount = `${count.toLocaleString('en')} of ${formatUnits(of, unit)}`
   const now = statuses === undefined ? '' : ` (now ${statuses.join(', ')})`
   const empty = emptied === undefined ? '' : ` (${formatUnits(emptied, unit)} emptied)`
-  return `${describeSubject(subject, unit)}: ${amount} ${EFFECTS[kind]}${when}${where}${now}${empty}${why}`
+  const nameless = describeNameless(subject)
+  const what = nameless === undefined ? `${describeSubject(subject, unit)}: ${amount}` : `${count} of ${of} ${nameless}`
+  return `${what} ${EFFECTS[kind]}${when}${where}${now}${empty}${why}`
 }
 
 /** Returns the field of `upgrade.ts` that can declare a finding as intended, or undefined if it cannot be intended. */

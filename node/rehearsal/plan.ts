@@ -4,6 +4,7 @@ import type { RehearsalSettings } from '../../src/upgrade/rehearsal-settings.ts'
 import type { VersionPlan } from '../attempt/version-plan.ts'
 import type { ProcessHost } from '../host/process-host.ts'
 import type { Host } from '../host-protocol/host.ts'
+import type { Finding } from './findings.ts'
 import type { Sample } from './replay/samples.ts'
 import type { RehearsalReport } from './report.ts'
 
@@ -42,6 +43,8 @@ export interface RehearsalPlan {
   signal?: AbortSignal | undefined
   /** The time from the start of the rehearsal until `signal` aborts. The sample shrinks to fit it. @default no limit */
   limitMs?: number | undefined
+  /** Whether a finding that halts is a reason to leave out the remaining steps. @default every step is taken */
+  isDecisive?(finding: Finding): boolean
   /** Receives a report after each step, for a caller that may have to kill the rehearsal before it returns. */
   interim?(report: RehearsalReport): void
   /** Reports what the rehearsal is doing, in a few words for an operator. It changes less often than the step. */

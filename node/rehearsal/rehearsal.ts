@@ -4,10 +4,13 @@
  *
  * 1. The old version starts and stops. The result is the state that a peer would migrate.
  * 2. The form, if there is one, converts every entry to the new version and back.
- * 3. The state is migrated and counted. It is then rolled back, and compared with the original.
- *    For a release from a service file, the migrated state is compared with the original too.
- * 4. If the data differs, the old version runs again, to show what differs without any upgrade.
- * 5. The requests are replayed (`replay.ts`). They come last, because lost data matters most and the time may run out.
+ * 3. The state is migrated and counted. For a release from a service file, it is compared with the original too.
+ * 4. The requests are replayed on the old version and the new one (`replay.ts`).
+ * 5. The migrated state is rolled back, and compared with the original.
+ * 6. If the data differs, the old version runs again, to show what differs without any upgrade.
+ * 7. The requests are replayed after the rollback.
+ *
+ * A decisive finding ends a peer's rehearsal after step 3, 4 or 6.
  */
 
 import { dirname } from 'node:path'
@@ -32,6 +35,8 @@ import {
   applyDeclarations,
   type Finding,
   isDeclared,
+  isServerError,
+  rankOf,
   MIGRATION,
   type Moment,
   mergeFindings,
@@ -57,6 +62,7 @@ const MAX_IDLE_MS = 5_000
 const ONLY_FORM: Why = { cause: 'scope', reason: 'this rehearsal tests only the form' }
 const ONLY_DATA: Why = { cause: 'scope', reason: 'this rehearsal tests only the stored data' }
 const NO_ROLLBACK: Why = { cause: 'scope', reason: 'data can only be counted without a rollback' }
+const DECIDED: Why = { cause: 'scope', reason: 'the rehearsal ended at its first findings, and goes on if you accept them' }
 const KILLED: Why = { cause: 'error', reason: 'the rehearsal ended early' }
 const NOT_CONVERTED: Why = { cause: 'error', reason: 'the changes of the migration could not be listed' }
 const NOT_STARTED = 'the new version had not started on the data'
@@ -140,7 +146,7 @@ class Rehearsal {
 
   /** Returns why the remaining steps were not taken, if any were left. */
   async #tryVersions(): Promise<Why | undefined> {
-    const { snapshot, old, rollback, scope, isIsolated, declared } = this.#plan
+    const { snapshot, old, rollback, scope, isIsolated } = this.#plan
     this.#plan.activity?.('starting the old version')
     const noOld = await this.#steps.tryOld(() => this.#stage.run({ version: old, directory: snapshot }))
     this.#starts.old = noOld === undefined
@@ -158,16 +164,42 @@ class Rehearsal {
     })
     if (rollback === undefined) this.#noData ??= NO_ROLLBACK
     await this.#checkpoint()
+    return await this.#compareVersions(upgraded, scope === 'data' ? ONLY_DATA : (noOld ?? upgraded.noService))
+  }
+
+  /** @param unserved why no request can be replayed */
+  async #compareVersions(upgraded: Migrated, unserved: Why | undefined): Promise<Why | undefined> {
+    const { reads, writes, rollback, declared, spareCodeIn } = this.#plan
+    const hasRequests = unserved === undefined && reads.length + writes.length > 0
+    const listWritten = declared.release !== undefined && hasRequests ? this.#listWritten : undefined
+    if (await this.#isDecided()) return DECIDED
+    if (listWritten !== undefined) await this.#compareData(upgraded.directory, this.#migrated)
+    const unsent = unserved ?? (await this.#replay.tryUpgrade(upgraded.directory, listWritten))
+    if (hasRequests && (await this.#isDecided())) return DECIDED
     const restored = rollback === undefined ? undefined : await this.#rollBack(upgraded)
-    const unserved = scope === 'data' ? ONLY_DATA : (noOld ?? upgraded.noService)
-    const hasRequests = unserved === undefined && this.#plan.reads.length + this.#plan.writes.length > 0
-    const comparesWrites = declared.release !== undefined && hasRequests
-    if (comparesWrites) await this.#compareData(upgraded.directory, this.#migrated)
-    if (noOld === undefined) await this.#confirmLosses()
-    if (!comparesWrites && this.#plan.spareCodeIn === undefined) await this.#inspector[Symbol.asyncDispose]()
-    return (
-      unserved ?? (await this.#replay.run(upgraded.directory, restored, comparesWrites ? this.#listWritten : undefined))
-    )
+    // The next run of the old version needs the space.
+    if (hasRequests) await this.#stage.remove(upgraded.directory)
+    await this.#confirmLosses()
+    if (hasRequests && (await this.#listDecisive()).some((one) => rankOf(one) === 'data')) return DECIDED
+    if (listWritten === undefined && spareCodeIn === undefined) await this.#inspector[Symbol.asyncDispose]()
+    await this.#replay.finish(restored)
+    return unsent
+  }
+
+  async #listDecisive(): Promise<Finding[]> {
+    const { isDecisive, rollback } = this.#plan
+    if (isDecisive === undefined || rollback === undefined) return []
+    return (await this.#report(DECIDED)).findings.filter((one) => one.halts && isDecisive(one))
+  }
+
+  /** Whether the version will be halted, whatever the remaining steps find. The old version first gets its chance to explain that. */
+  async #isDecided(): Promise<boolean> {
+    const suspected = await this.#listDecisive()
+    if (suspected.length === 0) return false
+    await this.#confirmLosses()
+    // The old version has already repeated such a request, and no time or random value explains its failure.
+    if (!suspected.some(isServerError)) await this.#replay.settle()
+    return (await this.#listDecisive()).length > 0
   }
 
   readonly #listWritten: ListWritten = async (directory) => {
@@ -313,12 +345,16 @@ class Rehearsal {
   async #confirmLosses(): Promise<void> {
     const { snapshot, old: version, signal } = this.#plan
     const { upgrade, rollback } = this.#steps.legs
+    if (this.#control === 'none') return
     if (!this.#judgeLosses().findings.some(({ halts }) => halts) && this.#findRewrites().length === 0) return
     const idleMs = Math.min(MAX_IDLE_MS, upgrade.startMs + (rollback?.startMs ?? 0))
+    // An earlier run cannot have seen what has expired since.
+    this.#control = 'due'
     // If this run fails, the losses stand.
     await this.#steps.tryOld(() =>
       this.#stage.withCopy(snapshot, async (directory) => {
         await this.#stage.run({ version, directory, use: () => delay(idleMs, undefined, signal && { signal }) })
+        this.#ownChanges.length = 0
         await this.#compareData(directory, this.#ownChanges)
       })
     )
@@ -381,6 +417,7 @@ class Rehearsal {
       findings: this.#judge(mergeFindings(outcome.findings)).sort(worstFirst),
       coverage,
       obstacle: findObstacle(coverage),
+      ...(unfinished === DECIDED && { isPartial: true }),
       ...this.#installation,
       starts: { ...this.#starts },
       compared: {

@@ -143,6 +143,8 @@ export interface RehearsalReport {
   coverage: Coverage
   /** Null unless a lack of time or space, or an error, kept some of the stored data from being compared. */
   obstacle: Obstacle | null
+  /** Set if a decisive finding has ended the rehearsal before its last step. */
+  isPartial?: true
   /** Whether the `migrate` command or the start of a release has changed the data. It is missing as long as that is unknown. */
   isDataChanged?: boolean
   /** Whether the old version has started on the copy, once it has been tried, and whether the new version is known to have. */

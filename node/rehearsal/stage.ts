@@ -55,6 +55,7 @@ export interface Run {
 export interface CodeLender {
   /** @param perform resolves or rejects once the processes of the run have exited */
   lendTo(run: Run, perform: (run: Run) => Promise<void>): Promise<void>
+  onCopied(state: string, copy: string): void
 }
 
 export const currentOf = ({ links }: VersionPlan) => links.find(({ role }) => role === 'current')!
@@ -140,6 +141,21 @@ export class Stage {
 
   /** Calls `use` with a temporary copy of a state. */
   async withCopy(state: string, use: (copy: string) => Promise<void>): Promise<void> {
+    const copy = await this.copy(state)
+    try {
+      await use(copy)
+    } finally {
+      await this.#removeCopy(copy)
+    }
+  }
+
+  async #removeCopy(copy: string): Promise<void> {
+    await this.remove(locateDisposable(copy))
+    await this.remove(copy)
+  }
+
+  /** Returns a copy of a state, which the caller removes. */
+  async copy(state: string): Promise<string> {
     this.begin('copy of the state')
     const copy = await this.newDirectory()
     checkRoom(this.#plan.work, await sizeOf(state), HOST_DEFAULTS.reserveBytes)
@@ -149,11 +165,12 @@ export class Stage {
         isBesideObject: this.#plan.isIsolated === true
       })
       await copyDisposable(state, copy)
-      await use(copy)
-    } finally {
-      await this.remove(locateDisposable(copy))
-      await this.remove(copy)
+    } catch (error) {
+      await this.#removeCopy(copy)
+      throw error
     }
+    this.#code?.onCopied(state, copy)
+    return copy
   }
 
   /** Migrates the state if asked to, starts the version, checks its health, and stops it as a peer would. */

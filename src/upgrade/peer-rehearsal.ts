@@ -57,6 +57,8 @@ export const rehearsalResultSchema = z.object({
   scope: z.enum(REHEARSAL_SCOPES),
   /** Present while the findings halt the roll-out. */
   level: z.enum(FINDING_LEVELS).optional(),
+  /** Present if the rehearsal has ended at its first findings. The peer rehearses in full once those are accepted. */
+  isPartial: z.literal(true).optional(),
   /** What was compared. It is absent if nothing was compared. */
   compared: z.string().max(MAX_RESULT_TEXT).optional(),
   /** The findings that halt the roll-out, unless an operator overrides them. */

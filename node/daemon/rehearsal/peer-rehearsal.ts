@@ -54,7 +54,7 @@ const MAX_ROUNDS = 2
 
 const NO_SPACE = 'the disk has too little space for the copies'
 
-export interface PeerRehearsalInit extends Pick<Plan, 'spareCodeIn'> {
+export interface PeerRehearsalInit extends Pick<Plan, 'spareCodeIn'>, Pick<RehearsalJob, 'mayEndEarly'> {
   object: string
   peer: string
   group: string | null
@@ -259,6 +259,7 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
   signal.throwIfAborted()
   const leftMs = Math.max(0, stopsAt - performance.now())
   child.send({
+    mayEndEarly: init.mayEndEarly,
     host: { ...host, ...PATIENT, codeDirectories: [...(host.codeDirectories ?? []), code] },
     plan: {
       object,

@@ -14,7 +14,7 @@ import { openMask } from '../../host/process-secrets.ts'
 import type { ObjectPlan, ObjectProcess, Outward, TransformPlan, TransformProcess } from '../../host-protocol/host.ts'
 import type { Log } from '../../host-protocol/log-throttle.ts'
 import { readVolumes } from '../../rehearsal/applications/volume-gaps.ts'
-import { excused, type Finding, MIGRATION } from '../../rehearsal/findings.ts'
+import { excused, type Finding, isServerError, MIGRATION } from '../../rehearsal/findings.ts'
 import type { RehearsalPlan } from '../../rehearsal/plan.ts'
 import { rehearseObject } from '../../rehearsal/rehearsal.ts'
 import { EMPTY_VOLUME } from '../../rehearsal/replay/evidence.ts'
@@ -26,7 +26,9 @@ import { NICENESS } from './rehearsal-priority.ts'
 export interface RehearsalJob {
   /** `allowed` has the permissions of the live service. The rehearsal gets only a part of them. */
   host: HostOptions
-  plan: Omit<RehearsalPlan, 'host' | 'isIsolated' | 'signal' | 'step' | 'activity' | 'interim'>
+  plan: Omit<RehearsalPlan, 'host' | 'isIsolated' | 'signal' | 'step' | 'activity' | 'interim' | 'isDecisive'>
+  /** Whether a decisive finding ends the rehearsal. @default false */
+  mayEndEarly?: boolean | undefined
 }
 
 /** `stop` asks for a report of what has been compared so far. After `starved`, new processes get the normal priority. */
@@ -35,6 +37,9 @@ export type ToRehearsal = RehearsalJob | 'stop' | 'starved'
 export type Outcome = { report: RehearsalReport } | { error: string }
 /** `interim` keeps the findings so far from being lost if the process is killed. */
 export type FromRehearsal = Outcome | { interim: RehearsalReport } | { activity: string }
+
+/** Other findings than server errors may be intended. A quick rehearsal lists them all, so that one command can accept them. */
+const QUICK_MS = 60_000
 
 const WITHHELD = 'a rehearsal has no network and no sockets of the host, which may be the cause'
 
@@ -56,7 +61,7 @@ class IsolatedHost extends ProcessHost {
   }
 }
 
-async function rehearse({ host: options, plan }: RehearsalJob, signal: AbortSignal): Promise<RehearsalReport> {
+async function rehearse({ host: options, plan, mayEndEarly }: RehearsalJob, signal: AbortSignal): Promise<RehearsalReport> {
   const needs = [plan.old.needs, plan.next.needs, plan.rollback?.needs]
   const isolation = prepareIsolation(needs, options.allowed ?? [], join(options.directory, 'needs'))
   const host = new IsolatedHost({ ...options, sessionNiceness: () => sessionNiceness }, isolation)
@@ -80,8 +85,11 @@ async function rehearse({ host: options, plan }: RehearsalJob, signal: AbortSign
   })
   const interim = (report: RehearsalReport): void => respond({ interim: withExcuses(report) })
   const activity = (text: string): void => respond({ activity: text })
+  const isDecisive = (one: Finding): boolean =>
+    isServerError(one) || (performance.now() > QUICK_MS && excuseFailure(one).halts)
+  const hooks = { signal, interim, activity, ...(mayEndEarly === true && { isDecisive }) }
   try {
-    return withExcuses(await rehearseObject({ ...plan, host, isIsolated: true, addsVolume, signal, interim, activity }))
+    return withExcuses(await rehearseObject({ ...plan, host, isIsolated: true, addsVolume, ...hooks }))
   } finally {
     await host.close()
   }

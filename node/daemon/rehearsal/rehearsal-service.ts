@@ -11,7 +11,7 @@ import { errorMessage } from '../../../src/error-codes.ts'
 import type { DriverFields } from '../../../src/overlay/protocol/annex.ts'
 import type { Effect, EventOf } from '../../../src/overlay/protocol/events.ts'
 import { DEFAULT_REHEARSAL_LIMIT_MS, deriveRehearsalWish } from '../../../src/upgrade/bundle-facts.ts'
-import type { RehearsalScope, RehearsalWish } from '../../../src/upgrade/peer-rehearsal.ts'
+import type { RehearsalWish } from '../../../src/upgrade/peer-rehearsal.ts'
 import type { RehearsalSettings } from '../../../src/upgrade/rehearsal-settings.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { readRehearsalSettings } from '../../rehearsal/settings.ts'
@@ -25,6 +25,7 @@ const TRY_AGAIN_MS = 5_000
 const QUIET_MS = 3_000
 
 type Requested = Extract<Effect, { type: 'rehearsal' }>
+type RunRequest = Extract<Requested['request'], { step: 'run' }>
 type Response = Pick<EventOf<'rehearsal'>, 'wish' | 'result' | 'lists'>
 
 /** Runs one rehearsal at a time, and keeps the details of each object's last rehearsal in memory. */
@@ -83,7 +84,7 @@ export class RehearsalService {
     this.#pending.set(number, cancelled)
     if (request.step === 'read') void this.#respond(effect, signal, () => this.#readWish(effect))
     else {
-      const run = () => this.#rehearse(effect, request.scope, signal)
+      const run = () => this.#rehearse(effect, request, signal)
       this.#queue = this.#queue.then(() => this.#respond(effect, signal, run))
     }
   }
@@ -140,7 +141,7 @@ export class RehearsalService {
     return wish === undefined ? {} : { wish }
   }
 
-  async #rehearse(effect: Requested, scope: RehearsalScope, signal: AbortSignal): Promise<Response> {
+  async #rehearse(effect: Requested, { scope, mustFinish }: RunRequest, signal: AbortSignal): Promise<Response> {
     const { object, entry } = effect
     const { release, logs } = this.#init
     const checkRelease = (): void => {
@@ -156,7 +157,7 @@ export class RehearsalService {
       this.#running = { object, begun, activity }
       this.#publish()
     }
-    const order = { object, entry, scope, settings, limitMs, signal, onActivity, directory: this.#directory }
+    const order = { object, entry, scope, settings, limitMs, signal, onActivity, directory: this.#directory, mayEndEarly: mustFinish !== true }
     logs.objects.info({ object, scope }, 'rehearsing the upgrade on a copy of the state')
     const { result, lists, details } = await rehearseHosted(this.#init, order).finally(() => {
       this.#running = undefined

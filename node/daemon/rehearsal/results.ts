@@ -15,6 +15,7 @@ import {
 import { excerptCause } from '../../os/cause-lines.ts'
 import {
   declarationFor,
+  describeRoute,
   describeSubject,
   type Finding,
   findingId,
@@ -121,6 +122,7 @@ interface Observed extends Pick<RehearsalDetails, 'failures' | 'skipped' | 'igno
   replacedFiles?: readonly string[] | undefined
   /** Whether the old code has started after the rollback, and its responses were compared. */
   hasServedRollback?: boolean
+  isPartial?: true | undefined
 }
 
 /** Describes the first changes, and names the places of the others. What the rollback merely shows again is left out. */
@@ -130,7 +132,7 @@ function describeChanges(reported: readonly Finding[]): string[] {
   const lines = places
     .slice(0, count)
     .map(([, some]) => summarize(some.find(({ after }) => after === 'upgrade') ?? some[0]!))
-  const others = places.slice(count).map(([place]) => place)
+  const others = places.slice(count).map(([place]) => describeRoute(place))
   return fitLines(others.length === 0 ? lines : [...lines, `also ${formatSome(others, MAX_NAMED_CHANGES)}`])
 }
 
@@ -203,6 +205,7 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
     version,
     scope,
     ...haltedBy(halting),
+    ...(observed.isPartial && { isPartial: true }),
     ...(compared !== undefined && { compared: clip(compared) }),
     notes: fitLines([...rewritten, ...noted.map(summarize)]),
     ...(reported.length > 0 && { changes: describeChanges(reported) }),
@@ -241,6 +244,7 @@ function observe(report: RehearsalReport): Observed {
     isAtLimit: obstacle === 'time',
     hasServedRollback: rollback?.failure === null && rollback.requests > 0,
     starts: report.starts,
+    isPartial: report.isPartial,
     isDataChanged,
     replacedFiles,
     failures,

@@ -47,6 +47,10 @@ export class SharedCode implements CodeLender {
     await this.#reclaim(directory)
   }
 
+  onCopied(state: string, copy: string): void {
+    if (this.#whole.has(state)) this.#whole.add(copy)
+  }
+
   #mayRevert(isDataChanged: boolean | undefined): boolean {
     const { rollback, isCorrected } = this.#plan
     const hasRevert = decodeModule(rollback?.migration?.module ?? '').role === 'revert'

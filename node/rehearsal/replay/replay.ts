@@ -1,5 +1,5 @@
 /**
- * The second half of a rehearsal, which sends the sampled requests to each version (SPEC Q34).
+ * The part of a rehearsal that sends the sampled requests to each version (SPEC Q34).
  *
  * 1. The old version gets the reads, the writes, and the reads again. What it serves in its share of the time is the sample.
  * 2. The new version gets the sample. If anything differs, the old version runs again at once, to show what differs anyway.
@@ -88,6 +88,8 @@ export class Replay {
   readonly #leftToPeer = new Set<Sample>()
   /** When the first run of the old version ended, and how long it took. */
   #reference = { endedAt: 0, tookMs: 0 }
+  /** The state on which the new version has got the sample, and why that run did not finish. */
+  #served: { directory: string; failure: Why | undefined } | undefined
   #controls = 0
   #hasFailedControl = false
   #listWritten: ListWritten | undefined
@@ -114,27 +116,47 @@ export class Replay {
   }
 
   /**
-   * Returns why the new version did not get the whole sample, if it did not.
-   * @param restored the state after the rollback, or the reason why the rollback cannot serve
+   * Sends the sample to the old version and the new one. Returns why the new version did not get all of it, if it did not.
+   * @param upgraded the migrated state, which stays unchanged if a rollback needs it
    * @param listWritten @default the values that writes store are not compared
    */
-  async run(upgraded: string, restored: string | Why | undefined, listWritten?: ListWritten): Promise<Why | undefined> {
+  async tryUpgrade(upgraded: string, listWritten?: ListWritten): Promise<Why | undefined> {
     if (this.#reads.length + this.#writes.length === 0) return undefined
     this.#listWritten = listWritten
     this.#isReplaced = await findReplacedResponses(this.#plan)
-    const unsampled = await this.#takeReference()
-    if (unsampled !== undefined) return unsampled
-    const failure = await this.#try('upgrade', { version: this.#plan.next, directory: upgraded }, this.#sendSample)
+    const directory = (await this.#takeReference()) ?? (await this.#copyForRequests(upgraded))
+    if (typeof directory !== 'string') return directory
+    const failure = await this.#try('upgrade', { version: this.#plan.next, directory }, this.#sendSample)
+    this.#served = { directory, failure }
     if (this.#listWritten !== undefined && this.#writes.length > 0)
-      this.#stored.now = failure ?? (this.#evidence.hasSameWrites ? await this.#listWritten(upgraded) : DIVERGED)
+      this.#stored.now = failure ?? (this.#evidence.hasSameWrites ? await this.#listWritten(directory) : DIVERGED)
     await this.#confirm()
-    const missed = typeof restored === 'string' ? await this.#tryRollback(upgraded, restored, failure) : restored
+    return failure
+  }
+
+  async #copyForRequests(upgraded: string): Promise<string | Why> {
+    if (this.#plan.rollback === undefined) return upgraded
+    return await this.#steps.stage.copy(upgraded).catch((error: unknown) => {
+      this.#plan.signal?.throwIfAborted()
+      return this.#steps.explain(error, 'the migrated data could not be copied')
+    })
+  }
+
+  /** @param restored the state after the rollback, or the reason why the rollback cannot serve */
+  async finish(restored: string | Why | undefined): Promise<void> {
+    if (this.#served === undefined) return
+    const { directory: served, failure } = this.#served
+    const missed = typeof restored === 'string' ? await this.#tryRollback(served, restored, failure) : restored
     if (missed !== undefined) this.#gaps.push({ ...AFTER_ROLLBACK, ...missed })
-    for (const directory of [upgraded, restored])
+    for (const directory of [served, restored])
       if (typeof directory === 'string') await this.#steps.stage.remove(directory)
+    await this.settle()
+  }
+
+  /** Repeats the requests until no further run could explain a difference. */
+  async settle(): Promise<void> {
     await this.#repeatWrites()
     while (await this.#confirm()) await this.#repeatWrites()
-    return failure
   }
 
   async #takeReference(): Promise<Why | undefined> {

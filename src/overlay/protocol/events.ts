@@ -504,7 +504,7 @@ export type Effect =
       object: string
       entry: string
       number: number
-      request: { step: 'read' } | { step: 'run'; scope: RehearsalScope } | { step: 'cancel' }
+      request: { step: 'read' } | { step: 'run'; scope: RehearsalScope; mustFinish?: true } | { step: 'cancel' }
     }
   /** Starts or stops the `migrateOnce` command of the release `entry`. One `migrated` event follows each start. */
   | { type: 'migrate-once'; step: 'start' | 'stop'; run: string; object: string; entry: string }

@@ -105,6 +105,11 @@ export class Rehearsals {
     const isLeading = plan.wish.peers === 'all' || goesFirst(decodeVersion(target.upgrade).schedule.when, facts)
     const isUntried = facts.others().countBetween(-1, 1).run === 0
     const held = isUntried && (isDone || !isLeading) ? this.#hold(state.object, target, plan, now) : undefined
+    if (isDone && state.rehearsal!.result.isPartial) {
+      // The findings have been accepted, but the steps after them may still find lost data.
+      const scope = state.rehearsal!.result.scope === 'all' ? this.#fullScope(state.current.entry, target) : 'data'
+      return this.#ask(state.object, plan, { step: 'run', scope, mustFinish: true }, REHEARSING)
+    }
     if (held !== undefined || isDone) return held
     // A peer that goes ahead because the canaries are late is the first to run the version, so it rehearses like a canary. So does
     // a peer whose canaries have compared nothing, for example because they had no data or no sandbox.
@@ -167,6 +172,7 @@ export class Rehearsals {
   #rehearsedByOthers(object: string, needsRequests: boolean): number[] {
     return this.#view.all().flatMap(({ record: { peer } }) => {
       const result = this.#view.annexes.get(peer)?.annex.rehearsals?.[object]
+      if (result?.isPartial) return []
       const isEvidence =
         result?.compared !== undefined && (needsRequests ? result.scope === 'all' : result.scope !== 'conversions')
       return isEvidence && peer !== this.#context.self ? result.version : []
