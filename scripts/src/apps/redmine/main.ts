@@ -13,6 +13,7 @@ import type { Project } from '../project.ts'
 import { startServer } from '../shop/servers.ts'
 import { checkExit, waitFor } from '../shop/shop.ts'
 import { Workspace, withWorkspaceOptions } from '../workspace.ts'
+import { breakIssues } from './broken-issues.ts'
 import { Life, SERVICE, type Site, settingsFor } from './life.ts'
 import { CREATE_DATABASE, createSource, PACKAGES } from './source.ts'
 
@@ -21,7 +22,7 @@ const FLEET = 'web'
 const NEEDED = [...PACKAGES, 'mariadb-server-core'].join(' ')
 
 const command = withWorkspaceOptions(new Command('scripts/apps redmine'))
-  .description('release Redmine with MariaDB and a volume on two hosts, and exit with 1 if an attachment is unreadable')
+  .description('release Redmine with MariaDB and a volume on two hosts, and exit with 1 if a check fails')
   .parse()
 
 /** @returns the host and the port of MariaDB */
@@ -76,6 +77,7 @@ async function observe(project: Project, fleet: Fleet, stack: AsyncDisposableSta
     await fleet.run('fleet', 'new', FLEET, '--local', String(HOSTS.length), ...settingsFor(site))
     const life = new Life(site, checks)
     await life.operate()
+    await breakIssues(site, fleet, checks)
     await life.remove()
   } catch (error) {
     checks.note(false, errorMessage(error))

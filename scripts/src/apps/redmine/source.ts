@@ -27,7 +27,9 @@ const SEEDS = `Setting.rest_api_enabled = "1"
 admin = User.admin.first
 admin.update_column(:must_change_passwd, false)
 Token.create!(user: admin, action: "api").update_column(:value, "${API_KEY}")
-Project.create!(name: "Desk", identifier: "${PROJECT}", enabled_module_names: ["files"])
+IssuePriority.create!(name: "Normal", is_default: true)
+bug = Tracker.create!(name: "Bug", default_status: IssueStatus.create!(name: "New"))
+Project.create!(name: "Desk", identifier: "${PROJECT}", enabled_module_names: ["files", "issue_tracking"], trackers: [bug])
 ${attach(FILE_OF_TASK)}
 `
 
@@ -43,7 +45,15 @@ end
 `
 }
 
-export const serviceFile = (name: string, volume: string): Record<string, string> => ({
+/** Returns a hook that runs for each new issue. With the typo, no issue can be created. */
+export const issueHook = (hasTypo: boolean): Record<string, string> => ({
+  'config/initializers/90-issues.rb': `Rails.application.config.after_initialize do
+  Issue.before_create { self.subject = subject.${hasTypo ? 'stirp' : 'strip'} }
+end
+`
+})
+
+export const serviceFile = (name: string, volume: string, soak = '5s'): Record<string, string> => ({
   'upstart-service.yaml': stringify({
     name,
     command: 'bin/rails server --using puma --binding 127.0.0.1 --port $PORT',
@@ -56,7 +66,7 @@ export const serviceFile = (name: string, volume: string): Record<string, string
     overlap: true,
     healthPath: '/release.txt',
     startsWithin: '5m',
-    schedule: { canary: { count: 1, soak: '5s' } }
+    schedule: { canary: { count: 1, soak } }
   })
 })
 
