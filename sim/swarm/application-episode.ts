@@ -13,10 +13,11 @@ export type ScheduleName = 'default' | 'manual' | 'window' | 'gradual' | 'immedi
 /**
  * - `broken`: the release fails its health check on every host, and `fragile` on about half of them.
  * - `errors`: it passes its health check, and fails every request.
+ * - `route`: it fails one route, whose requests are too few to move the error rate.
  * - `crashes`: it exits a few seconds after each start.
  * - `loses-data`: its rehearsal has findings.
  */
-export type ReleaseFault = 'broken' | 'fragile' | 'errors' | 'crashes' | 'loses-data'
+export type ReleaseFault = 'broken' | 'fragile' | 'errors' | 'route' | 'crashes' | 'loses-data'
 
 export interface ReleasePlan {
   schedule: ScheduleName
@@ -104,6 +105,8 @@ class Stories {
     stories[seed % stories.length]!.call(this)
     this.#noise = 0.2
     if (random.chance(0.6)) random.pick(stories).call(this)
+    for (const step of this.steps)
+      if (step.what === 'deploy' && step.fault === 'errors' && random.chance(0.3)) step.fault = 'route'
   }
 
   #halt(fault = this.#random.pick(FAULTS)): void {

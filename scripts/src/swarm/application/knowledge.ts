@@ -168,11 +168,12 @@ export class Knowledge {
 
   /** Only the first release that fails its requests is sure to be worse than what the hosts had before. */
   #failsRequests(peer: Peer, id: string, version: number): boolean {
+    const { recent, routeFindings } = trafficAt(peer.annexOf(id), OBJECT, version) ?? {}
+    if (this.#chronicle.get(version)?.fault === 'route') return routeFindings?.broken !== undefined
     if (
       this.#chronicle.releases.find(({ fault, wasTroubled }) => fault === 'errors' || wasTroubled)?.version !== version
     )
       return false
-    const recent = trafficAt(peer.annexOf(id), OBJECT, version)?.recent
     return recent !== undefined && recent.failed >= Math.max(DECISIVE_FAILURES, recent.calls)
   }
 }

@@ -14,6 +14,7 @@ import { MAX_REPORTED_HOPS } from '../../../../src/overlay/protocol/annex-report
 import { CallWindow } from '../../../../src/overlay/protocol/call-sample.ts'
 import type { Effect, Event, HostCommand } from '../../../../src/overlay/protocol/events.ts'
 import { BEGUN } from '../../../../src/overlay/protocol/lifecycle.ts'
+import { RouteWindow } from '../../../../src/overlay/protocol/route-window.ts'
 import { discardDamaged, REPORT_KEYS } from '../../../../src/overlay/protocol/snapshot.ts'
 import { Generator } from '../../../../src/prng.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
@@ -37,6 +38,10 @@ const YEAR_MS = 365 * 24 * 3_600_000
 /** At this interval, each host gets a burst of requests, and its daemon publishes its problems. */
 const BURST_MS = 15_000
 const BURST_REQUESTS = 30
+/** A release with a broken route gets enough other requests to keep its error rate below one percent. */
+const COMMENTS = 3
+const DILUTING_REQUESTS = 400
+const LASTING_FAULTS: ReadonlySet<string> = new Set(['crashes', 'errors', 'route'])
 const CRASH_AFTER_MS = 4000
 const SHUTDOWN_MS = 200
 /** The step that waits for a moment follows it within this time. */
@@ -328,7 +333,7 @@ export class ApplicationSite implements Witness {
     if (release === undefined || this.#doomed.has(machine)) return
     if (this.troubles.strike('crashes', machine, release)) return this.#crashSoon(machine, release.version)
     const fault = this.chronicle.faultOf(release.version)
-    if (fault === 'crashes' || fault === 'errors') return
+    if (fault !== undefined && LASTING_FAULTS.has(fault)) return
     if (this.troubles.find('errors', machine) === undefined) release.recoveredAtMs.set(machine.index, this.now)
   }
 
@@ -368,9 +373,15 @@ export class ApplicationSite implements Witness {
         const release = this.chronicle.get(version)
         const isStruck = release !== undefined && this.troubles.strike('errors', machine, release)
         const fails = this.chronicle.faultOf(version) === 'errors' || isStruck
-        while (window.calls < BURST_REQUESTS) window.count(fails)
-        const { calls, failed } = window
-        return { ...window, routes: [{ route: 'GET /', calls, failed, leading: calls - failed }] }
+        const isRouteBroken = this.chronicle.faultOf(version) === 'route'
+        const routes = new RouteWindow()
+        while (window.calls < (isRouteBroken ? DILUTING_REQUESTS : BURST_REQUESTS)) {
+          const isComment = window.calls < COMMENTS
+          const hasFailed = fails || (isComment && isRouteBroken)
+          window.count(hasFailed)
+          routes.count(isComment ? 'POST /comments' : 'GET /', hasFailed)
+        }
+        return { ...window, routes: routes.list() }
       })
     }
   }

@@ -82,7 +82,8 @@ function overtakesRun(seen: Observations, { index }: Machine, release: ShippedRe
 /** Failing requests do not keep a host on a replaced release that crashes (S22), unless the current release could repair it now. */
 function isOnlyRepair(seen: Observations, machine: Machine, release: ShippedRelease): boolean {
   const own = seen.chronicle.get(seen.chronicle.installed.get(machine.index) ?? 0)
-  if (release.fault !== 'errors' || own?.fault !== 'crashes') return false
+  const failsRequests = release.fault === 'errors' || release.fault === 'route'
+  if (!failsRequests || own?.fault !== 'crashes') return false
   if (!seen.chronicle.releases.some(({ entry }) => entry.manifest.replaces?.includes(own.entry.hash))) return false
   const current = findCurrent(seen, machine)
   if (current === undefined || current.version < own.version) return true
