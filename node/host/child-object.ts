@@ -3,7 +3,6 @@
 import type { Socket } from 'node:net'
 import { z } from 'zod'
 import { CallError } from '../../src/errors.ts'
-import { RareChecks } from './rare-checks.ts'
 import { BAD_REQUEST, DEFAULT_HEALTH_PATH, type FailureStatus, HTTP_METHOD } from '../../src/http-method.ts'
 import { versionSchema } from '../../src/names.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
@@ -22,6 +21,7 @@ import type {
 import { CallLane } from './call-lane.ts'
 import type { HealthCheckLines } from './health-check-lines.ts'
 import type { HostedProcess, Settings } from './hosted-process.ts'
+import { RareChecks } from './rare-checks.ts'
 import type { RecentOutput } from './recent-output.ts'
 
 const RETRY_AFTER_MS = 500

@@ -36,10 +36,10 @@ import {
   type Finding,
   isDeclared,
   isServerError,
-  rankOf,
   MIGRATION,
   type Moment,
   mergeFindings,
+  rankOf,
   UNREADABLE,
   type Unit,
   worstFirst
@@ -62,7 +62,10 @@ const MAX_IDLE_MS = 5_000
 const ONLY_FORM: Why = { cause: 'scope', reason: 'this rehearsal tests only the form' }
 const ONLY_DATA: Why = { cause: 'scope', reason: 'this rehearsal tests only the stored data' }
 const NO_ROLLBACK: Why = { cause: 'scope', reason: 'data can only be counted without a rollback' }
-const DECIDED: Why = { cause: 'scope', reason: 'the rehearsal ended at its first findings, and goes on if you accept them' }
+const DECIDED: Why = {
+  cause: 'scope',
+  reason: 'the rehearsal ended at its first findings, and goes on if you accept them'
+}
 const KILLED: Why = { cause: 'error', reason: 'the rehearsal ended early' }
 const NOT_CONVERTED: Why = { cause: 'error', reason: 'the changes of the migration could not be listed' }
 const NOT_STARTED = 'the new version had not started on the data'

@@ -271,8 +271,10 @@ export class Peer {
     const { guards, standings, halts } = this.#host
     const reports = halts?.listUnconfirmed(one.entry, object, isAbsent) ?? []
     const halt =
-      chooseHalt([guards.findHalt(one.entry, object, decodeVersion(one.upgrade)), standings.findHalt(object, one, 0)]) ??
-      findStoredHalt(this.#host, object, one, reports)
+      chooseHalt([
+        guards.findHalt(one.entry, object, decodeVersion(one.upgrade)),
+        standings.findHalt(object, one, 0)
+      ]) ?? findStoredHalt(this.#host, object, one, reports)
     if (halt === undefined) return undefined
     const sparesNewHosts = findWaiver(standings.of(object), standings.at(object, one), 0) === 'timing and guard'
     const guarded = this.knownRecords().filter(({ objects }) => !sparesNewHosts || objects[object]?.version !== 0)

@@ -13,7 +13,10 @@ const MAX_HEAD_BYTES = 256 * 1024
 
 export interface Started {
   readonly version: number
-  readonly process: Pick<ObjectProcess, 'connect' | 'failureStatuses' | 'hasWeakCheck' | 'healthStatus' | 'application' | 'quoteError'>
+  readonly process: Pick<
+    ObjectProcess,
+    'connect' | 'failureStatuses' | 'hasWeakCheck' | 'healthStatus' | 'application' | 'quoteError'
+  >
 }
 
 /** Both fields are missing if the time has run out, which says nothing about the page. */

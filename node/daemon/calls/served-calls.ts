@@ -18,7 +18,10 @@ import { FailureStreak } from './failure-streak.ts'
 interface Served {
   readonly attempt: number
   readonly version: number
-  readonly process?: Pick<ObjectProcess, 'failureStatuses' | 'healthPath' | 'onClientProbe' | 'rareChecks' | 'application'>
+  readonly process?: Pick<
+    ObjectProcess,
+    'failureStatuses' | 'healthPath' | 'onClientProbe' | 'rareChecks' | 'application'
+  >
 }
 
 /** An HTTP request is a `probe` of the health path, or was `rejected` with a 4xx status, or was `accepted`. */

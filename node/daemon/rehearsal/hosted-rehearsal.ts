@@ -32,7 +32,10 @@ export type RehearsingPeer = Pick<Resources, 'options' | 'host' | 'sandbox' | 'r
   }
 
 export interface RehearsalOrder
-  extends Pick<PeerRehearsalInit, 'object' | 'scope' | 'settings' | 'limitMs' | 'signal' | 'onActivity' | 'mayEndEarly'> {
+  extends Pick<
+    PeerRehearsalInit,
+    'object' | 'scope' | 'settings' | 'limitMs' | 'signal' | 'onActivity' | 'mayEndEarly'
+  > {
   /** The hash of the entry to rehearse. */
   entry: string
   directory: string

@@ -61,7 +61,10 @@ class IsolatedHost extends ProcessHost {
   }
 }
 
-async function rehearse({ host: options, plan, mayEndEarly }: RehearsalJob, signal: AbortSignal): Promise<RehearsalReport> {
+async function rehearse(
+  { host: options, plan, mayEndEarly }: RehearsalJob,
+  signal: AbortSignal
+): Promise<RehearsalReport> {
   const needs = [plan.old.needs, plan.next.needs, plan.rollback?.needs]
   const isolation = prepareIsolation(needs, options.allowed ?? [], join(options.directory, 'needs'))
   const host = new IsolatedHost({ ...options, sessionNiceness: () => sessionNiceness }, isolation)

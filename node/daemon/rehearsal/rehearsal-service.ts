@@ -157,7 +157,17 @@ export class RehearsalService {
       this.#running = { object, begun, activity }
       this.#publish()
     }
-    const order = { object, entry, scope, settings, limitMs, signal, onActivity, directory: this.#directory, mayEndEarly: mustFinish !== true }
+    const order = {
+      object,
+      entry,
+      scope,
+      settings,
+      limitMs,
+      signal,
+      onActivity,
+      directory: this.#directory,
+      mayEndEarly: mustFinish !== true
+    }
     logs.objects.info({ object, scope }, 'rehearsing the upgrade on a copy of the state')
     const { result, lists, details } = await rehearseHosted(this.#init, order).finally(() => {
       this.#running = undefined

@@ -52,7 +52,16 @@ export async function sendRequest(
 const MAX_PAGE_LENGTH = 64 * 1024
 const INVISIBLE = /<(script|style|svg)\b.*?(?:<\/\1>|$)|<!--.*?(?:-->|$)/gis
 const INLINE_TAG = /<\/?(?:a|b|code|em|i|span|strong)\b[^<>]*>/gi
-const ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', nbsp: ' ', '#39': "'", '#039': "'", '#x27': "'" }
+const ENTITIES: Readonly<Record<string, string>> = {
+  amp: '&',
+  lt: '<',
+  gt: '>',
+  quot: '"',
+  nbsp: ' ',
+  '#39': "'",
+  '#039': "'",
+  '#x27': "'"
+}
 
 /** Returns the first two texts of a page, which are usually its title and its error. */
 function summarizePage(page: string): string {

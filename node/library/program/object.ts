@@ -8,12 +8,12 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { errorCode, hasCode } from '../../../src/error-codes.ts'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import {
+  BAD_REQUEST,
   DEFAULT_HEALTH_PATH,
   FAILURE_STATUSES,
   HAS_WEAK_CHECK,
-  BAD_REQUEST,
-  HEALTH_STATUS,
   HEALTH_PATH,
+  HEALTH_STATUS,
   PROGRAM_ADDRESS,
   START_EARLY
 } from '../../../src/http-method.ts'
@@ -205,8 +205,7 @@ class ProgramObject implements HostedObject {
       await this.#waitUntilHealthy(program)
       throw error
     })
-    if (status >= 300)
-      throw new Error(`the program responded to POST /start with ${describeResponse(status, body)}`)
+    if (status >= 300) throw new Error(`the program responded to POST /start with ${describeResponse(status, body)}`)
   }
 
   async stop(): Promise<void> {
@@ -234,7 +233,8 @@ class ProgramObject implements HostedObject {
   async health(): Promise<void> {
     const { health, healthPath: path = DEFAULT_HEALTH_PATH, application } = this.#program
     if (health !== undefined) return await this.#process!.probe(health, HEALTH_MS)
-    const headers: Record<string, string> = application?.healthHost === undefined ? {} : { Host: application.healthHost }
+    const headers: Record<string, string> =
+      application?.healthHost === undefined ? {} : { Host: application.healthHost }
     // Use a new connection, because a program that no longer accepts connections is unhealthy.
     const { status, body } = await sendRequest(this.#address, { method: 'GET', path, headers }).catch(
       (error: Error) => {
@@ -243,8 +243,7 @@ class ProgramObject implements HostedObject {
       }
     )
     this.#healthStatus = status
-    if (status >= 500)
-      throw new Error(`the program responded to GET ${path} with ${describeResponse(status, body)}`)
+    if (status >= 500) throw new Error(`the program responded to GET ${path} with ${describeResponse(status, body)}`)
   }
 
   get [HAS_WEAK_CHECK](): boolean {

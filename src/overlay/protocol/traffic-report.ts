@@ -66,7 +66,9 @@ const faultSchema = lenient(z.string().max(300))
 const routeListSchema = z.array(routeSchema).max(MAX_LISTED_ROUTES).optional()
 
 const routeFindingsSchema = z.object({
-  broken: z.object({ route: routeSchema, now: figuresSchema, before: figuresSchema, others: count, fault: faultSchema }).optional(),
+  broken: z
+    .object({ route: routeSchema, now: figuresSchema, before: figuresSchema, others: count, fault: faultSchema })
+    .optional(),
   failing: routeListSchema,
   waived: routeListSchema,
   ended: count.optional()

@@ -16,9 +16,19 @@ require('node:http').createServer(({ url }, response) => {
   response.writeHead(url !== '/' ? 404 : isBroken ? 500 : 200).end()
 }).listen(process.env.PORT)`
 })
+/** Like Django, it rejects other names than its own. `/rejected` counts those requests, and `/hang` blocks the process. */
+const strictServer = (refusal: number, page: number): Record<string, string> => ({
+  'server.cjs': `let rejected = 0
+require('node:http').createServer(({ url, headers }, response) => {
+  if (url === '/hang') Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)
+  if (url === '/rejected') return response.end(JSON.stringify(rejected))
+  if (headers.host !== 'shop.example') return response.writeHead(${refusal}).end(String(++rejected))
+  response.writeHead(url === '/' ? ${page} : 404).end()
+}).listen(process.env.PORT)`
+})
 const CAUSE = /GET \/ responded with status 500: TypeError: the layout is missing/
 
-describe('a health check that gets only a 404', function () {
+describe('a health check that gets only a 4xx status', function () {
   this.timeout(300_000)
   let fleet: ContextFleet
   let app: Repository
@@ -84,5 +94,27 @@ describe('a health check that gets only a 404', function () {
     await request('/toggle')
     assert.equal(await request('/'), 200)
     await until('the problem has ended', () => !isUnhealthy())
+  })
+
+  it('Y52: any other 4xx status is weak too', async () => {
+    assert.match(await deploy(strictServer(403, 200), 0), /is weak, because \/health gives a 403; set "healthHost"/)
+  })
+
+  it('Y52: deploy warns of a 400 from any path, and a hung service is still restarted', async () => {
+    const files = { ...strictServer(400, 200), 'upstart-service.yaml': `${SETTINGS}healthPath: /up\n` }
+    assert.match(await deploy(files, 0), /gets a 400.*healthHost.*10 minutes/)
+    await assert.rejects(fetch(`http://127.0.0.1:${port}/hang`, { signal: AbortSignal.timeout(3_000) }))
+    const findRestarts = (): number => status().peers[0]!.health?.['Site']?.restarts ?? 0
+    await until(
+      'the service has been restarted',
+      () => findRestarts() > 0 && status().objects['Site']!.serving,
+      120_000
+    )
+  })
+
+  it('Y52: with healthHost, no request is rejected, and a release whose page fails is refused', async () => {
+    await deploy({ 'upstart-service.yaml': `${SETTINGS}healthHost: shop.example\n` }, 0)
+    assert.equal(await (await fetch(`http://127.0.0.1:${port}/rejected`)).json(), 0)
+    assert.match(await deploy(strictServer(400, 500), 3), /GET \/ responded with status 500/)
   })
 })

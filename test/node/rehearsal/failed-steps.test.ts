@@ -215,9 +215,14 @@ describe('a rehearsal on a slow host', () => {
   }
   const wrong = (version: number): number => (version === 2 ? 1999 : 19.99)
 
-  it('compares the data before it sends a request', async () => {
+  it('replays the requests before it tries the rollback', async () => {
+    const { compared, obstacle } = await rehearseSlowly(65_000, () => 1)
+    assert.deepEqual([compared.reads > 0, compared.rollback, obstacle], [true, false, 'time'])
+  })
+
+  it('counts the data before it sends a request', async () => {
     const { compared, obstacle, coverage } = await rehearseSlowly(90_000, () => 1)
-    assert.deepEqual([compared.rows, compared.rollback, compared.reads, obstacle], [2, true, 0, null])
+    assert.deepEqual([compared.rows, compared.rollback, compared.reads, obstacle], [2, false, 0, 'time'])
     const routes = coverage.notCompared.flatMap(({ kind, name, cause }) => (kind === 'route' ? `${name} ${cause}` : []))
     assert.deepEqual(routes, ['get time', 'list time', '* time'])
   })
@@ -239,14 +244,14 @@ describe('a rehearsal on a slow host', () => {
   it('says that a difference is unconfirmed if the time ran out, and only then', async () => {
     const describeFirst = async (startMs: number) => summarize((await rehearseSlowly(startMs, wrong)).findings[0]!)
     assert.match(
-      await describeFirst(52_000),
+      await describeFirst(65_000),
       /^unconfirmed: get: .*; the time ran out before the old version ran again$/
     )
     assert.doesNotMatch(await describeFirst(30_000), /unconfirmed/)
   })
 
   it('halts for a difference that it could not confirm, unless release 0.3.0 packed the version', async () => {
-    assert.deepEqual(halts(await rehearseSlowly(52_000, wrong)), [true, true, true])
-    assert.deepEqual(halts(await rehearseSlowly(52_000, wrong, { declared: LEGACY })), [false, false, false])
+    assert.deepEqual(halts(await rehearseSlowly(65_000, wrong)), [true, true, true])
+    assert.deepEqual(halts(await rehearseSlowly(65_000, wrong, { declared: LEGACY })), [false, false, false])
   })
 })

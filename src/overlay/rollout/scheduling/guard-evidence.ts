@@ -257,7 +257,9 @@ function withReported(view: View, reported: Map<string, ReportedHost> | undefine
 function withCalls(peer: string, { reason }: ObjectRecord, report: TrafficReport | undefined): PeerTraffic[] {
   if (report === undefined || report.recent.calls === 0) return []
   const { recent, usual, baseline, routeFindings } = report
-  return [{ peer, recent, usual, baseline, brokenRoute: routeFindings?.broken, reason: describeFailures(reason, report) }]
+  return [
+    { peer, recent, usual, baseline, brokenRoute: routeFindings?.broken, reason: describeFailures(reason, report) }
+  ]
 }
 
 /** Adds one peer's calls to `all`. Returns a description if the peer's calls have got worse, and false otherwise. */

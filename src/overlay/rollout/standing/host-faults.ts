@@ -64,7 +64,8 @@ export function isEvidenceOf(sighting: Sighting, fault: HostFault): boolean {
   const { record } = sighting.signed
   const own = record.objects[object]
   if (own === undefined || own.version > release.version) return false
-  if (kind === 'calls') return hasStarted(record, fault) && (areCallsBad(sighting, fault) || hasBrokenRoute(sighting, fault))
+  if (kind === 'calls')
+    return hasStarted(record, fault) && (areCallsBad(sighting, fault) || hasBrokenRoute(sighting, fault))
   if (kind === 'killed') return findKill(own)?.version === release.version
   if (statusIn(record, object, release.entry).state !== kind) return false
   // A member of a cluster may be down or unready only because other members are.

@@ -114,7 +114,8 @@ function addCalls(known: CountedRoute, window: RouteCalls, at: number, fault: st
 /** @param all the route that was requested last comes last */
 function selectKept(all: CountedRoute[]): CountedRoute[] {
   if (all.length <= ESTABLISHED_ROUTES + LATEST_ROUTES) return all
-  const rank = (one: CountedRoute): number => Math.min(countSuccesses(one), LEAST_SUCCESSES) + Number(isReported(one)) * LEAST_SUCCESSES
+  const rank = (one: CountedRoute): number =>
+    Math.min(countSuccesses(one), LEAST_SUCCESSES) + Number(isReported(one)) * LEAST_SUCCESSES
   const ranked = all.slice(0, -LATEST_ROUTES).sort((a, b) => rank(a) - rank(b))
   const dropped = new Set(ranked.slice(0, -ESTABLISHED_ROUTES))
   return all.filter((one) => !dropped.has(one))
@@ -122,8 +123,10 @@ function selectKept(all: CountedRoute[]): CountedRoute[] {
 
 /** Returns the counts with which the next version begins. It has to repair a reported route, but not any other that fails now. */
 export function inheritRoutes(all: readonly CountedRoute[]): CountedRoute[] {
-  const working = all.filter((one) => isReported(one) || (one.streak?.failed ?? 0) < LEAST_FAILURES)
-  return working.map(({ route, before, usual }) => {
+  return all.map((one) => {
+    const { route, before, usual, streak } = one
+    const isFailing = (streak?.failed ?? 0) >= LEAST_FAILURES
+    if (isFailing && !isReported(one)) return { route, before: { calls: 1, failed: 1 }, usual: NONE }
     const calls = Math.min(before.calls, INHERITED_CALLS)
     return { route, before: add(usual, { calls, failed: Math.round(calls * failureRate(before)) }), usual: NONE }
   })

@@ -95,17 +95,29 @@ export function listFailing(watch: RouteWatch, at: number): string[] {
   const failing = listFailedWithin(SHARED_MS, watch, at)
   const real = failing.filter((one) => countSuccesses(one) > 0)
   const listed = failing.length < MAX_LISTED_ROUTES ? failing : real
-  return listed.map(({ route }) => route).sort().slice(0, MAX_LISTED_ROUTES)
+  return listed
+    .map(({ route }) => route)
+    .sort()
+    .slice(0, MAX_LISTED_ROUTES)
 }
 
 /** Returns undefined if there is nothing to say. The route that broke first stands for all. */
-export function toFindings({ routes, waived, ended }: RouteWatch, failing: readonly string[]): RouteFindings | undefined {
+export function toFindings(
+  { routes, waived, ended }: RouteWatch,
+  failing: readonly string[]
+): RouteFindings | undefined {
   const reported = routes.filter(isReported)
   const [first] = reported.sort((a, b) => a.streak!.firstAt - b.streak!.firstAt || (a.route < b.route ? 1 : -1))
   const describe = (one: CountedRoute): RouteFindings['broken'] => {
     const { calls, failed, fault } = one.streak!
     const others = reported.length - 1
-    return { route: one.route, now: { calls, failed }, before: findBaseline(routes, one), others, ...(fault && { fault }) }
+    return {
+      route: one.route,
+      now: { calls, failed },
+      before: findBaseline(routes, one),
+      others,
+      ...(fault && { fault })
+    }
   }
   const findings = {
     ...(first && { broken: describe(first) }),

@@ -43,6 +43,8 @@ interface Release extends Partial<typeof OLD>, Partial<ReleaseRules> {
   /** The shipped files that the service has rewritten. */
   replaced?: string[]
   isNumbered?: boolean
+  /** Whether every finding that halts is decisive. */
+  endsEarly?: boolean
   /** Whether a failed call returns a value. */
   catchesErrors?: boolean
   /** What `migrate` writes to the WAL of an encrypted database. */
@@ -138,6 +140,7 @@ async function rehearse(release: Release) {
   const activities = new Set<string>()
   const plan = {
     activity: (text: string) => activities.add(text),
+    ...(release.endsEarly && { isDecisive: () => true }),
     ...{ host: createHost(release, () => stopped.abort()), object: 'Shop', snapshot, work, signal: stopped.signal },
     ...{ old: version(1, ''), next: version(2, 'migrate'), rollback: version(3, 'revert') },
     ...{ reads: [callOf('list')], writes: [callOf('order')], scope: 'all', isIsolated: true },
@@ -343,14 +346,40 @@ describe('Q40 the verdict on a release from a service file', function () {
       [
         'starting the old version',
         'migrating and starting the new version',
-        'rolling back',
         'comparing the data',
         'replaying requests on the old version',
         'replaying requests on the new version',
         'repeating requests to confirm a difference',
+        'rolling back',
         'replaying requests after the rollback'
       ]
     )
+  })
+
+  it('Q20: ends at a decisive finding, and says so', async () => {
+    const cases: [Release, id: string, omitted: string][] = [
+      [{ read: 'wrong' }, 'fails:list', 'rolling back'],
+      [{ migrate: 'DELETE FROM stock' }, 'lost:table:stock', 'replaying requests on the new version'],
+      [
+        { migrate: "UPDATE orders SET note = 'none'" },
+        'rollback-changed:table:orders:note',
+        'replaying requests after the rollback'
+      ]
+    ]
+    for (const [release, id, omitted] of cases) {
+      const { halts, result, activities } = await rehearse({ ...release, endsEarly: true })
+      assert.deepEqual(
+        [halts, result.isPartial, result.isReversible, activities.has(omitted)],
+        [[id], true, false, false]
+      )
+      assert.match(result.skipped.join(), /ended at its first findings/)
+    }
+  })
+
+  it('Q20: does not end for a difference that the old version explains', async () => {
+    const everyStart = "UPDATE stock SET count = random() WHERE name = 'milk'"
+    const { halts, result } = await rehearse({ read: DOUBLED, everyStart, endsEarly: true })
+    assert.deepEqual([halts, result.isPartial, result.isReversible], [[], undefined, true])
   })
 
   it('notes the shipped files that it replaces', () => {

@@ -70,10 +70,14 @@ class RehearsingPeer extends LonePeer {
   }
 
   find(...findings: HaltingFinding[]): void {
+    this.report(findings)
+  }
+
+  report(findings: HaltingFinding[], more: Pick<RehearsalResult, 'isPartial'> = {}): void {
     const { number } = this.asked.shift()!
     const counts = { data: 0, failures: 0, values: 0, presentation: 0 }
     for (const { rank } of findings) if (rank !== 'unknown') counts[rank] += 1
-    const result = { version: 2, scope: 'all' as const, notes: [], skipped: [], counts, ...haltedBy(findings) }
+    const result = { version: 2, scope: 'all' as const, notes: [], skipped: [], counts, ...haltedBy(findings), ...more }
     this.step({ type: 'rehearsal', object: OBJECT, number, result, lists: { findings, notCompared: [] } })
   }
 
@@ -308,6 +312,20 @@ describe('L24: the acceptance of single findings', () => {
     peer.acceptOnly(hash, FOOTER.id)
     peer.read()
     assert.deepEqual([peer.pending, peer.shown.failed], [['warm'], []])
+  })
+
+  it('Q20: makes a peer finish a rehearsal that has ended early, and halt for what else it finds', () => {
+    for (const found of [[], [FOOTER], [LOST, FOOTER]]) {
+      const peer = new RehearsingPeer()
+      const { hash } = peer.release()
+      peer.report([FOOTER], { isPartial: true })
+      assert.deepEqual(peer.pending, [])
+      peer.acceptOnly(hash, FOOTER.id)
+      peer.read()
+      assert.deepEqual(peer.asked[0]?.request, { step: 'run', scope: 'all', mustFinish: true })
+      peer.find(...found)
+      assert.deepEqual(peer.pending, found.includes(LOST) ? [] : ['warm'])
+    }
   })
 
   it('leaves a later peer to rehearse in full, and to halt only for another finding', () => {

@@ -1,0 +1,153 @@
+/** A release that breaks one route, whose requests are too few to move the error rate. */
+import assert from 'node:assert/strict'
+import { isBlamed } from '../../../../node/cli/fleet/deploy/deploy-halt.ts'
+import { readOutcome } from '../../../../node/cli/watching/wait.ts'
+import { canary, guard } from '../../../../src/schedule/dsl.ts'
+import { HOSTS } from '../../../src/overlay/rollout/service-hosts.ts'
+import { MINUTE, type Requests, Shop } from './two-host-shop.ts'
+
+const PAGES: Requests = { 'GET /': [200, 200] }
+const comments = (count: number, status: number): Requests => ({ ...PAGES, 'POST /comments': [count, status] })
+const WORKS = comments(1, 200)
+const FAILS = comments(1, 500)
+const GUARD = guard({ worseThanBaseline: true })
+
+/** The canary has had 60 good comments before its upgrade. */
+const onTrial = (before = comments(5, 200)): Shop => new Shop(true, before)
+const halted = (): Shop => onTrial().serve(5, FAILS, WORKS)
+const causesIn = (shop: Shop): string[] => shop.status('peer-b').halts!.map(({ cause }) => cause)
+const standingsIn = ({ network }: Shop): string[] =>
+  HOSTS.map((host) => network.peer(host).standings.judge('Shop', { version: 2 }).standing)
+const retry = (shop: Shop): void =>
+  shop.state({ what: 'retry', target: shop.network.world.entries[1]!.hash, peer: null })
+
+function restart(shop: Shop, ...hosts: string[]): void {
+  for (const host of hosts) shop.network.restart(host)
+  shop.network.join(...HOSTS)
+}
+
+describe('a route that fails on the canary', function () {
+  this.timeout(60_000)
+
+  it('S65: five failures of five halt the release, and four do not', () => {
+    const shop = onTrial().serve(4, FAILS, WORKS)
+    assert.deepEqual(causesIn(shop), [])
+    shop.serve(1, FAILS, WORKS).serve(3 * MINUTE, PAGES)
+    assert.deepEqual([...shop.versions('Shop'), ...standingsIn(shop)], [2, 1, 'faulty', 'faulty'])
+    const [{ cause, fix } = assert.fail(), ...others] = shop.alarms()
+    assert.match(cause!, /^5 of 5 requests for POST \/comments .* 0 of 60 before the upgrade: OperationalError/)
+    assert.match(fix, /upstart retry 2/)
+    assert.deepEqual(others, [])
+  })
+
+  it('S65: it causes no automatic rollback, and shows in nothing that earlier releases read', () => {
+    const shop = halted()
+    const { outcome, ...reading } = readOutcome(shop.status(), '2')
+    assert.equal(outcome, 'waits for you')
+    assert.equal(isBlamed({ ...reading, outcome, reason: '' }), false)
+    const { serving, reason, failed, crashes } = shop.record('peer-a', 'Shop')
+    assert.deepEqual([serving, reason, failed, crashes], [true, '', [], undefined])
+    assert.deepEqual(
+      shop.status().health[0]!.versions.flatMap(({ cases }) => cases),
+      []
+    )
+  })
+
+  it('S65: one retry lets the roll-out go on, although the route keeps failing', () => {
+    const shop = halted()
+    retry(shop)
+    shop.serve(3 * MINUTE, FAILS, PAGES)
+    assert.deepEqual([...shop.versions('Shop'), ...standingsIn(shop)], [2, 2, 'good', 'good'])
+    shop.serve(1, FAILS)
+    assert.deepEqual(shop.network.annex('peer-a', 'peer-b')!.traffic!['Shop']!.routeFindings, {
+      waived: ['POST /comments']
+    })
+  })
+
+  it('S65: a retry waives no route that breaks later', () => {
+    const shop = onTrial()
+    retry(shop)
+    assert.deepEqual(causesIn(shop.serve(5, FAILS, WORKS)), ['route'])
+  })
+
+  it('S65: the halt outlasts restarts, 404s and an outage of the old version, and ends when the route works', () => {
+    const shop = halted()
+    restart(shop, ...HOSTS)
+    shop.serve(MINUTE, FAILS).serve(2 * MINUTE, comments(1, 404), WORKS)
+    assert.deepEqual([shop.versions('Shop'), causesIn(shop)], [[2, 1], ['route']])
+    assert.deepEqual(shop.serve(3 * MINUTE, WORKS).versions('Shop'), [2, 2])
+  })
+
+  it('S65: a host that has missed the restart and the recovery of the canary goes on', () => {
+    const shop = halted()
+    shop.network.cut(...HOSTS)
+    shop.network.restart('peer-a')
+    shop.serve(MINUTE, WORKS).network.join(...HOSTS)
+    assert.deepEqual(shop.serve(3 * MINUTE, PAGES).versions('Shop'), [2, 2])
+  })
+
+  it('S65: the halt outlasts its reporter, until a retry', () => {
+    const shop = halted()
+    shop.network.remove('peer-a')
+    shop.network.restart('peer-b')
+    shop.settle()
+    assert.deepEqual(causesIn(shop), ['route'])
+    shop.network.driver('peer-b').state({ what: 'retry', target: shop.network.world.entries[1]!.hash, peer: null })
+    assert.deepEqual(causesIn(shop), [])
+  })
+
+  it('S65: the baseline survives a restart, and a scanner that tries a thousand paths', () => {
+    const shop = onTrial()
+    restart(shop, 'peer-a')
+    const toWord = (count: number): string => [...String(count)].map((digit) => 'abcdefghij'[Number(digit)]).join('')
+    for (let first = 0; first < 1000; first += 100)
+      shop.serve(
+        1,
+        Object.fromEntries(Array.from({ length: 100 }, (_, at) => [`GET /${toWord(first + at)}`, [1, 200]]))
+      )
+    assert.deepEqual(causesIn(shop.serve(5, FAILS, WORKS)), ['route'])
+  })
+
+  it('S65: the next release has to repair the route', () => {
+    const shop = halted()
+    shop.ship('Shop', {
+      constraints: [GUARD],
+      when: canary({ where: { role: 'peer-a' }, soak: '2m' }),
+      replaces: [shop.network.world.entries[1]!]
+    })
+    assert.deepEqual([shop.versions('Shop'), causesIn(shop)], [[3, 1], []])
+    assert.deepEqual(causesIn(shop.serve(5, FAILS, WORKS)), ['route'])
+  })
+
+  it('S65: a route halts nothing if it is new, has failed before, or fails on the old version too', () => {
+    for (const before of [PAGES, comments(1, 500)])
+      assert.deepEqual(causesIn(onTrial(before).serve(8, FAILS, PAGES)), [])
+    assert.deepEqual(causesIn(onTrial().serve(8, FAILS)), [])
+  })
+
+  it('S65: a route that has always redirected counts as one that worked', () => {
+    const logout = (status: number): Requests => ({ ...PAGES, 'GET /logout': [1, status] })
+    const shop = onTrial(logout(302)).serve(5, logout(500), PAGES)
+    assert.deepEqual(causesIn(shop), ['route'])
+    assert.deepEqual(causesIn(shop.serve(6, logout(302))), [])
+  })
+
+  it('S65: five pages with names in their paths count as one route, but one page does not', () => {
+    const post = (name: string, status: number): Requests => ({
+      ...PAGES,
+      [`POST /posts/${name}/comments`]: [1, status]
+    })
+    const shop = onTrial(post('hello', 200)).serve(6, post('spring', 500), PAGES)
+    assert.deepEqual(causesIn(shop), [])
+    for (const name of ['summer', 'autumn', 'winter', 'news']) shop.serve(1, post(name, 500), PAGES)
+    assert.match(shop.alarms()[0]!.cause!, /POST \/posts\/\*\*/)
+  })
+
+  it('S65: a cleared release stays good, and its guard protects the host that is behind', () => {
+    const shop = onTrial()
+    shop.state({ what: 'pause', target: null })
+    shop.serve(3 * MINUTE, PAGES).serve(8, FAILS, WORKS)
+    assert.deepEqual([...standingsIn(shop), ...causesIn(shop)], ['good', 'good', 'route'])
+    assert.deepEqual(new Shop(false, comments(5, 200)).serve(8, FAILS, WORKS).counts, [0, 0])
+  })
+})
