@@ -369,8 +369,8 @@ describe('Q40 the verdict on a release from a service file', function () {
     for (const [release, id, omitted] of cases) {
       const { halts, result, activities } = await rehearse({ ...release, endsEarly: true })
       assert.deepEqual(
-        [halts, result.isPartial, result.isReversible, activities.has(omitted)],
-        [[id], true, false, false]
+        [halts, result.isPartial, activities.has(omitted)],
+        [[id], true, false]
       )
       assert.match(result.skipped.join(), /ended at its first findings/)
     }
@@ -378,8 +378,8 @@ describe('Q40 the verdict on a release from a service file', function () {
 
   it('Q20: does not end for a difference that the old version explains', async () => {
     const everyStart = "UPDATE stock SET count = random() WHERE name = 'milk'"
-    const { halts, result } = await rehearse({ read: DOUBLED, everyStart, endsEarly: true })
-    assert.deepEqual([halts, result.isPartial, result.isReversible], [[], undefined, true])
+    const { halts, result, activities } = await rehearse({ read: DOUBLED, everyStart, endsEarly: true })
+    assert.deepEqual([halts, result.isPartial, activities.has('rolling back')], [[], undefined, true])
   })
 
   it('notes the shipped files that it replaces', () => {
