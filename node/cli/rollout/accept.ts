@@ -53,9 +53,14 @@ const CONSEQUENCES = {
 
 const describeFinding = ({ id, rank, text = id }: RankedFinding): string => `  ${RANK_NAMES[rank]}: ${text}`
 
-function acceptAll({ status, hash, version }: Subject, { describe }: Making): Content | Settled {
+function acceptAll(subject: Subject, making: Making): Content | Settled {
+  const { status, hash, version } = subject
   const halting = listHalting(status, version)
   const level = halting.some(({ result }) => result.level === 'data') ? 'data' : 'responses'
+  // The statement would also waive the steps that a rehearsal has left out, and whatever loss they would find.
+  const ids = listOpenFindings(halting).map(({ id }) => id)
+  const isUnfinished = level === 'data' && halting.some(({ result }) => result.isPartial)
+  if (isUnfinished && ids.length > 0) return acceptSome(subject, ids, making)
   const command = { what: 'approve', target: acceptanceTarget(hash, level) } as const
   if (halting.length === 0) {
     const effect = listRehearsals(status, version).some(({ result }) => result.findings.length > 0)
@@ -70,7 +75,7 @@ function acceptAll({ status, hash, version }: Subject, { describe }: Making): Co
     return more > 0 ? [`  and ${more} more on ${nameOf(one.peer)}, which counts ${formatCounts(counts)}`] : []
   })
   const title = `the findings of ${formatCount(halting.length, 'rehearsal')} of version ${version} are accepted; ${CONSEQUENCES[level]}`
-  describe([title, ...listOpenFindings(halting).map(describeFinding), ...unlisted].join('\n'))
+  making.describe([title, ...listOpenFindings(halting).map(describeFinding), ...unlisted].join('\n'))
   return command
 }
 
