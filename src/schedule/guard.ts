@@ -19,6 +19,7 @@ import {
   isSlower,
   LEAST_BASELINE_CALLS,
   latencyLimitMs,
+  manyFail,
   mostlyFails,
   pool
 } from './traffic-comparison.ts'
@@ -205,7 +206,7 @@ function tooManyErrors(evidence: Evidence, limits: Worse): Halt | undefined {
     return halt('no-baseline', `${fail}, and there are too few earlier calls for a comparison`, examples, spares)
   const finding = `${fail}, compared with ${percentOf(before)} ${when}`
   const suffering = peersWithErrors(evidence.behind ?? [], now, before, limits)
-  if (suffering.length === 0) return halt('errors', finding, examples, spares)
+  if (suffering.length === 0) return isDueToRoutes(evidence) ? undefined : halt('errors', finding, examples, spares)
   const old = `${percentOf(pool(suffering.map(({ recent }) => recent)))} on ${formatCount(suffering.length, 'peer')}`
   const shared = `errors rose on the old version too (${old}), so the cause may be something that both versions use: ${finding}`
   return halt('shared-errors', shared, examples, spares)
@@ -261,6 +262,15 @@ function peersWithErrors(
   return suffering.length >= SHARED_BY * behind.length ? suffering : []
 }
 
+/** Whether broken routes explain the errors of every host that has more of them. `routeFails` then halts the version. */
+function isDueToRoutes({ upgraded = [] }: Evidence): boolean {
+  const others = upgraded.filter(({ brokenRoute }) => brokenRoute?.isSoleCause !== true)
+  if (others.length === upgraded.length) return false
+  return !others.some(({ recent, baseline }) =>
+    baseline === undefined ? mostlyFails(recent) : failsMore(recent, baseline)
+  )
+}
+
 /** Only the host has the counts of each route, so it has already compared them with the guard's limits (S65). */
 function routeFails({ upgraded = [] }: Evidence): Halt | undefined {
   const hosts = upgraded.filter(({ brokenRoute }) => brokenRoute !== undefined)
@@ -273,7 +283,7 @@ function routeFails({ upgraded = [] }: Evidence): Halt | undefined {
     cause: 'route',
     sentence: `${failures}, compared with ${before.failed} of ${before.calls} before the upgrade${more}${error}`,
     peers: hosts.slice(0, MAX_PEERS).map(({ peer }) => peer),
-    spares: ({ isHealthy, recent }) => !isHealthy || (recent?.failed ?? 0) > 0
+    spares: ({ isHealthy, recent }) => !isHealthy || (recent !== undefined && manyFail(recent))
   }
 }
 

@@ -25,6 +25,8 @@ export interface BrokenRoute {
   readonly before: CallCounts
   /** The number of further such routes. */
   readonly others: number
+  /** Whether most requests succeed, and the error rate would be normal without these routes. */
+  readonly isSoleCause: boolean
   /** The latest error at the time of a failure. */
   readonly fault?: string | undefined
 }

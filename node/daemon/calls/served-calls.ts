@@ -121,7 +121,7 @@ export class ServedCalls {
         if (latest.attempt === attempt) metrics.onCallEnded(object, attempt, error, durationMs, kind)
         if (error === ABANDONED_CONNECTION) totals.abandoned = (totals.abandoned ?? 0) + 1
         if (isCancellation(error)) return
-        process?.rareChecks?.onClientRequest(http?.status)
+        process?.rareChecks?.onClientRequest(hasHung(error) ? undefined : http?.status)
         if (latest.attempt === attempt) latest.streak.count(isFault(error), totals.lastCallMs)
         if (latest.attempt === attempt && http !== undefined) this.#countRoute(object, served, http, error)
         totals.calls += 1
@@ -179,6 +179,8 @@ function kindOf({ target, status }: HttpFacts, error: unknown, process: Served['
   if (error !== undefined || status === undefined || process?.failureStatuses !== undefined) return undefined
   return status >= 400 && status < 500 ? 'rejected' : 'accepted'
 }
+
+const hasHung = (error: unknown): boolean => error instanceof CallError && error.name === 'DeadlineExceeded'
 
 /** Such a request has usually not reached the code of its route. A 404 may well be what the database has said. */
 const isTurnedAway = (status: number): boolean => status >= 400 && status !== 404

@@ -73,7 +73,7 @@ function summarizePage(page: string): string {
   return [...new Set(texts.filter((text) => text !== ''))].slice(0, 2).join(': ')
 }
 
-/** Describes an error response. Only the beginning of a cause is published, and that of a page is all markup. */
+/** Describes an error response. Only the beginning of a cause is published, and a page begins with markup. */
 export function describeResponse(status: number, body: Uint8Array): string {
   const text = new TextDecoder().decode(body).trim()
   const said = text.startsWith('<') ? summarizePage(text) : text

@@ -439,7 +439,7 @@ function repairOrLeave(status: Known, version: number, repairs: Remedy): Remedy 
 
 const remedyForRoute = (status: Known, { version }: OfVersion): Remedy =>
   repairOrLeave(status, version, [
-    option('retry', 'if those requests may fail', step('let the roll-out go on', upstart`retry ${version}`))
+    option('retry', 'if those failures are acceptable', step('let the roll-out go on', upstart`retry ${version}`))
   ])
 
 const retryOrLeave = (status: Known, { version }: OfVersion): Remedy =>

@@ -67,7 +67,14 @@ const routeListSchema = z.array(routeSchema).max(MAX_LISTED_ROUTES).optional()
 
 const routeFindingsSchema = z.object({
   broken: z
-    .object({ route: routeSchema, now: figuresSchema, before: figuresSchema, others: count, fault: faultSchema })
+    .object({
+      route: routeSchema,
+      now: figuresSchema,
+      before: figuresSchema,
+      others: count,
+      isSoleCause: z.boolean(),
+      fault: faultSchema
+    })
     .optional(),
   failing: routeListSchema,
   waived: routeListSchema,

@@ -68,3 +68,8 @@ export function dismissRoutes(history: TrafficHistory, baseline: Baseline | unde
   if (incident === undefined || showsFailures({ ...figuresIn(plain, baseline), baseline })) return history
   return { ...plain, routes: { ...routes!, failed: [] } }
 }
+
+/** Forgets the recent calls and their alarm, because an operator has accepted the failures among them. */
+export function dismissFailures({ incident: _, routes = NO_ROUTES, ...plain }: TrafficHistory): TrafficHistory {
+  return { ...restartRecent(plain, NO_CALM), routes: { ...routes, failed: [] } }
+}

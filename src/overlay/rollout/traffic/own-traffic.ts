@@ -41,10 +41,18 @@ import { entriesUnder, TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
 import type { Baseline, RouteFindings, TrafficReport } from '../../protocol/traffic-report.ts'
 import type { MigrationRuns } from '../applications/migration-runs.ts'
 import { addResponses, describeJump } from './client-errors.ts'
-import { dismissRoutes, followRoutes, showsFailures } from './incident.ts'
+import { dismissFailures, dismissRoutes, followRoutes, showsFailures } from './incident.ts'
 import { countRoutes, inheritRoutes } from './route-counts.ts'
 import { expireRoutes, findOpenRoute, hadWorked, isProven, NO_ROUTES } from './route-history.ts'
-import { isUnsettled, listFailing, type RouteCircumstances, reviewRoutes, toFindings } from './route-watch.ts'
+import {
+  countKnownFailures,
+  isListed,
+  isUnsettled,
+  listFailing,
+  type RouteCircumstances,
+  reviewRoutes,
+  toFindings
+} from './route-watch.ts'
 import {
   addOldCodeWindow,
   addWindow,
@@ -178,7 +186,7 @@ export class ObjectTraffic {
     const entry = owner.state.current?.entry ?? ''
     this.#history = stored?.entry === entry ? stored : emptyHistory(entry)
     this.#stored = { served: this.#history.served, at: context.time }
-    this.#routeFindings = this.#history.routeWatch && toFindings(this.#history.routeWatch, [])
+    this.#routeFindings = this.#history.routeWatch && toFindings(this.#history.routeWatch, [], this.#areRoutesSoleCause)
   }
 
   get #baseline(): Baseline | undefined {
@@ -203,7 +211,8 @@ export class ObjectTraffic {
     }
   }
 
-  onMeasured(measured: EventOf<'measured'>, now: number): void {
+  onMeasured(event: EventOf<'measured'>, now: number): void {
+    const measured = this.#withoutWaived(event)
     const { calls, probes = 0, durations = [] } = measured
     if (calls === 0 || now < this.#countsFrom) return
     const ms = this.#rate.add(calls, now)
@@ -212,7 +221,7 @@ export class ObjectTraffic {
     const isOldCode = this.#runs !== undefined && this.#runs.ledger.findNewestBegun(object) > current!.version
     this.#history = (isOldCode ? addOldCodeWindow : addWindow)(this.#history, { calls, failed, durations }, ms, fault)
     this.#followRoutes(measured, ms)
-    this.#countRoutes(measured)
+    this.#countRoutes(event)
     if (isOldCode) this.#publishOldCode(now)
     if (probes > 0) this.#history = { ...this.#history, probes: (this.#history.probes ?? 0) + probes }
     this.#dueAt = now
@@ -243,19 +252,48 @@ export class ObjectTraffic {
     this.#history = { ...this.#history, routeWatch: { ...watch, routes } }
   }
 
+  get #isCleared(): boolean {
+    const { annex, log } = this.#context
+    return showsCleared(annex.releases, log.get(this.#owner.state.current!.entry)!)
+  }
+
+  get #isRollingOut(): boolean {
+    const { object, current } = this.#owner.state
+    return !this.#isCleared || this.#view.judged.hasPeerBefore(object, current!.version)
+  }
+
+  /** The failures of a waived route must not halt the roll-out again through the error rate. Afterwards they count as usual. */
+  #withoutWaived(measured: EventOf<'measured'>): EventOf<'measured'> {
+    const { waived } = this.#history.routeWatch ?? {}
+    const { routes = [], failed } = measured
+    if (waived === undefined || !this.#isRollingOut) return measured
+    const omitted = routes.filter((one) => one.failed > 0 && isListed(waived, one.route))
+    const left = omitted.reduce((rest, one) => rest - one.failed, failed)
+    return { ...measured, failed: Math.max(0, left), routes: routes.filter((one) => !omitted.includes(one)) }
+  }
+
+  /** Whether most requests succeed, and the error rate would be normal without the reported and the waived routes. */
+  get #areRoutesSoleCause(): boolean {
+    const baseline = this.#baseline
+    const { recent } = figuresIn(this.#history, baseline)
+    if (baseline === undefined || mostlyFails(recent)) return false
+    const failed = Math.max(0, recent.failed - countKnownFailures(this.#history.routeWatch!))
+    return !failsMore({ calls: recent.calls, failed }, baseline)
+  }
+
   /** Only neighbours count, because the last report of an offline host would excuse a route for good. */
   #readCircumstances(): RouteCircumstances & { hasNewer: boolean } {
-    const { neighbours, log, statements, annex, self } = this.#context
+    const { neighbours, log, statements, self } = this.#context
     const { object, current } = this.#owner.state
     const { version, entry } = current!
     const release = log.schemaOf(entry).at(object, version)!
     const reports = neighbours.flatMap((peer) => this.#view.annexes.get(peer)?.annex.traffic?.[object] ?? [])
-    const isCleared = showsCleared(annex.releases, release.entry)
-    const protects = !isCleared || this.#view.judged.hasPeerBefore(object, version)
+    const mayHalt = decodeVersion(release.upgrade).kind !== 'rollback' && this.#isRollingOut
     return {
       at: this.#context.unixTime(),
-      limits: protects && decodeVersion(release.upgrade).kind !== 'rollback' ? this.#demands.worse : undefined,
-      isCleared,
+      limits: mayHalt ? this.#demands.worse : undefined,
+      isCleared: this.#isCleared,
+      isFailing: mostlyFails(figuresIn(this.#history, this.#baseline).recent),
       retries: statements.retries(entry, self),
       older: reports.filter((one) => one.version < version).flatMap((one) => one.routeFindings ?? []),
       alike: reports.filter((one) => one.version === version).flatMap((one) => one.routeFindings ?? []),
@@ -271,13 +309,16 @@ export class ObjectTraffic {
     const circumstances = this.#readCircumstances()
     const routeWatch = reviewRoutes(known!, circumstances)
     this.#history = { ...this.#history, routeWatch }
+    const isSoleCause = this.#areRoutesSoleCause
     this.#routeLists ??= new Budget(32, MINUTE_MS)
     const mayList = circumstances.hasNewer && this.#routeLists.availableAt <= now
-    const findings = toFindings(routeWatch, mayList ? listFailing(routeWatch, circumstances.at) : [])
+    const findings = toFindings(routeWatch, mayList ? listFailing(routeWatch, circumstances.at) : [], isSoleCause)
     this.#routeFindings = findings
     if (outlineRoutes(findings) !== outlineRoutes(last)) {
       if (findings?.failing !== undefined) this.#routeLists.spend(now)
-      const { routeFindings: _, ...report } = this.#published ?? this.report(now)!
+      const isWaived = isSoleCause && findings?.waived?.length !== last?.waived?.length
+      if (isWaived) this.#history = dismissFailures(this.#history)
+      const { routeFindings: _, ...report } = (isWaived ? undefined : this.#published) ?? this.report(now)!
       this.#persist(now)
       this.#publish({ ...report, ...(findings && { routeFindings: findings }) }, true)
     }
@@ -542,7 +583,7 @@ export function storedHistories(snapshot: ReadonlyMap<string, unknown>): Map<str
 
 /** The counts of a broken route change with each request, and are published along with other changes. */
 const outlineRoutes = (findings: RouteFindings | undefined): string =>
-  JSON.stringify({ ...findings, broken: findings?.broken && [findings.broken.route, findings.broken.others] })
+  JSON.stringify({ ...findings, broken: findings?.broken && { ...findings.broken, now: undefined, fault: undefined } })
 
 const pickCounts = ({ calls, failed }: Figures) => ({ calls, failed })
 

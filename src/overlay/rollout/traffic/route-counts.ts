@@ -12,6 +12,7 @@ const LATEST_ROUTES = 64
 const INHERITED_CALLS = 64
 /** A window in which no more than this share of a route's requests fail does not prolong a streak. */
 const SCATTERED_SHARE = 0.1
+const ANY_NAME = '**'
 
 /** The requests from a failure to the last one, for as long as most of them fail. */
 export interface Streak extends CallCounts {
@@ -63,7 +64,7 @@ export function countRoutes(
   const table: Table = new Map(known.map((one) => [one.route, one]))
   const grouped = new RouteWindow()
   for (const one of window) grouped.add({ ...one, route: attribute(one.route, table) })
-  for (const one of grouped.list().flatMap((page) => toSection(page, table) ?? [])) grouped.add(one)
+  for (const one of grouped.list().flatMap((page) => toGroups(page, table))) grouped.add(one)
   for (const one of grouped.list()) {
     const counted = table.get(one.route) ?? { route: one.route, before: NONE, usual: NONE }
     table.delete(one.route)
@@ -72,30 +73,40 @@ export function countRoutes(
   return selectKept([...table.values()])
 }
 
+const lacksOwnBaseline = (before: CallCounts): boolean =>
+  successesIn(before) < LEAST_SUCCESSES && failureRate(before) <= 0.5
+
 /** A redirect to the login says nothing about a route that has served pages. Some routes always redirect, though. */
 function attribute(route: string, table: Table): string {
   if (!route.endsWith(DIVERTED)) return route
   const plain = route.slice(0, -DIVERTED.length)
   const counted = table.get(plain)
-  return counted?.streak !== undefined && counted.before.calls === 0 ? plain : route
+  return counted?.streak !== undefined && lacksOwnBaseline(counted.before) ? plain : route
 }
 
 /** Returns the requests that a route had before the upgrade. */
 export function findBaseline(all: readonly CountedRoute[], { route, before }: CountedRoute): CallCounts {
-  return before.calls > 0 ? before : (all.find((one) => one.route === route + DIVERTED)?.before ?? NONE)
+  return lacksOwnBaseline(before)
+    ? add(before, all.find((one) => one.route === route + DIVERTED)?.before ?? NONE)
+    : before
 }
 
-/**
- * A name in a path looks like a route of its own, as in `POST /posts/hello/comments`, so a request also counts for `POST /posts/**`.
- * There each page fails only once, because one page says nothing about the others.
- */
-function toSection({ route, calls, failed, leading }: RouteCalls, table: Table): RouteCalls | undefined {
-  const end = route.indexOf('/', route.indexOf('/') + 1)
-  if (end === -1 || route.endsWith(DIVERTED)) return undefined
-  const section = `${route.slice(0, end)}/**`
-  const isRepeated = table.get(route)?.streak !== undefined && !isReported(table.get(section))
-  const pages = isRepeated ? 0 : Math.min(1, failed)
-  return { route: section, calls: calls - failed + pages, failed: pages, leading }
+/** A name in a path makes each page look like a route of its own, so pages that differ in one of their last two segments form a group. */
+export function listGroups(route: string): string[] {
+  if (route.endsWith(DIVERTED)) return []
+  const parts = route.split('/')
+  return [parts.length - 1, parts.length - 2].filter((at) => at > 1).map((at) => parts.with(at, ANY_NAME).join('/'))
+}
+
+export const isGroup = (route: string): boolean => route.includes(ANY_NAME)
+
+/** In a group, each page fails only once, because one page says nothing about the others. */
+function toGroups({ route, calls, failed, leading }: RouteCalls, table: Table): RouteCalls[] {
+  return listGroups(route).map((group) => {
+    const isRepeated = table.get(route)?.streak !== undefined && !isReported(table.get(group))
+    const pages = isRepeated ? 0 : Math.min(1, failed)
+    return { route: group, calls: calls - failed + pages, failed: pages, leading }
+  })
 }
 
 function addCalls(known: CountedRoute, window: RouteCalls, at: number, fault: string | undefined): CountedRoute {
@@ -125,7 +136,7 @@ function selectKept(all: CountedRoute[]): CountedRoute[] {
 export function inheritRoutes(all: readonly CountedRoute[]): CountedRoute[] {
   return all.map((one) => {
     const { route, before, usual, streak } = one
-    const isFailing = (streak?.failed ?? 0) >= LEAST_FAILURES
+    const isFailing = streak?.after === 0 && streak.failed >= LEAST_FAILURES
     if (isFailing && !isReported(one)) return { route, before: { calls: 1, failed: 1 }, usual: NONE }
     const calls = Math.min(before.calls, INHERITED_CALLS)
     return { route, before: add(usual, { calls, failed: Math.round(calls * failureRate(before)) }), usual: NONE }

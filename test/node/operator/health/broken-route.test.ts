@@ -64,6 +64,30 @@ describe('a route that fails on the canary', function () {
     })
   })
 
+  it('S65: a route that raises the error rate is treated alike, and shows in that rate after the roll-out', () => {
+    const shop = onTrial().serve(4, comments(10, 500), WORKS)
+    assert.deepEqual([causesIn(shop), shop.counts], [['route'], [1, 1]])
+    retry(shop)
+    assert.deepEqual(shop.serve(1, comments(10, 500), WORKS).counts, [0, 0])
+    shop.serve(4 * MINUTE, comments(10, 500), PAGES)
+    assert.deepEqual([...shop.versions('Shop'), ...shop.counts], [2, 2, 1, 1])
+  })
+
+  it('S65: the version is still blamed if most requests fail, or if other routes fail at times', () => {
+    const scattered: Requests = { ...FAILS, 'GET /?page=2': [20, 500] }
+    for (const requests of [comments(300, 500), scattered]) {
+      const shop = onTrial().serve(6, requests, WORKS)
+      assert.deepEqual(causesIn(shop), ['errors'])
+      retry(shop)
+      assert.deepEqual(causesIn(shop.serve(MINUTE, requests, WORKS)), ['errors'])
+    }
+  })
+
+  it('S65: a route that has worked on the new version gets 30 seconds to recover', () => {
+    const shop = onTrial().serve(3, WORKS).serve(5, FAILS, PAGES)
+    assert.deepEqual([causesIn(shop), causesIn(shop.serve(2, PAGES))], [[], ['route']])
+  })
+
   it('S65: a retry waives no route that breaks later', () => {
     const shop = onTrial()
     retry(shop)
@@ -140,7 +164,10 @@ describe('a route that fails on the canary', function () {
     const shop = onTrial(post('hello', 200)).serve(6, post('spring', 500), PAGES)
     assert.deepEqual(causesIn(shop), [])
     for (const name of ['summer', 'autumn', 'winter', 'news']) shop.serve(1, post(name, 500), PAGES)
-    assert.match(shop.alarms()[0]!.cause!, /POST \/posts\/\*\*/)
+    assert.match(shop.alarms()[0]!.cause!, /POST \/posts\/\*\*\/comments/)
+    assert.deepEqual(causesIn(shop.serve(6, { 'POST /posts/news/like': [1, 200] })), ['route'])
+    retry(shop)
+    assert.deepEqual(causesIn(shop.serve(6, post('hello', 500), PAGES)), [])
   })
 
   it('S65: a cleared release stays good, and its guard protects the host that is behind', () => {

@@ -368,10 +368,7 @@ describe('Q40 the verdict on a release from a service file', function () {
     ]
     for (const [release, id, omitted] of cases) {
       const { halts, result, activities } = await rehearse({ ...release, endsEarly: true })
-      assert.deepEqual(
-        [halts, result.isPartial, activities.has(omitted)],
-        [[id], true, false]
-      )
+      assert.deepEqual([halts, result.isPartial, activities.has(omitted)], [[id], true, false])
       assert.match(result.skipped.join(), /ended at its first findings/)
     }
   })

@@ -31,13 +31,15 @@ function soak(seed: number, broken?: string): Set<HaltCause> {
   const random = new Generator(seed)
   const perSecond = broken === undefined ? random.pick([0.5, 1, 2, 5, 20]) : 50
   const scattered = random.pick([0, 0.005, 0.01, 0.02])
+  // The other host may get much less traffic than the canary, and then shows little of a burst.
+  const shares: Record<string, number> = { 'peer-a': 1, 'peer-b': random.pick([1, 1, 0.5, 0.1]) }
   const fleet = new ServiceHosts()
   const { network } = fleet
   const serve = (host: string, ms: number, fails: (route: string, atMs: number) => boolean): void => {
     const window = new RouteWindow()
     const counts = { calls: 0, failed: 0 }
     for (let atMs = 0; atMs < ms; atMs += 250 / perSecond) {
-      if (!random.chance(0.25)) continue
+      if (!random.chance(0.25 * shares[host]!)) continue
       const route = random.pick(REQUESTED)
       const hasFailed = random.chance(scattered) || fails(route, atMs)
       window.count(route, hasFailed)
@@ -82,13 +84,11 @@ describe('the guard of an application with 50 routes, scattered errors and share
 
   it('S65: halts at most five more of 1,000 good releases than the error rate does', () => {
     const counts = countHalts(1000)
-    console.log(counts)
     assert.ok(counts.byRoute <= 5, JSON.stringify(counts))
   })
 
   it('S65: halts the releases that break the rarest route, most of which the error rate misses', () => {
     const { byTotals, byRoute } = countHalts(50, ROUTES.at(-1))
-    console.log(byTotals, byRoute)
     assert.ok(byTotals + byRoute >= 48 && byRoute > byTotals, `${byTotals} by the error rate, ${byRoute} by the route`)
   })
 })
