@@ -63,7 +63,7 @@ const figuresSchema = z.object({
 
 const routeSchema = z.string().max(200)
 const faultSchema = lenient(z.string().max(300))
-const routeListSchema = z.array(routeSchema).max(MAX_LISTED_ROUTES).optional()
+const routeListSchema = z.array(routeSchema).max(MAX_LISTED_ROUTES).readonly().optional()
 
 const routeFindingsSchema = z.object({
   broken: z

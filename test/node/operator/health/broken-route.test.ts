@@ -48,7 +48,7 @@ describe('a route that fails on the canary', function () {
     const { serving, reason, failed, crashes } = shop.record('peer-a', 'Shop')
     assert.deepEqual([serving, reason, failed, crashes], [true, '', [], undefined])
     assert.deepEqual(
-      shop.status().health[0]!.versions.flatMap(({ cases }) => cases),
+      shop.status().health![0]!.versions.flatMap(({ cases }) => cases),
       []
     )
   })

@@ -23,7 +23,7 @@ const PROGRAM = objectProgramSchema.parse({ command: ['./serve'], http: true, di
 const DEFAULTS = { data: [], scratch: [], variables: {}, strict: false }
 
 /** The keys of release 0.6.0. */
-const EARLIER_KEYS: Required<Omit<Application, 'scratchTables' | 'stopSignal' | 'volumes' | 'node'>> = {
+const EARLIER_KEYS: Required<Omit<Application, 'scratchTables' | 'stopSignal' | 'volumes' | 'node' | 'healthHost'>> = {
   data: ['db.sqlite3'],
   scratch: ['*.bak'],
   variables: { MODE: 'live' },
@@ -45,6 +45,7 @@ const EVERY_KEY: Required<Application> = {
   ...EARLIER_KEYS,
   scratchTables: ['cache_*'],
   stopSignal: 'SIGINT',
+  healthHost: 'shop.example',
   volumes: { files: '/mnt/files' },
   node: { version: 22, path: '/usr/bin/node' }
 }

@@ -5,7 +5,7 @@ import { drawApplicationEpisode } from '../../../../../sim/swarm/application-epi
 
 describe('scripts/swarm --application', function () {
   this.timeout(120_000)
-  for (const seed of [3, 4, 5])
+  for (const seed of [2, 3, 4, 5])
     it(`seed ${seed} breaks no law`, async () =>
       assert.deepEqual((await playApplication(drawApplicationEpisode(seed))).breaches, []))
 })
