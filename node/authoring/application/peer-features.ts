@@ -42,8 +42,8 @@ const REMEMBERED = [
 /** The first release whose peers give a version one standing, and what the earlier ones lack. */
 const STANDING = '0.8.0'
 const JUDGED = [
-  'a halt for a broken route',
   'halts that outlast the restore or removal of their reporter',
+  'a halt for a broken route',
   'a good release for a new host while another host is broken',
   'a "migrateOnce" that keeps waiting if the preceding release fails'
 ]
