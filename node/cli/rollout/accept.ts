@@ -53,7 +53,7 @@ const CONSEQUENCES = {
 
 const describeFinding = ({ id, rank, text = id }: RankedFinding): string => `  ${RANK_NAMES[rank]}: ${text}`
 
-function acceptAll(subject: Subject, making: Making): Content | Settled {
+export function acceptAll(subject: Subject, making: Making): Content | Settled {
   const { status, hash, version } = subject
   const halting = listHalting(status, version)
   const level = halting.some(({ result }) => result.level === 'data') ? 'data' : 'responses'

@@ -139,10 +139,11 @@ export function describeHalts(status: Status, version: number): string[] {
     if (isIncomplete(one.result)) causes.push(...listGaps(one).slice(0, 1))
   }
   const names = formatSome([...new Set(halting.map(({ peer }) => peerArgument(status, peer.peer)))])
+  const end = halting.some(({ result }) => result.isPartial) ? ', which left out its later steps' : ''
   return [
     ...[...new Set(causes)].map((one) => `cause: ${one}`),
     ...rest.map((one) => `  ${one}`),
-    `  found by the rehearsal on ${names}`
+    `  found by the rehearsal on ${names}${end}`
   ]
 }
 

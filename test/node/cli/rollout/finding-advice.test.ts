@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { failureNotes } from '../../../../node/cli/authoring/init-history.ts'
 import { offerToAccept } from '../../../../node/cli/fleet/deploy/finding-questions.ts'
 import { remedyLines } from '../../../../node/cli/remedy-text.ts'
-import { awaitConfirmation, narrowIds } from '../../../../node/cli/rollout/accept.ts'
+import { acceptAll, awaitConfirmation, narrowIds } from '../../../../node/cli/rollout/accept.ts'
 import { REHEARSAL_KINDS } from '../../../../node/operator/problems/rehearsal-kinds.ts'
 import { acceptFindings, offerAcceptance } from '../../../../node/operator/remedies/remedies.ts'
 import type { Status } from '../../../../node/operator/status/status.ts'
@@ -90,6 +90,15 @@ describe('the advice after a finding', () => {
     outdated.peers[0]!.missed = true
     assert.equal(await countPolls(outdated), 1)
   }).timeout(60_000)
+
+  it('Q20: "accept" covers only the reported findings if the rehearsal has ended early', () => {
+    const status = statusReporting(['a'])
+    for (const one of [status, ...status.peers]) Object.assign(one, { takesAcceptances: true })
+    const decide = () => acceptAll({ status, hash: 'hash', version: 2 }, { describe: () => undefined } as never)
+    assert.partialDeepStrictEqual(decide(), { what: 'approve' })
+    Object.assign(status.peers[0]!.rehearsals!['IntSet']!, { isPartial: true })
+    assert.deepEqual(decide(), { what: 'accept', target: 'hash', ids: ['a'] })
+  })
 
   it('Q40: deploy does not ask again about findings that it has accepted', async () => {
     const said: string[] = []
