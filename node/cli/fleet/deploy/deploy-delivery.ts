@@ -214,11 +214,12 @@ export class Delivery {
     const undoes = this.#steps.options.undoOnFailure === true && outcome !== 'done'
     const answer = await this.#init.report.conclude({ ...waited, json }, waited.json, manifest)
     if (undoes && isBlamed(waited.json)) return await this.#undo(answer)
-    if (undoes)
-      return withNotes(answer, [
-        `nothing was rolled back, because no guard has found version ${version} to be at fault`
-      ])
-    return answer
+    if (!undoes) return answer
+    const why =
+      waited.json.halt?.cause === 'route'
+        ? 'any visitor can make a route fail'
+        : `no guard has found version ${version} to be at fault`
+    return withNotes(answer, [`nothing was rolled back, because ${why}`])
   }
 
   /** A version may fail before the other hosts have had the time to report how the old code does on the new schema. */
