@@ -233,7 +233,7 @@ function legend(lines: readonly Line[]): { text: string; rows: number } {
   let row = 0
   const items = lines.map(({ name, samples }, index) => {
     if (name === '') return ''
-    const width = 24 + name.length * LETTER
+    const width = 32 + name.length * LETTER
     if (left + width > WIDTH - MARGIN.right && left > MARGIN.left) [left, row] = [MARGIN.left, row + 1]
     const x = left
     const y = 28 + row * LEGEND_ROW
