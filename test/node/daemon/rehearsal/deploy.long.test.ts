@@ -30,11 +30,14 @@ describe('upstart deploy, with a migration that truncates amounts', function () 
   })
 
   const first = async (): Promise<number> => JSON.parse(await ask(ports[0]!, 'GET', '/entries/first')).result.euros
+  /** On a slow machine, the rehearsal takes so long that it reports its findings before its last steps. */
+  const hasEndedEarly = async () => (await site.client.status()).peers[0]!.rehearsals!['Journal']!.isPartial === true
 
   it('halts before the commit, and shows counts and fields but no data', async () => {
     await site.edit('journal/v2/migrate.mjs', 'round(cents * 100)', 'floor(cents) * 100')
     const said = await site.upstart('deploy journal', 3)
-    assert.match(said, /^cause: .*euros.*found by the rehearsal on a\nfailed: /ms)
+    const remark = (await hasEndedEarly()) ? ', which left out its later steps' : ''
+    assert.match(said, new RegExp(`^cause: .*euros.*found by the rehearsal on a${remark}\nfailed: `, 'ms'))
     assert.match(said, /upstart init --again 2.*upstart accept 2/s)
     const status = await site.client.status()
     assert.deepEqual([status.objects['Journal']!.version, await first()], [1, 12.34])
@@ -54,7 +57,8 @@ describe('upstart deploy, with a migration that truncates amounts', function () 
   })
 
   it('goes on once the finding is accepted, and keeps the old state until it is discarded', async () => {
-    assert.match(await site.upstart('accept 2'), /no longer rehearse it\n {2}lost data: table entries/)
+    const effect = (await hasEndedEarly()) ? 'any other finding still halts it' : 'no longer rehearse it'
+    assert.match(await site.upstart('accept 2'), new RegExp(`${effect}\n {2}lost data: table entries`))
     await site.untilRuns('Journal', 2)
     assert.equal(await first(), 12)
     assert.match(await site.upstart('accept 2'), /no longer halt/)
