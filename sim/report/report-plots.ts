@@ -303,10 +303,19 @@ function encloseLines(lines: readonly Line[], median: Line): NonNullable<Line['b
   })
 }
 
-function downSinceInjection(name: string, { points, acceptedAtMs }: Curves): Line {
+function downSinceInjection(name: string, { points, acceptedAtMs }: Curves, fromMs = SHORTEST_MS): Line {
   const first = points.findLastIndex(({ atMs }) => atMs <= acceptedAtMs)
   const { points: steps } = downLine(name, points.slice(Math.max(0, first)))
-  return { name, points: steps.map(([atMs, peers]) => [Math.max(SHORTEST_MS, atMs - acceptedAtMs), peers]) }
+  return { name, points: steps.map(([atMs, peers]) => [Math.max(fromMs, atMs - acceptedAtMs), peers]) }
+}
+
+/** Returns a time shortly before the first peer goes down or returns, because a logarithmic axis would stretch the calm before it. */
+function findStartOfDown(runs: readonly Run[]): number {
+  const changesMs = runs.flatMap(({ curves }) => {
+    const { points } = downSinceInjection('', curves)
+    return points.find(([, peers]) => peers !== points[0]![1])?.[0] ?? []
+  })
+  return Math.max(SHORTEST_MS, spreadOf(changesMs).least / 2)
 }
 
 /** Returns plots that compare the progress of several runs, or an empty array if there is only one. */
@@ -316,10 +325,11 @@ export function comparisons(runs: readonly Run[]): Plot[] {
   const outcomes = runs.map(({ outcome }) => outcome)
   const notes = describeSample(outcomes, 'Line: the median run. Band: lowest to highest of all runs.')
   if (variants.length > MOST_LINES) notes.push(`Only the first ${MOST_LINES} of ${variants.length} variants are drawn.`)
+  const fromMs = findStartOfDown(runs)
   const plot = (step: Stage | 'down', title: string, caption: string): Plot => {
     const lines = variants.slice(0, MOST_LINES).map(([name, all]): Line => {
       const draw = ({ curves }: Run): Line =>
-        step === 'down' ? downSinceInjection(name, curves) : reachedLine(name, curves, step)
+        step === 'down' ? downSinceInjection(name, curves, fromMs) : reachedLine(name, curves, step)
       const median = draw(medianRuns(all)[0]!)
       return all.length === 1 ? median : { ...median, band: encloseLines(all.map(draw), median) }
     })

@@ -222,9 +222,13 @@ function drawBands({ lines }: Plot, toX: Scale, toY: Scale): string[] {
     .y1(([, , most]) => toY(most))
     .curve(curveStepAfter)
     .digits(1)
-  return lines.flatMap(({ band = [] }, index) =>
-    band.length === 0 ? [] : `<path d="${shape(band)}" fill="${COLOURS[index % COLOURS.length]}" fill-opacity="0.2"/>`
-  )
+  // Overlapping bands blend, so each gets paler with their number, and its outline keeps its colour.
+  const opacity = Math.min(0.2, 0.3 / lines.length).toFixed(2)
+  return lines.flatMap(({ band = [] }, index) => {
+    if (band.length === 0) return []
+    const colour = COLOURS[index % COLOURS.length]
+    return `<path d="${shape(band)}" fill="${colour}" fill-opacity="${opacity}" stroke="${colour}" stroke-width="0.4"/>`
+  })
 }
 
 /** Lays out the legend, wrapping to a new row at the right edge. */
