@@ -1,6 +1,6 @@
 /**
  * Collects the metrics of a run: when each peer learned of the latest upgrade, fetched its bundle and began to serve
- * it, and a time series for the whole fleet. Every callback takes constant time and never iterates over the fleet.
+ * it, and a time series for the whole fleet. A callback iterates over the fleet only for a new upgrade.
  */
 
 import { PHASES, type PhaseName, type VersionVector } from '../../src/overlay/protocol/record.ts'
@@ -34,17 +34,21 @@ export const countUpgrading = ({ phases }: Point): number => sum(DOWN_PHASES.map
 class Times {
   readonly at: Float64Array
   count = 0
+  /** The latest time among the peers that had been up ever since the injection. */
+  lastOfStayedUp: number | undefined
   constructor(peers: number) {
     this.at = new Float64Array(peers).fill(Number.NaN)
   }
-  note(node: number, now: number): void {
+  note(node: number, now: number, hasStayedUp: boolean): void {
     if (!Number.isNaN(this.at[node])) return
     this.at[node] = now
     this.count += 1
+    if (hasStayedUp) this.lastOfStayedUp = now
   }
   forget(): void {
     this.at.fill(Number.NaN)
     this.count = 0
+    this.lastOfStayedUp = undefined
   }
 }
 
@@ -82,6 +86,7 @@ export class Measures {
   /** The bytes that were sent from the newest upgrade's injection until the latest peer had upgraded. */
   rolloutBytes = 0
   #bytesAtInjection = 0
+  readonly #bootedSinceInjection: Uint8Array
   readonly #series: TimeSeries
   readonly #versions: Tally
   readonly #phases: Tally
@@ -100,6 +105,7 @@ export class Measures {
     this.informed = new Times(peers)
     this.fetched = new Times(peers)
     this.upgraded = new Times(peers)
+    this.#bootedSinceInjection = new Uint8Array(peers)
     this.#versions = new Tally(peers)
     this.#phases = new Tally(peers)
     this.#waits = new Tally(peers)
@@ -118,11 +124,17 @@ export class Measures {
 
   onReached(node: number, stage: Stage): void {
     const { count } = this[stage]
-    this[stage].note(node, this.#now())
-    if (stage === 'informed' && count === 0) this.#bytesAtInjection = this.#counts().bytes
+    if (stage === 'informed' && count === 0) {
+      this.#bytesAtInjection = this.#counts().bytes
+      this.#bootedSinceInjection.fill(0)
+    }
+    this[stage].note(node, this.#now(), this.#bootedSinceInjection[node] === 0)
     if (stage === 'upgraded' && this.upgraded.count > count)
       this.rolloutBytes = this.#counts().bytes - this.#bytesAtInjection
     this.onChange()
+  }
+  onBooted(node: number): void {
+    this.#bootedSinceInjection[node] = 1
   }
   onServing(node: number, version: number): void {
     this.#versions.set(node, version)

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { Command, CommanderError, InvalidArgumentError } from 'commander'
 import { Refusal } from '../../src/errors.ts'
 import { formatCommand, upstart } from '../../src/remedy.ts'
+import { quoteWords } from '../../src/shell-words.ts'
 import { describeThousands } from '../../src/yaml-reader.ts'
 import { checkSwept, prepareReport, writeReport, writeSweepPlot } from '../report/report-files.ts'
 import { formatBriefing } from '../runs/briefing.ts'
@@ -204,7 +205,7 @@ function createProgram(args: readonly string[], streams: Streams, ended: (failed
     .exitOverride()
     .configureOutput({ writeOut: (text) => streams.out(text), writeErr: () => undefined })
   addResultOptions(program)
-  const command = ['upstart sim', ...args].join(' ')
+  const command = quoteWords(['upstart', 'sim', ...args])
   program.action(async (scenario: string | undefined) =>
     ended(await runAll(scenario, program.opts<Options>(), command, streams))
   )
@@ -260,7 +261,7 @@ async function runAll(
   const warning = checkResources(estimates, { jobs: options.jobs, memoryBytes: availableMemory() })
   if (warning !== undefined) streams.error(`upstart: ${warning}\n`)
   for (const note of plan.notes) streams.error(`upstart: ${note}\n`)
-  if (options.out !== undefined) await prepareReport(options.out)
+  if (options.out !== undefined) await prepareReport(options.out, plan.inputs)
   const runs: Run[] = []
   await performAll(tasks, options.jobs, {
     progress: display.progress,

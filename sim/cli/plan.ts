@@ -6,8 +6,6 @@ import { DEFAULT_LIMITS } from '../../src/overlay/protocol/peer-defaults.ts'
 import { unknownPeers } from '../../src/schedule/limits-of-schedules.ts'
 import { PEER_LABEL } from '../../src/schedule/peer-label.ts'
 import { combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
-import { MIN_PIECE_BYTES } from '../../src/upgrade/manifest.ts'
-import { formatBytes } from '../format.ts'
 import { peerName, realVersion } from '../names.ts'
 import { type Estimate, estimateRun } from '../runs/estimate.ts'
 import type { Task, Variant } from '../runs/outcome.ts'
@@ -139,6 +137,7 @@ export interface RunPlan {
   description: string
   /** Warnings about settings that are probably mistakes. */
   notes: string[]
+  inputs?: Loaded['inputs']
 }
 
 const schedulesIn = (actions: Scenario['actions']) => actions.filter(isUpgrade).flatMap(schedulesOf)
@@ -235,7 +234,7 @@ function windowNotes({ timezones: { zones, otherwise }, inventory, actions }: Sc
 
 /** Warns about settings with which an experiment would not measure what it seems to measure. */
 function experimentNotes(
-  { document, enclosed: { outages, inventory } }: Loaded,
+  { enclosed: { outages, inventory } }: Loaded,
   { limits, topology, start, peers, faults }: Scenario
 ): string[] {
   const notes: string[] = []
@@ -244,13 +243,6 @@ function experimentNotes(
     notes.push(`peers seek ${degree} neighbours, but refuse more than ${degreeMax}; raise limits.degreeMax too`)
   if (topology === 'scale-free' && start === 'formed')
     notes.push('"scale-free" shapes only how peers join, but this fleet starts formed; add "start: 1s"')
-  for (const { bundle = MIN_PIECE_BYTES } of document.upgrades) {
-    const simulated = Math.ceil(bundle / MIN_PIECE_BYTES) * MIN_PIECE_BYTES
-    if (simulated > bundle * 1.1)
-      notes.push(
-        `a bundle of ${formatBytes(bundle)} is simulated as ${formatBytes(simulated)}; use a multiple of 256KiB`
-      )
-  }
   if (outages === undefined) return notes
   const isNumbered = inventory === undefined && [...outages.keys()].every((host) => /^\d+$/.test(host))
   if (isNumbered && !arePeerNumbers([...outages.keys()], peers))
@@ -290,6 +282,7 @@ export async function planRuns(scenario: string | undefined, options: PlanOption
   const tasks: Task[] = []
   const estimates: Estimate[] = []
   const notes = new Set<string>()
+  const inputs: Loaded['inputs'] = {}
   let description = ''
   for (const { variant, overrides } of variants) {
     const code = overrides.find((one) => one.code !== undefined)?.code
@@ -310,11 +303,12 @@ export async function planRuns(scenario: string | undefined, options: PlanOption
     for (const note of warnings) notes.add(note)
     const estimate = estimateRun(compiled)
     description = document.description
+    Object.assign(inputs, loaded.inputs)
     for (const seed of seeds) {
       const run = { number: tasks.length + 1, of: variants.length * seeds.length }
       tasks.push({ variant, seed, commit, scenario: name, run, document, enclosed, warnings })
       estimates.push(estimate)
     }
   }
-  return { tasks, estimates, description, notes: [...notes] }
+  return { tasks, estimates, description, notes: [...notes], inputs }
 }

@@ -511,6 +511,7 @@ export class Simulator implements Fleet {
         this.alarms[name] = (this.alarms[name] ?? 0) + 1
       },
       onFailed: (node) => convergence.failed.add(this.machines[node]!),
+      onBooted: (node) => measures.onBooted(node),
       onStored: (node, key, value) => {
         if (key.startsWith('object/')) {
           measures.onPhase(node, (value as ObjectState).phase.name)

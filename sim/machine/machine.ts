@@ -74,6 +74,7 @@ export interface MachineContext {
   onAlarm(alarm: EffectOf<'alarm'>): void
   /** Called when the host has reported that a version failed. */
   onFailed(node: number): void
+  onBooted(node: number): void
   /** Called when a value has become durable. */
   onStored(node: number, key: string, value: unknown): void
   onUnpacked(node: number, bundle: string): void
@@ -451,6 +452,7 @@ export class Machine implements ObservedMachine, HostContext {
       return
     }
     this.process += 1
+    this.#context.onBooted(this.index)
     this.startSkewMs = this.skewMs
     // Read the phases from the current disk, which may have been restored from an older backup.
     for (const [, state] of this.disk.under('object/')) {

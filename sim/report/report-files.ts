@@ -2,7 +2,7 @@
 
 import { constants } from 'node:fs'
 import { access, mkdir, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join, relative } from 'node:path'
 import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import type { Outcome, Run } from '../runs/outcome.ts'
@@ -12,15 +12,35 @@ import { renderReport } from './page.ts'
 import { renderSvg } from './svg-plot.ts'
 import { sweepPlot } from './sweep-plots.ts'
 
-/** Creates the output directory. Call this before the runs, which may take hours. @throws Refusal Usage if the directory is not writable */
-export const prepareReport = (directory: string): Promise<void> => writeFiles(directory, {})
+type Files = Readonly<Record<string, string | Uint8Array>>
 
-/** Creates the directory if necessary, and writes the files into it. @param files the contents by file name */
-async function writeFiles(directory: string, files: Readonly<Record<string, string>>): Promise<void> {
+/**
+ * Creates the output directory, with a copy of the inputs. Call this before the runs, which may take hours.
+ * @param inputs the contents by absolute path
+ * @throws Refusal Usage if the directory is not writable
+ */
+export function prepareReport(directory: string, inputs: Files = {}): Promise<void> {
+  // The copies keep their relative places, so that the scenario still finds its tables.
+  const root = findCommonDirectory(Object.keys(inputs))
+  const copies = Object.entries(inputs).map(([path, bytes]) => [join('report-inputs', relative(root, path)), bytes])
+  return writeFiles(directory, Object.fromEntries(copies))
+}
+
+function findCommonDirectory(paths: readonly string[]): string {
+  let common = dirname(paths[0] ?? '/')
+  while (paths.some((path) => relative(common, path).startsWith('../'))) common = dirname(common)
+  return common
+}
+
+/** Creates the directory if necessary, and writes the files into it. @param files the contents by relative path */
+async function writeFiles(directory: string, files: Files): Promise<void> {
   try {
     await mkdir(directory, { recursive: true })
     await access(directory, constants.W_OK)
-    await Promise.all(Object.entries(files).map(([name, text]) => writeFile(join(directory, name), text)))
+    for (const [name, contents] of Object.entries(files)) {
+      await mkdir(join(directory, dirname(name)), { recursive: true })
+      await writeFile(join(directory, name), contents)
+    }
   } catch (error) {
     const name = hasCode(error, 'ENOSPC') ? 'NoSpace' : hasCode(error, 'EIO', 'EROFS') ? 'DiskFailure' : 'Usage'
     throw new Refusal(name, `--out ${directory}: ${describeFileError(error)}`, { fix: 'choose a writable directory' })

@@ -94,6 +94,8 @@ export interface Outcome
   cost?: number
   /** The traffic from the last injection until the last peer upgraded. Absent from results that earlier releases wrote. */
   rollout?: { bytesPerPeer: number }
+  /** The longest times among the peers that were up from the injection until that stage. Absent from results of earlier releases. */
+  stayedUp?: Record<'informedMs' | 'upgradedMs', number | null>
   /** Present if the peer that got the last upgrade first went down before half of the peers had its bundle. */
   lostSource?: true
   /** Absent if no peer has a census estimate. */
@@ -182,7 +184,14 @@ export function perform(task: Task, watch?: (progress: RunProgress) => void): Ru
   const warned = 'document' in task && task.warnings?.length ? { warnings: task.warnings } : {}
   const rollout = { bytesPerPeer: Math.round(simulator.measures.rolloutBytes / scenario.peers) }
   return {
-    outcome: { ...outcome, rollout, ...(lostSource && { lostSource }), ...found, ...warned },
+    outcome: {
+      ...outcome,
+      rollout,
+      stayedUp: stayedUpOf(simulator),
+      ...(lostSource && { lostSource }),
+      ...found,
+      ...warned
+    },
     curves: curvesOf(simulator)
   }
 }
@@ -264,6 +273,14 @@ function endOf({ converged, gaveUp, halted, waits }: Result): End {
   if (waits !== undefined) return 'waiting'
   if (gaveUp === undefined) return 'rule broken'
   return gaveUp.because === 'duration' ? 'time over' : 'stuck'
+}
+
+function stayedUpOf({ measures, operator }: Simulator): NonNullable<Outcome['stayedUp']> {
+  const elapsed = (stage: Stage): number | null => {
+    const atMs = measures[stage].lastOfStayedUp
+    return atMs === undefined ? null : Math.round(Math.max(0, atMs - operator.lastAcceptedMs))
+  }
+  return { informedMs: elapsed('informed'), upgradedMs: elapsed('upgraded') }
 }
 
 function costOf({ lines }: Result): { cost?: number } {

@@ -56,7 +56,8 @@ export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = 
   'availability.waited': (one) => one.availability.waited,
   'availability.longestMs': (one) => one.availability.longestMs,
   'availability.groupDownMax': (one) => one.availability.groupDownMax,
-  'availability.served.calls': (one) => one.availability.served?.calls ?? Number.NaN,
+  'availability.served.calls': ({ availability: { calls, served } }) =>
+    calls === 0 ? Number.NaN : (served?.calls ?? Number.NaN),
   'availability.served.time': (one) => one.availability.served?.time ?? Number.NaN,
   'availability.longestOutageMs': (one) => one.availability.longestOutageMs ?? Number.NaN,
   'mostDown.peers': (one) => one.mostDown?.peers ?? Number.NaN,
@@ -81,7 +82,9 @@ export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = 
   'mostDown.cutOff': (one) => (one.partitions?.length ? (one.mostDown.cutOff ?? 0) : Number.NaN),
   'adapters.past': ({ availability }) => (availability.past ?? Number.NaN) / availability.calls,
   'adapters.future': ({ availability }) => (availability.future ?? Number.NaN) / availability.calls,
-  'rollout.bytesPerPeer': ({ upgraded, rollout }) => ofSome(upgraded, rollout?.bytesPerPeer)
+  'rollout.bytesPerPeer': ({ upgraded, rollout }) => ofSome(upgraded, rollout?.bytesPerPeer),
+  'stayedUp.informedMs': ({ stayedUp }) => stayedUp?.informedMs ?? Number.NaN,
+  'stayedUp.upgradedMs': ({ stayedUp }) => stayedUp?.upgradedMs ?? Number.NaN
 }
 
 export const isAdapterShare = (measure: string): boolean => measure.startsWith('adapters.')

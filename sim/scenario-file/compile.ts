@@ -272,8 +272,8 @@ function planSharedMigration(
 }
 
 function piecesOf(bundleBytes: number): { pieces: number; pieceBytes: number } {
-  const pieceBytes = pieceLengthFor(Math.ceil(bundleBytes))
-  return { pieces: Math.ceil(bundleBytes / pieceBytes), pieceBytes }
+  const pieces = Math.ceil(bundleBytes / pieceLengthFor(Math.ceil(bundleBytes)))
+  return { pieces, pieceBytes: Math.ceil(bundleBytes / pieces) }
 }
 
 /** What the product gives an upgrade without a schedule, and a schedule without constraints. */

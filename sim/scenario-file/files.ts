@@ -60,6 +60,8 @@ export interface Loaded {
   text: ScenarioText
   document: Document
   enclosed: Enclosed
+  /** The scenario file and its tables as they were read, by absolute path. */
+  inputs: Record<string, Uint8Array>
 }
 
 /**
@@ -73,7 +75,8 @@ export async function loadScenario(
 ): Promise<Loaded> {
   if (named?.endsWith('.upgrade'))
     throw new Refusal('Usage', `${named} is an upgrade file, not a scenario`, { fix: `use --upgrade ${named}` })
-  const { name, text: written, folder, own = folder } = named === undefined ? empty() : await readScenario(named)
+  const source = named === undefined ? empty() : await readScenario(named)
+  const { name, text: written, folder, own = folder, inputs = {} } = source
   if (/\.[ct]sv$/i.test(named ?? '')) throw listsPeers(named!)
   const text = new ScenarioText(named ?? 'flags', written, overrides)
   // A `peers` array means that the file is the output of `upstart status --json`.
@@ -95,7 +98,11 @@ export async function loadScenario(
   }
   const loadTable = <T>(path: FieldPath, file: string, parse: (file: string, bytes: Uint8Array) => T): Promise<T> => {
     const isLocal = text.isSetByOption(path) || text.isSetByOption(path.slice(0, 1))
-    const read = readTable(resolve(isLocal ? process.cwd() : own, file)).then((bytes) => parse(file, bytes))
+    const place = resolve(isLocal ? process.cwd() : own, file)
+    const read = readTable(place).then((bytes) => {
+      if (isLocal || source.own === undefined) inputs[place] = bytes
+      return parse(file, bytes)
+    })
     return attributeToField(text, path, read)
   }
   const { inventory, topology, outages } = document
@@ -112,7 +119,7 @@ export async function loadScenario(
     enclosed.outages = await loadTable(['outages', 'file'], outages.file, (file, bytes) =>
       parseOutages(file, bytes, document)
     )
-  return { name, text, document, enclosed }
+  return { name, text, document, enclosed, inputs }
 }
 
 async function readTable(path: string): Promise<Buffer> {
@@ -148,6 +155,7 @@ interface Written {
   folder: string
   /** The directory that contains a built-in scenario's own files. */
   own?: string
+  inputs?: Loaded['inputs']
 }
 
 const empty = (): Written => ({ name: UNNAMED, text: '', folder: process.cwd() })
@@ -184,14 +192,15 @@ async function readScenario(named: string): Promise<Written> {
     const text = await readFile(new URL(`${named}.yaml`, folder), 'utf8')
     return { name: named, text, folder: process.cwd(), own: fileURLToPath(folder) }
   }
-  const text = await readYamlText(named, 'specify a scenario file')
-  return { name: basename(named, extname(named)), text, folder: dirname(resolve(named)) }
+  const { text, bytes } = await readYamlFile(named, 'specify a scenario file')
+  const path = resolve(named)
+  return { name: basename(named, extname(named)), text, folder: dirname(path), inputs: { [path]: bytes } }
 }
 
-async function readYamlText(path: string, fix: string): Promise<string> {
+async function readYamlFile(path: string, fix: string): Promise<{ text: string; bytes: Uint8Array }> {
   const bytes = await readPrefix(path, MAX_YAML_BYTES + 1, fix)
   if (bytes.length > MAX_YAML_BYTES) throw new Refusal('Oversize', `${path}: ${OVERSIZE.problem}`, { fix })
-  return normalText(path, bytes)
+  return { text: normalText(path, bytes), bytes }
 }
 
 /** A schedule for --compare. If it comes from an upgrade file, `code` has the modules of its custom conditions. */
@@ -212,7 +221,7 @@ export async function loadSchedule(written: string): Promise<ComparedSchedule> {
     return { schedule, code: real.code, ...(isOfApplication(real) && real.version > 1 && { file }) }
   }
   if (!/\.ya?ml$/.test(written)) return { schedule: parseOverride('--compare', 'schedule', written).value }
-  const text = await readYamlText(written, 'specify a file that contains a schedule')
+  const { text } = await readYamlFile(written, 'specify a file that contains a schedule')
   const { plain, warnings } = new ScenarioText(written, text)
   return { schedule: plain, warnings }
 }

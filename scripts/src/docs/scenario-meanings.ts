@@ -113,8 +113,7 @@ export const MEANINGS: Readonly<Record<string, Record<string, string>>> = {
     'upgrades[].schedule':
       'When peers upgrade. Without it and without a file, the [default schedule](schedules.md#the-default-schedule) applies.',
     'upgrades[].deadline': "The longest time that a peer waits for the schedule's condition.",
-    'upgrades[].bundle':
-      'The size of the code, from 1kB to 1GiB, rounded up to whole pieces of at least 256KiB. The default is 1MiB.',
+    'upgrades[].bundle': 'The size of the code, from 1kB to 1GiB. The default is 1MiB.',
     'upgrades[].future': 'Whether there is a future adapter. Without a file, there is one by default.',
     'upgrades[].past': 'Whether there is a past adapter. Without a file, there is one by default.',
     'upgrades[].transform':

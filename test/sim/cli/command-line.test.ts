@@ -213,19 +213,11 @@ describe('sim/cli/command-line', () => {
     assert.match(error, /limits\.degreeMax.*\n.*start: 1s/)
   })
 
-  it('says what it has made of a trace and of a small bundle', async () => {
+  it('says what it has made of a trace', async () => {
     const file = join(folder, 'outages.csv')
     await writeFile(file, 'host,down,up\n0,21s,25s\n1,21s,25s\n2,21s,25s')
-    const fields = [`outages.file=${file}`, 'upgrades.last.bundle=100kB', 'bandwidth.up=1Mbit/s', 'calls.perSecond=0']
-    const { out, error } = await say([
-      '--peers',
-      '3',
-      '--seeds',
-      '2',
-      '--details',
-      ...fields.flatMap((one) => ['--set', one])
-    ])
-    assert.match(error, /100 kB is simulated as 262 kB/)
+    const fields = [`outages.file=${file}`, 'upgrades.last.bundle=256KiB', 'bandwidth.up=1Mbit/s', 'calls.perSecond=0']
+    const { out } = await say(['--peers', '3', '--seeds', '2', '--details', ...fields.flatMap((one) => ['--set', one])])
     assert.match(out, /the injecting peer went down.*outages\.csv, which has 3 outages of 3 hosts/s)
     assert.doesNotMatch(out, /Successful calls/)
   })
