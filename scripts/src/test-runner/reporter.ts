@@ -9,6 +9,9 @@ import { fileURLToPath } from 'node:url'
 import { format, getCallSites } from 'node:util'
 import Mocha from 'mocha'
 
+/** A test may change the working directory, which must not change the name of its file. */
+const ROOT = process.cwd()
+
 export interface FileResult {
   file: string
   passed: number
@@ -156,12 +159,12 @@ export default class ProgressReporter {
   }
 
   #enter(path: string | undefined): void {
-    const file = path === undefined ? this.#file : relative('', path)
+    const file = path === undefined ? this.#file : relative(ROOT, path)
     if (file === this.#file) return
     const last = this.#file
     this.#lap()
     this.#file = file
-    const hasMore = [...this.#suitesLeft].some((suite) => relative('', suite.file ?? '') === last)
+    const hasMore = [...this.#suitesLeft].some((suite) => relative(ROOT, suite.file ?? '') === last)
     if (this.#open.has(last) && !hasMore) this.#complete(last)
   }
 

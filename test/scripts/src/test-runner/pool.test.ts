@@ -59,6 +59,12 @@ describe('the test runner', () => {
     assert.match(results['bad']!.failures, /two:\s+Error: as it must/)
   })
 
+  it('reports a file under one name, even if its tests change the working directory', async () => {
+    const one = batch({ moving: `it('moves', () => process.chdir('/')); ${PASSES}` })
+    const { moving } = await run([one])
+    assert.deepEqual([moving!.file, moving!.passed], [one.files[0], 2])
+  })
+
   it('charges the CPU time of child processes to the file that started them', function () {
     if (process.platform !== 'linux') this.skip() // lacks: Linux
     assert.ok(results['good']!.cpuMs >= 150 && results['good']!.wallMs > 0)
