@@ -3,7 +3,8 @@
  * same translation. These run in turn with direct requests to the service. Only the ratios matter, because absolute times
  * depend on the machine.
  *
- * `--only passed,translated,bodies,slow` selects topics. `--against COMMIT` adds a peer from that commit as a second baseline.
+ * `--only passed,translated,bodies,slow` selects topics. The topic `wrk` needs that program, and runs only if it is named.
+ * `--against COMMIT` adds a peer from that commit as a second baseline.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -19,6 +20,7 @@ import { compared, isOver, type Rounds, spentUs, spreadOf } from './calls/altern
 import { atLeast, atMost, type Figure, figuresOf, printed, type Row } from './calls/table.ts'
 import { checkOut } from './checkout.ts'
 import { startNginx } from './http/nginx.ts'
+import { measureWithWrk } from './http/wrk.ts'
 
 const { values } = parseArgs({
   options: {
@@ -92,6 +94,27 @@ async function listens(port: number): Promise<boolean> {
 
 const residentMib = async (pid: number): Promise<number> =>
   Number(/VmRSS:\s+(\d+)/.exec(await readFile(`/proc/${pid}/status`, 'utf8'))![1]) / 1024
+
+/** Compares the peer with each of the other routes. The first round only warms them up. */
+async function compareWithWrk(port: number, others: readonly Contender[]): Promise<Row[]> {
+  const ports = [port, ...others.map((one) => one.port)]
+  const rows: Row[] = []
+  for (const { load, connections, least } of LOADS) {
+    const rounds: Record<number, number>[] = []
+    for (let round = -1; round < pace.rounds; round++) {
+      const rates: Record<number, number> = {}
+      for (const one of round % 2 === 0 ? ports : ports.toReversed())
+        rates[one] = await measureWithWrk(one, connections)
+      if (round >= 0) rounds.push(rates)
+    }
+    for (const other of others) {
+      const ratios = spreadOf(rounds.map((rates) => rates[port]! / rates[other.port]!))
+      const target = other.name === values.against ? 0.95 : least
+      rows.push({ what: `requests/s from wrk, ${load}`, baseline: other.name, ...atLeast(target, ratios) })
+    }
+  }
+  return rows
+}
 
 const fleet = await LiveFleet.create()
 /** The packed upgrades, by version. Both peers receive the same upgrades. */
@@ -196,6 +219,11 @@ try {
     }
   for (const [way, found] of Object.entries(ratios))
     if (found.length > 0) against(`${way} of ${values.megabytes} MB, speed`, atLeast(0.7, spreadOf(found)))
+
+  if (topics.includes('wrk')) {
+    const others = found.filter(({ name }) => name === baseline || name === commit)
+    rows.push(...(await compareWithWrk(peer.direct, others)))
+  }
 
   if (topics.includes('slow')) {
     const idleMib = await residentMib(pid)

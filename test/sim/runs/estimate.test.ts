@@ -20,8 +20,7 @@ describe('sim/runs/estimate', () => {
     'groups: { size: 0 }\nstart: formed\ncalls: { perSecond: 0 }\nlimits: { view: 20 }\nupgrades: [{ schedule: { gradual: { over: 1h } } }]'
 
   it('is within a factor of two of what the benchmark measured', () => {
-    // The figures of docs/internals/benchmarks.md, "Simulated fleets": peers, CPU time without what the benchmark omits, and
-    // resident memory.
+    // These figures of `scripts/bench sim` are the peers, the CPU time without what the benchmark omits, and the resident memory.
     for (const [peers, seconds, bytes] of [
       [10_000, 6.5, 0.43 * GB],
       [100_000, 63, 2.9 * GB]
