@@ -6,7 +6,7 @@
  * `--only passed,translated,bodies,slow` selects topics. The topic `wrk` needs that program, and runs only if it is named.
  * `--against COMMIT` adds a peer from that commit as a second baseline.
  */
-import { spawn } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
 import { connect } from 'node:net'
@@ -38,6 +38,7 @@ const { values } = parseArgs({
   }
 })
 const topics = values.only.split(',')
+if (topics.includes('wrk') && spawnSync('wrk').error !== undefined) throw new Error('install wrk, or omit its topic')
 const pace = { rounds: Number(values.rounds), endsAt: performance.now() + Number(values.minutes) * 60_000 }
 const LOADS = [
   { load: '32 connections', connections: 32, requests: Number(values.requests), least: 0.6 },
@@ -101,7 +102,9 @@ async function compareWithWrk(port: number, others: readonly Contender[]): Promi
   const rows: Row[] = []
   for (const { load, connections, least } of LOADS) {
     const rounds: Record<number, number>[] = []
-    for (let round = -1; round < pace.rounds; round++) {
+    // This topic has `--minutes` of its own, because the other topics may have used them up.
+    const endsAt = performance.now() + (Number(values.minutes) * 60_000) / LOADS.length
+    for (let round = -1; !isOver({ ...pace, endsAt }, round); round++) {
       const rates: Record<number, number> = {}
       for (const one of round % 2 === 0 ? ports : ports.toReversed())
         rates[one] = await measureWithWrk(one, connections)
