@@ -34,8 +34,8 @@ export const countUpgrading = ({ phases }: Point): number => sum(DOWN_PHASES.map
 class Times {
   readonly at: Float64Array
   count = 0
-  /** The latest time among the peers that had been up ever since the injection. */
-  lastOfStayedUp: number | undefined
+  /** How many of the peers had been up ever since the injection, and when the last of them reached the stage. */
+  stayedUp = { peers: 0, lastAtMs: 0 }
   constructor(peers: number) {
     this.at = new Float64Array(peers).fill(Number.NaN)
   }
@@ -43,12 +43,12 @@ class Times {
     if (!Number.isNaN(this.at[node])) return
     this.at[node] = now
     this.count += 1
-    if (hasStayedUp) this.lastOfStayedUp = now
+    if (hasStayedUp) this.stayedUp = { peers: this.stayedUp.peers + 1, lastAtMs: now }
   }
   forget(): void {
     this.at.fill(Number.NaN)
     this.count = 0
-    this.lastOfStayedUp = undefined
+    this.stayedUp = { peers: 0, lastAtMs: 0 }
   }
 }
 

@@ -5,7 +5,7 @@ import { Refusal } from '../../src/errors.ts'
 import { formatCommand, upstart } from '../../src/remedy.ts'
 import { quoteWords } from '../../src/shell-words.ts'
 import { describeThousands } from '../../src/yaml-reader.ts'
-import { checkSwept, prepareReport, writeReport, writeSweepPlot } from '../report/report-files.ts'
+import { checkSwept, prepareReport, writeInputs, writeReport, writeSweepPlot } from '../report/report-files.ts'
 import { formatBriefing } from '../runs/briefing.ts'
 import { formatComparison } from '../runs/comparison.ts'
 import { availableMemory, checkResources } from '../runs/estimate.ts'
@@ -21,7 +21,7 @@ import { formatSummary } from '../runs/terminal.ts'
 import { builtInScenarios } from '../scenario-file/files.ts'
 import { readText } from '../scenario-file/input-files.ts'
 import { ScenarioText } from '../scenario-file/yaml-parser.ts'
-import { type PlanOptions, planRuns } from './plan.ts'
+import { type PlanOptions, planRuns, type RunPlan } from './plan.ts'
 
 export interface Streams {
   out(text: string): void
@@ -261,7 +261,7 @@ async function runAll(
   const warning = checkResources(estimates, { jobs: options.jobs, memoryBytes: availableMemory() })
   if (warning !== undefined) streams.error(`upstart: ${warning}\n`)
   for (const note of plan.notes) streams.error(`upstart: ${note}\n`)
-  if (options.out !== undefined) await prepareReport(options.out, plan.inputs)
+  if (options.out !== undefined) await prepareReport(options.out)
   const runs: Run[] = []
   await performAll(tasks, options.jobs, {
     progress: display.progress,
@@ -281,7 +281,7 @@ async function runAll(
     throw new Refusal('Usage', 'this shard has no runs, because there are more shards than runs', {
       fix: 'start fewer shards'
     })
-  return conclude(runs, options, { description: plan.description, command }, streams)
+  return conclude(runs, options, { ...plan, command }, streams)
 }
 
 /** If there are more runs than this, only the failed runs are printed individually. */
@@ -298,18 +298,20 @@ function isPrinted(outcome: Outcome, runs: number, { brief, details }: Options):
 async function conclude(
   runs: Run[],
   { json, out, require, plot, details }: Options,
-  about: { description: string; command: string },
+  about: Pick<RunPlan, 'description' | 'inputs'> & { command: string },
   streams: Streams
 ): Promise<boolean> {
   const outcomes = runs.map(({ outcome }) => outcome)
   if (out !== undefined) await writeReport(out, runs, about.description, about.command, plot)
-  for (const measure of plot) {
-    const path = await writeSweepPlot(out ?? '.', outcomes, measure)
-    if (!json) streams.out(`${path}\n`)
-  }
   if (outcomes.length > 1) {
     if (json) streams.out(`${JSON.stringify({ runs: outcomes.length, summaries: summarize(outcomes) })}\n`)
     else streams.out(`${formatComparison(outcomes, plot, details)}\n`)
+  }
+  if (out !== undefined) await writeInputs(out, about.inputs)
+  // A plot is refused if no run has its measure, which must not cost the user the table.
+  for (const measure of plot) {
+    const path = await writeSweepPlot(out ?? '.', outcomes, measure)
+    if (!json) streams.out(`${path}\n`)
   }
   if (out !== undefined && !json) streams.out(`${join(out, 'report.html')}\n`)
   const unmet = outcomes.flatMap((one) =>

@@ -2,7 +2,7 @@
 
 import { constants } from 'node:fs'
 import { access, mkdir, writeFile } from 'node:fs/promises'
-import { dirname, join, relative } from 'node:path'
+import { dirname, join, relative, resolve } from 'node:path'
 import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import type { Outcome, Run } from '../runs/outcome.ts'
@@ -14,15 +14,16 @@ import { sweepPlot } from './sweep-plots.ts'
 
 type Files = Readonly<Record<string, string | Uint8Array>>
 
-/**
- * Creates the output directory, with a copy of the inputs. Call this before the runs, which may take hours.
- * @param inputs the contents by absolute path
- * @throws Refusal Usage if the directory is not writable
- */
-export function prepareReport(directory: string, inputs: Files = {}): Promise<void> {
-  // The copies keep their relative places, so that the scenario still finds its tables.
+/** Creates the output directory. Call this before the runs, which may take hours. @throws Refusal Usage if the directory is not writable */
+export const prepareReport = (directory: string): Promise<void> => writeFiles(directory, {})
+
+/** Copies the inputs with their relative paths, so that the scenario still finds its tables. @param inputs the contents by absolute path */
+export function writeInputs(directory: string, inputs: Files = {}): Promise<void> {
   const root = findCommonDirectory(Object.keys(inputs))
-  const copies = Object.entries(inputs).map(([path, bytes]) => [join('report-inputs', relative(root, path)), bytes])
+  const copies = Object.entries(inputs)
+    .map(([path, bytes]) => [join('report-inputs', relative(root, path)), bytes] as const)
+    // The runs may have read an earlier copy, which the user has edited since then.
+    .filter(([name]) => !Object.hasOwn(inputs, resolve(directory, name)))
   return writeFiles(directory, Object.fromEntries(copies))
 }
 

@@ -309,7 +309,7 @@ function downSinceInjection(name: string, { points, acceptedAtMs }: Curves, from
   return { name, points: steps.map(([atMs, peers]) => [Math.max(fromMs, atMs - acceptedAtMs), peers]) }
 }
 
-/** Returns a time shortly before the first peer goes down or returns, because a logarithmic axis would stretch the calm before it. */
+/** Returns a time shortly before the first peer goes down or returns. Earlier times would fill most of a logarithmic axis. */
 function findStartOfDown(runs: readonly Run[]): number {
   const changesMs = runs.flatMap(({ curves }) => {
     const { points } = downSinceInjection('', curves)
@@ -325,7 +325,7 @@ export function comparisons(runs: readonly Run[]): Plot[] {
   const outcomes = runs.map(({ outcome }) => outcome)
   const notes = describeSample(outcomes, 'Line: the median run. Band: lowest to highest of all runs.')
   if (variants.length > MOST_LINES) notes.push(`Only the first ${MOST_LINES} of ${variants.length} variants are drawn.`)
-  const fromMs = findStartOfDown(runs)
+  const fromMs = findStartOfDown(variants.slice(0, MOST_LINES).flatMap(([, all]) => all))
   const plot = (step: Stage | 'down', title: string, caption: string): Plot => {
     const lines = variants.slice(0, MOST_LINES).map(([name, all]): Line => {
       const draw = ({ curves }: Run): Line =>

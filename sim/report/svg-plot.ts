@@ -222,7 +222,7 @@ function drawBands({ lines }: Plot, toX: Scale, toY: Scale): string[] {
     .y1(([, , most]) => toY(most))
     .curve(curveStepAfter)
     .digits(1)
-  // Overlapping bands blend, so each gets paler with their number, and its outline keeps its colour.
+  // Overlapping bands blend, so the more there are, the paler each one is. Its outline keeps its colour.
   const opacity = Math.min(0.2, 0.3 / lines.length).toFixed(2)
   return lines.flatMap(({ band = [] }, index) => {
     if (band.length === 0) return []

@@ -45,8 +45,9 @@ const SECTIONS: Readonly<Record<string, readonly Figure[]>> = {
     ['fetched.max', 'Time until the last had the bundle', formatElapsed],
     ['upgraded.p95', 'Time until 95% had upgraded', formatElapsed],
     ['upgraded.p99', 'Time until 99% had upgraded', formatElapsed],
-    ['stayedUp.informedMs', 'Time until the last that stayed up knew', formatElapsed],
-    ['stayedUp.upgradedMs', 'Time until the last that stayed up had upgraded', formatElapsed],
+    ['stayedUp.peers', 'Upgraded without an outage', peers],
+    ['stayedUp.informedMs', 'Longest time to be informed without an outage', formatElapsed],
+    ['stayedUp.upgradedMs', 'Longest time to upgrade without an outage', formatElapsed],
     ['badVersion.canaries', 'Canaries that tried the bad version', peers]
   ],
   Service: [
@@ -116,6 +117,7 @@ function formatSpread({ measures, readsCensus }: Summary, measure: string, forma
   const spread = measures[measure]
   // Peers keep the census current only while a schedule reads it, so its error means nothing otherwise.
   if (spread === undefined || (measure === 'census.rmsError' && !readsCensus)) return undefined
+  if (measure === 'availability.served.calls' && measures['availability.calls']?.most === 0) return undefined
   const [median, least, most] = [spread.median, spread.least, spread.most].map(format)
   const withoutNoun = `${least} to ${most}`.replaceAll(/ [a-z]{4,}\S*/g, '')
   return least === most ? median : `${median} (${withoutNoun})`

@@ -95,7 +95,7 @@ export interface Outcome
   /** The traffic from the last injection until the last peer upgraded. Absent from results that earlier releases wrote. */
   rollout?: { bytesPerPeer: number }
   /** The longest times among the peers that were up from the injection until that stage. Absent from results of earlier releases. */
-  stayedUp?: Record<'informedMs' | 'upgradedMs', number | null>
+  stayedUp?: { peers: number; informedMs: number | null; upgradedMs: number | null }
   /** Present if the peer that got the last upgrade first went down before half of the peers had its bundle. */
   lostSource?: true
   /** Absent if no peer has a census estimate. */
@@ -277,10 +277,10 @@ function endOf({ converged, gaveUp, halted, waits }: Result): End {
 
 function stayedUpOf({ measures, operator }: Simulator): NonNullable<Outcome['stayedUp']> {
   const elapsed = (stage: Stage): number | null => {
-    const atMs = measures[stage].lastOfStayedUp
-    return atMs === undefined ? null : Math.round(Math.max(0, atMs - operator.lastAcceptedMs))
+    const { peers, lastAtMs } = measures[stage].stayedUp
+    return peers === 0 ? null : Math.round(Math.max(0, lastAtMs - operator.lastAcceptedMs))
   }
-  return { informedMs: elapsed('informed'), upgradedMs: elapsed('upgraded') }
+  return { peers: measures.upgraded.stayedUp.peers, informedMs: elapsed('informed'), upgradedMs: elapsed('upgraded') }
 }
 
 function costOf({ lines }: Result): { cost?: number } {

@@ -83,6 +83,7 @@ export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = 
   'adapters.past': ({ availability }) => (availability.past ?? Number.NaN) / availability.calls,
   'adapters.future': ({ availability }) => (availability.future ?? Number.NaN) / availability.calls,
   'rollout.bytesPerPeer': ({ upgraded, rollout }) => ofSome(upgraded, rollout?.bytesPerPeer),
+  'stayedUp.peers': ({ stayedUp }) => stayedUp?.peers ?? Number.NaN,
   'stayedUp.informedMs': ({ stayedUp }) => stayedUp?.informedMs ?? Number.NaN,
   'stayedUp.upgradedMs': ({ stayedUp }) => stayedUp?.upgradedMs ?? Number.NaN
 }
@@ -107,6 +108,12 @@ export function describeEnds(outcomes: readonly Outcome[]): string {
   return [...ends].map(([end, { length }]) => (outcomes.length === 1 ? end : `${length} ${end}`)).join(', ')
 }
 
+/** Scripts expect the share of successful calls in every JSON summary, where it is 1 without any calls. */
+const SUMMARIZED: typeof MEASURES = {
+  ...MEASURES,
+  'availability.served.calls': (one) => one.availability.served?.calls ?? Number.NaN
+}
+
 /** Returns one summary per variant, in the order in which the variants first appear. */
 export function summarize(outcomes: readonly Outcome[]): Summary[] {
   const variants = Map.groupBy(outcomes, ({ variant }) => JSON.stringify(variant))
@@ -118,7 +125,7 @@ export function summarize(outcomes: readonly Outcome[]): Summary[] {
     result: describeEnds(runs),
     readsCensus: runs.some(({ census }) => census?.isRead === true),
     measures: Object.fromEntries(
-      Object.entries(MEASURES).flatMap(([name, of]) => {
+      Object.entries(SUMMARIZED).flatMap(([name, of]) => {
         const values = runs.map(of).filter((value) => !Number.isNaN(value))
         return values.length === 0 ? [] : [[name, spreadOf(values)]]
       })

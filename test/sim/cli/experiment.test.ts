@@ -52,8 +52,16 @@ describe('sim/cli: an experiment', () => {
     assert.match(first.error, /answered >= 99%: it was not measured/)
   })
 
-  it('measures the peers that stayed up apart from one that returned later', () => {
+  it('prints its summary with the released fields, even if a plot is refused', async () => {
+    const { outcomes, code } = await run('study/study.yaml', '--sweep', 'peers=4,5', '--plot', 'cost')
+    assert.notEqual(code, 0)
+    const { summaries } = outcomes.find((one) => 'summaries' in one)
+    assert.equal(summaries[0].measures['availability.served.calls'].p50, 1)
+  })
+
+  it('leaves a peer that returned later out of stayedUp', () => {
     const [{ informed, upgraded, stayedUp }] = first.outcomes
+    assert.equal(stayedUp.peers, 3)
     assert.ok(informed.max >= 59_000)
     assert.ok(stayedUp.informedMs >= informed.p50 && stayedUp.informedMs < stayedUp.upgradedMs)
     assert.ok(stayedUp.upgradedMs >= upgraded.p50 && stayedUp.upgradedMs < 59_000)
@@ -62,7 +70,7 @@ describe('sim/cli: an experiment', () => {
   it('counts a peer that returned before the injection as one that stayed up', async () => {
     const { outcomes } = await run('study/study.yaml', '--set', 'upgrades.last.at=100s')
     const [{ informed, upgraded, stayedUp }] = outcomes
-    assert.deepEqual(stayedUp, { informedMs: informed.max, upgradedMs: upgraded.max })
+    assert.deepEqual(stayedUp, { peers: 4, informedMs: informed.max, upgradedMs: upgraded.max })
   })
 
   it('sends a bundle with its own size, even if that is less than a piece', async () => {
