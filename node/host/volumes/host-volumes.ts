@@ -100,7 +100,7 @@ export class HostVolumes implements VolumeSource {
     const opened = await Promise.all(
       Object.entries(volumes).map(async ([path, directory]) => {
         this.#users.set(`${object} ${version} ${directory}`, { object, version, directory })
-        const verdict = this.#allowed.includes(directory) ? await this.#check(directory) : describeForbidden(directory)
+        const verdict = await this.#checkForStart(directory)
         if ('cause' in verdict) throw new NotStarted(`the volume ${directory} ${verdict.cause}`, { fix: verdict.fix })
         return { object, path, directory, ...verdict }
       })
@@ -142,6 +142,13 @@ export class HostVolumes implements VolumeSource {
     this.onRecovered = undefined
     this.allow([])
     for (const probe of this.#probes.keys()) probe.kill()
+  }
+
+  /** A check that is already running may have looked before the directory changed, so a start waits for a later one. */
+  async #checkForStart(directory: string): Promise<Verdict> {
+    const earlier = await this.#checks.get(directory)
+    if (!this.#allowed.includes(directory)) return describeForbidden(directory)
+    return earlier === HANGING ? HANGING : await this.#check(directory)
   }
 
   #check(directory: string): Promise<Verdict> {

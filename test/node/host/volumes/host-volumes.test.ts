@@ -109,6 +109,17 @@ describe('the volumes of a host', function () {
     assert.deepEqual((await open(at('missing'))).directories, { files: at('missing') })
   })
 
+  it('Y61: a start does not rely on a check that began before the directory vanished or returned', async () => {
+    const sight: { real: string; identity: string; code?: string } = { real: FILES, identity }
+    await startPeer(undefined, { startProbe: () => ({ ended: Promise.resolve({ ...sight }), kill: () => undefined }) })
+    void volumes!.checkAll()
+    sight.code = 'ENOENT'
+    await assert.rejects(open(), { name: 'NotStarted', message: /does not exist/ })
+    void volumes!.checkAll()
+    delete sight.code
+    assert.deepEqual((await open()).directories, { files: FILES })
+  })
+
   it('Y61: a mount that hangs gets one process, until it is mounted again', async () => {
     let started = 0
     const startProbe = () => {
