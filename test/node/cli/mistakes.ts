@@ -374,7 +374,7 @@ export const CASES: Case[] = [
     args: online('undo', ...sign),
     name: 'Usage',
     code: 2,
-    names: ['version 1', 'upstart abort 1']
+    names: ['version 1', 'upstart init --running', 'upstart deploy']
   },
   {
     about: 'backup: of what is no peer',
