@@ -5,8 +5,8 @@ import { drawScenario } from '../../../sim/random/scenario.ts'
 import { PeerContext } from '../../../src/overlay/protocol/peer-context.ts'
 
 const SEEDS = Array.from({ length: 12 }, (_, index) => index + 1)
-/** Few scenarios depend on this notification alone, and none of the first seeds does. */
-const ISOLATION_SEEDS = [105]
+/** Few scenarios depend on one of these notifications alone, and none of the first seeds does. */
+const RARE_SEEDS: Record<string, number[]> = { isolation: [105], view: [14] }
 
 /** A run may violate another rule first, in which case it is not searched for missed notifications. */
 const finds = (seed: number): boolean =>
@@ -28,7 +28,7 @@ describe('planted missed notifications (SPEC M76)', function () {
       PeerContext.prototype.report = function (change) {
         if (change !== forgotten) report.call(this, change)
       }
-      const seed = (forgotten === 'isolation' ? ISOLATION_SEEDS : SEEDS).find(finds)
+      const seed = (RARE_SEEDS[forgotten] ?? SEEDS).find(finds)
       PeerContext.prototype.report = report
       assert.ok(seed !== undefined)
       assert.ok(innocent.has(seed) || !finds(seed), `seed ${seed}`)
