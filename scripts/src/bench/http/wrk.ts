@@ -1,7 +1,4 @@
-/**
- * Measures request rates with `wrk`. The benchmark's own client needs much of a small machine's CPU time, which hides some of the
- * difference between two proxies.
- */
+/** Measures request rates with `wrk`, as an independent check of the benchmark's own client. */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 
