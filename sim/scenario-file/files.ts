@@ -61,7 +61,7 @@ export interface Loaded {
   document: Document
   enclosed: Enclosed
   /** The scenario file and its tables as they were read, by absolute path. */
-  inputs: Record<string, Uint8Array>
+  inputs?: Record<string, Uint8Array>
 }
 
 /**

@@ -23,7 +23,7 @@ describe('sim/cli: an experiment', () => {
     const code = await simulate([join(folder, scenario), '--json', ...args], {
       out: (text) => out.push(text),
       error: (text) => error.push(text),
-      screen: { isTTY: false, write: () => true },
+      screen: { isTTY: false, write: () => true } as unknown as NodeJS.WriteStream,
       environment: {}
     })
     return { code, outcomes: out.map((line) => JSON.parse(line)), error: error.join('') }
