@@ -151,6 +151,8 @@ class Rehearsal {
   async #tryVersions(): Promise<Why | undefined> {
     const { snapshot, old, rollback, scope, isIsolated } = this.#plan
     this.#plan.activity?.('starting the old version')
+    // The inspector takes longer to start than a small application, so the two start concurrently.
+    this.#inspector.warm()
     const noOld = await this.#steps.tryOld(() => this.#stage.run({ version: old, directory: snapshot }))
     this.#starts.old = noOld === undefined
     if (noOld === undefined) this.#control = 'due'

@@ -10,7 +10,7 @@ const MODULE = join(import.meta.dirname, `inspection${extname(import.meta.filena
 /** A state could not be read, for example because the memory did not suffice. That says nothing about the version. */
 export class NotInspected extends Error {}
 
-/** Starts its process when it is first needed, and kills that process when the rehearsal is stopped. */
+/** Starts its process when it is first needed or warmed, and kills that process when the rehearsal is stopped. */
 export class Inspector implements AsyncDisposable {
   readonly #plan: Pick<RehearsalPlan, 'host' | 'snapshot' | 'work' | 'signal'>
   #process: Promise<InspectingProcess> | undefined
@@ -20,18 +20,28 @@ export class Inspector implements AsyncDisposable {
     this.#plan = plan
   }
 
+  /** Starts the process in the background. If that fails, the next `run` reports it. */
+  warm(): void {
+    void Promise.allSettled([this.#start()])
+  }
+
+  #start(): Promise<InspectingProcess> {
+    const { host, snapshot, work } = this.#plan
+    // SQLite has to write to a copy in order to recover it.
+    this.#process ??= host.warmInspection(MODULE, [snapshot, work])
+    return this.#process
+  }
+
   /** @throws NotInspected */
   async run<Name extends keyof Inspections>(
     name: Name,
     ...args: Parameters<Inspections[Name]>
   ): Promise<Awaited<ReturnType<Inspections[Name]>>> {
-    const { host, snapshot, work, signal } = this.#plan
+    const { signal } = this.#plan
     signal?.throwIfAborted()
     signal?.addEventListener('abort', this.#stop)
     try {
-      // SQLite has to write to a copy in order to recover it.
-      this.#process ??= host.warmInspection(MODULE, [snapshot, work])
-      return (await (await this.#process).run(name, ...args)) as Awaited<ReturnType<Inspections[Name]>>
+      return (await (await this.#start()).run(name, ...args)) as Awaited<ReturnType<Inspections[Name]>>
     } catch (cause) {
       await this[Symbol.asyncDispose]()
       throw new NotInspected(`a copy of the state could not be read: ${errorMessage(cause)}`, { cause })

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { ProcessHost } from '../../../../node/host/process-host.ts'
 import { trySandbox } from '../../../../node/host/sandbox.ts'
 import { summarize } from '../../../../node/rehearsal/findings.ts'
@@ -9,6 +10,29 @@ import { Inspector } from '../../../../node/rehearsal/state/inspector.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 
 describe('the process that compares the states of a rehearsal', () => {
+  const createInspector = (warmInspection: ProcessHost['warmInspection']) =>
+    new Inspector({ host: { warmInspection } as ProcessHost, snapshot: 'snapshot', work: 'work' })
+
+  it('is killed if it was started ahead and never used', async () => {
+    let kills = 0
+    const inspector = createInspector(async () => ({ run: async () => null, kill: async () => void kills++ }))
+    inspector.warm()
+    await inspector[Symbol.asyncDispose]()
+    assert.equal(kills, 1)
+  })
+
+  it('reports an early start that has failed at its first use, and then starts again', async () => {
+    let starts = 0
+    await using inspector = createInspector(async () => {
+      if (++starts === 1) throw new Error('out of memory')
+      return { run: async () => true, kill: async () => undefined }
+    })
+    inspector.warm()
+    await nextTurn()
+    await assert.rejects(inspector.run('endWatch', 'state'), /could not be read: out of memory/)
+    assert.equal(await inspector.run('endWatch', 'state'), true)
+  })
+
   it('cannot follow a symlink out of the copies', async function () {
     if ((await trySandbox()).bwrap === null) return this.skip() // lacks: bubblewrap
     const root = mkdtempSync(join(tmpdir(), 'upstart-inspector-'))
