@@ -308,16 +308,16 @@ async function conclude(
     else streams.out(`${formatComparison(outcomes, plot, details)}\n`)
   }
   if (out !== undefined) await writeInputs(out, about.inputs)
-  // A plot is refused if no run has its measure, which must not cost the user the table.
-  for (const measure of plot) {
-    const path = await writeSweepPlot(out ?? '.', outcomes, measure)
-    if (!json) streams.out(`${path}\n`)
-  }
-  if (out !== undefined && !json) streams.out(`${join(out, 'report.html')}\n`)
   const unmet = outcomes.flatMap((one) =>
     unmetBy(one, require).map((text) => `${formatVariant(one.variant)} seed ${one.seed}: ${text}`)
   )
   for (const text of unmet.slice(0, MAX_SUMMARIES)) streams.error(`upstart: requirement not met: ${text}\n`)
   if (unmet.length > MAX_SUMMARIES) streams.error(`upstart: and ${unmet.length - MAX_SUMMARIES} more\n`)
+  // A plot is refused if no run has its measure, which must not cost the user the table or the unmet requirements.
+  for (const measure of plot) {
+    const path = await writeSweepPlot(out ?? '.', outcomes, measure)
+    if (!json) streams.out(`${path}\n`)
+  }
+  if (out !== undefined && !json) streams.out(`${join(out, 'report.html')}\n`)
   return unmet.length > 0 || outcomes.some(hasFailed)
 }

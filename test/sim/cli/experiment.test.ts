@@ -59,6 +59,13 @@ describe('sim/cli: an experiment', () => {
     assert.equal(summaries[0].measures['availability.served.calls'].p50, 1)
   })
 
+  it('reports both an unmet requirement and a plot of calls that were never made', async () => {
+    const flags = ['--sweep', 'peers=4,5', '--plot', 'answered', '--require', 'answered >= 99%']
+    const { outcomes, error } = await run('study/study.yaml', ...flags)
+    assert.match(error, /requirement not met/)
+    assert.match(error + JSON.stringify(outcomes), /no run reports this measure/)
+  })
+
   it('leaves a peer that returned later out of stayedUp', () => {
     const [{ informed, upgraded, stayedUp }] = first.outcomes
     assert.equal(stayedUp.peers, 3)
