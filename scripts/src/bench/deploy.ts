@@ -3,6 +3,7 @@
  * alternating rounds. It prints the medians, and their ratios next to the targets. The applications have no build and no traffic.
  * It then measures how long the clients of a Rails application wait. `--only releases` or `--only rails` runs one of the two parts.
  */
+import { spawnSync } from 'node:child_process'
 import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -29,6 +30,7 @@ const { values } = parseArgs({
   }
 })
 if (![undefined, 'releases', 'rails'].includes(values.only)) throw new Error('--only takes "releases" or "rails"')
+if (values.only !== 'rails' && spawnSync('rsync').error !== undefined) throw new Error('install rsync for the baseline')
 
 const RAILS_TARGET = 1.3
 const MIB = 2 ** 20
