@@ -170,6 +170,8 @@ try {
     const other = await startPeer(fleet, 'p1', join(checkout, 'node/bin/upstart-peer.js'))
     const name = `through an SO, ${commit}`
     found.push({ topic: 'translated', name, port: other.simulated, request: TRANSLATED, pids: other.translating })
+    // Both peers get the same mix of work, because it decides how their code is optimized and how much garbage they collect.
+    found.push({ topic: 'passed', name: `--gateway, ${commit}`, port: other.calls, request: CALL, pids: [other.pid] })
     const next = found.findIndex((one) => one.name === '--proxy')
     found.splice(next, 0, { topic: 'passed', name: commit, port: other.direct, request: GET, pids: [other.pid] })
   }
@@ -185,7 +187,7 @@ try {
     const rounds: Rounds = new Map(contenders.map(({ name }) => [name, []]))
     for (let round = -1; !isOver({ ...pace, endsAt }, round); round++)
       for (const { name, port, request, pids } of round % 2 === 0 ? contenders : contenders.toReversed()) {
-        const share = name === '--gateway' ? 8 : request === TRANSLATED ? 2 : 1
+        const share = request === CALL ? 8 : request === TRANSLATED ? 2 : 1
         const before = await spentUs(pids)
         const timed = await client.call.run({ port, request, connections, requests: requests / share })
         const cpuUs = ((await spentUs(pids)) - before) / (requests / share)
