@@ -152,7 +152,7 @@ class Rehearsal {
     const { snapshot, old, rollback, scope, isIsolated } = this.#plan
     this.#plan.activity?.('starting the old version')
     // The inspector takes longer to start than a small application, so the two start concurrently.
-    this.#inspector.warm()
+    if (isIsolated && this.#plan.declared.release !== undefined) this.#inspector.warm()
     const noOld = await this.#steps.tryOld(() => this.#stage.run({ version: old, directory: snapshot }))
     this.#starts.old = noOld === undefined
     if (noOld === undefined) this.#control = 'due'

@@ -14,14 +14,16 @@ export class NotInspected extends Error {}
 export class Inspector implements AsyncDisposable {
   readonly #plan: Pick<RehearsalPlan, 'host' | 'snapshot' | 'work' | 'signal'>
   #process: Promise<InspectingProcess> | undefined
+  #isUnused = false
   readonly #stop = (): void => void this[Symbol.asyncDispose]()
 
   constructor(plan: Pick<RehearsalPlan, 'host' | 'snapshot' | 'work' | 'signal'>) {
     this.#plan = plan
   }
 
-  /** Starts the process in the background. If that fails, the next `run` reports it. */
+  /** Starts the process in the background. It may be killed while it waits, so its first `run` gets a second try. */
   warm(): void {
+    this.#isUnused = true
     void Promise.allSettled([this.#start()])
   }
 
@@ -40,10 +42,13 @@ export class Inspector implements AsyncDisposable {
     const { signal } = this.#plan
     signal?.throwIfAborted()
     signal?.addEventListener('abort', this.#stop)
+    const mayRetry = this.#isUnused
+    this.#isUnused = false
     try {
       return (await (await this.#start()).run(name, ...args)) as Awaited<ReturnType<Inspections[Name]>>
     } catch (cause) {
       await this[Symbol.asyncDispose]()
+      if (mayRetry) return await this.run(name, ...args)
       throw new NotInspected(`a copy of the state could not be read: ${errorMessage(cause)}`, { cause })
     } finally {
       signal?.removeEventListener('abort', this.#stop)

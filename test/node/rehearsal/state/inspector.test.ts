@@ -21,15 +21,15 @@ describe('the process that compares the states of a rehearsal', () => {
     assert.equal(kills, 1)
   })
 
-  it('reports an early start that has failed at its first use, and then starts again', async () => {
+  it('gets one more try after an early start has failed', async () => {
     let starts = 0
     await using inspector = createInspector(async () => {
-      if (++starts === 1) throw new Error('out of memory')
+      if (++starts <= 2) throw new Error(`start ${starts} has failed`)
       return { run: async () => true, kill: async () => undefined }
     })
     inspector.warm()
     await nextTurn()
-    await assert.rejects(inspector.run('endWatch', 'state'), /could not be read: out of memory/)
+    await assert.rejects(inspector.run('endWatch', 'state'), /could not be read: start 2 has failed/)
     assert.equal(await inspector.run('endWatch', 'state'), true)
   })
 
