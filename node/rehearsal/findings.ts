@@ -121,6 +121,19 @@ const RANKS: Readonly<Record<FindingKind, FindingRank>> = {
 
 export const rankOf = ({ kind }: Pick<Finding, 'kind'>): FindingRank => RANKS[kind]
 
+/** Other findings than server errors may be intended. A quick rehearsal lists them all, so that one command can accept them. */
+const QUICK_MS = 60_000
+
+/**
+ * Whether a peer's rehearsal may leave out its later steps for a finding. A changed value is no reason, because it is often intended,
+ * and accepting it can turn off the replay, which would then never test the rollback.
+ */
+export function endsRehearsal(finding: Finding, elapsedMs: number): boolean {
+  if (!finding.halts) return false
+  if (isServerError(finding)) return true
+  return elapsedMs > QUICK_MS && ['data', 'failures'].includes(rankOf(finding))
+}
+
 /** Orders findings so that those that halt come first, and the worst of them first. */
 export const worstFirst = (a: Finding, b: Finding): number =>
   Number(b.halts) - Number(a.halts) || FINDING_RANKS.indexOf(rankOf(a)) - FINDING_RANKS.indexOf(rankOf(b))

@@ -14,7 +14,7 @@ import { openMask } from '../../host/process-secrets.ts'
 import type { ObjectPlan, ObjectProcess, Outward, TransformPlan, TransformProcess } from '../../host-protocol/host.ts'
 import type { Log } from '../../host-protocol/log-throttle.ts'
 import { readVolumes } from '../../rehearsal/applications/volume-gaps.ts'
-import { excused, type Finding, isServerError, MIGRATION } from '../../rehearsal/findings.ts'
+import { endsRehearsal, excused, type Finding, MIGRATION } from '../../rehearsal/findings.ts'
 import type { RehearsalPlan } from '../../rehearsal/plan.ts'
 import { rehearseObject } from '../../rehearsal/rehearsal.ts'
 import { EMPTY_VOLUME } from '../../rehearsal/replay/evidence.ts'
@@ -37,9 +37,6 @@ export type ToRehearsal = RehearsalJob | 'stop' | 'starved'
 export type Outcome = { report: RehearsalReport } | { error: string }
 /** `interim` keeps the findings so far from being lost if the process is killed. */
 export type FromRehearsal = Outcome | { interim: RehearsalReport } | { activity: string }
-
-/** Other findings than server errors may be intended. A quick rehearsal lists them all, so that one command can accept them. */
-const QUICK_MS = 60_000
 
 const WITHHELD = 'a rehearsal has no network and no sockets of the host, which may be the cause'
 
@@ -88,8 +85,7 @@ async function rehearse(
   })
   const interim = (report: RehearsalReport): void => respond({ interim: withExcuses(report) })
   const activity = (text: string): void => respond({ activity: text })
-  const isDecisive = (one: Finding): boolean =>
-    isServerError(one) || (performance.now() > QUICK_MS && excuseFailure(one).halts)
+  const isDecisive = (one: Finding): boolean => endsRehearsal(excuseFailure(one), performance.now())
   const hooks = { signal, interim, activity, ...(mayEndEarly === true && { isDecisive }) }
   try {
     return withExcuses(await rehearseObject({ ...plan, host, isIsolated: true, addsVolume, ...hooks }))

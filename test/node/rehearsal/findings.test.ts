@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { type Finding, summarize } from '../../../node/rehearsal/findings.ts'
+import { endsRehearsal, type Finding, summarize } from '../../../node/rehearsal/findings.ts'
 
 const describeFinding = (kind: Finding['kind'], subject: string, ...fields: string[]): string =>
   summarize({ kind, subject, fields, after: 'upgrade', count: 2, of: 3, unit: 'request', halts: true, examples: [] })
@@ -15,5 +15,22 @@ describe('the cause of a halt', () => {
       describeFinding('irreversible', '', 'PUT /*'),
       /because PUT requests for variable paths would then fail/
     )
+  })
+})
+
+describe('the early end of a rehearsal', () => {
+  const SLOW_MS = 600_000
+  const ends = (kind: Finding['kind'], elapsedMs: number, more: Partial<Finding> = {}): boolean =>
+    endsRehearsal({ kind, after: 'upgrade', halts: true, ...more } as Finding, elapsedMs)
+
+  it('follows a server error at once, and lost data or another failure only on a slow host', () => {
+    assert.equal(ends('fails', 0, { statuses: ['500'] }), true)
+    for (const kind of ['lost', 'fails', 'failure'] as const)
+      assert.deepEqual([ends(kind, 0), ends(kind, SLOW_MS)], [false, true])
+  })
+
+  it('never follows a changed value or an excused finding', () => {
+    for (const kind of ['response', 'status', 'order', 'stored'] as const) assert.equal(ends(kind, SLOW_MS), false)
+    assert.equal(ends('failure', SLOW_MS, { halts: false }), false)
   })
 })
