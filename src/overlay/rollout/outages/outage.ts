@@ -262,9 +262,12 @@ export class Outage {
 
   /**
    * Called while work is waiting for the permit. Members can never confirm a permit from the disk after their roster has changed
-   * (P12), so the member asks for a new one. It has counted as down ever since its peer started.
+   * (P12), so the member asks for a new one. It has counted as down ever since its peer started. A peer that the new roster leaves
+   * out keeps the old permit until its outage ends, because nothing else makes the members wait for it.
    */
   renewPermit(): void {
+    const { statements, group, self } = this.#host.context
+    if (statements.currentRoster(group)?.members.includes(self) === false) return
     if (this.keepsPermit && this.record!.stage !== 'working' && this.#host.permit.isRefuted) this.#update({ permit: 0 })
   }
 
