@@ -160,12 +160,16 @@ export class HostedObjects {
 
   /** A member in an outage is down as planned, so no repair may ignore it, unless the outage has stalled because its server failed. */
   #describeUnreadiness(object: HostedObject, now: number): Unreadiness | undefined {
-    const { record, stall } = this.#host.outage
+    const { outage } = this.#host
+    const { record, stall } = outage
     const { unreadiness, readiness } = object.server!
     // Before its first probe, a server may still be being installed, and so have no process.
     if (readiness?.last === undefined) return undefined
-    if (record === undefined) return unreadiness === 'lapsed' && !needsRepair(object, now) ? undefined : unreadiness
-    return unreadiness === 'failed' && record.stage === 'recovering' && stall !== undefined ? 'failed' : undefined
+    const hasStalled = record?.stage === 'recovering' && stall !== undefined
+    if (record !== undefined && !hasStalled) return undefined
+    if (outage.affects(object)) return unreadiness === 'failed' ? 'failed' : undefined
+    // Another server of a stalled member may lack its quorum, and must not block the repair that would restore it.
+    return unreadiness === 'lapsed' && !needsRepair(object, now) ? undefined : unreadiness
   }
 
   #describeCondition(
