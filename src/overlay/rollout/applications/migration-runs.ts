@@ -237,7 +237,9 @@ export class MigrationRuns {
     if (!ledger.isOnChain(run) || log.schema.replaced.has(hash) || statements.abort(hash) !== undefined) return true
     if (removed.has(run.object) || ledger.isStopOrdered(run) || ledger.runsOf(hash).at(-1) !== run) return true
     const asks = (other: Run): boolean => ledger.stateOf(other) === 'asked' && ledger.isOnChain(other)
-    return ledger.open.some((other) => other.object === run.object && compareRuns(other, run) > 0 && asks(other))
+    const asking = ledger.open.filter((other) => other.object === run.object && asks(other))
+    // An abandoned run blocks every other run, including the earlier ones.
+    return asking.some((other) => compareRuns(other, run) > 0 || ledger.holdsUpAbandoned(run))
   }
 
   /**

@@ -319,6 +319,13 @@ export class RunLedger {
     return this.open.some((other) => this.#covers(run, 'renounced', other))
   }
 
+  /** Whether a run has to be over before its peer can renounce a run on the losing branch of a resolved fork. */
+  holdsUpAbandoned(run: Run): boolean {
+    if (this.#log.fork.length > 0) return false
+    const abandoned = this.open.filter((other) => !this.isOnChain(other) && isUnbegun(this.stateOf(other)))
+    return abandoned.some((other) => this.#covers(other, 'renounced', run))
+  }
+
   /** Adds a fact, unless its run is unknown or the fact says nothing new. */
   learn(fact: RunFact): void {
     const run = this.#runs.get(fact.run)
