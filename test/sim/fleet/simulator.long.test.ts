@@ -59,6 +59,18 @@ describe('sim/fleet/simulator, in long runs', () => {
     }
   }).timeout(300_000)
 
+  it('P9: a member that a new roster leaves out during its reboot keeps its permit until it is ready', () => {
+    assert.deepEqual(run(drawServerScenario(912_700_054).scenario, { rechecks: 3 }).violations, [])
+  }).timeout(300_000)
+
+  it('X5: two clusters on the same hosts are repaired although each has failed on other members', () => {
+    assert.deepEqual(run(drawServerScenario(912_700_071).scenario, { rechecks: 3 }).violations, [])
+  }).timeout(300_000)
+
+  it('M18: the run on the losing branch of a fork does not block an earlier run for good', () => {
+    assert.deepEqual(run(drawScenario(912_700_112).scenario, { rechecks: 3 }).violations, [])
+  }).timeout(300_000)
+
   it('L44: a host that runs a later release fetches the code of a run that an operator has ordered there', () => {
     assert.deepEqual(run(drawScenario(931_300_160, 3).scenario, { rechecks: 3 }).violations, [])
   }).timeout(300_000)
