@@ -125,7 +125,7 @@ export const rankOf = ({ kind }: Pick<Finding, 'kind'>): FindingRank => RANKS[ki
 const QUICK_MS = 60_000
 
 /**
- * Whether a peer's rehearsal may leave out its later steps for a finding. A changed value is no reason, because it is often intended,
+ * Whether a peer's rehearsal may leave out its later steps for a finding. A changed response is no reason, because it is often intended,
  * and accepting it can turn off the replay, which would then never test the rollback.
  */
 export function endsRehearsal(finding: Finding, elapsedMs: number): boolean {

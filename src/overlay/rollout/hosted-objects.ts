@@ -160,15 +160,14 @@ export class HostedObjects {
 
   /** A member in an outage is down as planned, so no repair may ignore it, unless the outage has stalled because its server failed. */
   #describeUnreadiness(object: HostedObject, now: number): Unreadiness | undefined {
-    const { outage } = this.#host
-    const { record, stall } = outage
+    const { record, stall } = this.#host.outage
     const { unreadiness, readiness } = object.server!
     // Before its first probe, a server may still be being installed, and so have no process.
     if (readiness?.last === undefined) return undefined
     const hasStalled = record?.stage === 'recovering' && stall !== undefined
-    if (record !== undefined && !hasStalled) return undefined
-    if (outage.affects(object)) return unreadiness === 'failed' ? 'failed' : undefined
-    // Another server of a stalled member may lack its quorum, and must not block the repair that would restore it.
+    // The member's other servers may lack their quorum, and must not block the repair that would restore it.
+    const hasFailed = hasStalled && this.all.some(({ server }) => server?.unreadiness === 'failed')
+    if (record !== undefined && !hasFailed) return undefined
     return unreadiness === 'lapsed' && !needsRepair(object, now) ? undefined : unreadiness
   }
 

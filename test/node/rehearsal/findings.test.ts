@@ -29,7 +29,7 @@ describe('the early end of a rehearsal', () => {
       assert.deepEqual([ends(kind, 0), ends(kind, SLOW_MS)], [false, true])
   })
 
-  it('never follows a changed value or an excused finding', () => {
+  it('never follows a changed result of a request, or an excused finding', () => {
     for (const kind of ['response', 'status', 'order', 'stored'] as const) assert.equal(ends(kind, SLOW_MS), false)
     assert.equal(ends('failure', SLOW_MS, { halts: false }), false)
   })

@@ -228,7 +228,8 @@ export class MigrationRuns {
 
   /**
    * Whether to renounce a run. A later release alone is no reason, because it may yet be aborted, and the hosts would then need this
-   * run after all. The peer waits until the later run asks.
+   * run after all. The peer waits until the later run asks. After a fork, it may have to renounce a run that is still needed, which
+   * an operator then orders again.
    */
   #isUnwanted(run: Run): boolean {
     const ledger = this.#ledger

@@ -267,7 +267,10 @@ export class Outage {
    */
   renewPermit(): void {
     const { statements, group, self } = this.#host.context
-    if (statements.currentRoster(group)?.members.includes(self) === false) return
+    const roster = statements.currentRoster(group)
+    if (roster?.members.includes(self) !== true) return
+    // A member's report can arrive before the roster that it has adopted.
+    if (this.#host.permit.reports.adopted > roster.number) return
     if (this.keepsPermit && this.record!.stage !== 'working' && this.#host.permit.isRefuted) this.#update({ permit: 0 })
   }
 
