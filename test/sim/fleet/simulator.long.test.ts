@@ -67,6 +67,10 @@ describe('sim/fleet/simulator, in long runs', () => {
     assert.deepEqual(run(drawServerScenario(912_700_071).scenario, { rechecks: 3 }).violations, [])
   }).timeout(300_000)
 
+  it('M41: a server that is killed once during its recovery still waits for the canaries', () => {
+    assert.deepEqual(run(drawServerScenario(912_700_171).scenario, { rechecks: 3 }).violations, [])
+  }).timeout(300_000)
+
   it('M18: the run on the losing branch of a fork does not block an earlier run for good', () => {
     assert.deepEqual(run(drawScenario(912_700_112).scenario, { rechecks: 3 }).violations, [])
   }).timeout(300_000)

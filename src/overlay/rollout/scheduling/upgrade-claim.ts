@@ -46,7 +46,13 @@ export function isInTheWay(object: WaitingObject, target: LineageVersion): boole
   const awaitsRepair = isReplaced ? isUnhealthy(object) : mayRepairApplication(object, target)
   if (isRolling && awaitsRepair) return true
   if (!host.outage.affects(object)) return false
-  return host.outage.stall !== undefined || busy
+  return busy || (host.outage.stall !== undefined && !isRestarting(object))
+}
+
+/** A server that is starting again after one exit will probably recover, so it has no reason to try a version before the canaries. */
+function isRestarting({ server, service, isUnstable }: WaitingObject): boolean {
+  if (server?.readiness === undefined || isUnstable) return false
+  return service === 'starting' || server.unreadiness === 'starting'
 }
 
 /** The turns of a rollback stand in for a scheduling function, so `hasten` skips them as it would skip the function (S64). */
