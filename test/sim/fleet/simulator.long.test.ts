@@ -71,6 +71,11 @@ describe('sim/fleet/simulator, in long runs', () => {
     assert.deepEqual(run(drawServerScenario(912_700_171).scenario, { rechecks: 3 }).violations, [])
   }).timeout(300_000)
 
+  it('M80: a leader does not go first because another service on its host has failed', () => {
+    for (const seed of [912_700_323, 912_700_592])
+      assert.deepEqual(run(drawServerScenario(seed).scenario, { rechecks: 3 }).violations, [], `seed ${seed}`)
+  }).timeout(300_000)
+
   it('M18: the run on the losing branch of a fork does not block an earlier run for good', () => {
     assert.deepEqual(run(drawScenario(912_700_112).scenario, { rechecks: 3 }).violations, [])
   }).timeout(300_000)

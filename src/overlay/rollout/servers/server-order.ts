@@ -23,7 +23,7 @@ const LEADER_POLL_MS = 1_000
 /** How long a member waits for other members that may in turn be waiting for it, or may wait forever. */
 const PATIENCE_MS = 60_000
 
-type Owner = FutureSosOwner & Pick<OutageObject, 'isUp'>
+type Owner = FutureSosOwner & OutageObject
 
 export class ServerOrder {
   /** The version that the member is about to install. */
@@ -44,9 +44,12 @@ export class ServerOrder {
     this.#owner = owner
   }
 
-  /** Whether the other members cannot get a permit because of this member, which is down or still holds its last permit. */
+  /**
+   * Whether the other members cannot get a permit because this server is down or still holds its last permit. The outage of another
+   * service on this host does not count, because stopping this server would not end it.
+   */
   get #blocksOthers(): boolean {
-    return !this.#owner.isUp || this.#owner.host.outage.record !== undefined
+    return !this.#owner.isUp || this.#owner.host.outage.affects(this.#owner)
   }
 
   /** Returns why a prepared member must not request a permit yet, or undefined if it may. Runs the `leader` hook when that is due. */
