@@ -59,7 +59,7 @@ export function evaluateSchedulingFunction(schedule: RealSchedule, input: Schedu
     constraints: delayOf(limits),
     progress: limits.progress,
     dueMs: delayOf(when)?.inMs,
-    forMs: earlier(validityOf(when), validityOf(limits))
+    forMs: isHastened ? validityOf(limits) : earlier(validityOf(when), validityOf(limits))
   }
 }
 

@@ -76,6 +76,10 @@ describe('sim/fleet/simulator, in long runs', () => {
       assert.deepEqual(run(drawServerScenario(seed).scenario, { rechecks: 3 }).violations, [], `seed ${seed}`)
   }).timeout(300_000)
 
+  it('M76: the skipped condition of a hastened version does not limit how long its verdict holds', () => {
+    assert.deepEqual(run(drawScenario(912_700_357).scenario, { rechecks: 3 }).violations, [])
+  }).timeout(300_000)
+
   it('M18: the run on the losing branch of a fork does not block an earlier run for good', () => {
     assert.deepEqual(run(drawScenario(912_700_112).scenario, { rechecks: 3 }).violations, [])
   }).timeout(300_000)
