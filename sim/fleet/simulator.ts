@@ -604,6 +604,19 @@ export class Simulator implements Fleet {
       }
       if (!late.has(machine.index)) early.push(machine)
     }
+    this.#introduceToStaying(late, early)
+  }
+
+  /** A late peer could never join if all of its contacts had left the fleet by then. */
+  #introduceToStaying(late: ReadonlySet<number>, early: readonly Machine[]): void {
+    const leavers = this.scenario.actions.flatMap((one) => (one.what === 'leave' ? peerName(one.node) : []))
+    const staying = early.find(({ id }) => !leavers.includes(id))
+    if (staying === undefined || leavers.length === 0) return
+    for (const node of late) {
+      const { init } = this.machines[node]!
+      if (init.bootstrap.every(({ peer }) => leavers.includes(peer)))
+        init.bootstrap = [...init.bootstrap, { peer: staying.id, addresses: staying.init.addresses }]
+    }
   }
 
   // ---- results
