@@ -29,6 +29,9 @@ const ENTRIES = [
   isBuilt ? 'dist/libraries/index.json' : 'node_modules/.libraries/index.json'
 ]
 
+/** Checking hundreds of files is a quarter of the cost of a status, so it is done at most this often. Every start of a process checks anew. */
+const STATUS_CHECK_MS = 1000
+
 interface KnownFile {
   /** A fingerprint of the file's metadata, which changes whenever the file is replaced. */
   state: string
@@ -95,6 +98,7 @@ let files: ProgramFiles | undefined
 /** The release that a peer was started from. */
 export class InstalledRelease {
   readonly #startsProcesses: boolean
+  #unchangedUntil = 0
 
   /** @param startsProcesses whether objects run in separate processes */
   constructor(startsProcesses: boolean) {
@@ -109,14 +113,18 @@ export class InstalledRelease {
   /** Returns the reason why a new process would run a different release, or undefined if the files are unchanged. */
   replaced(): string | undefined {
     const file = this.#startsProcesses ? files?.changed() : undefined
-    return file === undefined
-      ? undefined
-      : `the files of upstart-peer were replaced while the peer was running (${file})`
+    if (file === undefined) return undefined
+    this.#unchangedUntil = 0
+    return `the files of upstart-peer were replaced while the peer was running (${file})`
   }
 
   problems(): Problem[] {
+    if (performance.now() < this.#unchangedUntil) return []
     const cause = this.replaced()
-    if (cause === undefined) return []
+    if (cause === undefined) {
+      this.#unchangedUntil = performance.now() + STATUS_CHECK_MS
+      return []
+    }
     const text = `${cause}. This peer will not start any upgrades, and will exit when an object has to start`
     return [{ source: 'upstart-peer', value: '', grade: 'bad', cause: text, fix: 'restart the peer' }]
   }
