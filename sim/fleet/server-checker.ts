@@ -31,15 +31,21 @@ interface Member {
   wasStopped: boolean
   /** The versions that have affected the member's data: all committed versions, except any that a downgrade has undone. */
   ran: number[]
+  /** The version that the member installed on empty data. */
+  joinedAt?: number
   /** The version that the member has installed under a permit, until its host reports that it has stayed ready for long enough. */
   unproven?: { version: number; entry: string; isEnoughForOthers?: boolean } | undefined
   /** The version whose `beforeStop` hook has started, until an upgrade is committed or its `afterAbort` hook has succeeded. */
   drainedBy?: number | undefined
 }
 
+/** Whether no member has data from before a version. A member that joined later, with empty data, does not keep its cluster mixed (X8). */
+const isUnmixed = (members: readonly Member[], version: number): boolean =>
+  members.every(({ ran, joinedAt = 0 }) => ran.includes(version) || joinedAt > version)
+
 /** What the checker knows about one object in one group. */
 interface History {
-  /** The versions that all members have run at the same time, and the versions whose `finish` hook has started on any member. */
+  /** The versions to which the whole cluster has moved, and the versions whose `finish` hook has started on any member. */
   readonly unmixed: Set<number>
   readonly finished: Set<number>
   /** The versions that have stayed ready for their minimum time on some member. */
@@ -160,8 +166,10 @@ export class ServerChecker implements ServerChecks {
     member.unproven = hasMinReady && member.ran.length > 0 && !member.wasStopped ? { version, entry } : undefined
     member.drainedBy = undefined
     member.ran = [...member.ran.filter((one) => one <= older), version]
-    if (this.#clusterMembers(machine).every((one) => this.#memberOf(one, object).ran.includes(version)))
-      this.#historyOf(machine, object).unmixed.add(version)
+    member.joinedAt ??= version
+    const members = this.#clusterMembers(machine).map((one) => this.#memberOf(one, object))
+    for (const one of members.flatMap(({ ran }) => ran))
+      if (isUnmixed(members, one)) this.#historyOf(machine, object).unmixed.add(one)
   }
 
   #downgradeOf(entry: string): number | undefined {
@@ -318,12 +326,12 @@ export class ServerChecker implements ServerChecks {
   #mayRefuse(machine: Machine, object: string, older: number): boolean {
     if (this.#restoredGroups.has(machine.group) || this.#forbidDowngrade(machine, object, older) !== undefined)
       return true
-    const members = this.#clusterMembers(machine).filter((one) => !this.#isDismissed(one))
+    const remaining = this.#clusterMembers(machine).filter((one) => !this.#isDismissed(one))
+    const members = remaining.map((one) => this.#memberOf(one, object))
     return this.#memberOf(machine, object).ran.some((version) => {
       const { undo, finish } = this.#clusters.recipeOf(version) ?? {}
       const isGivenUp = finish === true && this.#isFinishStated(this.#fleet.world.entries[version - 1]!.hash)
-      const isUnmixed = members.every((one) => this.#memberOf(one, object).ran.includes(version))
-      return version > older && isUnmixed && (undo === 'while-mixed' || isGivenUp)
+      return version > older && isUnmixed(members, version) && (undo === 'while-mixed' || isGivenUp)
     })
   }
 

@@ -118,7 +118,7 @@ const SERVER_DEFECTS: typeof DEFECTS = [
     'attempt: this.#owner.server?.inPlace?.inPlace ?? attempt })'
   ],
   ['a server finishes before all members have agreed', 'this.#hasAgreed(one, isReplaced) ?', 'one.isConnected ?'],
-  ['a server is downgraded after all members ran it', 'return runs < undone ||', 'return runs <= undone ||'],
+  ['a server is downgraded after all members ran it', 'if (runs < undone ||', 'if (runs <= undone ||'],
   ['the leader of the servers does not wait', '|| this.#blocksOthers) return []', '|| true) return []'],
   [
     'a server releases its permit at the first successful probe',

@@ -45,6 +45,8 @@ export type FinishStep = Readonly<z.infer<typeof finishStepSchema>>
 const safetyFields = {
   /** For each object, the last rollback of a server that was applied to its existing data (SPEC X8). */
   rolledBack: lenient(byObjectSchema(versionSchema)),
+  /** For each object, the newest version with `while-mixed` or `finish` that precedes this member's first version (SPEC X8). */
+  joinedAfter: lenient(byObjectSchema(versionSchema)),
   /** For each object, the last version of a server that has stayed ready for its minimum time without a crash (SPEC X4). */
   stayedReady: lenient(byObjectSchema(versionSchema)),
   finish: lenient(byObjectSchema(finishStepSchema)),

@@ -124,6 +124,8 @@ export interface ObjectState {
   restricted?: string[]
   /** The last rollback of a server that this object applied to its existing data (X8). */
   rolledBack?: number
+  /** The newest version with `while-mixed` or `finish` that precedes this member's first version (X8). */
+  joinedAfter?: number
   /** The hash of the entry whose `finish` hook has succeeded on this peer (X9). */
   finished?: string
 }

@@ -351,7 +351,11 @@ export class ObjectHost {
   }
 
   /** Publishes a fact about a server in this peer's annex. */
-  publish(field: 'rolledBack' | 'stayedReady' | 'finish', object: string, value: number | FinishStep): void {
+  publish(
+    field: 'rolledBack' | 'joinedAfter' | 'stayedReady' | 'finish',
+    object: string,
+    value: number | FinishStep
+  ): void {
     const { annex } = this.context
     this.context.annex = changedFields(annex, { [field]: { ...annex[field], [object]: value } })
   }

@@ -29,6 +29,25 @@ export function listRestricted({ state, host }: Owner, committed: LineageVersion
   return (isRestricted ? [...kept, committed.entry.hash] : kept).slice(-MAX_RESTRICTED)
 }
 
+/** Returns `joinedAfter` for a member that installs `first` on empty data. */
+export function findJoinedAfter({ state, host }: Owner, first: LineageVersion): number | undefined {
+  const versions = host.log.schemaOf(first.entry.hash).versions(state.object)
+  const earlier = versions.filter(({ version }) => version < first.version)
+  return earlier.findLast(({ upgrade }) => {
+    const { server } = decodeVersion(upgrade)
+    return server?.undo === 'while-mixed' || server?.finish === true
+  })?.version
+}
+
+/** Returns the installed rollback if this member is a witness for every version that it undoes. Earlier releases ignore `joinedAfter`. */
+export function findWitnessed({ state, host }: Owner): number | undefined {
+  const { rolledBack, joinedAfter, current, object } = state
+  if (rolledBack === undefined || joinedAfter === undefined) return rolledBack
+  const rollback = host.log.schemaOf(current!.entry).at(object, rolledBack)
+  const older = decodeVersion(rollback?.upgrade)?.downgradeTo ?? 0
+  return joinedAfter <= older ? rolledBack : undefined
+}
+
 /**
  * Returns a clause that says why this member must not install `target`. Returns undefined if the member may install it, or if
  * `target` is not a rollback.
@@ -57,7 +76,8 @@ export function forbidDowngrade(owner: Owner, target: LineageVersion): string | 
 function isWitness({ state }: Owner, { record, annex }: OtherMember, undone: number, rollback: number): boolean {
   const runs = record?.objects[state.object]?.version ?? 0
   if (runs === 0 || record!.head.version < rollback) return false
-  // A member that joined after the rollback was signed also runs the rollback, but that says nothing about which versions the
-  // cluster ran earlier.
-  return runs < undone || annex.rolledBack?.[state.object] === rollback
+  if (runs < undone || annex.rolledBack?.[state.object] === rollback) return true
+  // A member that joined late also runs the rollback, but that says nothing about the versions that the cluster ran before it joined.
+  const joinedAfter = annex.joinedAfter?.[state.object] ?? undone
+  return runs === rollback && joinedAfter < undone
 }

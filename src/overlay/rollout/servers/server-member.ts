@@ -17,7 +17,7 @@ import { isMaintenance, type Trial } from '../outages/outage-record.ts'
 import type { OutageObject } from '../outages/outage-work.ts'
 import type { OtherMember } from '../rollout-components.ts'
 import { ServerAssessment } from './server-assessment.ts'
-import { forbidDowngrade, listRestricted } from './server-downgrade.ts'
+import { findJoinedAfter, findWitnessed, forbidDowngrade, listRestricted } from './server-downgrade.ts'
 import { ServerExcuse } from './server-excuse.ts'
 import { ServerFinish } from './server-finish.ts'
 import { describeOwnKill, findKillHalt, withoutRetriedKill } from './server-kill.ts'
@@ -59,7 +59,9 @@ export class ServerMember {
   /** Called when the peer starts, and after each commit. */
   onVersion(current: LineageVersion | undefined): void {
     const { host, state } = this.#owner
-    if (state.rolledBack !== undefined) host.publish('rolledBack', state.object, state.rolledBack)
+    const witnessed = findWitnessed(this.#owner)
+    if (witnessed !== undefined) host.publish('rolledBack', state.object, witnessed)
+    if (state.joinedAfter !== undefined) host.publish('joinedAfter', state.object, state.joinedAfter)
     if (state.stayedReady !== undefined) host.publish('stayedReady', state.object, state.stayedReady)
     this.isUnit = decodeVersion(current?.upgrade)?.unit !== undefined
     this.order = undefined
@@ -73,12 +75,14 @@ export class ServerMember {
   withCommit({ handedOver: _, ...state }: ObjectState): ObjectState {
     const { version, entry } = state.current!
     const committed = this.#owner.host.log.schemaOf(entry).at(state.object, version)!
-    const isRolledBack =
-      this.#owner.state.current !== null && decodeVersion(committed.upgrade).downgradeTo !== undefined
+    const isFirst = this.#owner.state.current === null
+    const isRolledBack = !isFirst && decodeVersion(committed.upgrade).downgradeTo !== undefined
+    const joinedAfter = isFirst ? findJoinedAfter(this.#owner, committed) : undefined
     return {
       ...state,
       restricted: listRestricted(this.#owner, committed),
-      ...(isRolledBack ? { rolledBack: version } : {})
+      ...(isRolledBack ? { rolledBack: version } : {}),
+      ...(joinedAfter !== undefined && { joinedAfter })
     }
   }
 

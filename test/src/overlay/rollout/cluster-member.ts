@@ -19,7 +19,10 @@ type Recipe = Omit<ServerConstraint, 'kind'> & { afterAbort?: true }
  * permit of the first roster, and with `denies` it gives no grant.
  */
 type MemberReport = Partial<ObjectRecord> &
-  Pick<Annex, 'finish' | 'rolledBack' | 'stayedReady' | 'turn' | 'restarts' | 'conditions' | 'unreadiness'> & {
+  Pick<
+    Annex,
+    'finish' | 'rolledBack' | 'joinedAfter' | 'stayedReady' | 'turn' | 'restarts' | 'conditions' | 'unreadiness'
+  > & {
     head?: number
     holds?: true
     denies?: true
@@ -154,7 +157,20 @@ export class ClusterMember extends LonePeer {
   exchange(): void {
     for (const [
       peer,
-      { head: known, finish, rolledBack, stayedReady, turn, restarts, conditions, unreadiness, holds, denies, ...said }
+      {
+        head: known,
+        finish,
+        rolledBack,
+        joinedAfter,
+        stayedReady,
+        turn,
+        restarts,
+        conditions,
+        unreadiness,
+        holds,
+        denies,
+        ...said
+      }
     ] of this.#others) {
       const { asking, askedUnder } = this.peer.permit
       const grant = { holder: 'peer-a', attempt: asking, roster: askedUnder, unavailable: 1, own: true }
@@ -183,6 +199,7 @@ export class ClusterMember extends LonePeer {
           counter,
           finish,
           rolledBack,
+          joinedAfter,
           stayedReady,
           turn,
           restarts,

@@ -1,5 +1,7 @@
 /** The end of a server's upgrade: until when it can be undone, and when `finish` runs. */
 import assert from 'node:assert/strict'
+import type { Schedule } from '../../../../../src/schedule/schedule.ts'
+import type { Entry } from '../../../../../src/upgrade/manifest.ts'
 import { LonePeer, OBJECT } from '../../lone-peer.ts'
 import { B, C, ClusterMember } from '../cluster-member.ts'
 
@@ -60,6 +62,44 @@ describe('overlay/rollout: the downgrade of a server', () => {
     member.others({ version: 3 }, [C])
     member.assertWaits('downgrade')
     member.others({ version: 3, rolledBack: { [OBJECT]: 3 } }, [C])
+    assert.deepEqual(member.pending, ['copy'])
+  })
+
+  for (const [rule, isWitness] of [
+    [{}, true],
+    [{ undo: 'while-mixed' }, false],
+    [{ finish: true }, false]
+  ] as const)
+    for (const isRepair of [false, true])
+      it(`X8: a member that joined at the ${isRepair ? 'repair' : 'successor'} of ${JSON.stringify(rule)} is ${isWitness ? 'a' : 'no'} witness for the rollback of both`, () => {
+        const member = new LonePeer()
+        member.past = false
+        const when = { kind: 'immediately' } as const
+        const release = (constraints: Schedule['constraints'], replaces?: Entry[]) => {
+          const entry = member.inject({ when, constraints }, replaces)
+          while (member.commands.length > 0) member.answerNext()
+          return entry
+        }
+        member.failing.add(1).add(2)
+        release([{ kind: 'server' }])
+        const missed = release([{ kind: 'server', ...rule }])
+        const first = release([{ kind: 'server' }], isRepair ? [missed] : undefined)
+        release([{ kind: 'server' }, { kind: 'downgrade', to: 1 }], [first])
+        assert.equal(member.peer.versionVector[OBJECT]!.version, 4)
+        member.restart()
+        const { rolledBack, joinedAfter } = member.peer.annexOf(member.peer.id)
+        assert.deepEqual([rolledBack?.[OBJECT], joinedAfter?.[OBJECT]], isWitness ? [4, undefined] : [undefined, 2])
+      })
+
+  it('X8: a member that joined late and has taken the rollback is a witness only for the versions since then', () => {
+    const member = new ClusterMember()
+    const undone = member.upgrade({ undo: 'while-mixed' })
+    member.others({ version: 2 })
+    member.release({}, [undone], 1)
+    member.others({ version: 3, joinedAfter: { [OBJECT]: 2 } }, [C])
+    member.others({ version: 2, joinedAfter: { [OBJECT]: 1 } }, [B])
+    member.assertWaits('downgrade')
+    member.others({ version: 3, joinedAfter: { [OBJECT]: 1 } }, [B])
     assert.deepEqual(member.pending, ['copy'])
   })
 
