@@ -156,6 +156,19 @@ describe('migrateOnce on simulated hosts', function () {
     }
   })
 
+  it('L40, O9: in a fleet larger than the view, each run gets its hand-over, and every peer knows the last host', () => {
+    const nodes = [0, 11, 17, 23]
+    const actions = nodes.map((node, at) => release((at + 1) * MINUTE_MS, { node, rivalNode: node }))
+    const limits = { view: 12, strangers: 2, degree: 3, degreeMax: 4 }
+    const quiet = { seed: 3, peers: 24, groupSize: 0, writesPerSecond: 0, durationMs: 1e9 }
+    const simulator = new Simulator(scenario({ ...quiet, limits, actions }), {})
+    const { machines, migrations, checkers } = simulator
+    migrations!.isAttended = false
+    simulator.advance(5 * MINUTE_MS)
+    assert.deepEqual([checkers.violations, migrations!.counts.begun], [[], 4])
+    for (const { peer } of machines) assert.equal((peer as Peer).view.get(machines[23]!.id)?.head.version, 4)
+  })
+
   it('L40: after the operator has moved the runs away from an offline host, no release waits for that host', () => {
     const shop = new Shop(release(RELEASED, { node: 1 }), release(RELEASED + MINUTE_MS, { node: 2 }))
     shop.at(RELEASED - 5000).hosts[0].crash()

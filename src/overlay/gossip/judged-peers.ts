@@ -13,6 +13,7 @@ import { decodeVersion, isFromServiceFile } from '../../upgrade/version-facts.ts
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isLeaving, isWrittenOff, type PeerRecord } from '../protocol/record.ts'
 import { isReadyFor, statusIn } from '../protocol/version-status.ts'
+import { Custodians } from './custodians.ts'
 import type { NamedSets } from './named-sets.ts'
 import { countsFor, mayWriteOff, type PanelListener, PanelRanking, type ReportedRecords } from './panel-ranking.ts'
 import { placeOf } from './places.ts'
@@ -40,7 +41,7 @@ const MAX_UNPINNED = 256
 const NONE: never[] = []
 
 /**
- * Keeps one ranking for each panel of the newest schedules (O9), and one for the peers that are furthest behind. A peer
+ * Keeps one ranking for each panel of the newest schedules (O9), one for the peers that are furthest behind, and one for custodians. A peer
  * is pinned if any ranking pins it. Every peer ranks in the same order, so all peers soon base their decisions on the same
  * records, whatever the size of the fleet.
  *
@@ -91,6 +92,21 @@ export class JudgedPeers implements PanelListener {
     return this.#pinned
   }
 
+  /** Whether a peer is pinned because of its versions. Of a custodian's record, only the head is kept up to date. */
+  followsVersionsOf(peer: string): boolean {
+    return this.has(peer) && this.#rankings.some((one) => !isCustodians(one) && one.pins(peer))
+  }
+
+  /** @see Custodians */
+  pinCustodians(hosts: ReadonlySet<string>): void {
+    const previous = this.#rankings.find(isCustodians)
+    if (previous?.consistsOf(hosts)) return
+    const custodians = new Custodians(this.#context, this, hosts)
+    this.#rankings = [...this.#rankings.filter((one) => one !== previous), custodians]
+    this.#pinned = undefined
+    for (const { record } of this.#view.all()) custodians.update(record)
+  }
+
   /** Whether a record that the view does not have yet would be pinned. */
   wants(record: PeerRecord): boolean {
     return this.#current().some((one) => one.wouldPin(record))
@@ -109,10 +125,10 @@ export class JudgedPeers implements PanelListener {
     })
   }
 
-  /** A panel has to notice its news at once. Any other stale ranking waits for its first reader, which most peers of a large fleet never have. */
+  /** Panels and custodians must report news at once. `FurthestBehind` waits for its first reader, which most peers of a large fleet never have. */
   onStored(record: PeerRecord): void {
     this.#followSignedData()
-    for (const one of this.#rankings) if (one.isStale && one instanceof PanelRanking) one.refresh(this.#view)
+    for (const one of this.#rankings) if (one.isStale && !(one instanceof FurthestBehind)) one.refresh(this.#view)
     for (const one of this.#rankings) if (!one.isStale) one.update(record)
   }
 
@@ -168,7 +184,8 @@ export class JudgedPeers implements PanelListener {
       return panel.configure(one, limit, one.firstWave)
     })
     const behindLimit = Math.min(MAX_BEHIND, Math.ceil(limits.view / 8))
-    return [...panels, new FurthestBehind(this.#context, this, `behind/${log.head.hash}`, behindLimit)]
+    const behind = new FurthestBehind(this.#context, this, `behind/${log.head.hash}`, behindLimit)
+    return [...panels, behind, ...this.#rankings.filter(isCustodians)]
   }
 
   // ---- which records are news
@@ -351,6 +368,8 @@ export class JudgedPeers implements PanelListener {
     }).length
   }
 }
+
+const isCustodians = (ranking: Ranking): ranking is Custodians => ranking instanceof Custodians
 
 const findPanel = (rankings: readonly Ranking[], own: Judged, filter: Filter): PanelRanking | undefined =>
   rankings.find((one): one is PanelRanking => one instanceof PanelRanking && one.isOf(own, filter))

@@ -84,6 +84,14 @@ describe('sim/fleet/simulator, in long runs', () => {
     assert.deepEqual(run(drawScenario(912_700_112).scenario, { rechecks: 3 }).violations, [])
   }).timeout(300_000)
 
+  it('L40: a hand-over arrives from a host on which an operator has ordered a run, and which is outside the view', () => {
+    assert.deepEqual(run(drawScenario(912_700_450).scenario, { rechecks: 3 }).violations, [])
+  }).timeout(300_000)
+
+  it('X8: a member that joins at a rollback does not make its cluster mixed', () => {
+    assert.deepEqual(run(drawServerScenario(912_700_484).scenario, { rechecks: 3 }).violations, [])
+  }).timeout(300_000)
+
   it('L44: a host that runs a later release fetches the code of a run that an operator has ordered there', () => {
     assert.deepEqual(run(drawScenario(931_300_160, 3).scenario, { rechecks: 3 }).violations, [])
   }).timeout(300_000)

@@ -64,6 +64,8 @@ export class MigrationRuns {
   readonly #succession: Succession
   /** When this process first considered each of its runs that have not begun. */
   readonly #noticedAt = new Map<string, number>()
+  /** For each object, when to ask its lagging hosts for their records again. */
+  readonly #askAt = new Map<string, number>()
   #handOvers: NonNullable<RunFacts['handOvers']> = []
   #isStopping = false
   /** The runs whose commands this process has started and has not seen exit, and whether each has been told to stop. */
@@ -201,7 +203,20 @@ export class MigrationRuns {
   #awaitLagging({ object, entry }: Run, now: number): number {
     const lagging = this.#host.standings.findLagging(object, entry)
     if (lagging === undefined) return now
-    return Math.min(...lagging.peers.map((peer) => this.#membership.checkOn(peer, shortened(ALIVE_MS), now)))
+    const checkedAt = lagging.peers.map((peer) => this.#membership.checkOn(peer, shortened(ALIVE_MS), now))
+    return Math.min(...checkedAt, this.#askForRecords(object, lagging.peers, now))
+  }
+
+  /** In a large fleet, gossip can take hours to renew the record of a host that has long caught up. Returns when to ask again. */
+  #askForRecords(object: string, peers: readonly string[], now: number): number {
+    const { context, outbox } = this.#host
+    if (context.fleet.awaitsEveryChange) return NEVER
+    const dueAt = this.#askAt.get(object) ?? now
+    if (dueAt > now) return dueAt
+    for (const peer of peers.filter((one) => context.isConnected(one)))
+      outbox.sendMessage(peer, { kind: 'request', records: [this.#view.signed(peer)?.stamp ?? [peer, 0, 0]] })
+    this.#askAt.set(object, now + ALIVE_MS)
+    return now + ALIVE_MS
   }
 
   /** Returns `now` if no competing release can have a run, as far as this peer can find out, and otherwise when to look again. */
@@ -320,6 +335,17 @@ export class MigrationRuns {
     this.#ledger.learn({ run: id, state, at, ...(reason !== '' && { reason: shortenAtWord(reason, MAX_RUN_REASON) }) })
   }
 
+  /** The oldest open run can wait for other hosts than the next release will, because a later run may have taken over. */
+  #pinCustodians(): void {
+    const ledger = this.#ledger
+    const objects = ledger.objects.filter((object) => !this.#host.removed.has(object))
+    const hosts = objects.flatMap((object) => {
+      const oldest = ledger.open.find((run) => run.object === object)
+      return [...ledger.listCustodians(object), ...ledger.listCustodians(object, oldest?.entry)]
+    })
+    this.#view.judged.pinCustodians(new Set(hosts))
+  }
+
   #commit(): void {
     const { context, outbox, directives } = this.#host
     const ledger = this.#ledger
@@ -329,6 +355,7 @@ export class MigrationRuns {
     if (ledger.revision === this.#publishedRevision && listed === this.#listed) return
     this.#listed = listed
     this.#publishedRevision = ledger.revision
+    this.#pinCustodians()
     const live = [...this.#live.values()].map(({ run, at }) => ({ run: run.id, at }))
     const handOvers = this.#handOvers.slice(-MAX_HAND_OVERS)
     const facts = {

@@ -200,7 +200,7 @@ export class Guards {
     const { self, statements, fleet } = this.#context
     // In a large fleet, news of a failure arrives within minutes, but news of a success can take hours unless the peer's record
     // is pinned.
-    const timely = fleet.keepsEveryRecord ? undefined : this.#view.judged.pinned
+    const timely = fleet.keepsEveryRecord ? undefined : this.#view.judged
     const isUnproven = blamesLater && this.#isUnproven(entry, object)
     const outsideSample = this.#view.knownAsFailed()
     const reported = this.#host.halts?.listReported(entry, object)
@@ -230,7 +230,7 @@ export class Guards {
       if (own.version === entry.version && runs) upgraded.push(...traffic)
       else if (own.version < entry.version && traffic.length > 0 && isTimely()) behind.push(...traffic)
       if (!runs && state !== 'failed') {
-        if (timely?.has(record.peer) === false) counts.mayRun += 1
+        if (timely?.followsVersionsOf(record.peer) === false) counts.mayRun += 1
         continue
       }
       counts.tried += 1
