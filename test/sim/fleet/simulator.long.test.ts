@@ -92,6 +92,10 @@ describe('sim/fleet/simulator, in long runs', () => {
     assert.deepEqual(run(drawServerScenario(912_700_484).scenario, { rechecks: 3 }).violations, [])
   }).timeout(300_000)
 
+  it('M76: an application that is starting does not reset the soak timer of another one in the same entry', () => {
+    assert.deepEqual(run(drawScenario(927_010_121).scenario, { rechecks: 3 }).violations, [])
+  }).timeout(300_000)
+
   it('L44: a host that runs a later release fetches the code of a run that an operator has ordered there', () => {
     assert.deepEqual(run(drawScenario(931_300_160, 3).scenario, { rechecks: 3 }).violations, [])
   }).timeout(300_000)

@@ -34,7 +34,7 @@ const SOAK_ON_ALL_HOSTS_MS = 10 * 60_000
 
 export interface StoredMemory {
   facts: StoredReleases
-  /** For the hash of each release that is soaking, how long this peer has watched it serve. */
+  /** For each release that is soaking (see `soakKeyOf`), how long this peer has watched it serve. */
   soaks: Record<string, Progress>
 }
 
@@ -47,6 +47,10 @@ interface Soak {
   readonly timer: SoakTimer
   progress: Progress
 }
+
+/** The applications of one entry start and restart at different times, so each has a soak of its own. */
+const soakKeyOf = (object: string, { hash, manifest }: Entry): string =>
+  manifest.classes.length === 1 ? hash : `${hash} ${object}`
 
 /**
  * Runs before the objects in each tick, so a fact is written in the same batch as the first decision that rests on it (E1). A host
@@ -74,7 +78,7 @@ export class ReleaseMemory {
     this.#view = view
     this.ledger = new ReleaseLedger(host.log, stored?.facts)
     const soaks = Object.entries(stored?.soaks ?? {})
-    this.#soaks = new Map(soaks.map(([hash, progress]) => [hash, { timer: new SoakTimer(), progress }]))
+    this.#soaks = new Map(soaks.map(([key, progress]) => [key, { timer: new SoakTimer(), progress }]))
   }
 
   get isSoaking(): boolean {
@@ -90,7 +94,7 @@ export class ReleaseMemory {
     if (open.length > 0) this.#merge()
     const soaking = new Set<string>()
     const next = Math.min(...open.map((object) => this.#observe(object, soaking, now)))
-    for (const hash of this.#soaks.keys()) if (!soaking.has(hash)) this.#endSoak(hash)
+    for (const key of this.#soaks.keys()) if (!soaking.has(key)) this.#endSoak(key)
     for (const object of open) this.#confirm(object)
     this.isListening = open.some(isOpen)
     this.#commit()
@@ -147,7 +151,7 @@ export class ReleaseMemory {
     return ahead.some((one) => !one.isCleared && !isWithdrawn(service, one))
   }
 
-  /** @param soaking receives the hashes of the releases whose soak goes on */
+  /** @param soaking receives the keys of the soaks that go on */
   #observe(object: string, soaking: Set<string>, now: number): number {
     const ledger = this.ledger
     const { standings, log } = this.#host
@@ -173,7 +177,7 @@ export class ReleaseMemory {
         isPassed = true
         continue
       }
-      soaking.add(release.entry.hash)
+      soaking.add(soakKeyOf(object, release.entry))
       next = Math.min(next, clearedAt)
     }
     return next
@@ -221,9 +225,10 @@ export class ReleaseMemory {
 
   /** Returns `now` once the soak is over, and otherwise when to look again. A soak pauses while its hosts restart. */
   #countSoak(object: string, entry: Entry, soakMs: number, isServing: boolean, now: number): number {
-    const soak = getOrInsert(this.#soaks, entry.hash, (): Soak => ({ timer: new SoakTimer(), progress: {} }))
+    const key = soakKeyOf(object, entry)
+    const soak = getOrInsert(this.#soaks, key, (): Soak => ({ timer: new SoakTimer(), progress: {} }))
     if (!isServing) {
-      this.#soaks.set(entry.hash, { timer: new SoakTimer(), progress: soak.progress })
+      this.#soaks.set(key, { timer: new SoakTimer(), progress: soak.progress })
       return NEVER
     }
     const facts = this.#host.facts(entry, object)
@@ -233,8 +238,8 @@ export class ReleaseMemory {
     return verdict.go ? now : now + Math.max(1, soak.timer.nextEvaluation(verdict.inMs, now) ?? NEVER)
   }
 
-  #endSoak(hash: string): void {
-    this.#soaks.delete(hash)
+  #endSoak(key: string): void {
+    this.#soaks.delete(key)
     this.#storedRevision = -1
   }
 
@@ -242,7 +247,7 @@ export class ReleaseMemory {
     const { context } = this.#host
     const { revision } = this.ledger
     if (revision !== this.#storedRevision) {
-      const soaks = Object.fromEntries([...this.#soaks].map(([hash, { progress }]) => [hash, progress]))
+      const soaks = Object.fromEntries([...this.#soaks].map(([key, { progress }]) => [key, progress]))
       context.outbox.persist(RELEASE_FACTS, { facts: this.ledger.stored, soaks } satisfies StoredMemory)
     }
     if (revision !== this.#publishedRevision)
