@@ -1,11 +1,11 @@
-/** The kinds of problems of a group: excluded members, and majorities that are missing. */
+/** The kinds of problems of a group: excluded and former members, and majorities that are missing. */
 
 import { advise, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { majorityOf, STATELESS, select, VOTES } from '../../../src/statements/roster-steps.ts'
 import { describeLostMajority, findLostMajority, readVoters, remedyForLostMajority } from '../health/lost-majority.ts'
 import { seeOutput, signRoster } from '../remedies/peer-remedies.ts'
 import { isYetToBeHeard } from '../status/absent-hosts.ts'
-import { isDown, isGone, isPlacedElsewhere, namesIn } from '../status/peer-status.ts'
+import { isDown, isGone, isPlacedElsewhere, nameIn, namesIn } from '../status/peer-status.ts'
 import type { PeerStatus } from '../status/status.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
 
@@ -46,6 +46,12 @@ function remedyForVoters(status: Known, group: string, object: string): Remedy {
       : [seeOutput(status, object, members[0])]),
     ...(canShrink ? [option('force', 'if the others cannot be repaired', giveUp)] : [])
   ]
+}
+
+/** Whether a running peer keeps its permit for a planned stop that needs an operator (P9). */
+function isStuckWithPermit({ connected, holdsPermit, conditions = {} }: PeerStatus): boolean {
+  if (!connected || holdsPermit !== true) return false
+  return Object.values(conditions).includes('stalled')
 }
 
 export const GROUP_KINDS = {
@@ -106,6 +112,27 @@ export const GROUP_KINDS = {
       severity: 'poor',
       facts: { group: 'db', roster: 1, remaining: 1, needed: 2, isLost: true }
     }
+  }),
+
+  // A former member gets no new permit for a repair, so the remedies for its server may have no effect.
+  'former-member': derivedKind<{ group: string; roster: number }>({
+    title: 'a former member still holds a permit',
+    concern: 'held',
+    find: ({ status }) =>
+      status.rosters.flatMap(({ group, number, members, disputed }) => {
+        if (disputed === true) return []
+        return status.peers
+          .filter((one) => one.group === group && !members.includes(one.peer))
+          .filter(isStuckWithPermit)
+          .map(({ peer }) => ({ subject: { peer }, severity: 'poor', facts: { group, roster: number } }))
+      }),
+    text: ({ subject, facts }, { status }) =>
+      `${nameIn(status, subject.peer!)} is no longer a member of group ${facts.group}, but keeps its permit until its server recovers`,
+    remedy: ({ subject, facts: { group, roster } }) => {
+      const exclude = upstart`exclude ${subject.peer!.slice(-8)} --group ${group} --roster ${roster}`
+      return [option('force', 'if the cluster no longer needs that server', step('release the permit', exclude))]
+    },
+    example: { subject: { peer: 'PEER' }, severity: 'poor', facts: { group: 'db', roster: 2 } }
   }),
 
   excluded: derivedKind<{ group: string }>({
