@@ -29,7 +29,7 @@ const ENTRIES = [
   isBuilt ? 'dist/libraries/index.json' : 'node_modules/.libraries/index.json'
 ]
 
-/** Checking hundreds of files is a quarter of the cost of a status, so it is done at most this often. Every start of a process checks anew. */
+/** The status checks the files at most this often, because there are hundreds. They are always checked before a process starts. */
 const STATUS_CHECK_MS = 1000
 
 interface KnownFile {
