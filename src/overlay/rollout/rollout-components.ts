@@ -20,7 +20,6 @@ import type { PeerHistory } from '../gossip/peer-history.ts'
 import { placeOf } from '../gossip/places.ts'
 import type { Membership } from '../membership/membership.ts'
 import { type AnnexFields, changedFields, type FinishStep, NO_FIELDS } from '../protocol/annex.ts'
-import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff, MAX_AWAITED, type PeerRecord, type SignedRecord } from '../protocol/record.ts'
@@ -49,7 +48,7 @@ import { HostReports } from './standing/host-reports.ts'
 import { Standings } from './standing/standings.ts'
 import { awaitForgotten } from './standing/stored-halts.ts'
 import { Successes } from './standing/successes.ts'
-import { ObjectTraffic, storedHistories } from './traffic/own-traffic.ts'
+import { ObjectTraffic, storedHistories, type TrafficOwner } from './traffic/own-traffic.ts'
 import type { TrafficHistory } from './traffic/traffic-history.ts'
 
 /** Each host waits this much longer than the host before it until it dials an awaited host, so that few hosts dial the same canary. */
@@ -238,12 +237,12 @@ export class ObjectHost {
     return this.log.schema.at(object, one.version)?.entry === one.entry && this.standings.at(object, one).isCleared
   }
 
-  createTraffic(owner: { readonly state: ObjectState }): ObjectTraffic {
+  createTraffic(owner: TrafficOwner): ObjectTraffic {
     const stored = this.#histories?.get(owner.state.object)
     return new ObjectTraffic(owner, this.context, this.#gossip.view, stored, this.runs)
   }
   /** Returns undefined if earlier processes have stored nothing about the object's calls. */
-  restoreTraffic(owner: { readonly state: ObjectState }): ObjectTraffic | undefined {
+  restoreTraffic(owner: TrafficOwner): ObjectTraffic | undefined {
     const { before, object } = owner.state
     return before != null || this.#histories?.has(object) === true ? this.createTraffic(owner) : undefined
   }

@@ -79,11 +79,16 @@ function overtakesRun(seen: Observations, { index }: Machine, release: ShippedRe
   })
 }
 
-/** Failing requests do not keep a host on a replaced release that crashes (S22), unless the current release could repair it now. */
+/** A crash is worse than failing requests, and failing all requests is worse than failing those of one route. */
+function isLesserFault(release: ShippedRelease, own: ShippedRelease): boolean {
+  if (release.fault === 'route') return own.fault === 'crashes' || own.fault === 'errors'
+  return release.fault === 'errors' && own.fault === 'crashes'
+}
+
+/** Failing requests do not keep a host on a replaced release that is worse (S22), unless the current release could repair it now. */
 function isOnlyRepair(seen: Observations, machine: Machine, release: ShippedRelease): boolean {
   const own = seen.chronicle.get(seen.chronicle.installed.get(machine.index) ?? 0)
-  const failsRequests = release.fault === 'errors' || release.fault === 'route'
-  if (!failsRequests || own?.fault !== 'crashes') return false
+  if (own === undefined || !isLesserFault(release, own)) return false
   if (!seen.chronicle.releases.some(({ entry }) => entry.manifest.replaces?.includes(own.entry.hash))) return false
   const current = findCurrent(seen, machine)
   if (current === undefined || current.version < own.version) return true

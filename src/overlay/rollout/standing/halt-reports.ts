@@ -264,6 +264,13 @@ export class HaltReports {
     return this.#store.all.filter((report) => report.object === object && this.#isInForce(report))
   }
 
+  /** Returns the figures with which this peer has halted a version, if a neighbour has returned that report. */
+  findOwnTraffic(object: string, entry: string): TrafficReport | undefined {
+    const own = this.#store.listOf(this.#context.self).filter((one) => one.kind === 'calls' && this.#isInForce(one))
+    const report = own.find((one) => one.object === object && one.release.entry.hash === entry)
+    return report && trafficIn(report.sighting, report)
+  }
+
   /** Lists the reports in force whose hosts are absent, were removed, or have forgotten the fault. */
   listUnconfirmed(entry: Entry, object: string, isAbsent: (peer: string) => boolean): HaltReport[] {
     return this.listInForce(object).filter((report) => {

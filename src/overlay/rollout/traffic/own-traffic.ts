@@ -40,7 +40,9 @@ import { showsCleared } from '../../protocol/release-facts.ts'
 import { entriesUnder, TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
 import type { Baseline, RouteFindings, TrafficReport } from '../../protocol/traffic-report.ts'
 import type { MigrationRuns } from '../applications/migration-runs.ts'
+import type { HaltReports } from '../standing/halt-reports.ts'
 import { addResponses, describeJump } from './client-errors.ts'
+import { ForgottenRoute } from './forgotten-route.ts'
 import { dismissFailures, dismissRoutes, followRoutes, showsFailures } from './incident.ts'
 import { countRoutes, inheritRoutes } from './route-counts.ts'
 import { expireRoutes, findOpenRoute, hadWorked, isProven, NO_ROUTES } from './route-history.ts'
@@ -149,8 +151,13 @@ interface Demands {
   readonly soakMs: number
 }
 
+export interface TrafficOwner {
+  readonly state: ObjectState
+  readonly host: { readonly halts: Pick<HaltReports, 'findOwnTraffic'> | undefined }
+}
+
 export class ObjectTraffic {
-  readonly #owner: { readonly state: ObjectState }
+  readonly #owner: TrafficOwner
   readonly #context: PeerContext
   readonly #view: Pick<View, 'judged' | 'annexes'>
   readonly #runs: Pick<MigrationRuns, 'ledger' | 'suspects'> | undefined
@@ -170,10 +177,11 @@ export class ObjectTraffic {
   #causes: Budget | undefined
   #routeLists: Budget | undefined
   #routeFindings: RouteFindings | undefined
+  #forgotten: ForgottenRoute | undefined
 
   /** @param stored the history that an earlier process stored, which may be for another version */
   constructor(
-    owner: { readonly state: ObjectState },
+    owner: TrafficOwner,
     context: PeerContext,
     view: Pick<View, 'judged' | 'annexes'>,
     stored?: TrafficHistory,
@@ -247,8 +255,12 @@ export class ObjectTraffic {
 
   #countRoutes({ routes: window, fault }: EventOf<'measured'>): void {
     if (window === undefined) return
-    const watch = this.#history.routeWatch
-    const routes = countRoutes(watch?.routes ?? [], window, this.#context.unixTime(), fault)
+    const { host, state } = this.#owner
+    const known = this.#history.routeWatch ?? { routes: [] }
+    const reported = host.halts?.findOwnTraffic(state.object, state.current!.entry)
+    this.#forgotten = reported && (this.#forgotten ?? new ForgottenRoute())
+    const watch = this.#forgotten?.follow(known, reported!, window, this.#demands.slower) ?? known
+    const routes = countRoutes(watch.routes, window, this.#context.unixTime(), fault)
     this.#history = { ...this.#history, routeWatch: { ...watch, routes } }
   }
 
@@ -305,7 +317,8 @@ export class ObjectTraffic {
   #reviewRoutes(now: number): number {
     const known = this.#history.routeWatch
     const last = this.#routeFindings
-    if (last?.failing === undefined && known?.routes.some(({ streak }) => streak !== undefined) !== true) return NEVER
+    const isCurrent = last?.failing === undefined && last?.ended === known?.ended
+    if (isCurrent && known?.routes.some(({ streak }) => streak !== undefined) !== true) return NEVER
     const circumstances = this.#readCircumstances()
     const routeWatch = reviewRoutes(known!, circumstances)
     this.#history = { ...this.#history, routeWatch }
@@ -383,7 +396,7 @@ export class ObjectTraffic {
     const { current } = this.#owner.state
     const routes = current === null ? [] : inheritRoutes(this.#history.routeWatch?.routes ?? [])
     this.#history = { ...emptyHistory(current?.entry ?? ''), ...(routes.length > 0 && { routeWatch: { routes } }) }
-    this.#routeFindings = undefined
+    this.#routeFindings = this.#forgotten = undefined
     this.#rate = new RequestRate()
     this.#calm = undefined
     this.#stored = { served: 0, at: now }

@@ -73,7 +73,7 @@ export function countRoutes(
   return selectKept([...table.values()])
 }
 
-const lacksOwnBaseline = (before: CallCounts): boolean =>
+export const lacksOwnBaseline = (before: CallCounts): boolean =>
   successesIn(before) < LEAST_SUCCESSES && failureRate(before) <= 0.5
 
 /** A redirect to the login says nothing about a route that has served pages. Some routes always redirect, though. */

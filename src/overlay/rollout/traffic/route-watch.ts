@@ -27,6 +27,7 @@ const HEARING_MS = WINDOW_MS + 2_000
 const OUTAGE_MS = 30_000
 /** After failures of nearly all requests, this many successes cannot be chance. */
 const FEW_SUCCESSES = 3
+export const MANY_SUCCESSES = 20
 /** A streak is over once it has had no failure for this long, and enough successes. */
 const CALM_MS = 20_000
 /** A host on the old version lists a route from this many failures on, until this long after the last one. */
@@ -64,7 +65,7 @@ const hasPassed = (ms: number, since: number, at: number): boolean => Math.abs(a
 
 /** A route that failed only at times needs more successes in a row than chance would give it. */
 function hasRecovered(streak: Streak, at: number): boolean {
-  const needed = failureRate(streak) >= 0.9 ? FEW_SUCCESSES : 20
+  const needed = failureRate(streak) >= 0.9 ? FEW_SUCCESSES : MANY_SUCCESSES
   return streak.after >= needed && hasPassed(shortened(CALM_MS), streak.lastAt, at)
 }
 

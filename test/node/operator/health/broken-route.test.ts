@@ -26,6 +26,18 @@ function restart(shop: Shop, ...hosts: string[]): void {
   shop.network.join(...HOSTS)
 }
 
+/** The canary halts the release, and is then restored from a backup that was taken before the first failure. */
+function restored(shop = onTrial(), failing = FAILS): Shop {
+  const { durable } = shop.network.driver('peer-a')
+  const backup = [...durable]
+  assert.deepEqual(causesIn(shop.serve(8, failing, PAGES)), ['route'])
+  durable.clear()
+  for (const [key, value] of backup) durable.set(key, value)
+  restart(shop, 'peer-a')
+  shop.settle()
+  return shop
+}
+
 describe('a route that fails on the canary', function () {
   this.timeout(60_000)
 
@@ -108,6 +120,31 @@ describe('a route that fails on the canary', function () {
     shop.network.restart('peer-a')
     shop.serve(MINUTE, WORKS).network.join(...HOSTS)
     assert.deepEqual(shop.serve(3 * MINUTE, PAGES).versions('Shop'), [2, 2])
+  })
+
+  it('S65: a restored canary ends its halt with 20 successes of that route in a row, and never repeats the report', () => {
+    const shop = restored().serve(MINUTE, PAGES).serve(19, WORKS).serve(1, FAILS, WORKS).serve(19, WORKS)
+    assert.deepEqual(causesIn(shop), ['route'])
+    assert.equal(shop.network.annex('peer-b', 'peer-a')!.traffic!['Shop']!.routeFindings, undefined)
+    assert.deepEqual(causesIn(shop.serve(1, WORKS)), [])
+    assert.deepEqual(shop.serve(3 * MINUTE, PAGES).versions('Shop'), [2, 2])
+  })
+
+  it('S65: redirects end the halt of a restored canary only if the route has always redirected', () => {
+    const account = (status: number): Requests => ({ ...PAGES, 'GET /account': [1, status] })
+    const judge = (before: number) => causesIn(restored(onTrial(account(before)), account(500)).serve(20, account(302)))
+    assert.deepEqual([judge(302), judge(200)], [[], ['route']])
+  })
+
+  it('S65: a restored canary that has reported two routes needs a retry', () => {
+    const both = (count: number, status: number): Requests => ({
+      ...comments(count, status),
+      'POST /likes': [count, status]
+    })
+    const shop = restored(onTrial(both(5, 200)), both(1, 500)).serve(MINUTE, both(5, 200))
+    assert.deepEqual(causesIn(shop), ['route'])
+    retry(shop)
+    assert.deepEqual(causesIn(shop.serve(1, PAGES)), [])
   })
 
   it('S65: the halt outlasts its reporter, until a retry', () => {
