@@ -180,6 +180,17 @@ describe('a route that fails on the canary', function () {
     assert.deepEqual(causesIn(shop.serve(5, FAILS, WORKS)), ['route'])
   })
 
+  it('S22: a broken route of a correction halts a host on the replaced release, unless that host is worse', () => {
+    const correct = (onReplaced: Requests): number[] => {
+      const shop = new Shop(false, comments(5, 200))
+      const when = canary({ where: { role: 'peer-a' }, soak: '2m' })
+      shop.ship('Shop', { constraints: [GUARD], when, replaces: [shop.network.world.entries[1]!] })
+      return shop.serve(4 * MINUTE, FAILS, onReplaced).versions('Shop')
+    }
+    assert.deepEqual(correct(WORKS), [3, 2])
+    assert.deepEqual(correct({ 'GET /': [200, 500] }), [3, 3])
+  })
+
   it('S65: a route halts nothing if it is new, has failed before, or fails on the old version too', () => {
     for (const before of [PAGES, comments(1, 500)])
       assert.deepEqual(causesIn(onTrial(before).serve(8, FAILS, PAGES)), [])

@@ -218,6 +218,18 @@ describe('a group whose exclusions leave no majority (SPEC P13)', () => {
       assert.deepEqual(await warn({ what: 'exclude', group, peer: 'third', roster: 1 }), [])
     })
 
+    it('for a former member whose planned stop has stalled is its exclusion (P9)', () => {
+      const third = Object.assign(addThird(), { holdsPermit: true, conditions: { IntSet: 'stalled' } })
+      const find = () => assess(status, []).fleetProblems.find(({ kind }) => kind === 'former-member')
+      assert.equal(find(), undefined)
+      Object.assign(status.rosters[0]!, { number: 2, members: [own, other] })
+      assert.match(find()!.fix, /: upstart exclude third --group g --roster 2$/)
+      for (const change of [{ holdsPermit: undefined }, { conditions: {} }]) {
+        status.peers[status.peers.length - 1] = { ...third, ...change } as PeerStatus
+        assert.equal(find(), undefined)
+      }
+    })
+
     it('for an excluded member that has come back is a roster that readmits it', () => {
       const third = addThird()
       status.rosters[0]!.excluded = [third.peer]
