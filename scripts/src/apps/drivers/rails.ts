@@ -14,7 +14,13 @@ const controller = (release: string): string => `class ReportsController < Appli
   end
 
   def dump
-    notes = Note.with_attached_file.select { |note| note.file.download == note.title }
+    notes = Note.with_attached_file.select do |note|
+      note.file.download == note.title
+    rescue ActiveStorage::FileNotFoundError
+      # Rails stores the file after the commit, and a backup or a kill may come in between.
+      # Such a note counts as lost if its request was acknowledged.
+      false
+    end
     render plain: notes.map(&:title).join("\\n")
   end
 end
