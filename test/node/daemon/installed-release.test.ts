@@ -2,8 +2,9 @@ import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { mock } from 'node:test'
 import { pathToFileURL } from 'node:url'
-import { ProgramFiles } from '../../../node/daemon/installed-release.ts'
+import { InstalledRelease, ProgramFiles } from '../../../node/daemon/installed-release.ts'
 
 describe('program files', () => {
   let directory: string
@@ -52,5 +53,31 @@ describe('program files', () => {
 
   it('J14: knows which files of this package the objects load', () => {
     assert.ok(new ProgramFiles().size > 30)
+  })
+})
+
+describe('files that are replaced just after a status', () => {
+  let release: InstalledRelease
+  let now: number
+  beforeEach(() => {
+    now = 0
+    mock.method(performance, 'now', () => now)
+    release = new InstalledRelease(true)
+    release.snapshot()
+    assert.deepEqual(release.problems(), [])
+    mock.method(ProgramFiles.prototype, 'changed', () => 'a.js')
+  })
+  afterEach(() => mock.restoreAll())
+
+  it('J14: appear in the status a second later', () => {
+    now = 999
+    assert.deepEqual(release.problems(), [])
+    now = 1000
+    assert.equal(release.problems()[0]?.fix, 'restart the peer')
+  })
+
+  it('J14: are noticed at once when a process has to start, and then by the status too', () => {
+    assert.match(release.replaced()!, /were replaced .*\(a\.js\)/)
+    assert.equal(release.problems()[0]?.fix, 'restart the peer')
   })
 })
