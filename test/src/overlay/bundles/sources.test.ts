@@ -104,7 +104,9 @@ describe('the choice of sources (SPEC O7)', () => {
   })
 
   it('a peer that has its share fetches the shares of the others, one piece at a time', () => {
-    const missing = ALL.complement(askedOutside('a', ALL))
+    const share = askedOutside('a', ALL)
+    const missing = ALL.filter((index) => !share.includes(index))
+    assert.equal(missing.size, 85)
     assert.deepEqual(askedOutside('a', missing), [...missing])
     assert.deepEqual(askedOutside('a', missing, 1), [])
   })
