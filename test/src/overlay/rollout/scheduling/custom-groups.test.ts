@@ -126,6 +126,39 @@ describe('S59 the facts of a scheduling function', () => {
       assert.deepEqual(group.versions, [1, 1, 1])
     })
 
+  for (const [source, settings, restarts] of [
+    ['the view', {}, false],
+    ['the roster', {}, true],
+    ['the disk', { remembersHosts: true }, true]
+  ] as const)
+    for (const order of [
+      { what: 'exclude', group: 'g', peer: 'b', roster: 1 },
+      { what: 'leave', peer: 'b' }
+    ] as const)
+      it(`after the order to ${order.what}, a member that is known from ${source} is left out`, () => {
+        const group = new Group(settings)
+        group.isolate('a')
+        if (restarts) group.network.restart('a')
+        group.a.state(order)
+        group.upgrade(() => WAIT)
+        group.run(30_000)
+        assert.deepEqual(
+          group.asked.at(-1)!.group.map(({ peer }) => peer),
+          ['c']
+        )
+      })
+
+  it('an excluded member that is still connected is no neighbour', () => {
+    const group = new Group()
+    group.a.state({ what: 'exclude', group: 'g', peer: 'b', roster: 1 })
+    group.upgrade(() => WAIT)
+    group.run(30_000)
+    assert.deepEqual(
+      group.asked.at(-1)!.neighbours.map(({ peer }) => peer),
+      ['c']
+    )
+  })
+
   it('a function that reads the load runs every 30 seconds, however often the load changes', () => {
     const group = new Group()
     group.load = 50
