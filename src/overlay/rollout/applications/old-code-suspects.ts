@@ -1,16 +1,20 @@
 /**
  * Decides whether a version that has begun to fail after a later run of `migrateOnce` is broken by the new schema (SPEC L45). That
- * verdict is never taken back, so an outage of the database during a roll-out must not lead to it.
+ * verdict is never taken back, so neither the locks of the run nor an outage of the database must lead to it.
  */
 
 import { manyFail } from '../../../schedule/traffic-comparison.ts'
 import type { View } from '../../gossip/view.ts'
 import type { AnnexFields } from '../../protocol/annex.ts'
 import type { WorkerReport } from '../../protocol/annex-reports.ts'
+import { WINDOW_MS } from '../../protocol/call-sample.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
+import { crashesOf } from '../../protocol/recorded-kill.ts'
 import type { TrafficReport } from '../../protocol/traffic-report.ts'
 import type { RunLedger } from './run-ledger.ts'
 
+/** A window that ends this soon after a run may contain requests that have waited for its locks. */
+const SETTLING_MS = 2 * WINDOW_MS
 /** How long a host of the new code gets to report that it has begun to fail too. */
 const HEARING_MS = 20_000
 /** A process counts as crashing until it has waited for its restart, and has then run for a minute. */
@@ -19,6 +23,18 @@ const CRASHES_OUTLAST_MS = 120_000
 const PROVING_CALLS = 10
 
 type Symptom = 'requests' | 'crashes'
+
+type Context = Pick<PeerContext, 'objects' | 'log'>
+type Ledger = Pick<RunLedger, 'objects' | 'findNewestBegun' | 'hasSucceeded' | 'learnBroken'>
+
+/** The newest run of an object, once it has succeeded. */
+interface Migration {
+  readonly version: number
+  /** It is measured from when this process learned of the success, because the clocks of two hosts may differ. */
+  readonly settledAt: number
+  /** The number of crashes by then. */
+  readonly crashes: number
+}
 
 interface Suspect {
   readonly version: number
@@ -32,18 +48,15 @@ const countServed = (reports: readonly TrafficReport[]): number => reports.reduc
 
 /** A suspect is broken at once, unless newer code has been working. It is excused only if that code then fails too. */
 export class OldCodeSuspects {
-  readonly #context: Pick<PeerContext, 'objects'>
+  readonly #context: Context
   readonly #view: Pick<View, 'all' | 'annexes'>
-  readonly #ledger: Pick<RunLedger, 'learnBroken'>
+  readonly #ledger: Ledger
+  readonly #migrations = new Map<string, Migration>()
   readonly #suspects = new Map<string, Suspect>()
   /** When each object was last excused. */
   readonly #excusedAt = new Map<string, number>()
 
-  constructor(
-    context: Pick<PeerContext, 'objects'>,
-    view: Pick<View, 'all' | 'annexes'>,
-    ledger: Pick<RunLedger, 'learnBroken'>
-  ) {
+  constructor(context: Context, view: Pick<View, 'all' | 'annexes'>, ledger: Ledger) {
     this.#context = context
     this.#view = view
     this.#ledger = ledger
@@ -51,6 +64,7 @@ export class OldCodeSuspects {
 
   /** This is called repeatedly while a version fails, so a version that still fails after an outage is suspected again. */
   add(object: string, version: number, now: number, symptom: Symptom = 'requests'): void {
+    if (!this.#followsMigration(object, now, symptom)) return
     const isAftermath = now < (this.#excusedAt.get(object) ?? Number.NEGATIVE_INFINITY) + CRASHES_OUTLAST_MS
     const isExcused = symptom === 'crashes' && isAftermath
     const earlier = this.#suspects.get(object)
@@ -62,6 +76,7 @@ export class OldCodeSuspects {
 
   /** Returns the time of the next call. */
   judge(now: number): number {
+    for (const object of this.#ledger.objects) this.#followRun(object, now)
     for (const [object, suspect] of this.#suspects) {
       if (this.#isSharedWithNewer(object, suspect)) this.#excuse(object, now)
       else if (now >= suspect.since + HEARING_MS || !this.#mayBeExcused(object, suspect)) {
@@ -70,6 +85,28 @@ export class OldCodeSuspects {
       }
     }
     return Math.min(...[...this.#suspects.values()].map(({ since }) => since + HEARING_MS))
+  }
+
+  #followRun(object: string, now: number): void {
+    const version = this.#ledger.findNewestBegun(object)
+    const entry = this.#context.log.at(version)
+    const known = this.#migrations.get(object)
+    const crashes = this.#countCrashes(object)
+    if (entry === undefined || !this.#ledger.hasSucceeded(entry)) this.#migrations.delete(object)
+    else if (known?.version !== version)
+      this.#migrations.set(object, { version, settledAt: now + SETTLING_MS, crashes })
+    else if (now < known.settledAt || crashes < known.crashes) this.#migrations.set(object, { ...known, crashes })
+  }
+
+  #followsMigration(object: string, now: number, symptom: Symptom): boolean {
+    const migration = this.#migrations.get(object)
+    if (migration === undefined || now < migration.settledAt) return false
+    return symptom === 'requests' || this.#countCrashes(object) > migration.crashes
+  }
+
+  #countCrashes(object: string): number {
+    const record = this.#context.objects.get(object)?.record()
+    return (record && crashesOf(record)) ?? 0
   }
 
   #excuse(object: string, now: number): void {

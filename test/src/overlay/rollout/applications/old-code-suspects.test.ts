@@ -8,15 +8,18 @@ const withCalls = (calls: number, failed = 0) => ({
 
 /** Version 1 keeps failing, while a canary reports on version 2. Returns the second of the verdict, if there is one. */
 function findVerdict(symptom: 'requests' | 'crashes', canaryAt: (second: number) => object): number | undefined {
-  let second = 0
+  let second = -1
   let verdict: number | undefined
-  const context = { objects: new Map([['Shop', { state: { current: { version: 1 } } }]]) }
+  const hosted = { state: { current: { version: 1 } }, record: () => ({ crashes: 2 + second }) }
+  const context = { objects: new Map([['Shop', hosted]]), log: { at: () => ({}) } }
   const view = { all: () => [{ record: { peer: 'canary' } }], annexes: { get: () => ({ annex: canaryAt(second) }) } }
   const learnBroken = (): void => {
     verdict ??= second
   }
-  const suspects = new OldCodeSuspects(context as never, view as never, { learnBroken })
-  for (; second < 600; second++) {
+  const ledger = { objects: ['Shop'], findNewestBegun: () => 2, hasSucceeded: () => true, learnBroken }
+  const suspects = new OldCodeSuspects(context as never, view as never, ledger)
+  suspects.judge(-60_000)
+  for (second = 0; second < 600; second++) {
     suspects.add('Shop', 1, 1000 * second, symptom)
     suspects.judge(1000 * second)
   }
