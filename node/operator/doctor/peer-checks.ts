@@ -4,8 +4,9 @@
  */
 
 import { shortPeer } from '../../../src/format.ts'
-import { formatCommand, upstart } from '../../../src/remedy.ts'
-import { withProblems } from '../problems/earlier-releases.ts'
+import { formatCommand, type RemedyStep, upstart } from '../../../src/remedy.ts'
+import { remedyOf } from '../earlier-releases.ts'
+import { withRemedies } from '../problems/earlier-releases.ts'
 import { signRoster } from '../remedies/peer-remedies.ts'
 import { isOffAsAllowed } from '../status/absent-hosts.ts'
 import { isGone, nameIn, namer } from '../status/peer-status.ts'
@@ -31,13 +32,14 @@ export interface Asked {
 }
 
 export async function peerFindings({ own, neighbours, found = [], release }: Asked): Promise<Finding[]> {
-  const status = withProblems(own.status)
+  const status = withRemedies(own.status)
   const members = unreachedMembers([status, ...neighbours.map((one) => one.status), ...found])
   const { lastBackupAt } = status.peers.find(({ self }) => self) ?? {}
-  // The probe of unreachable members knows more than the status, so it comes before the problems.
+  // A probe takes the place of a problem only if it has found out more than the status, so the remedies are otherwise the same.
+  const advised = listAdvised(status)
   const findings = distinct([
-    checkNeighbours(status),
-    ...reportUnreachedMembers(members),
+    ...checkNeighbours(status, advised),
+    ...reportUnreachedMembers(members.filter(({ peer, isRunning }) => isRunning || !advised.has(peer))),
     ...reportFindings(status),
     ...found.flatMap(reportOwnProblems),
     ...clockFindings(own, neighbours),
@@ -54,21 +56,27 @@ export async function peerFindings({ own, neighbours, found = [], release }: Ask
   return findings.map((one) => ({ ...one, text: named(one.text) }))
 }
 
-function checkNeighbours({ neighbours, peers, joined }: Status): Finding {
+/** Returns the unreachable peers for which the status has a remedy other than running this command. */
+function listAdvised({ concerns = [], fleetProblems = [] }: Status): Set<string> {
+  const isDoctor = ({ command }: RemedyStep): boolean =>
+    command != null && formatCommand(command) === formatCommand(upstart`doctor`)
+  const keys = new Set(concerns.filter((one) => !remedyOf(one)[0]?.steps.some(isDoctor)).flatMap((one) => one.keys))
+  const problems = fleetProblems.filter(({ kind }) => kind === 'unreachable' || kind === 'alone')
+  return new Set(problems.filter(({ key }) => keys.has(key)).flatMap(({ peers }) => peers))
+}
+
+function checkNeighbours({ neighbours, peers, joined }: Status, advised: ReadonlySet<string>): Finding[] {
   const known = peers.filter((one) => !isGone(one) && !one.self).length
   const text = `connected to ${neighbours.length} of ${known} other known peers`
-  if (neighbours.length > 0) return good('neighbours', text)
+  if (neighbours.length > 0) return [good('neighbours', text)]
+  if (advised.size > 0) return []
   if (joined === false)
-    return bad('neighbours', 'it has not joined its fleet yet', 'correct --bootstrap, or start the bootstrap peers')
+    return [bad('neighbours', 'it has not joined its fleet yet', 'correct --bootstrap, or start the bootstrap peers')]
   if (known > 0 && peers.filter(isOffAsAllowed).length === known)
-    return good('neighbours', 'all other known peers are offline, as may-be-off allows')
-  if (known === 0)
-    return poor(
-      'neighbours',
-      'it knows of no other peers',
-      'unless this is the first peer, start it with --bootstrap and the address of another peer'
-    )
-  return bad('neighbours', text, "make sure that its host can reach the other peers' ports")
+    return [good('neighbours', 'all other known peers are offline, as may-be-off allows')]
+  if (known > 0) return [bad('neighbours', text, "make sure that its host can reach the other peers' ports")]
+  const fix = 'unless this is the first peer, start it with --bootstrap and the address of another peer'
+  return [poor('neighbours', 'it knows of no other peers', fix)]
 }
 
 /** A peer reports a group without a roster only once the fleet has a roster, because until then the fleet is still being set up. */
@@ -139,7 +147,7 @@ function describeBundles({ peer, bundles: { usedBytes, quotaBytes } }: Status): 
 
 /** Reports the serious problems that a member has told this command about, although the examined peer cannot reach that member. */
 function reportOwnProblems(member: Status): Finding[] {
-  const { peer, concerns = [] } = withProblems(member)
+  const { peer, concerns = [] } = withRemedies(member)
   return concerns
     .filter((one) => one.grade === 'bad' && one.peers.join() === peer)
     .map((one) => concernFinding({ ...one, text: `${nameIn(member, peer)} itself reports: ${one.text}` }, 'fleet'))

@@ -18,6 +18,8 @@ import { isAwayAsPlanned } from '../status/turns.ts'
 export interface UnreachedMember extends Unreachable {
   /** Findings for members with the same cause can be merged. */
   cause: 'no-address' | 'loopback' | 'shared-address' | 'never-seen' | Unreached['cause']
+  /** Whether the member or a peer that is connected to it has responded. */
+  isRunning: boolean
 }
 
 type Explanation = Pick<UnreachedMember, 'cause' | 'text' | 'remedy'>
@@ -39,7 +41,7 @@ export function unreachedMembers(statuses: readonly Status[]): UnreachedMember[]
     const explained = isReached
       ? explainReached(member, [...known.values()], missedBy, failure)
       : explainDown(member, failure, statuses[0]!, hasEnoughWitnesses(statuses, known.size))
-    return [{ peer, ...explained }]
+    return [{ peer, isRunning: isReached, ...explained }]
   })
   return [...found, ...neverSeen(statuses, known)]
 }
@@ -162,6 +164,7 @@ function neverSeen(statuses: readonly Status[], known: ReadonlyMap<string, PeerS
   return [...new Set(awaited)].map((peer) => ({
     peer,
     cause: 'never-seen',
+    isRunning: false,
     text: 'is on the roster, but has never been seen',
     remedy: [...advise('repair', 'start it'), removePeer(statuses[0]!, peer, 'if it will not return')]
   }))

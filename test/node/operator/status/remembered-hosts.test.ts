@@ -1,5 +1,6 @@
 /** How the status judges hosts that the queried peer knows only from its disk (SPEC O31). */
 import assert from 'node:assert/strict'
+import { peerFindings } from '../../../../node/operator/doctor/peer-checks.ts'
 import { findFleetObstacle } from '../../../../node/operator/health/patch-gate.ts'
 import { assess } from '../../../../node/operator/problems/assessment.ts'
 import type { Status } from '../../../../node/operator/status/status.ts'
@@ -18,6 +19,13 @@ describe('remembered hosts in the status', () => {
   it('O31: they raise no alarm in the first seconds, and the first host of the morning is then told to start them', () => {
     assert.equal(findUnreachable(afterRestart(1000)), undefined)
     assert.match(findUnreachable(afterRestart(60_000))!.fix, /^start the peers.*--bootstrap/)
+  })
+
+  it('C50: doctor gives the remedy of the status, and no other one for the same hosts', async () => {
+    const status = { ...afterRestart(60_000), addresses: [], neighbours: [], joined: true }
+    const findings = await peerFindings({ own: { status, aheadMs: 0 }, neighbours: [], release: status.release })
+    const fixes = findings.filter(({ grade }) => grade === 'bad').map(({ mend }) => mend)
+    assert.deepEqual(fixes, [findUnreachable(status)!.fix])
   })
 
   it('O31: a host that the roster has left out no longer stops the patch timers', () => {
