@@ -10,8 +10,9 @@ import { exactDuration, formatTime } from '../../../src/schedule/duration.ts'
 import type { Candidate } from '../../../src/schedule/peer-sample.ts'
 import { MILLION } from '../../../src/schedule/schedule.ts'
 import { type Cohort, formatStep, type ScheduleStep, stepsOf } from '../../../src/schedule/schedule-steps.ts'
+import type { RunStatus } from '../applications/run-status.ts'
 import { isOffAsAllowed } from '../status/absent-hosts.ts'
-import { hostsService, isGone, isSwitching, type ObjectWait, waitOf } from '../status/peer-status.ts'
+import { hostsService, isGone, isSwitching, nameIn, type ObjectWait, waitOf } from '../status/peer-status.ts'
 import type { RolloutStep, RolloutSteps, Status } from '../status/status.ts'
 
 /** What the peers report about the upgrade of one object. */
@@ -72,8 +73,36 @@ export function rolloutSteps(
     // A guard halts the roll-out as soon as its evidence is known, even if the peers are still waiting for something else.
     const halted = (step: RolloutStep): RolloutStep =>
       halt !== undefined && step.state === 'now' ? { ...step, state: 'halted', reason: halt.text, dueAt: null } : step
-    return [{ object, className, version, steps: steps.map(halted) }]
+    return [{ object, className, version, steps: withRun(steps.map(halted), status, logged?.migrateOnce) }]
   })
+}
+
+/** A run of `migrateOnce` follows the conditions that apply to all hosts, and precedes the upgrade of the first host. */
+function withRun(steps: RolloutStep[], status: Pick<Status, 'peers'>, run: RunStatus | undefined): RolloutStep[] {
+  if (run === undefined) return steps
+  const first = steps.findIndex(({ peers }) => peers !== null)
+  const before = first < 0 ? steps : steps.slice(0, first)
+  const after = steps.slice(before.length)
+  const title = `run "migrateOnce" on ${nameIn(status, run.peer)}`
+  const own = { text: title, title, constraints: [], peers: null, reason: run.reason ?? '', dueAt: null }
+  if (run.state === 'succeeded') return [...before, { ...own, state: 'done' }, ...after]
+  const isDue = run.state !== 'pending' || before.every(({ state }) => state === 'done')
+  if (!isDue) return [...before, { ...own, state: 'next' }, ...after]
+  const current = steps.find(({ state }) => state === 'now' || state === 'halted')
+  // Until the run begins, it waits for whatever its host waits for, such as a pause or the preceding release.
+  const { state = 'now', reason = '', dueAt = null } = run.state === 'pending' ? (current ?? {}) : {}
+  const hasEnded = run.state !== 'pending' && run.state !== 'running'
+  const inState = (wanted: RolloutStep['state']) => (step: RolloutStep) => ({
+    ...step,
+    state: wanted,
+    reason: '',
+    dueAt: null
+  })
+  return [
+    ...before.map(inState('done')),
+    hasEnded ? { ...own, state: 'halted' } : { ...own, state, reason, dueAt },
+    ...after.map(inState('next'))
+  ]
 }
 
 function collectReports({ peers }: Pick<Status, 'peers'>, object: string, version: number): Reports {

@@ -34,6 +34,8 @@ interface Seen {
   aborted?: boolean
   hastened?: boolean
   halts?: object[]
+  /** The state of the run of `migrateOnce`. */
+  migration?: string
   /** Selects the peers that match a cohort. By default, all of `states` match. */
   select?(judged: Candidate[], filter: Filter): Candidate[]
 }
@@ -63,9 +65,15 @@ function shown(schedule: Schedule, seen: Seen): string[] {
     return { peer: `p${at}`, objects: { Cart: at < run ? { version: 2, target: 0, phase: 'idle' } : waiting } }
   })
   const tally = { objects: [{ object: 'Cart', className: 'Cart', peers: SIX, versions: [{ version: 2, run }] }] }
+  const migrateOnce = seen.migration && { peer: 'p0', state: seen.migration }
   const [rollout] = rolloutSteps(
     core as never,
-    { tally, halts, peers: records, log: [{ version: 2, aborted, ordered: hastened ? ['hasten'] : [] }] } as never
+    {
+      tally,
+      halts,
+      peers: records,
+      log: [{ version: 2, aborted, migrateOnce, ordered: hastened ? ['hasten'] : [] }]
+    } as never
   )
   return (rollout?.steps ?? []).map(({ state, peers, text, reason, dueAt }) =>
     [state, ...(peers === null ? [] : [`${peers.run}/${peers.known}`]), text, dueAt ?? reason].join(' ').trim()
@@ -218,5 +226,23 @@ describe('the steps of a schedule', () => {
   it('are listed only for an upgrade in progress', () => {
     assert.deepEqual(shown(canaries, { run: SIX }), [])
     assert.deepEqual(shown(canaries, { run: 1, aborted: true }), [])
+  })
+})
+
+describe('the run of migrateOnce among the steps', () => {
+  const stepsWhile = (state: string, waits: Seen['waits']): string[] =>
+    shown(
+      { when: sequence(manual(), canary({ count: 1, soak: '1m' })), constraints: [] },
+      { states: ['waits'], waits, migration: state }
+    )
+
+  it('C51: it follows the approval, and the canary waits for it', () => {
+    const summarize = (steps: string[]): string[] => steps.slice(0, 3).map((one) => one.split(/\W/)[0]!)
+    const running = stepsWhile('running', [['migrateOnce', 'waits']])
+    assert.match(running[1]!, /migrateOnce/)
+    assert.deepEqual(summarize(running), ['done', 'now', 'next'])
+    assert.deepEqual(summarize(stepsWhile('pending', [['manual', 'waits']])).slice(1), ['next', 'next'])
+    assert.deepEqual(summarize(stepsWhile('failed', [['migrateOnce', 'waits']])), ['done', 'halted', 'next'])
+    assert.deepEqual(summarize(stepsWhile('succeeded', [['canary', 'waits']])), ['done', 'done', 'now'])
   })
 })
