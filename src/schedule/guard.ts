@@ -1,5 +1,5 @@
 /**
- * Decides whether a guard halts a version, and whether the evidence blames that version (SPEC S22). Peers that
+ * Decides whether a guard halts a version, and for which cause (SPEC S22). Peers that
  * have not started the upgrade act on this verdict, and the status shows the same verdict.
  *
  * Errors count as worse if the failure rate exceeds the baseline by both the guard's factor and its margin, and by more than
@@ -115,9 +115,6 @@ export interface Halt {
 
 type Guard = Extract<Constraint, { kind: 'guard' }>
 type Example = Pick<Culprit, 'peer' | 'reason'>
-
-const BLAMING: ReadonlySet<HaltCause> = new Set(['rolled-back', 'unhealthy', 'errors', 'latency'])
-export const blamesVersion = (cause: HaltCause): boolean => BLAMING.has(cause)
 
 /** A problem counts as shared if it affects this fraction of the peers on the old version. One bad host among many is not enough. */
 const SHARED_BY = 0.25

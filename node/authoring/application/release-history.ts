@@ -175,8 +175,10 @@ export class ReleaseHistory {
 
   /** Whether an abort, a fork or an earlier fault keeps peers from the newest version, so that deploying it again has an effect. */
   get isBarred(): boolean {
-    const { status } = this.fleet
+    const { status, firstFaulty = 0 } = this.fleet
     const newest = findLogged(status, this.newest?.version ?? 0)
+    // The operator has chosen to correct a good release for which the newest one waits.
+    if (findLogged(status, firstFaulty)?.standing === 'good' && firstFaulty !== newest?.version) return true
     if (newest !== undefined && findAwaitedFaulty(status, newest) !== undefined) return true
     return status.fork.length > 0 || findUncorrectedAbort(status, this.object) !== undefined
   }

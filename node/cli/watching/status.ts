@@ -296,6 +296,7 @@ export const waitCommand = defineCommand<WaitOptions & { peers?: number; acceptA
     remedy: 'what to do next, as [options with commands](../tasks/incidents.md#remedies-in-scripts)',
     canaries: 'what the canaries have served: `object`, `peers`, `served`, `required`, `text`',
     halt: 'why a guard has halted the version (`cause`, `blamesVersion`, `text`, `peers`), or null',
+    suspect: 'the likely cause of its failures: `version`, `host`, `shared`, `migration` or `none`',
     forecast:
       '`state` (`done`, `moving`, `waiting`, `needs-operator`, `replaced` or `removed`), `until`, `text` and `cause`',
     otherConcerns: 'problems of the fleet that do not concern this version'

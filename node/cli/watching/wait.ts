@@ -12,16 +12,15 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { isConclusive } from '../../../src/schedule/traffic-comparison.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { countdown } from '../../host-protocol/deadlines.ts'
+import { suspectOf } from '../../operator/health/fleet-health.ts'
 import { formatForecast } from '../../operator/health/headline.ts'
-import { isHaltShared } from '../../operator/health/shared-outage.ts'
 import { unobservedIn } from '../../operator/health/unobserved.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { forecast } from '../../operator/rollout/forecast.ts'
 import { findNewestInUse } from '../../operator/rollout/upgrade-end.ts'
 import { areOffAsAllowed } from '../../operator/status/absent-hosts.ts'
 import { findLogged } from '../../operator/status/logged-versions.ts'
-import { isOnlyIncomplete } from '../../operator/status/rehearsal-status.ts'
-import type { Concern, Forecast, Status } from '../../operator/status/status.ts'
+import type { Concern, Forecast, Status, Suspect } from '../../operator/status/status.ts'
 import type { CanaryStatus, HaltStatus } from '../../operator/status/traffic-status.ts'
 import { wrapped } from '../../os/text-layout.ts'
 import { type Answer, EXIT_CODES, printMessage, type Terminal } from '../command-output.ts'
@@ -61,6 +60,7 @@ export type WaitResult = Pick<Forecast, 'version' | 'hash' | 'done' | 'of'> & {
   canaries: CanaryStatus[]
   /** Why a guard has halted the version, or null if it is not halted. */
   halt: HaltStatus | null
+  suspect: Suspect
   /** The problems of the fleet that the forecast does not describe. */
   otherConcerns: Concern[]
   forecast: Forecast
@@ -123,12 +123,8 @@ export function readOutcome(told: Status, name: string, review?: Review, isLast 
   const { version, hash, done, of, cause, remedy, keys, mayRecover } = found
   const outcome = found.outcome ?? undefined
   const canaries = (status.canaries ?? []).filter((one) => one.version === version)
-  const guard = status.halts?.find((one) => one.version === version) ?? null
-  // Guards count an incomplete rehearsal as a failed attempt, but it is no reason to roll the version back.
-  const isUntested = guard?.cause === 'rolled-back' && outcome === 'waits for you' && isOnlyIncomplete(status, version!)
-  // Workers that crash during an outage of the database halt a release too.
-  const isOutage = guard?.cause === 'unhealthy' && isHaltShared(status.peers, guard.object)
-  const halt = isUntested || isOutage ? { ...guard, blamesVersion: false } : guard
+  const halt = status.halts?.find((one) => one.version === version) ?? null
+  const suspect = suspectOf(status, version ?? 0)
   const hasRestarted = status.peers
     .flatMap(({ health = {} }) => Object.values(health))
     .some((one) => one.version === version && (one.restarts ?? 0) > 0 && one.recovered !== true)
@@ -136,10 +132,10 @@ export function readOutcome(told: Status, name: string, review?: Review, isLast 
   const notes = [...(outcome === 'done' ? unobservedIn(status) : []), ...canaries].map((one) => one.text)
   const verdict = cause === null ? found.text : `${found.text}: ${cause}`
   const text = [verdict, ...usualOptions(remedy).map(formatOption), ...notes].join('; ')
-  const result = { version, hash, done, of, remedy, canaries, halt, otherConcerns, forecast: found }
+  const result = { version, hash, done, of, remedy, canaries, halt, suspect, otherConcerns, forecast: found }
   const awaitsPeer = mayRecover && status.peers.some(({ peer, missed }) => missed && found.peers.includes(peer))
   // A version that fails everywhere is first noticed on one route.
-  const isUndecided = guard === null || guard.cause === 'route'
+  const isUndecided = halt === null || halt.cause === 'route'
   const awaitsGuard = outcome === 'waits for you' && isUndecided && hasFewFailures(status, canaries)
   return { ...result, outcome, text, notes, hasRestarted, mayRecover, awaitsPeer, awaitsGuard }
 }

@@ -1,7 +1,7 @@
 /**
  * Assesses the health of each version of each object across all known peers, using their records and annexes. The
  * assessment continues after an upgrade has been committed. Each object gets at most one symptom per peer, the most severe one in
- * `SYMPTOMS`. `estimateOrigin` then decides whether the fault more likely lies with a host or with the version.
+ * `SYMPTOMS`.
  */
 
 import type { ObjectHealth } from '../../../src/overlay/protocol/annex.ts'
@@ -20,7 +20,7 @@ import {
 } from '../../../src/schedule/traffic-comparison.ts'
 import type { ObjectTally } from '../rollout/rollout-timeline.ts'
 import { findFailure, findFrontPageFault, isDown, isGone, listWorkers } from '../status/peer-status.ts'
-import type { Case, LineageHealth, Origin, PeerStatus, Symptom, VersionHealth } from '../status/status.ts'
+import type { Case, LineageHealth, PeerStatus, Status, Suspect, Symptom, VersionHealth } from '../status/status.ts'
 
 /** The symptoms that an object can have on one peer, most severe first. */
 const SYMPTOMS: readonly Symptom[] = ['down', 'crashing', 'worse', 'worker', 'restarting', 'failing', 'slow']
@@ -28,9 +28,6 @@ const SYMPTOMS: readonly Symptom[] = ['down', 'crashing', 'worse', 'worker', 're
 const MAX_CASES = 8
 /** An object is unhealthy if it restarts this many times in a day. One or two restarts could have any cause. */
 const MANY_RESTARTS = 3
-
-/** Once a peer has served this many calls, it has shown that its version can handle calls. */
-const ENOUGH_CALLS = 100
 
 /** Returns the most severe symptom of an object on one peer, or undefined if the object is healthy. */
 export function findCase(
@@ -121,6 +118,12 @@ export const healthOfVersion = (
 ): VersionHealth | undefined =>
   health.find((one) => one.object === object)?.versions.find((one) => one.version === version)
 
+/** Returns the suspect of a version. If the version has several classes, one that is the suspect decides. */
+export function suspectOf({ health = [] }: Pick<Status, 'health'>, version: number): Suspect {
+  const suspects = health.flatMap(({ versions }) => versions.find((one) => one.version === version)?.suspect ?? [])
+  return suspects.includes('version') ? 'version' : (suspects[0] ?? 'none')
+}
+
 /** Returns the health from an annex only if it is about the running version. The annex may still describe an earlier version. */
 const healthAt = (known: ObjectHealth | undefined, version: number): ObjectHealth | undefined =>
   known?.version === version ? known : undefined
@@ -158,19 +161,10 @@ function versionHealth(
   )
   const failed = peers.filter(({ objects }) => findFailure(objects[object], version) !== undefined)
   const counted = running.flatMap(({ objects }) => objects[object]!.calls ?? [])
-  const healthy = running.filter(({ peer }) => !cases.some((one) => one.peer === peer))
-  const affected: Affected[] = [
-    ...cases.map(({ peer, symptom }) => ({
-      peer: running.find((one) => one.peer === peer)!,
-      isAtStart: symptom === 'down'
-    })),
-    ...failed.map((peer) => ({ peer, isAtStart: true }))
-  ].filter(({ peer }) => !isExplained(peer.peer))
   return {
     version,
     run: running.length,
     unreachable: installed.length - running.length,
-    ...(cases.length + failed.length === 0 ? {} : { origin: estimateOrigin(affected, healthy, object) }),
     well: running.length - cases.length,
     failed: failed.length,
     restarts: running.reduce((sum, { health }) => sum + (healthAt(health?.[object], version)?.restarts ?? 0), 0),
@@ -209,29 +203,6 @@ export function listCases(peers: readonly PeerStatus[], object: string, version:
     return [{ one, rank, share }]
   })
   return found.sort((a, b) => a.rank - b.rank || b.share - a.share).map(({ one }) => one)
-}
-
-/**
- * Estimates where a fault lies. A healthy peer is evidence that the version works only if it has successfully done
- * what the unhealthy peer fails to do. Every healthy peer has started the version, but an idle peer proves nothing about how
- * the version handles calls.
- */
-function estimateOrigin(affected: readonly Affected[], healthy: readonly PeerStatus[], object: string): Origin {
-  const [first, second] = affected
-  if (first === undefined) return 'host'
-  if (second === undefined && healthy.length > 0) {
-    const isBusy = ({ traffic }: PeerStatus): boolean => (traffic?.[object]?.served ?? 0) >= ENOUGH_CALLS
-    return first.isAtStart || healthy.some(isBusy) ? 'host' : 'unclear'
-  }
-  const workedBefore = ({ peer }: Affected): boolean => (peer.traffic?.[object]?.usual?.calls ?? 0) >= ENOUGH_CALLS
-  return affected.every(workedBefore) ? 'changed' : 'version'
-}
-
-/** A peer on which a version is unhealthy or was rolled back. The peer's host reports no problem that would explain the failure. */
-interface Affected {
-  peer: PeerStatus
-  /** Whether the version fails to start there. */
-  isAtStart: boolean
 }
 
 const meanOf = (shares: readonly number[]): number =>

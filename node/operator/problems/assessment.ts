@@ -4,7 +4,7 @@
  */
 
 import { formatRemedy } from '../../../src/remedy.ts'
-import { healthOf } from '../health/fleet-health.ts'
+import { assessHealth } from '../health/incidents.ts'
 import { isOffAsAllowed } from '../status/absent-hosts.ts'
 import { isEchoOfOutage, isGone, listUnreachable } from '../status/peer-status.ts'
 import type { ConcernKind, PeerStatus, Status } from '../status/status.ts'
@@ -28,7 +28,7 @@ const ORDER: readonly ConcernKind[] = [
   ...(['setting', 'alarm', 'host', 'held', 'aborted', 'approval', 'adoption', 'pause'] as const)
 ]
 
-export type Assessment = Required<Pick<Status, 'health' | 'fleetProblems' | 'concerns'>>
+export type Assessment = Required<Pick<Status, 'health' | 'halts' | 'fleetProblems' | 'concerns'>>
 
 /**
  * @param own the problems that the queried peer's own sources report. They are more recent and more detailed than its annex.
@@ -49,8 +49,8 @@ export function assess(observed: Status, own: readonly Problem[], onsets = new O
     const cause = causes.find(({ subject }) => subject.peer === peer && (subject.object ?? object) === object)
     return cause && remedyForReport(cause, observed)
   }
-  const health = healthOf(observed.peers, observed.tally.objects, (...place) => findHostFix(...place) !== undefined)
-  const surroundings = { status: { ...observed, health }, findHostFix }
+  const judged = assessHealth(observed, (...place) => findHostFix(...place) !== undefined, onsets.current)
+  const surroundings = { status: { ...observed, ...judged }, findHostFix }
   const derived = Object.entries(PROBLEM_KINDS).flatMap(([kind, row]) =>
     isDerived(row) ? row.find(surroundings).map((one) => ({ ...one, kind })) : []
   )
@@ -60,11 +60,14 @@ export function assess(observed: Status, own: readonly Problem[], onsets = new O
     .date([...derived.filter((one) => !isPlanned(one, observed)), ...ofHosts], observed.at)
     // A problem of a host is as severe as the failures that it causes.
     .map((one): Problem => (listExplainedFailures(one, observed).length > 0 ? { ...one, severity: 'bad' } : one))
-  return { health, ...describeAll(problems, surroundings) }
+  return { ...judged, ...describeAll(problems, surroundings) }
 }
 
 /** Sorts problems, worst first, and adds their words. */
-export function describeAll(problems: readonly Problem[], surroundings: Surroundings): Omit<Assessment, 'health'> {
+export function describeAll(
+  problems: readonly Problem[],
+  surroundings: Surroundings
+): Omit<Assessment, 'health' | 'halts'> {
   const rank = (one: Problem): number =>
     SEVERITIES.indexOf(one.severity) * ORDER.length + ORDER.indexOf(concernKindOf(one, surroundings))
   const ranks = new Map(problems.map((one) => [one, rank(one)]))

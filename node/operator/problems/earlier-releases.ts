@@ -8,7 +8,7 @@ import { forecastFields } from '../rollout/forecast.ts'
 import type { Concern, Status } from '../status/status.ts'
 import { assess } from './assessment.ts'
 import { findMissingListeners } from './missing-listeners.ts'
-import type { DescribedProblem, Problem } from './problem.ts'
+import { type DescribedProblem, Onsets, type Problem } from './problem.ts'
 import { fromFaults } from './published-faults.ts'
 import { fromSetting } from './setting-problems.ts'
 
@@ -33,9 +33,20 @@ function ownProblemsIn({ peer, peers, problems, ticket, objects, at }: Status): 
   return [...[...others, ...findMissingListeners(objects)].map((one) => ({ since: at, ...one })), ...settings]
 }
 
+/** Peers up to 0.8.0 name no suspect, and set `origin` and `blamesVersion` by other rules. */
+function withSuspects(status: Status): Status {
+  const versions = status.health?.flatMap((one) => one.versions) ?? []
+  if (versions.some(({ suspect }) => suspect !== undefined)) return status
+  if (versions.every(({ origin }) => origin === undefined) && !status.halts?.length) return status
+  const onsets = new Onsets()
+  onsets.date(status.fleetProblems!, status.at)
+  const { health, halts } = assess(status, ownProblemsIn(status), onsets)
+  return { ...status, health, halts }
+}
+
 /** Returns a status that lists its problems. If the peer has not assessed them, this release does so from what the peer reports. */
 export function withProblems(status: Status): Status {
-  if (status.fleetProblems !== undefined) return status
+  if (status.fleetProblems !== undefined) return withSuspects(status)
   const { peer, ticket, at } = status
   const isExpiring = ticket?.isGood === true && Date.parse(ticket.expires) - Date.parse(at) < TICKET_WARNING_MS
   const { expiring = isExpiring ? [{ peer, as: 'member' as const, expires: ticket.expires }] : [] } = status
@@ -55,7 +66,9 @@ export function withRemedies(told: Status): Status {
       return { ...one, ...withFix(one.remedy ?? remedyOf(same ?? one)) }
     })
   const fleetProblems = complete(status.fleetProblems!, derived.fleetProblems, ({ key }) => key)
-  const concerns = complete(told.concerns ?? derived.concerns, derived.concerns, ({ keys }) => keys?.join())
+  const concerns = complete(told.concerns ?? status.concerns ?? derived.concerns, derived.concerns, ({ keys }) =>
+    keys?.join()
+  )
   const assessed = { ...status, fleetProblems, concerns }
   const completed = { ...assessed, ...forecastFields(assessed) }
   return { ...completed, headline: headlineOf(completed) }

@@ -13,10 +13,15 @@ import {
   listRunning
 } from '../applications/migration-runs.ts'
 import type { RunStatus } from '../applications/run-status.ts'
-import { findCase } from '../health/fleet-health.ts'
-import { mayBeOutage } from '../health/shared-outage.ts'
+import { findCase, healthOfVersion, suspectOf } from '../health/fleet-health.ts'
 import { hostOf, seeOutput } from '../remedies/peer-remedies.ts'
-import { goOnAtOnce, IF_OLD_CODE_WORKS, replaceVersion, signAsCorrection } from '../remedies/version-remedies.ts'
+import {
+  correctObstructing,
+  goOnAtOnce,
+  IF_OLD_CODE_WORKS,
+  replaceVersion,
+  signAsCorrection
+} from '../remedies/version-remedies.ts'
 import { endOf, listOpen } from '../rollout/upgrade-end.ts'
 import { findAwaitedFaulty, standingOf } from '../status/logged-standing.ts'
 import { findLogged } from '../status/logged-versions.ts'
@@ -30,6 +35,13 @@ const LONG_RUN_MS = 60_000
 const migrateAgain = (when: string | null, version: number): RemedyOption =>
   option('retry', when, step('run it again', upstart`migrate-again ${version}`))
 
+export const stopMigration = (status: Known, object: string, version: number, when: string): RemedyOption =>
+  option(
+    'force',
+    when,
+    step(`end it, which ${describeStop(status, object, version)}`, upstart`stop-migration ${version}`)
+  )
+
 function isWorthReporting(status: Known, { id, version, since }: RunStatus): boolean {
   const upgrade = status.log.find((one) => one.version === version)
   const isUnwanted = upgrade === undefined || endOf(status, upgrade) !== undefined
@@ -41,7 +53,8 @@ function isWorthReporting(status: Known, { id, version, since }: RunStatus): boo
 /** The old code goes away when the roll-out ends, so the remedy is to end it soon, provided that the new version is sound. */
 function remedyForOldCode(status: Known, version: number): Remedy {
   const upgrade = listOpen(status).find((one) => one.version === version)
-  if (upgrade === undefined || standingOf(status, version) === 'faulty')
+  const isUnsound = standingOf(status, version) === 'faulty' || suspectOf(status, version) === 'version'
+  if (upgrade === undefined || isUnsound)
     return [replaceVersion(status, version, 'to get code that works on the new schema')]
   if (upgrade.ordered?.includes('hasten') === true)
     return [option('wait', null, step('wait for the hastened roll-out', upstart`wait ${version}`))]
@@ -235,7 +248,8 @@ export const MIGRATION_KINDS = {
       option('wait', null, step(`see what holds version ${preceding} back`, upstart`wait ${preceding}`)),
       isFaulty === true
         ? signAsCorrection(status, findLogged(status, version!)!, IF_OLD_CODE_WORKS)
-        : goOnAtOnce(IF_OLD_CODE_WORKS, version!)
+        : goOnAtOnce(IF_OLD_CODE_WORKS, version!),
+      ...correctObstructing(status, findLogged(status, version!)!, `if version ${preceding} is at fault`)
     ],
     example: { subject: { object: 'Cart', version: 3 }, severity: 'asks', facts: { preceding: 2 }, peers: ['PEER'] }
   }),
@@ -297,11 +311,7 @@ export const MIGRATION_KINDS = {
       `"migrateOnce" of ${object} ${version} is still running on ${nameIn(status, peer!)}, and no other run begins until it has ended`,
     remedy: ({ subject: { object, version, peer } }, { status }) => [
       seeOutput(status, object!, peer),
-      option(
-        'force',
-        'if it hangs',
-        step(`end it, which ${describeStop(status, object!, version!)}`, upstart`stop-migration ${version!}`)
-      )
+      stopMigration(status, object!, version!, 'if it hangs')
     ],
     example: { subject: { peer: 'PEER', object: 'Cart', version: 2 }, severity: 'poor', facts: {} }
   }),
@@ -318,7 +328,7 @@ export const MIGRATION_KINDS = {
             const detail = describeOldCodeFault(status, host, object)
             const migrated = detail && findMigrated(status, object, oldVersion)?.version
             if (detail === undefined || !migrated) return []
-            if (mayBeOutage(status, object, oldVersion)) return []
+            if (healthOfVersion(status.health, object, oldVersion)?.ground !== 'new schema') return []
             const subject = { peer: host.peer, object, version: Math.max(migrated, target) }
             const facts = {
               oldVersion,

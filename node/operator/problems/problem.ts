@@ -84,7 +84,12 @@ export const affectedPeers = ({ subject, peers = [] }: Pick<Problem, 'subject' |
 
 /** Remembers when each current problem was first seen. A problem that ends is forgotten, so its return counts as a new problem. */
 export class Onsets {
-  #known = new Map<string, string>()
+  #known = new Map<string, Problem>()
+
+  /** The problems that were dated last. */
+  get current(): Problem[] {
+    return [...this.#known.values()]
+  }
 
   /**
    * Dates the problems that have no time yet, and keeps the last of several problems with one key.
@@ -95,9 +100,9 @@ export class Onsets {
     const dated = new Map<string, Problem>()
     for (const one of found) {
       const key = keyOf(one)
-      dated.set(key, { ...one, since: one.since ?? this.#known.get(key) ?? now })
+      dated.set(key, { ...one, since: one.since ?? this.#known.get(key)?.since ?? now })
     }
-    this.#known = new Map([...dated].map(([key, { since }]) => [key, since]))
-    return [...dated.values()]
+    this.#known = dated
+    return this.current
   }
 }

@@ -11,13 +11,14 @@ import { belongsToApplication, readKind } from '../applications/logged-kind.ts'
 import { isOldCodeCrashing } from '../applications/migration-runs.ts'
 import { readTimeoutSetting } from '../earlier-releases.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../health/fleet-health.ts'
-import { findSharedOutage, mayBeOutage } from '../health/shared-outage.ts'
+import { findRunAfter } from '../health/incidents.ts'
 import { suspectPatch } from '../remedies/patch-remedies.ts'
 import { hostOf, placeOn, removePeer, searchHost, seeOutput } from '../remedies/peer-remedies.ts'
 import { IF_FAULTY, remedyForKill } from '../remedies/remedies.ts'
 import { suspectSecrets } from '../remedies/secrets-remedies.ts'
 import { findMembers } from '../remedies/server-rollback.ts'
 import {
+  correctObstructing,
   findNewestOf,
   isCorrectedByDeploy,
   leaveVersion,
@@ -37,10 +38,11 @@ import {
   namesIn
 } from '../status/peer-status.ts'
 import { isHaltedByRehearsal } from '../status/rehearsal-status.ts'
-import type { Case, PeerStatus, Symptom, VersionHealth } from '../status/status.ts'
+import type { Case, Ground, PeerStatus, Symptom } from '../status/status.ts'
 import type { HaltStatus } from '../status/traffic-status.ts'
 import { isAwayAsPlanned } from '../status/turns.ts'
 import { derivedKind, type Known } from './kind-definition.ts'
+import { stopMigration } from './migration-kinds.ts'
 import type { Problem, Subject } from './problem.ts'
 import { returnToBackup } from './state-kinds.ts'
 
@@ -50,11 +52,17 @@ const MILD: ReadonlySet<Symptom> = new Set(['failing', 'slow'])
 const OF_CALLS: ReadonlySet<Symptom> = new Set(['worse', 'failing', 'slow'])
 const OF_STARTS: ReadonlySet<Symptom> = new Set(['down', 'crashing'])
 
+/** The findings of a guard that the symptoms of its hosts do not convey. */
+const ONLY_GUARD_KNOWS: ReadonlySet<Ground | undefined> = new Set(['several versions', 'no baseline'])
+
 type OfVersion = Required<Pick<Subject, 'object' | 'version'>>
 
 /** Every kind in this file has an object and a version in its subject. */
 const versionIn = ({ subject }: Pick<Problem, 'subject'>): OfVersion => subject as OfVersion
 const byVersion = (problem: Pick<Problem, 'subject'>): string => `${problem.subject.object} ${problem.subject.version}`
+
+const groundOf = ({ health }: Known, { object, version }: OfVersion): Ground | undefined =>
+  healthOfVersion(health, object, version)?.ground
 
 function withTimeoutAdvice(
   remedy: Remedy,
@@ -116,9 +124,8 @@ function withRestore(remedy: Remedy, fault: Fault, status: Known): Remedy {
 
 /** Such failures are a problem of their own, whose fix is to go forward. */
 function failsOnNewSchema(status: Known, object: string, { peer, symptom }: Pick<Case, 'peer' | 'symptom'>): boolean {
-  if (status.migrationRuns?.broken[object] === undefined) return false
   const host = status.peers.find((one) => one.peer === peer)!
-  if (mayBeOutage(status, object, host.objects[object]!.version)) return false
+  if (groundOf(status, { object, version: host.objects[object]!.version }) !== 'new schema') return false
   return (
     isOldCodeCrashing(status, host, object) || (OF_CALLS.has(symptom) && host.oldCodeFailures?.[object] !== undefined)
   )
@@ -151,8 +158,7 @@ const listAbsent = (status: Known, peers: readonly string[]): string[] =>
 function isExplained(status: Known, halt: HaltStatus, cases: number, failed: number): boolean {
   if (halt.cause === 'route') return false
   if (halt.unconfirmed !== undefined && cases + failed === 0) return false
-  if (cases > 0 && isAboutCalls(halt))
-    return halt.blamesVersion || findSharedOutage(status.peers, halt.object) !== undefined
+  if (cases > 0 && isAboutCalls(halt)) return !ONLY_GUARD_KNOWS.has(groundOf(status, halt))
   if (isAboutCalls(halt)) return false
   if (halt.cause === 'rolled-back') return failed > 0 || status.tally.by !== 'records'
   const isRestored = ({ objects }: PeerStatus): boolean => (objects[halt.object]?.version ?? 0) < halt.version
@@ -160,6 +166,14 @@ function isExplained(status: Known, halt: HaltStatus, cases: number, failed: num
   const isOfApplication = belongsToApplication(status.log, halt.version)
   if (cases > 0 || !isOfApplication) return true
   return !status.peers.some((one) => halt.peers.includes(one.peer) && isLost(one))
+}
+
+function describeFault(status: Known, subject: OfVersion, where: string): string {
+  const ground = groundOf(status, subject)
+  if (ground === 'outage') return `worked, but has begun to fail on ${where}`
+  if (ground !== 'running migration') return `has a fault on ${where}`
+  const { version, peer } = findRunAfter(status, subject.object, subject.version)!
+  return `has begun to fail on ${where}, while "migrateOnce" of version ${version} is running on ${nameIn(status, peer)}`
 }
 
 const SYMPTOMS: Readonly<Record<Symptom, string>> = {
@@ -202,8 +216,7 @@ export const VERSION_KINDS = {
       const everywhere = run === 1 ? 'the only peer that runs it' : `all ${run} peers that run it`
       const where = well === 0 ? everywhere : `${run - well} of the ${run} peers that run it`
       const halted = haltOf(status, versionIn(problem)) === undefined ? '' : ', and its roll-out is halted'
-      const hasChanged = findSharedOutage(status.peers, problem.subject.object!) !== undefined
-      const verdict = hasChanged ? `worked, but has begun to fail on ${where}` : `has a fault on ${where}`
+      const verdict = describeFault(status, versionIn(problem), where)
       return `${className} ${problem.subject.version} ${verdict}${halted}`
     },
     cause: (_, { status, alike }) =>
@@ -314,7 +327,7 @@ export const VERSION_KINDS = {
     title: 'peers have failed to install the version',
     concern: 'failed',
     find: ({ status }) =>
-      listVersions(status).flatMap(({ object, className, version, failed: known, origin }) => {
+      listVersions(status).flatMap(({ object, className, version, failed: known, suspect }) => {
         // In a large fleet the census also counts peers whose records are not known here.
         const tally = status.tally.objects.find((one) => one.object === object)?.versions ?? []
         const rehearsed = status.peers.filter((one) => !isGone(one) && isHaltedByRehearsal(one, object, version))
@@ -325,7 +338,7 @@ export const VERSION_KINDS = {
           {
             subject: { object, version },
             severity: 'bad',
-            facts: { className, count, isOfHosts: origin === 'host' && count === known },
+            facts: { className, count, isOfHosts: suspect === 'host' && count === known },
             peers: failures.map(({ peer }) => peer),
             ...(failures[0] === undefined ? {} : { detail: failures[0].reason })
           }
@@ -453,37 +466,52 @@ function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string
   const { object, version } = subject
   const isApplication = belongsToApplication(status.log, version)
   const search = (evidence: string | null): Remedy => searchHost(status, object, peer, evidence, isApplication)
-  const host = status.peers.find((one) => one.peer === peer)
-  if (host?.objects[object]?.version === version) {
-    if (findSharedOutage(status.peers, object) !== undefined) return remedyForSharedOutage(status, subject, peer)
-    if (findFrontPageFault(host, object) !== undefined) return remedyForFrontPage(status, subject, host.peer)
-  }
-  if (isShared(status, subject)) {
-    const check = step('check the dependencies that both versions share, such as a database')
-    return [
-      option('repair', 'since another version is affected too', check),
-      ...search(null),
-      ...correctBoth(status, object)
-    ]
-  }
+  const ground = groundOf(status, subject) ?? 'only this version'
+  if (ground === 'running migration') return remedyForRun(status, subject, peer)
+  if (ground === 'outage') return remedyForSharedOutage(status, subject, peer)
+  const host = status.peers.find((one) => one.peer === peer && one.objects[object]?.version === version)
+  if (host && findFrontPageFault(host, object) !== undefined) return remedyForFrontPage(status, subject, host.peer)
   const otherwise = leaveVersion(status, version, 'if the version is at fault')
-  if (haltOf(status, subject)?.cause === 'no-baseline') return [...search(null), ...otherwise]
-  switch (healthOfVersion(status.health, object, version)?.origin ?? 'version') {
-    case 'host':
-      return [...search('since other peers run this version without the fault'), ...leaveRecipe(status, subject)]
-    case 'unclear':
+  switch (ground) {
+    case 'several versions': {
+      const check = step('check the dependencies that both versions share, such as a database')
+      return [
+        option('repair', 'since another version is affected too', check),
+        ...search(null),
+        ...correctBoth(status, object)
+      ]
+    }
+    case 'host problem':
+    case 'works elsewhere':
+      return [
+        ...search('since other peers run this version without the fault'),
+        ...leaveRecipe(status, subject),
+        ...correctObstructing(status, findLogged(status, version), 'if the version is at fault')
+      ]
+    case 'no witness':
       return [...search('since only one peer has the fault'), ...otherwise]
-    case 'changed':
-      return [...search('since this version worked there before'), ...otherwise]
-    case 'version':
-      if (mayStay(status, version)) return [...search(null), ...otherwise]
+    case 'worked before':
+      return [...search('since this version has worked before'), ...otherwise]
+    case 'only this version':
       return [
         ...leaveVersion(status, version, null),
         ...restartIfHung(status, object, peer),
         ...(isApplication && !hasExited ? [restartIfDead(object)] : []),
         ...(hasExited ? [seeOutput(status, object, peer)] : [])
       ]
+    default:
+      return [...search(null), ...otherwise]
   }
+}
+
+/** A migration that holds a lock makes queries time out. Only the operator can tell whether it is about to end. */
+function remedyForRun(status: Known, { object, version }: OfVersion, peer: string | undefined): Remedy {
+  const run = findRunAfter(status, object, version)!
+  return [
+    stopMigration(status, object, run.version, 'if clients cannot wait for the migration'),
+    option('wait', 'otherwise', step('let it finish', upstart`wait ${run.version}`)),
+    seeOutput(status, object, peer)
+  ]
 }
 
 /** The peer sees only the process that it has started, and not one behind it, such as php-fpm behind nginx. */
@@ -494,7 +522,7 @@ function remedyForSharedOutage(status: Known, { object, version }: OfVersion, pe
   const check = step('check what its hosts share, such as a database; the problem ends by itself once that works')
   return [
     option('repair', null, check),
-    restartIfDead(object),
+    ...(belongsToApplication(status.log, version) ? [restartIfDead(object)] : []),
     ...leaveVersion(status, version, 'if the version is at fault').filter(({ action }) => action !== 'wait'),
     seeOutput(status, object, peer)
   ]
@@ -527,23 +555,4 @@ function restartIfHung({ peers }: Known, object: string, peer: string | undefine
 function leaveRecipe(status: Known, { object, version }: OfVersion): Remedy {
   const isServer = status.log.find((one) => one.version === version)?.servers?.some((one) => one.object === object)
   return isServer ? leaveVersion(status, version, 'if its recipe is wrong for that host') : []
-}
-
-/**
- * Returns true if calls are failing or slow both in this version and in another version. If a guard has halted this version,
- * the guard's verdict is used.
- */
-function isShared(status: Known, subject: OfVersion): boolean {
-  const halt = haltOf(status, subject)
-  if (halt !== undefined) return halt.cause === 'shared-errors' || halt.cause === 'shared-latency'
-  const suffers = ({ cases }: VersionHealth): boolean =>
-    cases.some(({ symptom, isExplained }) => isExplained !== true && OF_CALLS.has(symptom))
-  // Ignore aborted versions. After a rollback, failures on peers that still run the faulty version say nothing about other
-  // versions.
-  const isInForce = ({ version }: VersionHealth): boolean =>
-    status.log.some((one) => one.version === version && !one.aborted)
-  const suffering = listVersions(status).filter(
-    (one) => one.object === subject.object && suffers(one) && isInForce(one)
-  )
-  return suffering.length > 1 && suffering.some(({ version }) => version === subject.version)
 }

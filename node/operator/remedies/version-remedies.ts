@@ -6,6 +6,8 @@
 import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
 import { readKind } from '../applications/logged-kind.ts'
 import { findBrokenPredecessor } from '../applications/migration-runs.ts'
+import { isServed } from '../applications/served-releases.ts'
+import { suspectOf } from '../health/fleet-health.ts'
 import { findOpenAbort, findUncorrectedAbort, listAbortsOf } from '../rollout/upgrade-end.ts'
 import { findAwaitedFaulty, findWrongRollback, standingOf } from '../status/logged-standing.ts'
 import { findLogged } from '../status/logged-versions.ts'
@@ -165,8 +167,48 @@ export function isCorrectedByDeploy(status: Pick<Known, 'log'>, upgrade: LoggedU
   )
 }
 
+/** Whether a reachable host has yet to install a release, so that a later migration would wait for that host (L50). */
+const hasHostsBehind = (status: Known, { version, classes }: LoggedUpgrade): boolean =>
+  findMembers(status, classes[0]!.object).some(({ missed, objects }) => {
+    const held = objects[classes[0]!.object]!.version
+    return !missed && held > 0 && held < version
+  })
+
+/** A good release is followed by ordinary ones. It has to be aborted if the next one is to correct it. */
+export interface Obstructing {
+  release: LoggedUpgrade
+  /** `guard` means that its guard holds back hosts that the next migration would wait for. */
+  because: 'suspect' | 'guard'
+}
+
+/** @param migrates whether the next release has `migrateOnce` @default whether the newest one has */
+export function findObstructing(status: Known, object: string, migrates?: boolean): Obstructing | undefined {
+  const release = status.log.findLast(({ classes, standing }) => standing === 'good' && classes[0]?.object === object)
+  if (release === undefined || !isCorrectedByDeploy(status, release)) return undefined
+  const newest = findNewestOf(status, object)!
+  const isAwaited = (migrates ?? newest.migrateOnce !== undefined) && hasHostsBehind(status, release)
+  if (isAwaited && hasHalt(status, release)) return { release, because: 'guard' }
+  const isSuspect = release === newest && suspectOf(status, release.version) === 'version'
+  return isSuspect ? { release, because: 'suspect' } : undefined
+}
+
+/** `deploy` corrects a faulty release by itself. Any other one that the correction would have to wait for is aborted first. */
+function listStepsToCorrect(status: Known, upgrade: LoggedUpgrade): RemedyStep[] {
+  const { object } = upgrade.classes[0]!
+  const isSpreading = upgrade.standing === 'on trial' && isServed(upgrade) && hasHostsBehind(status, upgrade)
+  const stopped = findObstructing(status, object)?.release ?? (isSpreading ? upgrade : undefined)
+  const deploy = stepToDeploy(status, upgrade, 'correct it, and deploy again')
+  return stopped === undefined ? [deploy] : [stepToAbort(stopped), deploy]
+}
+
+/** Returns the option that gets past a good release of this service, if that is in the way of the next one. */
+export function correctObstructing(status: Known, upgrade: LoggedUpgrade | undefined, when: string | null): Remedy {
+  const found = upgrade && findObstructing(status, upgrade.classes[0]!.object)
+  return found ? [option('replace', when, ...listStepsToCorrect(status, found.release))] : []
+}
+
 function listStepsToReplace(status: Known, upgrade: LoggedUpgrade): RemedyStep[] {
-  if (isCorrectedByDeploy(status, upgrade)) return [stepToDeploy(status, upgrade, 'correct it, and deploy again')]
+  if (isCorrectedByDeploy(status, upgrade)) return listStepsToCorrect(status, upgrade)
   const { version, classes, servers = [] } = upgrade
   const deploy = stepToDeploy(status, upgrade)
   // A server is spared the downgrade, since it has no canaries and its replacement inherits the rollback.
@@ -189,11 +231,11 @@ function stepToGenerateNext(status: Known, { classes }: LoggedUpgrade): RemedySt
 }
 
 /**
- * Whether a version is good, and an ordinary version can follow it. A class or a server cannot skip a version, so only a replacement
- * helps a host that is unable to get through it.
+ * Whether a version is good and not the suspect, and an ordinary version can follow it. A class or a server cannot skip a version,
+ * so only a replacement helps a host that is unable to get through it.
  */
 export function mayStay(status: Known, version: number): boolean {
-  if (standingOf(status, version) !== 'good') return false
+  if (standingOf(status, version) !== 'good' || suspectOf(status, version) === 'version') return false
   const upgrade = findLogged(status, version)!
   if (isCorrectedByDeploy(status, upgrade)) return true
   return findOpenAbort(status, upgrade) === undefined && !needsReplacement(status, upgrade)
@@ -201,6 +243,8 @@ export function mayStay(status: Known, version: number): boolean {
 
 /** Even the fault of a host may need other code, which then ships as an ordinary version. */
 function shipNext(status: Known, good: LoggedUpgrade): RemedyOption {
+  const [correction] = correctObstructing(status, good, 'if the code has to change')
+  if (correction !== undefined) return correction
   const steps = isCorrectedByDeploy(status, good)
     ? [stepToDeploy(status, good, 'deploy the next release')]
     : [stepToGenerateNext(status, good), stepToDeploy(status, good, 'deploy it')]
@@ -274,7 +318,7 @@ export function leaveVersion(status: Known, version: number, when: string | null
     const isAwaited = last.release?.lagging?.preceding === version
     if (findAwaitedFaulty(status, last) !== undefined) return [signAsCorrection(status, last, when)]
     if (isStopped(status, last)) return leaveVersion(status, last.version, when)
-    if (isAwaited) return [goOnAtOnce(IF_OLD_CODE_WORKS, last.version)]
+    if (isAwaited) return [...correctObstructing(status, faulty, when), goOnAtOnce(IF_OLD_CODE_WORKS, last.version)]
     return advise('wait', `wait for version ${last.version}, which replaces it`, upstart`wait ${last.version}`)
   }
   if (mayStay(status, version)) return [shipNext(status, faulty)]

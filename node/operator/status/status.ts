@@ -450,12 +450,27 @@ export interface Case {
 }
 
 /**
- * The most likely origin of a fault:
- * - `host`: the hosts report a cause, or only one peer has the fault while others do the same work.
- * - `unclear`: only one peer has the fault, but the others are idle.
- * - `changed`: the version used to work on all affected peers.
- * - `version`: any other case.
+ * The most likely cause of a version's failures. `shared` is something that its hosts share, such as a database. `migration` is the
+ * `migrateOnce` of a later release.
  */
+export type Suspect = 'version' | 'host' | 'shared' | 'migration' | 'none'
+
+/** The observation that has decided on a suspect. `docs/reference/signals.md` describes each one. */
+export type Ground =
+  | 'only this version'
+  | 'host problem'
+  | 'works elsewhere'
+  | 'outage'
+  | 'several versions'
+  | 'worked before'
+  | 'running migration'
+  | 'new schema'
+  | 'no witness'
+  | 'no baseline'
+  | 'one route'
+  | 'untested'
+
+/** The suspect in fewer words: `changed` stands for `shared` and `migration`, and `unclear` stands for `none`. */
 export type Origin = 'host' | 'unclear' | 'changed' | 'version'
 
 /** The health of one version across all known peers. */
@@ -469,10 +484,9 @@ export interface VersionHealth {
    * releases omit this field.
    */
   unreachable?: number
-  /**
-   * The likely origin of the fault. It is omitted if no peer has a fault and no peer has rolled back. Peers of earlier releases
-   * omit this field.
-   */
+  /** These three fields are omitted if nothing speaks against the version. Releases up to 0.8.0 report at most `origin`. */
+  suspect?: Suspect
+  ground?: Ground
   origin?: Origin
   /** The number of known peers that rolled back from this version and have not moved past it since. */
   failed: number

@@ -7,7 +7,7 @@ import type { Peer } from '../../../src/overlay/peer.ts'
 import type { PeerRecord } from '../../../src/overlay/protocol/record.ts'
 import { type TrafficReport, trafficAt } from '../../../src/overlay/protocol/traffic-report.ts'
 import { abortOf } from '../../../src/overlay/rollout/objects/aborts.ts'
-import { blamesVersion, type HaltCause } from '../../../src/schedule/guard.ts'
+import type { HaltCause } from '../../../src/schedule/guard.ts'
 import { stepsOf } from '../../../src/schedule/schedule-steps.ts'
 import { type Figures, failureRate } from '../../../src/schedule/traffic-comparison.ts'
 import { MAX_WAYS } from '../../../src/upgrade/manifest.ts'
@@ -63,7 +63,7 @@ export interface HaltStatus {
   object: string
   version: number
   cause: HaltCause
-  /** False if the old version is affected too, if there is no baseline, or if only a route fails. A rollback may not help then. */
+  /** Whether the version is the suspect. If it is not, a rollback may not help. */
   blamesVersion: boolean
   /** The finding as a sentence without its full stop. */
   text: string
@@ -123,7 +123,8 @@ export function trafficStatusOf(peer: Peer, isUnreachable?: (peer: string) => bo
         object,
         version: one.version,
         cause,
-        blamesVersion: blamesVersion(cause),
+        // `assessHealth` names the suspect, for which it needs the whole status.
+        blamesVersion: false,
         text,
         peers: [...peers],
         waiting,

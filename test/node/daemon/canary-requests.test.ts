@@ -86,7 +86,7 @@ describe('4xx responses of a canary', () => {
     )
     assert.equal(fleet.follower.version, 1)
     const [halt] = trafficStatusOf(fleet.network.peer(FOLLOWER)).halts
-    assert.deepEqual([halt?.cause, halt?.blamesVersion], ['errors', true])
+    assert.equal(halt?.cause, 'errors')
     assert.match(halt!.text, /most responses have a 4xx status, compared with 5% before the upgrade/)
 
     fleet.network.restart(CANARY)

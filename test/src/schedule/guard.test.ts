@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { canary, domains, guard, waves } from '../../../src/schedule/dsl.ts'
-import { blamesVersion, type Evidence, findHalt, type PeerTraffic } from '../../../src/schedule/guard.ts'
+import { type Evidence, findHalt, type PeerTraffic } from '../../../src/schedule/guard.ts'
 import { type Constraint, conditionSchema, constraintSchema } from '../../../src/schedule/schedule.ts'
 import type { Figures } from '../../../src/schedule/traffic-comparison.ts'
 import { Onlooker } from './onlooker.ts'
@@ -62,8 +62,6 @@ describe('a guard on failed calls', () => {
     assert.equal(causeOf(ERRORS, [bad], [risen, well, well, well]), 'shared-errors')
     assert.equal(causeOf(ERRORS, [bad], [risen, well, well, well, well]), 'errors')
     assert.equal(causeOf(ERRORS, [bad], [{ recent: calls(4096, 1200) }]), 'shared-errors', 'after an hour of outage')
-    const causes = ['errors', 'shared-errors', 'shared-latency', 'no-baseline'] as const
-    assert.deepEqual(causes.filter(blamesVersion), ['errors'])
   })
 
   it('a repair is not halted on a peer where the replaced version is no healthier', () => {

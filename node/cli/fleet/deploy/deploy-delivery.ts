@@ -12,7 +12,9 @@ import type { Trust } from '../../../../src/trust/trust.ts'
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
 import type { ReleaseOptions } from '../../../authoring/application/release-plan.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../../bundles/upgrade-file.ts'
-import type { Status } from '../../../operator/status/status.ts'
+import { suspectOf } from '../../../operator/health/fleet-health.ts'
+import { withProblems } from '../../../operator/problems/earlier-releases.ts'
+import type { Status, Suspect } from '../../../operator/status/status.ts'
 import { unwritable } from '../../../os/system-errors.ts'
 import { readIntactEntry } from '../../authoring/fleet-upgrades.ts'
 import { adviseSigning, withNextSteps } from '../../authoring/next-steps.ts'
@@ -33,6 +35,13 @@ import { offerToAccept } from './finding-questions.ts'
 
 /** Two windows of calls, and the time for a report to spread. */
 const OLD_CODE_REPORT_MS = 2 * WINDOW_MS + 2_000
+
+/** Why `--undo-on-failure` leaves a failing version in place. */
+const OTHER_SUSPECTS: Partial<Record<Suspect, string>> = {
+  host: 'the likely cause is a host, and not the version',
+  shared: 'the likely cause is something that the hosts share, and not the version',
+  migration: 'the likely cause is the migration of a later release'
+}
 
 export interface DeployOptions extends FleetOptions, ReleaseOptions {
   for: number
@@ -215,10 +224,12 @@ export class Delivery {
     const answer = await this.#init.report.conclude({ ...waited, json }, waited.json, manifest)
     if (undoes && isBlamed(waited.json)) return await this.#undo(answer)
     if (!undoes) return answer
-    const why =
-      waited.json.halt?.cause === 'route'
+    const { halt, suspect } = waited.json
+    const ofGuard =
+      halt?.cause === 'route'
         ? 'any visitor can make a route fail'
         : `no guard has found version ${version} to be at fault`
+    const why = OTHER_SUSPECTS[suspect] ?? ofGuard
     return withNotes(answer, [`nothing was rolled back, because ${why}`])
   }
 
@@ -241,16 +252,11 @@ export class Delivery {
     const notUndone = (why: string, remedy: Remedy): Answer =>
       withNextSteps({ ...failed, text: `${failed.text}\nversion ${version} was not rolled back: ${why}` }, remedy)
     // `undo` acts on the newest version, and someone else may have injected a newer version in the meantime.
-    const { head, health = [] } = await this.#readAfterMigration()
+    const status = withProblems(await this.#readAfterMigration())
+    const { head } = status
     if (head.version !== version) return notUndone(`the fleet already has version ${head.version}`, [])
-    const origins = health.flatMap(({ versions }) =>
-      versions.flatMap((one) => (one.version === version ? (one.origin ?? []) : []))
-    )
-    if (origins.length > 0 && origins.every((origin) => origin === 'host'))
-      return notUndone(
-        'the fault was caused by a host, not by the version',
-        advise('inspect', 'see the cause', upstart`status`)
-      )
+    const other = OTHER_SUSPECTS[suspectOf(status, version)]
+    if (other !== undefined) return notUndone(other, advise('inspect', 'see the cause', upstart`status`))
     this.#steps.begin(`rolling back version ${version}`)
     await mkdir(dirname(path), { recursive: true }).catch(unwritable(dirname(path)))
     // The `--force` of this command is about the commit, and must not force the rollback.

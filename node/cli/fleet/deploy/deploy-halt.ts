@@ -41,9 +41,11 @@ const LABELS = {
 }
 const NO_ERROR = '  the service printed no error; to see errors here, make it log them to stdout or stderr'
 
-/** Whether the version itself is at fault, so that `--undo-on-failure` rolls it back. */
-export const isBlamed = ({ outcome, halt }: WaitResult): boolean =>
-  outcome === 'rolled back' || (outcome === 'waits for you' && halt?.blamesVersion === true)
+/** Whether the version has failed or is halted, and is the suspect, so that `--undo-on-failure` rolls it back. */
+export function isBlamed({ outcome, halt, suspect }: WaitResult): boolean {
+  const isHalted = outcome === 'waits for you' && halt !== null
+  return suspect === 'version' && (isHalted || outcome === 'rolled back')
+}
 
 export async function describeHalt(steps: Steps, status: Status, waited: WaitResult): Promise<string> {
   const { outcome, forecast } = waited
@@ -51,7 +53,8 @@ export async function describeHalt(steps: Steps, status: Status, waited: WaitRes
   const [rehearsal] = listHalting(status, version!)
   const causes = rehearsal !== undefined ? describeHalts(status, version!) : cause === null ? [] : [`cause: ${cause}`]
   const peer = rehearsal?.peer.peer ?? forecast.peers[0]
-  const isFault = rehearsal !== undefined || isBlamed(waited) || isExplainedByOutput(status, waited)
+  const isFault =
+    rehearsal !== undefined || outcome === 'rolled back' || isBlamed(waited) || isExplainedByOutput(status, waited)
   const read = async (id: string): Promise<Output> =>
     rehearsal === undefined
       ? await readServiceOutput(steps, status, id, waited)
@@ -137,12 +140,12 @@ export async function quoteRehearsal(steps: Steps, peer: string, version: number
 export function explainRehearsal({ findings, failures, output, firstFailure }: RehearsalDetails): Output {
   // Peers of release 0.3.0 report no ranks.
   const ranks = new Set(findings.filter(({ halts }) => halts).map(({ rank = 'failures' }) => rank))
-  const blamesVersion = ranks.has('failures')
-  if (!blamesVersion && !ranks.has('unknown')) return { lines: [], ...(firstFailure && { firstFailure }) }
+  const hasFailures = ranks.has('failures')
+  if (!hasFailures && !ranks.has('unknown')) return { lines: [], ...(firstFailure && { firstFailure }) }
   for (const [part, label] of Object.entries(LABELS)) {
     // The released format of the details names the part only at the start of `step`.
     const failure = failures.find(({ step }) => step.startsWith(part))
-    if (failure === undefined || (part === 'the old version' && blamesVersion)) continue
+    if (failure === undefined || (part === 'the old version' && hasFailures)) continue
     // The new version's own failure matters more than that of its rollback.
     if (part === 'the rollback' && firstFailure?.after === 'upgrade') break
     return { error: { label, reason: failure.reason }, lines: failure.output }

@@ -8,7 +8,7 @@ import { formatDuration } from '../../../../src/schedule/duration.ts'
 import { conditionsOf } from '../../../../src/schedule/schedule.ts'
 import { DEFAULT_WORSE, exceedsLimits } from '../../../../src/schedule/traffic-comparison.ts'
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
-import { findSharedOutage } from '../../../operator/health/shared-outage.ts'
+import { healthOfVersion } from '../../../operator/health/fleet-health.ts'
 import { peerArgument, seeOutput } from '../../../operator/remedies/peer-remedies.ts'
 import { IF_FAULTY } from '../../../operator/remedies/remedies.ts'
 import { leaveVersion } from '../../../operator/remedies/version-remedies.ts'
@@ -24,7 +24,7 @@ const ENOUGH_CALLS = 16
 /** The requests have stopped once this many are overdue, and none has been counted for this long. */
 const OVERDUE_CALLS = 4
 const LEAST_SILENCE_MS = 15_000
-/** The symptoms that a guard would blame on the version. */
+/** The symptoms for which a guard would halt the version. */
 const CAUSES: Partial<Record<Symptom, HaltCause>> = {
   down: 'unhealthy',
   crashing: 'unhealthy',
@@ -181,15 +181,11 @@ export class TrafficWatch {
       const hosts = listHosted(status, object).filter(({ missed }) => isAwaited || !missed)
       if (hosts.some(({ objects }) => objects[object]?.version !== version)) continue
       if (hosts.every((peer) => this.#wasSettled(status, { peer, object }))) continue
-      const health = status.health
-        ?.find((one) => one.object === object)
-        ?.versions.find((one) => one.version === version)
+      const health = healthOfVersion(status.health ?? [], object, version)
       const fault = health?.cases.find(({ symptom, isExplained }) => symptom in CAUSES && isExplained !== true)
       if (fault === undefined) continue
       const { symptom, reason: text, peer } = fault
-      // On a single host, an early outage looks just like a release that breaks after a few requests.
-      const isOutage = hosts.length > 1 && findSharedOutage(status.peers, object) !== undefined
-      const blamesVersion = health!.origin !== 'changed' && !isOutage
+      const blamesVersion = health!.suspect === 'version'
       return { object, version, cause: CAUSES[symptom]!, blamesVersion, text, peers: [peer], waiting: 0 }
     }
     return undefined

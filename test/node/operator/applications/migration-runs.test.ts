@@ -7,6 +7,7 @@ import { listRunWaits } from '../../../../node/cli/watching/wait-progress.ts'
 import { nameRunHost } from '../../../../node/operator/applications/run-hosts.ts'
 import type { RunStatus } from '../../../../node/operator/applications/run-status.ts'
 import { assess } from '../../../../node/operator/problems/assessment.ts'
+import { Onsets } from '../../../../node/operator/problems/problem.ts'
 import { leaveVersion } from '../../../../node/operator/remedies/version-remedies.ts'
 import { forecast } from '../../../../node/operator/rollout/forecast.ts'
 import { standingOf } from '../../../../node/operator/status/logged-standing.ts'
@@ -192,6 +193,28 @@ describe('the host of a run', () => {
 })
 
 describe('stop-migration', () => {
+  function failingAt(status: Status, afterMs: number): Status {
+    const report = { version: 1, served: 90, perSecond: 4, recent: { calls: 20, failed: 20 }, hadWorked: true } as const
+    const peers = status.peers.map((one) => ({ ...one, traffic: { IntSet: report } }))
+    return { ...status, peers, at: new Date(Date.parse(status.at) + afterMs).toISOString() }
+  }
+  const findAlarm = (status: Status, onsets?: Onsets) =>
+    assess(status, [], onsets).fleetProblems.find(({ kind }) => kind === 'unhealthy')!
+
+  it('S63: is the first remedy if the application begins to fail during the run', () => {
+    const { text, remedy } = findAlarm(failingAt(statusWith({ state: 'running' }), 5_000))
+    assert.match(text, /while "migrateOnce" of version 2 is running on web-2/)
+    assert.deepEqual(remedy![0]!.steps[0]!.command?.argv.slice(1), ['stop-migration', '2'])
+  })
+
+  it('S63: is no remedy for failures that are older than the run, or that outlast it', () => {
+    const onsets = new Onsets()
+    findAlarm(failingAt(statusWith({}), -5_000), onsets)
+    const older = findAlarm(failingAt(statusWith({ state: 'running' }), 5_000), onsets)
+    const later = findAlarm(failingAt(statusWith({ state: 'stopped' }), 5_000))
+    for (const { fix } of [older, later]) assert.match(fix, /^check what its hosts share/)
+  })
+
   it('L44: its remedy names the waiting run that will begin', () => {
     const { fleetProblems } = assess(statusWith({ state: 'running' }, { waitsFor: [idOf(2)] }), [])
     const { fix } = fleetProblems!.find(({ kind }) => kind === 'migration-running')!

@@ -1,5 +1,6 @@
 /** Whether the fix for a fault concerns one host or the version (SPEC C50), by the status of a peer that knows three peers. */
 import assert from 'node:assert/strict'
+import { readOutcome } from '../../../../node/cli/watching/wait.ts'
 import { describeObject, reportFindings } from '../../../../node/operator/doctor/object-checks.ts'
 import { findUnobserved } from '../../../../node/operator/health/unobserved.ts'
 import { withFaultFixes } from '../../../../node/operator/problems/assessment.ts'
@@ -90,7 +91,31 @@ describe('a problem of one host, or of the version', () => {
   it('a version that worked on the failing peers before is not the first suspect', () => {
     for (const peer of status.peers) serve(peer, { recent: FAILING, usual: WELL })
     assert.equal(health()[0]!.versions[0]!.origin, 'changed')
-    assert.match(fixes(), /upstart logs IntSet.*upstart undo/)
+    assert.match(fixes(), /^check what its hosts share.*upstart undo/)
+    serve(third, {})
+    assert.match(fixes(), /^since this version has worked before.*upstart logs IntSet.*upstart undo/)
+    status.log[1]!.standing = 'faulty'
+    assert.doesNotMatch(fixes(), /has worked/)
+  })
+
+  it('S63: ten successes make a witness', () => {
+    serve(second, { recent: FAILING })
+    const suspectWith = (served: number) => {
+      serve(third, { served, recent: { calls: served, failed: 0 } })
+      return health()[0]!.versions[0]!.suspect
+    }
+    assert.deepEqual([suspectWith(9), suspectWith(10)], ['none', 'host'])
+  })
+
+  it('S63: the commands name the suspect themselves if the peer runs an earlier release', () => {
+    serve(second, { recent: FAILING })
+    serve(third, {})
+    const halt = { object: 'IntSet', version: 2, cause: 'errors', text: '', peers: [second.peer], waiting: 1 } as const
+    const told = withProblems({ ...status, halts: [{ ...halt, peers: [second.peer], blamesVersion: true }] })
+    told.halts![0]!.blamesVersion = true
+    delete told.health![0]!.versions[0]!.suspect
+    const read = readOutcome(told, '2')
+    assert.deepEqual([read.suspect, read.halt?.blamesVersion], ['host', false])
   })
 
   it('no rollback is advised while the old version fails too, with a guard or without one', () => {

@@ -55,6 +55,19 @@ describe('the alarms of an application', function () {
     assert.equal(readOutcome(shop.status(), '2').halt?.blamesVersion, true)
   })
 
+  it('S63: the advice agrees with `blamesVersion` while workers crash on both versions', () => {
+    const judge = (shop: Shop) => {
+      const { fix } = shop.alarms().find(({ subject }) => subject.version === 2)!
+      return [shop.status().halts![0]!.blamesVersion, fix.split(',')[0]]
+    }
+    const young = new Shop(true).serve(2, GOOD)
+    const broken = new Shop(true)
+    young.crashWorkers(['peer-b'])
+    broken.crashWorkers()
+    assert.deepEqual(judge(young.serve(4, GOOD)), [false, 'check what its hosts share'])
+    assert.deepEqual(judge(broken.serve(4, BAD, GOOD)), [true, 'correct it'])
+  })
+
   it('S63: the cause belongs to the running version, and not to a later one that has failed', () => {
     const shop = new Shop().serve(2, GOOD)
     shop.ship('Shop', { failsOn: HOSTS })

@@ -17,6 +17,7 @@ import { conflict } from '../../../options.ts'
 import type { Steps } from '../../steps.ts'
 import { BackgroundWork } from '../background-work.ts'
 import { type DeployOptions, listRepeatedFlags } from '../deploy-delivery.ts'
+import { offerCorrection } from './correction-offer.ts'
 import { checkHostNeeds } from './deploy-needs.ts'
 import { refuseRemovedData } from './deploy-removed-entries.ts'
 import { askForStrays, refuseStrays, refuseStraysBeforeBuild } from './deploy-strays.ts'
@@ -34,8 +35,9 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
   await using background = new BackgroundWork(output)
   preparePacking(background)
 
-  const fleet = await reader.read(service.settings.name)
-  refuseRemoved(service, fleet)
+  const read = await reader.read(service.settings.name)
+  refuseRemoved(service, read)
+  const fleet = await offerCorrection(steps, service, read, output)
   const options = await readReleaseOptions(steps, service, fleet)
   await checkHostNeeds(steps, service, fleet, output)
   const history = new ReleaseHistory(fleet, service.settings.name)

@@ -1,7 +1,7 @@
 /** For how long `deploy` watches the last peer, and what it concludes. The times are those of the statuses. */
 import assert from 'node:assert/strict'
 import { TrafficWatch } from '../../../../../node/cli/fleet/deploy/traffic-watch.ts'
-import { healthOf } from '../../../../../node/operator/health/fleet-health.ts'
+import { assessHealth } from '../../../../../node/operator/health/incidents.ts'
 import type { Forecast, Status } from '../../../../../node/operator/status/status.ts'
 import type { TrafficReport } from '../../../../../node/operator/status/traffic-status.ts'
 import { canary, lock } from '../../../../../src/schedule/dsl.ts'
@@ -24,7 +24,7 @@ function statusAt(second: number, version: number, { served = 0, failed = 0, ...
   status.peers = [{ ...peer!, name: 'web', objects: { IntSet: record }, traffic: { IntSet: report } }]
   status.log.push({ ...status.log[0]!, version: 2, hash: 'b'.repeat(64) })
   status.at = new Date(1000 * (START_S + second)).toISOString()
-  return { ...status, health: healthOf(status.peers, status.tally.objects) }
+  return { ...status, ...assessHealth(status) }
 }
 
 const watchFrom = (before: Status, when: Condition = lock({ timeout: '1d' })): TrafficWatch =>
@@ -120,11 +120,9 @@ describe('the watch of the last peer (SPEC C61)', () => {
     assert.deepEqual([found.outcome, found.said], ['waits for you', '6 of the last 6 calls on web failed'])
   })
 
-  it('does not blame a version that had worked and then fails on several hosts together', () => {
+  it('does not blame a version that had worked and then fails, just as the status does not', () => {
     const status = statusAt(20, 2, { served: 30, failed: 20, hadWorked: true, baseline: { calls: 500, failed: 0 } })
     const watch = watchFrom(statusAt(0, 1, BUSY))
-    assert.equal(watch.findHalt(status)?.blamesVersion, true)
-    status.peers.push({ ...status.peers[0]!, peer: 'other', self: false })
     assert.equal(watch.findHalt(status)?.blamesVersion, false)
   })
 
