@@ -2,7 +2,7 @@
  * Freezes the release at a commit into `test/fixtures/releases`, where compatibility tests compare later releases with it (SPEC
  * J3). Usage: `node scripts/freeze.ts COMMIT NAME`
  *
- * `package.tgz` is the npm package of that commit, built from the commit's own lock file. It contains both programs, their
+ * `package.tar.zst` is the npm package of that commit, built from the commit's own lock file. It contains both programs, their
  * libraries, and the modules that other programs import. It runs wherever it is unpacked, without any installed packages.
  *
  * `stored.tar.zst` contains the data that a fleet of that release stored (see `scripts/src/release-fixtures/stored.ts`). It also
@@ -13,7 +13,7 @@ import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { store } from './src/release-fixtures/stored.ts'
-import { packStored } from './src/release-fixtures/stored-archive.ts'
+import { packPackage, packStored } from './src/release-fixtures/stored-archive.ts'
 
 const [commit, name] = process.argv.slice(2)
 if (commit === undefined || name === undefined) throw new Error('usage: node scripts/freeze.ts COMMIT NAME')
@@ -44,7 +44,7 @@ function build(): string {
   rmSync(installed, { force: true })
   mkdirSync(installed)
   run('tar', 'xzf', packed, '--strip-components=1', '-C', installed)
-  run('mv', packed, join(release, 'package.tgz'))
+  packPackage(join(sources, packed), release)
   return installed
 }
 

@@ -1,6 +1,7 @@
 /**
- * Lists the earlier releases that this release is compatible with (SPEC J3), and the phrases that they parse in messages. All
- * other compatibility code lives in a file named `earlier-releases.ts` in the folder that needs it.
+ * Lists the earlier releases that this release is compatible with (SPEC J3), and the phrases that they parse in messages. Some
+ * folders keep their conversions for those releases in a file of the same name. Most other compatibility code is next to the
+ * field or the rule that it concerns, and `docs/internals/formats.md` says which release has added each field.
  */
 
 /**
@@ -17,7 +18,8 @@ export const EARLIER_RELEASES = [
   { name: '0.4.0-538c682e', overlay: '1.2.0' },
   { name: '0.5.0-ed1b6303', overlay: '1.2.0' },
   { name: '0.6.0-5b01b704', overlay: '1.2.0' },
-  { name: '0.7.0-f8973a7f', overlay: '1.3.0' }
+  { name: '0.7.0-f8973a7f', overlay: '1.3.0' },
+  { name: '0.8.0-4f8e6b3e', overlay: '1.3.0' }
 ] as const
 
 /** These phrases are part of the protocol. Peers of earlier releases look for them, so they must not be reworded. */

@@ -1,7 +1,6 @@
 /** Gives access to the releases in `test/fixtures/releases`, which `scripts/freeze.ts` recorded (SPEC J3). */
 
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync } from 'node:fs'
 import { registerHooks } from 'node:module'
 import { tmpdir } from 'node:os'
@@ -10,7 +9,7 @@ import { pathToFileURL } from 'node:url'
 import { isDeepStrictEqual as isAlike } from 'node:util'
 import type { Credentials } from '../../node/index.ts'
 import type { Place } from '../../scripts/src/release-fixtures/programs.ts'
-import { unpackStored } from '../../scripts/src/release-fixtures/stored-archive.ts'
+import { unpackPackage, unpackStored } from '../../scripts/src/release-fixtures/stored-archive.ts'
 import { EARLIER_RELEASES } from '../../src/earlier-releases.ts'
 import { inProcess } from '../node/cli/in-process.ts'
 import { removeDirectory } from './removal.ts'
@@ -28,6 +27,9 @@ export const releasesSince = (first: ReleaseName): string[] => releases.slice(re
 
 /** Returns the releases that lack a feature, given the first release that has it. */
 export const releasesBefore = (first: ReleaseName): string[] => releases.slice(0, releases.indexOf(first))
+
+/** Unpacks the package of a release into the subdirectory `package` of a directory. */
+export const unpackRelease = (name: string, directory: string): void => unpackPackage(join(RELEASES, name), directory)
 
 /** Runs the current release on the data that an earlier release stored. */
 export class FrozenRelease {
@@ -49,7 +51,7 @@ export class FrozenRelease {
     // No installed package can be resolved from this directory.
     this.#unpacked = mkdtempSync(join(tmpdir(), 'release-'))
     for (const archive of ['package', 'stored']) mkdirSync(join(this.#unpacked, archive))
-    execFileSync('tar', ['xzf', join(fixtures, 'package.tgz'), '-C', join(this.#unpacked, 'package')])
+    unpackRelease(name, join(this.#unpacked, 'package'))
     const directory = join(this.#unpacked, 'stored')
     unpackStored(fixtures, directory)
     this.old = { release: join(this.#unpacked, 'package/package'), directory, environment }
@@ -92,6 +94,9 @@ export class FrozenRelease {
 /** The objects that are maps with arbitrary keys, rather than records with fixed fields. */
 const MAPS = new Set(['sent', 'phases', 'labels', 'packages'])
 
+/** Every release that reports this field omits it for an old version whose facts are forgotten. */
+const STANDING = 'standing'
+
 /**
  * Checks that `answer` has every field of `released`, with the same type. Each list item must have the fields that all released
  * items have.
@@ -105,6 +110,7 @@ export function assertFields(answer: unknown, released: unknown, place: string):
     for (const one of answer) for (const common of commonTo(released)) assertFields(one, common, `${place}[]`)
   } else if (typeof released === 'object' && !MAPS.has(place.split('.').at(-1)!)) {
     for (const [name, value] of Object.entries(released)) {
+      if (name === STANDING && !Object.hasOwn(answer as object, name)) continue
       assert.ok(Object.hasOwn(answer as object, name), `${place}.${name} is missing`)
       assertFields((answer as Record<string, unknown>)[name], value, `${place}.${name}`)
     }

@@ -4,13 +4,13 @@ import { type Daemon, Daemons } from '../../../test/harness/daemons.ts'
 import { until as poll } from '../../../test/harness/fleet.ts'
 import { freePort } from '../../../test/harness/free-port.ts'
 import { commitDirectory } from './desk.ts'
-import { launchPeer, type Place, upstart } from './programs.ts'
+import { launchPeer, type Place, until, upstart } from './programs.ts'
 
 const INSTALL_MS = 240_000
 const WAITS_FOR_OPERATOR = 5
 const TIME_IS_OVER = 6
 
-/** Runs the fleet, both while it is recorded and in tests. Each host may run any release, and all commands ask the host `a`. */
+/** Runs the fleet, both while it is recorded and in tests. Each host may run any release, and commands usually ask the host `a`. */
 export class ApplicationHosts<Host extends string, Service extends string> {
   protected readonly place: Place
   readonly #daemons: Daemons
@@ -55,9 +55,23 @@ export class ApplicationHosts<Host extends string, Service extends string> {
     return upstart(this.place, ...args)
   }
 
+  runAt(name: Host, ...args: string[]): Promise<any> {
+    return this.run(...args, '--peer', this.#hosts.get(name)!.daemon.addresses[0]!)
+  }
+
   /** Returns the status as one host sees it. */
   status(name: Host): Promise<any> {
-    return this.run('status', '--peer', this.#hosts.get(name)!.daemon.addresses[0]!)
+    return this.runAt(name, 'status')
+  }
+
+  /** Waits until the status of a host meets a condition. @returns that status */
+  async untilStatus(name: Host, what: string, holds: (status: any) => boolean): Promise<any> {
+    let status: unknown
+    await until(what, async () => {
+      status = await this.status(name)
+      return holds(status)
+    })
+    return status
   }
 
   /** Sends a request to the listener of a service, as a POST if it has a body. @returns undefined for the status 404 */

@@ -15,7 +15,7 @@ import assert from 'node:assert/strict'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { ApplicationHosts } from './application-hosts.ts'
-import { createOpenFleet, FAR, type Place, removeCaches, until } from './programs.ts'
+import { createOpenFleet, FAR, type Place, removeCaches } from './programs.ts'
 import { UNSHARE } from './unit.ts'
 
 const SERVICES = ['Banner', 'Album'] as const
@@ -46,16 +46,6 @@ export class Kiosk extends ApplicationHosts<KioskHost, (typeof SERVICES)[number]
     const inside = [...UNSHARE, 'sh', '-ec', `${steps.join('; ')}; exec "$@"`, 'sh']
     const flags = ['--allow', `write:${VOLUME}`, '--label', `door=${door}`]
     await this.launch(name, { release, environment: {}, inside }, flags)
-  }
-
-  /** Waits until the status of a host meets a condition. @returns that status */
-  async untilStatus(name: KioskHost, what: string, holds: (status: any) => boolean): Promise<any> {
-    let status: unknown
-    await until(what, async () => {
-      status = await this.status(name)
-      return holds(status)
-    })
-    return status
   }
 }
 

@@ -19,6 +19,7 @@ import { storeJournal } from './journal.ts'
 import { storeKiosk } from './kiosk.ts'
 import { storeLedger } from './ledger.ts'
 import { storeLoss } from './loss.ts'
+import { storeMarket } from './market.ts'
 import { storePatch } from './patch.ts'
 import { FAR, type Place, peerId, removeCaches, startPeer, until, upstart } from './programs.ts'
 import { storeShop } from './shop.ts'
@@ -238,5 +239,6 @@ export async function store(place: Place, sources: string): Promise<void> {
   await storePatch(place)
   await storeStudio(place, join(sources, 'programs/studio'))
   await storeKiosk(place, join(sources, 'programs/kiosk'))
+  await storeMarket(place, join(sources, 'programs/market'))
   await storeVerdicts(place)
 }

@@ -221,6 +221,7 @@ for (const name of releases) {
       const stored = release.answer('status')
       for (const field of ['fleet', 'peer', 'head', 'root', 'rosters'])
         assert.partialDeepStrictEqual(status[field], stored[field])
+      assert.equal(status.log.at(-1).standing, 'good')
       const { items } = await release.upstart('history', '--last', '100', ...fleet.at('p1'))
       const known = new Set(items.map((one: unknown) => JSON.stringify(one)))
       const before = release.answer('history').items
@@ -276,7 +277,9 @@ for (const name of releases) {
       assert.equal(found.answers[1], 'hello')
       assert.deepEqual(found.errors, ['NoSuchMethod', 'Usage'])
       assertFields(found.status, release.answer('status'), 'status')
-      assertFields(found.history, release.answer('history'), 'history')
+      // In every release, only the command adds the standings to the history.
+      const { standings, ...history } = release.answer('history')
+      assertFields(found.history, history, 'history')
       const id = await peerId(release.present, 'p5')
       await release.upstart('admit', id, '--sign', 'admission', '-o', 'p5.ticket')
       notes = await program.startNotes(root, release.file('p5'), release.file('p5.ticket'), old, release.file('door'))

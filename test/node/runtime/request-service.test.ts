@@ -1,6 +1,5 @@
 /** Tests requests that reach an adapter over a connection, with a real service behind the adapter (SPEC Y8, Y9). */
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync } from 'node:fs'
 import { createServer, type RequestListener } from 'node:http'
@@ -15,7 +14,7 @@ import { HttpSimulation } from '../../../node/library/program/http.ts'
 import { passRequest, reusedConnections } from '../../../node/library/program/http-request.ts'
 import { RequestService } from '../../../node/runtime/request-service.ts'
 import { CallError, type SimulationContext, type Value } from '../../../src/index.ts'
-import { releases, releasesBefore } from '../../harness/frozen-release.ts'
+import { releases, releasesBefore, unpackRelease } from '../../harness/frozen-release.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 
 type Receive = (step: Step) => Promise<Value>
@@ -225,8 +224,7 @@ describe('connections to simulation objects', () => {
       this.timeout(60_000)
       const directory = mkdtempSync(join(tmpdir(), 'release-'))
       closing.push(() => removeDirectory(directory))
-      const release = join(import.meta.dirname, '../../fixtures/releases', name, 'package.tgz')
-      execFileSync('tar', ['xzf', release, '-C', directory])
+      unpackRelease(name, directory)
       const folder = releasesBefore('0.2.0-b996f7db').includes(name) ? 'program' : 'library/program'
       const old = await import(join(directory, 'package/dist/node', folder, 'http.js'))
       class Old extends old.HttpSimulation {

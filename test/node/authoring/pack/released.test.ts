@@ -9,18 +9,16 @@ import { all, where } from '../../../../src/schedule/dsl.ts'
 import { holdersByRole, signRoot } from '../../../../src/trust/root.ts'
 import { LAPSE_ALL, lapseMarkOf } from '../../../../src/trust/rotation.ts'
 import { signEntry } from '../../../../src/trust/signed-metadata.ts'
-import { releases } from '../../../harness/frozen-release.ts'
+import { releases, unpackRelease } from '../../../harness/frozen-release.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { FAR, testFleet, testManifest, testSigner } from '../../../src/upgrade/fleet.ts'
-
-const FROZEN = join(import.meta.dirname, '../../../fixtures/releases')
 
 describe('roots and entries of this release, opened by earlier ones', () => {
   for (const release of releases)
     it(`${release} verifies them and computes the same hashes, with integer labels and arbitrary strings`, () => {
       const directory = mkdtempSync(join(tmpdir(), 'released-'))
       try {
-        execFileSync('tar', ['xzf', join(FROZEN, release, 'package.tgz'), '-C', directory])
+        unpackRelease(release, directory)
         const { trust, rootBytes, release: signers } = testFleet()
         const manifest = testManifest(trust.fleet)
         const schedule = { when: all(where({ 9: 'a', 10: 'b', zone: 'c' })), constraints: [] }

@@ -1,11 +1,10 @@
 /** Runs random histories on packed versions, including forms, rollbacks, reintroduced versions and a hand-written version. */
-import { execFileSync } from 'node:child_process'
 import { existsSync, mkdtempSync } from 'node:fs'
 import { mkdir, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { Generator } from '../../../../src/prng.ts'
-import { releases, releasesBefore } from '../../../harness/frozen-release.ts'
+import { releases, releasesBefore, unpackRelease } from '../../../harness/frozen-release.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import { writeSources } from '../../authoring/pack/sets.ts'
 import { PackedNode, type Runtimes } from './packed-node.ts'
@@ -21,7 +20,7 @@ export async function releasedModule(directory: string, release: string, path: s
   const unpacked = join(directory, release)
   if (!existsSync(unpacked)) {
     await mkdir(unpacked, { recursive: true })
-    execFileSync('tar', ['xzf', join(ROOT, 'test/fixtures/releases', release, 'package.tgz'), '-C', unpacked])
+    unpackRelease(release, unpacked)
     await symlink(join(ROOT, 'node_modules'), join(unpacked, 'node_modules'))
   }
   return await import(join(unpacked, 'package/dist/node', path))
