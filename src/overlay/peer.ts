@@ -54,6 +54,7 @@ import type { ObjectHost } from './rollout/rollout-components.ts'
 import type { Lock } from './rollout/scheduling/upgrade-locks.ts'
 import type { Standings } from './rollout/standing/standings.ts'
 import { findStoredHalt } from './rollout/standing/stored-halts.ts'
+import { isTakenBack } from './rollout/standing/taken-back.ts'
 import { acceptSubmission, checkSubmittedEntry } from './submissions.ts'
 
 type ObjectEvent = EventOf<
@@ -136,6 +137,10 @@ export class Peer {
   isCorrected(object: string, version: number): boolean {
     const release = this.log.schema.at(object, version)
     return release !== undefined && this.#host.releaseMemory?.ledger.isCorrected(object, release) === true
+  }
+  /** @param entry the hash of the version's entry */
+  isTakenBack(object: string, entry: string): boolean {
+    return isTakenBack(this.#host, object, entry)
   }
   /** The objects that an operator has removed. Each change creates a new set. */
   get removed(): ReadonlySet<string> {
@@ -277,10 +282,14 @@ export class Peer {
       ]) ?? findStoredHalt(this.#host, object, one, reports)
     if (halt === undefined) return undefined
     const sparesNewHosts = findWaiver(standings.of(object), standings.at(object, one), 0) === 'timing and guard'
-    const guarded = this.knownRecords().filter(({ objects }) => !sparesNewHosts || objects[object]?.version !== 0)
+    const left = standings.at(object, one).leftFault?.peers ?? []
+    const guarded = this.knownRecords()
+      .filter(({ objects }) => !sparesNewHosts || objects[object]?.version !== 0)
+      // The other hosts may follow the one that has left the version.
+      .filter(({ objects }) => left.length === 0 || (objects[object]?.target ?? 0) <= one.version)
     const waiting = guards.countHeld(halt, one, object, guarded)
     const reporters = reports.map(({ peer }) => peer)
-    const unconfirmed = [...new Set([...reporters, ...(halts?.listDamagedPeers(one.version) ?? [])])]
+    const unconfirmed = [...new Set([...reporters, ...left, ...(halts?.listDamagedPeers(one.version) ?? [])])]
     const isShown = waiting > 0 || (halt.cause === 'route' && standings.isFaultUnseen(object, one))
     return isShown ? { ...halt, waiting, unconfirmed } : undefined
   }
@@ -727,7 +736,7 @@ export class Peer {
   /** Called when the view has stored a record or an annex. */
   #onHeard(peer: string): void {
     if (peer === this.id) return
-    this.#host.successes?.read(this.annexOf(peer))
+    this.#host.verdicts?.read(this.annexOf(peer))
     this.#gossip.hosts?.onHeard(peer)
     const signed = this.view.signed(peer)
     if (signed !== undefined) this.#host.readFaults(signed)
@@ -871,8 +880,8 @@ export class Peer {
     this.#host.halts?.onLogChange()
     for (const signed of this.view.all()) this.#host.readFaults(signed)
     this.#components.retention.register()
-    const { successes } = this.#host
-    if (successes !== undefined) for (const { record } of this.view.all()) successes.read(this.annexOf(record.peer))
+    const { verdicts } = this.#host
+    if (verdicts !== undefined) for (const { record } of this.view.all()) verdicts.read(this.annexOf(record.peer))
     this.#gossip.antiEntropy.wakeAfterBroadcast(this.now)
   }
 

@@ -3,7 +3,6 @@
  * run in the order of the table `BY_NAME`, repeatedly, until none is due.
  */
 
-import { listApplications } from '../upgrade/application/standing-releases.ts'
 import { announce } from './announce.ts'
 import { PATIENCE_MS } from './bundles/retention.ts'
 import type { Components } from './components.ts'
@@ -26,8 +25,6 @@ interface Component {
 
 const collectsFacts = ({ host }: Components): boolean =>
   host.runs?.ledger.isEmpty === false || host.releaseMemory?.isListening === true
-const provesRoutes = ({ host }: Components): boolean =>
-  host.halts !== undefined && listApplications(host.log.schema).some((object) => host.halts!.listInForce(object).length)
 const readsOthers = (peer: Components): boolean =>
   peer.context.group !== null || peer.host.observesPeers || collectsFacts(peer)
 const takesAcceptances = ({ host }: Components): boolean => host.acceptances !== undefined
@@ -78,7 +75,7 @@ const BY_NAME = {
   objects: {
     wokenBy: ['signed', 'objectEvent', 'conditions', 'grants', 'bundles', 'stalledTransfer'],
     wokenIf: {
-      view: (peer) => readsOthers(peer) || provesRoutes(peer),
+      view: readsOthers,
       contacts: readsOthers,
       // The list of ended objects is stored again for each incarnation.
       identity: ({ context }) => context.removed.size > 0,

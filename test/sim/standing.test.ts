@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import type { Machine } from '../../sim/machine/machine.ts'
 import { storedObject } from '../../sim/machine/observer.ts'
-import type { UpgradeAction } from '../../sim/scenario.ts'
+import type { Action, UpgradeAction } from '../../sim/scenario.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
 import { canary, guard, immediately, rolling } from '../../src/schedule/dsl.ts'
 import { MINUTE_MS, RELEASED, release, Shop } from './shop.ts'
@@ -18,10 +18,10 @@ const standingOn = ({ peer }: Machine) => (peer as Peer).standings.judge(OBJECT,
 const crash = (host: Machine) =>
   host.step({ type: 'workers', object: OBJECT, version: 2, crashing: { names: ['jobs'], crashes: 3, reason: 'exit' } })
 
-function request(host: Machine, route: string, calls: number, failed: number): void {
+function request(host: Machine, route: string, calls: number, failed: number, more = {}): void {
   const { attempt } = storedObject(host, OBJECT)!.current!
   const routes = [{ route, calls, failed, leading: calls - failed }]
-  host.step({ type: 'measured', object: OBJECT, attempt, calls, failed, routes })
+  host.step({ type: 'measured', object: OBJECT, attempt, calls, failed, routes, ...more })
 }
 
 /** Two hosts have just started version 2, which is cleared at once. The third has never run the service. */
@@ -77,7 +77,7 @@ describe('the standing of a cleared release on simulated hosts', () => {
       assert.equal(standingOn(second), standing)
     })
 
-  it('L52: only ten successes of the failing route keep a release good, and that proof outlasts its host', () => {
+  it('L52: ten successful requests on any host keep a release good, and that fact outlasts its host', () => {
     const { shop, first, second } = justCleared()
     const after = (...traffic: Parameters<typeof request>) => {
       request(...traffic)
@@ -86,41 +86,54 @@ describe('the standing of a cleared release on simulated hosts', () => {
     }
     assert.equal(after(first, 'GET /books', 9, 9), 'good')
     assert.equal(after(first, 'GET /books', 30, 30), 'faulty')
-    assert.equal(after(second, 'GET /', 200, 0), 'faulty')
-    assert.equal(after(second, 'GET /books', 9, 0), 'faulty')
-    assert.equal(after(second, 'GET /books', 1, 0), 'good')
+    assert.equal(after(second, 'GET /', 9, 0), 'faulty')
+    assert.equal(after(second, 'GET /', 1, 0), 'good')
     second.crash()
-    shop.pass(5 * MINUTE_MS)
-    assert.equal(standingOn(first), 'good')
+    shop.restart(first).pass(5 * MINUTE_MS)
+    assert.equal(after(first, 'GET /books', 300, 300), 'good')
   })
 
-  it('L52: a host that was off before a route failed proves nothing about it', () => {
+  for (const [what, counts] of Object.entries({ 'health checks': { probes: 50 }, '4xx responses': { rejected: 50 } }))
+    it(`L52: ${what} do not show that a release has served requests`, () => {
+      const { shop, first, second } = justCleared()
+      request(second, 'GET /', 50, 0, counts)
+      request(first, 'GET /books', 30, 30)
+      shop.pass(10_000)
+      assert.equal(standingOn(first), 'faulty')
+    })
+
+  it('L52: failed health checks make no release faulty', () => {
     const { shop, first, second } = justCleared()
-    request(second, 'GET /books', 50, 0)
-    shop.pass(5000)
-    second.crash()
-    request(first, 'GET /books', 30, 30)
-    assert.equal(standingOn(first), 'faulty')
+    request(first, 'GET /health', 30, 30, { probes: 30 })
+    shop.pass(10_000)
+    assert.equal(standingOn(second), 'good')
   })
+
+  for (const [what, route, calls, failed] of [
+    ['a dependency fails a third of the orders', 'POST /orders', 150, 50],
+    ['one visitor repeats a request that fails', 'GET /feed.xml', 20, 20]
+  ] as const)
+    it(`L52: a release that has worked stays good if ${what}`, () => {
+      const { shop, first, second, startSpare } = justCleared()
+      request(first, 'POST /orders', 100, 0)
+      shop.pass(6000)
+      for (const host of [first, second]) request(host, route, calls, failed)
+      shop.pass(10_000)
+      assert.deepEqual([standingOn(first), standingOn(second), startSpare()], ['good', 'good', 2])
+    })
 
   it('L52: the current release stays proven while many later ones reach only their canary', () => {
     const schedule = { when: canary({ count: 1, soak: '1h' }), constraints: [] }
-    const later = [2, 4, 6, 8, 10].map((at) => ({
+    const later = [2, 4, 6, 8, 10, 12, 14, 16, 18].map((at) => ({
       ...release(at * MINUTE_MS, {}, { schedule }),
       migrateOnce: undefined
     }))
-    const { standings } = new Shop(release(RELEASED), ...later).at(13 * MINUTE_MS).hosts[0].peer as Peer
+    const { standings } = new Shop(release(RELEASED), ...later).at(21 * MINUTE_MS).hosts[0].peer as Peer
     const steady = standings.of(OBJECT).versions.filter((one) => one.hasBeenSteady)
-    assert.deepEqual([standings.findCurrent(OBJECT), steady.map(({ version }) => version)], [2, [2, 5, 6, 7]])
-  })
-
-  it('L52: a route that had worked on the same host keeps a release good', () => {
-    const { shop, first, second } = justCleared()
-    request(first, 'GET /books', 10, 0)
-    shop.pass(5000)
-    request(first, 'GET /books', 30, 30)
-    shop.pass(10_000)
-    assert.equal(standingOn(second), 'good')
+    assert.deepEqual(
+      [standings.findCurrent(OBJECT), steady.map(({ version }) => version)],
+      [2, [2, 5, 6, 7, 8, 9, 10, 11]]
+    )
   })
 
   for (const [fault, faulty] of Object.entries({
@@ -132,6 +145,77 @@ describe('the standing of a cleared release on simulated hosts', () => {
       assert.deepEqual([shop.at(5 * MINUTE_MS).begun, standingOn(shop.hosts[1])], [2, 'faulty'])
       assert.deepEqual(shop.at(9 * MINUTE_MS).versions, [3, 3, 3])
     })
+})
+
+describe('the verdict on a release that has halted on its canary', () => {
+  const ON_TRIAL = { when: canary({ count: 1, soak: '1h' }), constraints: GUARDED.schedule.constraints }
+  const plain = (atMs: number, more: Partial<UpgradeAction> = {}) =>
+    release(atMs, {}, { migrateOnce: undefined, ...more })
+  const NEXT = 5 * MINUTE_MS
+
+  function onTrial(...later: Action[]) {
+    const shop = new Shop(plain(RELEASED, { schedule: ON_TRIAL }), ...later).at(3 * MINUTE_MS)
+    const first = shop.hosts[shop.versions.indexOf(2)]!
+    return { shop, first, standings: () => shop.hosts.map(standingOn) }
+  }
+
+  for (const [fault, strike] of Object.entries({
+    crashes: crash,
+    'failed requests': (host: Machine) => request(host, 'GET /', 40, 40)
+  }))
+    it(`L52: a halt for ${fault} stays when all hosts move on and restart, and ends with a retry`, () => {
+      const { shop, first, standings } = onTrial(plain(NEXT), {
+        atMs: 20 * MINUTE_MS,
+        what: 'retry',
+        upgrade: 1,
+        peer: null
+      })
+      strike(first)
+      assert.deepEqual(shop.at(2 * NEXT).versions, [3, 3, 3])
+      for (const host of shop.hosts) shop.restart(host)
+      assert.deepEqual(standings(), ['faulty', 'faulty', 'faulty'])
+      shop.at(22 * MINUTE_MS)
+      assert.deepEqual(standings(), ['on trial', 'on trial', 'on trial'])
+    })
+
+  it('L52: a canary that has recovered before it moves on leaves no fault', () => {
+    const { shop, first, standings } = onTrial(plain(NEXT))
+    crash(first)
+    shop.pass(10_000)
+    assert.deepEqual(standings(), ['faulty', 'faulty', 'faulty'])
+    first.step({ type: 'workers', object: OBJECT, version: 2, crashing: undefined })
+    assert.deepEqual(shop.at(2 * NEXT).versions, [3, 3, 3])
+    assert.deepEqual(standings(), ['on trial', 'on trial', 'on trial'])
+  })
+
+  it('L52: the halt holds the other hosts back after its canary has moved on', () => {
+    const { shop, first } = onTrial(plain(NEXT))
+    crash(first)
+    const { standings } = shop.at(2 * NEXT).hosts.find((one) => one !== first)!.peer as Peer
+    assert.deepEqual(standings.findHalt(OBJECT, { version: 2 }, 1)?.peers, [first.id])
+  })
+
+  it('L4: the halt lasts between crashes that are 90 s apart, also across a restart, until the process has run for twice as long', () => {
+    const { shop, first, standings } = onTrial()
+    first.host.kill(OBJECT, true)
+    shop.pass(90_000)
+    assert.deepEqual(standings(), ['on trial', 'on trial', 'on trial'])
+    first.host.kill(OBJECT, true)
+    shop.pass(85_000)
+    assert.deepEqual(standings(), ['faulty', 'faulty', 'faulty'])
+    shop.restart(first).pass(2 * MINUTE_MS)
+    assert.deepEqual(standings(), ['faulty', 'faulty', 'faulty'])
+    shop.pass(MINUTE_MS)
+    assert.deepEqual(standings(), ['on trial', 'on trial', 'on trial'])
+  })
+
+  it('L11: a release that the abort of an earlier one stops is faulty too', () => {
+    const shop = new Shop(plain(RELEASED), plain(2 * MINUTE_MS), { atMs: NEXT, what: 'abort', upgrade: 1 })
+    const judge = () => (shop.hosts[0].peer as Peer).standings.judge(OBJECT, { version: 3 })
+    assert.deepEqual([shop.at(NEXT - 1).versions, judge()], [[3, 3, 3], { standing: 'good' }])
+    shop.pass(MINUTE_MS)
+    assert.deepEqual(judge(), { standing: 'faulty', fault: { cause: 'aborted', peers: [] } })
+  })
 })
 
 describe('a good release under rolling', () => {

@@ -48,11 +48,20 @@ const JUDGED = [
   'a "migrateOnce" that keeps waiting if the preceding release fails'
 ]
 
+/** The first release whose peers store the verdict on a version, and what the earlier ones lack. */
+const VERDICTS = '0.9.0'
+const STORED = [
+  'a release that stays good once it has worked',
+  'a halt that outlasts the next release on its canary',
+  'a halt for crashes that are minutes apart'
+]
+
 /** Each release lacks what all later ones have added. */
 const ADDITIONS = [
   { before: '0.5.0', since: OWN_RUNTIME, protections: PROTECTIONS },
   { before: OWN_RUNTIME, since: MEMORY, protections: REMEMBERED },
-  { before: MEMORY, since: STANDING, protections: JUDGED }
+  { before: MEMORY, since: STANDING, protections: JUDGED },
+  { before: STANDING, since: VERDICTS, protections: STORED }
 ]
 
 const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(nameOf).sort())

@@ -35,7 +35,7 @@ const isHandWritten = ({ upgrade }: ServiceVersion): boolean => decodeVersion(up
 /** Returns the oldest version that holds up the service. A fault in a version that the fleet has moved beyond holds up nothing. */
 function findStopped(history: ReleaseHistory): ServiceVersion | undefined {
   const { status, firstFaulty = Number.POSITIVE_INFINITY } = history.fleet
-  const standing = history.versions.filter(({ entry }) => !history.replaced.has(entry.hash))
+  const standing = history.versions.filter((one) => !history.isTakenBack(one))
   const isStopped = ({ version }: ServiceVersion): boolean =>
     version >= firstFaulty || standingOf(status, version) === 'faulty'
   const reached = standing.findLastIndex(
@@ -123,7 +123,7 @@ export async function findCorrection(history: ReleaseHistory): Promise<Correctio
   const stopped = await findFirst(history)
   if (stopped === undefined) return undefined
   const first = passHandWritten(history, stopped)
-  const good = history.versions.findLast(({ version, entry }) => version < first && !history.replaced.has(entry.hash))
+  const good = history.versions.findLast((one) => one.version < first && !history.isTakenBack(one))
   const faulty = [...history.versions.filter(({ version }) => version > (good?.version ?? 0)), ...history.rivals]
   const replaced = listReplaced(history, faulty)
   if (faulty.length === 0) return undefined

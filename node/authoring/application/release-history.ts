@@ -16,7 +16,8 @@ import { findUncorrectedAbort } from '../../operator/rollout/upgrade-end.ts'
 import { findAwaitedFaulty } from '../../operator/status/logged-standing.ts'
 import { findLogged } from '../../operator/status/logged-versions.ts'
 import { isGone } from '../../operator/status/peer-status.ts'
-import type { Status } from '../../operator/status/status.ts'
+import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
+import { listTakenBack } from '../../operator/status/status-evidence.ts'
 import { findRestored } from '../pack/rollback/restored-class.ts'
 import { isPlainService } from '../pack/rollback/rollback-plan.ts'
 import { containsChanges } from './contained-changes.ts'
@@ -91,6 +92,7 @@ export class ReleaseHistory {
   readonly replaced: ReadonlySet<string>
   /** The name that the service has across all of its versions. */
   readonly object: string
+  #takenBack: ReadonlySet<string> | undefined
   readonly #records = new Map<ServiceVersion, Promise<ReleaseRecord | undefined>>()
 
   /** @throws Refusal if the fleet has a service of that name that a service file cannot continue */
@@ -120,6 +122,16 @@ export class ReleaseHistory {
 
   get newest(): ServiceVersion | undefined {
     return this.versions.at(-1)
+  }
+
+  /** Whether a later version has replaced, undone or corrected a version. */
+  isTakenBack({ entry }: ServiceVersion): boolean {
+    this.#takenBack ??= new Set([...listTakenBack(this.#listLogged())].map(({ hash }) => hash))
+    return this.replaced.has(entry.hash) || this.#takenBack.has(entry.hash)
+  }
+
+  #listLogged(): LoggedUpgrade[] {
+    return this.fleet.status.log.filter(({ classes }) => classes.some(({ object }) => object === this.object))
   }
 
   /** Returns the version whose code a rollback has restored. Any other version is its own origin. */
@@ -253,7 +265,7 @@ export class ReleaseHistory {
   async #warnOfAdapters(checkout: NonNullable<ReleaseContents['checkout']>): Promise<string[]> {
     const last = this.versions.findLast((one) => hasAdapter(one) && this.originOf(one) === one)
     const commit = last && (await this.recordOf(last))?.commit
-    const isUndone = this.replaced.has(last?.entry.hash ?? '')
+    const isUndone = last !== undefined && this.isTakenBack(last)
     if (commit == null || isUndone || (await checkout.compareWith(commit)) === 'descends') return []
     return [
       `the adapter of version ${last!.version} still translates the requests of older clients for the API of ${shortCommit(commit)}, which this release may not have`

@@ -201,7 +201,12 @@ function retryEffect({ peer }: Command<'retry'>, upgrade: LoggedUpgrade, status:
   if (hasFailed || isCounted || isRemembered === true || (peer !== null && known.length === 0)) return ACTS
   // Such a report also keeps a version faulty when it holds no host back.
   const isAbsent = (id: string): boolean => !status.peers.some((one) => one.peer === id && !one.missed && !isGone(one))
-  if (upgrade.fault?.peers.some((id) => (peer ?? id) === id && isAbsent(id))) return ACTS
+  const hasLeft = (id: string): boolean =>
+    status.peers.some(
+      (one) => one.peer === id && [...names].some((name) => (one.objects[name]?.version ?? 0) > version)
+    )
+  const reporters = upgrade.fault?.peers.filter((id) => (peer ?? id) === id) ?? []
+  if (reporters.some((id) => isAbsent(id) || hasLeft(id))) return ACTS
   if (isRunHalted(status, upgrade)) {
     const remedy = advise('retry', 'run that command again', upstart`migrate-again ${version}`)
     return { none: `version ${version} waits for its "migrateOnce", which a retry does not run`, remedy }

@@ -5,7 +5,7 @@
  */
 
 import { Refusal } from '../../../src/errors.ts'
-import { formatCount } from '../../../src/format.ts'
+import { formatCount, formatSome } from '../../../src/format.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import { doesAbortReach, sharesService } from '../../../src/upgrade/replacement.ts'
 import { leaveVersion } from '../../operator/remedies/version-remedies.ts'
@@ -131,11 +131,17 @@ const EFFECTS = {
 
 type Decision = { what: keyof typeof EFFECTS; target: string; peer?: string | null }
 
-/** Names the later releases of an application that count as corrections of a version, so that its abort does not stop them (SPEC L11). */
-function noteUnstopped(status: Status, version: number, making: Making): void {
+/** Names the later versions that an abort stops too, and the later releases of its application that it does not stop (SPEC L11). */
+function noteReach(status: Status, version: number, making: Making): void {
   const aborted = status.log[version - 1]!
-  const later = listOpen(status).filter((one) => one.version > version && sharesService(aborted, one))
-  for (const one of later.filter((own) => !doesAbortReach(aborted, status.log.slice(version, own.version))))
+  const later = listOpen(status).filter((one) => one.version > version)
+  const stopped = later.filter((one) => doesAbortReach(aborted, status.log.slice(version, one.version)))
+  const numbers = formatSome(stopped.map((one) => String(one.version)))
+  if (stopped.length > 0)
+    making.note(
+      `this abort also stops ${stopped.length === 1 ? 'version' : 'versions'} ${numbers}. No further peer installs a stopped version, and no rollback returns to it`
+    )
+  for (const one of later.filter((own) => sharesService(aborted, own) && !stopped.includes(own)))
     making.note(`this abort does not stop version ${one.version} of ${one.classes[0]!.name}, to which peers skip`, [
       option('proceed', 'if it is faulty too', step('stop it', upstart`abort ${one.version}`))
     ])
@@ -149,7 +155,7 @@ async function describeEffect({ what, target, peer }: Decision, status: AskStatu
       making.note('the peer does not have this upgrade; the abort takes effect as soon as the upgrade arrives')
     return
   }
-  if (what === 'abort') noteUnstopped(await status(), version, making)
+  if (what === 'abort') noteReach(await status(), version, making)
   const objects = all.filter((one) => one.peer === (peer ?? one.peer))
   const effect: Effect = EFFECTS[what](version, objects)
   if ('idle' in effect) {

@@ -2,7 +2,7 @@
  * Presents a status as the input of `judgeVersion` and its relatives (SPEC U34). It judges nothing itself. The dashboard uses it too,
  * so it imports no schemas.
  */
-import { readHostEvidence, STEADY_REQUESTS } from '../../../src/overlay/protocol/host-evidence.ts'
+import { hasWorkedBy, readHostEvidence, STEADY_REQUESTS } from '../../../src/overlay/protocol/host-evidence.ts'
 import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import type { VersionState } from '../../../src/schedule/peer-sample.ts'
 import type {
@@ -21,7 +21,7 @@ import type { LoggedUpgrade, PeerStatus, Status, VersionHealth } from './status.
 
 export type Observed = Pick<Status, 'at' | 'log' | 'peers' | 'health' | 'halts' | 'migrationRuns'>
 
-type Faults = Pick<VersionEvidence, 'hosts' | 'exceedsLimits' | 'hasBeenSteady' | 'reportedFault'>
+type Faults = Pick<VersionEvidence, 'hosts' | 'exceedsLimits' | 'hasBeenSteady' | 'hasServedRequests' | 'reportedFault'>
 
 const listHosts = ({ peers }: Observed, object: string): PeerStatus[] =>
   peers.filter((peer) => !isGone(peer) && object in peer.objects)
@@ -61,10 +61,8 @@ function readState(host: PeerStatus, object: string, version: number, health: Ve
   return record.serving ? 'runs' : 'waits'
 }
 
-function showsFault({ state, badRequests }: HostEvidence): boolean {
-  if (state === 'serving') return badRequests?.hadWorked === false
-  return state !== 'migrating'
-}
+const showsFault = ({ state, hasBadRequests = false }: HostEvidence): boolean =>
+  state === 'serving' ? hasBadRequests : state !== 'migrating'
 
 /** A peer that reports a standing has stored more than its status shows, so the records then add only the passing of time. */
 function readFaults(status: Observed, object: string, upgrade: LoggedUpgrade): Faults {
@@ -81,7 +79,13 @@ function readFaults(status: Observed, object: string, upgrade: LoggedUpgrade): F
   const hosts = observed.flatMap((host) => readHostEvidence(host, judged, Date.parse(status.at)) ?? [])
   if (standing !== undefined) {
     const migrating = hosts.filter(({ state }) => state === 'migrating')
-    return { hosts: migrating, exceedsLimits: false, hasBeenSteady: false, reportedFault: fault }
+    return {
+      hosts: migrating,
+      exceedsLimits: false,
+      hasBeenSteady: false,
+      hasServedRequests: false,
+      reportedFault: fault
+    }
   }
   const isHalted = status.halts?.some((one) => one.object === object && one.version === version) === true
   const hasServedMany = observed.some(({ traffic }) => (traffic?.served ?? 0) >= STEADY_REQUESTS)
@@ -89,11 +93,13 @@ function readFaults(status: Observed, object: string, upgrade: LoggedUpgrade): F
     hosts,
     // A status lists a halt only while it holds a host back. The default schedule tolerates no fault.
     exceedsLimits: isHalted || hosts.some(showsFault),
-    hasBeenSteady: hasServedMany || health?.origin === 'changed'
+    hasBeenSteady: hasServedMany || health?.origin === 'changed',
+    hasServedRequests: observed.some(({ traffic }) => traffic !== undefined && hasWorkedBy(traffic))
   }
 }
 
-function listTakenBack(own: readonly LoggedUpgrade[]): Set<LoggedUpgrade> {
+/** Reads from a status what `isTakenBack` says on a peer. @param own the versions of one service */
+export function listTakenBack(own: readonly LoggedUpgrade[]): Set<LoggedUpgrade> {
   const replaced = new Set(own.flatMap(({ replaces }) => replaces))
   const found = new Set(own.filter(({ hash, corrected }) => corrected === true || replaced.has(hash)))
   let lastKept = Number.POSITIVE_INFINITY
@@ -145,7 +151,6 @@ export function readServiceEvidence(status: Observed, object: string): ServiceEv
       isServed: isServed(upgrade),
       mayBeServed: mayBeServed(status, upgrade, reached),
       isCleared: standing === 'good' || isCleared(upgrade),
-      provenRoutes: [],
       ...readFaults(status, object, upgrade)
     }
   })

@@ -402,9 +402,11 @@ function listCommandsInEffect(
 function listPauses(peer: Peer): PauseStatus[] {
   const { log, statements } = peer
   const time = peer.timeAt(peer.now)
-  // Ignore pauses of replaced, aborted or removed upgrades, because no peer starts those upgrades anyway.
+  const isTakenBack = ({ hash, manifest }: Entry): boolean =>
+    peer.isTakenBack(log.schema.lineageOf(manifest.classes[0]?.to ?? '') ?? '', hash)
+  // Ignore pauses of withdrawn, aborted or removed upgrades, because no peer starts those upgrades anyway.
   const isOpen = (entry: Entry): boolean =>
-    !log.schema.replaced.has(entry.hash) && abortOf(peer, entry) === undefined && !isAllRemoved(peer, entry)
+    !isTakenBack(entry) && abortOf(peer, entry) === undefined && !isAllRemoved(peer, entry)
   const paused = statements
     .listPausedEntries(time)
     .flatMap((hash) => log.get(hash) ?? [])
@@ -533,7 +535,7 @@ function findSkips(peer: Peer, record: PeerRecord, objects: PeerRecord['objects'
       .filter((one) => one.version > version && one.version < (stops.at(-1)?.version ?? 0))
     // A host may take an earlier release on its way (L48, L50).
     const isStop = (one: LineageVersion): boolean => stops.includes(one) || one.version === target
-    const skipped = passed.filter((one) => !isStop(one) && !schema.replaced.has(one.entry.hash))
+    const skipped = passed.filter((one) => !isStop(one) && !peer.isTakenBack(object, one.entry.hash))
     return skipped.length === 0 ? [] : [[object, skipped.map((one) => one.version)] as const]
   })
   return skips.length === 0 ? {} : { skips: Object.fromEntries(skips) }

@@ -11,10 +11,19 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
   ],
   [
     'an unreachable host proves that a version works',
-    "const witnesses = inState(hosts, 'serving').filter(({ isReachable }) => isReachable)",
-    "const witnesses = inState(hosts, 'serving')"
+    'serving.some(({ isReachable }) => isReachable)',
+    'serving.length > 0'
   ],
-  ['any proven route excuses the failing route', '!provenRoutes.includes(route)', 'provenRoutes.length === 0'],
+  [
+    'a version that has stayed up counts as one that has served requests',
+    'if (one.hasBeenSteady && one.hasServedRequests) return undefined',
+    'if (one.hasBeenSteady) return undefined'
+  ],
+  [
+    'a halt ends when its host moves on',
+    'if (!one.exceedsLimits) return one.leftFault',
+    'if (!one.exceedsLimits) return undefined'
+  ],
   [
     'an approved release still counts as awaiting its approval',
     'const lacksApproval = hasApproval && !isApproved',
@@ -47,13 +56,13 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
   ],
   [
     'failed requests count as proof that a version works',
-    'isBusy: calls - failed >= PROVING_SUCCESSES',
-    'isBusy: calls >= PROVING_SUCCESSES'
+    'calls - failed >= PROVING_SUCCESSES && calls > 2 * failed',
+    'calls >= PROVING_SUCCESSES'
   ],
   [
     'a few failed requests count against a cleared version',
-    'now === undefined || now.failed < DECISIVE_FAILURES',
-    'now === undefined || now.failed === 0'
+    'recent.failed >= DECISIVE_FAILURES && mostlyFails(requests!)',
+    '2 * requests!.failed > requests!.calls'
   ],
   [
     'the report of a removed host outlives the clearing of its version',

@@ -3,7 +3,9 @@
  * with receivers of every release. It does not apply to peers that have nothing to serve yet, to versions that replace a faulty
  * version, or to hastened versions.
  */
+
 import { type DailyWindow, windowAt } from '../../schedule/window.ts'
+import { findApplicationRole } from '../../upgrade/version-facts.ts'
 import type { View } from '../gossip/view.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 
@@ -45,6 +47,8 @@ export class UploadHours {
     const entry = log.at(version)
     // The bundle of a replaced version contains past simulation objects that its successor needs.
     const isRepair = entry?.manifest.replaces !== undefined || log.schema.replaced.has(entry?.hash ?? '')
+    // A rollback that follows a version of another service replaces nothing.
+    if (entry !== undefined && findApplicationRole(entry.manifest.classes) === 'rollback') return undefined
     return isRepair || this.#isHastened(version) ? undefined : this.#opensAt()
   }
 

@@ -14,7 +14,7 @@ import {
 } from '../../names.ts'
 import { MAX_GAP_TEXT, rankedFindingSchema, rehearsalResultSchema } from '../../upgrade/peer-rehearsal.ts'
 import { byObjectSchema, lenient, MAX_AWAITED } from './record.ts'
-import { provenReleasesSchema } from './release-facts.ts'
+import { publishedVerdictsSchema } from './release-facts.ts'
 import { awaitedMembersSchema, turnSchema } from './turn.ts'
 
 export const MAX_FAULTS = 8
@@ -332,7 +332,7 @@ export const reportFields = {
   /** For each object whose requests fail on the schema of a later release, the calls that showed it (SPEC L45). */
   oldCodeFailures: lenient(byObjectSchema(z.object({ version: versionSchema, calls: count, failed: count }))),
   /** What has worked on the newest releases (SPEC L52). Releases up to 0.7.0 lack this field. */
-  proven: lenient(provenReleasesSchema),
+  proven: lenient(publishedVerdictsSchema),
   frontPages: lenient(byObjectSchema(frontPageSchema)),
   /** A wait that has none of these facts is left out. */
   waits: lenient(byObjectSchema(waitSchema)),

@@ -2,8 +2,14 @@
 
 import type { VersionState } from '../../schedule/peer-sample.ts'
 import type { Slower } from '../../schedule/schedule.ts'
-import { DECISIVE_FAILURES, failsMore, isSlower, mostlyFails } from '../../schedule/traffic-comparison.ts'
-import type { BadRequests, HostEvidence } from '../../upgrade/standing/evidence.ts'
+import {
+  type CallCounts,
+  DECISIVE_FAILURES,
+  failsMore,
+  isSlower,
+  mostlyFails
+} from '../../schedule/traffic-comparison.ts'
+import type { HostEvidence } from '../../upgrade/standing/evidence.ts'
 import type { ObjectRecord } from './record.ts'
 import type { TrafficReport } from './traffic-report.ts'
 
@@ -33,15 +39,14 @@ export function readHostEvidence(host: ObservedHost, judged: JudgedVersion, time
   const { peer, isReachable, record, traffic } = host
   const state = readState(host, judged, time)
   if (state === undefined) return undefined
-  if (record.version < judged.version) return { peer, isReachable, state, isBusy: false }
-  const { calls = 0, failed = 0 } = traffic?.recent ?? record.calls?.now ?? {}
+  if (record.version < judged.version) return { peer, isReachable, state }
   return {
     peer,
     isReachable,
     state,
-    badRequests: findBadRequests(host, judged.slower),
-    ...(traffic?.routeFindings?.broken && { hasBrokenRoute: true }),
-    isBusy: calls - failed >= PROVING_SUCCESSES
+    hasBadRequests: hasBadRequests(host, judged.slower),
+    hasBrokenRoute: traffic?.routeFindings?.broken !== undefined,
+    failsMostRequests: failsMostRequests(traffic ?? { recent: record.calls?.now })
   }
 }
 
@@ -66,26 +71,30 @@ export function isLongMigration(record: ObjectRecord, version: number, time: num
   return isMigrating && time - 1000 * since >= LONG_MIGRATION_MS
 }
 
-type HostFigures = Pick<ObservedHost, 'record' | 'traffic'>
+/** Whether these requests show that a version works. */
+export const showWorking = ({ calls, failed }: CallCounts): boolean =>
+  calls - failed >= PROVING_SUCCESSES && calls > 2 * failed
 
-export const findBadRequests = (host: HostFigures, slower: Slower | undefined): BadRequests | undefined =>
-  findErrors(host) ?? findSlowness(host.traffic, slower)
+/** Reads from the figures of a release up to 0.8.0 whether a version has served requests. They include health checks, unlike `served`. */
+export const hasWorkedBy = ({ hadWorked, served, recent, usual }: TrafficReport): boolean =>
+  hadWorked === true ||
+  [recent, usual].some((one) => one && showWorking({ calls: Math.min(one.calls, served), failed: one.failed }))
 
-function findErrors({ record, traffic }: HostFigures): BadRequests | undefined {
-  const now = traffic?.recent ?? record.calls?.now
-  // Any visitor can cause a few failures.
-  if (now === undefined || now.failed < DECISIVE_FAILURES) return undefined
-  const before = traffic?.baseline ?? record.calls?.before
-  const isWorse = before !== undefined && failsMore(now, before)
-  if (!isWorse && !mostlyFails(now)) return undefined
-  const { route, usual, hadWorked = false } = traffic ?? {}
-  if (route !== undefined || usual === undefined) return { route, hadWorked }
-  return { route, hadWorked: hadWorked || failsMore(now, usual) }
+/** Whether a host has failed most of its requests on its version, and still fails some. */
+export function failsMostRequests(figures: Partial<Record<'recent' | 'requests', CallCounts | undefined>>): boolean {
+  const { recent, requests = recent } = figures
+  return recent !== undefined && recent.failed >= DECISIVE_FAILURES && mostlyFails(requests!)
 }
 
-function findSlowness(traffic: TrafficReport | undefined, limits: Slower | undefined): BadRequests | undefined {
-  if (limits === undefined || traffic?.baseline === undefined) return undefined
-  const { recent, baseline, usual } = traffic
-  if (!isSlower(recent, baseline, limits)) return undefined
-  return { route: undefined, hadWorked: usual !== undefined && isSlower(recent, usual, limits) }
+/** Whether more than a few requests fail or are too slow. */
+export function hasBadRequests(host: Pick<ObservedHost, 'record' | 'traffic'>, slower: Slower | undefined): boolean {
+  const { record, traffic } = host
+  const now = traffic?.recent ?? record.calls?.now
+  const before = traffic?.baseline ?? record.calls?.before
+  if (now === undefined) return false
+  if (mostlyFails(now) || failsMostRequests({ ...traffic })) return true
+  if (before === undefined) return false
+  // Any visitor can cause a few failures.
+  if (now.failed >= DECISIVE_FAILURES && failsMore(now, before)) return true
+  return slower !== undefined && isSlower(now, before, slower)
 }

@@ -61,6 +61,8 @@ export interface CrashingWorkers {
   /** The highest number of consecutive exits among them, and a sentence about the last one. */
   crashes: number
   reason: string
+  /** How long they have to run to count as recovered, if a minute is not enough. */
+  recoveryMs?: number
 }
 
 /** The durable state of one object on one node. */
@@ -109,6 +111,8 @@ export interface ObjectState {
   progressOf?: string
   /** The hash of the current version's entry while its process keeps crashing. A restart of the peer does not make it stable (L4). */
   crashing?: string | undefined
+  /** How long that process has to run to count as recovered, if a minute is not enough. */
+  recoveryMs?: number | undefined
   /** The workers of the version with this entry that keep crashing (Y39). Excused crashes do not count against it. */
   crashingWorkers?: (CrashingWorkers & { entry: string; isExcused: boolean }) | undefined
   /** The last version of a server that has stayed ready for its minimum time without a crash. */

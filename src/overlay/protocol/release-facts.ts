@@ -1,7 +1,7 @@
 /** What a peer stores, and publishes in its annex, about the releases that hosts have served (SPEC L46). */
 import { z } from 'zod'
-import { versionSchema } from '../../names.ts'
-import { byObjectSchema } from './record.ts'
+import { countSchema, peerIdSchema, versionSchema } from '../../names.ts'
+import { byObjectSchema, lenient } from './record.ts'
 
 export const MAX_RELEASE_FACTS = 48
 export const RELEASE_HASH_LENGTH = 8
@@ -27,17 +27,31 @@ export const showsCleared = (
   { version, hash }: { version: number; hash: string }
 ): boolean => facts?.some((fact) => fact[0] === version && hash.startsWith(fact[1]) && fact[2] === CLEARED) === true
 
-export const MAX_PROVEN_RELEASES = 4
-export const MAX_PROVEN_ROUTES = 4
+/** Release 0.8.0 ignores a longer list. */
+export const MAX_PUBLISHED_VERDICTS = 4
+export const MAX_STORED_VERDICTS = 8
 
-/** What is known to have worked on a release, on any host (SPEC L52). */
-const provenReleaseSchema = z.object({
-  version: versionSchema,
-  hash: z.string().length(RELEASE_HASH_LENGTH),
-  isSteady: z.boolean(),
-  routes: z.array(z.string().max(200)).max(MAX_PROVEN_ROUTES)
+/** The fault with which a host has left a version, and the number of retries that it knew then. */
+const leftFaultSchema = z.object({
+  cause: z.enum(['halted', 'crashes', 'requests']),
+  peer: peerIdSchema,
+  retries: countSchema
 })
 
-export type ProvenRelease = z.infer<typeof provenReleaseSchema>
+/** What has become of a version, on any host (SPEC L52). */
+const verdictSchema = z.object({
+  version: versionSchema,
+  hash: z.string().length(RELEASE_HASH_LENGTH),
+  /** Whether it has stayed up. */
+  isSteady: z.boolean(),
+  /** Release 0.8.0 requires this list, and fills it with the routes that have worked. */
+  routes: z.array(z.string().max(200)).max(4),
+  hasServedRequests: lenient(z.literal(true)),
+  fault: lenient(leftFaultSchema)
+})
 
-export const provenReleasesSchema = byObjectSchema(z.array(provenReleaseSchema).max(MAX_PROVEN_RELEASES))
+export type LeftFault = z.infer<typeof leftFaultSchema>
+export type Verdict = z.infer<typeof verdictSchema>
+
+export const publishedVerdictsSchema = byObjectSchema(z.array(verdictSchema).max(MAX_PUBLISHED_VERDICTS))
+export const storedVerdictsSchema = byObjectSchema(z.array(verdictSchema).max(MAX_STORED_VERDICTS))

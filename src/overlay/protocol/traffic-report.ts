@@ -46,6 +46,11 @@ export interface TrafficReport {
   readonly hadWorked?: true | undefined
   /** Set just after the routes that failed have worked again. */
   readonly hasRecovered?: true | undefined
+  /**
+   * The requests that show whether the version has ever worked here (SPEC L52). They are present while calls fail, except in
+   * releases up to 0.8.0.
+   */
+  readonly requests?: CallCounts | undefined
   /** Releases up to 0.7.0 neither publish nor read this field. */
   readonly routeFindings?: RouteFindings | undefined
 }
@@ -96,6 +101,7 @@ const reportSchema = z.object({
   route: lenient(routeSchema),
   hadWorked: lenient(z.literal(true)),
   hasRecovered: lenient(z.literal(true)),
+  requests: lenient(figuresSchema),
   routeFindings: lenient(routeFindingsSchema)
 })
 

@@ -115,7 +115,7 @@ export class HostedObjects {
     }
     this.readsCensus = census.reads > reads || this.all.some((object) => object.waitProperties.readsCensus)
     this.#publish(now)
-    const steadyAt = this.#host.successes?.tick(this.all, this.#host.halts, now) ?? next
+    const steadyAt = this.#host.ownVerdicts?.tick(this.all, now) ?? next
     // The soak was judged before the objects published their new figures, which may halt the release.
     if (this.#context.annex.traffic !== traffic && this.#host.releaseMemory?.isSoaking === true) next = now
     return Math.min(next, soakedAt, steadyAt, runs?.advance(now) ?? next)

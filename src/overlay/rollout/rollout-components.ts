@@ -45,9 +45,10 @@ import { Rehearsals } from './scheduling/rehearsals.ts'
 import { HaltReports } from './standing/halt-reports.ts'
 import { heedsFaults, listFaults, mayHaveFault } from './standing/host-faults.ts'
 import { HostReports } from './standing/host-reports.ts'
+import { OwnVerdicts } from './standing/own-verdicts.ts'
 import { Standings } from './standing/standings.ts'
 import { awaitForgotten } from './standing/stored-halts.ts'
-import { Successes } from './standing/successes.ts'
+import { Verdicts } from './standing/verdicts.ts'
 import { ObjectTraffic, storedHistories, type TrafficOwner } from './traffic/own-traffic.ts'
 import type { TrafficHistory } from './traffic/traffic-history.ts'
 
@@ -96,7 +97,7 @@ export class ObjectHost {
   #customSchedules: CustomSchedules | undefined
   #releaseMemory: ReleaseMemory | undefined
   #standings: Standings | undefined
-  #successes: Successes | undefined
+  #verdicts: { stored: Verdicts; own: OwnVerdicts } | undefined
   readonly #histories: ReadonlyMap<string, TrafficHistory> | undefined
 
   /** @param snapshot the key-value pairs that earlier steps persisted */
@@ -124,10 +125,11 @@ export class ObjectHost {
     this.directives =
       context.annex.obeys === undefined ? undefined : new Directives(context, gossip, () => this.runs?.ledger)
     this.rehearsals =
-      context.init.rehearses === true ? new Rehearsals(context, view, this.acceptances, membership) : undefined
+      context.init.rehearses === true ? new Rehearsals(context, view, this.acceptances, membership, this) : undefined
     this.runs = context.annex.startId === undefined ? undefined : new MigrationRuns(this, view, membership, snapshot)
-    if (snapshot.has(STEADY_RELEASES))
-      this.#successes = new Successes(context, this.standings, snapshot.get(STEADY_RELEASES))
+    // An annex for each of a million simulated peers would cost too much memory.
+    if (snapshot.has(STEADY_RELEASES) || context.annex.publishesWaits === true)
+      this.#openVerdicts(snapshot.get(STEADY_RELEASES))
     this.#histories = storedHistories(snapshot)
     const remembered = snapshot.get(RELEASE_FACTS) as StoredMemory | undefined
     this.#releaseMemory = remembered && new ReleaseMemory(this, view, remembered)
@@ -174,17 +176,26 @@ export class ObjectHost {
     return this.#standings
   }
 
-  /** This is undefined until the upgrade log has an application. */
-  get successes(): Successes | undefined {
-    if (this.releaseMemory !== undefined) this.#successes ??= new Successes(this.context, this.standings, undefined)
-    return this.#successes
+  /** On a simulated peer without an annex, this is undefined until the upgrade log has an application. */
+  get verdicts(): Verdicts | undefined {
+    if (this.#verdicts === undefined && this.releaseMemory !== undefined) this.#openVerdicts(undefined)
+    return this.#verdicts?.stored
+  }
+  get ownVerdicts(): OwnVerdicts | undefined {
+    return this.verdicts && this.#verdicts!.own
+  }
+
+  #openVerdicts(persisted: unknown): void {
+    const stored = new Verdicts(this.context, this.standings, persisted)
+    this.#verdicts = { stored, own: new OwnVerdicts(this.context, this.standings, stored) }
   }
 
   /** Returns why a faulty release is not for a host at version `held`, or undefined if it may be installed (L52). */
   awaitStanding(object: string, target: LineageVersion, held: number): Reason | undefined {
     const forgotten = this.halts && awaitForgotten(this.#observing(), object, target, held)
     if (forgotten !== undefined) return forgotten
-    if (!listApplications(this.log.schema).includes(object)) return undefined
+    const wasLeft = this.verdicts?.findLeftFault(object, target) !== undefined
+    if (!wasLeft && !listApplications(this.log.schema).includes(object)) return undefined
     const halt = this.#observing().standings.findHalt(object, target, held)
     return halt && { kind: 'guard', sentence: `halted: ${halt.sentence}`, peers: halt.peers }
   }

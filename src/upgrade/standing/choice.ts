@@ -64,6 +64,8 @@ function listForNewHost(service: ServiceEvidence): VersionEvidence[] {
   const found: VersionEvidence[] = []
   for (const one of service.versions.slice(oldest && service.versions.lastIndexOf(oldest)).reverse()) {
     if (isWithdrawn(service, one)) continue
+    // No guard shows such a halt any more, so the schedule would let the host choose the version.
+    if (one !== oldest && one.leftFault !== undefined) continue
     if (isBehindDatabase(service, one) || isBehindAllHosts(service, found)) break
     found.push(one)
   }
@@ -138,17 +140,17 @@ export function findWaiver(service: ServiceEvidence, one: VersionEvidence, held:
 }
 
 /**
- * Returns the fault that keeps a host from a cleared release, even if its schedule has no guard. Until a release is cleared, its
- * schedule decides how many hosts may try it.
+ * Returns the fault that keeps a host from a version, even if its schedule has no guard. Until a release is cleared, its schedule
+ * decides how many hosts may try it, as long as the hosts that have halted it are there to show that.
  */
 export function findBarringFault(
   service: ServiceEvidence,
   one: VersionEvidence,
   held: number
 ): VersionFault | undefined {
-  // A first version may be that of a hand-written program, which can fail until its other hosts have started.
-  if (!one.isOfApplication || !isFromServiceFile(one.kind)) return undefined
   // The version may be the only repair for a host whose own has been taken back, so its guard weighs the two.
   if (findVersion(service, held)?.isTakenBack === true) return undefined
-  return one.isCleared ? judgeVersion(service, one).fault : undefined
+  if (!one.isCleared) return one.leftFault
+  // A first version may be that of a hand-written program, which can fail until its other hosts have started.
+  return one.isOfApplication && isFromServiceFile(one.kind) ? judgeVersion(service, one).fault : undefined
 }

@@ -11,19 +11,11 @@ export interface HostEvidence {
   readonly isReachable: boolean
   /** `failed` is a failed installation or a rehearsal's finding. `migrating` is a migration that has taken unusually long. */
   readonly state: 'failed' | 'migrating' | 'crashing' | 'serving'
-  /** This is undefined unless more than a few requests fail or are too slow. */
-  readonly badRequests?: BadRequests | undefined
-  /** Set if a route fails that worked before the upgrade. That can halt a version, but never makes a cleared one faulty. */
-  readonly hasBrokenRoute?: true
-  /** Whether the host has recently had enough successful requests to show that the version works in general. */
-  readonly isBusy: boolean
-}
-
-export interface BadRequests {
-  /** It is undefined if the host does not tell routes apart. */
-  readonly route: string | undefined
-  /** Whether the same requests had worked on this version before. */
-  readonly hadWorked: boolean
+  /** Whether more than a few requests fail or are too slow, and whether a route fails that worked before the upgrade. */
+  readonly hasBadRequests?: boolean
+  readonly hasBrokenRoute?: boolean
+  /** Unlike those two, this also counts against a cleared version, unless that version has served requests. */
+  readonly failsMostRequests?: boolean
 }
 
 /**
@@ -55,6 +47,7 @@ export interface VersionEvidence {
   readonly hasWindow: boolean
 
   // ---- from the operators' commands
+  /** Whether an abort stops it, which may be that of an earlier version. */
   readonly isAborted: boolean
   readonly isApproved: boolean
   readonly isHastened: boolean
@@ -67,8 +60,10 @@ export interface VersionEvidence {
   readonly isCleared: boolean
   /** Whether a process of this version has served for a minute or 100 requests, on any host. */
   readonly hasBeenSteady: boolean
-  /** The routes that were failing on one host while another had ten successes. */
-  readonly provenRoutes: readonly string[]
+  /** Whether one host has counted ten successful requests, and more successes than failures. */
+  readonly hasServedRequests: boolean
+  /** The fault with which a host has moved on to a later version. */
+  readonly leftFault?: VersionFault | undefined
   /** Whether the hosts' faults exceed the limits of the schedule's guard or canaries. */
   readonly exceedsLimits: boolean
   readonly hosts: readonly HostEvidence[]

@@ -40,13 +40,13 @@ function findFault(one: VersionEvidence): VersionFault | undefined {
   if (one.isAborted) return { cause: 'aborted', peers: [] }
   const unfinished = one.mayBeServed ? undefined : findInstallationFault(one)
   if (unfinished !== undefined) return unfinished
-  if (one.isCleared) return findUnexplainedFault(one)
-  if (!one.exceedsLimits) return undefined
+  if (one.isCleared) return findLastingFault(one)
+  if (!one.exceedsLimits) return one.leftFault
   return { cause: 'halted', peers: one.hosts.filter(isTroubled).map(({ peer }) => peer) }
 }
 
-const isTroubled = ({ state, badRequests, hasBrokenRoute }: HostEvidence): boolean =>
-  state !== 'serving' || (badRequests ?? hasBrokenRoute) !== undefined
+const isTroubled = ({ state, hasBadRequests = false, hasBrokenRoute = false }: HostEvidence): boolean =>
+  state !== 'serving' || hasBadRequests || hasBrokenRoute
 
 /** Once a host has served a version, its migration and its installation have shown that they can succeed. */
 function findInstallationFault({ run, hosts }: VersionEvidence): VersionFault | undefined {
@@ -55,26 +55,19 @@ function findInstallationFault({ run, hosts }: VersionEvidence): VersionFault | 
   return faultOn('installation', inState(hosts, 'failed')) ?? faultOn('long migration', migrating)
 }
 
-/** The fault of a cleared version belongs to its host, or to what the hosts share, if the very thing that fails is known to work. */
-function findUnexplainedFault({ hosts, hasBeenSteady, provenRoutes }: VersionEvidence): VersionFault | undefined {
-  const witnesses = inState(hosts, 'serving').filter(({ isReachable }) => isReachable)
-  const canStayUp = hasBeenSteady || witnesses.length > 0
-  const crashing = canStayUp ? [] : inState(hosts, 'crashing')
-  const failing = hosts.filter((host) => hasUnprovenRequests(host, witnesses, provenRoutes))
-  return faultOn('crashes', crashing) ?? faultOn('requests', failing)
-}
-
-function hasUnprovenRequests(
-  { state, badRequests }: HostEvidence,
-  witnesses: readonly HostEvidence[],
-  provenRoutes: readonly string[]
-): boolean {
-  if (badRequests === undefined || badRequests.hadWorked) return false
-  // A crash fails the requests of every route, so such a host is judged by its crashes.
-  if (state === 'crashing') return false
-  const { route } = badRequests
-  if (route !== undefined) return !provenRoutes.includes(route)
-  return !witnesses.some((other) => other.isBusy && other.badRequests === undefined)
+/** A cleared version is faulty only if it has never worked. Both facts are stored, so no later outage changes what a rollback starts. */
+function findLastingFault(one: VersionEvidence): VersionFault | undefined {
+  if (one.hasBeenSteady && one.hasServedRequests) return undefined
+  const { hosts, leftFault } = one
+  const find = (cause: FaultCause, showing: readonly HostEvidence[]): VersionFault | undefined =>
+    faultOn(cause, showing) ?? (leftFault?.cause === cause ? leftFault : undefined)
+  const serving = inState(hosts, 'serving')
+  const canStayUp = one.hasBeenSteady || serving.some(({ isReachable }) => isReachable)
+  const crashes = canStayUp ? undefined : find('crashes', inState(hosts, 'crashing'))
+  if (crashes !== undefined || one.hasServedRequests) return crashes
+  // A crash fails requests too, so such a host is judged by its crashes.
+  const failing = serving.filter(({ failsMostRequests }) => failsMostRequests)
+  return find('requests', failing)
 }
 
 // ---- withdrawn

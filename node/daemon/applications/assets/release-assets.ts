@@ -142,7 +142,7 @@ export class ReleaseAssets {
     if (hosted === undefined || hosted.isElsewhere || core.removed.has(object)) return undefined
     const unexpired = store?.listReleases().filter((entry) => findTimeLeft(store, entry, Date.now()) > 0) ?? []
     const ranBefore = store?.findPrevious(hosted.state.current?.entry ?? '')
-    const releases = chooseReleases(core.log, hosted.state, ranBefore, unexpired)
+    const releases = chooseReleases(core, hosted.state, ranBefore, unexpired)
     const { running, next } = releases
     // A release that drops a prefix withdraws the earlier files too. A rollback leaves open tabs behind, like any other switch.
     const deciding = isRollback(running) ? listAll(releases) : [running ?? [], next].flat()
@@ -150,7 +150,7 @@ export class ReleaseAssets {
     // No tab can come from a faulty release that never served, and its files may be the very fault.
     const isOffered = (one: LineageVersion): boolean => {
       const entry = entryOf(one)
-      const isFaulty = core.statements.abort(entry) !== undefined || core.log.schema.replaced.has(entry)
+      const isFaulty = core.statements.abort(entry) !== undefined || core.isTakenBack(object, entry)
       return !isFaulty || one === running || this.#seenRunning.has(entry) || store?.wasServed(entry) === true
     }
     const prefixes = deciding.flatMap((one) => Object.keys(this.#describe(one)?.directories ?? {}))

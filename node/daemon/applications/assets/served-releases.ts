@@ -1,6 +1,7 @@
 /** Chooses the releases whose assets a host serves and keeps (SPEC Y42). */
+
+import type { Peer } from '../../../../src/overlay/peer.ts'
 import type { ObjectState } from '../../../../src/overlay/protocol/lifecycle.ts'
-import type { UpgradeLog } from '../../../../src/upgrade/log.ts'
 import type { LineageVersion } from '../../../../src/upgrade/version-schema.ts'
 
 /** A host that stays behind, for example because it is held, keeps the assets of only this many of the newest releases. */
@@ -22,11 +23,12 @@ export interface ServedReleases {
  * @param unexpired the stored entries that were not replaced more than a day ago
  */
 export function chooseReleases(
-  log: UpgradeLog,
+  core: Pick<Peer, 'log' | 'isTakenBack'>,
   { object, current, phase }: Pick<ObjectState, 'object' | 'current' | 'phase'>,
   ranBefore: string | undefined,
   unexpired: readonly string[]
 ): ServedReleases {
+  const { log } = core
   const findVersion = (hash = ''): LineageVersion | undefined => {
     const entry = log.get(hash)
     return entry && log.schemaOf(hash).at(object, entry.version)
@@ -37,7 +39,7 @@ export function chooseReleases(
   const newer = versions.filter(({ version }) => version > (current?.version ?? 0)).slice(-MAX_NEWER)
   const older = versions.filter(({ version }) => version < (current?.version ?? 0))
   // The hosts that never installed a faulty release still run the one before it.
-  const lastGood = older.findLast(({ entry }) => !log.schema.replaced.has(entry.hash))
+  const lastGood = older.findLast(({ entry }) => !core.isTakenBack(object, entry.hash))
   const seen = new Set([current?.entry])
   const listUnseen = (some: (LineageVersion | undefined)[]): LineageVersion[] =>
     some.flatMap((one) => {

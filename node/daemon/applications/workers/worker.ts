@@ -2,7 +2,11 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../../src/error-codes.ts'
 import type { WorkerReport } from '../../../../src/overlay/protocol/annex-reports.ts'
-import { extendLongestRun, findRecoveryMs } from '../../../../src/overlay/rollout/objects/restart-backoff.ts'
+import {
+  extendLongestRun,
+  findRecoveryMs,
+  SlowCrashes
+} from '../../../../src/overlay/rollout/objects/restart-backoff.ts'
 import { shortened } from '../../../../src/waiting-times.ts'
 import type { CommandExit, HostedCommand } from '../../../host-protocol/command.ts'
 import { isTransient } from '../../objects/upgrade-attempt.ts'
@@ -41,10 +45,14 @@ export interface WorkerInit {
   stopSignal: NodeJS.Signals | undefined
   /** Why the worker kept crashing when its peer stopped, if it did. */
   earlierFault: string | undefined
+  /** How long it then had to run to count as recovered, if a minute was not enough. */
+  recoveryMs?: number | undefined
   /** @param lastStart the Unix time in milliseconds at which the previous process was launched, if there was one */
   launch(lastStart: number | undefined): Promise<HostedCommand>
   /** Whether a run of less than a minute can show that the worker has recovered. */
   isSettled(): boolean
+  /** Whether its version is not cleared yet, so that rare crashes count too. */
+  isOnTrial(): boolean
   changed(): void
 }
 
@@ -64,6 +72,7 @@ export class Worker {
   exits = 0
   /** Whether a process has run steadily since the last planned start. */
   wasSteady = false
+  readonly slow = new SlowCrashes()
   readonly #init: WorkerInit
   #run: Run | undefined
   #crashes = 0
@@ -89,6 +98,7 @@ export class Worker {
     this.#init = init
     if (init.earlierFault === undefined) return
     this.#lastReason = init.earlierFault
+    this.slow.recoveryMs = init.recoveryMs
     this.#crashes = MANY_CRASHES
     this.exits = MANY_CRASHES
     // How long the earlier processes ran is not stored.
@@ -164,7 +174,7 @@ export class Worker {
     const timers = [
       setTimeout(() => this.#onStayedUp(), shortened(STARTING_MS)),
       setTimeout(() => this.#onOutlastedCrashes(), findRecoveryMs(this.#longestRunMs)),
-      setTimeout(() => this.#onSteady(), shortened(STEADY_MS))
+      setTimeout(() => this.#onSteady(), this.slow.recoveryMs ?? shortened(STEADY_MS))
     ]
     this.#init.changed()
     const exit = await unlessAborted(this.process.ended, signal)
@@ -185,6 +195,7 @@ export class Worker {
 
   /** Called when the cause of the earlier exits has been repaired. A worker without a process has to stay up again. */
   onRepaired(): void {
+    this.slow.recoveryMs = undefined
     this.#crashes = 0
     this.exits = 0
     this.#hasStayedUp &&= this.process !== undefined
@@ -215,6 +226,7 @@ export class Worker {
   }
 
   #forgetExits(): void {
+    this.slow.recoveryMs = undefined
     this.#crashes = 0
     this.exits = 0
     this.#hasStayedUp = true
@@ -230,8 +242,11 @@ export class Worker {
     this.#hasExited = true
     this.exits += 1
     if (!isInterrupted) this.#crashes += 1
-    this.#longestRunMs = extendLongestRun(this.#longestRunMs, ranMs)
+    if (!isInterrupted && this.#init.isOnTrial()) this.slow.add(ranMs, performance.now())
     const delayMs = findRestartDelay(this.exits)
+    if (this.slow.recoveryMs !== undefined) this.#crashes = Math.max(MANY_CRASHES, this.#crashes)
+    this.exits = Math.max(this.#crashes, this.exits)
+    this.#longestRunMs = extendLongestRun(this.#longestRunMs, ranMs)
     return shortened(this.#refusals > 0 ? Math.min(LONGEST_REFUSAL_DELAY_MS, delayMs) : delayMs)
   }
 

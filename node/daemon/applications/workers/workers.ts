@@ -28,6 +28,7 @@ export interface WorkerReports {
   findCrashing(): CrashingWorkers | undefined
   /** @see CurrentObject */
   isSettled(): boolean
+  isOnTrial(): boolean
   changed(version: number, workers: WorkerReport[], crashing: CrashingWorkers | undefined): void
   /** Reports the labels that the workers of the serving version need. */
   declared(labels: WorkerLabels): void
@@ -144,6 +145,8 @@ export class Workers {
             this.launches += 1
           })
         },
+        recoveryMs: crashing?.recoveryMs,
+        isOnTrial: () => reports?.isOnTrial() === true,
         isSettled: () => reports?.isSettled() === true,
         changed: () => this.#report()
       })
@@ -235,7 +238,9 @@ function describeCrashing(workers: readonly Worker[]): CrashingWorkers | undefin
   const crashing = workers.filter(({ fault }) => fault !== undefined).sort((a, b) => b.exits - a.exits)
   const [worst] = crashing
   if (worst === undefined) return undefined
+  const recoveryMs = Math.max(...crashing.map(({ slow }) => slow.recoveryMs ?? 0))
   return {
+    ...(recoveryMs > 0 && { recoveryMs }),
     names: crashing.map(({ name }) => name).sort(),
     crashes: roundToStep(worst.exits),
     reason: truncateText(`the worker ${worst.name}: ${worst.fault}`)

@@ -30,6 +30,7 @@ import { MAX_HAND_OVERS, MAX_RUN_REASON, type RunFacts, type RunState } from '..
 import type { Directives } from '../documents/directives.ts'
 import { findPause, forbidden } from '../objects/target.ts'
 import type { Standings } from '../standing/standings.ts'
+import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
 import { OldCodeSuspects } from './old-code-suspects.ts'
 import { compareRuns, isUnbegun, type Run, RunLedger } from './run-ledger.ts'
 import { RUN_WILL, Succession } from './succession.ts'
@@ -45,7 +46,7 @@ const MAX_DIALLED = 2
 const HEARING_MS = 10_000
 
 /** The parts of the peer that its runs depend on. */
-interface RunsHost extends Pick<PeerContext, 'self' | 'log' | 'statements' | 'removed' | 'outbox'> {
+interface RunsHost extends VersionHistory, Pick<PeerContext, 'self' | 'log' | 'statements' | 'removed' | 'outbox'> {
   readonly context: PeerContext
   readonly pieces: BundleTransfer
   readonly standings: Standings
@@ -248,9 +249,10 @@ export class MigrationRuns {
    */
   #isUnwanted(run: Run): boolean {
     const ledger = this.#ledger
-    const { log, statements, removed } = this.#host
+    const { statements, removed } = this.#host
     const { hash } = run.entry
-    if (!ledger.isOnChain(run) || log.schema.replaced.has(hash) || statements.abort(hash) !== undefined) return true
+    if (!ledger.isOnChain(run) || statements.abort(hash) !== undefined) return true
+    if (isTakenBack(this.#host, run.object, hash)) return true
     if (removed.has(run.object) || ledger.isStopOrdered(run) || ledger.runsOf(hash).at(-1) !== run) return true
     const asks = (other: Run): boolean => ledger.stateOf(other) === 'asked' && ledger.isOnChain(other)
     const asking = ledger.open.filter((other) => other.object === run.object && asks(other))

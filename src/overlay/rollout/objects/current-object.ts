@@ -61,8 +61,8 @@ export class CurrentObject {
   constructor(owner: Owner, futures: FutureSimulationObjects) {
     this.#owner = owner
     this.#futures = futures
-    const { crashing, current } = owner.state
-    this.#deaths = new RestartBackoff(current !== null && crashing === current.entry)
+    const { crashing, recoveryMs, current } = owner.state
+    this.#deaths = new RestartBackoff(current !== null && crashing === current.entry, recoveryMs)
   }
 
   get service(): Service {
@@ -101,6 +101,10 @@ export class CurrentObject {
     if (release?.isOfApplication !== true) return false
     const isProven = release.isCleared && release.hasBeenSteady
     return isProven && service.installed.every(({ version }) => version === release.version)
+  }
+  get isOnTrial(): boolean {
+    const { state, host } = this.#owner
+    return findVersion(host.standings.of(state.object), state.current?.version ?? 0)?.isCleared === false
   }
   get #isReady(): boolean {
     const readiness = this.#owner.server?.readiness
@@ -152,7 +156,9 @@ export class CurrentObject {
     const steadyAt = this.#deaths.tick(serves, now, this.crashes > 0 && this.isSettled)
     const { state } = this.#owner
     const crashing = this.crashes > 0 ? state.current?.entry : undefined
-    if (crashing !== state.crashing) this.#owner.persistState({ ...state, crashing })
+    const { recoveryMs } = this.#deaths.slow
+    if (crashing !== state.crashing || recoveryMs !== state.recoveryMs)
+      this.#owner.persistState({ ...state, crashing, ...((recoveryMs ?? state.recoveryMs) && { recoveryMs }) })
     return steadyAt
   }
 
@@ -251,7 +257,8 @@ export class CurrentObject {
     const { reason, interrupted, again } = failure
     this.#abandonReplacement()
     const cause = again === true ? 'space' : interrupted === true ? 'kill' : 'own'
-    this.#state = { name: 'failing', restartAt: now + this.#deaths.add(this.service === 'serving', cause, now) }
+    const delayMs = this.#deaths.add(this.service === 'serving', cause, now, !isPlanned && this.isOnTrial)
+    this.#state = { name: 'failing', restartAt: now + delayMs }
     this.#futures.onDied(cause !== 'own')
     this.#owner.reason = reason
     if (this.#deaths.blameFutures) this.#futures.withhold(this.#deaths.count)

@@ -20,6 +20,8 @@ const PROMPT_MS = 5_000
 const UNSTEADY = 2
 /** This long after an object has first been ready, its earlier crashes are forgotten. */
 export const STEADY_MS = 60_000
+/** Two crashes within this time halt a version that is not cleared. */
+const REPEATED_MS = 60 * 60_000
 const LEAST_RECOVERY_MS = 10_000
 const RECOVERY_FACTOR = 3
 const NEVER = Number.POSITIVE_INFINITY
@@ -35,7 +37,30 @@ export const extendLongestRun = (longestMs: number, ranMs: number): number =>
 export const findRecoveryMs = (longestRunMs: number): number =>
   Math.min(shortened(STEADY_MS), Math.max(shortened(LEAST_RECOVERY_MS), RECOVERY_FACTOR * longestRunMs))
 
+/**
+ * Notices a process that crashes too seldom for two crashes to count as consecutive. It is told only of the crashes of a version
+ * that is not cleared, whose halt must last from one crash to the next.
+ */
+export class SlowCrashes {
+  /** How long a process has to run before it counts as recovered. It is undefined unless the process keeps crashing. */
+  recoveryMs: number | undefined
+  #lastAt = Number.NEGATIVE_INFINITY
+
+  /** @param recoveryMs the value that the peer had stored when it stopped */
+  constructor(recoveryMs?: number) {
+    this.recoveryMs = recoveryMs
+  }
+
+  add(ranMs: number, now: number): void {
+    const isRepeated = this.recoveryMs !== undefined || now - this.#lastAt <= shortened(REPEATED_MS)
+    const neededMs = Math.round(Math.max(2 * ranMs, this.recoveryMs ?? 0))
+    if (isRepeated && neededMs > shortened(STEADY_MS)) this.recoveryMs = neededMs
+    this.#lastAt = now
+  }
+}
+
 export class RestartBackoff {
+  readonly slow: SlowCrashes
   /** The number of consecutive crashes and kills. */
   count = 0
   /** The number of consecutive exits that happened soon after a start. */
@@ -47,7 +72,8 @@ export class RestartBackoff {
   #readySince = NEVER
 
   /** @param wasUnstable whether the object was unstable when its peer stopped */
-  constructor(wasUnstable = false) {
+  constructor(wasUnstable = false, recoveryMs?: number) {
+    this.slow = new SlowCrashes(wasUnstable ? recoveryMs : undefined)
     if (!wasUnstable) return
     this.count = UNSTEADY
     // How long the earlier processes ran is not stored.
@@ -64,8 +90,9 @@ export class RestartBackoff {
   }
 
   /** Records an exit, and returns the delay before the restart. An exit for lack of disk space adds to the delay but is not counted. */
-  add(wasServing: boolean, cause: Cause, now: number): number {
+  add(wasServing: boolean, cause: Cause, now: number, isOnTrial = false): number {
     const servedMs = wasServing ? now - this.servingSince : 0
+    if (isOnTrial && cause === 'own') this.slow.add(wasServing ? Math.max(0, now - this.#readySince) : 0, now)
     if (wasServing && now > this.#readySince + shortened(STEADY_MS)) this.count = this.#kills = 0
     this.#longestRunMs = extendLongestRun(this.#longestRunMs, servedMs)
     if (servedMs > PROMPT_MS) this.#earlyExits = 0
@@ -83,15 +110,19 @@ export class RestartBackoff {
   /** The number of consecutive crashes if the object is unstable, and 0 otherwise. */
   get crashes(): number {
     const own = this.count - this.#kills
-    return own >= UNSTEADY ? own : 0
+    if (own >= UNSTEADY) return own
+    return this.slow.recoveryMs === undefined ? 0 : UNSTEADY
   }
 
   /** Forgets the crashes of an object that has served long enough. Returns the time at which an unstable object becomes stable. */
   tick(serves: boolean, now: number, isSettled = false): number {
     if (this.count === 0 || !serves) return NEVER
-    const steadyAt = this.#readySince + (isSettled ? findRecoveryMs(this.#longestRunMs) : shortened(STEADY_MS))
+    const steadyAt =
+      this.#readySince +
+      (isSettled ? findRecoveryMs(this.#longestRunMs) : (this.slow.recoveryMs ?? shortened(STEADY_MS)))
     if (now <= steadyAt) return this.crashes === 0 ? NEVER : steadyAt + 1
     this.count = this.#kills = 0
+    this.slow.recoveryMs = undefined
     return NEVER
   }
 

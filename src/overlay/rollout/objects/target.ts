@@ -278,7 +278,8 @@ export function listNextStops(
   // A later release builds on the restored data, so only an operator lets a peer pass with its newer data (L31).
   const awaitsRestore = ({ entry, upgrade }: LineageVersion): boolean =>
     held.version > (decodeVersion(upgrade).restoreTo ?? held.version) && !statements.approved(entry.hash)
-  const mustStop = (one: LineageVersion): boolean => (isPaused(one) || awaitsRestore(one)) && isOpen(one)
+  const mustStop = (one: LineageVersion): boolean =>
+    ((isPaused(one) && !standings.at(object, one).isTakenBack) || awaitsRestore(one)) && isOpen(one)
   return listStops(log.schema, object, held, last ?? 0, mustStop, hasFailed, (one) => !isOpen(one))
 }
 

@@ -31,6 +31,7 @@ import { showsCleared } from '../../protocol/release-facts.ts'
 import { type TrafficReport, trafficAt } from '../../protocol/traffic-report.ts'
 import { callsGotWorse, statusIn } from '../../protocol/version-status.ts'
 import type { HaltReports, ReportedHost } from '../standing/halt-reports.ts'
+import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
 
 /** The maximum number of peers that a verdict names for each kind of problem. */
 const MAX_CULPRITS = 8
@@ -42,7 +43,7 @@ export interface Kill {
   readonly reason: string
 }
 
-interface Reporting {
+interface Reporting extends VersionHistory {
   readonly halts: HaltReports | undefined
 }
 
@@ -121,16 +122,15 @@ export class Guards {
     return trafficAt(peer === self ? annex : this.#view.annexes.get(peer)?.annex, object, version)
   }
 
-  /** Returns the health of an object that runs a rolled-back or replaced version, and undefined for any other object. */
+  /** Returns the health of an object that runs a version that has been taken back, and undefined for any other object. */
   #repaired(
     record: ObjectRecord,
     report: TrafficReport | undefined,
     entry: Entry,
     object: string
   ): Repaired | undefined {
-    const schema = this.#context.log.schemaOf(entry.hash)
-    const running = schema.at(object, record.version)
-    if (running === undefined || !schema.replaced.has(running.entry.hash)) return undefined
+    const running = this.#context.log.schemaOf(entry.hash).at(object, record.version)
+    if (running === undefined || !isTakenBack(this.#host, object, running.entry.hash)) return undefined
     return { isHealthy: record.serving && record.crashes === undefined, recent: report?.recent ?? record.calls?.now }
   }
 

@@ -31,6 +31,7 @@ import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isWrittenOff } from '../../protocol/record.ts'
 import type { Acceptances } from '../documents/acceptances.ts'
 import { areFindingsAccepted } from '../objects/target.ts'
+import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
 
 /** A peer waits this much longer for other peers than their rehearsals may take, which covers their cleanup and the gossip. */
 const HOLD_MARGIN_MS = 60_000
@@ -72,6 +73,7 @@ export class Rehearsals {
   readonly #view: View
   readonly #accepted: Pick<PeerContext, 'statements'> & { acceptances: Acceptances | undefined }
   readonly #membership: Membership
+  readonly #history: VersionHistory
   readonly #plans = new Map<string, Plan>()
   #requests = 0
   /** For each object, the list of failures that its published result reflects. */
@@ -79,7 +81,14 @@ export class Rehearsals {
   /** The revision that the published results reflect. */
   #publishedRevision = 0
 
-  constructor(context: PeerContext, view: View, acceptances: Acceptances | undefined, membership: Membership) {
+  constructor(
+    context: PeerContext,
+    view: View,
+    acceptances: Acceptances | undefined,
+    membership: Membership,
+    history: VersionHistory
+  ) {
+    this.#history = history
     this.#membership = membership
     this.#context = context
     this.#view = view
@@ -107,15 +116,15 @@ export class Rehearsals {
     const held = isUntried && (isDone || !isLeading) ? this.#hold(state.object, target, plan, now) : undefined
     if (isDone && state.rehearsal!.result.isPartial) {
       // The findings have been accepted, but the steps after them may still find lost data.
-      const scope = state.rehearsal!.result.scope === 'all' ? this.#fullScope(state.current.entry, target) : 'data'
+      const scope = state.rehearsal!.result.scope === 'all' ? this.#fullScope(state, target) : 'data'
       return this.#ask(state.object, plan, { step: 'run', scope, mustFinish: true }, REHEARSING)
     }
     if (held !== undefined || isDone) return held
     // A peer that goes ahead because the canaries are late is the first to run the version, so it rehearses like a canary. So does
     // a peer whose canaries have compared nothing, for example because they had no data or no sandbox.
-    const fullScope = this.#fullScope(state.current.entry, target)
+    const fullScope = this.#fullScope(state, target)
     // Only a peer that runs a faulty version has its data, and the rehearsal of such a peer replays no requests.
-    const isCoverable = !isLeading && !isUntried && !isRepair(state.current.entry, target, this.#context.log)
+    const isCoverable = !isLeading && !isUntried && !isTakenBack(this.#history, state.object, state.current.entry)
     const needsRequests = fullScope === 'all' && target.entry.manifest.replaces !== undefined
     const rehearsed = isCoverable ? this.#rehearsedByOthers(state.object, needsRequests) : []
     const isCovered = rehearsed.includes(target.version)
@@ -185,9 +194,9 @@ export class Rehearsals {
   }
 
   /** The replacement of a faulty version is meant to respond differently from that version, but not from earlier versions. */
-  #fullScope(current: string, target: LineageVersion): RehearsalScope {
-    const { log, statements } = this.#context
-    return isRepair(current, target, log) || isAccepted(statements, target.entry.hash, 'responses') ? 'data' : 'all'
+  #fullScope({ object, current }: ObjectState, target: LineageVersion): RehearsalScope {
+    if (isTakenBack(this.#history, object, current!.entry)) return 'data'
+    return isAccepted(this.#context.statements, target.entry.hash, 'responses') ? 'data' : 'all'
   }
 
   /**
@@ -298,10 +307,6 @@ function toReports(judged: readonly (Judged & { object: string })[]): AnnexField
     .filter(fits)
   return { rehearsals, findings: [...open, ...accepted], notCompared }
 }
-
-/** Whether a version takes the place of the current entry, directly or by replacing an earlier replacement. */
-const isRepair = (current: string, { entry }: LineageVersion, log: PeerContext['log']): boolean =>
-  entry.manifest.replaces !== undefined && log.schema.replaced.has(current)
 
 /** Whether this peer is a canary, or in the first wave or domain. If the schedule has none of these, every peer goes first. */
 function goesFirst(when: Condition, facts: Facts): boolean {

@@ -8,11 +8,11 @@ import type { UpgradeLog } from '../../../upgrade/log.ts'
 import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { Sighting } from '../../gossip/sighting.ts'
-import { findBadRequests } from '../../protocol/host-evidence.ts'
+import { hasBadRequests } from '../../protocol/host-evidence.ts'
 import { hasLeft, type PeerRecord, type SignedRecord } from '../../protocol/record.ts'
 import { crashesOf, findKill, reportsTrouble } from '../../protocol/recorded-kill.ts'
 import { type TrafficReport, trafficAt } from '../../protocol/traffic-report.ts'
-import { callsGotWorse, statusIn } from '../../protocol/version-status.ts'
+import { callsGotWorse, paceStageOf, statusIn } from '../../protocol/version-status.ts'
 
 /**
  * `failed` is a failed installation or a rehearsal's finding, `killed` a server that did not stop in time, `sick` a service or a worker
@@ -88,7 +88,7 @@ const hasBrokenRoute = (sighting: Sighting, fault: HostFault): boolean =>
 function areCallsBad(sighting: Sighting, fault: HostFault): boolean {
   const host = { record: sighting.signed.record.objects[fault.object]!, traffic: trafficIn(sighting, fault) }
   const guards = decodeVersion(fault.release.upgrade).schedule.constraints.filter((one) => one.kind === 'guard')
-  if (findBadRequests(host, guards.find(({ slower }) => slower)?.slower) !== undefined) return true
+  if (hasBadRequests(host, guards.find(({ slower }) => slower)?.slower)) return true
   const { calls } = host.record
   if (calls === undefined) return false
   return guards.some(({ worse }) => worse && (callsGotWorse(calls) || failsMore(calls.now, calls.before, worse)))
@@ -105,6 +105,8 @@ export function tellsAbout(later: Sighting, fault: HostFault, reported?: Sightin
   if (own.version > fault.release.version) return true
   if (fault.kind === 'calls') return hasStarted(record, fault) && tellsAboutCalls(later, fault, reported)
   if (isEvidenceOf(later, fault)) return true
+  // A host that stops its processes for the next version has not recovered.
+  if (fault.kind === 'sick' && paceStageOf(own) === 'switching' && own.target > own.version) return false
   if (fault.kind === 'sick') return statusIn(record, fault.object, fault.release.entry).state === 'runs'
   // A running peer drops a failure only after an operator's command, but one that was restored from a backup has merely lost it.
   return record.incarnation === reported?.signed.record.incarnation || hasStarted(record, fault)

@@ -1,18 +1,31 @@
 /** Presents what a running peer knows about a service as the input of `judgeVersion` and `chooseVersion`. */
 import { gatesOf } from '../../../schedule/gates.ts'
 import { originOf, readApplicationLog } from '../../../upgrade/application/standing-releases.ts'
-import type { HostEvidence, RunStage, ServiceEvidence, VersionEvidence } from '../../../upgrade/standing/evidence.ts'
+import type {
+  HostEvidence,
+  RunStage,
+  ServiceEvidence,
+  VersionEvidence,
+  VersionFault
+} from '../../../upgrade/standing/evidence.ts'
 import { decodeVersion, type VersionKind } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../../../upgrade/version-schema.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
-import type { ProvenRelease } from '../../protocol/release-facts.ts'
+import type { LeftFault, Verdict } from '../../protocol/release-facts.ts'
 import type { ReleaseLedger } from '../applications/release-ledger.ts'
 import type { RunLedger } from '../applications/run-ledger.ts'
+import { abortOf } from '../objects/aborts.ts'
 import type { HostReports } from './host-reports.ts'
+import { isTakenBack } from './taken-back.ts'
 
-export interface EvidenceSources extends Pick<PeerContext, 'log' | 'statements'> {
+export interface EvidenceSources extends Pick<PeerContext, 'log' | 'statements' | 'removed'> {
   readonly releaseMemory: { readonly ledger: ReleaseLedger } | undefined
-  readonly successes: { find(object: string, release: LineageVersion): ProvenRelease | undefined } | undefined
+  readonly verdicts:
+    | {
+        find(object: string, release: LineageVersion): Verdict | undefined
+        findLeftFault(object: string, release: LineageVersion): LeftFault | undefined
+      }
+    | undefined
   readonly runs: { readonly ledger: RunLedger } | undefined
 }
 
@@ -87,10 +100,7 @@ class LiveVersion implements VersionEvidence {
     return this.version >= readApplicationLog(this.#sources.log.schema, this.#object).first
   }
   get isTakenBack(): boolean {
-    const { schema } = this.#sources.log
-    if (schema.replaced.has(this.logged.entry.hash)) return true
-    if (readApplicationLog(schema, this.#object).undone.has(this.version)) return true
-    return this.#ledger?.isCorrected(this.#object, this.logged) === true
+    return isTakenBack(this.#sources, this.#object, this.logged.entry.hash)
   }
   get hasApproval(): boolean {
     return gatesOf(decodeVersion(this.logged.upgrade).schedule).hasApproval
@@ -99,7 +109,7 @@ class LiveVersion implements VersionEvidence {
     return gatesOf(decodeVersion(this.logged.upgrade).schedule).hasWindow
   }
   get isAborted(): boolean {
-    return this.#sources.statements.abort(this.logged.entry.hash) !== undefined
+    return abortOf(this.#sources, this.logged.entry) !== undefined
   }
   get isApproved(): boolean {
     return this.#sources.statements.approved(this.logged.entry.hash)
@@ -126,10 +136,14 @@ class LiveVersion implements VersionEvidence {
     return ledger.horizonOf(this.#object) === 0 ? this.kind === 'first' : ledger.isCleared(this.#object, this.logged)
   }
   get hasBeenSteady(): boolean {
-    return this.#sources.successes?.find(this.#object, this.logged)?.isSteady === true
+    return this.#sources.verdicts?.find(this.#object, this.logged)?.isSteady === true
   }
-  get provenRoutes(): readonly string[] {
-    return this.#sources.successes?.find(this.#object, this.logged)?.routes ?? []
+  get hasServedRequests(): boolean {
+    return this.#sources.verdicts?.find(this.#object, this.logged)?.hasServedRequests === true
+  }
+  get leftFault(): VersionFault | undefined {
+    const fault = this.#sources.verdicts?.findLeftFault(this.#object, this.logged)
+    return fault && { cause: fault.cause, peers: [fault.peer] }
   }
   get exceedsLimits(): boolean {
     return this.#service.hosts.exceedLimits(this.#object, this.logged)

@@ -47,7 +47,7 @@ export class Standings {
   /** Whether a version is faulty although the error rate of no host shows that, so that only its halt can explain it. */
   isFaultUnseen(object: string, one: Numbered): boolean {
     const isFaulty = this.judge(object, one).standing === 'faulty'
-    return isFaulty && this.at(object, one).hosts.every(({ badRequests }) => badRequests === undefined)
+    return isFaulty && this.at(object, one).hosts.every(({ hasBadRequests }) => !hasBadRequests)
   }
 
   findCurrent(object: string): number | undefined {
@@ -69,12 +69,14 @@ export class Standings {
   /** Returns the halt by which the standing keeps a host from a release, whatever its guard says. */
   findHalt(object: string, target: Numbered, held: number): Halt | undefined {
     const fault = findBarringFault(this.of(object), this.at(object, target), held)
-    if (fault?.cause !== 'crashes' && fault?.cause !== 'requests') return undefined
-    const host = peersInReason(fault.peers[0]!)
+    if (fault?.peers[0] === undefined) return undefined
+    const host = peersInReason(fault.peers[0])
     const common = { peers: fault.peers, spares: () => true }
+    if (fault.cause === 'halted')
+      return { ...common, cause: 'unhealthy', sentence: `the version had halted on ${host} when that host left it` }
     if (fault.cause === 'crashes')
       return { ...common, cause: 'unhealthy', sentence: `the version crashes on ${host}, and has stayed up on no host` }
-    return { ...common, cause: 'errors', sentence: `requests fail on ${host}, and are not known to work on any host` }
+    return { ...common, cause: 'errors', sentence: `most requests fail on ${host}, and have worked on no host` }
   }
 
   /**

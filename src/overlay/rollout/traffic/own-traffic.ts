@@ -33,6 +33,7 @@ import type { View } from '../../gossip/view.ts'
 import { changedFields } from '../../protocol/annex.ts'
 import { WINDOW_MS } from '../../protocol/call-sample.ts'
 import type { EventOf } from '../../protocol/events.ts'
+import { failsMostRequests, showWorking } from '../../protocol/host-evidence.ts'
 import type { ObjectState } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { ObjectRecord } from '../../protocol/record.ts'
@@ -41,11 +42,12 @@ import { entriesUnder, TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
 import type { Baseline, RouteFindings, TrafficReport } from '../../protocol/traffic-report.ts'
 import type { MigrationRuns } from '../applications/migration-runs.ts'
 import type { HaltReports } from '../standing/halt-reports.ts'
+import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
 import { addResponses, describeJump } from './client-errors.ts'
 import { ForgottenRoute } from './forgotten-route.ts'
 import { dismissFailures, dismissRoutes, followRoutes, showsFailures } from './incident.ts'
 import { countRoutes, inheritRoutes } from './route-counts.ts'
-import { expireRoutes, findOpenRoute, hadWorked, isProven, NO_ROUTES } from './route-history.ts'
+import { expireRoutes, findOpenRoute, hadWorked } from './route-history.ts'
 import {
   countKnownFailures,
   isListed,
@@ -153,7 +155,7 @@ interface Demands {
 
 export interface TrafficOwner {
   readonly state: ObjectState
-  readonly host: { readonly halts: Pick<HaltReports, 'findOwnTraffic'> | undefined }
+  readonly host: VersionHistory & { readonly halts: Pick<HaltReports, 'findOwnTraffic'> | undefined }
 }
 
 export class ObjectTraffic {
@@ -228,6 +230,8 @@ export class ObjectTraffic {
     const { object, current } = this.#owner.state
     const isOldCode = this.#runs !== undefined && this.#runs.ledger.findNewestBegun(object) > current!.version
     this.#history = (isOldCode ? addOldCodeWindow : addWindow)(this.#history, { calls, failed, durations }, ms, fault)
+    // The failures of old code may be due to the migration of a later release.
+    this.#countRequests(measured, isOldCode ? 0 : failed)
     this.#followRoutes(measured, ms)
     this.#countRoutes(event)
     if (isOldCode) this.#publishOldCode(now)
@@ -236,6 +240,16 @@ export class ObjectTraffic {
     const { served } = this.#history
     const hasDoubled = this.#stored.served < MOST_WEIGHT && served >= 2 * this.#stored.served
     if (hasDoubled || now - this.#stored.at >= STORE_MS) this.#store(now)
+  }
+
+  /** Health checks and 4xx responses prove nothing. The count ends once the version has worked. */
+  #countRequests({ calls, failed, probes = 0, rejected = 0 }: EventOf<'measured'>, failures: number): void {
+    if (this.hasServedRequests) return
+    const { requests } = this.#history
+    const successes = Math.max(0, calls - probes - rejected - failed)
+    const counted = Math.min(failures, calls - probes)
+    const sum = { calls: requests.calls + successes + counted, failed: requests.failed + counted }
+    this.#history = { ...this.#history, requests: sum }
   }
 
   #followRoutes({ calls, failed, durations = [], routes }: EventOf<'measured'>, ms: number): void {
@@ -384,9 +398,9 @@ export class ObjectTraffic {
 
   /** The baseline of the version that is about to be committed. It is stored in the same write as the commit. */
   nextBaseline(): Baseline | undefined {
-    const { current } = this.#owner.state
+    const { current, object } = this.#owner.state
     if (current === null) return undefined
-    const isReplaced = this.#context.log.schema.replaced.has(current.entry)
+    const isReplaced = isTakenBack(this.#owner.host, object, current.entry)
     return nextBaseline(this.#history, this.#baseline, { version: current.version, isReplaced })
   }
 
@@ -411,7 +425,7 @@ export class ObjectTraffic {
     const { current } = this.#owner.state
     if (current === null) return undefined
     const baseline = this.#baseline
-    const { served, probes = 0, incident } = this.#history
+    const { served, probes = 0, incident, requests } = this.#history
     const figures = figuresIn(this.#history, baseline)
     return {
       version: current.version,
@@ -420,6 +434,7 @@ export class ObjectTraffic {
       perSecond: this.#rate.at(now),
       ...figures,
       ...(showsFailures({ ...figures, baseline }) && causeIn(this.#history)),
+      ...(figures.recent.failed > 0 && { requests }),
       ...(incident?.state === 'recovered' && { hasRecovered: true }),
       ...(this.#routeFindings && { routeFindings: this.#routeFindings }),
       ...(baseline === undefined ? {} : { baseline })
@@ -431,8 +446,8 @@ export class ObjectTraffic {
     return this.#history.served - (this.#history.probes ?? 0)
   }
 
-  hasProven(route: string): boolean {
-    return isProven(this.#history.routes ?? NO_ROUTES, route)
+  get hasServedRequests(): boolean {
+    return showWorking(this.#history.requests)
   }
 
   /** The figures that other peers know. */
@@ -582,10 +597,17 @@ export class ObjectTraffic {
 }
 
 /** In the stored format, which earlier releases read too, an empty `fault` means that no call has failed. */
-type StoredHistory = TrafficHistory & { readonly fault: string }
+type StoredHistory = Omit<TrafficHistory, 'requests'> & Partial<TrafficHistory> & { readonly fault: string }
 
 const encodeHistory = (history: TrafficHistory): StoredHistory => ({ ...history, fault: history.fault ?? '' })
-const decodeHistory = (stored: StoredHistory): TrafficHistory => ({ ...stored, fault: stored.fault || undefined })
+
+/** Releases up to 0.8.0 did not count the requests, so the usual calls stand for them. */
+function decodeHistory(stored: StoredHistory): TrafficHistory {
+  const { usual, served, probes = 0 } = stored
+  const calls = Math.round(Math.min(usual.calls, served - probes))
+  const { requests = { calls, failed: Math.min(calls, Math.round(usual.failed)) } } = stored
+  return { ...stored, requests, fault: stored.fault || undefined }
+}
 
 /** Returns the stored histories by object, or undefined if there are none, as on most simulated peers. */
 export function storedHistories(snapshot: ReadonlyMap<string, unknown>): Map<string, TrafficHistory> | undefined {
@@ -639,6 +661,7 @@ function alarmsOf(report: TrafficReport, demands: Demands): number {
   const findings = [
     manyFail(recent),
     mostlyFails(recent),
+    failsMostRequests(report),
     halts(report, demands),
     baseline !== undefined && failsMore(recent, baseline),
     baseline !== undefined && isSlower(recent, baseline),
@@ -654,7 +677,11 @@ function alarmsOf(report: TrafficReport, demands: Demands): number {
 function withAlarmsOf(last: TrafficReport, measured: TrafficReport): TrafficReport {
   const isWorse = mostlyFails(measured.recent) && !mostlyFails(last.recent)
   const usual = last.usual ?? measured.usual
-  const { hasRecovered: _, ...held } = { ...pickCause(last), ...measured }
+  const { hasRecovered: _, ...held } = {
+    ...pickCause(last),
+    ...(last.requests && { requests: last.requests }),
+    ...measured
+  }
   return { ...held, recent: isWorse ? measured.recent : last.recent, ...(usual === undefined ? {} : { usual }) }
 }
 

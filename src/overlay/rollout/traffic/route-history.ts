@@ -155,11 +155,3 @@ export function hadWorked({ failed }: RouteHistory): boolean {
   const changed = failed.filter((one) => one.before > 0 && failureRate(one) > 0.5)
   return sum(changed, 'before') >= WELL_SERVED && 2 * sum(changed, 'failed') > sum(failed, 'failed')
 }
-
-/** Whether a route has served well since it last failed. */
-export function isProven({ worked, failed }: RouteHistory, route: string): boolean {
-  const isMeant = (one: string): boolean => one === route || familyOf(one) === route
-  const failures = failed.filter((one) => isMeant(one.route))
-  if (failures.length > 0) return sum(failures, 'after') >= WELL_SERVED
-  return worked.reduce((all, [one, successes]) => all + (isMeant(one) ? successes : 0), 0) >= WELL_SERVED
-}

@@ -54,6 +54,8 @@ export interface TrafficHistory {
   /** The number of calls, and how many of them were requests for the health path. */
   readonly served: number
   readonly probes?: number
+  /** The requests up to the moment at which they show that the version works (SPEC L52). */
+  readonly requests: CallCounts
   readonly clientErrors?: ClientErrors
   /** A description of the last failure. */
   readonly fault: string | undefined
@@ -92,6 +94,7 @@ const NONE: Period = { ...NO_CALLS, ms: 0 }
 export const emptyHistory = (entry: string): TrafficHistory => ({
   entry,
   served: 0,
+  requests: { calls: 0, failed: 0 },
   fault: undefined,
   chunk: NONE,
   level: NONE,
@@ -152,7 +155,9 @@ export function addOldCodeWindow(
 export function restartRecent(history: TrafficHistory, calm: Period): TrafficHistory {
   const { oldCode } = history
   const usual = failureRate(history.usual) >= MANY_FAILED ? calm : history.usual
-  const restarted = { ...history, chunk: NONE, level: calm, isMixed: false, usual, rise: NONE }
+  // After an outage right after the upgrade, the successes need not make up for all of its failures.
+  const requests = mostlyFails(history.requests) && calm.calls > 0 ? { calls: 0, failed: 0 } : history.requests
+  const restarted = { ...history, requests, chunk: NONE, level: calm, isMixed: false, usual, rise: NONE }
   return oldCode === undefined ? restarted : { ...restarted, oldCode: { ...oldCode, windows: [], failing: undefined } }
 }
 

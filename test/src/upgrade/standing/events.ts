@@ -1,4 +1,5 @@
 /** Everything that can happen next in a small world. Each event changes a copy of that world. */
+import { findVersion } from '../../../../src/upgrade/standing/evidence.ts'
 import { findRollbackTarget, judgeVersion } from '../../../../src/upgrade/standing/standing.ts'
 import {
   type Gate,
@@ -24,10 +25,11 @@ const UNTRIED = {
   hastened: false,
   served: false,
   steady: false,
-  vouched: false
+  worked: false,
+  left: null
 }
 
-export const newHost = (): Host => ({ state: 'on', held: 0, worked: false, reports: [] })
+export const newHost = (): Host => ({ state: 'on', held: 0, reports: [] })
 
 function append(world: World, facts: Pick<Version, 'restores' | 'defect' | 'gate' | 'run'>, origin?: number): void {
   const number = world.versions.length + world.others + 1
@@ -59,7 +61,17 @@ function endReports(host: Host, isOver: (version: number) => boolean): void {
 
 function report(host: Host, version: number, symptom: Symptom): void {
   endReports(host, (other) => other === version)
-  host.reports = [...host.reports, { version, symptom, hadWorked: symptom === 'route' && host.worked }]
+  host.reports = [...host.reports, { version, symptom }]
+}
+
+/** A host stores the faults that it has shown on the versions before its next one. */
+function leave(world: World, host: Host, target: Version): void {
+  const service = observe(world)
+  for (const { version } of host.reports.filter((one) => one.version < target.number)) {
+    const { fault } = judgeVersion(service, findVersion(service, version)!)
+    if (!fault?.peers.includes(String(world.hosts.indexOf(host)))) continue
+    versionAt(world, version)!.left ??= fault.cause === 'crashes' || fault.cause === 'requests' ? fault.cause : 'halted'
+  }
 }
 
 export function follow(world: World, host: Host, plan: Plan): void {
@@ -71,10 +83,11 @@ export function follow(world: World, host: Host, plan: Plan): void {
     target.run = 'running'
   } else if (target.defect === 'installation') report(host, target.number, 'installation')
   else {
-    Object.assign(host, { held: target.number, worked: false })
+    leave(world, host, target)
+    host.held = target.number
     endReports(host, (version) => version <= target.number)
     target.served = true
-    target.cleared ||= target.gate !== 'canary' || target.hastened
+    target.cleared ||= target.gate !== 'canary' || (target.hastened && target.left === null)
   }
 }
 
@@ -86,10 +99,10 @@ export function endRun({ versions }: World): void {
 export function serve(world: World, host: Host): void {
   const one = versionAt(world, host.held)!
   one.steady ||= one.defect !== 'crash'
-  if (one.defect === 'crash' || one.defect === 'route') return report(host, one.number, one.defect)
-  host.worked = true
+  if (one.defect === 'crash' || one.defect === 'requests') return report(host, one.number, one.defect)
+  one.worked = true
   endReports(host, (version) => version === one.number)
-  one.cleared ||= !one.aborted && listReports(world, one).length === 0
+  one.cleared ||= !one.aborted && one.left === null && listReports(world, one).length === 0
 }
 
 function* listOfHost(world: World, at: number, plan: Plan): Generator<WorldEvent> {
@@ -111,12 +124,9 @@ function* listOfHost(world: World, at: number, plan: Plan): Generator<WorldEvent
   if (host.held === 0) return
   yield event('serves', (one, next) => serve(next, one))
   const backup = world.versions.find(({ served }) => served)!.number
-  if (backup < host.held) yield event('is restored', (one) => Object.assign(one, { held: backup, worked: false }))
+  if (backup < host.held) yield event('is restored', (one) => Object.assign(one, { held: backup }))
   if (reportOf(host, host.held) !== undefined) return
-  const failsElsewhere = listReports(world, versionAt(world, host.held)!).some(({ symptom }) => symptom === 'route')
-  if (host.worked && failsElsewhere)
-    yield event('vouches for the route', (one, next) => Object.assign(versionAt(next, one.held)!, { vouched: true }))
-  for (const symptom of ['crash', 'route'] as const)
+  for (const symptom of ['crash', 'requests'] as const)
     yield event(`has its own fault (${symptom})`, (one) => report(one, one.held, symptom))
 }
 
@@ -132,9 +142,10 @@ function* listOfVersion(world: World, one: Version): Generator<WorldEvent> {
   if (!one.cleared) yield set('hasten', { hastened: true })
   if (one.gate === 'approval') yield set('approve', { opened: true })
   if (one.gate === 'window') yield set('open or close the window of', { opened: !one.opened })
-  if (listReports(world, one).length === 0) return
-  const retry = ({ hosts }: World) => {
-    for (const host of hosts) endReports(host, (version) => version === one.number)
+  if (listReports(world, one).length === 0 && one.left === null) return
+  const retry = (next: World) => {
+    versionAt(next, one.number)!.left = null
+    for (const host of next.hosts) endReports(host, (version) => version === one.number)
   }
   yield [`retry ${one.number}`, retry]
 }
@@ -151,7 +162,7 @@ export function* listEvents(world: World, plans: Plan[]): Generator<WorldEvent> 
     (next) => deploy(next, defect, gate)
   ]
   for (const gate of ['none', 'canary', 'approval', 'window'] as const) yield release(null, gate)
-  for (const defect of ['crash', 'route'] as const) yield* [release(defect, 'none'), release(defect, 'canary')]
+  for (const defect of ['crash', 'requests'] as const) yield* [release(defect, 'none'), release(defect, 'canary')]
   yield release('installation', 'canary')
   if (world.sharesDatabase) yield release('migration', 'none')
 }

@@ -23,8 +23,9 @@ import {
 
 export const LAWS = {
   standing: 'a version has the standing that its history gives it',
-  blameless: 'sound code that has worked stays good when a host fails',
-  broken: 'a route that the code breaks makes the version faulty',
+  blameless: 'a cleared version that has worked stays good, whatever fails',
+  broken: 'code that fails its requests is faulty while a host shows that',
+  left: 'a halt stays with a version whose host has moved on',
   current: 'the current release is the newest cleared one that is not taken back',
   rollback: 'a rollback restores the newest served release that is neither faulty nor withdrawn',
   withdrawn: 'no host aims at a withdrawn version',
@@ -66,15 +67,16 @@ function expectStanding(world: World, one: Version): string {
   if (one.aborted) return 'faulty'
   const reports = listReports(world, one)
   if (!one.served && (reports.length > 0 || ['failed', 'stuck', 'overtaken'].includes(one.run))) return 'faulty'
-  if (!one.cleared) return reports.length > 0 ? 'faulty' : 'on trial'
+  if (!one.cleared) return reports.length > 0 || one.left !== null ? 'faulty' : 'on trial'
   const healthy = listOnline(world).filter((host) => host.held === one.number && !reportOf(host, one.number))
-  const isUpWithErrors = listOnline(world).some((host) => reportOf(host, one.number)?.symptom === 'route')
+  const isUpWithErrors = listOnline(world).some((host) => reportOf(host, one.number)?.symptom === 'requests')
   const isKnownToWork = {
     installation: true,
     crash: one.steady || healthy.length > 0 || isUpWithErrors,
-    route: world.countsRoutes ? one.vouched : healthy.some(({ worked }) => worked)
+    requests: one.worked
   }
-  return reports.every(({ symptom, hadWorked }) => hadWorked || isKnownToWork[symptom]) ? 'good' : 'faulty'
+  const left = ({ halted: 'installation', crashes: 'crash', requests: 'requests' } as const)[one.left ?? 'halted']
+  return [left, ...reports.map(({ symptom }) => symptom)].every((symptom) => isKnownToWork[symptom]) ? 'good' : 'faulty'
 }
 
 const expectCurrent = (world: World) => world.versions.findLast((one) => one.cleared && !one.takenBack)
@@ -98,11 +100,12 @@ export function judgeStandings(world: World, service: ServiceEvidence, demand: D
     const { standing } = judgeVersion(service, service.versions[at]!)
     demand('standing', standing === expectStanding(world, one))
     const reports = listReports(world, one)
-    if (one.takenBack || one.aborted || reports.length === 0) continue
-    const failsOnNewRoute = reports.some(({ symptom, hadWorked }) => symptom === 'route' && !hadWorked)
-    if (one.defect === 'route' && failsOnNewRoute) demand('broken', standing === 'faulty')
-    const hasWorked = one.cleared && one.steady && !failsOnNewRoute
-    if (one.defect === null && hasWorked) demand('blameless', standing === 'good')
+    if (one.takenBack || one.aborted) continue
+    if (one.left !== null && one.served && !one.cleared) demand('left', standing === 'faulty')
+    if (reports.length === 0) continue
+    const failsRequests = reports.some(({ symptom }) => symptom === 'requests')
+    if (one.defect === 'requests' && failsRequests) demand('broken', standing === 'faulty')
+    if (one.cleared && one.steady && one.worked) demand('blameless', standing === 'good')
   }
   demand('current', findCurrent(service)?.version === expectCurrent(world)?.number)
   const sound = world.versions.findLast(

@@ -42,14 +42,12 @@ const listPlans = (world: World, service = observe(world)) => world.hosts.map((h
 
 /** Hosts differ only in their state, so their order does not matter. */
 const keyOf = ({ others, versions, hosts }: World): string =>
-  `${others} ${versions.map(Object.values)} ${hosts.map((one) => [one.state, one.held, one.worked, one.reports.map(Object.values)].join()).sort()}`
+  `${others} ${versions.map(Object.values)} ${hosts.map((one) => [one.state, one.held, one.reports.map(Object.values)].join()).sort()}`
 
 /** Returns the number of distinct worlds. A failure names the shortest history that breaks a law. */
 function explore(sharesDatabase: boolean, opening: string[], depth: number, met: Set<string>): number {
-  // The two settings do not interact, so two of their four combinations are enough.
   const start: World = {
     sharesDatabase,
-    countsRoutes: sharesDatabase,
     others: 0,
     versions: [],
     hosts: [newHost(), newHost()]

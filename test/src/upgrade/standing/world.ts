@@ -11,7 +11,7 @@ import {
 import { findAwaited, lacksCode } from '../../../../src/upgrade/standing/migration-order.ts'
 import { isWithdrawn } from '../../../../src/upgrade/standing/standing.ts'
 
-export type Symptom = 'installation' | 'crash' | 'route'
+export type Symptom = 'installation' | 'crash' | 'requests'
 export type Gate = 'none' | 'canary' | 'approval' | 'window'
 
 export interface Version {
@@ -32,29 +32,26 @@ export interface Version {
   served: boolean
   cleared: boolean
   steady: boolean
-  /** Whether the route has worked on an online host while it failed on another. */
-  vouched: boolean
+  /** Whether it has served requests on some host. */
+  worked: boolean
+  /** The fault with which a host has moved on. */
+  left: 'halted' | 'crashes' | 'requests' | null
 }
 
 export interface Report {
   version: number
   symptom: Symptom
-  hadWorked: boolean
 }
 
 export interface Host {
   state: 'on' | 'off' | 'removed'
   held: number
-  /** Whether the one route of the application has worked here on the held version. */
-  worked: boolean
   /** The fleet stores these, whatever happens to the host. */
   reports: Report[]
 }
 
 export interface World {
   sharesDatabase: boolean
-  /** Peers of upstart-peer 0.6.0 count requests, but no routes. */
-  countsRoutes: boolean
   /** The number of versions of another service, which leave gaps in the numbers. */
   others: number
   versions: Version[]
@@ -74,24 +71,22 @@ export const reportOf = (host: Host, number: number) => host.reports.find(({ ver
 export const listReports = (world: World, { number }: Version) =>
   world.hosts.flatMap((host) => reportOf(host, number) ?? [])
 
-const ROUTE = 'GET /books'
-const STATES = { installation: 'failed', crash: 'sick', route: 'runs' } as const
+const STATES = { installation: 'failed', crash: 'sick', requests: 'runs' } as const
 
-function observeHost({ countsRoutes }: World, host: Host, peer: string, version: number): HostEvidence[] {
+function observeHost(host: Host, peer: string, version: number): HostEvidence[] {
   const report = reportOf(host, version)
   if (report === undefined && (host.held < version || host.state === 'removed')) return []
   const reported = report?.symptom === 'installation' ? 0 : version
   const record = { version: report ? reported : host.held, phase: 'idle', target: 0 } as ObjectRecord
-  // Visitors cause a few failures everywhere, other routes keep a host busy, and a crash fails requests too.
+  // Visitors cause a few failures everywhere, and a crash fails requests too.
   const failed = report ? 30 : 9
-  const recent = { calls: failed + (countsRoutes || host.worked ? 10 : 9), failed }
-  const cause = { route: countsRoutes ? ROUTE : undefined, hadWorked: report?.hadWorked || undefined }
+  const recent = { calls: failed + 8, failed }
   const observed = {
     peer,
     isReachable: host.state === 'on',
     record,
     state: report ? STATES[report.symptom] : ('runs' as const),
-    traffic: { version, served: 50, perSecond: 1, recent, baseline: { calls: 1000, failed: 0 }, ...cause }
+    traffic: { version, served: 50, perSecond: 1, recent, baseline: { calls: 1000, failed: 0 } }
   }
   return [readHostEvidence(observed, { version, isOfApplication: true }, 0) ?? []].flat()
 }
@@ -116,10 +111,11 @@ export function observe(world: World): ServiceEvidence {
       isServed: one.served,
       mayBeServed: one.served,
       isCleared: one.cleared,
-      provenRoutes: one.vouched ? ['GET /', ROUTE] : ['GET /'],
+      hasServedRequests: one.worked,
+      leftFault: one.left === null ? undefined : { cause: one.left, peers: ['moved on'] },
       hasBeenSteady: one.steady,
       exceedsLimits: isGuardUp(world, one),
-      hosts: world.hosts.flatMap((host, peer) => observeHost(world, host, String(peer), one.number))
+      hosts: world.hosts.flatMap((host, peer) => observeHost(host, String(peer), one.number))
     }))
   }
 }

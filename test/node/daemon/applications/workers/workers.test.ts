@@ -52,7 +52,7 @@ describe('the workers of one application', () => {
   let crashingAt: number | undefined
   let workers: Workers
 
-  function open(earlier?: CrashingWorkers, isSettled = false): Workers {
+  function open(earlier?: CrashingWorkers, isSettled = false, isOnTrial = false): Workers {
     return new Workers({
       labels: { clock: 'there' },
       launch: async (launch) => {
@@ -65,6 +65,7 @@ describe('the workers of one application', () => {
       },
       reports: {
         findCrashing: () => earlier,
+        isOnTrial: () => isOnTrial,
         isSettled: () => isSettled,
         declared: () => undefined,
         changed: (_, all, found) => {
@@ -143,6 +144,21 @@ describe('the workers of one application', () => {
       // Timers fire in the order of their deadlines, however busy the machine is.
       await delay(shortened(11_000))
       assert.equal(crashing === undefined, recovers)
+    })
+
+  for (const isOnTrial of [true, false])
+    it(`Y39: two crashes that are 90 s apart ${isOnTrial ? 'count against a version on trial' : 'do not count against a cleared version'}`, async () => {
+      workers = open(undefined, false, isOnTrial)
+      workers.start(committed(1))
+      for (const count of [1, 2]) {
+        await untilLaunched(count)
+        if (count === 2) await delay(shortened(90_000))
+        launched.at(-1)!.command.exit(1)
+      }
+      await untilLaunched(3)
+      await delay(shortened(isOnTrial ? 61_000 : 0))
+      assert.equal((crashing?.recoveryMs ?? 0) >= shortened(170_000), isOnTrial)
+      await until('it has recovered', () => crashing === undefined)
     })
 
   it('Y39: a worker may exit with 0 after it has worked for a while', async () => {
