@@ -73,6 +73,22 @@ function readHosts(status: Status, object: string, isExplained: IsExplained): Ho
     })
 }
 
+function readFailures(
+  { peers, tally }: Status,
+  object: string,
+  version: number,
+  isExplained: IsExplained
+): HostSigns[] {
+  const failure = { version, symptom: 'installation' } as const
+  const known = peers
+    .filter((host) => !isGone(host) && findFailure(host.objects[object], version) !== undefined)
+    .map(({ peer }) => ({ ...failure, isExplained: isExplained(peer, object) }))
+  // In a large fleet the census also counts peers whose records are not known here. It matters only whether there are several.
+  const counts = tally.objects.find((one) => one.object === object)?.versions.find((one) => one.version === version)
+  const unknown = (counts?.failed ?? 0) - known.length
+  return [...known, ...[failure, failure].slice(0, Math.max(0, unknown))]
+}
+
 /** Returns the `migrateOnce` that is changing the database under a version. */
 export const findRunAfter = (status: Status, object: string, version: number): RunStatus | undefined =>
   listRunning(status).find((run) => run.object === object && run.version > version)
@@ -106,9 +122,7 @@ export function assessHealth(
       standing: standingOf(version),
       // The hosts that still run an aborted version say nothing about the other versions.
       hosts: hosts.filter((host) => host.version === version || findLogged(status, host.version)?.aborted !== true),
-      failed: status.peers
-        .filter((host) => !isGone(host) && findFailure(host.objects[object], version) !== undefined)
-        .map(({ peer }) => ({ version, symptom: 'installation', isExplained: isExplained(peer, object) })),
+      failed: readFailures(status, object, version, isExplained),
       halt: findHalt(status, object, version)?.cause,
       isUntested: isOnlyIncomplete(status, version),
       beganDuringRun: beganDuringRun(status, object, version, earlier),

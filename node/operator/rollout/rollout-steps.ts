@@ -11,8 +11,9 @@ import type { Candidate } from '../../../src/schedule/peer-sample.ts'
 import { MILLION } from '../../../src/schedule/schedule.ts'
 import { type Cohort, formatStep, type ScheduleStep, stepsOf } from '../../../src/schedule/schedule-steps.ts'
 import type { RunStatus } from '../applications/run-status.ts'
+import { peerArgument } from '../remedies/peer-remedies.ts'
 import { isOffAsAllowed } from '../status/absent-hosts.ts'
-import { hostsService, isGone, isSwitching, nameIn, type ObjectWait, waitOf } from '../status/peer-status.ts'
+import { hostsService, isGone, isSwitching, type ObjectWait, waitOf } from '../status/peer-status.ts'
 import type { RolloutStep, RolloutSteps, Status } from '../status/status.ts'
 
 /** What the peers report about the upgrade of one object. */
@@ -63,7 +64,9 @@ export function rolloutSteps(
       logged?.ordered?.includes('hasten') === true ? ({ kind: 'immediately' } as const) : upgrade.schedule.when
     const classes = lineage.map((one) => one.className)
     const offline = status.peers.filter(({ missed }) => missed).map(({ peer }) => peer)
-    const stages = stepsOf({ ...upgrade.schedule, when }, classes).map((step): Stage => {
+    // The run is a step of its own.
+    const constraints = upgrade.schedule.constraints.filter(({ kind }) => kind !== 'migrateOnce')
+    const stages = stepsOf({ ...upgrade.schedule, when, constraints }, classes).map((step): Stage => {
       const { cohort } = step
       const members = cohort?.membersOf(view.judged.members(entry, object, cohort.filter, offline)) ?? []
       return { ...step, members, minimumCalls: cohort?.minimumCalls ?? 0 }
@@ -83,14 +86,14 @@ function withRun(steps: RolloutStep[], status: Pick<Status, 'peers'>, run: RunSt
   const first = steps.findIndex(({ peers }) => peers !== null)
   const before = first < 0 ? steps : steps.slice(0, first)
   const after = steps.slice(before.length)
-  const title = `run "migrateOnce" on ${nameIn(status, run.peer)}`
+  const title = `run "migrateOnce" on ${peerArgument(status, run.peer)}`
   const own = { text: title, title, constraints: [], peers: null, reason: run.reason ?? '', dueAt: null }
   if (run.state === 'succeeded') return [...before, { ...own, state: 'done' }, ...after]
   const isDue = run.state !== 'pending' || before.every(({ state }) => state === 'done')
   if (!isDue) return [...before, { ...own, state: 'next' }, ...after]
   const current = steps.find(({ state }) => state === 'now' || state === 'halted')
   // Until the run begins, it waits for whatever its host waits for, such as a pause or the preceding release.
-  const { state = 'now', reason = '', dueAt = null } = run.state === 'pending' ? (current ?? {}) : {}
+  const { state = 'now', reason = '' } = run.state === 'pending' ? (current ?? {}) : {}
   const hasEnded = run.state !== 'pending' && run.state !== 'running'
   const inState = (wanted: RolloutStep['state']) => (step: RolloutStep) => ({
     ...step,
@@ -100,7 +103,7 @@ function withRun(steps: RolloutStep[], status: Pick<Status, 'peers'>, run: RunSt
   })
   return [
     ...before.map(inState('done')),
-    hasEnded ? { ...own, state: 'halted' } : { ...own, state, reason, dueAt },
+    hasEnded ? { ...own, state: 'halted' } : { ...own, state, reason },
     ...after.map(inState('next'))
   ]
 }
