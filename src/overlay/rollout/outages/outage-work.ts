@@ -24,6 +24,7 @@ interface OutageServer {
 }
 
 export interface OutageObject {
+  readonly isReplaced: boolean
   readonly state: ObjectState
   readonly server: OutageServer | undefined
   readonly service: 'none' | 'starting' | 'serving' | 'stopped' | 'failing'

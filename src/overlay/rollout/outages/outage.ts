@@ -624,9 +624,9 @@ export class Outage {
   }
 
   /** A version that has been replaced may never stay ready, and the other members need the permit for the replacement. */
-  #stayMs({ state, server }: OutageObject): number {
+  #stayMs({ isReplaced, server }: OutageObject): number {
     const { purpose } = this.record!
-    if (purpose === 'backup' || this.#host.context.log.schema.replaced.has(state.current!.entry)) return 0
+    if (purpose === 'backup' || isReplaced) return 0
     return Math.max(
       server?.readiness?.last?.minReady?.othersMs ?? shortened(DEFAULT_STAY_MS),
       purpose === 'reload' ? SETTLE_MS : 0
