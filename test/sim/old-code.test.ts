@@ -5,6 +5,7 @@ import { describeRuns } from '../../node/operator/applications/migration-runs.ts
 import type { Machine } from '../../sim/machine/machine.ts'
 import type { MigrationPlan, UpgradeAction } from '../../sim/scenario.ts'
 import type { Peer } from '../../src/overlay/peer.ts'
+import { canary } from '../../src/schedule/dsl.ts'
 import { independentSchedule } from '../../src/upgrade/application/independent-hosts.ts'
 import { MINUTE_MS, RELEASED, release, Shop } from './shop.ts'
 
@@ -31,8 +32,9 @@ function crash(shop: Shop, host: Machine, counts: number[]): void {
 }
 
 /** Releases a version whose run takes 30 seconds, and whose canary goes first. `old` is neither the canary nor the host of the run. */
-function migrate(plan: Partial<MigrationPlan> = {}) {
-  const shop = new Shop(release(RELEASED, { durationMs: 30_000, ...plan }, { schedule: independentSchedule() }))
+function migrate(plan: Partial<MigrationPlan> = {}, soakMs = MINUTE_MS) {
+  const schedule = { ...independentSchedule(), when: canary({ count: 1, soak: soakMs }) }
+  const shop = new Shop(release(RELEASED, { durationMs: 30_000, ...plan }, { schedule }))
   while (shop.begun < 2) shop.pass(1000)
   const [other, old] = shop.pass(1000).hosts
   return { shop, old, other }
@@ -57,6 +59,34 @@ describe('L45: old code on simulated hosts', () => {
     const { shop, old, other } = migrate()
     serve(shop, old, Array(11).fill(20))
     assert.deepEqual([stateOf(old).version, brokenOn(other)], [1, BROKEN])
+    assert.deepEqual(finish(shop), [BROKEN, BROKEN, BROKEN])
+  })
+
+  for (const [route, broken] of [
+    ['GET /orders', {}],
+    ['GET /about', BROKEN]
+  ] as const)
+    it(`a verdict outlasts a restart, and ends only if the same requests work (${route})`, () => {
+      const { shop, old, other } = migrate({}, 3 * MINUTE_MS)
+      serve(shop, old, Array(11).fill(20))
+      shop.restart(old).pass(10_000)
+      assert.deepEqual(brokenOn(other), BROKEN)
+      serve(shop, old, Array(14).fill(0), route)
+      assert.deepEqual([stateOf(old).version, brokenOn(other)], [1, broken])
+      assert.deepEqual(finish(shop), [broken, broken, broken])
+    })
+
+  it('a single failure after the run does not add to those of the run', () => {
+    const { shop, old } = migrate()
+    serve(shop, old, [20, 20, 20, 20, 20, 20, 20, 0, 0, 1])
+    assert.deepEqual(finish(shop), [{}, {}, {}])
+  })
+
+  it('a route that still fails after an outage is blamed again', () => {
+    const { shop, old, other } = migrate({}, 3 * MINUTE_MS)
+    serve(shop, old, [...Array(11).fill(20), 0])
+    assert.deepEqual(brokenOn(other), {})
+    serve(shop, old, [3], 'POST /orders')
     assert.deepEqual(finish(shop), [BROKEN, BROKEN, BROKEN])
   })
 
@@ -117,11 +147,11 @@ describe('L45: old code on simulated hosts', () => {
       [0, BROKEN]
     ] as const) {
       const { shop, old } = migrate()
-      const canary = shop.hosts[shop.pass(42_000).versions.indexOf(2)]!
-      serve(shop, canary, [0])
+      const first = shop.hosts[shop.pass(42_000).versions.indexOf(2)]!
+      serve(shop, first, [0])
       for (let round = 0; round < 3; round++) {
         serve(shop, old, [20])
-        serve(shop, canary, [failed])
+        serve(shop, first, [failed])
       }
       assert.deepEqual([stateOf(old).version, brokenOn(old)], [1, broken])
     }

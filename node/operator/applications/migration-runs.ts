@@ -78,8 +78,14 @@ export function describeRuns(peer: Peer): Pick<Status, 'migrationRuns'> {
   if (ledger === undefined || ledger.isEmpty) return {}
   const inUse = ledger.open.filter(({ object }) => !removed.has(object))
   const open = shortenQueue(peer, inUse).map((run) => describeRun(peer, run))
-  const live = [...new Set([peer.id, ...peer.view.all().map(({ record }) => record.peer)])]
-    .flatMap((one) => peer.annexOf(one).runs?.live ?? [])
+  const annexes = [...new Set([peer.id, ...peer.view.all().map(({ record }) => record.peer)])].map((one) =>
+    peer.annexOf(one)
+  )
+  const { broken } = ledger
+  for (const [object, version] of annexes.flatMap(({ oldCodeVerdicts = {} }) => Object.entries(oldCodeVerdicts)))
+    broken[object] = Math.max(version, broken[object] ?? 0)
+  const live = annexes
+    .flatMap(({ runs }) => runs?.live ?? [])
     .flatMap((one): RunStatus[] => {
       const run = ledger.get(one.run)
       if (run === undefined || open.some(({ id }) => id === run.id)) return []
@@ -87,7 +93,7 @@ export function describeRuns(peer: Peer): Pick<Status, 'migrationRuns'> {
       return [{ id, object, version: entry.version, peer: run.peer, state: 'running', since: timeOf(one) }]
     })
   const custodians = Object.fromEntries(ledger.objects.map((object) => [object, ledger.listCustodians(object)]))
-  return { migrationRuns: { open, ...(live.length > 0 && { overridden: live }), custodians, broken: ledger.broken } }
+  return { migrationRuns: { open, ...(live.length > 0 && { overridden: live }), custodians, broken } }
 }
 
 /** Returns the peer of a run, unless it is out of reach. */

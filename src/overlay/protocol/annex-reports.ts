@@ -329,6 +329,8 @@ export const reportFields = {
   disk: lenient(diskMarkSchema),
   /** The marks that other peers have published, and that their disks no longer know. */
   forgotten: lenient(z.array(z.object({ peer: peerIdSchema, mark: markSchema })).max(MAX_FORGOTTEN)),
+  /** For each object, the version that this host blames on the schema until its requests work again (SPEC L45). */
+  oldCodeVerdicts: lenient(byObjectSchema(versionSchema)),
   /** For each object whose requests fail on the schema of a later release, the calls that showed it (SPEC L45). */
   oldCodeFailures: lenient(byObjectSchema(z.object({ version: versionSchema, calls: count, failed: count }))),
   /** What has worked on the newest releases (SPEC L52). Releases up to 0.7.0 lack this field. */

@@ -31,6 +31,7 @@ import type { Directives } from '../documents/directives.ts'
 import { findPause, forbidden } from '../objects/target.ts'
 import type { Standings } from '../standing/standings.ts'
 import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
+import { OLD_CODE_VERDICTS } from './old-code-requests.ts'
 import { OldCodeSuspects } from './old-code-suspects.ts'
 import { compareRuns, isUnbegun, type Run, RunLedger } from './run-ledger.ts'
 import { RUN_WILL, Succession } from './succession.ts'
@@ -87,7 +88,7 @@ export class MigrationRuns {
     this.#view = view
     this.#membership = membership
     this.#ledger = new RunLedger(host.log, snapshot.get(RUN_FACTS) as RunFacts | undefined)
-    this.suspects = new OldCodeSuspects(host.context, view, this.#ledger)
+    this.suspects = new OldCodeSuspects(host.context, view, this.#ledger, snapshot.get(OLD_CODE_VERDICTS))
     this.#succession = new Succession(host.context, view, membership, snapshot.get(RUN_WILL))
   }
 
@@ -170,8 +171,7 @@ export class MigrationRuns {
       const { object, current } = hosted.state
       if (current === null || this.#ledger.findNewestBegun(object) <= current.version) continue
       if (crashesOf(hosted.record()) === undefined) this.#sound.set(object, current.version)
-      else if (this.#ledger.hasNewestFailed(object)) this.#sound.delete(object)
-      else if (this.#sound.get(object) === current.version) this.suspects.add(object, current.version, now, 'crashes')
+      else if (this.#sound.get(object) === current.version) this.suspects.onCrashing(object, current.version, now)
     }
   }
 

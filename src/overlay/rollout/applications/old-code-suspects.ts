@@ -1,16 +1,18 @@
 /**
  * Decides whether a version that has begun to fail after a later run of `migrateOnce` is broken by the new schema (SPEC L45). That
- * verdict is never taken back, so neither the locks of the run nor an outage of the database must lead to it.
+ * verdict may become final, so neither the locks of the run nor an outage of the database must lead to it.
  */
 
-import { manyFail } from '../../../schedule/traffic-comparison.ts'
+import { type CallCounts, manyFail } from '../../../schedule/traffic-comparison.ts'
 import type { View } from '../../gossip/view.ts'
 import type { AnnexFields } from '../../protocol/annex.ts'
 import type { WorkerReport } from '../../protocol/annex-reports.ts'
 import { WINDOW_MS } from '../../protocol/call-sample.ts'
+import type { EventOf } from '../../protocol/events.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { crashesOf } from '../../protocol/recorded-kill.ts'
 import type { TrafficReport } from '../../protocol/traffic-report.ts'
+import { OldCodeRequests, type RequestsContext } from './old-code-requests.ts'
 import type { RunLedger } from './run-ledger.ts'
 
 /** A window that ends this soon after a run may contain requests that have waited for its locks. */
@@ -24,7 +26,7 @@ const PROVING_CALLS = 10
 
 type Symptom = 'requests' | 'crashes'
 
-type Context = Pick<PeerContext, 'objects' | 'log'>
+type Context = RequestsContext & Pick<PeerContext, 'log'>
 type Ledger = Pick<RunLedger, 'objects' | 'findNewestBegun' | 'hasSucceeded' | 'learnBroken'>
 
 /** The newest run of an object, once it has succeeded. */
@@ -51,20 +53,36 @@ export class OldCodeSuspects {
   readonly #context: Context
   readonly #view: Pick<View, 'all' | 'annexes'>
   readonly #ledger: Ledger
+  readonly #requests: OldCodeRequests
   readonly #migrations = new Map<string, Migration>()
   readonly #suspects = new Map<string, Suspect>()
   /** When each object was last excused. */
   readonly #excusedAt = new Map<string, number>()
 
-  constructor(context: Context, view: Pick<View, 'all' | 'annexes'>, ledger: Ledger) {
+  constructor(context: Context, view: Pick<View, 'all' | 'annexes'>, ledger: Ledger, stored: unknown) {
     this.#context = context
     this.#view = view
     this.#ledger = ledger
+    this.#requests = new OldCodeRequests(context, stored)
+  }
+
+  /** @param before the calls from before the run */
+  onMeasured(version: number, window: EventOf<'measured'>, before: CallCounts, now: number): void {
+    const { object } = window
+    if (!this.#isSettled(object, now)) return
+    const finding = this.#requests.add(version, window, before)
+    if (finding === 'fails') this.#suspect(object, version, now, 'requests')
+    if (finding === 'recovered' && this.#suspects.get(object)?.symptom === 'requests') this.#suspects.delete(object)
+  }
+
+  onCrashing(object: string, version: number, now: number): void {
+    if (!this.#isSettled(object, now)) return
+    if (this.#countCrashes(object) > this.#migrations.get(object)!.crashes)
+      this.#suspect(object, version, now, 'crashes')
   }
 
   /** This is called repeatedly while a version fails, so a version that still fails after an outage is suspected again. */
-  add(object: string, version: number, now: number, symptom: Symptom = 'requests'): void {
-    if (!this.#followsMigration(object, now, symptom)) return
+  #suspect(object: string, version: number, now: number, symptom: Symptom): void {
     const isAftermath = now < (this.#excusedAt.get(object) ?? Number.NEGATIVE_INFINITY) + CRASHES_OUTLAST_MS
     const isExcused = symptom === 'crashes' && isAftermath
     const earlier = this.#suspects.get(object)
@@ -81,9 +99,11 @@ export class OldCodeSuspects {
       if (this.#isSharedWithNewer(object, suspect)) this.#excuse(object, now)
       else if (now >= suspect.since + HEARING_MS || !this.#mayBeExcused(object, suspect)) {
         this.#suspects.delete(object)
-        this.#ledger.learnBroken(object, suspect.version)
+        if (suspect.symptom === 'requests') this.#requests.blame(object)
+        else this.#ledger.learnBroken(object, suspect.version)
       }
     }
+    for (const [object, version] of this.#requests.takeFinal()) this.#ledger.learnBroken(object, version)
     return Math.min(...[...this.#suspects.values()].map(({ since }) => since + HEARING_MS))
   }
 
@@ -98,10 +118,8 @@ export class OldCodeSuspects {
     else if (now < known.settledAt || crashes < known.crashes) this.#migrations.set(object, { ...known, crashes })
   }
 
-  #followsMigration(object: string, now: number, symptom: Symptom): boolean {
-    const migration = this.#migrations.get(object)
-    if (migration === undefined || now < migration.settledAt) return false
-    return symptom === 'requests' || this.#countCrashes(object) > migration.crashes
+  #isSettled(object: string, now: number): boolean {
+    return now >= (this.#migrations.get(object)?.settledAt ?? Number.POSITIVE_INFINITY)
   }
 
   #countCrashes(object: string): number {

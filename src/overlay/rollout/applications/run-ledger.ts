@@ -263,17 +263,7 @@ export class RunLedger {
 
   /** Returns the newest version of an object whose run has begun, or 0 if there is none. */
   findNewestBegun(object: string): number {
-    return this.#findLastBegun(object)?.entry.version ?? 0
-  }
-
-  /** Whether the newest run that has begun has failed. Its cause, such as a database that is down, may also make the old code fail. */
-  hasNewestFailed(object: string): boolean {
-    const run = this.#findLastBegun(object)
-    return run !== undefined && this.stateOf(run) === 'failed'
-  }
-
-  #findLastBegun(object: string): Run | undefined {
-    return this.#listDecided(object).findLast((run) => BEGUN.has(this.stateOf(run)))
+    return this.#listDecided(object).findLast((run) => BEGUN.has(this.stateOf(run)))?.entry.version ?? 0
   }
 
   /** Returns the runs that have to be over before this one may begin. */

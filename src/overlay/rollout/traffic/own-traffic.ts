@@ -235,6 +235,8 @@ export class ObjectTraffic {
     this.#followRoutes(measured, ms)
     this.#countRoutes(event)
     if (isOldCode) this.#publishOldCode(now)
+    if (isOldCode)
+      this.#runs!.suspects.onMeasured(current!.version, { ...measured, failed }, this.#history.oldCode!.last, now)
     if (probes > 0) this.#history = { ...this.#history, probes: (this.#history.probes ?? 0) + probes }
     this.#dueAt = now
     const { served } = this.#history
@@ -362,10 +364,7 @@ export class ObjectTraffic {
   #publishOldCode(now: number): void {
     const { object, current } = this.#owner.state
     const { annex } = this.#context
-    const { failing, windows = [] } = this.#history.oldCode ?? {}
-    const runs = this.#runs
-    const isFailingNow = failing !== undefined && windows[0]!.failed > 0
-    if (isFailingNow && runs?.ledger.hasNewestFailed(object) === false) runs.suspects.add(object, current!.version, now)
+    const failing = this.#history.oldCode?.failing
     const { [object]: published, ...others } = annex.oldCodeFailures ?? {}
     if ((failing === undefined) === (published === undefined)) return
     const all = failing === undefined ? others : { ...others, [object]: { version: current!.version, ...failing } }

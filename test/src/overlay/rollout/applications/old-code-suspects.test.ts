@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import type { AnnexFields } from '../../../../../src/overlay/protocol/annex.ts'
 import { OldCodeSuspects } from '../../../../../src/overlay/rollout/applications/old-code-suspects.ts'
 
 const withWorker = (fault?: string) => ({ workers: { Shop: [{ name: 'jobs', version: 2, fault }] } })
@@ -11,17 +12,26 @@ function findVerdict(symptom: 'requests' | 'crashes', canaryAt: (second: number)
   let second = -1
   let verdict: number | undefined
   const hosted = { state: { current: { version: 1 } }, record: () => ({ crashes: 2 + second }) }
-  const context = { objects: new Map([['Shop', hosted]]), log: { at: () => ({}) } }
+  const context = {
+    objects: new Map([['Shop', hosted]]),
+    log: { at: () => ({}) },
+    outbox: { persist() {} },
+    annex: {} as AnnexFields,
+    unixTime: () => 0
+  }
   const view = { all: () => [{ record: { peer: 'canary' } }], annexes: { get: () => ({ annex: canaryAt(second) }) } }
   const learnBroken = (): void => {
     verdict ??= second
   }
   const ledger = { objects: ['Shop'], findNewestBegun: () => 2, hasSucceeded: () => true, learnBroken }
-  const suspects = new OldCodeSuspects(context as never, view as never, ledger)
+  const suspects = new OldCodeSuspects(context as never, view as never, ledger, undefined)
   suspects.judge(-60_000)
   for (second = 0; second < 600; second++) {
-    suspects.add('Shop', 1, 1000 * second, symptom)
+    const window = { type: 'measured', object: 'Shop', attempt: 1, calls: 5, failed: 5 } as const
+    if (symptom === 'crashes') suspects.onCrashing('Shop', 1, 1000 * second)
+    else suspects.onMeasured(1, window, { calls: 100, failed: 0 }, 1000 * second)
     suspects.judge(1000 * second)
+    if (context.annex.oldCodeVerdicts !== undefined) verdict ??= second
   }
   return verdict
 }
