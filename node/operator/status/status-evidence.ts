@@ -93,7 +93,7 @@ function readFaults(status: Observed, object: string, upgrade: LoggedUpgrade): F
     hosts,
     // A status lists a halt only while it holds a host back. The default schedule tolerates no fault.
     exceedsLimits: isHalted || hosts.some(showsFault),
-    hasBeenSteady: hasServedMany || health?.origin === 'changed',
+    hasBeenSteady: hasServedMany,
     hasServedRequests: observed.some(({ traffic }) => traffic !== undefined && hasWorkedBy(traffic))
   }
 }

@@ -102,7 +102,7 @@ export function peerTraffic(peer: Peer, record: PeerRecord): Record<string, Traf
 export function trafficStatusOf(peer: Peer, isUnreachable?: (peer: string) => boolean): TrafficStatus {
   const known = peer.knownRecords().filter((record) => !peer.isGone(record))
   const present = known.filter((record) => !peer.isRemembered(record.peer))
-  const { lineages, replaced } = peer.log.schema
+  const { lineages } = peer.log.schema
   const status: TrafficStatus = { traffic: [], canaries: [], halts: [] }
   for (const [object, versions] of lineages) {
     if (peer.removed.has(object)) continue
@@ -112,7 +112,7 @@ export function trafficStatusOf(peer: Peer, isUnreachable?: (peer: string) => bo
     for (const one of listUnsettled(versions, held).reverse()) {
       const records = running.get(one.version) ?? []
       if (records.length > 0) status.traffic.push(versionTraffic(peer, object, one.version, records))
-      if (replaced.has(one.entry.hash) || abortOf(peer, one.entry) !== undefined) continue
+      if (peer.isTakenBack(object, one.entry.hash) || abortOf(peer, one.entry) !== undefined) continue
       const canaries = findCanaries(peer, object, one, records)
       if (canaries !== undefined) status.canaries.push(canaries)
       const hasBrokenRoute = records.some((record) => reportOf(peer, record, object)?.routeFindings?.broken)
