@@ -8,16 +8,28 @@ import type { MigrationPlan } from '../scenario.ts'
 /** The number of hosts that an episode can add to its first ones. */
 export const SPARE_HOSTS = 2
 
-export type ScheduleName = 'default' | 'manual' | 'window' | 'gradual' | 'immediate'
+/** `pinned` names the first host as its canary, and `long-soak` keeps its canary alone for five minutes. */
+export type ScheduleName = 'default' | 'manual' | 'window' | 'gradual' | 'immediate' | 'pinned' | 'long-soak'
 
 /**
  * - `broken`: the release fails its health check on every host, and `fragile` on about half of them.
  * - `errors`: it passes its health check, and fails every request.
  * - `route`: it fails one route, whose requests are too few to move the error rate.
- * - `crashes`: it exits a few seconds after each start.
+ * - `flaky`: it fails every third request.
+ * - `late`: it works for two minutes, and then fails every request on every host.
+ * - `crashes`: it exits a few seconds after each start, and `leaks` after 90 s.
  * - `loses-data`: its rehearsal has findings.
  */
-export type ReleaseFault = 'broken' | 'fragile' | 'errors' | 'route' | 'crashes' | 'loses-data'
+export type ReleaseFault =
+  | 'broken'
+  | 'fragile'
+  | 'errors'
+  | 'route'
+  | 'flaky'
+  | 'late'
+  | 'crashes'
+  | 'leaks'
+  | 'loses-data'
 
 export interface ReleasePlan {
   schedule: ScheduleName
@@ -25,8 +37,15 @@ export interface ReleasePlan {
   migrateOnce?: MigrationPlan | undefined
 }
 
+/**
+ * - `errors`: every request fails.
+ * - `partial`: a dependency fails a third of the orders.
+ * - `visitor`: somebody repeats a request that fails in every release, and a `scanner` does so with hundreds of paths.
+ */
+export type RequestTrouble = 'errors' | 'partial' | 'visitor' | 'scanner'
+
 /** The faults that a host, or something that all hosts share, can cause in any release. */
-export type TroubleKind = Extract<ReleaseFault, 'broken' | 'errors' | 'crashes'>
+export type TroubleKind = Extract<ReleaseFault, 'broken' | 'crashes' | 'leaks'> | RequestTrouble
 
 /** The `reporter` is the canary, or the host that last began to try a faulty release. A `bystander` is another host. */
 export type HostChoice = number | 'reporter' | 'bystander'
@@ -41,6 +60,8 @@ export type ApplicationDeed =
   | { what: 'undo' | 'pause' | 'resume' | 'deploy-side' | 'add' | 'all-on' | 'back-up' }
   /** The cause of all faults so far goes away, as if it had been a dependency. */
   | { what: 'mend' }
+  /** The operator waits until a remedy says to deploy a correction, spends `fixingMs` on the code, and follows the remedy. */
+  | { what: 'correct'; fixingMs: number }
   | { what: 'on' | 'hold' | 'lose'; host: HostChoice }
   /** `remove` loses a host and tells the fleet so. `restore` restarts it from the last `back-up`, and `damage` with unreadable reports. */
   | { what: 'remove' | 'restore' | 'damage'; host: HostChoice }
@@ -49,8 +70,11 @@ export type ApplicationDeed =
   /** No request arrives for `quietMs`, so the hosts that return have nothing to report at first. */
   | { what: 'all-off'; isClean: boolean; quietMs: number }
 
-/** `thenMs` passes before the next step, unless the moment `until` comes first. */
-export type ApplicationStep = ApplicationDeed & { thenMs: number; until?: Moment }
+/**
+ * `thenMs` passes before the next step, unless the moment `until` comes first. `sideAtMs` is the time after the deed at which another
+ * service is deployed. An episode that has it is also played without it, and must end alike (law 11).
+ */
+export type ApplicationStep = ApplicationDeed & { thenMs: number; until?: Moment; sideAtMs?: number | undefined }
 
 export interface ApplicationEpisode {
   seed: number
@@ -60,11 +84,31 @@ export interface ApplicationEpisode {
   endsWhenHealthy?: boolean
 }
 
+/** One seed in this many is a history for law 11. */
+const COMPARED_EVERY = 5
 /** This is long enough for a roll-out, and for the laws that judge a fleet at rest. */
 const LONG_MS = 200_000
 const SCHEDULES: readonly ScheduleName[] = ['default', 'default', 'manual', 'window', 'gradual', 'immediate']
 const FAULTS: readonly ReleaseFault[] = ['broken', 'fragile', 'errors', 'errors', 'crashes', 'loses-data']
-const TROUBLES: readonly TroubleKind[] = ['broken', 'errors', 'crashes']
+const PARTIAL_TROUBLES: readonly TroubleKind[] = ['partial', 'visitor', 'scanner', 'leaks']
+const TROUBLES: readonly TroubleKind[] = [
+  'broken',
+  'broken',
+  'errors',
+  'errors',
+  'crashes',
+  'crashes',
+  ...PARTIAL_TROUBLES
+]
+const ROLL_OUT_MS: Record<ScheduleName, number> = {
+  default: 130_000,
+  manual: 2000,
+  window: 600_000,
+  gradual: 100_000,
+  immediate: 50_000,
+  pinned: 130_000,
+  'long-soak': 370_000
+}
 const MOMENTS: readonly Moment[] = ['served', 'halted', 'cleared']
 const MIGRATION: MigrationPlan = { durationMs: 3000, ending: 'succeeds' }
 const ENDINGS: readonly MigrationPlan['ending'][] = ['fails', 'fails', 'hangs']
@@ -78,7 +122,8 @@ class Stories {
   /** The chance that a step is cut short, and also that a step from outside the story follows it. */
   #noise: number
 
-  constructor(seed: number) {
+  /** @param turn selects the first story */
+  constructor(seed: number, turn: number) {
     const random = new Generator(seed, 90)
     this.#random = random
     this.hosts = random.pick([1, 2, 2, 2, 3, 3, 3, 3, 3, 3, 4, 4])
@@ -98,15 +143,20 @@ class Stories {
       this.#overtaking,
       this.#newHost,
       this.#outdatedHost,
-      this.#failingEverywhere
+      this.#failingEverywhere,
+      this.#partialOutage,
+      this.#slowCrashes,
+      this.#laterWave,
+      this.#overtakenFault
     ]
     // Consecutive seeds take the stories in turn, and disturb them little, so that a small batch meets the premise of every law.
     this.#noise = 0.04
-    stories[seed % stories.length]!.call(this)
+    stories[turn % stories.length]!.call(this)
     this.#noise = 0.2
     if (random.chance(0.6)) random.pick(stories).call(this)
     for (const step of this.steps)
-      if (step.what === 'deploy' && step.fault === 'errors' && random.chance(0.3)) step.fault = 'route'
+      if (step.what === 'deploy' && step.fault === 'errors' && random.chance(0.4))
+        step.fault = random.pick(['route', 'route', 'route', 'flaky'] as const)
   }
 
   #halt(fault = this.#random.pick(FAULTS)): void {
@@ -128,6 +178,7 @@ class Stories {
     this.#add({ what: 'add' }, 80_000)
     if (random.chance(0.5)) this.#add({ what: 'damage', host: 'bystander' })
     if (random.chance(0.6)) this.#add({ what: 'mend' }, LONG_MS)
+    else this.#add({ what: 'correct', fixingMs: 0 })
   }
 
   #removedReporter(): void {
@@ -196,6 +247,59 @@ class Stories {
     this.#prove()
     this.#add({ what: 'trouble', kind, host: 'all', lastsMs: 60_000 }, 60_000)
     this.#relyOnRelease()
+  }
+
+  /** Some requests of a good release fail, or its processes crash now and then. */
+  #partialOutage(): void {
+    const random = this.#random
+    const host = random.pick(['all', 'all', this.#host()] as const)
+    const kind = random.pick(PARTIAL_TROUBLES)
+    this.#prove()
+    this.#add({ what: 'trouble', kind, host, lastsMs: LONG_MS }, kind === 'leaks' ? 150_000 : 70_000)
+    this.#relyOnRelease()
+  }
+
+  /** A canary crashes every 90 s of its soak. */
+  #slowCrashes(): void {
+    this.#needSecondHost()
+    const random = this.#random
+    const migrateOnce = random.chance(0.8) ? MIGRATION : undefined
+    this.#add(
+      { what: 'deploy', schedule: 'long-soak', fault: 'leaks', migrateOnce },
+      random.pick([LONG_MS, 2 * LONG_MS])
+    )
+    if (random.chance(0.2)) this.#night()
+    this.#add({ what: 'correct', fixingMs: random.below(90_000) })
+  }
+
+  /** A release with a migration begins to fail after it is cleared, while a host still lacks it. */
+  #laterWave(): void {
+    this.hosts = Math.max(3, this.hosts)
+    const random = this.#random
+    const fault = random.chance(0.7) ? 'late' : undefined
+    this.#add({ what: 'hold', host: this.hosts - 1 }, 1000)
+    this.#add({ what: 'deploy', schedule: 'pinned', fault, migrateOnce: MIGRATION }, LONG_MS)
+    if (fault === undefined)
+      this.#add(
+        { what: 'trouble', kind: random.pick(['errors', 'crashes'] as const), host: 1, lastsMs: 2 * LONG_MS },
+        60_000
+      )
+    this.#add({ what: 'resume' }, 20_000)
+    this.#add({ what: 'correct', fixingMs: random.below(30_000) })
+  }
+
+  /** A release turns out to be faulty after the next one has been packed, or has reached the hosts. */
+  #overtakenFault(): void {
+    this.#needSecondHost()
+    this.#add({ what: 'deploy', schedule: 'long-soak', fault: 'late' }, 90_000, 'served')
+    this.#add({ what: 'deploy', schedule: 'manual' }, LONG_MS)
+    this.#add({ what: 'approve', back: 0 }, 100_000)
+    if (this.#random.chance(0.5)) {
+      this.#rollOut()
+      this.#add({ what: 'abort', back: 1 }, 20_000)
+      this.#rollOut()
+    }
+    this.#add({ what: 'undo' })
   }
 
   #prove(): void {
@@ -278,9 +382,8 @@ class Stories {
 
   /** Ships a healthy release, and usually gives it the time to reach the hosts. */
   #rollOut(plan = this.#plan()): void {
-    const times = { default: 130_000, manual: 2000, window: 600_000, gradual: 100_000, immediate: 50_000 }
-    this.#add({ what: 'deploy', ...plan }, times[plan.schedule])
-    if (plan.schedule === 'manual') this.#add({ what: 'approve', back: 0 }, times.immediate)
+    this.#add({ what: 'deploy', ...plan }, ROLL_OUT_MS[plan.schedule])
+    if (plan.schedule === 'manual') this.#add({ what: 'approve', back: 0 }, ROLL_OUT_MS.immediate)
   }
 
   /** Ships a release that cannot go on. */
@@ -351,7 +454,50 @@ class Stories {
   }
 }
 
+const RESTING_MS = 180_000
+const EVEN_FAULTS: readonly ReleaseFault[] = ['flaky', 'flaky', 'errors', 'route', 'crashes', 'broken', 'loses-data']
+
+/**
+ * Draws a history that is played with and without another service. That service changes every hash and every random delay, so the
+ * history leaves nothing to chance: it names its canary, its faults strike every host alike, and the fleet comes to rest after each step.
+ */
+function drawComparedHistory(seed: number): ApplicationEpisode {
+  const random = new Generator(seed, 93)
+  const hosts = random.pick([2, 2, 3])
+  const release = {
+    what: 'deploy',
+    schedule: 'pinned',
+    migrateOnce: random.chance(0.3) ? MIGRATION : undefined
+  } as const
+  const faulty = { ...release, fault: random.pick(EVEN_FAULTS) }
+  const abort = { what: 'abort', back: 0 } as const
+  const undo = { what: 'undo' } as const
+  const stories: ApplicationDeed[][] = [
+    [faulty, faulty],
+    [faulty, faulty, release, undo],
+    [faulty, release, undo],
+    [release, faulty, undo],
+    [release, faulty, abort, undo],
+    [release, release, abort, undo],
+    [release, abort, release, undo],
+    [release, undo, release],
+    [{ ...release, schedule: 'manual' }, release, undo],
+    [{ ...faulty, schedule: 'immediate' }, release, undo]
+  ]
+  const story = random.pick(stories).map((deed): ApplicationStep => ({ ...deed, thenMs: RESTING_MS }))
+  for (let left = random.pick([1, 2, 2]); left > 0; left--)
+    random.pick(story.slice(0, -1)).sideAtMs = random.below(random.pick([1000, 20_000, 120_000]))
+  if (random.chance(0.6)) {
+    const host = hosts - 1
+    story.splice(random.below(2), 0, { what: 'off', host, isClean: true, thenMs: 30_000 })
+    story.push({ what: 'on', host, thenMs: RESTING_MS })
+  }
+  if (random.chance(0.4)) story.push({ what: 'add', thenMs: RESTING_MS })
+  return { seed, hosts, steps: [{ ...release, thenMs: 90_000 }, ...story], endsWhenHealthy: true }
+}
+
 export function drawApplicationEpisode(seed: number): ApplicationEpisode {
-  const { hosts, steps } = new Stories(seed)
+  if (seed % COMPARED_EVERY === 0) return drawComparedHistory(seed)
+  const { hosts, steps } = new Stories(seed, seed - Math.ceil(seed / COMPARED_EVERY))
   return { seed, hosts, steps, endsWhenHealthy: new Generator(seed, 92).chance(0.5) }
 }

@@ -21,6 +21,8 @@ export const PREMISES = {
     'law 2: the reporter of a halt is restored from an earlier disk',
     'law 2: the reporter of a halt is removed',
     'law 2: a release is retried without its reporter',
+    'law 2: the reporter of a halt has moved on',
+    'law 2: a canary has crashed twice, more than a minute apart',
     'law 2: a peer receives a halted release',
     'law 3: a new host starts while a release is current',
     'law 3: a new host starts a good release that has failed elsewhere',
@@ -39,6 +41,15 @@ export const PREMISES = {
     'law 9: a release must be withdrawn',
     'law 9: a good release fails on all hosts',
     'law 10: the status has a problem while a good release has failed on a host',
+    'law 11: another service is deployed between two versions',
+    'law 11: another service is deployed before a correction',
+    'law 11: another service is deployed before a rollback',
+    'law 12: all requests of a release fail after it has worked',
+    'law 12: some requests of a release fail after it has worked',
+    'law 12: a release crashes after it has worked',
+    'law 13: a remedy deploys a correction',
+    'law 13: a remedy corrects a slow crash loop',
+    'law 13: a remedy corrects a release with "migrateOnce" that fails in a later wave',
     'remedies: the operator follows a remedy'
   ]
 } as const

@@ -100,10 +100,8 @@ export async function shrinkApplicationEpisode(
         await attempt({ steps: best.steps.toSpliced(from, size) })
     await attempt({ hosts: Math.max(1, best.hosts - 1) })
     for (const index of best.steps.keys())
-      for (const key of ['fault', 'migrateOnce']) {
-        const step = best.steps[index]!
-        if (step.what === 'deploy') await attempt({ steps: best.steps.with(index, { ...step, [key]: undefined }) })
-      }
+      for (const key of ['fault', 'migrateOnce', 'sideAtMs'])
+        await attempt({ steps: best.steps.with(index, { ...best.steps[index]!, [key]: undefined }) })
   }
   return best
 }

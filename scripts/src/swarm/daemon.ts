@@ -108,6 +108,7 @@ export class SimulatedDaemon extends RecordedPeer {
     const head = this.log.head.version
     const effects = super.step(event, now)
     this.#host.onStep?.(event, effects, head)
+    if (event.type === 'unpacked' || this.log.head.version !== head) this.#postCorrected()
     const isAlarmed = effects.some((effect) => effect.type === 'alarm' && effect.name === 'ObjectFailing')
     if (isAlarmed || disk.get(RESTARTS) !== counted) this.#host.onCrash()
     for (const effect of effects) if (effect.type === 'rehearsal') this.#rehearse(effect)
@@ -117,6 +118,10 @@ export class SimulatedDaemon extends RecordedPeer {
 
   publishReports(): void {
     this.#annex.publishChanges()
+    this.#postCorrected()
+  }
+
+  #postCorrected(): void {
     for (const event of listCorrected(this, (manifest) => this.#host.recordIn?.(manifest))) this.#post(0, event)
   }
 

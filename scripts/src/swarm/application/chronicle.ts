@@ -2,7 +2,7 @@
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import { hasStatement } from '../../../../sim/machine/observer.ts'
 import { objectName, peerName } from '../../../../sim/names.ts'
-import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
+import type { ReleasePlan, ScheduleName } from '../../../../sim/swarm/application-episode.ts'
 import type { Statement } from '../../../../src/statements/statement.ts'
 import { runIdOf } from '../../../../src/upgrade/application/migrate-once.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
@@ -12,12 +12,20 @@ export const OBJECT = objectName(LINEAGE)
 export const SIDE_LINEAGE = 'Side'
 export const SIDE_OBJECT = objectName(SIDE_LINEAGE)
 
+/** Only the first host is in this region, by which the schedule `pinned` names its canary. */
+export const CANARY_REGION = 'early'
+
 /** The window opens at the start of an episode, and then at this interval. */
 export const WINDOW_EVERY_MINUTES = 10
 export const WINDOW_OPEN_MS = 120_000
 
-/** The minute of the default schedule, less the error of looking only once a second. */
-export const SOAK_MS = 58_000
+/** The soak of each schedule that has one, less the error of looking only once a second. */
+const SOAKS_MS: Partial<Record<ScheduleName, number>> = { default: 58_000, pinned: 58_000, 'long-soak': 298_000 }
+
+export const soakMsOf = ({ schedule }: ReleasePlan): number => SOAKS_MS[schedule] ?? 0
+
+/** A release with the fault `late` works for this long. */
+const LATE_MS = 120_000
 
 export interface ShippedRelease extends ReleasePlan {
   readonly version: number
@@ -42,13 +50,21 @@ export interface ShippedRelease extends ReleasePlan {
   wasCleared?: true
   /** Whether it has failed because of a host, or of what the hosts share. */
   wasTroubled?: true
-  /** Whether that happened before it had proven itself, so that the peers may blame it. */
+  /** Whether such a trouble was anything but a total outage, so that it may look like a fault of the code. */
+  hasUnclearTrouble?: true
+  /** Whether a trouble struck before it had proven itself, so that the peers may blame it. */
   isSuspect?: true
   /** The hosts that have rehearsed or started it. */
   readonly triedBy: Set<Machine>
   /** How many retries each of them had when it last did so. */
   readonly retriesAtAttempt: Map<Machine, number>
-  /** When each host last served it without an injected fault, or served a later version. */
+  /** The requests that each host has responded to. */
+  readonly requests: Map<number, { successes: number; failures: number }>
+  /** The last crash on each host. `ranMs` is 0 unless it was the second one within an hour. */
+  readonly crashes: Map<number, { atMs: number; ranMs: number; process: number }>
+  /** When each host last began to serve a later version. */
+  readonly leftAtMs: Map<number, number>
+  /** When each host last served it without an injected fault. A host that moves on has not recovered. */
   readonly recoveredAtMs: Map<number, number>
   /** A `retry` that was signed after all hosts that had tried it were lost. A new fault resets it. */
   forgivenBy?: Statement | undefined
@@ -74,6 +90,8 @@ export class Chronicle {
   readonly stopped = new Set<string>()
   /** The version that each host has served last. */
   readonly installed = new Map<number, number>()
+  /** When each host's service last began to serve. */
+  readonly upSinceMs = new Map<number, number>()
 
   get(version: number): ShippedRelease | undefined {
     return this.releases.find((one) => one.version === version)
@@ -83,6 +101,11 @@ export class Chronicle {
   faultOf(version: number): ReleasePlan['fault'] {
     const release = this.get(version)
     return release?.isMended ? undefined : release?.fault
+  }
+
+  failsAllRequests({ version, servedMs }: ShippedRelease): boolean {
+    const fault = this.faultOf(version)
+    return fault === 'errors' || (fault === 'late' && servedMs >= LATE_MS)
   }
 
   listOrders(what: 'approve' | 'abort' | 'retry' | 'hasten', { entry }: ShippedRelease): Statement[] {
@@ -101,6 +124,16 @@ export class Chronicle {
   buildsOnAborted({ version }: ShippedRelease): boolean {
     const aborted = this.releases.filter((one) => one.version <= version && this.isOrdered('abort', one))
     return aborted.some(({ withdrawnBy = Number.POSITIVE_INFINITY }) => withdrawnBy > version)
+  }
+
+  /** Lists the aborts that reach a release. The version of another service ends their reach. */
+  listAborts(release: ShippedRelease): Statement[] {
+    const isAdjoining = (one: ShippedRelease): boolean =>
+      this.releases.indexOf(release) - this.releases.indexOf(one) === release.version - one.version
+    const reaching = this.releases.filter((one) => one.version <= release.version && isAdjoining(one))
+    return reaching
+      .filter(({ withdrawnBy = Number.POSITIVE_INFINITY }) => withdrawnBy > release.version)
+      .flatMap((one) => this.listOrders('abort', one))
   }
 
   isRemoved(node: number): boolean {
@@ -138,12 +171,12 @@ export class Chronicle {
   /** Whether some host has had the right to call a release cleared, which the others then learn sooner or later. */
   mayBeCleared(release: ShippedRelease): boolean {
     if (release.wasServed !== true) return false
-    return release.schedule !== 'default' || this.isOrdered('hasten', release) || (release.soakedMs ?? 0) >= SOAK_MS
+    return this.isOrdered('hasten', release) || (release.soakedMs ?? 0) >= soakMsOf(release)
   }
 
   /** Whether nobody has ever had a reason to call a release faulty. */
   isBlameless(release: ShippedRelease): boolean {
-    if (release.fault !== undefined || this.isOrdered('abort', release)) return false
+    if (release.fault !== undefined || this.listAborts(release).length > 0) return false
     if (release.isSuspect) return false
     if (this.overridden.has(runIdOf(release.entry))) return false
     return this.listRuns(release).every(({ hasSucceeded }) => hasSucceeded === true)

@@ -9,6 +9,7 @@ import type { Said } from '../../../../sim/fleet/operator.ts'
 import { hash64 } from '../../../../sim/names.ts'
 import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
 import { Refusal } from '../../../../src/errors.ts'
+import type { RemedyOption } from '../../../../src/remedy.ts'
 import { encodeRestartOrder } from '../../../../src/statements/restart-order.ts'
 import {
   type DirectiveBody,
@@ -27,6 +28,10 @@ const RESTART_POLL_MS = 5000
 const TEXT = { type: 'string' } as const
 const FLAG = { type: 'boolean' } as const
 const OPTIONS = { host: TEXT, service: TEXT, 'migrate-on': TEXT, append: FLAG, force: FLAG }
+
+/** Whether an option leads to the rollback that a command was refused. After another service's version, that may take an abort. */
+const rollsBack = ({ action, steps }: RemedyOption, refused: string): boolean =>
+  refused === 'undo' && action === 'roll-back' && steps.at(-1)?.command?.argv.includes('--append') === true
 
 export class ApplicationCommands {
   readonly releases: Releases
@@ -47,7 +52,7 @@ export class ApplicationCommands {
   async run(...args: string[]): Promise<void> {
     if (this.#site.contacted === undefined) return
     const refusal = await this.#attempt(args)
-    const way = refusal?.remedy?.find(({ action }) => action === 'proceed')
+    const way = refusal?.remedy?.find((one) => one.action === 'proceed' || rollsBack(one, args[0]!))
     for (const { command } of way?.steps ?? []) if (command !== null) await this.#attempt(command.argv.slice(1))
   }
 

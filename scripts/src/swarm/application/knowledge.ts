@@ -12,19 +12,24 @@ import { BEGUN, targetOf } from '../../../../src/overlay/protocol/lifecycle.ts'
 import type { PeerRecord } from '../../../../src/overlay/protocol/record.ts'
 import { trafficAt } from '../../../../src/overlay/protocol/traffic-report.ts'
 import type { Statement } from '../../../../src/statements/statement.ts'
-import { type Chronicle, OBJECT, type ShippedRelease } from './chronicle.ts'
+import { type Chronicle, OBJECT, type ShippedRelease, soakMsOf } from './chronicle.ts'
 
 export const LOOK_MS = 1000
 /** After this many looks, two neighbours have exchanged what they know. */
 const ACQUAINTED_LOOKS = 10
-/** The default schedule soaks for a minute, once the set of known peers has settled. */
-const SOAKED_LOOKS = 90
-/** A process is steady after a minute, and its peer needs a moment to say so. */
-const STEADY_LOOKS = 80
+/** A soak begins only once the set of known peers has settled. */
+const SETTLING_LOOKS = 32
+/** A process has stayed up after a minute, and a release has served requests after this many successes on one host. */
+const STEADY_MS = 60_000
+const LEAST_SUCCESSES = 10
+/** A host needs this long to store and to publish such a fact. */
+const TELLING_LOOKS = 20
 /** A host that has worked for this long reports neither crashes nor failed requests any more. */
 const RECOVERED_LOOKS = 180
 /** No guard takes so many failed requests without any success for chance. */
 const DECISIVE_FAILURES = 20
+
+const FAILING_REQUESTS: ReadonlySet<string | undefined> = new Set(['errors', 'flaky', 'late'])
 
 export interface ToldHalt {
   readonly version: number
@@ -47,8 +52,10 @@ export class Knowledge {
   cleared = new Set<ShippedRelease>()
   /** The releases of which the peer has seen one process serve for more than a minute. */
   steady = new Set<ShippedRelease>()
-  /** The releases that have responded to requests on this host for a while. */
+  /** The releases of which the peer has seen one host count ten successful requests, and more successes than failures. */
   answered = new Set<ShippedRelease>()
+  /** The releases that the peer has called good after it had seen both. */
+  verdicts = new Set<ShippedRelease>()
   /** The last switch that a power cut has interrupted. The peer completes it after its boot. */
   interrupted: { version: number; atMs: number } | undefined
   readonly #machine: Machine
@@ -71,7 +78,8 @@ export class Knowledge {
       halts: new Map(this.halts),
       cleared: new Set(this.cleared),
       steady: new Set(this.steady),
-      answered: new Set(this.answered)
+      answered: new Set(this.answered),
+      verdicts: new Set(this.verdicts)
     })
   }
 
@@ -134,13 +142,36 @@ export class Knowledge {
     if (release === undefined) return
     const looks = this.#count(`${other.index} serves ${release.version}`)
     const works = release.recoveredAtMs.get(other.index) === other.kernel.now
-    if (works && this.#count(`${other.index} works ${release.version}`) === STEADY_LOOKS) this.steady.add(release)
-    const answering = works && hasRequests ? this.#count(`${other.index} answers ${release.version}`) : 0
-    if (other === this.#machine && answering === STEADY_LOOKS) this.answered.add(release)
-    const soaks = release.schedule === 'default'
-    if (looks !== (soaks ? SOAKED_LOOKS : ACQUAINTED_LOOKS)) return
+    if (works && hasRequests) this.#count(`${other.index} answers ${release.version}`)
+    this.#watchSuccess(other, release)
+    this.#watchCrashes(other, release)
+    const soaks = soakMsOf(release) > 0
+    if (looks !== (soaks ? soakMsOf(release) / LOOK_MS + SETTLING_LOOKS : ACQUAINTED_LOOKS)) return
     if (soaks && this.#chronicle.buildsOnAborted(release)) return
     if (!soaks || this.#chronicle.isBlameless(release)) this.cleared.add(release)
+  }
+
+  #watchSuccess({ index, kernel }: Machine, release: ShippedRelease): void {
+    const isTold = (fact: string): boolean => this.#count(`${index} ${fact} ${release.version}`) === TELLING_LOOKS
+    const upMs = kernel.now - this.#chronicle.upSinceMs.get(index)!
+    if (upMs > STEADY_MS && isTold('stays up')) this.steady.add(release)
+    const { successes = 0, failures = 0 } = release.requests.get(index) ?? {}
+    if (successes >= LEAST_SUCCESSES && successes > failures && isTold('has served')) this.answered.add(release)
+  }
+
+  /** A slow crash loop halts a release, whatever the record of its host says between two crashes. */
+  #watchCrashes({ index, process }: Machine, release: ShippedRelease): void {
+    const crash = release.crashes.get(index)
+    if (crash?.process !== process || crash.ranMs < STEADY_MS || release.wasCleared) return
+    if (release.version > this.head || this.#chronicle.isOrdered('retry', release)) return
+    if (this.#count(`${index} has crashed at ${crash.atMs}`) !== TELLING_LOOKS) return
+    this.inherit({
+      version: release.version,
+      reporter: index,
+      process: this.#machine.process,
+      confirmedAtMs: crash.atMs,
+      retries: 0
+    })
   }
 
   /** Reads what a peer has signed about itself. */
@@ -170,10 +201,8 @@ export class Knowledge {
   #failsRequests(peer: Peer, id: string, version: number): boolean {
     const { recent, routeFindings } = trafficAt(peer.annexOf(id), OBJECT, version) ?? {}
     if (this.#chronicle.get(version)?.fault === 'route') return routeFindings?.broken !== undefined
-    if (
-      this.#chronicle.releases.find(({ fault, wasTroubled }) => fault === 'errors' || wasTroubled)?.version !== version
-    )
-      return false
+    const first = this.#chronicle.releases.find(({ fault, wasTroubled }) => FAILING_REQUESTS.has(fault) || wasTroubled)
+    if (first?.version !== version) return false
     return recent !== undefined && recent.failed >= Math.max(DECISIVE_FAILURES, recent.calls)
   }
 }

@@ -48,21 +48,30 @@ export const isGood = ({ chronicle, told }: Observations, { index }: Machine, re
 
 /** Lists the halts of a release that a peer has been told, and that nothing can have ended. */
 export function listHalts({ chronicle, told }: Observations, { index }: Machine, release: ShippedRelease): ToldHalt[] {
-  if (!release.isGuarded || (chronicle.installed.get(index) ?? 0) > release.version) return []
+  if (!release.isGuarded) return []
   return [...told[index]!.halts.values()].filter(({ version, reporter, confirmedAtMs, retries }) => {
     if (version !== release.version) return false
     if ((release.recoveredAtMs.get(reporter) ?? -1) >= confirmedAtMs) return false
     if (chronicle.listOrders('retry', release).length > retries) return false
-    return !release.wasCleared || !chronicle.isRemoved(reporter)
+    if (!release.wasCleared) return true
+    // A cleared release that can work is only guarded, and a guard looks at the hosts that run it.
+    const hasMovedOn = (release.leftAtMs.get(reporter) ?? -1) >= confirmedAtMs
+    return !chronicle.isRemoved(reporter) && (!hasMovedOn || cannotWork(release))
   })
 }
 
-/** Whether these halts make a release faulty. Once it is cleared, that takes a fault which no host has been free of. */
-export function isCondemned(release: ShippedRelease, halts: readonly ToldHalt[]): boolean {
-  const { wasCleared, fault, isMended, wasTroubled, triedBy } = release
-  if (!wasCleared) return true
+/** Whether a release has had no chance to stay up, or to serve requests, and only its own fault is the cause. */
+function cannotWork({ fault, isMended, wasTroubled }: ShippedRelease): boolean {
   if (isMended || wasTroubled) return false
-  if (fault !== 'crashes') return fault === 'errors'
+  return fault === 'crashes' || fault === 'errors'
+}
+
+/** Whether these halts make a release faulty. Once it is cleared, they do so only if it has never worked. */
+export function isCondemned(release: ShippedRelease, halts: readonly ToldHalt[]): boolean {
+  const { wasCleared, fault, triedBy } = release
+  if (!wasCleared) return true
+  if (!cannotWork(release)) return false
+  if (fault === 'errors') return true
   // A process that has not crashed yet speaks for the release.
   return [...triedBy].every(({ index }) => halts.some(({ reporter }) => reporter === index))
 }

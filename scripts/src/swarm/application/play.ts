@@ -1,10 +1,17 @@
 /** Plays the episode of an application: its steps, the recovery, and the search for missed notifications. */
 import type { Machine } from '../../../../sim/machine/machine.ts'
-import type { ApplicationDeed, ApplicationEpisode, HostChoice } from '../../../../sim/swarm/application-episode.ts'
+import type {
+  ApplicationDeed,
+  ApplicationEpisode,
+  ApplicationStep,
+  HostChoice
+} from '../../../../sim/swarm/application-episode.ts'
 import type { Journal } from '../../../../sim/swarm/journal.ts'
 import type { SimulatedDaemon } from '../daemon.ts'
 import { SIDE_OBJECT } from './chronicle.ts'
 import { ApplicationCommands } from './commands.ts'
+import { correct } from './correction-law.ts'
+import { type Endings, judgeEndings, readEndings } from './other-service-law.ts'
 import { Recovery } from './recovery.ts'
 import { ApplicationSite } from './site.ts'
 
@@ -17,12 +24,11 @@ export async function playApplication(episode: ApplicationEpisode, Daemon?: type
   const commands = new ApplicationCommands(site)
   const { journal } = site
   try {
+    const alone = await playAlone(episode, Daemon)
     site.wait(JOINING_MS)
-    for (const { thenMs, until, ...deed } of episode.steps) {
-      site.note(`STEP ${JSON.stringify(deed)}`)
-      await perform(site, commands, deed)
-      site.wait(thenMs, until)
-      site.checkRemedies()
+    for (const [at, step] of episode.steps.entries()) {
+      await playStep(site, commands, step)
+      if (alone !== undefined) judgeEndings(site, alone[at]!)
       if (journal.breaches.length > 0) return journal
     }
     await new Recovery(site, commands).play(episode)
@@ -32,6 +38,32 @@ export async function playApplication(episode: ApplicationEpisode, Daemon?: type
     journal.report('error', `a command threw ${stack}`, message)
   }
   return journal
+}
+
+/** Plays the steps without the other service, and returns how each has ended. It returns undefined if there is nothing to compare. */
+async function playAlone(episode: ApplicationEpisode, Daemon?: typeof SimulatedDaemon): Promise<Endings[] | undefined> {
+  if (episode.steps.every(({ sideAtMs }) => sideAtMs === undefined)) return undefined
+  const site = new ApplicationSite(episode, Daemon)
+  const commands = new ApplicationCommands(site)
+  const endings: Endings[] = []
+  site.wait(JOINING_MS)
+  for (const step of episode.steps) {
+    await playStep(site, commands, { ...step, sideAtMs: undefined })
+    endings.push(readEndings(site))
+  }
+  return endings
+}
+
+async function playStep(site: ApplicationSite, commands: ApplicationCommands, step: ApplicationStep): Promise<void> {
+  const { thenMs, until, sideAtMs, ...deed } = step
+  site.note(`STEP ${JSON.stringify(deed)}`)
+  await perform(site, commands, deed)
+  if (sideAtMs !== undefined) {
+    site.wait(sideAtMs)
+    await perform(site, commands, { what: 'deploy-side' })
+  }
+  site.wait(thenMs - (sideAtMs ?? 0), until)
+  site.checkRemedies()
 }
 
 function findHost({ hosts, reporter }: ApplicationSite, choice: HostChoice): Machine {
@@ -54,6 +86,8 @@ async function perform(site: ApplicationSite, commands: ApplicationCommands, dee
       return await commands.run(deed.what)
     case 'hold':
       return await commands.run('hold', findHost(site, deed.host).id)
+    case 'correct':
+      return await correct(site, commands, deed.fixingMs)
     case 'mend':
       return site.mend()
     case 'add':

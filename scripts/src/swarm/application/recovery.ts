@@ -6,10 +6,11 @@ import type { DescribedProblem } from '../../../../node/operator/problems/proble
 import type { Status } from '../../../../node/operator/status/status.ts'
 import { indexOfPeer, objectOfClass } from '../../../../sim/names.ts'
 import type { ApplicationEpisode } from '../../../../sim/swarm/application-episode.ts'
-import { formatOption, type RemedyOption } from '../../../../src/remedy.ts'
+import type { RemedyOption } from '../../../../src/remedy.ts'
 import { PASSIVE, RemedyChooser } from '../remedy-chooser.ts'
 import { OBJECT, SIDE_OBJECT, WINDOW_EVERY_MINUTES } from './chronicle.ts'
 import type { ApplicationCommands } from './commands.ts'
+import { followRemedy } from './correction-law.ts'
 import { REST_MS } from './rest-laws.ts'
 import type { ApplicationSite } from './site.ts'
 
@@ -19,6 +20,8 @@ const STUCK_MS = (WINDOW_EVERY_MINUTES + 5) * 60_000
 /** A fleet that keeps moving without getting anywhere is stuck too. */
 const MAX_POLLS = 300
 const MAX_REMEDIES = 20
+/** The other schedules would only make the recovery longer, or name a canary that may be lost. */
+const KEPT_SCHEDULES: ReadonlySet<string> = new Set(['manual', 'gradual', 'immediate'])
 
 export class Recovery {
   readonly #site: ApplicationSite
@@ -42,7 +45,7 @@ export class Recovery {
     commands.releases.resend()
     const { schedule, migrateOnce } = commands.plan
     commands.plan = {
-      schedule: schedule === 'window' ? 'default' : schedule,
+      schedule: KEPT_SCHEDULES.has(schedule) ? schedule : 'default',
       migrateOnce: migrateOnce && { durationMs: 3000, ending: 'succeeds' }
     }
     if (!(await this.#heal()) || endsWhenHealthy) return
@@ -90,9 +93,7 @@ export class Recovery {
     if (choice === undefined) return
     this.#followed += 1
     site.journal.meet('remedies: the operator follows a remedy')
-    site.note(`REMEDY for ${choice.problem.key}: ${formatOption(choice.option)}`)
-    for (const { command } of choice.option.steps)
-      if (command !== null && !PASSIVE.has(command.argv[1]!)) await this.#commands.run(...command.argv.slice(1))
+    await followRemedy(site, this.#commands, choice.problem, choice.option)
   }
 
   /** Every host that exists is running, so there is nothing to do by hand, and only a lost host is removed. */

@@ -17,14 +17,14 @@ import type { Status } from '../../../../node/operator/status/status.ts'
 import type { EntryRequest } from '../../../../sim/machine/simulated-signatures.ts'
 import { objectName } from '../../../../sim/names.ts'
 import type { ReleasePlan, ScheduleName } from '../../../../sim/swarm/application-episode.ts'
-import { gradual, immediately, manual, window } from '../../../../src/schedule/dsl.ts'
+import { canary, gradual, immediately, manual, window } from '../../../../src/schedule/dsl.ts'
 import { rollbackSchedule } from '../../../../src/schedule/rollback-schedule.ts'
 import type { Condition, Schedule } from '../../../../src/schedule/schedule.ts'
 import { independentSchedule } from '../../../../src/upgrade/application/independent-hosts.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
-import { LINEAGE, OBJECT, WINDOW_EVERY_MINUTES, WINDOW_OPEN_MS } from './chronicle.ts'
+import { CANARY_REGION, LINEAGE, OBJECT, WINDOW_EVERY_MINUTES, WINDOW_OPEN_MS } from './chronicle.ts'
 import type { ApplicationSite } from './site.ts'
-import { judgeOvertaking, judgeRollback, mustSupersede } from './start-laws.ts'
+import { judgeCorrected, judgeOvertaking, judgeRollback, judgeUndo, mustSupersede } from './start-laws.ts'
 
 /** The news that a run has begun reaches a connected peer within this time. */
 const IN_FLIGHT_MS = 1000
@@ -39,7 +39,9 @@ const SCHEDULES: Record<ScheduleName, Schedule> = {
   manual: guarded(manual()),
   window: guarded(window({ cron: `*/${WINDOW_EVERY_MINUTES} * * * *`, duration: WINDOW_OPEN_MS })),
   gradual: guarded(gradual({ over: '1m' })),
-  immediate: AT_ONCE
+  immediate: AT_ONCE,
+  pinned: guarded(canary({ where: { region: CANARY_REGION }, soak: '1m' })),
+  'long-soak': guarded(canary({ count: 1, soak: '5m' }))
 }
 
 /** A simulated bundle has no bytes, so the records come from the site. */
@@ -127,6 +129,7 @@ export class Releases {
     if (plan.migrateOnce !== undefined) migrations!.onRelease(entry, plan.migrateOnce)
     if (lineage === LINEAGE) {
       if (restored !== undefined) judgeRollback(site, site.contacted!, restored.version)
+      judgeCorrected(site, status, corrected, restored?.version)
       this.#overtake(version, plan, corrected, overtaken)
       this.#record(entry, { ...plan, schedule }, version)
     }
@@ -148,6 +151,7 @@ export class Releases {
     checkRestoredCode(status, recorded, options.force === true)
     const isNewest = undone === status.log.at(-1)
     if (!isNewest) checkAppended(status, undone, OBJECT, options as UndoOptions)
+    if (options.force !== true) judgeUndo(site, site.contacted!, rollback.restores)
     const entry = this.#sign(LINEAGE, {
       schedule: rollbackSchedule(independentSchedule(), SCHEDULES[release.schedule]),
       repeats: rollback.restores,
@@ -201,6 +205,9 @@ export class Releases {
       servedMs: 0,
       triedBy: new Set(),
       retriesAtAttempt: new Map(),
+      requests: new Map(),
+      crashes: new Map(),
+      leftAtMs: new Map(),
       recoveredAtMs: new Map()
     })
     if (fault === 'broken') fleet.world.broken.set(version, 1)

@@ -11,15 +11,14 @@ import { type ApplicationEpisode, type Moment, SPARE_HOSTS } from '../../../../s
 import { Journal } from '../../../../sim/swarm/journal.ts'
 import { getOrInsert } from '../../../../src/caches.ts'
 import { MAX_REPORTED_HOPS } from '../../../../src/overlay/protocol/annex-reports.ts'
-import { CallWindow } from '../../../../src/overlay/protocol/call-sample.ts'
 import type { Effect, Event, HostCommand } from '../../../../src/overlay/protocol/events.ts'
 import { BEGUN } from '../../../../src/overlay/protocol/lifecycle.ts'
-import { RouteWindow } from '../../../../src/overlay/protocol/route-window.ts'
 import { discardDamaged, REPORT_KEYS } from '../../../../src/overlay/protocol/snapshot.ts'
 import { Generator } from '../../../../src/prng.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
 import { type DaemonHost, SimulatedDaemon } from '../daemon.ts'
-import { Chronicle, LINEAGE, OBJECT, type ShippedRelease } from './chronicle.ts'
+import { CANARY_REGION, Chronicle, LINEAGE, OBJECT, type ShippedRelease } from './chronicle.ts'
+import { Clients } from './clients.ts'
 import { Knowledge, LOOK_MS } from './knowledge.ts'
 import { findCondemningHalt, isGood } from './observations.ts'
 import { judgeRest, REST_MS } from './rest-laws.ts'
@@ -33,16 +32,15 @@ import {
 } from './standing-laws.ts'
 import { judgeRun, judgeStart, meetWaitingRun } from './start-laws.ts'
 import { Troubles } from './troubles.ts'
+import { meetVerdict } from './verdict-law.ts'
 
 const YEAR_MS = 365 * 24 * 3_600_000
 /** At this interval, each host gets a burst of requests, and its daemon publishes its problems. */
 const BURST_MS = 15_000
-const BURST_REQUESTS = 30
-/** A release with a broken route gets enough other requests to keep its error rate below one percent. */
-const COMMENTS = 3
-const DILUTING_REQUESTS = 400
-const LASTING_FAULTS: ReadonlySet<string> = new Set(['crashes', 'errors', 'route'])
+const LASTING_FAULTS: ReadonlySet<string | undefined> = new Set(['crashes', 'errors', 'route', 'flaky'])
 const CRASH_AFTER_MS = 4000
+const LEAK_MS = 90_000
+const HOUR_MS = 3_600_000
 const SHUTDOWN_MS = 200
 /** The step that waits for a moment follows it within this time. */
 const MOMENT_MS = 100
@@ -80,6 +78,7 @@ export class ApplicationSite implements Witness {
   quietUntilMs = 0
   /** When the operator, a host or the database last did something. */
   activeAtMs = 0
+  readonly #clients: Clients = new Clients(this, this.troubles)
   readonly #marks: ForgottenMarks | undefined
   readonly #hops = new Map<number, Hop[]>()
   readonly #backups = new Map<Machine, Backup>()
@@ -93,6 +92,7 @@ export class ApplicationSite implements Witness {
     const empty = scenario({
       ...{ seed, peers: hosts + SPARE_HOSTS, groupSize: 0, lineages: [LINEAGE], actions: [] },
       ...{ writesPerSecond: 0.1, strict: false, history: 0, remembersHosts: true },
+      regions: [CANARY_REGION, ...Array<string>(hosts + SPARE_HOSTS - 1).fill('late')],
       faults: [{ atMs: YEAR_MS, what: 'stop' }]
     })
     if (seed % RECHECKED_EVERY === 0) this.#marks = new ForgottenMarks()
@@ -164,7 +164,9 @@ export class ApplicationSite implements Witness {
     if (moment === 'served') return release.wasServed === true
     if (moment === 'cleared') return release.wasCleared === true
     if (moment === 'halted') return this.running.every((one) => findCondemningHalt(this, one, release) !== undefined)
-    return this.running.every((one) => isGood(this, one, release) && this.told[one.index]!.answered.has(release))
+    const hasWorkedOn = ({ index }: Machine): boolean =>
+      this.told[index]!.verdicts.has(release) && release.requests.has(index)
+    return this.running.every((one) => isGood(this, one, release) && hasWorkedOn(one))
   }
 
   addHost(): void {
@@ -285,7 +287,8 @@ export class ApplicationSite implements Witness {
     this.#publishHops(machine, version)
     chronicle.installed.set(node, version)
     chronicle.get(version)!.wasServed = true
-    for (const earlier of chronicle.releases) if (earlier.version < version) earlier.recoveredAtMs.set(node, this.now)
+    chronicle.upSinceMs.set(node, this.now)
+    for (const earlier of chronicle.releases) if (earlier.version < version) earlier.leftAtMs.set(node, this.now)
     if (chronicle.faultOf(version) === 'crashes') this.#crashSoon(machine, version)
   }
 
@@ -293,8 +296,20 @@ export class ApplicationSite implements Witness {
     this.#doomed.add(machine)
     this.#after(CRASH_AFTER_MS, () => {
       this.#doomed.delete(machine)
-      if (machine.host.servedVersion(OBJECT) === version) machine.host.kill(OBJECT, true)
+      if (machine.host.servedVersion(OBJECT) === version) this.#crash(machine, this.chronicle.get(version)!)
     })
+  }
+
+  #crash(machine: Machine, release: ShippedRelease): void {
+    const { index, process, host } = machine
+    const earlier = release.crashes.get(index)
+    const isSecond = earlier?.process === process && this.now - earlier.atMs < HOUR_MS
+    const ranMs = isSecond ? this.now - this.chronicle.upSinceMs.get(index)! : 0
+    release.crashes.set(index, { atMs: this.now, ranMs, process })
+    if (ranMs >= LEAK_MS && !release.wasCleared)
+      this.journal.meet('law 2: a canary has crashed twice, more than a minute apart')
+    meetVerdict(this, machine, release, 'law 12: a release crashes after it has worked')
+    host.kill(OBJECT, true)
   }
 
   onRunBegins(node: number, run: string, { version }: Entry): void {
@@ -332,9 +347,15 @@ export class ApplicationSite implements Witness {
     const release = this.chronicle.get(machine.host.servedVersion(OBJECT))
     if (release === undefined || this.#doomed.has(machine)) return
     if (this.troubles.strike('crashes', machine, release)) return this.#crashSoon(machine, release.version)
-    const fault = this.chronicle.faultOf(release.version)
-    if (fault !== undefined && LASTING_FAULTS.has(fault)) return
-    if (this.troubles.find('errors', machine) === undefined) release.recoveredAtMs.set(machine.index, this.now)
+    const { chronicle, troubles, now } = this
+    const fault = chronicle.faultOf(release.version)
+    const upMs = now - chronicle.upSinceMs.get(machine.index)!
+    if (upMs >= LEAK_MS && (fault === 'leaks' || troubles.strike('leaks', machine, release)))
+      return this.#crash(machine, release)
+    if (LASTING_FAULTS.has(fault) || chronicle.failsAllRequests(release) || troubles.failsRequests(machine)) return
+    const neededMs = release.wasCleared ? 0 : 2 * (release.crashes.get(machine.index)?.ranMs ?? 0)
+    // The peer may see the recovery before the next look does.
+    if (upMs + 2 * LOOK_MS >= neededMs) release.recoveredAtMs.set(machine.index, now)
   }
 
   #compare(): void {
@@ -363,27 +384,8 @@ export class ApplicationSite implements Witness {
   }
 
   #serveClients(): void {
-    for (const machine of this.running) {
-      const { host, peer } = machine
-      const daemon = peer as SimulatedDaemon
-      daemon.publishReports()
-      if (this.now < this.quietUntilMs) continue
-      host.answerAll((version) => {
-        const window = new CallWindow()
-        const release = this.chronicle.get(version)
-        const isStruck = release !== undefined && this.troubles.strike('errors', machine, release)
-        const fails = this.chronicle.faultOf(version) === 'errors' || isStruck
-        const isRouteBroken = this.chronicle.faultOf(version) === 'route'
-        const routes = new RouteWindow()
-        while (window.calls < (isRouteBroken ? DILUTING_REQUESTS : BURST_REQUESTS)) {
-          const isComment = window.calls < COMMENTS
-          const hasFailed = fails || (isComment && isRouteBroken)
-          window.count(hasFailed)
-          routes.count(isComment ? 'POST /comments' : 'GET /', hasFailed)
-        }
-        return { ...window, routes: routes.list() }
-      })
-    }
+    for (const { peer } of this.running) (peer as SimulatedDaemon).publishReports()
+    if (this.now >= this.quietUntilMs) this.#clients.visit(this.running)
   }
 
   #after(ms: number, act: () => void): void {

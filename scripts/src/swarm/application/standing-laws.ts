@@ -9,8 +9,9 @@ import type { Peer } from '../../../../src/overlay/peer.ts'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
 import { showsCleared } from '../../../../src/overlay/protocol/release-facts.ts'
 import type { Standing } from '../../../../src/upgrade/standing/standing.ts'
-import { OBJECT, type ShippedRelease, SOAK_MS } from './chronicle.ts'
+import { OBJECT, type ShippedRelease, soakMsOf } from './chronicle.ts'
 import { findCondemningHalt, isGood, listHalts, type Observations } from './observations.ts'
+import { judgeVerdict } from './verdict-law.ts'
 
 /** Standings are compared at this interval. A difference has to show twice in a row, because news may be on its way. */
 export const COMPARE_MS = 5000
@@ -35,10 +36,10 @@ export function judgeStandings(seen: Observations, earlier: ReadonlySet<string>)
   for (const machine of seen.running) {
     const known = seen.chronicle.releases.filter(({ version }) => version <= machine.knownVersion)
     for (const release of known.slice(-JUDGED_RELEASES)) {
-      const expected = expectStanding(seen, machine, release)
-      if (expected === undefined) continue
       const standing = askStanding(machine, release)
-      if (expected.allowed.includes(standing)) continue
+      judgeVerdict(seen, machine, release, standing)
+      const expected = expectStanding(seen, machine, release)
+      if (expected === undefined || expected.allowed.includes(standing)) continue
       const text = `${machine.id} calls version ${release.version} ${standing}, although ${expected.because}`
       differences.add(text)
       if (earlier.has(text)) seen.journal.report(`law ${expected.law}`, text)
@@ -58,9 +59,10 @@ function expectStanding(seen: Observations, machine: Machine, release: ShippedRe
     journal.meet('law 9: a release must be withdrawn')
     return { law: 9, allowed: ['withdrawn'], because: 'it has been undone or corrected' }
   }
-  if (chronicle.isOrdered('abort', release)) {
-    const isTold = chronicle.listOrders('abort', release).some((one) => told.statements.has(one))
-    return isTold ? { law: 9, allowed: HALTED, because: 'it is aborted' } : undefined
+  const aborts = chronicle.listAborts(release)
+  if (aborts.length > 0) {
+    const isTold = aborts.some((one) => told.statements.has(one))
+    return isTold ? { law: 9, allowed: HALTED, because: 'an abort has stopped it' } : undefined
   }
   if (!isGood(seen, machine, release)) return expectHalt(seen, machine, release) ?? expectNoHalt(seen, machine, release)
   journal.meet('law 9: a release must be good')
@@ -72,9 +74,11 @@ function expectHalt(seen: Observations, machine: Machine, release: ShippedReleas
   const halt = findCondemningHalt(seen, machine, release)
   if (halt === undefined) return undefined
   journal.meet('law 9: a release must be faulty')
-  if (release.servedMs > SOAK_MS && !release.wasCleared)
+  if (soakMsOf(release) > 0 && release.servedMs > soakMsOf(release) && !release.wasCleared)
     journal.meet('law 8: a halted release has been served for its whole soak')
   if (chronicle.isRemoved(halt.reporter)) journal.meet('law 2: the reporter of a halt is removed')
+  if (release.leftAtMs.has(halt.reporter) && chronicle.isStanding(release))
+    journal.meet('law 2: the reporter of a halt has moved on')
   if (halt.process === machine.process) return { law: 2, allowed: HALTED, because: 'nothing has ended its halt' }
   if (running.every(({ index }) => index !== halt.reporter))
     journal.meet('law 1: a peer has restarted since it knew of a halt, whose reporter is down')
@@ -102,14 +106,14 @@ export function judgeClearing(seen: Observations, machine: Machine): void {
     if (release.wasCleared || !showsCleared(facts, release.entry)) continue
     const report = (text: string): void =>
       journal.report('law 8', `${machine.id} clears version ${release.version} ${text}`)
-    const soaks = release.schedule === 'default'
+    const soaks = soakMsOf(release) > 0
     if (soaks && listHalts(seen, machine, release).length > 0) report('during its halt')
     release.wasCleared = true
     journal.note(`${machine.id} clears version ${release.version}`)
     if (!release.wasStarted) report('before any host has started it')
     if (chronicle.isOrdered('hasten', release) || chronicle.isOrdered('approve', release)) continue
     if (soaks) journal.meet('law 8: a release is cleared after a soak')
-    if (soaks && release.servedMs < SOAK_MS) report('before the end of its soak')
+    if (soaks && release.servedMs < soakMsOf(release)) report('before the end of its soak')
   }
 }
 
@@ -140,14 +144,29 @@ export function judgeReceipt(seen: Observations, machine: Machine, sender: Machi
     seen.journal.report('law 2', `${machine.id} receives version ${release.version} from ${sender.id} without its halt`)
 }
 
-export function judgeRemedies(seen: Observations, machine: Machine, { fleetProblems = [] }: Status): void {
+/** A remedy may abort a good release that is the suspect, or whose guard holds back hosts that the next migration would wait for. */
+function mayAbort({ chronicle, running }: Observations, { health = [] }: Status, release: ShippedRelease): boolean {
+  if (!release.wasTroubled) return false
+  const hasHostsBehind = [...chronicle.installed.values()].some((version) => version < release.version)
+  if (hasHostsBehind && chronicle.releases.at(-1)!.migrateOnce !== undefined) return true
+  const hasWorkedOn = ({ index }: Machine): boolean => (release.requests.get(index)?.successes ?? 0) > 0
+  // An outage of what has worked on every host is no reason to suspect the code.
+  if (!release.hasUnclearTrouble && !hasHostsBehind && running.every(hasWorkedOn)) return false
+  return health.some(({ versions }) =>
+    versions.some((one) => one.version === release.version && one.origin === 'version')
+  )
+}
+
+export function judgeRemedies(seen: Observations, machine: Machine, status: Status): void {
+  const { fleetProblems = [] } = status
   const good = seen.chronicle.releases.slice(-JUDGED_RELEASES).filter((one) => isGood(seen, machine, one))
   for (const { kind, remedy = [] } of fleetProblems) {
     if (good.some(({ wasTroubled }) => wasTroubled))
       seen.journal.meet('law 10: the status has a problem while a good release has failed on a host')
     for (const { command } of remedy.flatMap(({ steps }) => steps)) {
       const [, name, argument] = command?.argv ?? []
-      if (name === 'abort' && good.some(({ version }) => `${version}` === argument))
+      const aborted = name === 'abort' ? good.find(({ version }) => `${version}` === argument) : undefined
+      if (aborted !== undefined && !mayAbort(seen, status, aborted))
         seen.journal.report('law 10', `the remedy for "${kind}" aborts the good version ${argument}`)
     }
   }

@@ -1,6 +1,8 @@
 /** The laws about what must not happen. They are judged when a host starts a release, a migration begins, or a release is signed. */
+import type { Status } from '../../../../node/operator/status/status.ts'
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import { peerName } from '../../../../sim/names.ts'
+import type { ReleaseFault } from '../../../../sim/swarm/application-episode.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { type Chronicle, isWindowOpen, type ShippedRelease } from './chronicle.ts'
 import {
@@ -79,10 +81,19 @@ function overtakesRun(seen: Observations, { index }: Machine, release: ShippedRe
   })
 }
 
+const SEVERITIES: Partial<Record<ReleaseFault, number>> = {
+  route: 1,
+  flaky: 2,
+  errors: 3,
+  late: 3,
+  crashes: 4,
+  leaks: 4
+}
+
 /** A crash is worse than failing requests, and failing all requests is worse than failing those of one route. */
 function isLesserFault(release: ShippedRelease, own: ShippedRelease): boolean {
-  if (release.fault === 'route') return own.fault === 'crashes' || own.fault === 'errors'
-  return release.fault === 'errors' && own.fault === 'crashes'
+  const [lesser, worse] = [release, own].map(({ fault }) => SEVERITIES[fault ?? 'broken'])
+  return lesser !== undefined && worse !== undefined && lesser < worse
 }
 
 /** Failing requests do not keep a host on a replaced release that is worse (S22), unless the current release could repair it now. */
@@ -198,6 +209,29 @@ export function judgeRollback(seen: Observations, contacted: Machine, restored: 
     journal.report('law 5', `a rollback would restore version ${restored}, which is faulty`)
   if (chronicle.get(restored)?.withdrawnBy !== undefined)
     journal.report('law 5', `a rollback would restore version ${restored}, which has been undone or corrected`)
+}
+
+/** The target of a rollback is fixed when it is packed, so it may have become faulty by the time of a plain `undo`. */
+export function judgeUndo(seen: Observations, contacted: Machine, restored: number): void {
+  if (findCondemningHalt(seen, contacted, seen.chronicle.get(restored)!) !== undefined)
+    seen.journal.report('law 5', `a plain undo restores version ${restored}, which is faulty`)
+}
+
+/** What `deploy` does has to agree with the standings that the operator has just read. Lost code has rules of its own. */
+export function judgeCorrected(
+  { chronicle, journal, running }: Observations,
+  status: Status,
+  corrected: readonly number[],
+  restored = 0
+): void {
+  const hasCode = (version: number): boolean =>
+    running.some(({ disk }) => disk.isUnpacked(chronicle.get(version)!.entry.manifest.bundle.sha256))
+  if (!corrected.every(hasCode)) return
+  // A correction also passes the rollback of the release that it corrects, but it keeps that rollback's code as its own rollback.
+  const dropped = corrected.filter((version) => chronicle.get(version)!.origin !== chronicle.get(restored)?.origin)
+  const good = status.log.find(({ version, standing }) => standing === 'good' && dropped.includes(version))
+  if (good !== undefined)
+    journal.report('law 5', `a release corrects version ${good.version}, which the status calls good`)
 }
 
 /** Whether the next release has to supersede a release, whatever `deploy` says. */

@@ -12,6 +12,8 @@ interface Trouble {
   readonly untilMs: number
 }
 
+const REQUEST_TROUBLES: readonly TroubleKind[] = ['errors', 'partial', 'visitor', 'scanner']
+
 export class Troubles {
   readonly #seen: Observations
   #troubles: Trouble[] = []
@@ -33,24 +35,29 @@ export class Troubles {
     return lasting.find((one) => one.kind === kind && (one.host ?? machine) === machine)
   }
 
+  failsRequests(machine: Machine): boolean {
+    return REQUEST_TROUBLES.some((kind) => this.find(kind, machine) !== undefined)
+  }
+
   /** Returns whether a release fails on a host now through no fault of its own. The caller has to make it fail. */
   strike(kind: TroubleKind, machine: Machine, release: ShippedRelease): boolean {
     const trouble = this.find(kind, machine)
     if (trouble === undefined) return false
     release.wasTroubled = true
+    if (kind !== 'errors' && kind !== 'crashes') release.hasUnclearTrouble = true
     release.forgivenBy = undefined
     if (!this.#isExcused(kind, machine, release)) release.isSuspect = true
     else if (trouble.host === undefined) this.#seen.journal.meet('law 9: a good release fails on all hosts')
     return true
   }
 
-  /** Whether the release is cleared, and the very thing that fails has worked, as far as this host can find out. */
+  /** Whether the release is cleared, and has stayed up or served requests, as far as this host can find out. */
   #isExcused(kind: TroubleKind, machine: Machine, release: ShippedRelease): boolean {
     const { running, told } = this.#seen
     const near = running.filter((one) => one === machine || (machine.peer as Peer).neighbours.has(one.id))
     const informed = near.map(({ index }) => told[index]!).filter(({ cleared }) => cleared.has(release))
     if (informed.length === 0) return false
-    if (kind === 'errors') return told[machine.index]!.answered.has(release)
+    if (REQUEST_TROUBLES.includes(kind)) return informed.some(({ answered }) => answered.has(release))
     return kind === 'broken' || informed.some(({ steady }) => steady.has(release))
   }
 }

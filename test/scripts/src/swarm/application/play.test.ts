@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Status } from '../../../../../node/operator/status/status.ts'
+import { SIDE_OBJECT } from '../../../../../scripts/src/swarm/application/chronicle.ts'
 import { playApplication } from '../../../../../scripts/src/swarm/application/play.ts'
 import { type DaemonHost, SimulatedDaemon } from '../../../../../scripts/src/swarm/daemon.ts'
 import type { ApplicationEpisode, ApplicationStep } from '../../../../../sim/swarm/application-episode.ts'
@@ -58,10 +59,41 @@ class AbortingDaemon extends SimulatedDaemon {
   }
 }
 
+/** It skips every schedule once the fleet has another service. */
+class EntangledDaemon extends SimulatedDaemon {
+  constructor(host: DaemonHost, authority: Authority) {
+    super(host, authority)
+    const { statements, log } = this
+    const hastened = statements.hastened.bind(statements)
+    statements.hastened = (hash) => log.schema.versions(SIDE_OBJECT).length > 0 || hastened(hash)
+  }
+}
+
+class ForgetfulAdviser extends SimulatedDaemon {
+  override status(): Status {
+    const status = super.status()
+    const remedy = [option('replace', null, step('correct it', upstart`deploy`))]
+    return { ...status, fleetProblems: status.fleetProblems!.map((one) => ({ ...one, remedy })) }
+  }
+}
+
 const HALT: ApplicationStep = { what: 'deploy', schedule: 'default', fault: 'errors', thenMs: 120_000 }
 const OUTAGE: ApplicationStep[] = [
   { what: 'deploy', schedule: 'default', thenMs: 400_000, until: 'proven' },
   { what: 'trouble', kind: 'crashes', host: 'all', lastsMs: 90_000, thenMs: 80_000 }
+]
+
+const LATER_WAVE: ApplicationStep[] = [
+  { what: 'hold', host: 1, thenMs: 1000 },
+  {
+    what: 'deploy',
+    schedule: 'pinned',
+    fault: 'late',
+    migrateOnce: { durationMs: 3000, ending: 'succeeds' },
+    thenMs: 200_000
+  },
+  { what: 'resume', thenMs: 20_000 },
+  { what: 'correct', fixingMs: 0, thenMs: 0 }
 ]
 
 /** Plays the steps after a first release, with sound peers and then with faulty ones. */
@@ -94,6 +126,18 @@ describe('scripts/swarm --application', function () {
   it('a peer that blames a good release for an outage breaks law 9', () => assertFound(OUTAGE, BlamingDaemon, /law 9/))
 
   it('a remedy that aborts a good release breaks law 10', () => assertFound(OUTAGE, AbortingDaemon, /law 10/))
+
+  it('a peer that another service leads to another release breaks law 11', () =>
+    assertFound(
+      [{ what: 'deploy', schedule: 'pinned', fault: 'flaky', thenMs: 120_000, sideAtMs: 20_000 }],
+      EntangledDaemon,
+      /law 11/
+    ))
+
+  it('a peer that takes back its verdict breaks law 12', () => assertFound(OUTAGE, BlamingDaemon, /law 12/))
+
+  it('a remedy whose correction has to wait for a halted release breaks law 13', () =>
+    assertFound(LATER_WAVE, ForgetfulAdviser, /law 13/))
 
   it('a failure is shrunk to the steps and hosts that it needs', async () => {
     const hasNight = async ({ steps }: ApplicationEpisode) => steps.some(({ what }) => what === 'all-off')
