@@ -33,7 +33,8 @@ const FINDINGS: readonly HaltingFinding[] = [
   { id: FINDING_IDS.values, rank: 'values', level: 'responses', text: 'calls got a different response' }
 ]
 const ANNEX = {
-  release: '0.0.0',
+  // Peers guess the facts that an earlier release does not publish, so a simulated peer must not pass for one.
+  release: '1000.0.0',
   countsTraffic: true,
   appliesMinReady: true,
   takesTurns: true,
