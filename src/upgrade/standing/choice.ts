@@ -118,8 +118,20 @@ function chooseForRunningHost(service: ServiceEvidence, host: ChoosingHost): Cho
 
 const isOpen = (host: ChoosingHost, version: number): boolean => !host.isBarred(version) && host.isPermitted(version)
 
+/**
+ * Returns the version by which a host gets the code of the current release. A rollback that follows the version of another service
+ * can be installed only on top of the release that it undoes. If that one is aborted, the host takes the restored release itself.
+ */
+function findCurrentFor(service: ServiceEvidence, host: ChoosingHost): number {
+  const { version, origin } = findCurrent(service) ?? { version: 0, origin: 0 }
+  if (origin === version || origin <= host.held) return version
+  const step = host.stepTo(version)
+  if (step === undefined || !host.isBarred(step)) return version
+  return findVersion(service, step)!.isTakenBack ? origin : version
+}
+
 function findStepToCurrent(service: ServiceEvidence, host: ChoosingHost, next: number): number | undefined {
-  const current = findCurrent(service)?.version ?? 0
+  const current = findCurrentFor(service, host)
   if (current <= host.held || current >= next) return undefined
   const step = isOpen(host, current) ? host.stepTo(current) : undefined
   if (step === undefined || !isOpen(host, step)) return undefined
