@@ -92,7 +92,11 @@ function expectNoHalt(seen: Observations, machine: Machine, release: ShippedRele
   if (release.migrateOnce !== undefined && !isServed) return undefined
   if (release.forgivenBy !== undefined && told.statements.has(release.forgivenBy))
     return { law: 2, allowed: NOT_FAULTY, because: 'it has not failed since it was retried' }
-  if ([...release.triedBy].every((host) => told.seesRecovered(host, release)) && isServed)
+  // A cleared release stays faulty for as long as a host has failed most of its requests, unless it has served requests elsewhere.
+  const hasFailedMost = [...release.requests.values()].some(({ successes, failures }) => failures >= successes)
+  const mayNeverHaveWorked = release.wasCleared && hasFailedMost && !told.answered.has(release)
+  const hasRecovered = [...release.triedBy].every((host) => told.seesRecovered(host, release))
+  if (hasRecovered && isServed && !mayNeverHaveWorked)
     return { law: 2, allowed: NOT_FAULTY, because: 'it works on every host that has tried it' }
   if (release.fault !== undefined || release.wasTroubled) return undefined
   return { law: 9, allowed: NOT_FAULTY, because: 'it has never failed' }
