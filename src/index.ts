@@ -34,6 +34,7 @@ export type { Condition, Constraint, Schedule } from './schedule/schedule.ts'
 export {
   defineUpgrade,
   type FirstUpgrade,
+  type Hosts,
   type LaterUpgrade,
   type NewClass,
   type NewServer,

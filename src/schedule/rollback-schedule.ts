@@ -1,5 +1,6 @@
 /** Derives the schedule of a rollback (SPEC U12). A rollback is urgent, but it stops at its first failure. */
 import { defaultSchedule } from './dsl.ts'
+import { placementOf, splitPlacement, withPlacement } from './placement.ts'
 import { type Constraint, MAX_CONSTRAINTS, placesOf, type Schedule } from './schedule.ts'
 
 /**
@@ -10,6 +11,12 @@ import { type Constraint, MAX_CONSTRAINTS, placesOf, type Schedule } from './sch
  * @param undone the schedule of the version that it rolls back
  */
 export function rollbackSchedule(written: Schedule, undone: Schedule | undefined): Schedule {
+  const timingOf = (schedule: Schedule): Schedule => ({ ...schedule, when: splitPlacement(schedule.when).timing })
+  const urgent = makeUrgent(timingOf(written), undone && timingOf(undone))
+  return withPlacement(urgent, placementOf(written) ?? placementOf(undone))
+}
+
+function makeUrgent(written: Schedule, undone: Schedule | undefined): Schedule {
   const { when, constraints } = written
   const guards = constraints.filter(({ kind }) => kind === 'guard')
   const isUrgent =

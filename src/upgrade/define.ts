@@ -8,7 +8,7 @@ import { explain } from '../canonical-json.ts'
 import { didYouMean } from '../did-you-mean.ts'
 import { Refusal } from '../errors.ts'
 import type { FailureStatus } from '../http-method.ts'
-import { nameSchema, versionSchema } from '../names.ts'
+import { hostLabelSchema, nameSchema, versionSchema } from '../names.ts'
 import { defaultSchedule, immediately } from '../schedule/dsl.ts'
 import { DURATION_FORM, parseDuration } from '../schedule/duration.ts'
 import { isMarker, type Marker } from '../schedule/markers.ts'
@@ -107,6 +107,9 @@ export type CallExamples = Readonly<Record<string, readonly (readonly Value[])[]
 
 export type RehearsingPeers = 'canaries' | 'all' | 'none'
 
+/** The hosts that run a class: those with a label, such as `{ label: 'role=store' }`, or each host. */
+export type Hosts = 'each' | { label: string }
+
 /** A class that replaces a class of the previous version. Its key in `classes` is the name of the old class. */
 export interface ReplacingClass {
   /** The name of the new class. @default the name of the old class */
@@ -137,6 +140,8 @@ export interface ReplacingClass {
    * @default derived from the form, if the class has one
    */
   past?: ModulePath | 'subtype' | 'form'
+  /** Where the class runs. @default the `hosts` of the previous version */
+  hosts?: Hosts
   /** When each peer upgrades. @default a few peers first, and one member of a group at a time (docs/reference/schedules.md) */
   schedule?: Schedule
   /**
@@ -186,6 +191,8 @@ export interface ReplacingClass {
 export interface NewClass {
   new: true
   object: ModulePath | ObjectCommand
+  /** Where the class runs. Later versions keep it. @default 'each' */
+  hosts?: Hosts
   /** When each peer starts the class. @default immediately */
   schedule?: Schedule
   /** These fields have the same meaning as in `ReplacingClass`. */
@@ -195,7 +202,7 @@ export interface NewClass {
 }
 
 /** A new version of a server, which is a program that clients and other cluster members connect to directly (docs/tasks/servers.md). */
-export interface ReplacingServer extends Pick<ReplacingClass, 'becomes' | 'ways' | 'needs' | 'new'> {
+export interface ReplacingServer extends Pick<ReplacingClass, 'becomes' | 'ways' | 'hosts' | 'needs' | 'new'> {
   server: ServerRecipe | UnitRecipe
   /** The migration. It runs without network access while the server is stopped. @default the data stays in place and is not copied */
   transform?: ModulePath | TransformCommand
@@ -211,7 +218,7 @@ export interface ReplacingServer extends Pick<ReplacingClass, 'becomes' | 'ways'
 }
 
 /** A server that no earlier version has. */
-export interface NewServer extends Pick<NewClass, 'new' | 'schedule' | 'needs'> {
+export interface NewServer extends Pick<NewClass, 'new' | 'hosts' | 'schedule' | 'needs'> {
   server: ServerRecipe | UnitRecipe
 }
 
@@ -254,6 +261,8 @@ export interface ClassDefinition {
   ways: { from: string; transform: string | null }[]
   future: string | null
   past: string | null
+  /** It is omitted if the class keeps its placement. `pack` adds the placement to the schedule. */
+  hosts?: Hosts
   schedule: Schedule
   simulate: Condition | null
   needs: Needs | null
@@ -341,6 +350,11 @@ const recipeSchema = z.unknown().transform((given, context): ServerProgram | Uni
   return z.NEVER
 })
 
+const hostsSchema = z.union(
+  [z.literal('each'), z.strictObject({ label: hostLabelSchema })],
+  'expected a label of the hosts, like { label: "role=store" }, or "each"'
+)
+
 const classSchema = z.strictObject({
   becomes: nameSchema.optional(),
   object: z.union([moduleSchema, objectProgramSchema], PROGRAM_OR_MODULE).optional(),
@@ -350,6 +364,7 @@ const classSchema = z.strictObject({
   ways: z.record(entryNameSchema, transformSchema.nullable()).optional(),
   future: moduleSchema.optional(),
   past: z.union([z.enum(['subtype', 'form']), moduleSchema]).optional(),
+  hosts: hostsSchema.optional(),
   schedule: scheduleSchema.optional(),
   simulate: whenSchema.optional(),
   needs: needsSchema.optional(),
@@ -537,6 +552,7 @@ function classDefinition(
     ...(application === undefined || isNew ? {} : applicationMigrations(name, input)),
     future: input.future ?? null,
     past: input.past ?? null,
+    ...(input.hosts === undefined ? {} : { hosts: input.hosts }),
     schedule: scheduleFor(name, input, isNew, replaces.length > 0),
     simulate: input.simulate ?? null,
     needs: needsWith(needs, [

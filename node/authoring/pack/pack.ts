@@ -8,6 +8,7 @@ import { dirname } from 'node:path'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { mapModules } from '../../../src/schedule/custom-condition.ts'
+import { type Placement, placementFor, placementOf, withPlacement } from '../../../src/schedule/placement.ts'
 import { withWaveGuard } from '../../../src/schedule/wave-guards.ts'
 import type { Signer } from '../../../src/trust/keys.ts'
 import { type Envelope, parseEntry, signEntry } from '../../../src/trust/signed-metadata.ts'
@@ -266,6 +267,16 @@ function listed(own: Interface, former: Interface | undefined, past: ClassUpgrad
   return isCalled || carriersOf(called.methods) === undefined ? own : called
 }
 
+/** A service file names its hosts in every release, so an application inherits nothing. */
+function choosePlacement(
+  { hosts, application }: ClassDefinition,
+  former: ClassUpgrade | undefined
+): Placement | undefined {
+  if (hosts === 'each') return undefined
+  if (hosts !== undefined) return placementFor(hosts.label)
+  return application === undefined ? placementOf(former?.schedule) : undefined
+}
+
 export function classUpgrade(
   definition: ClassDefinition,
   declared: Declared,
@@ -282,7 +293,8 @@ export function classUpgrade(
   }
   const { from, to, object, transform, future, past, schedule, simulate, needs, access } = definition
   const served = past === 'subtype' ? past : simulation(past)
-  const former = from === null ? undefined : before.get(from)?.upgrade.interface
+  const former = from === null ? undefined : before.get(from)?.upgrade
+  const guarded = withWaveGuard(schedule, from === null ? [to] : [to, from])
   const ways = definition.ways.map((way) => ({
     entry: findAbandoned(way.from, earlier) ?? entryNamed(way.from, earlier).hash,
     transform: way.transform === null ? null : bundledPath(way.transform)
@@ -291,11 +303,11 @@ export function classUpgrade(
     from,
     to,
     object: bundledPath(object),
-    interface: listed(declared.get(object)!.interface, former, served),
+    interface: listed(declared.get(object)!.interface, former?.interface, served),
     transform: transform === null ? null : bundledPath(transform),
     future: simulation(future),
     past: served,
-    schedule: mapModules(withWaveGuard(schedule, from === null ? [to] : [to, from]), bundledPath),
+    schedule: mapModules(withPlacement(guarded, choosePlacement(definition, former)), bundledPath),
     ...(simulate === null ? {} : { simulate: mapModules(simulate, bundledPath) }),
     ...(needs === null ? {} : { needs }),
     ...(access === null ? {} : { access }),

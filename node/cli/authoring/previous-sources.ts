@@ -8,6 +8,7 @@ import { basename, dirname, join, relative } from 'node:path'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { formatSome } from '../../../src/format.ts'
 import { shortHash } from '../../../src/names.ts'
+import { splitPlacement } from '../../../src/schedule/placement.ts'
 import { placesOf } from '../../../src/schedule/schedule.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { encodeModule, isCommandModule } from '../../../src/upgrade/module-names.ts'
@@ -82,9 +83,9 @@ export function classesAfter(chain: readonly Parent[], lost?: string): ReadonlyM
 /** Returns the version that callers of a class name at present. */
 export const currentVersionOf = ({ versions }: RunningClass): number => versions.at(-1)!.entry.content.version
 
-/** Returns the labels of the peers that host a class, or undefined if its schedule does not restrict them. */
+/** Returns the labels of the peers that host a class, or undefined if no `where` restricts them. `pack` carries `hosts` over by itself. */
 function findHosts({ schedule }: ClassUpgrade): Running['hosts'] {
-  const places = placesOf(schedule.when)
+  const places = placesOf(splitPlacement(schedule.when).timing)
   if (places.kind !== 'where') return undefined
   return { labels: places.labels, areGroups: schedule.constraints.some(({ kind }) => kind === 'rolling') }
 }

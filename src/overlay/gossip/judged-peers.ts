@@ -6,7 +6,7 @@
 import { setAsNewest } from '../../caches.ts'
 import { type Candidate, MAX_JUDGED, type Panel, type PeerSample } from '../../schedule/peer-sample.ts'
 import { type Filter, filterKey, MAX_PANELS, type ReadinessScope } from '../../schedule/schedule.ts'
-import { selectsPeer } from '../../schedule/selected-peers.ts'
+import { isMeantFor } from '../../schedule/selected-peers.ts'
 import { SmallMap } from '../../small-map.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import { decodeVersion, isFromServiceFile } from '../../upgrade/version-facts.ts'
@@ -15,7 +15,14 @@ import { isLeaving, isWrittenOff, type PeerRecord } from '../protocol/record.ts'
 import { isReadyFor, statusIn } from '../protocol/version-status.ts'
 import { Custodians } from './custodians.ts'
 import type { NamedSets } from './named-sets.ts'
-import { countsFor, mayWriteOff, type PanelListener, PanelRanking, type ReportedRecords } from './panel-ranking.ts'
+import {
+  countsFor,
+  findUpgrade,
+  mayWriteOff,
+  type PanelListener,
+  PanelRanking,
+  type ReportedRecords
+} from './panel-ranking.ts'
 import { placeOf } from './places.ts'
 import { FurthestBehind, type Ranking, type Records } from './ranking.ts'
 import { findIndependent, listReachable } from './reachable-panel.ts'
@@ -327,13 +334,13 @@ export class JudgedPeers implements PanelListener {
   #countBetween(own: Judged, from: number, to: number, except: readonly Candidate[]): { known: number; run: number } {
     const { self, authority, statements, log } = this.#context
     const { entry, object } = own
-    const selection = findIndependent(log, own)?.schedule.when
+    const upgrade = findUpgrade(log, own)!
     const counts = { known: 0, run: 0 }
     for (const { record } of this.#view.all()) {
       const place = placeOf(authority, entry.hash, record.peer)
       if (place <= from || place >= to) continue
       if (record.peer === self || !countsFor(object, record, statements)) continue
-      if (selection !== undefined && !selectsPeer(selection, record)) continue
+      if (!isMeantFor(upgrade, record)) continue
       if (except.some(({ peer }) => peer === record.peer)) continue
       counts.known += 1
       if (statusIn(record, object, entry).state === 'runs') counts.run += 1
@@ -342,7 +349,9 @@ export class JudgedPeers implements PanelListener {
   }
 
   #countReady(entry: Entry, object: string, of: ReadinessScope): { known: number; ready: number } {
-    const { self, group, statements } = this.#context
+    const { self, group, statements, log } = this.#context
+    const upgrade = findUpgrade(log, { entry, object })!
+    const isHost = (record: PeerRecord): boolean => countsFor(object, record, statements) && isMeantFor(upgrade, record)
     const counts = { known: 0, ready: 0 }
     if (of === 'group' && group === null) return counts
     for (const { record } of this.#view.all()) {
@@ -350,21 +359,26 @@ export class JudgedPeers implements PanelListener {
         of === 'sample' ||
         record.peer === self ||
         (of === 'group' ? record.group === group : this.#context.isNeighbour(record.peer))
-      if (!isCounted || !countsFor(object, record, statements)) continue
+      if (!isCounted || !isHost(record)) continue
       counts.known += 1
       if (isReadyFor(record, object, entry)) counts.ready += 1
     }
-    if (of === 'group' && group !== null) counts.known = Math.max(counts.known, this.#countMembers(group))
+    if (of === 'group' && group !== null)
+      counts.known = Math.max(
+        counts.known,
+        this.#countMembers(group, (record) => isMeantFor(upgrade, record))
+      )
     return counts
   }
 
-  /** Counts the members of the newest roster that are neither excluded nor leaving. A member without a record counts as not ready. */
-  #countMembers(group: string): number {
+  /** Counts the members of the newest roster that are selected, and neither excluded nor leaving. A member without a record counts as not ready. */
+  #countMembers(group: string, isSelected: (record: PeerRecord) => boolean): number {
     const { statements } = this.#context
     const { members = [], number = 0 } = statements.currentRoster(group) ?? {}
     return members.filter((peer) => {
       const record = this.#view.get(peer)
-      return !statements.excluded(group, peer, number) && (record === undefined || !isLeaving(record, statements))
+      if (statements.excluded(group, peer, number)) return false
+      return record === undefined || (isSelected(record) && !isLeaving(record, statements))
     }).length
   }
 }

@@ -1,7 +1,7 @@
 /** A panel is a set of peers whose state a schedule depends on, such as the canaries, a wave or a domain (SPEC O9, S7). */
 import type { Candidate, VersionState } from '../../schedule/peer-sample.ts'
 import { type Filter, type FirstWave, filterKey, MILLION } from '../../schedule/schedule.ts'
-import { selectsPeer } from '../../schedule/selected-peers.ts'
+import { isMeantFor } from '../../schedule/selected-peers.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
 import type { ClassUpgrade } from '../../upgrade/manifest.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
@@ -29,6 +29,9 @@ export interface PanelListener extends PinListener {
 export const mayWriteOff = (statements: StatementSet): boolean =>
   statements.mayHave('leave') || statements.mayHave('exclude')
 
+export const findUpgrade = (log: PeerContext['log'], { entry, object }: Judged): ClassUpgrade | undefined =>
+  log.schemaOf(entry.hash).at(object, entry.version)?.upgrade
+
 /** A peer counts for an object's schedules if it hosts the object, has not left, and was not removed by an operator. */
 export function countsFor(object: string, record: PeerRecord, statements: StatementSet): boolean {
   if (record.objects[object] === undefined || hasLeft(record)) return false
@@ -55,6 +58,9 @@ export class PanelRanking extends Ranking {
   /** The upgrade, if its hosts are independent. Any pinned host may then have to replace an offline canary (S54). */
   #independent: ClassUpgrade | undefined
 
+  /** The upgrade of the subject. Only the hosts for which it is meant are members (S66). */
+  #upgrade: ClassUpgrade | undefined
+
   /** The panel is empty until `configure` is called. */
   constructor(context: PeerContext, listener: PanelListener, { entry, object }: Judged, filter: Filter) {
     super(context, listener, entry.hash, 0)
@@ -78,6 +84,7 @@ export class PanelRanking extends Ranking {
       filter.by === 'class' ? this.context.log.schemaOf(this.salt).lineageAt(filter.class, filter.version) : own
     if (limit !== this.limit || subject?.entry !== this.#subject?.entry) this.isStale = true
     this.#subject = subject
+    this.#upgrade = subject && findUpgrade(this.context.log, subject)
     this.limit = limit
     this.#independent = filter.by === 'class' ? undefined : findIndependent(this.context.log, own)
     this.#firstWave = filter.by === 'place' && filter.from === 0 && filter.to === MILLION ? firstWave : undefined
@@ -123,10 +130,16 @@ export class PanelRanking extends Ranking {
   #placeIn(record: PeerRecord): number | undefined {
     const filter = this.#filter
     if (filter.by === 'label' && !filter.values.includes(record.labels[filter.label] ?? '')) return undefined
-    if (this.#independent !== undefined && !selectsPeer(this.#independent.schedule.when, record)) return undefined
+    if (!this.#includes(record)) return undefined
     const place = this.ownPlaceOf(record.peer)
     const isOutside = filter.by === 'place' && (place * MILLION < filter.from || place * MILLION >= filter.to)
     return isOutside ? undefined : place
+  }
+
+  /** A peer that waits for another class may call any host that runs it, even one that has lost its place. */
+  #includes(record: PeerRecord): boolean {
+    if (this.#upgrade === undefined || isMeantFor(this.#upgrade, record)) return true
+    return this.#filter.by === 'class' && (record.objects[this.#subject!.object]?.version ?? 0) > 0
   }
 
   protected candidateOf(record: PeerRecord, place: number): Candidate {

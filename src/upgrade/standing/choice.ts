@@ -52,7 +52,7 @@ export function chooseFirst(candidates: readonly { version: number }[], host: Ch
     // Only older versions need a timer here, because the object evaluates the newest version's schedule itself.
     if (newest !== undefined) inMs = Math.min(inMs, Math.max(LEAST_FIRST_WAIT_MS, delayMs))
     newest ??= version
-    // An earlier release must not bring an application to a host that a later one leaves out.
+    // An earlier release must not bring a service to a host that a later one leaves out.
     if (host.isForOtherHosts(version)) break
   }
   return { version: newest ?? candidates[0]?.version, inMs }

@@ -7,9 +7,11 @@
 
 import type { ConstraintFacts } from '../../../schedule/constraints.ts'
 import { withoutPace } from '../../../schedule/gates.ts'
+import { placementOf } from '../../../schedule/placement.ts'
 import type { RealSchedule } from '../../../schedule/schedule.ts'
 import { evaluateSchedulingFunction, firstDelayOf } from '../../../schedule/scheduling-function.ts'
-import type { Delay } from '../../../schedule/verdict.ts'
+import { selectsPeer } from '../../../schedule/selected-peers.ts'
+import type { Delay, Reason } from '../../../schedule/verdict.ts'
 import type { PauseSubject, Statement } from '../../../statements/statement.ts'
 import type { StatementSet } from '../../../statements/statement-set.ts'
 import { type HeldVersion, listStops } from '../../../upgrade/application/skipping.ts'
@@ -172,9 +174,27 @@ function toChoice({ version = 0, inMs }: ChosenVersion, state: ObjectState, know
   return target !== undefined && reason === undefined ? { target, inMs } : { target: undefined, reason, inMs }
 }
 
+/** Whether the service does not belong here from this version on. A `where` in the schedule of a class speaks only for its own version. */
 function isForOtherHosts({ upgrade, entry }: LineageVersion, object: string, context: ScheduleContext): boolean {
-  if (!isApplication(decodeVersion(upgrade).kind)) return false
-  return findOtherPlace(decodeVersion(upgrade).schedule, () => context.facts(entry, object)) !== undefined
+  const { kind, schedule } = decodeVersion(upgrade)
+  if (isApplication(kind)) return findOtherPlace(schedule, () => context.facts(entry, object)) !== undefined
+  const placement = placementOf(schedule)
+  return placement !== undefined && !selectsPeer(placement, { peer: context.self, labels: context.labels })
+}
+
+/**
+ * Returns why a peer that does not run a service must not begin with this version. `hasten` changes only when a version is installed,
+ * because a further instance would start without data (S66, U32).
+ */
+export function findExclusion(
+  one: LineageVersion,
+  { object, current }: ObjectState,
+  context: Pick<ScheduleContext, 'log' | 'statements' | 'facts'>
+): Reason | undefined {
+  if (current !== null) return undefined
+  const { kind, schedule } = decodeVersion(one.upgrade)
+  const isHastened = !isApplication(kind) && skipsCondition(one, object, context)
+  return findOtherPlace(schedule, () => context.facts(one.entry, object), isHastened)
 }
 
 type PausedPeer = Pick<ScheduleContext, 'statements' | 'self' | 'labels' | 'fleetTime'>
@@ -227,20 +247,22 @@ function delayOf(
   const running = current === null ? undefined : state
   const startsRun = running !== undefined && isRunHastened(one, object, context)
   if (!startsRun && awaitRun(context, object, one) !== undefined) return Number.POSITIVE_INFINITY
+  const isHastened = skipsCondition(one, object, context)
+  if (isHastened && findExclusion(one, state, context) !== undefined) return Number.POSITIVE_INFINITY
   const schedule = scheduleFor(one, state, context)
   const result = evaluateSchedulingFunction(ignoresPace ? withoutPace(schedule) : schedule, {
     facts: { ...context.facts(one.entry, object), ...(running && { random: () => 1 }) },
     progress: running?.progressOf === one.entry.hash ? running.progress : {},
     passedMs: undefined,
     pause: awaitPause(one, context, now),
-    isHastened: skipsCondition(one, object, context),
+    isHastened,
     stopsService: false,
     isRepair: false
   })
   return firstDelayOf(result)
 }
 
-/** For a rollback that takes turns, `hasten` ends only the turns. Its condition keeps the service off the peers that never had it (S64). */
+/** For a rollback that takes turns, `hasten` ends only the turns (S64). */
 export function skipsCondition(
   one: LineageVersion,
   object: string,

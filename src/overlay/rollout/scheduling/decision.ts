@@ -5,18 +5,17 @@ import { listCustomModules } from '../../../schedule/custom-condition.ts'
 import { combinedCondition } from '../../../schedule/schedule.ts'
 import { evaluateSchedulingFunction, type SchedulingResult } from '../../../schedule/scheduling-function.ts'
 import { type Delay, earlier, type Reason, type Wait } from '../../../schedule/verdict.ts'
-import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import type { Done } from '../../protocol/events.ts'
 import { type AwaitedMembers, NO_AWAITED_MEMBERS } from '../../protocol/turn.ts'
 import { ApplicationWaits } from '../applications/application-waits.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
-import { awaitPause, scheduleFor, skipsCondition } from '../objects/target.ts'
+import { awaitPause, findExclusion, scheduleFor, skipsCondition } from '../objects/target.ts'
 import type { Claim } from '../outages/outage-work.ts'
 import { type FailedCheck, findFailedCheck, type Obstacle, REPEATED_CHECKS } from './checks.ts'
 import { type Approach, LiveSituation } from './live-situation.ts'
-import { findOtherPlace } from './placement.ts'
 import { SoakTimer } from './soak-timer.ts'
 import { claimOf, isInTheWay, isRepair, isReplacement, type WaitingObject } from './upgrade-claim.ts'
 
@@ -130,19 +129,10 @@ export class Decision {
 
   #observe(approach: Approach, now: number): LiveSituation {
     const situation = new LiveSituation(this.#owner, approach, this.#application, now)
-    situation.otherPlace = this.#findOtherPlace(approach.target)
+    situation.otherPlace = findExclusion(approach.target, this.#owner.state, this.#owner.host)
     situation.postponement = this.#awaitPostponement(now)
     situation.dataUse = this.#dataUse
     return situation
-  }
-
-  #findOtherPlace(target: LineageVersion): Reason | undefined {
-    const { upgrade, entry } = target
-    const { host, state } = this.#owner
-    if (state.current !== null) return undefined
-    // A further instance of an application would start without data (U32).
-    if (skipsCondition(target, state.object, host) && !isApplication(decodeVersion(upgrade).kind)) return undefined
-    return findOtherPlace(decodeVersion(upgrade).schedule, () => host.facts(entry, state.object))
   }
 
   #awaitPostponement(now: number): Delay | undefined {

@@ -4,7 +4,20 @@ import { unreadiness } from '../../../../../node/http/readiness.ts'
 import { verdictOf } from '../../../../../node/operator/health/headline.ts'
 import { findServiceObstacle } from '../../../../../node/operator/health/patch-gate.ts'
 import { forecast } from '../../../../../node/operator/rollout/forecast.ts'
-import { all, any, manual, not, rolling, where } from '../../../../../src/schedule/dsl.ts'
+import {
+  after,
+  all,
+  any,
+  byClass,
+  canary,
+  immediately,
+  manual,
+  never,
+  not,
+  rolling,
+  where
+} from '../../../../../src/schedule/dsl.ts'
+import { placementFor, withPlacement } from '../../../../../src/schedule/placement.ts'
 import { HOSTS, ServiceHosts } from '../service-hosts.ts'
 
 const ON_A = where({ role: 'peer-a' })
@@ -106,6 +119,60 @@ describe('a service that only some hosts run (SPEC P8)', () => {
     const hosts = new ServiceHosts()
     hosts.state({ what: 'hasten', target: hosts.ship('Shelf', { when: ON_A }).hash })
     assert.deepEqual(hosts.versions('Shelf'), [1, 0])
+  })
+
+  for (const [title, when] of Object.entries({ ...PLACES, 'a label after never()': all(never(), ON_A) }))
+    it(`S66: hasten installs no copy of a class on a host that ${title} excludes`, () => {
+      const hosts = new ServiceHosts()
+      hosts.ship('Shelf', { kind: 'class', when: ON_A })
+      hosts.state({ what: 'hasten', target: hosts.ship('Shelf', { kind: 'class', when: all(when, manual()) }).hash })
+      assert.deepEqual([hosts.versions('Shelf'), hosts.record('peer-b', 'Shelf').why?.kind], [[2, 0], 'where'])
+    })
+
+  it('S66: hasten overrides a "where" on a host that runs the class, even if that host starts late', () => {
+    const hosts = new ServiceHosts()
+    hosts.state({ what: 'pause', target: null })
+    const { hash } = hosts.network.world.statements.at(-1)!
+    hosts.ship('Shelf', { kind: 'class' })
+    hosts.state({ what: 'hasten', target: hosts.ship('Shelf', { kind: 'class', when: ON_A }).hash })
+    hosts.state({ what: 'resume', lifts: hash })
+    assert.deepEqual(hosts.versions('Shelf'), [2, 2])
+  })
+
+  it('S66: hasten still starts a class whose schedule is never()', () => {
+    const hosts = new ServiceHosts()
+    hosts.state({ what: 'hasten', target: hosts.ship('Shelf', { kind: 'class', when: never() }).hash })
+    assert.deepEqual(hosts.versions('Shelf'), [1, 1])
+  })
+
+  it('S66: a host does not begin with an earlier version of a class that "hosts" has since placed elsewhere', () => {
+    const hosts = new ServiceHosts()
+    hosts.state({ what: 'pause', target: null })
+    const { hash } = hosts.network.world.statements.at(-1)!
+    hosts.ship('Shelf', { kind: 'class' })
+    const placed = withPlacement({ when: immediately(), constraints: [] }, placementFor('role=peer-a'))
+    hosts.ship('Shelf', { kind: 'class', ...placed })
+    hosts.state({ what: 'resume', lifts: hash })
+    assert.deepEqual(hosts.versions('Shelf'), [2, 0])
+  })
+
+  // The order of the peers depends only on the entry, so one of the two hosts comes first in the version that excludes it.
+  for (const host of HOSTS) {
+    const here = where({ role: host })
+    for (const [title, place] of Object.entries({ where: here, byClass: byClass({ Shelf: here }, never()) }))
+      it(`S66: the canary of a class that ${title} places on ${host} is that host`, () => {
+        const hosts = new ServiceHosts()
+        hosts.ship('Shelf', { kind: 'class', when: place })
+        hosts.ship('Shelf', { kind: 'class', when: all(place, canary({ count: 1, soak: '1s' })) })
+        assert.equal(hosts.record(host, 'Shelf').version, 2)
+      })
+  }
+
+  it('S66: a class that goes after another one waits only for the hosts of that class', () => {
+    const hosts = new ServiceHosts()
+    hosts.ship('Shelf', { kind: 'class', when: ON_A })
+    hosts.ship('Mail', { kind: 'class', when: after({ class: 'Shelf', version: 1 }) })
+    assert.deepEqual(hosts.versions('Mail'), [2, 2])
   })
 
   it('the status counts only the hosts of the service, and shows no halt', () => {
