@@ -15,8 +15,11 @@ import { meetVerdict } from './verdict-law.ts'
 
 const LETTERS = [...'abcdefghijklmnopqr']
 const WORDS = LETTERS.flatMap((first) => LETTERS.map((second) => `${first}${second}`))
-/** These 324 pages are more than a window or a peer has room for. */
-const PAGES = WORDS.map((word) => routeOf('GET', `/${word[0]}/${word}`))
+/**
+ * These 324 pages are more than a window or a peer has room for. Consecutive pages belong to different sections, so that each section
+ * is visited again soon. A section that has failed shows no recovery before that.
+ */
+const PAGES = WORDS.map((word) => routeOf('GET', `/${word[1]}/${word}`))
 const INVENTED = WORDS.map((word) => routeOf('GET', `/${word}/setup.php`))
 const HOME = routeOf('GET', '/')
 const COMMENT = routeOf('POST', '/comments')
