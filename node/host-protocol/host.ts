@@ -70,6 +70,8 @@ export interface ApplicationSetting {
 export interface ObjectPlan extends ApplicationSetting {
   /** Whether it runs on a copy next to the real service, and therefore gets disposable volumes. @default false */
   isTrial?: boolean
+  /** Whether a tool makes one call at a time, so that no change can come while a call waits for one. @default false */
+  skipsWaits?: boolean
   /** The name of the object on this node. It stays the same across versions. */
   object: string
   peer: string

@@ -276,7 +276,7 @@ export class Stage {
     this.onLine = undefined
     await using trial = new Trial({
       host,
-      plan: { ...identity, needs, links, attemptDirectory: directory },
+      plan: { ...identity, needs, links, attemptDirectory: directory, skipsWaits: true },
       migration: from === undefined ? undefined : { ...identity, ...migration!, oldDirectory: from },
       outward,
       log: this.log,

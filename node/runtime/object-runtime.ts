@@ -176,6 +176,7 @@ export class ObjectRuntime {
           const timer = setTimeout(callback, ms)
           return () => clearTimeout(timer)
         },
+        skipsWaits: this.#plan.skipsWaits,
         newCallId,
         now: () => performance.timeOrigin + performance.now()
       },

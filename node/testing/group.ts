@@ -1,10 +1,11 @@
-/** An in-memory group of peers for tests. Every peer hosts one object of each class. */
+/** An in-memory group of peers for tests. A peer hosts one object of each class whose `hosts` selects it. */
 import { AsyncResource } from 'node:async_hooks'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CallError } from '../../src/errors.ts'
 import { MemoryNode, type NodeFiles } from '../../src/spec/stages/memory-stage.ts'
 import type { CheckedCode } from '../../src/spec/stages/stage.ts'
+import type { Hosts } from '../../src/upgrade/define.ts'
 import type {
   Declared,
   GroupMember,
@@ -16,7 +17,6 @@ import type {
 } from '../../src/versions/author-api.ts'
 import { calledObject } from '../../src/versions/called-object.ts'
 import type { ChainCall, OutwardCall } from '../../src/versions/chain-interface.ts'
-import { withContext } from '../../src/versions/earlier-releases.ts'
 import { exact, exactTransformContext } from '../../src/versions/exact-context.ts'
 import { checkStorable } from '../../src/versions/exact-values.ts'
 import { simulationSpace } from '../../src/versions/state-store.ts'
@@ -26,6 +26,7 @@ import { memberOf } from '../calls/router.ts'
 import { makeTemporaryDirectory, type TemporaryDirectory } from '../files/temporary-directories.ts'
 import { upgradeDirectories } from '../files/upgrade-directories.ts'
 import { encoded } from '../host-protocol/ipc.ts'
+import { withContext } from '../library/forms/earlier-releases.ts'
 import { formNumberOf } from '../library/forms/form.ts'
 import { forwardingIfCompatible } from '../library/forms/forwarding.ts'
 import { linkedClass } from '../library/forms/linked-class.ts'
@@ -61,13 +62,22 @@ export interface TestClass {
   /** The initial entries of `context.state` on every peer. @default none */
   state?: Readonly<Record<string, Value>>
   upgrades?: readonly TestUpgrade[]
+  /** The peers that run the class, as in `{ label: 'role=store' }`. @default all peers */
+  hosts?: Hosts
+}
+
+export interface TestPeerInit {
+  /** The name by which `to: { peer }` finds the peer, in addition to its ID. @default the ID */
+  name?: string
+  /** The labels that `hosts` of a class selects. @default none */
+  labels?: Readonly<Record<string, string>>
 }
 
 export interface TestGroupInit {
   /** The classes, keyed by the names under which other classes call them. */
   classes: Readonly<Record<string, TestClass>>
-  /** The number of peers. @default 1 */
-  peers?: number
+  /** The number of peers, or a description of each. @default 1 */
+  peers?: number | readonly TestPeerInit[]
   /** The name of the group. @default 'test' */
   group?: string
 }
@@ -80,6 +90,8 @@ export interface LoggedLine {
 /** One peer of a test group. Its methods accept the name that a class has in any of its versions. */
 export interface TestPeer {
   readonly peer: string
+  readonly name: string
+  readonly labels: Readonly<Record<string, string>>
   /**
    * Set this to false to simulate an outage. Calls from other peers then fail with `Unavailable`, and `members()` shows this
    * peer as unreachable.
@@ -120,6 +132,7 @@ interface Lineage {
   /** The versions of the class, oldest first. */
   versions: readonly number[]
   state: Readonly<Record<string, Value>>
+  hosts: Hosts
 }
 
 /** Derives the migration and the adapters from the new class's form, unless they are given explicitly (SPEC V15, V16). */
@@ -137,7 +150,8 @@ function withForm(given: TestUpgrade, before: ObjectClass): TestUpgrade {
   return { ...derived, ...given } as TestUpgrade
 }
 
-function buildLineage(name: string, { object, version = 1, state = {}, upgrades = [] }: TestClass): Lineage {
+function buildLineage(name: string, given: TestClass): Lineage {
+  const { object, version = 1, state = {}, upgrades = [], hosts = 'each' } = given
   for (const [key, value] of Object.entries(state)) checkStorable(key, value)
   const names = [name]
   const versions = [version]
@@ -146,8 +160,8 @@ function buildLineage(name: string, { object, version = 1, state = {}, upgrades 
     return { ...others, className, interface: declared, construct: (context: unknown) => new Class(context) }
   }
   let old = codeOf(name, linkedClass(exact(object)) as ObjectClass)
-  const codes: CheckedCode[] = upgrades.map((given, at) => {
-    const one = withForm(given, upgrades[at - 1]?.object ?? object)
+  const codes: CheckedCode[] = upgrades.map((upgrade, at) => {
+    const one = withForm(upgrade, upgrades[at - 1]?.object ?? object)
     const className = one.becomes ?? names.at(-1)!
     names.push(className)
     const from = versions.at(-1)!
@@ -169,7 +183,7 @@ function buildLineage(name: string, { object, version = 1, state = {}, upgrades 
   })
   // A node takes its initial class from an upgrade, so supply a placeholder upgrade that is never run.
   const none = { from: version, to: version + 1, old, new: old, future: null, past: null, transform: null }
-  return { codes: codes.length > 0 ? codes : [none], names, versions, state }
+  return { codes: codes.length > 0 ? codes : [none], names, versions, state, hosts }
 }
 
 /** Copies a value as if it were sent to another process, and throws if it cannot be sent. */
@@ -178,15 +192,25 @@ const passed = (value: Value, method?: string): Value => encoded(value, method).
 /** A test peer, which runs one in-memory node for each class. */
 class MemoryPeer implements TestPeer {
   readonly peer: string
+  readonly name: string
+  readonly labels: Readonly<Record<string, string>>
   isReachable = true
   readonly logged: LoggedLine[] = []
   readonly #group: MemoryGroup
   readonly #nodes = new Map<Lineage, MemoryNode>()
+  /** The future adapters that are starting. Concurrent calls share one start. */
+  readonly #starting = new Map<MemoryNode, Promise<void>>()
   #calls = 0
 
-  constructor(peer: string, group: MemoryGroup) {
+  constructor(peer: string, { name = peer, labels = {} }: TestPeerInit, group: MemoryGroup) {
     this.peer = peer
+    this.name = name
+    this.labels = labels
     this.#group = group
+  }
+
+  runs({ hosts }: Lineage): boolean {
+    return hosts === 'each' || Object.entries(this.labels).some(([label, value]) => `${label}=${value}` === hosts.label)
   }
 
   object<Class = any>(className: string, version?: number): Declared<Class> {
@@ -228,7 +252,9 @@ class MemoryPeer implements TestPeer {
     const node = this.#node(className)
     for (let highest = 0; highest < node.highest && node.highest < version; ) {
       highest = node.highest
-      await node.simulate()
+      const starting = this.#starting.get(node) ?? node.simulate().finally(() => this.#starting.delete(node))
+      this.#starting.set(node, starting)
+      await starting
     }
   }
 
@@ -251,12 +277,14 @@ class MemoryPeer implements TestPeer {
   }
 
   #node(className: string): MemoryNode {
-    return this.#nodes.get(this.#group.lineage(className))!
+    const node = this.#nodes.get(this.#group.lineage(className))
+    if (node !== undefined) return node
+    throw new CallError('Unavailable', `${this.name} does not run ${className}; use a peer that its "hosts" selects`)
   }
 
   /** Starts the peer's objects. The group calls this once. */
   async start(): Promise<void> {
-    for (const lineage of this.#group.lineages) {
+    for (const lineage of this.#group.lineages.filter((one) => this.runs(one))) {
       const [name] = lineage.names
       const node = new MemoryNode(lineage.codes, {
         defer: queueMicrotask,
@@ -269,6 +297,11 @@ class MemoryPeer implements TestPeer {
           outward: (call) => this.#group.route(this, call),
           log: (message, fields) => void this.logged.push({ message, fields }),
           now: () => this.#group.tick(),
+          skipsWaits: false,
+          after: (ms, callback) => {
+            const timer = setTimeout(callback, ms)
+            return () => clearTimeout(timer)
+          },
           checkAnswer: (answer) => void encoded(answer)
         }
       })
@@ -296,7 +329,11 @@ export class MemoryGroup implements TestGroup {
   constructor({ classes, peers = 1, group = 'test' }: TestGroupInit) {
     this.name = group
     this.lineages = Object.entries(classes).map(([name, one]) => buildLineage(name, one))
-    this.peers = Array.from({ length: peers }, (_, at) => new MemoryPeer(`peer${at + 1}`, this))
+    const inits = typeof peers === 'number' ? Array.from({ length: peers }, () => ({})) : peers
+    this.peers = inits.map((init, at) => new MemoryPeer(`peer${at + 1}`, init, this))
+    for (const { name, peer } of this.peers)
+      if (this.peers.some((other) => other.peer !== peer && [other.name, other.peer].includes(name)))
+        throw new RangeError(`"${name}" names two peers of the test group; give each peer its own "name"`)
   }
 
   async start(): Promise<void> {
@@ -362,7 +399,7 @@ export class MemoryGroup implements TestGroup {
   #candidates(from: MemoryPeer, to: OutwardCall['to']): MemoryPeer[] {
     const reachable = this.peers.filter((one) => one === from || one.isReachable)
     if (to === 'any') return reachable.sort((one, other) => Number(other === from) - Number(one === from))
-    if ('peer' in to) return reachable.filter(({ peer }) => peer === to.peer)
+    if ('peer' in to) return reachable.filter(({ peer, name }) => peer === to.peer || name === to.peer)
     if (to.group !== this.name) return []
     if (to.key === undefined) return reachable
     const chosen = memberOf(

@@ -16,6 +16,7 @@ export type {
   TestGroup,
   TestGroupInit,
   TestPeer,
+  TestPeerInit,
   TestUpgrade
 } from './group.ts'
 export { scheduleContext } from './schedule-context.ts'

@@ -95,6 +95,13 @@ export interface CallRequest extends CallTarget {
   args: Value[]
 }
 
+export interface WaitOptions {
+  /** The check runs again after each commit that has written or deleted a key with this prefix. */
+  prefix: string
+  /** The longest wait, in milliseconds. The wait also ends shortly before the deadline of the call. */
+  timeoutMs: number
+}
+
 /** A member of this node's group. */
 export interface GroupMember {
   peer: string
@@ -170,6 +177,20 @@ export interface ObjectContext<Self = any, Entries = unknown> {
   call(className: string, method: string, args: Value[], target?: CallTarget): Promise<any>
   /** A typed alternative to `call`, for example `context.object<typeof Seats>('Seats', { to: { group: 'hall' } }).hold('A1', 'ann')`. */
   object<Class = any>(className: string, target?: CallTarget): Declared<Class>
+  /**
+   * Fires when the object begins to finish its calls, for example for an upgrade or a shutdown. Read it anew in each call,
+   * because an object that goes on afterwards gets a new signal. It never fires on a peer that is older than upstart-peer 0.9.0.
+   */
+  readonly draining: AbortSignal
+  /**
+   * Lets a concurrent method wait for news. It runs `check` at once and after each change under the prefix, at whichever version
+   * that change was made, and resolves with the first result other than undefined, null or false. It resolves with undefined if
+   * the time is up, the caller has gone, or the object begins to drain. `check` must only read.
+   */
+  waitFor<Found>(
+    check: () => Found | undefined | null | false | Promise<Found | undefined | null | false>,
+    options: WaitOptions
+  ): Promise<Found | undefined>
   readonly metrics: ClassMetrics
   log(message: string, fields?: Record<string, Value>): void
 }

@@ -165,6 +165,7 @@ export class CallerSideLinks {
         answer.catch(() => undefined)
         return answer
       },
+      wait: async () => this.#refuse('it waited for a change'),
       callSelf: async () => this.#refuse('it called itself'),
       callOutward: async (_link, className) => this.#refuse(`it called ${className} on another node`)
     }

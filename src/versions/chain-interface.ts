@@ -41,6 +41,8 @@ export interface ChainComponents {
   defer(callback: () => void): void
   /** Runs the callback after `ms` milliseconds. @returns a function that cancels the timer */
   after(ms: number, callback: () => void): () => void
+  /** Whether `context.waitFor` checks once and never waits, because the host makes only one call at a time. @default false */
+  skipsWaits?: boolean | undefined
   /** Returns a new id for a call that was not caused by another call. */
   newCallId(): string
   /** Returns the Unix time in milliseconds. It must never decrease. */
@@ -51,6 +53,12 @@ export interface CallTicket {
   cancelled: boolean
   /** Called when the object begins to execute the call. */
   begin?(): void
+  /** False if the caller has too many calls that wait for a change. @default true */
+  readonly mayWait?: boolean
+  /** Called whenever the call begins to wait for a change. */
+  wait?(): void
+  /** Calls the listener if the call is cancelled. @returns a function that removes the listener */
+  onCancel?(listener: () => void): () => void
 }
 
 export interface ChainCall {

@@ -16,7 +16,8 @@ import { CallContext, currentContext, newOperation, type Operation, runInContext
 import type { LinkPorts } from './object-context.ts'
 import { type Hold, ObjectLock } from './object-lock.ts'
 import { checkPlacement } from './placement.ts'
-import { CHAIN_SPACE, QuarantineMarks, simulationSpace, spaceOf } from './state-store.ts'
+import { CHAIN_SPACE, QuarantineMarks, simulationSpace, spaceOf, withWriteCheck } from './state-store.ts'
+import { Waiters } from './waiters.ts'
 
 /** The suggested retry delay after `Unavailable`. It is roughly the time that a node needs to fetch a small bundle or to upgrade. */
 const RETRY_AFTER_MS = 500
@@ -50,6 +51,7 @@ export class Chain {
   readonly #marks: QuarantineMarks
   readonly #commits: GroupCommit
   readonly #execution: Execution
+  readonly #waiters: Waiters
   readonly #ports: LinkPorts<Link>
   /** The links in ascending order of version. */
   #links: Link[] = []
@@ -79,6 +81,7 @@ export class Chain {
       flush: () => this.#flush(),
       fatal: (error) => this.#fail(error)
     })
+    this.#waiters = new Waiters({ ...components, lock: this.#lock, commits: this.#commits })
     this.#execution = new Execution({
       ...components,
       quarantine: (link, reason, error) => this.#quarantine(link, reason, error)
@@ -88,6 +91,7 @@ export class Chain {
       group,
       members,
       log,
+      wait: (link, check, options) => this.#waiters.wait(link, check, options),
       callSelf: (link, method, args) => this.#callSelf(link, method, args),
       callDelegate: (link, method, args) => toPromise(() => this.#callDelegate(link, method, args)),
       callOutward: (link, className, method, args, target) => this.#callOutward(link, className, method, args, target)
@@ -122,6 +126,7 @@ export class Chain {
   /** Called once the upgrade is committed. From then on the object accepts calls, and may call mutators of other objects. */
   serve(): void {
     this.#phase = 'serving'
+    for (const link of this.#links) link.endDrain()
   }
 
   /**
@@ -177,6 +182,7 @@ export class Chain {
       const orphan = rest.find((link) => link.delegate !== null && gone.includes(link.delegate))
       if (orphan !== undefined)
         throw new Error(`${orphan.title} depends on a version that is being removed; remove it as well`)
+      this.#beginDrain(gone)
       for (const link of gone) await this.#stopLink(link, operation)
       this.#links = rest
       for (const link of rest) link.earlier = link.earlier.filter((one) => !versions.includes(one))
@@ -248,6 +254,7 @@ export class Chain {
     if (this.#phase !== 'serving' && !this.#isServedInDrain(call)) throw this.#refusal()
     const admitted = newOperation(call.callId, call.leftMs, call.method)
     admitted.position = call.position
+    admitted.ticket = call.ticket
     const enter = (operation: Operation): Promise<Value> | Value =>
       this.#enter(
         this.#findLink(call.version),
@@ -280,10 +287,17 @@ export class Chain {
   drain(): Promise<void> {
     this.#phase = 'draining'
     this.#drainPosition = positionAt(this.#components.now())
+    this.#beginDrain(this.#links)
     if (this.#operations.length === 0) return Promise.resolve()
     return new Promise((idle) => {
       this.#idle = idle
     })
+  }
+
+  /** Fires `context.draining` of the links, and ends their waits (V20). */
+  #beginDrain(links: readonly Link[]): void {
+    for (const link of links) link.beginDrain()
+    this.#waiters.endDraining()
   }
 
   /**
@@ -292,6 +306,7 @@ export class Chain {
    * @returns the operations that were executing
    */
   cut(): Operation[] {
+    this.#beginDrain(this.#links)
     const running = this.#operations.filter(({ operation }) => operation.stage !== 'ended')
     for (const { operation } of running) this.#rollBack(operation)
     this.#lock.close(() => this.#refusal())
@@ -332,6 +347,7 @@ export class Chain {
       operation.cut = true
       refuse(operation.stage === 'waiting' ? this.#refusal() : error)
     }
+    this.#beginDrain(this.#links)
   }
 
   // Links
@@ -352,7 +368,8 @@ export class Chain {
   }
 
   #space(init: LinkInit) {
-    return this.#components.store.space(spaceOf(init.role, init.version))
+    const space = this.#components.store.space(spaceOf(init.role, init.version))
+    return withWriteCheck(space, (key) => this.#waiters.noteWrite(String(key), init.role === 'current'))
   }
 
   /**
@@ -383,6 +400,7 @@ export class Chain {
       this.#marks.start(link.version)
     })
     link.delegate?.dependents.push(link)
+    if (this.#phase === 'draining') this.#beginDrain([link])
   }
 
   /** Stops serving a link and all links that depend on it. The caller must hold the lock. */
@@ -390,6 +408,7 @@ export class Chain {
     if (error !== undefined) this.#components.threw?.(`${link.title}: ${reason}`, error)
     link.fault = reason
     this.#quarantined.push(link)
+    this.#beginDrain([link])
     for (const above of link.dependents) {
       if (above.fault === null) this.#quarantine(above, `it needs ${link.title}: ${reason}`)
     }
@@ -512,15 +531,22 @@ export class Chain {
       const checked = () =>
         simulates !== undefined && checkPlacement(this.#links, called.versionFor(version), simulates)
       checked()
+      const isOutermost = caller.operation.stage === 'waiting'
       caller.operation.stage = 'running'
       const answer = this.#execution.run(link, method, args, caller, hold !== null)
       // If an observer ran without the lock, check it again, because the chain may have changed in the meantime. An observer
       // changes nothing, so the call can still be rejected safely.
       if (hold !== null || kind !== 'observer' || !(answer instanceof Promise)) return answer
-      return answer.then((value) => {
-        checked()
-        return value
-      })
+      return answer.then(
+        (value) => {
+          checked()
+          return value
+        },
+        (error) => {
+          // For the same reason, its caller may try again if there was no room for its wait.
+          throw (isOutermost ? caller.operation.overload : undefined) ?? error
+        }
+      )
     })
   }
 

@@ -22,6 +22,8 @@ interface Group {
   settled: Promise<void>
   /** The promise for the flush and commit, or null until they have started. */
   finishing: Promise<void> | null
+  /** Runs after the commit, before the next transaction can begin. */
+  committed: (() => void)[]
   resolve: () => void
   reject: (error: Error) => void
 }
@@ -54,8 +56,13 @@ export class GroupCommit {
     // A failed commit is reported by `fatal`, so it must not also become an unhandled rejection when no caller is waiting.
     promise.catch(() => undefined)
     this.#components.store.begin()
-    this.#open = { settled: promise, finishing: null, resolve, reject }
+    this.#open = { settled: promise, finishing: null, committed: [], resolve, reject }
     this.#components.defer(() => void this.#commit())
+  }
+
+  /** Runs the callback as soon as the open transaction is durable. It never runs if none is open, or if the commit fails. */
+  afterCommit(callback: () => void): void {
+    this.#open?.committed.push(callback)
   }
 
   async #commit(): Promise<void> {
@@ -90,6 +97,7 @@ export class GroupCommit {
     }
     this.#open = null
     group.resolve()
+    for (const callback of group.committed) callback()
   }
 
   /** Handles a transaction that cannot be committed. Its calls fail with OutcomeUnknown, and the object stops. */

@@ -54,6 +54,7 @@ export class Link {
   #sameCodeLink: Link | undefined
   /** The reason why the link is not served, or null if it is served. */
   fault: string | null = null
+  #drain = new AbortController()
 
   constructor(init: LinkInit, space: KeyValueStore, delegate: Link | null) {
     this.#init = init
@@ -65,6 +66,21 @@ export class Link {
     this.space = space
     this.delegate = delegate
     this.earlier = init.earlier ?? []
+  }
+
+  /** The signal of `context.draining`. */
+  get draining(): AbortSignal {
+    return this.#drain.signal
+  }
+
+  /** Tells the link's code to finish its calls. */
+  beginDrain(): void {
+    this.#drain.abort()
+  }
+
+  /** Gives a link that goes on after a drain a new signal. */
+  endDrain(): void {
+    if (this.draining.aborted && this.fault === null) this.#drain = new AbortController()
   }
 
   /** The lowest version that this link serves. */

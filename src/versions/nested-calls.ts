@@ -6,6 +6,7 @@
  * `context.state` know which invocation is using them.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
+import type { CallTicket } from './chain-interface.ts'
 
 /**
  * What the running code may change.
@@ -32,6 +33,10 @@ export interface Operation {
   stage: 'waiting' | 'running' | 'ended'
   /** Whether the host has aborted the operation. Its code may still be running, but can no longer change the state. */
   cut: boolean
+  /** Connects the operation to its caller, if the host can cancel calls. */
+  ticket: CallTicket | undefined
+  /** The error of a wait that was refused because too many calls are waiting. */
+  overload: Error | undefined
 }
 
 /** The link that owns the running code. To find out whether it is the owner, a link compares this object with itself by identity. */
@@ -40,7 +45,18 @@ interface CodeOwner {
 }
 
 export function newOperation(callId?: string, leftMs = () => Number.POSITIVE_INFINITY, method?: string): Operation {
-  return { callId, method, leftMs, outward: 0, position: undefined, depth: 0, stage: 'waiting', cut: false }
+  return {
+    callId,
+    method,
+    leftMs,
+    outward: 0,
+    position: undefined,
+    depth: 0,
+    stage: 'waiting',
+    cut: false,
+    ticket: undefined,
+    overload: undefined
+  }
 }
 
 /**

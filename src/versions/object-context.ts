@@ -6,12 +6,14 @@ import type { CallTarget, GroupMember, KeyValueStore, SimulationContext, Value }
 import { calledObject, type Methods } from './called-object.ts'
 import { currentContext } from './nested-calls.ts'
 import { withWriteCheck } from './state-store.ts'
+import type { HostWaitOptions } from './wait-options.ts'
 
 /** The properties of a link that its context needs. */
 interface ContextOwner {
   readonly version: number
   readonly title: string
   readonly space: KeyValueStore
+  readonly draining: AbortSignal
   /** The link's delegate, or null for the current object. */
   readonly delegate: object | null
 }
@@ -23,6 +25,7 @@ export interface LinkPorts<Link> {
   callSelf(link: Link, method: string, args: Value[]): Promise<Value>
   callDelegate(link: Link, method: string, args: Value[]): Promise<Value>
   callOutward(link: Link, className: string, method: string, args: Value[], target: CallTarget): Promise<Value>
+  wait(link: Link, check: () => unknown, options: HostWaitOptions): Promise<unknown>
   members(): GroupMember[]
   log(message: string, fields: Record<string, Value>): void
 }
@@ -41,6 +44,10 @@ export function contextOf<Link extends ContextOwner>(
     get callId() {
       return currentContext()?.operation.callId
     },
+    get draining() {
+      return link.draining
+    },
+    waitFor: (check: () => unknown, options: HostWaitOptions) => ports.wait(link, check, options),
     self: calledObject((method, args) => ports.callSelf(link, method, args)),
     members: () => ports.members(),
     call: (className: string, method: string, args: Value[], target: CallTarget = {}) =>
@@ -54,7 +61,7 @@ export function contextOf<Link extends ContextOwner>(
   if (link.delegate === null) return context as unknown as SimulationContext<Methods>
   return Object.assign(context, {
     delegate: calledObject((method, args) => ports.callDelegate(link, method, args))
-  }) as SimulationContext<Methods>
+  }) as unknown as SimulationContext<Methods>
 }
 
 /**

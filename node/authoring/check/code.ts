@@ -60,7 +60,7 @@ export function selectLinks(code: LinkedCode, isUpgraded: boolean, isSimulated: 
 }
 
 /** The identity of the object under check. */
-export const CHECKED = { object: 'checked', peer: 'peer-under-check', group: null }
+export const CHECKED = { object: 'checked', peer: 'peer-under-check', group: null, skipsWaits: true }
 
 /** Plans the transform function. @param isSimulated whether the future simulation object has been started */
 export function planTransform({ old, new: next, transform }: LinkedCode, isSimulated: boolean) {

@@ -53,6 +53,8 @@ export interface LinkState extends KeyValueStore {
   validate: Validator | undefined
   /** Returns the key under which an entry is kept in the store. */
   storedKey(key: string): string
+  /** Returns prefixes that cover the stored keys of all entries with the given prefix. */
+  storedPrefixes?(prefix: string): string[]
   /**
    * Returns the value that an entry had in this version before the object's `start` or `stop` changed it. For the versions on
    * `side`, the outdated side rows are based on that value. Returns undefined if the entry was not changed in this way.
@@ -77,6 +79,10 @@ export interface LinkState extends KeyValueStore {
   hold(): void
   release(): void
 }
+
+/** A state that was packed by an earlier release cannot map a prefix, so any stored key may belong to it. */
+export const storedPrefixesIn = (state: Pick<LinkState, 'storedPrefixes'>, prefix: string): string[] =>
+  state.storedPrefixes?.(prefix) ?? ['']
 
 /** The set of views that are built directly on one state. */
 class Dependents {
@@ -173,6 +179,9 @@ export class StoredState implements LinkState {
 
   storedKey(key: string): string {
     return key
+  }
+  storedPrefixes(prefix: string): string[] {
+    return [prefix]
   }
   attach(view: Dependent): void {
     this.#dependents.add(view)
@@ -413,6 +422,12 @@ export class StateView implements LinkState, Dependent {
 
   storedKey(key: string): string {
     return this.#below.storedKey(this.#conversion.sourceKey(key) ?? key)
+  }
+  storedPrefixes(prefix: string): string[] {
+    // A short prefix can also cover whole prefixes that the form renames.
+    const covered = this.#conversion.rules.filter(({ target }) => target.startsWith(prefix))
+    const sources = new Set([this.#conversion.sourceKey(prefix) ?? prefix, ...covered.map(({ source }) => source)])
+    return [...sources].flatMap((source) => storedPrefixesIn(this.#below, source))
   }
   attach(view: Dependent): void {
     this.#dependents.add(view)

@@ -4,12 +4,13 @@
  * Both methods take a function as their argument, so only code in the same process can call them.
  */
 import type { MethodDeclarationInput, ObjectContext, Value } from '../../../src/versions/author-api.ts'
-import { completed, withContext } from '../../../src/versions/earlier-releases.ts'
 import { exactContext } from '../../../src/versions/exact-context.ts'
 import { FORM_METHODS, keepingIdentity, SAME_AS, versionsLike } from '../../../src/versions/form-methods.ts'
+import { checkWait, type HostWaitOptions, STORED_PREFIXES } from '../../../src/versions/wait-options.ts'
 import { refusalBy } from '../conversions/author-functions.ts'
+import { completed, withContext } from './earlier-releases.ts'
 import { isStateForm, type StateForm } from './form.ts'
-import { type LinkState, StoredState, type Validator } from './link-state.ts'
+import { type LinkState, StoredState, storedPrefixesIn, type Validator } from './link-state.ts'
 import { acceptRequests, carriersOf } from './requests.ts'
 
 export type AnyClass = (new (
@@ -45,16 +46,33 @@ export function checkedFunction<Run>(given: Run): Run {
   throw new TypeError('only adapters in the same process can call this method')
 }
 
-const NAMES = ['peer', 'group', 'version', 'callId', 'self', 'members', 'call', 'object', 'metrics', 'log'] as const
+const NAMES = [
+  'peer',
+  'group',
+  'version',
+  'callId',
+  'self',
+  'members',
+  'call',
+  'object',
+  'draining',
+  'metrics',
+  'log'
+] as const
 
 /** Returns a copy of `context` in which the state, and optionally the directory, is replaced. */
 export function contextWith(
   context: ObjectContext,
-  state: Pick<LinkState, 'get' | 'put' | 'delete' | 'entries'>,
+  state: Pick<LinkState, 'get' | 'put' | 'delete' | 'entries' | 'storedPrefixes'>,
   directory?: () => never
 ): ObjectContext {
   const { get, put, delete: remove, entries } = state
-  const own = { state: { get, put, delete: remove, entries } }
+  const waitFor: ObjectContext['waitFor'] = async (check, options) => {
+    checkWait(check, options)
+    const stored: HostWaitOptions = { ...options, [STORED_PREFIXES]: storedPrefixesIn(state, options.prefix) }
+    return await context.waitFor(check, stored)
+  }
+  const own = { state: { get, put, delete: remove, entries }, waitFor }
   for (const name of NAMES)
     Object.defineProperty(own, name, { enumerable: true, configurable: true, get: () => context[name] })
   // A `directory` getter that throws is made non-enumerable, so that spreading the context does not throw.

@@ -2,11 +2,12 @@
  * Runtime support for stateful classes (SPEC V15). The modules that `pack` generates for those classes import this file, so it
  * is included in bundles.
  */
-export { withContext } from '../../../src/versions/earlier-releases.ts'
+
 export { exact } from '../../../src/versions/exact-context.ts'
 export { sameRelease } from '../../../src/versions/form-methods.ts'
 export { withFormKeys } from '../replicated/form-keys.ts'
 export { handOver, throughSkipped } from './adapter-state.ts'
+export { withContext } from './earlier-releases.ts'
 export { forwarding, forwardingIfCompatible } from './forwarding.ts'
 export { formOf, linkedClass } from './linked-class.ts'
 export { passingForms } from './older-adapters.ts'

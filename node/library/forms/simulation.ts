@@ -6,10 +6,10 @@
 import { isDeepStrictEqual } from 'node:util'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import type { MethodDeclarationInput, SimulationContext, Value } from '../../../src/versions/author-api.ts'
-import { completed } from '../../../src/versions/earlier-releases.ts'
 import { exact, exactContext } from '../../../src/versions/exact-context.ts'
 import { FORM_METHODS, SAME_AS } from '../../../src/versions/form-methods.ts'
 import { MARK } from './adapter-state.ts'
+import { completed } from './earlier-releases.ts'
 import { Conversion, DERIVED, type StateForm } from './form.ts'
 import { type LinkState, StateView } from './link-state.ts'
 import {

@@ -39,7 +39,12 @@ export interface MemorySurroundings {
   /** Runs the callback later, after all work that is ready now. */
   defer(callback: () => void): void
   /** The node's identity and its connections to other nodes. @default the node is alone */
-  outside?: Partial<Pick<ChainComponents, 'peer' | 'group' | 'outward' | 'members' | 'log' | 'checkAnswer' | 'now'>>
+  outside?: Partial<
+    Pick<
+      ChainComponents,
+      'peer' | 'group' | 'outward' | 'members' | 'log' | 'checkAnswer' | 'now' | 'after' | 'skipsWaits'
+    >
+  >
   /** The directories for the code. @default code that accesses its directory fails with NeedsDirectory */
   files?: NodeFiles
   /** The initial entries of the first object. @default none */
@@ -331,6 +336,7 @@ export class MemoryNode implements Subject {
         },
         defer,
         after: () => () => undefined,
+        skipsWaits: true,
         // A result that cannot be sent must make the mutator fail before it is committed.
         checkAnswer: (answer) => void passed(answer),
         newCallId: () => this.#callId(),
