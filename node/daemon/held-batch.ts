@@ -54,7 +54,7 @@ export class HeldBatch {
 type Measured = Extract<Event, { type: 'measured' }>
 
 function addWindows(earlier: Measured, later: Measured): Measured {
-  const sum = (field: 'probes' | 'rejected') =>
+  const sum = (field: 'probes' | 'failedProbes' | 'rejected') =>
     (earlier[field] ?? later[field]) === undefined ? {} : { [field]: (earlier[field] ?? 0) + (later[field] ?? 0) }
   const routes = new RouteWindow()
   for (const one of [...(earlier.routes ?? []), ...(later.routes ?? [])]) routes.add(one)
@@ -63,6 +63,7 @@ function addWindows(earlier: Measured, later: Measured): Measured {
     ...later,
     ...(later.routes && { routes: routes.list() }),
     ...sum('probes'),
+    ...sum('failedProbes'),
     ...sum('rejected'),
     ...addSamples({ durations: [], ...earlier }, { durations: [], ...later })
   }

@@ -104,9 +104,10 @@ describe('the standing of a cleared release on simulated hosts', () => {
 
   it('L52: failed health checks make no release faulty', () => {
     const { shop, first, second } = justCleared()
-    request(first, 'GET /health', 30, 30, { probes: 30 })
+    request(first, 'GET /health', 60, 30, { probes: 30, failedProbes: 30 })
     shop.pass(10_000)
     assert.equal(standingOn(second), 'good')
+    assert.equal((second.peer as Peer).standings.at(OBJECT, { version: 2 }).hasServedRequests, true)
   })
 
   for (const [what, route, calls, failed] of [

@@ -26,7 +26,7 @@ interface AttemptCalls {
   readonly attempt: number
   window: CallWindow
   /** The HTTP requests in the window that the core treats specially. */
-  requests: { probes?: number; rejected?: number }
+  requests: { probes?: number; failedProbes?: number; rejected?: number }
   routes?: RouteWindow | undefined
   /** The error of the last failed call in the window. */
   error: unknown
@@ -85,6 +85,7 @@ export class CallMetrics {
     if (failed) counted.error = error
     counted.window.count(failed, durationMs)
     const { requests } = counted
+    if (kind === 'probe' && failed) requests.failedProbes = (requests.failedProbes ?? 0) + 1
     if (kind === 'probe') requests.probes = (requests.probes ?? 0) + 1
     else if (kind !== undefined) requests.rejected = (requests.rejected ?? 0) + Number(kind === 'rejected')
     counted.timer ??= setTimeout(() => this.#flush(object, counted), WINDOW_MS).unref()

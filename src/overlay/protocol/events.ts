@@ -412,8 +412,9 @@ export type Event =
       failed: number
       durations?: readonly number[]
       fault?: string
-      /** How many of the calls were requests for the health path. */
+      /** How many of the calls were requests for the health path, and how many of those failed. */
       probes?: number
+      failedProbes?: number
       /** How many of the other calls got a 4xx status. It is omitted if there were no HTTP responses to judge. */
       rejected?: number
       /** The requests of an application, by route. */

@@ -6,6 +6,7 @@ import {
   type CallCounts,
   DECISIVE_FAILURES,
   failsMore,
+  failureRate,
   isSlower,
   mostlyFails
 } from '../../schedule/traffic-comparison.ts'
@@ -75,10 +76,22 @@ export function isLongMigration(record: ObjectRecord, version: number, time: num
 export const showWorking = ({ calls, failed }: CallCounts): boolean =>
   calls - failed >= PROVING_SUCCESSES && calls > 2 * failed
 
-/** Reads from the figures of a release up to 0.8.0 whether a version has served requests. They include health checks, unlike `served`. */
-export const hasWorkedBy = ({ hadWorked, served, recent, usual }: TrafficReport): boolean =>
-  hadWorked === true ||
-  [recent, usual].some((one) => one && showWorking({ calls: Math.min(one.calls, served), failed: one.failed }))
+/**
+ * Estimates from the figures of a release up to 0.8.0 which requests a version has served while it worked best. The figures include
+ * health checks, so only `served` limits how many of the successes were real requests.
+ */
+export function estimateRequests({
+  served,
+  recent,
+  usual = recent
+}: Pick<TrafficReport, 'served' | 'recent' | 'usual'>): CallCounts {
+  const { calls, failed } = failureRate(usual) < failureRate(recent) && usual.calls > 0 ? usual : recent
+  const successes = Math.max(0, Math.min(calls - failed, served - recent.failed))
+  return { calls: Math.round(successes) + Math.round(failed), failed: Math.round(failed) }
+}
+
+export const hasWorkedBy = (traffic: TrafficReport): boolean =>
+  traffic.hadWorked === true || showWorking(estimateRequests(traffic))
 
 /** Whether a host has failed most of its requests on its version, and still fails some. */
 export function failsMostRequests(figures: Partial<Record<'recent' | 'requests', CallCounts | undefined>>): boolean {

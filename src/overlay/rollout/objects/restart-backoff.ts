@@ -116,7 +116,8 @@ export class RestartBackoff {
 
   /** Forgets the crashes of an object that has served long enough. Returns the time at which an unstable object becomes stable. */
   tick(serves: boolean, now: number, isSettled = false): number {
-    if (this.count === 0 || !serves) return NEVER
+    if (!serves) return NEVER
+    if (this.count === 0 && this.slow.recoveryMs === undefined) return NEVER
     const steadyAt =
       this.#readySince +
       (isSettled ? findRecoveryMs(this.#longestRunMs) : (this.slow.recoveryMs ?? shortened(STEADY_MS)))

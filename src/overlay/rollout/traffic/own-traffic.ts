@@ -33,7 +33,7 @@ import type { View } from '../../gossip/view.ts'
 import { changedFields } from '../../protocol/annex.ts'
 import { WINDOW_MS } from '../../protocol/call-sample.ts'
 import type { EventOf } from '../../protocol/events.ts'
-import { failsMostRequests, showWorking } from '../../protocol/host-evidence.ts'
+import { estimateRequests, failsMostRequests, showWorking } from '../../protocol/host-evidence.ts'
 import type { ObjectState } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { ObjectRecord } from '../../protocol/record.ts'
@@ -231,7 +231,7 @@ export class ObjectTraffic {
     const isOldCode = this.#runs !== undefined && this.#runs.ledger.findNewestBegun(object) > current!.version
     this.#history = (isOldCode ? addOldCodeWindow : addWindow)(this.#history, { calls, failed, durations }, ms, fault)
     // The failures of old code may be due to the migration of a later release.
-    this.#countRequests(measured, isOldCode ? 0 : failed)
+    this.#countRequests(event, isOldCode ? 0 : failed)
     this.#followRoutes(measured, ms)
     this.#countRoutes(event)
     if (isOldCode) this.#publishOldCode(now)
@@ -245,11 +245,12 @@ export class ObjectTraffic {
   }
 
   /** Health checks and 4xx responses prove nothing. The count ends once the version has worked. */
-  #countRequests({ calls, failed, probes = 0, rejected = 0 }: EventOf<'measured'>, failures: number): void {
+  #countRequests(window: EventOf<'measured'>, failures: number): void {
     if (this.hasServedRequests) return
     const { requests } = this.#history
-    const successes = Math.max(0, calls - probes - rejected - failed)
-    const counted = Math.min(failures, calls - probes)
+    const { calls, failed, probes = 0, failedProbes = 0, rejected = 0 } = window
+    const successes = Math.max(0, calls - probes - rejected - (failed - failedProbes))
+    const counted = Math.max(0, failures - failedProbes)
     const sum = { calls: requests.calls + successes + counted, failed: requests.failed + counted }
     this.#history = { ...this.#history, requests: sum }
   }
@@ -600,11 +601,11 @@ type StoredHistory = Omit<TrafficHistory, 'requests'> & Partial<TrafficHistory> 
 
 const encodeHistory = (history: TrafficHistory): StoredHistory => ({ ...history, fault: history.fault ?? '' })
 
-/** Releases up to 0.8.0 did not count the requests, so the usual calls stand for them. */
+/** Releases up to 0.8.0 did not count the requests, so the successes that their figures prove stand for them. */
 function decodeHistory(stored: StoredHistory): TrafficHistory {
-  const { usual, served, probes = 0 } = stored
-  const calls = Math.round(Math.min(usual.calls, served - probes))
-  const { requests = { calls, failed: Math.min(calls, Math.round(usual.failed)) } } = stored
+  const { usual, level, chunk, served, probes = 0 } = stored
+  const recent = { calls: level.calls + chunk.calls, failed: level.failed + chunk.failed }
+  const { requests = estimateRequests({ served: served - probes, recent, usual }) } = stored
   return { ...stored, requests, fault: stored.fault || undefined }
 }
 

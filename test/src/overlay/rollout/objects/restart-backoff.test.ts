@@ -15,6 +15,18 @@ describe('crashes of an object (SPEC L4, L14, L20)', () => {
     assert.equal(deaths.add(true, 'own', 111_000), 0)
   })
 
+  it('L4: slow crashes end after twice the run between them, even if the disk was full in the meantime', () => {
+    const deaths = new RestartBackoff()
+    for (const [at, cause] of (['own', 'own', 'space'] as const).entries()) {
+      deaths.served(at * 90_000)
+      deaths.add(true, cause, (at + 1) * 90_000, true)
+    }
+    deaths.served(270_000)
+    assert.deepEqual([deaths.tick(true, 450_000), deaths.crashes], [450_001, 2])
+    deaths.tick(true, 450_001)
+    assert.equal(deaths.crashes, 0)
+  })
+
   it('an object that fails to start backs off too', () => {
     const deaths = new RestartBackoff()
     assert.deepEqual(
