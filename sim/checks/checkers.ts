@@ -75,8 +75,11 @@ const hasDirective = ({ durable }: ObservedMachine): boolean =>
 function maySkip(skipped: Entry, held: Entry | undefined, target: Entry | undefined): boolean {
   const isPlain = (upgrade: ClassUpgrade): boolean => ['install', 'restore'].includes(decodeVersion(upgrade).migration)
   const converts = (upgrade: ClassUpgrade): boolean => {
-    const { kind } = decodeVersion(upgrade)
-    return kind === 'rollback' ? (upgrade.ways ?? []).some(({ entry }) => entry === held?.hash) : kind === 'release'
+    const { kind, repeats } = decodeVersion(upgrade)
+    if (kind !== 'rollback') return kind === 'release'
+    // An appended rollback lists no ways, and has one from each release that it takes back.
+    if (target!.manifest.replaces === undefined) return held !== undefined && held.version > repeats!
+    return (upgrade.ways ?? []).some(({ entry }) => entry === held?.hash)
   }
   return skipped.manifest.classes.every(isPlain) && target?.manifest.classes.every(converts) === true
 }

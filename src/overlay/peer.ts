@@ -282,7 +282,7 @@ export class Peer {
       ]) ?? findStoredHalt(this.#host, object, one, reports)
     if (halt === undefined) return undefined
     const sparesNewHosts = findWaiver(standings.of(object), standings.at(object, one), 0) === 'timing and guard'
-    const left = standings.at(object, one).leftFault?.peers ?? []
+    const left = standings.at(object, one).leftFaults.flatMap(({ peers }) => peers)
     const guarded = this.knownRecords()
       .filter(({ objects }) => !sparesNewHosts || objects[object]?.version !== 0)
       // The other hosts may follow the one that has left the version.
@@ -736,7 +736,7 @@ export class Peer {
   /** Called when the view has stored a record or an annex. */
   #onHeard(peer: string): void {
     if (peer === this.id) return
-    this.#host.verdicts?.read(this.annexOf(peer))
+    this.#host.verdicts?.read(this.view.get(peer), this.annexOf(peer))
     this.#gossip.hosts?.onHeard(peer)
     const signed = this.view.signed(peer)
     if (signed !== undefined) this.#host.readFaults(signed)
@@ -881,7 +881,8 @@ export class Peer {
     for (const signed of this.view.all()) this.#host.readFaults(signed)
     this.#components.retention.register()
     const { verdicts } = this.#host
-    if (verdicts !== undefined) for (const { record } of this.view.all()) verdicts.read(this.annexOf(record.peer))
+    if (verdicts !== undefined)
+      for (const { record } of this.view.all()) verdicts.read(record, this.annexOf(record.peer))
     this.#gossip.antiEntropy.wakeAfterBroadcast(this.now)
   }
 

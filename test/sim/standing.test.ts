@@ -169,7 +169,8 @@ describe('the verdict on a release that has halted on its canary', () => {
         atMs: 20 * MINUTE_MS,
         what: 'retry',
         upgrade: 1,
-        peer: null
+        peer: null,
+        discardFuture: false
       })
       strike(first)
       assert.deepEqual(shop.at(2 * NEXT).versions, [3, 3, 3])

@@ -319,6 +319,8 @@ export function leaveVersion(status: Known, version: number, when: string | null
     if (findAwaitedFaulty(status, last) !== undefined) return [signAsCorrection(status, last, when)]
     if (isStopped(status, last)) return leaveVersion(status, last.version, when)
     if (isAwaited) return [...correctObstructing(status, faulty, when), goOnAtOnce(IF_OLD_CODE_WORKS, last.version)]
+    // A rollback to this version has the same code, so it repairs nothing.
+    if (last.restores === version) return [replaceVersion(status, last.version, when)]
     return advise('wait', `wait for version ${last.version}, which replaces it`, upstart`wait ${last.version}`)
   }
   if (mayStay(status, version)) return [shipNext(status, faulty)]

@@ -151,6 +151,7 @@ export function readServiceEvidence(status: Observed, object: string): ServiceEv
       isServed: isServed(upgrade),
       mayBeServed: mayBeServed(status, upgrade, reached),
       isCleared: standing === 'good' || isCleared(upgrade),
+      leftFaults: [],
       ...readFaults(status, object, upgrade)
     }
   })

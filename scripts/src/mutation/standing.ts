@@ -21,7 +21,7 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
   ],
   [
     'a halt ends when its host moves on',
-    'if (!one.exceedsLimits) return one.leftFault',
+    'if (!one.exceedsLimits) return one.leftFaults[0]',
     'if (!one.exceedsLimits) return undefined'
   ],
   [

@@ -333,8 +333,6 @@ export const reportFields = {
   oldCodeVerdicts: lenient(byObjectSchema(versionSchema)),
   /** For each object whose requests fail on the schema of a later release, the calls that showed it (SPEC L45). */
   oldCodeFailures: lenient(byObjectSchema(z.object({ version: versionSchema, calls: count, failed: count }))),
-  /** What has worked on the newest releases (SPEC L52). Releases up to 0.7.0 lack this field. */
-  proven: lenient(publishedVerdictsSchema),
   frontPages: lenient(byObjectSchema(frontPageSchema)),
   /** A wait that has none of these facts is left out. */
   waits: lenient(byObjectSchema(waitSchema)),
@@ -343,6 +341,8 @@ export const reportFields = {
   health: lenient(byObjectSchema(objectHealthSchema)),
   workers: lenient(byObjectSchema(z.array(workerSchema).max(MAX_WORKERS))),
   workerLabels: lenient(byObjectSchema(workerLabelsSchema)),
+  /** The verdicts on the newest versions (SPEC L52). Releases up to 0.7.0 lack this field. */
+  proven: lenient(publishedVerdictsSchema),
   forcedStops: lenient(byObjectSchema(forcedStopSchema)),
   workerKills: lenient(byObjectSchema(workerKillSchema)),
   migrations: lenient(byObjectSchema(migrationReportSchema)),

@@ -30,6 +30,7 @@ export const showsCleared = (
 /** Release 0.8.0 ignores a longer list. */
 export const MAX_PUBLISHED_VERDICTS = 4
 export const MAX_STORED_VERDICTS = 8
+export const MAX_LEFT_FAULTS = 3
 
 /** The fault with which a host has left a version, and the number of retries that it knew then. */
 const leftFaultSchema = z.object({
@@ -47,7 +48,7 @@ const verdictSchema = z.object({
   /** Release 0.8.0 requires this list, and fills it with the routes that have worked. */
   routes: z.array(z.string().max(200)).max(4),
   hasServedRequests: lenient(z.literal(true)),
-  fault: lenient(leftFaultSchema)
+  faults: lenient(z.array(leftFaultSchema).max(MAX_LEFT_FAULTS))
 })
 
 export type LeftFault = z.infer<typeof leftFaultSchema>

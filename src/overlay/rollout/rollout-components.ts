@@ -194,7 +194,7 @@ export class ObjectHost {
   awaitStanding(object: string, target: LineageVersion, held: number): Reason | undefined {
     const forgotten = this.halts && awaitForgotten(this.#observing(), object, target, held)
     if (forgotten !== undefined) return forgotten
-    const wasLeft = this.verdicts?.findLeftFault(object, target) !== undefined
+    const wasLeft = (this.verdicts?.listLeftFaults(object, target).length ?? 0) > 0
     if (!wasLeft && !listApplications(this.log.schema).includes(object)) return undefined
     const halt = this.#observing().standings.findHalt(object, target, held)
     return halt && { kind: 'guard', sentence: `halted: ${halt.sentence}`, peers: halt.peers }

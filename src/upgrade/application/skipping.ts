@@ -22,11 +22,13 @@ interface Hop {
   isSkippable: boolean
 }
 
-/** A manifest has room for only some ways, and a rollback treats all releases that it takes back alike (L49). */
+/** A manifest has room for only some ways, and an appended one has none. A rollback treats all releases that it takes back alike (L49). */
 function wayTo(schema: Schema, lineage: string, target: LineageVersion, from: string): Step['way'] {
   const way = schema.wayTo(lineage, target, from)
   const { kind, repeats = target.version } = decodeVersion(target.upgrade)
-  if (way !== undefined || kind !== 'rollback' || target.upgrade.ways?.length !== MAX_WAYS) return way
+  if (way !== undefined || kind !== 'rollback') return way
+  const isAppended = target.entry.manifest.replaces === undefined
+  if (!isAppended && target.upgrade.ways?.length !== MAX_WAYS) return undefined
   const held = schema.versions(lineage).findLast(({ entry }) => entry.hash === from)
   if (held === undefined || held.version <= repeats) return undefined
   return decodeVersion(held.upgrade).kind === 'release' ? { transform: target.upgrade.transform } : undefined

@@ -65,7 +65,7 @@ function listForNewHost(service: ServiceEvidence): VersionEvidence[] {
   for (const one of service.versions.slice(oldest && service.versions.lastIndexOf(oldest)).reverse()) {
     if (isWithdrawn(service, one)) continue
     // No guard shows such a halt any more, so the schedule would let the host choose the version.
-    if (one !== oldest && one.leftFault !== undefined) continue
+    if (one !== oldest && one.leftFaults.length > 0) continue
     if (isBehindDatabase(service, one) || isBehindAllHosts(service, found)) break
     found.push(one)
   }
@@ -162,7 +162,8 @@ export function findBarringFault(
 ): VersionFault | undefined {
   // The version may be the only repair for a host whose own has been taken back, so its guard weighs the two.
   if (findVersion(service, held)?.isTakenBack === true) return undefined
-  if (!one.isCleared) return one.leftFault
+  if (!one.isCleared) return one.leftFaults[0]
   // A first version may be that of a hand-written program, which can fail until its other hosts have started.
-  return one.isOfApplication && isFromServiceFile(one.kind) ? judgeVersion(service, one).fault : undefined
+  const isJudged = (one.isOfApplication && isFromServiceFile(one.kind)) || one.leftFaults.length > 0
+  return isJudged ? judgeVersion(service, one).fault : undefined
 }

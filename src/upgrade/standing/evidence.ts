@@ -62,8 +62,8 @@ export interface VersionEvidence {
   readonly hasBeenSteady: boolean
   /** Whether one host has counted ten successful requests, and more successes than failures. */
   readonly hasServedRequests: boolean
-  /** The fault with which a host has moved on to a later version. */
-  readonly leftFault?: VersionFault | undefined
+  /** The faults with which hosts have moved on to a later version. */
+  readonly leftFaults: readonly VersionFault[]
   /** Whether the hosts' faults exceed the limits of the schedule's guard or canaries. */
   readonly exceedsLimits: boolean
   readonly hosts: readonly HostEvidence[]

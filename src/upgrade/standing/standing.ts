@@ -41,7 +41,7 @@ function findFault(one: VersionEvidence): VersionFault | undefined {
   const unfinished = one.mayBeServed ? undefined : findInstallationFault(one)
   if (unfinished !== undefined) return unfinished
   if (one.isCleared) return findLastingFault(one)
-  if (!one.exceedsLimits) return one.leftFault
+  if (!one.exceedsLimits) return one.leftFaults[0]
   return { cause: 'halted', peers: one.hosts.filter(isTroubled).map(({ peer }) => peer) }
 }
 
@@ -58,9 +58,9 @@ function findInstallationFault({ run, hosts }: VersionEvidence): VersionFault | 
 /** A cleared version is faulty only if it has never worked. Both facts are stored, so no later outage changes what a rollback starts. */
 function findLastingFault(one: VersionEvidence): VersionFault | undefined {
   if (one.hasBeenSteady && one.hasServedRequests) return undefined
-  const { hosts, leftFault } = one
+  const { hosts, leftFaults } = one
   const find = (cause: FaultCause, showing: readonly HostEvidence[]): VersionFault | undefined =>
-    faultOn(cause, showing) ?? (leftFault?.cause === cause ? leftFault : undefined)
+    faultOn(cause, showing) ?? leftFaults.find((fault) => fault.cause === cause)
   const serving = inState(hosts, 'serving')
   const canStayUp = one.hasBeenSteady || serving.some(({ isReachable }) => isReachable)
   const crashes = canStayUp ? undefined : find('crashes', inState(hosts, 'crashing'))

@@ -23,7 +23,7 @@ export function reportWorkers(
     let posted = ''
     return {
       findCrashing,
-      isOnTrial: () => core.objects.get(object)?.current.isOnTrial === true,
+      isRollingOut: () => core.objects.get(object)?.current.isRollingOut === true,
       isSettled: () => core.objects.get(object)?.current.isSettled === true,
       changed: (version, reports, crashing) => {
         // After a change of the labels, the worker that kept crashing may no longer run here.

@@ -51,8 +51,8 @@ export interface WorkerInit {
   launch(lastStart: number | undefined): Promise<HostedCommand>
   /** Whether a run of less than a minute can show that the worker has recovered. */
   isSettled(): boolean
-  /** Whether its version is not cleared yet, so that rare crashes count too. */
-  isOnTrial(): boolean
+  /** Whether its version is still rolling out, so that rare crashes count too. */
+  isRollingOut(): boolean
   changed(): void
 }
 
@@ -242,7 +242,7 @@ export class Worker {
     this.#hasExited = true
     this.exits += 1
     if (!isInterrupted) this.#crashes += 1
-    if (!isInterrupted && this.#init.isOnTrial()) this.slow.add(ranMs, performance.now())
+    if (!isInterrupted && this.#init.isRollingOut()) this.slow.add(ranMs, performance.now())
     const delayMs = findRestartDelay(this.exits)
     if (this.slow.recoveryMs !== undefined) this.#crashes = Math.max(MANY_CRASHES, this.#crashes)
     this.exits = Math.max(this.#crashes, this.exits)

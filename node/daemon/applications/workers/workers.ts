@@ -28,7 +28,7 @@ export interface WorkerReports {
   findCrashing(): CrashingWorkers | undefined
   /** @see CurrentObject */
   isSettled(): boolean
-  isOnTrial(): boolean
+  isRollingOut(): boolean
   changed(version: number, workers: WorkerReport[], crashing: CrashingWorkers | undefined): void
   /** Reports the labels that the workers of the serving version need. */
   declared(labels: WorkerLabels): void
@@ -146,7 +146,7 @@ export class Workers {
           })
         },
         recoveryMs: crashing?.recoveryMs,
-        isOnTrial: () => reports?.isOnTrial() === true,
+        isRollingOut: () => reports?.isRollingOut() === true,
         isSettled: () => reports?.isSettled() === true,
         changed: () => this.#report()
       })

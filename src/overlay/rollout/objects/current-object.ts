@@ -102,9 +102,13 @@ export class CurrentObject {
     const isProven = release.isCleared && release.hasBeenSteady
     return isProven && service.installed.every(({ version }) => version === release.version)
   }
-  get isOnTrial(): boolean {
+  /** Whether the version is not cleared, or the hosts run different versions, so that a halt may still protect one. */
+  get isRollingOut(): boolean {
     const { state, host } = this.#owner
-    return findVersion(host.standings.of(state.object), state.current?.version ?? 0)?.isCleared === false
+    const service = host.standings.of(state.object)
+    const held = findVersion(service, state.current?.version ?? 0)
+    if (held === undefined) return false
+    return !held.isCleared || service.installed.some(({ version }) => version !== held.version)
   }
   get #isReady(): boolean {
     const readiness = this.#owner.server?.readiness
@@ -257,7 +261,7 @@ export class CurrentObject {
     const { reason, interrupted, again } = failure
     this.#abandonReplacement()
     const cause = again === true ? 'space' : interrupted === true ? 'kill' : 'own'
-    const delayMs = this.#deaths.add(this.service === 'serving', cause, now, !isPlanned && this.isOnTrial)
+    const delayMs = this.#deaths.add(this.service === 'serving', cause, now, !isPlanned && this.isRollingOut)
     this.#state = { name: 'failing', restartAt: now + delayMs }
     this.#futures.onDied(cause !== 'own')
     this.#owner.reason = reason

@@ -20,7 +20,7 @@ const PROMPT_MS = 5_000
 const UNSTEADY = 2
 /** This long after an object has first been ready, its earlier crashes are forgotten. */
 export const STEADY_MS = 60_000
-/** Two crashes within this time halt a version that is not cleared. */
+/** Two crashes within this time halt a version that is still rolling out. */
 const REPEATED_MS = 60 * 60_000
 const LEAST_RECOVERY_MS = 10_000
 const RECOVERY_FACTOR = 3
@@ -39,7 +39,7 @@ export const findRecoveryMs = (longestRunMs: number): number =>
 
 /**
  * Notices a process that crashes too seldom for two crashes to count as consecutive. It is told only of the crashes of a version
- * that is not cleared, whose halt must last from one crash to the next.
+ * that is still rolling out, whose halt must last from one crash to the next.
  */
 export class SlowCrashes {
   /** How long a process has to run before it counts as recovered. It is undefined unless the process keeps crashing. */
@@ -90,9 +90,9 @@ export class RestartBackoff {
   }
 
   /** Records an exit, and returns the delay before the restart. An exit for lack of disk space adds to the delay but is not counted. */
-  add(wasServing: boolean, cause: Cause, now: number, isOnTrial = false): number {
+  add(wasServing: boolean, cause: Cause, now: number, isRollingOut = false): number {
     const servedMs = wasServing ? now - this.servingSince : 0
-    if (isOnTrial && cause === 'own') this.slow.add(wasServing ? Math.max(0, now - this.#readySince) : 0, now)
+    if (isRollingOut && cause === 'own') this.slow.add(wasServing ? Math.max(0, now - this.#readySince) : 0, now)
     if (wasServing && now > this.#readySince + shortened(STEADY_MS)) this.count = this.#kills = 0
     this.#longestRunMs = extendLongestRun(this.#longestRunMs, servedMs)
     if (servedMs > PROMPT_MS) this.#earlyExits = 0

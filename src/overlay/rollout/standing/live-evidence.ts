@@ -23,7 +23,7 @@ export interface EvidenceSources extends Pick<PeerContext, 'log' | 'statements' 
   readonly verdicts:
     | {
         find(object: string, release: LineageVersion): Verdict | undefined
-        findLeftFault(object: string, release: LineageVersion): LeftFault | undefined
+        listLeftFaults(object: string, release: LineageVersion): LeftFault[]
       }
     | undefined
   readonly runs: { readonly ledger: RunLedger } | undefined
@@ -141,9 +141,9 @@ class LiveVersion implements VersionEvidence {
   get hasServedRequests(): boolean {
     return this.#sources.verdicts?.find(this.#object, this.logged)?.hasServedRequests === true
   }
-  get leftFault(): VersionFault | undefined {
-    const fault = this.#sources.verdicts?.findLeftFault(this.#object, this.logged)
-    return fault && { cause: fault.cause, peers: [fault.peer] }
+  get leftFaults(): readonly VersionFault[] {
+    const faults = this.#sources.verdicts?.listLeftFaults(this.#object, this.logged) ?? []
+    return faults.map(({ cause, peer }) => ({ cause, peers: [peer] }))
   }
   get exceedsLimits(): boolean {
     return this.#service.hosts.exceedLimits(this.#object, this.logged)

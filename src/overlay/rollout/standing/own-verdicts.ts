@@ -87,7 +87,8 @@ export class OwnVerdicts {
     const { object, current, phase, failures } = state
     const held = current?.version ?? 0
     const faults = this.#leaving.get(object) ?? new Map<LineageVersion, LeftFault>()
-    for (const [release, fault] of faults) if (release.version < held) this.#verdicts.learn(object, release, { fault })
+    for (const [release, fault] of faults)
+      if (release.version < held) this.#verdicts.learn(object, release, { faults: [fault] })
     const isSwitching = phase.name === 'warming' || BEGUN.has(phase.name)
     if (!isSwitching || targetOf(phase) <= held) return void this.#leaving.delete(object)
     this.#leaving.set(object, faults)

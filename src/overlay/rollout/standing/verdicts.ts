@@ -4,8 +4,10 @@ import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { type AnnexFields, changedFields } from '../../protocol/annex.ts'
 import { hasWorkedBy, STEADY_REQUESTS } from '../../protocol/host-evidence.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
+import { isWrittenOff, type PeerRecord } from '../../protocol/record.ts'
 import {
   type LeftFault,
+  MAX_LEFT_FAULTS,
   MAX_PUBLISHED_VERDICTS,
   MAX_STORED_VERDICTS,
   RELEASE_HASH_LENGTH,
@@ -20,24 +22,27 @@ type Finding = Partial<Omit<Verdict, 'version' | 'hash'>>
 const isBefore = (since: string, { release = since }: AnnexFields): boolean =>
   release.localeCompare(since, 'en', { numeric: true }) < 0
 
-/** A fault that followed a retry takes the place of one that the retry has ended. The ids make all peers choose alike. */
-function chooseFault(a: LeftFault | undefined, b: LeftFault | undefined): LeftFault | undefined {
-  if (a === undefined || b === undefined) return a ?? b
-  if (a.retries !== b.retries) return a.retries > b.retries ? a : b
-  return `${a.peer} ${a.cause}` <= `${b.peer} ${b.cause}` ? a : b
+/** Keeps each host's latest fault. Those that followed a retry come first, and the ids make all peers choose alike. */
+function mergeFaults(faults: readonly LeftFault[]): LeftFault[] {
+  const nameOf = ({ peer, cause }: LeftFault): string => `${peer} ${cause}`
+  const sorted = faults.toSorted((a, b) => b.retries - a.retries || (nameOf(a) < nameOf(b) ? -1 : 1))
+  const latest = sorted.filter((one) => sorted.find(({ peer }) => peer === one.peer) === one)
+  // Each cause is outweighed by another fact, so none may push the others out.
+  const ofEachCause = latest.filter((one) => latest.find(({ cause }) => cause === one.cause) === one)
+  return [...new Set([...ofEachCause, ...latest])].slice(0, MAX_LEFT_FAULTS)
 }
 
 function combine({ version, entry }: LineageVersion, known: Finding, found: Finding): Verdict {
   // Release 0.8.0 has proven single routes, each with ten successful requests.
   const hasServedRequests = [known, found].some((one) => one.hasServedRequests ?? one.routes?.length)
-  const fault = chooseFault(known.fault, found.fault)
+  const faults = mergeFaults([...(known.faults ?? []), ...(found.faults ?? [])])
   return {
     version,
     hash: entry.hash.slice(0, RELEASE_HASH_LENGTH),
     isSteady: known.isSteady === true || found.isSteady === true,
     routes: [],
     ...(hasServedRequests && { hasServedRequests: true }),
-    ...(fault && { fault })
+    ...(faults.length > 0 && { faults })
   }
 }
 
@@ -65,11 +70,11 @@ export class Verdicts {
     return found?.routes.length ? combine(release, found, {}) : found
   }
 
-  /** Returns the fault with which a host has left a version, unless an operator has retried that version since. */
-  findLeftFault(object: string, release: LineageVersion): LeftFault | undefined {
-    const fault = this.find(object, release)?.fault
-    if (fault === undefined) return undefined
-    return this.#context.statements.retries(release.entry.hash, fault.peer) > fault.retries ? undefined : fault
+  /** Lists the faults with which hosts have left a version, except those that an operator has retried since. */
+  listLeftFaults(object: string, release: LineageVersion): LeftFault[] {
+    const { statements } = this.#context
+    const faults = this.find(object, release)?.faults ?? []
+    return faults.filter(({ peer, retries }) => statements.retries(release.entry.hash, peer) <= retries)
   }
 
   #findVersion(object: string, version: number, hash = ''): LineageVersion | undefined {
@@ -78,7 +83,9 @@ export class Verdicts {
   }
 
   /** Takes in the annex of another peer. The facts that its release does not publish are derived from its figures. */
-  read(annex: AnnexFields): void {
+  read(record: PeerRecord | undefined, annex: AnnexFields): void {
+    // A former member cannot halt anything new.
+    if (record === undefined || isWrittenOff(record, this.#context.statements)) return
     for (const [object, verdicts] of Object.entries(annex.proven ?? {}))
       for (const one of verdicts) this.learn(object, this.#findVersion(object, one.version, one.hash), one)
     if (!isBefore('0.9', annex)) return
@@ -121,9 +128,10 @@ export class Verdicts {
     const applications = listApplications(this.#context.log.schema)
     const select = (object: string, verdicts: Verdict[]): Verdict[] =>
       verdicts
-        .filter((one, at) => at === 0 || one.fault !== undefined || applications.includes(object))
+        .filter((one, at) => at === 0 || one.faults !== undefined || applications.includes(object))
         .slice(0, MAX_PUBLISHED_VERDICTS)
-    const entries = Object.entries(this.#all).map(([object, verdicts]) => [object, select(object, verdicts)])
+    const present = Object.entries(this.#all).filter(([object]) => !this.#context.removed.has(object))
+    const entries = present.map(([object, verdicts]) => [object, select(object, verdicts)])
     if (entries.length > 0)
       this.#context.annex = changedFields(this.#context.annex, { proven: Object.fromEntries(entries) })
   }

@@ -112,7 +112,7 @@ export function observe(world: World): ServiceEvidence {
       mayBeServed: one.served,
       isCleared: one.cleared,
       hasServedRequests: one.worked,
-      leftFault: one.left === null ? undefined : { cause: one.left, peers: ['moved on'] },
+      leftFaults: one.left === null ? [] : [{ cause: one.left, peers: ['moved on'] }],
       hasBeenSteady: one.steady,
       exceedsLimits: isGuardUp(world, one),
       hosts: world.hosts.flatMap((host, peer) => observeHost(host, String(peer), one.number))

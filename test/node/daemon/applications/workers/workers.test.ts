@@ -52,7 +52,7 @@ describe('the workers of one application', () => {
   let crashingAt: number | undefined
   let workers: Workers
 
-  function open(earlier?: CrashingWorkers, isSettled = false, isOnTrial = false): Workers {
+  function open(earlier?: CrashingWorkers, isSettled = false, isRollingOut = false): Workers {
     return new Workers({
       labels: { clock: 'there' },
       launch: async (launch) => {
@@ -65,7 +65,7 @@ describe('the workers of one application', () => {
       },
       reports: {
         findCrashing: () => earlier,
-        isOnTrial: () => isOnTrial,
+        isRollingOut: () => isRollingOut,
         isSettled: () => isSettled,
         declared: () => undefined,
         changed: (_, all, found) => {
@@ -146,9 +146,9 @@ describe('the workers of one application', () => {
       assert.equal(crashing === undefined, recovers)
     })
 
-  for (const isOnTrial of [true, false])
-    it(`Y39: two crashes that are 90 s apart ${isOnTrial ? 'count against a version on trial' : 'do not count against a cleared version'}`, async () => {
-      workers = open(undefined, false, isOnTrial)
+  for (const isRollingOut of [true, false])
+    it(`Y39: two crashes that are 90 s apart ${isRollingOut ? 'count during a roll-out' : 'do not count afterwards'}`, async () => {
+      workers = open(undefined, false, isRollingOut)
       workers.start(committed(1))
       for (const count of [1, 2]) {
         await untilLaunched(count)
@@ -156,8 +156,8 @@ describe('the workers of one application', () => {
         launched.at(-1)!.command.exit(1)
       }
       await untilLaunched(3)
-      await delay(shortened(isOnTrial ? 61_000 : 0))
-      assert.equal((crashing?.recoveryMs ?? 0) >= shortened(170_000), isOnTrial)
+      await delay(shortened(isRollingOut ? 61_000 : 0))
+      assert.equal((crashing?.recoveryMs ?? 0) >= shortened(170_000), isRollingOut)
       await until('it has recovered', () => crashing === undefined)
     })
 
