@@ -211,6 +211,16 @@ describe('the verdict on a release that has halted on its canary', () => {
     assert.deepEqual(standings(), ['on trial', 'on trial', 'on trial'])
   })
 
+  it('L4: slow crashes do not count once a version is cleared and on all hosts', () => {
+    const shop = new Shop(plain(RELEASED)).at(NEXT)
+    const [first] = shop.hosts
+    for (const _ of [1, 2]) {
+      first.host.kill(OBJECT, true)
+      shop.pass(70_000)
+    }
+    assert.equal(storedObject(first, OBJECT)!.crashing, undefined)
+  })
+
   it('L11: a release that the abort of an earlier one stops is faulty too', () => {
     const shop = new Shop(plain(RELEASED), plain(2 * MINUTE_MS), { atMs: NEXT, what: 'abort', upgrade: 1 })
     const judge = () => (shop.hosts[0].peer as Peer).standings.judge(OBJECT, { version: 3 })

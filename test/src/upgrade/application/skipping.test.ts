@@ -69,6 +69,15 @@ describe('the releases that a peer skips (SPEC L26)', () => {
     assert.deepEqual(stopsOf(schemaOf(Array(20).fill('release')), 1), [21])
   })
 
+  it('L26: an appended rollback has a way from each release that it takes back, and from no earlier version', () => {
+    const before = schemaOf(['release', 'release', 'release'])
+    const object = encodeModule(CLASS, { role: 'program', repeats: 2 }).slice(2)
+    const classes = [{ ...before.at(CLASS, 4)!.upgrade, object, transform: TRANSFORMS.restore }]
+    const manifest = testManifest(FLEET, { version: 5, parent: hashOf(4), classes })
+    const schema = before.after({ version: 5, hash: hashOf(5), parent: hashOf(4), manifest, bytes: new Uint8Array() })
+    assert.deepEqual([stopsOf(schema, 3), stopsOf(schema, 2)], [[5], [4, 5]])
+  })
+
   it('L31: the bundle of a return to kept data stays, because a peer may be waiting for it', () => {
     const schema = schemaOf(['release', 'restore', 'release', 'release', 'release'], true)
     assert.ok(!listSkippedByAll(schema).has(schema.at(CLASS, 3)!.entry))
