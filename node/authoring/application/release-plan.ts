@@ -83,6 +83,7 @@ const toOptionalWords = (line: string | undefined): string[] | undefined =>
 function toApplication(service: ServiceFile, files: readonly FoundFile[], strict: boolean): ApplicationFields {
   const { settings } = service
   const { migrate, revert, migrateOnce, assets } = settings
+  const smokeTest = typeof settings.smokeTest === 'string' ? { command: settings.smokeTest } : settings.smokeTest
   const workers = listWorkers(settings).map(({ name, ...one }) => [name, { ...one, command: toWords(one.command) }])
   const converted = {
     ...settings,
@@ -91,6 +92,7 @@ function toApplication(service: ServiceFile, files: readonly FoundFile[], strict
     migrate: toOptionalWords(migrate),
     revert: toOptionalWords(revert),
     migrateOnce: toOptionalWords(migrateOnce),
+    smokeTest: smokeTest && { ...smokeTest, command: toWords(smokeTest.command) },
     workers: settings.workers && Object.fromEntries(workers),
     strict
   }

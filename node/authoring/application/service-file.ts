@@ -20,6 +20,7 @@ import {
   checkVolumePlaces,
   SETTABLE_KEYS,
   shapeOf,
+  smokeTestFields,
   tablePatternSchema,
   workerFields
 } from '../../../src/upgrade/application/application.ts'
@@ -73,7 +74,9 @@ const SYNONYMS: Readonly<Record<string, string>> = {
   cmd: 'command',
   engines: 'node',
   runtime: 'node',
-  nodeVersion: 'node'
+  nodeVersion: 'node',
+  test: 'smokeTest',
+  smoke: 'smokeTest'
 }
 /** Keys that would apply to one release only. */
 const PER_RELEASE: Readonly<Record<string, string>> = {
@@ -173,6 +176,11 @@ const workerLine = line('celery -A shop worker')
 const longWorker = mapping({ ...workerFields, command: workerLine, label: hostLabel.optional() })
 const worker = z.union([workerLine, longWorker], {
   error: orMissing('write a shell line, or its "command" and a "label" in braces')
+})
+
+const smokeLine = line('curl --fail $UPSTART_URL/')
+const smokeTest = z.union([smokeLine, mapping({ ...smokeTestFields, command: smokeLine })], {
+  error: orMissing('write a shell line, or its "command" and a "limit" in braces')
 })
 
 const rehearsing = z.enum(['canaries', 'all', 'none'])
@@ -310,7 +318,12 @@ const orderedKeys = {
   rehearse: z
     .union([rehearsing, mapping({ peers: rehearsing.optional(), limit: duration.optional() })])
     .optional()
-    .describe('Which peers rehearse a release: canaries (the default), all or none. `limit` is 5m by default.')
+    .describe('Which peers rehearse a release: canaries (the default), all or none. `limit` is 5m by default.'),
+  smokeTest: smokeTest
+    .optional()
+    .describe(
+      'A shell line that each canary runs against a new release at $UPSTART_URL, or its `command` with a time `limit`, which is 5m by default.'
+    )
 }
 
 const isUnordered = <Key extends string>(key: Key): key is Exclude<Key, keyof typeof orderedKeys> =>
@@ -449,7 +462,7 @@ function checkScalars({ document, placeOfNode, sourceOf }: YamlFile): void {
 
 /** The keys whose values stay as they are written, although YAML would read 3.10 or true as another type. */
 const TEXT_KEYS = new Set(
-  'name command workers build include exclude data scratch caches migrate migrateOnce revert variables health'.split(
+  'name command workers build include exclude data scratch caches migrate migrateOnce revert variables health smokeTest'.split(
     ' '
   )
 )

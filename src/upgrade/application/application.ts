@@ -123,6 +123,8 @@ export const workerFields = {
   stopSignal: stopSignalSchema.optional()
 }
 
+export const smokeTestFields = { command: commandSchema, limit: timeLimitSchema('1h').optional() }
+
 export const byWorkerSchema = <Worker extends z.ZodType>(worker: Worker) =>
   z
     .record(workerNameSchema, worker, {
@@ -294,6 +296,14 @@ const APPLICATION_KEYS = {
       .optional()
       .describe('The name in the Host header of health checks. The default is 127.0.0.1.'),
     feature: { name: 'health-host', since: '0.8.0' }
+  },
+  /**
+   * Tests a release on its first hosts, which reach it at `UPSTART_URL`. The `limit` of its time is '5m' by default. Only `deploy` of a
+   * service file sets it (SPEC L53).
+   */
+  smokeTest: {
+    schema: z.strictObject(smokeTestFields).optional(),
+    feature: { name: 'smoke-test', since: '0.9.0' }
   }
 } as const satisfies Record<string, KeyDeclaration>
 

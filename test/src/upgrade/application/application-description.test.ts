@@ -23,7 +23,9 @@ const PROGRAM = objectProgramSchema.parse({ command: ['./serve'], http: true, di
 const DEFAULTS = { data: [], scratch: [], variables: {}, strict: false }
 
 /** The keys of release 0.6.0. */
-const EARLIER_KEYS: Required<Omit<Application, 'scratchTables' | 'stopSignal' | 'volumes' | 'node' | 'healthHost'>> = {
+const EARLIER_KEYS: Required<
+  Omit<Application, 'scratchTables' | 'stopSignal' | 'volumes' | 'node' | 'healthHost' | 'smokeTest'>
+> = {
   data: ['db.sqlite3'],
   scratch: ['*.bak'],
   variables: { MODE: 'live' },
@@ -46,6 +48,7 @@ const EVERY_KEY: Required<Application> = {
   scratchTables: ['cache_*'],
   stopSignal: 'SIGINT',
   healthHost: 'shop.example',
+  smokeTest: { command: ['./smoke'], limit: '2m' },
   volumes: { files: '/mnt/files' },
   node: { version: 22, path: '/usr/bin/node' }
 }
