@@ -216,8 +216,10 @@ export type Action = { atMs: number } & (
 )
 
 /** A fault, or another event that the fleet does not control. In a `crash`, the machine loses power, and unsynced writes are lost. */
-export type Fault = { atMs: number } /** With `isClean`, the peer shuts down first. */ & (
-  | { what: 'crash'; node: number; downMs: number; isClean?: true; isTraced?: true }
+export type Fault = {
+  atMs: number
+} /** With `isClean`, the peer shuts down first. It restarts with the changed `labels`. */ & (
+  | { what: 'crash'; node: number; downMs: number; isClean?: true; isTraced?: true; labels?: Record<string, string> }
   /** The operator backs up the machine's data directory, whether or not the peer is running. */
   | { what: 'copy'; node: number }
   /** The machine stops, and then restarts from the latest backup of its data directory. */

@@ -519,3 +519,6 @@ export function absence(className: string, version: number, known: readonly Know
 
 export const removedError = (className: string): CallError =>
   new CallError('Retired', `the service ${className} has been removed; not executed`)
+
+export const takenOffError = (className: string): CallError =>
+  new CallError('Unavailable', `this peer no longer hosts ${className}; not executed`)

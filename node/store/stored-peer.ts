@@ -8,7 +8,7 @@ import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import { endedObjects, entriesUnder, entryKey, keptBytes, keptObjects } from '../../src/overlay/protocol/snapshot.ts'
 import type { Adoption } from '../../src/overlay/rollout/objects/adoptions.ts'
 import { isAwayIn } from '../../src/overlay/rollout/permits/departure.ts'
-import { removedBy } from '../../src/statements/statement.ts'
+import { type DirectiveBody, hostRemovalOf, removedBy } from '../../src/statements/statement.ts'
 import { parseDirective, parseEntry, parseStatement } from '../../src/trust/signed-metadata.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { type LineageVersion, Schema } from '../../src/upgrade/version-schema.ts'
@@ -57,10 +57,19 @@ export class StoredPeer {
     return this.objects.filter((one): one is InstalledObject => one.current !== null && !ended.includes(one.object))
   }
 
-  /** The objects whose removal the peer has received. */
-  get removed(): string[] {
+  get #directives(): DirectiveBody[] {
     const texts = entriesUnder(this.#snapshot, 'directive/').map(([, text]) => text as string)
-    return texts.flatMap((text) => removedBy(parseDirective(new TextEncoder().encode(text)).content) ?? [])
+    return texts.map((text) => parseDirective(new TextEncoder().encode(text)).content)
+  }
+
+  /** The objects whose removal the peer has received, whether from the fleet or from this peer only. */
+  get removed(): string[] {
+    return [...this.#directives.flatMap((body) => removedBy(body) ?? []), ...this.takenOff]
+  }
+
+  get takenOff(): string[] {
+    const removals = this.#directives.flatMap((body) => hostRemovalOf(body) ?? [])
+    return removals.filter(({ peer }) => peer === this.peer).map(({ object }) => object)
   }
 
   /** The removed objects whose processes have ended. */

@@ -14,6 +14,7 @@ import { hashFraction, objectOfClass } from '../names.ts'
 import { labelsOf } from '../network/topology.ts'
 import type { Scenario } from '../scenario.ts'
 import { NamedDomains } from './named-domains.ts'
+import { isExcluded } from './places.ts'
 import type { Violations } from './violations.ts'
 
 /** The number or fraction of canaries. `isStep` marks a step of a sequence. A peer does not re-evaluate a step that it has passed. */
@@ -149,7 +150,8 @@ export class CanaryChecker {
     this.#violations.add('M41', machine, text)
   }
 
-  #isNoCanary(machine: ObservedMachine, { hash }: Entry, object: string, first: Canaries): boolean {
+  #isNoCanary(machine: ObservedMachine, entry: Entry, object: string, first: Canaries): boolean {
+    const { hash } = entry
     const place = (peer: string) => hashFraction(`${hash}/${peer}`)
     const own = place(machine.id)
     const isLower = (record: PeerRecord) =>
@@ -157,6 +159,7 @@ export class CanaryChecker {
       record.objects[object] !== undefined &&
       !hasLeft(record) &&
       place(record.peer) < own &&
+      !isExcluded(entry, object, record) &&
       !this.#isGone(record)
     if ('perMillion' in first && own * MILLION < first.perMillion) return false
     let missing = 'count' in first ? first.count : 1

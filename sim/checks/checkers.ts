@@ -28,6 +28,7 @@ import { objectOfClass } from '../names.ts'
 import type { Scenario } from '../scenario.ts'
 import { CanaryChecker } from './canary-checker.ts'
 import type { MigrationChecker } from './migration-checker.ts'
+import { isExcluded } from './places.ts'
 import { RecordChecker } from './record-checker.ts'
 import { ScheduleChecker } from './schedule-checker.ts'
 import { VersionHistory } from './version-history.ts'
@@ -281,6 +282,12 @@ export class Checkers implements MachineObserver {
     const replaced = this.#replacedOn(machine)
     this.#checkSharedCode(machine, state.object, current.entry)
     const target = this.#world.entryOf(current.entry)
+    if (old === undefined && isExcluded(target, state.object, machine.record!))
+      this.violation(
+        'M98',
+        machine,
+        `it installs ${state.object} at version ${current.version}, which is for other hosts`
+      )
     const held = this.#world.entries[(old ?? 0) - 1]
     if (skipped.some((entry) => !replaced.has(entry.hash) && !maySkip(entry, held, target)))
       this.#illegal(machine, state, `it skips from version ${old} to version ${current.version}`)

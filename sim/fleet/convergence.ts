@@ -23,6 +23,7 @@ import {
 } from '../../src/schedule/schedule.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import type { Shape } from '../checks/overlay-metrics.ts'
+import { isForOthers } from '../checks/places.ts'
 import { summarizeReason } from '../checks/reason-summary.ts'
 import { otherMembers } from '../inventory.ts'
 import type { Machine } from '../machine/machine.ts'
@@ -45,24 +46,6 @@ const POLLING: ReadonlySet<string | undefined> = new Set(['custom', 'turn'])
 /** Returns whether a wait will end simply because time passes. */
 const endsByItself = ({ why }: ObjectRecord, isTimed: boolean): boolean =>
   why?.kind === 'pause' || (isTimed && propertiesOf(why).endedBy === 'itself' && !POLLING.has(why?.kind))
-
-/** Returns whether a condition can never hold for a peer with these labels. Labels do not change during a run. */
-function isForOthers(condition: Condition, labels: Readonly<Record<string, string>>): boolean {
-  const isHere = (one: Condition) => !isForOthers(one, labels)
-  switch (condition.kind) {
-    case 'never':
-      return true
-    case 'where':
-      return !matches(labels, condition.labels)
-    case 'any':
-      return !condition.of.some(isHere)
-    case 'all':
-    case 'sequence':
-      return !condition.of.every(isHere)
-    default:
-      return false
-  }
-}
 
 /** Returns the parts of a schedule that can cause a wait of this kind. */
 function conditionsBehind(kind: 'label' | 'any' | 'notWhile', schedule: Schedule): Condition[] {
@@ -300,9 +283,9 @@ export class Convergence {
     return world.entries[version - 1]?.manifest.classes[lineage]?.schedule
   }
 
-  #isForOthers({ index, id }: Machine, object: string, target: number): boolean {
+  #isForOthers({ init }: Machine, object: string, target: number): boolean {
     const schedule = this.findSchedule(object, target)
-    const labels = withPeerLabel({ peer: id, labels: labelsOf(this.#fleet.scenario, index) })
+    const labels = withPeerLabel(init)
     return schedule !== undefined && isForOthers(combinedCondition(schedule), labels)
   }
 

@@ -51,6 +51,7 @@ export function applyFault(fleet: FaultyFleet, fault: Fault, index: number): voi
   switch (fault.what) {
     case 'crash':
       if (fault.isTraced === true) return holdDown(fleet, fault)
+      if (fault.labels !== undefined) machines[fault.node]!.relabel(fault.labels)
       if (!machines[fault.node]!.up) return
       if (fault.isClean === true) return shutDown(fleet, fault)
       machines[fault.node]!.crash()

@@ -534,6 +534,11 @@ export class Machine implements ObservedMachine, HostContext {
     if (this.up) this.step({ type: 'ticket', ticket })
   }
 
+  /** Changes some labels. The caller restarts the peer, which reads them at its start. */
+  relabel(labels: Readonly<Record<string, string>>): void {
+    this.init.labels = { ...this.init.labels, ...labels }
+  }
+
   setClock(skewMs: number): void {
     this.skewMs = skewMs
     this.step({ type: 'clock', aheadMs: skewMs - this.startSkewMs })

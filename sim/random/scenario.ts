@@ -12,6 +12,7 @@ import { addCode, withOwnTurns } from './custom-functions.ts'
 import { drawHostility, drawStatements, drawTickets } from './events.ts'
 import { withIndependentHosts } from './independent-hosts.ts'
 import { withMigrations } from './migrations.ts'
+import { withPlacements } from './placements.ts'
 import { addPeerConditions, laterUpgrades, REGIONS } from './schedules.ts'
 import { withSharingReleases } from './shared-code.ts'
 import { withTurns } from './turns.ts'
@@ -35,12 +36,14 @@ export function drawScenario(seed: number, peers?: number): RandomScenario {
   const independent = withIndependentHosts(drawn.scenario)
   const migrating = withMigrations(independent)
   const sharing = withSharingReleases(migrating)
-  const scenario = sharing === drawn.scenario ? withOwnTurns(sharing) : sharing
+  const turning = sharing === drawn.scenario ? withOwnTurns(sharing) : sharing
+  const scenario = turning === drawn.scenario ? withPlacements(turning) : turning
   const features = [
     ...(independent === drawn.scenario ? [] : ['independent hosts']),
     ...(migrating === independent ? [] : ['migrateOnce']),
     ...(sharing === migrating ? [] : ['shared code']),
-    ...(scenario === sharing ? [] : ['own turns'])
+    ...(turning === sharing ? [] : ['own turns']),
+    ...(scenario === turning ? [] : ['placements'])
   ]
   return { scenario, summary: [drawn.summary, ...features].join(', ') }
 }

@@ -11,7 +11,7 @@ import { TicketAdmission } from './membership/ticket-admission.ts'
 import type { Authority } from './protocol/events.ts'
 import { PeerContext } from './protocol/peer-context.ts'
 import type { PeerInit } from './protocol/peer-defaults.ts'
-import { endedObjects } from './protocol/snapshot.ts'
+import { readEnded } from './protocol/snapshot.ts'
 import { HostedObjects } from './rollout/hosted-objects.ts'
 import type { HostedObject } from './rollout/objects/hosted-object.ts'
 import { ObjectHost } from './rollout/rollout-components.ts'
@@ -34,7 +34,7 @@ export class Components {
     if (authority.trust.isPrivate) context.admission = new TicketAdmission(context, this.gossip, this.membership)
     this.retention = new BundleRetention(context, this.gossip.view, this.membership)
     this.host = new ObjectHost(context, this.gossip, this.membership, this.retention.pieces, snapshot)
-    this.objects = new HostedObjects(context, this.host, objects, endedObjects(snapshot))
+    this.objects = new HostedObjects(context, this.host, objects, readEnded(snapshot))
   }
 
   /** Returns why a peer that was told to leave the fleet must stay for now, or undefined if it may leave (SPEC O12). */

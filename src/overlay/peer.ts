@@ -146,6 +146,10 @@ export class Peer {
   get removed(): ReadonlySet<string> {
     return this.#context.removed
   }
+  /** Whether an operator has removed an object from the fleet or from this peer. */
+  isRemovedHere(object: string): boolean {
+    return this.removed.has(object) || this.#context.takenOff.has(object)
+  }
   get view(): View {
     return this.#gossip.view
   }
@@ -543,7 +547,7 @@ export class Peer {
   }
 
   #onAdopt(event: EventOf<'adopt'>): void {
-    this.#host.adopted.on(event, this.objects.get(event.name), this.removed.has(event.name))
+    this.#host.adopted.on(event, this.objects.get(event.name), this.isRemovedHere(event.name))
   }
 
   #onBundleEvent(

@@ -78,7 +78,7 @@ const BY_NAME = {
       view: readsOthers,
       contacts: readsOthers,
       // The list of ended objects is stored again for each incarnation.
-      identity: ({ context }) => context.removed.size > 0,
+      identity: ({ context }) => context.removed.size + context.takenOff.size > 0,
       counts: ({ context, objects }) => objects.readsCensus && context.fleet.estimatesByCensus
     },
     // Locks and requests to watch a load threshold expire. The schedules run first, so that they can repeat a request that they still need.

@@ -91,6 +91,7 @@ export function describePauseScope(of: Extract<StatementBody, { what: 'pause' }>
 /** A directive of an unknown kind is described by its kind alone. */
 export const describeDirective = ({ what, object }: { what: string; object?: unknown }): string => {
   if (what === 'restore') return `the return to the kept data${object === undefined ? '' : ` of ${object}`}`
+  if (what === 'remove-from') return `the removal of ${object ?? 'a service'} from one host`
   if (what === 'migrate-again') return 'a further run of "migrateOnce"'
   if (what === 'stop-migration') return 'the end of a run of "migrateOnce"'
   return what === 'remove' ? `the removal of ${object}` : `the directive "${what}"`

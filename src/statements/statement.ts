@@ -173,7 +173,9 @@ const runOrderSchema = z.strictObject({
   overrides: z.array(runIdSchema).max(MAX_OVERRIDDEN_RUNS)
 })
 const runStopSchema = z.strictObject({ run: runIdSchema })
+const hostRemovalSchema = z.strictObject({ object: nameSchema, peer: peerIdSchema })
 
+export type HostRemoval = z.infer<typeof hostRemovalSchema>
 export type RunOrder = z.infer<typeof runOrderSchema>
 export type RunStop = z.infer<typeof runStopSchema>
 
@@ -181,6 +183,8 @@ export type RunStop = z.infer<typeof runStopSchema>
 export const DIRECTIVE_KINDS = {
   /** Permanently ends a service on all peers. `object` is the name of its first class (SPEC L30). */
   remove: { role: 'operator', fields: z.strictObject({ object: nameSchema }) },
+  /** Permanently ends a service on one peer (SPEC S67). */
+  'remove-from': { role: 'operator', fields: hostRemovalSchema },
   /** Tells some peers to take a rollback on a kept copy of their data. The keys that sign the rollback sign it too (SPEC L31). */
   restore: { role: 'targets', fields: restoreOrderSchema },
   /** Orders a further run of a release's `migrateOnce` (SPEC L44). */
@@ -196,6 +200,9 @@ export const isKnownKind = (what: string): what is DirectiveKind => Object.hasOw
 /** Returns the object that a verified directive removes, or undefined if the directive is of another kind. */
 export const removedBy = (body: DirectiveBody): string | undefined =>
   body.what === 'remove' ? (body.object as string) : undefined
+
+export const hostRemovalOf = (body: DirectiveBody): HostRemoval | undefined =>
+  body.what === 'remove-from' ? (body as DirectiveBody & HostRemoval) : undefined
 
 /** Returns the order of a verified directive, or undefined if the directive is of another kind. */
 export const restoreOrderOf = (body: DirectiveBody): RestoreOrder | undefined =>

@@ -24,12 +24,13 @@ interface Deleted {
 const PLACES = ['objects', 'kept', 'previous']
 
 /** @throws Refusal if a process of the service may still be using the data */
-function checkEnded({ ended, installed }: StoredPeer, object: string): void {
+function checkEnded({ ended, installed, takenOff, peer }: StoredPeer, object: string): void {
   if (ended.includes(object) || !installed.some((one) => one.object === object)) return
+  const host = takenOff.includes(object) ? ['--host', peer] : []
   throw new Refusal('StillNeeded', `${object} has been removed, but this peer has not ended it yet`, {
     fix: [
-      option('wait', 'if the peer is running', step('wait for it', upstart`remove ${object}`)),
-      ...advise('repair', 'otherwise, start the peer with release 0.5.0 or later')
+      option('wait', 'if the peer is running', step('wait for it', upstart`remove ${object} ${host}`)),
+      ...advise('repair', `otherwise, start the peer with release ${host.length > 0 ? '0.9.0' : '0.5.0'} or later`)
     ]
   })
 }

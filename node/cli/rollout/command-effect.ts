@@ -8,7 +8,7 @@ import type { z } from 'zod'
 import { Refusal } from '../../../src/errors.ts'
 import { shortHash } from '../../../src/names.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
-import type { RunOrder, RunStop, statementBodySchema } from '../../../src/statements/statement.ts'
+import type { HostRemoval, RunOrder, RunStop, statementBodySchema } from '../../../src/statements/statement.ts'
 import { finishTarget } from '../../../src/statements/statement.ts'
 import type { RestoreOrder } from '../../../src/upgrade/application/restore.ts'
 import { type AcceptanceBody, isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
@@ -21,6 +21,7 @@ import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
 import type { Answer } from '../command-output.ts'
 
 type Removal = { what: 'remove'; role: 'operator'; object: string }
+type RemovalFromHost = { what: 'remove-from'; role: 'operator' } & HostRemoval
 type Restore = { what: 'restore'; role: 'targets' } & RestoreOrder
 type RunCommand = { role: 'operator' } & (
   | ({ what: 'migrate-again' } & RunOrder)
@@ -32,6 +33,7 @@ export type Content =
   | z.input<typeof statementBodySchema>
   | AcceptanceBody
   | Removal
+  | RemovalFromHost
   | Restore
   | RunCommand extends infer Body
   ? Body extends unknown
@@ -71,6 +73,8 @@ export function predictEffect(command: Content, status: Status): CommandEffect {
     case 'migrate-again':
     case 'stop-migration':
       return ACTS
+    case 'remove-from':
+      return hostRemovalEffect(command, status)
     case 'remove':
       return removalEffect(command, status)
     default:
@@ -227,6 +231,11 @@ function resumeEffect({ lifts }: Command<'resume'>, { pauses }: Status): Command
 function removalEffect({ object }: Command<'remove'>, { directives = [] }: Status): CommandEffect {
   const isDone = directives.some((one) => one.object === object && !one.isLapsed)
   return isDone ? { already: `${object} has already been removed` } : ACTS
+}
+
+function hostRemovalEffect({ object, peer }: Command<'remove-from'>, status: Status): CommandEffect {
+  const version = status.peers.find((one) => one.peer === peer)?.objects[object]?.version ?? 0
+  return version > 0 ? ACTS : { already: `${nameIn(status, peer)} does not run ${object}` }
 }
 
 function rosterEffect({ group, number, members }: Command<'roster'>, { rosters }: Status): CommandEffect {

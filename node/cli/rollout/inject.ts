@@ -212,6 +212,11 @@ async function injectDocument(connect: Connect, path: string, options: InjectOpt
       const { checkRemoval } = await import('./remove.ts')
       checkRemoval(status, content.object, options.force === true)
     }
+    if (content.what === 'remove-from') {
+      if (status instanceof Refusal) throw status
+      const { checkHostRemoval } = await import('./remove-from-host.ts')
+      checkHostRemoval(status, content.object, content.peer, options.force === true)
+    }
     const json = await send()
     const finished = status instanceof Refusal ? undefined : findFinished(content, status)
     const sent = {

@@ -211,6 +211,7 @@ export async function findObstacles(
     }
     // A peer that is unreachable obeys when it returns, and `remove` says so itself.
     case 'remove':
+    case 'remove-from':
     case 'restore':
     case 'stop-migration':
       return []

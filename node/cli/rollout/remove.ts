@@ -16,6 +16,7 @@ import { makeStatement, type StatementOptions } from './statement.ts'
 
 export interface RemoveOptions extends StatementOptions, WaitOptions {
   force?: boolean
+  host?: string
 }
 
 /** Something that a removal would disrupt, and what the operator can do about it first. */
@@ -34,7 +35,7 @@ const listNames = ({ log }: Status, object: string): string[] =>
   log.flatMap(({ classes }) => classes.flatMap((one) => (one.object === object ? one.name : [])))
 
 /** @throws Refusal UnknownClass */
-function findObject({ log }: Status, name: string): string {
+export function findObject({ log }: Status, name: string): string {
   const classes = log.flatMap((one) => one.classes)
   const found = classes.findLast((one) => one.name === name)
   if (found !== undefined) return found.object

@@ -10,7 +10,7 @@ import { option, step, upstart } from '../../../src/remedy.ts'
 import { doesAbortReach, sharesService } from '../../../src/upgrade/replacement.ts'
 import { leaveVersion } from '../../operator/remedies/version-remedies.ts'
 import { listOpen } from '../../operator/rollout/upgrade-end.ts'
-import { isGone } from '../../operator/status/peer-status.ts'
+import { isGone, isPlacedElsewhere } from '../../operator/status/peer-status.ts'
 import type { Status } from '../../operator/status/status.ts'
 import { findPeer } from '../named-peer.ts'
 import { intervalOption, settleOption, waitOption } from '../options.ts'
@@ -24,6 +24,7 @@ import {
   defineStatement,
   findEntryHash,
   type Making,
+  makeStatement,
   type StatementOptions,
   sendStatement
 } from './statement.ts'
@@ -156,7 +157,7 @@ async function describeEffect({ what, target, peer }: Decision, status: AskStatu
     return
   }
   if (what === 'abort') noteReach(await status(), version, making)
-  const objects = all.filter((one) => one.peer === (peer ?? one.peer))
+  const objects = all.filter((one) => one.peer === (peer ?? one.peer) && !isPlacedElsewhere(one))
   const effect: Effect = EFFECTS[what](version, objects)
   if ('idle' in effect) {
     const { log, ...known } = await status()
@@ -282,10 +283,13 @@ export const forgetCommand = defineStatement<StatementOptions & { force?: boolea
 
 export const removeCommand = defineStatement<RemoveOptions>({
   name: 'remove',
-  summary: 'end a service on all peers',
+  summary: 'end a service on all peers, or on one',
   description:
-    'end a service permanently on all peers; its data and its name stay. Exit codes: 0 done, 5 a peer needs an update, 6 time is over',
-  examples: { 'remove Cart --sign operator': 'end Cart; this is refused while another service or a client uses it' },
+    'end a service permanently on all peers, or on one host; its data and its name stay. Exit codes: 0 done, 5 a peer needs an update, 6 time is over',
+  examples: {
+    'remove Cart --sign operator': 'end Cart; this is refused while another service or a client uses it',
+    'remove Cart --host web-1 --sign operator': 'take Cart off web-1, on which it does not belong'
+  },
   answer: {
     object: 'the service',
     'outcome?': '`done`, `waits for you` or `time is over`',
@@ -294,14 +298,17 @@ export const removeCommand = defineStatement<RemoveOptions>({
   options: (command) =>
     command
       .argument('<service>', 'name of the service')
+      .option('--host <name>', 'only on this peer, by its name or the end of its id')
       .option(
         '--force',
-        'remove the service even if another service calls it, or a listener has had a client within a day'
+        'remove the service even if another service calls it, a listener has had a client within a day, or it is needed on that host'
       )
       .addOption(waitOption('10m'))
       .addOption(intervalOption()),
   run: async (options, [service], { connect, terminal }) =>
-    (await import('./remove.ts')).remove(connect, service!, options, terminal)
+    options.host === undefined
+      ? (await import('./remove.ts')).remove(connect, service!, options, terminal)
+      : (await import('./remove-from-host.ts')).removeFromHost(connect, service!, options.host, options, terminal)
 })
 
 export const finishCommand = defineStatement<FinishOptions>({
@@ -328,7 +335,7 @@ export const finishCommand = defineStatement<FinishOptions>({
     (await import('./finish.ts')).finish(connect, upgrade, options, terminal)
 })
 
-const decide = (what: 'approve' | 'hasten' | 'abort') =>
+const decide = (what: 'approve' | 'abort') =>
   sendStatement(async (options, [upgrade], status, making) => {
     const target = await findEntryHash(upgrade!, status)
     if (options.peer !== undefined) await describeEffect({ what, target }, status, making)
@@ -350,12 +357,19 @@ export const hastenCommand = defineStatement({
   name: 'hasten',
   summary: 'skip the conditions of a schedule',
   description:
-    'skip the conditions in the schedule of an upgrade, its rehearsal, and the turns that a rollback takes in place of a scheduling function; its constraints and pauses still apply',
+    'skip the conditions in the schedule of an upgrade, its rehearsal, and the turns that a rollback takes in place of a scheduling function; its constraints and pauses still apply, and no further host gets the service',
   examples: {
     'hasten 2 --sign operator': 'roll out an urgent fix without canaries, delays or rehearsals'
   },
   options: (command) => command.argument('<upgrade>', 'version or entry hash'),
-  run: decide('hasten')
+  run: (options, [upgrade], { connect, terminal }) =>
+    makeStatement(connect, options, async (status, making) => {
+      const said = { what: 'hasten', target: await findEntryHash(upgrade!, status) } as const
+      if (options.peer === undefined) return said
+      await (await import('./hasten-warning.ts')).confirmHasten(await status(), said.target, terminal)
+      await describeEffect(said, status, making)
+      return said
+    })
 })
 
 export const abortCommand = defineStatement({

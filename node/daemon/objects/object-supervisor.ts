@@ -14,7 +14,7 @@ import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { listNeeds, type Needs } from '../../../src/upgrade/permissions.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
-import { removedError } from '../../calls/router.ts'
+import { removedError, takenOffError } from '../../calls/router.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import { removeTree } from '../../files/removed-trees.ts'
@@ -140,7 +140,8 @@ export class ObjectSupervisor {
       if (hosted.next?.number === command.attempt) hosted.next.interrupt()
       this.#extension?.onInterrupted(hosted.name, command.attempt)
     }
-    if (command.command === 'end') hosted.service.refuseCalls(removedError(hosted.name))
+    if (command.command === 'end')
+      hosted.service.refuseCalls(command.isLocal ? takenOffError(hosted.name) : removedError(hosted.name))
     hosted.commands += 1
     hosted.queue = hosted.queue.then(async () => {
       // Load the server module here rather than inside a concurrent command, because the server's attempt must exist before the

@@ -27,7 +27,7 @@ export function createOwnReports(
   const problems = new OwnProblems(
     now,
     () => settings.problems().map(fromSetting),
-    (object) => core.removed.has(object)
+    (object) => core.isRemovedHere(object)
   )
   problems.add(diskSource(directory))
   problems.add(clockSource(core))

@@ -21,11 +21,12 @@ export interface Installation {
 const classIn = (upgrade: LoggedUpgrade | undefined, object: string): string | undefined =>
   upgrade?.classes.find((one) => one.object === object)?.name
 
-/** Returns the peers that host an object, or may turn out to. A peer that knows a class and has no record of it does not host it. */
+/** Returns the peers on which an object belongs, or may turn out to. A peer that knows a class and has no record of it does not host it. */
 export function listHosted({ log, peers }: Status, object: string): PeerStatus[] {
   const { version: first, classes } = log.find((one) => classIn(one, object) !== undefined)!
   if (classes.some((one) => one.object === object && one.removed)) return []
   return peers.filter((peer) => {
+    if (peer.misplaced?.includes(object) === true) return false
     const record = peer.objects[object]
     return !isGone(peer) && (record === undefined ? peer.head.version < first : !isPlacedElsewhere(record))
   })

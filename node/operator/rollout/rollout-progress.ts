@@ -11,6 +11,7 @@ import type { PeerRecord } from '../../../src/overlay/protocol/record.ts'
 import { reportsTrouble } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { hasBegun } from '../../../src/overlay/protocol/turn.ts'
 import { abortOf } from '../../../src/overlay/rollout/objects/aborts.ts'
+import { isMisplaced } from '../../../src/overlay/rollout/objects/misplacement.ts'
 import { propertiesOf } from '../../../src/wait-kinds.ts'
 import { hostsService, isCatchingUp, isStayingReady, waitOf, waitsIn } from '../status/peer-status.ts'
 import { type ObjectTally, RolloutTimeline, type Tally, type VersionTally } from './rollout-timeline.ts'
@@ -102,7 +103,7 @@ export class RolloutProgress {
 
   #object(peer: Peer, object: string, records: readonly PeerRecord[]): ObjectTally {
     const { log, now } = peer
-    const hosting = records.filter((record) => hostsService(record, object))
+    const hosting = records.filter((record) => hostsService(record, object) && !isMisplaced(peer, object, record))
     const versions = tallied(peer, object, hosting, this.#isUnreachable)
     const newest = log.schema.versions(object).at(-1)
     const { run = 0, failed = 0, unreachable = 0 } = versions.find((one) => one.version === newest?.version) ?? {}

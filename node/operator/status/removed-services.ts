@@ -5,7 +5,7 @@
 import type { Peer } from '../../../src/overlay/peer.ts'
 import { abbreviateHash, listReceived, NO_FIELDS } from '../../../src/overlay/protocol/annex.ts'
 import type { PeerRecord } from '../../../src/overlay/protocol/record.ts'
-import { type Directive, removedBy, restoreOrderOf } from '../../../src/statements/statement.ts'
+import { type Directive, hostRemovalOf, removedBy, restoreOrderOf } from '../../../src/statements/statement.ts'
 import type { DirectiveStatus, PeerStatus, Status } from './status.ts'
 
 /** The fields of a peer that have an entry for each object. */
@@ -54,9 +54,12 @@ export function listDirectives(peer: Peer): Pick<Status, 'directives'> {
 function describeDirective(peer: Peer, directive: Directive, present: readonly PeerRecord[]): DirectiveStatus {
   const { hash, body, isLapsed } = directive
   const object = removedBy(body)
-  // A restore asks nothing of the peers that it does not name.
+  // A restore, or a removal from one host, asks nothing of the peers that it does not name.
   const order = restoreOrderOf(body)
-  const records = present.filter((record) => order === undefined || Object.hasOwn(order.copies, record.peer))
+  const host = hostRemovalOf(body)?.peer
+  const records = present
+    .filter((record) => order === undefined || Object.hasOwn(order.copies, record.peer))
+    .filter((record) => host === undefined || host === record.peer)
   // An annex may arrive after its record.
   const cannotObey = records.filter((record) => {
     const annex = peer.lastAnnexOf(record.peer)

@@ -15,6 +15,7 @@ import {
   type VersionVector
 } from '../../../src/overlay/protocol/record.ts'
 import { abortOf } from '../../../src/overlay/rollout/objects/aborts.ts'
+import { isMisplaced } from '../../../src/overlay/rollout/objects/misplacement.ts'
 import { listNextStops } from '../../../src/overlay/rollout/objects/target.ts'
 import { finishTarget } from '../../../src/statements/statement.ts'
 import { parseRoot } from '../../../src/trust/root.ts'
@@ -356,6 +357,17 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
   }
 }
 
+/** Returns the fields that `upstart remove` reads. */
+function describeRemovals(
+  peer: Peer,
+  record: PeerRecord,
+  { obeys, removing }: ReturnType<Peer['annexOf']>
+): Pick<PeerStatus, 'obeys' | 'misplaced' | 'removing'> {
+  const kept = Object.keys(record.objects).filter((object) => !peer.removed.has(object))
+  const misplaced = kept.filter((object) => isMisplaced(peer, object, record))
+  return { ...(obeys && { obeys }), ...(misplaced.length > 0 && { misplaced }), ...(removing && { removing }) }
+}
+
 function isStored({ pieces }: Peer, { manifest: { bundle } }: Entry): boolean {
   const [held, all] = pieces.pieceCounts(bundle.sha256)
   return all > 0 && held === all
@@ -483,7 +495,7 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: VersionVector): P
     ...(repairsInTurn && { repairsInTurn }),
     ...(takesAcceptances && { takesAcceptances }),
     ...(annex.dropsDirectives === true && { dropsDirectives: true }),
-    ...(annex.obeys && { obeys: annex.obeys }),
+    ...describeRemovals(peer, record, annex),
     ...(annex.startId && { startId: annex.startId }),
     ...(annex.oldCodeFailures && { oldCodeFailures: annex.oldCodeFailures }),
     ...readConditions(annex),

@@ -171,6 +171,10 @@ export interface PeerStatus {
   takesAcceptances?: boolean
   /** The kinds of directive that the peer obeys. Omitted if that peer or the reporting peer runs release 0.4.0 or older. */
   obeys?: readonly string[]
+  /** The services that the peer runs although they do not belong on it. Releases up to 0.8.0 omit this field and the next. */
+  misplaced?: string[]
+  /** The removed services that the peer is still stopping. */
+  removing?: readonly string[]
   /** Whether the peer drops the directives that are no longer needed. Omitted if that peer or the reporting peer runs release 0.6.0 or older. */
   dropsDirectives?: boolean
   /** A random string that changes whenever the peer starts. Releases up to 0.5.0 omit this field. */

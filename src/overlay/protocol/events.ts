@@ -200,8 +200,9 @@ export type HostCommand =
   /**
    * Ends a removed service: fails its queued calls, gives running calls up to `boundMs` to finish, stops its processes, closes its
    * ports, and then cleans up like `clean`. A unit keeps running. This is the last command for the object, but it may be repeated.
+   * With `isLocal`, other peers still run the service, so the failed calls may be retried.
    */
-  | { command: 'end'; object: string; keep: number; boundMs: number }
+  | { command: 'end'; object: string; keep: number; boundMs: number; isLocal?: true }
 export type HostCommandName = HostCommand['command']
 
 const HOOK_NAMES = ['leader', 'hand-over', 'after-abort', 'finish', 'check', 'reload', 'probe'] as const

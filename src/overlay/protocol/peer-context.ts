@@ -56,6 +56,8 @@ export class PeerContext {
   #hosted: readonly ObjectView[] = NO_OBJECTS
   /** The objects that an operator has removed. `rollout/documents/directives.ts` maintains this field, and each change creates a new set. */
   removed = NO_NAMES
+  /** The objects that an operator has removed from this peer only (S67). It is maintained like `removed`. */
+  takenOff = NO_NAMES
   /** The code of the runs of `migrateOnce` that are due or running here. `rollout/applications/migration-runs.ts` maintains this field. */
   runCode: readonly Entry[] | undefined
   /** In a private fleet, this is replaced by a `TicketAdmission`. */

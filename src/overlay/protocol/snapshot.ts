@@ -89,12 +89,24 @@ export function* hostedStates(
 /** The key of the removed objects whose processes have ended, together with the incarnation that last confirmed this. */
 export const ENDED = 'removed'
 
+export interface EndedObjects {
+  /** The objects that were removed from the whole fleet. */
+  readonly ended: readonly string[]
+  /** The objects that were removed from this peer only. Releases up to 0.8.0 ignore the field. */
+  readonly takenOff?: readonly string[]
+}
+
 /**
- * Returns the removed objects that have not run since they were ended. An earlier release runs them again, and it leaves the list
- * as it is while it raises the incarnation.
+ * Returns the removed objects that have not run since they were ended. An earlier release runs them again, and it leaves the lists
+ * as they are while it raises the incarnation.
  */
-export function endedObjects(snapshot: ReadonlyMap<string, unknown>): readonly string[] {
-  const stored = snapshot.get(ENDED) as { incarnation: number; ended: string[] } | undefined
+export function readEnded(snapshot: ReadonlyMap<string, unknown>): EndedObjects {
+  const stored = snapshot.get(ENDED) as (EndedObjects & { incarnation: number }) | undefined
   const peer = snapshot.get('peer') as { incarnation: number } | undefined
-  return stored !== undefined && stored.incarnation === peer?.incarnation ? stored.ended : []
+  return stored !== undefined && stored.incarnation === peer?.incarnation ? stored : { ended: [] }
+}
+
+export function endedObjects(snapshot: ReadonlyMap<string, unknown>): readonly string[] {
+  const { ended, takenOff = [] } = readEnded(snapshot)
+  return [...ended, ...takenOff]
 }

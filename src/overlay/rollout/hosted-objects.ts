@@ -6,6 +6,7 @@ import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { changedFields } from '../protocol/annex.ts'
 import type { ObjectState } from '../protocol/lifecycle.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
+import type { EndedObjects } from '../protocol/snapshot.ts'
 import type { PublishedCondition, Unreadiness } from '../protocol/turn.ts'
 import { HostedObject } from './objects/hosted-object.ts'
 import { Removals } from './objects/removals.ts'
@@ -32,27 +33,28 @@ export class HostedObjects {
 
   /**
    * @param byName an empty map, which lower layers read as `context.objects`
-   * @param ended the removed objects that earlier runs have ended
    */
   constructor(
     context: PeerContext,
     host: ObjectHost,
     byName: SmallMap<string, HostedObject>,
-    ended: readonly string[]
+    { ended, takenOff = [] }: EndedObjects
   ) {
     this.#context = context
     this.#host = host
     this.byName = byName
     const { held, results } = host.outage.stored
     if (results.length > 0 || (held !== undefined && held.purpose !== 'upgrade')) this.openTurns()
-    if (ended.length === 0) return
+    if (ended.length + takenOff.length === 0) return
     context.removed = new Set(ended)
-    this.#removals = new Removals(host, this, ended)
+    context.takenOff = new Set(takenOff)
+    this.#removals = new Removals(host, this, [...ended, ...takenOff])
   }
 
   /** This is undefined until a service is removed. */
   get removals(): Removals | undefined {
-    if (this.#context.removed.size > 0) this.#removals ??= new Removals(this.#host, this, [])
+    const { removed, takenOff } = this.#context
+    if (removed.size + takenOff.size > 0) this.#removals ??= new Removals(this.#host, this, [])
     return this.#removals
   }
 

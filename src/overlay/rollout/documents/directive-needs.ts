@@ -2,7 +2,14 @@
  * Decides which directives the fleet still needs (SPEC T20). The verdict follows from what the peer knows now and is never stored, so
  * a stored directive becomes active again if a peer that needs it returns.
  */
-import { type Directive, restoreOrderOf, runOrderOf, stoppedRunOf } from '../../../statements/statement.ts'
+import {
+  type Directive,
+  type HostRemoval,
+  hostRemovalOf,
+  restoreOrderOf,
+  runOrderOf,
+  stoppedRunOf
+} from '../../../statements/statement.ts'
 import { runIdOf } from '../../../upgrade/application/migrate-once.ts'
 import type { RestoreOrder } from '../../../upgrade/application/restore.ts'
 import type { View } from '../../gossip/view.ts'
@@ -44,6 +51,8 @@ export function judgeDirectives(directives: readonly Directive[], facts: NeedFac
       )
       return judgeRestore(restore, hosts, facts)
     }
+    const removal = hostRemovalOf(body)
+    if (removal !== undefined) return judgeHostRemoval(removal, facts)
     const stopped = stoppedRunOf(body)
     if (stopped !== undefined)
       return isNewestFor(stopped) ? judgeRun(stopped, facts, (ledger, run) => ledger.isOpen(run)) : 'settled'
@@ -51,6 +60,15 @@ export function judgeDirectives(directives: readonly Directive[], facts: NeedFac
     return judgeRun(runIdOf(directive), facts, (ledger, run) => ledger.needsOrder(run))
   }
   return new Map(directives.toReversed().map((one) => [one, judge(one)]))
+}
+
+/** The host may be restored from a backup in which it still runs the service, so the directive stays on the disk. */
+function judgeHostRemoval({ object, peer }: HostRemoval, { context, view }: NeedFacts): DirectiveNeed {
+  const { statements, removed } = context
+  if (removed.has(object)) return 'settled'
+  const record = view.get(peer)
+  if (record === undefined) return statements.excludedAnywhere(peer) ? 'dormant' : 'active'
+  return object in record.objects && !isWrittenOff(record, statements) ? 'active' : 'dormant'
 }
 
 function judgeRun(

@@ -4,7 +4,7 @@
  */
 import type { Refusal } from '../../../errors.ts'
 import { refuseIfEarlierAreFull, refuseIfFull } from '../../../statements/directive-room.ts'
-import { type Directive, MAX_DIRECTIVES, removedBy, runOrderOf } from '../../../statements/statement.ts'
+import { type Directive, hostRemovalOf, MAX_DIRECTIVES, removedBy, runOrderOf } from '../../../statements/statement.ts'
 import { runIdOf } from '../../../upgrade/application/migrate-once.ts'
 import type { Gossip } from '../../gossip/gossip-components.ts'
 import type { View } from '../../gossip/view.ts'
@@ -85,8 +85,10 @@ export class Directives extends AnnexDocuments<Directive> {
   protected override keep(directive: Directive): void {
     super.keep(directive)
     const object = removedBy(directive.body)
-    const { removed } = this.context
+    const { removed, takenOff, self } = this.context
     if (object !== undefined && !removed.has(object)) this.context.removed = new Set([...removed, object])
+    const local = hostRemovalOf(directive.body)
+    if (local?.peer === self) this.context.takenOff = new Set([...takenOff, local.object])
   }
 
   protected verify(trust: Trusted, text: string): Directive {

@@ -1,6 +1,7 @@
 /**
- * Ends the objects of removed services (SPEC L30). An object that the peer runs ends at once, without a permit, because it ends on
- * all members. A server under its own unit keeps running, so the peer first completes or reverses whatever it was doing to it.
+ * Ends the objects of services that were removed from the fleet or from this peer (SPEC L30, S67). An object ends at once and without
+ * a permit, because no outage would ever be over. A server under its own unit keeps running, so the peer first completes or
+ * reverses whatever it was doing to it.
  *
  * The stored state and the data stay as they are. After a crash, an object whose end was not recorded is simply ended again.
  */
@@ -57,13 +58,14 @@ export class Removals {
     const { context, incarnation } = this.#host
     let next = this.#endRemoved(now, true)
     // An object that this peer is not configured to host may still have data here.
-    for (const object of context.removed)
+    for (const object of [...context.removed, ...context.takenOff])
       if (!this.#hosting.byName.has(object) && !this.isOver(object)) this.#onEnded(object)
     for (const [object, ending] of this.#ending) {
       if (ending.dueAt <= now) {
         ending.dueAt = NEVER
         const command = { command: 'end', object, keep: ending.keep, boundMs: context.limits.drainMs } as const
-        context.outbox.run({ type: 'run', command })
+        const isLocal = !context.removed.has(object)
+        context.outbox.run({ type: 'run', command: isLocal ? { ...command, isLocal } : command })
       }
       next = Math.min(next, ending.dueAt)
     }
@@ -84,7 +86,7 @@ export class Removals {
     let next = NEVER
     for (const hosted of this.#hosting.all) {
       const { object, phase } = hosted.state
-      if (!context.removed.has(object)) continue
+      if (!context.removed.has(object) && !context.takenOff.has(object)) continue
       // `upstart adopt --undo` still needs the object, to record that the original service has its data again.
       if (adopted.all.get(object)?.step === 'returned') continue
       if (outage.awaitsCommand || (isRunning && phase.name === 'draining')) continue
@@ -133,9 +135,11 @@ export class Removals {
   }
 
   #store(): void {
-    const { incarnation, outbox } = this.#host
+    const { incarnation, outbox, context } = this.#host
+    const ended = [...this.#ended].filter((object) => context.removed.has(object))
+    const takenOff = [...this.#ended].filter((object) => !context.removed.has(object))
     this.#storedIn = incarnation
-    outbox.persist(ENDED, { incarnation, ended: [...this.#ended] })
+    outbox.persist(ENDED, { incarnation, ended, ...(takenOff.length > 0 && { takenOff }) })
   }
 
   #publish(): void {

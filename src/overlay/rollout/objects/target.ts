@@ -53,7 +53,7 @@ interface Knowledge extends Accepted {
 interface ScheduleContext extends Knowledge, RunKnowledge {
   readonly labels: Readonly<Record<string, string>>
   readonly adopted: Pick<AdoptedClasses, 'all'>
-  readonly context: { readonly allowed: readonly string[] | undefined }
+  readonly context: { readonly allowed: readonly string[] | undefined; readonly takenOff: ReadonlySet<string> }
   readonly pieces: { isReady(bundle: string): boolean }
   /** Returns the wall-clock time, or the neighbours' time if this peer's clock is far ahead of theirs (S27). */
   fleetTime(now: number): number
@@ -121,7 +121,8 @@ function isFarBehind({ object, current }: ObjectState, { log: { schema } }: Know
 }
 
 export function chooseTarget(state: ObjectState, knowledge: ScheduleContext, now: number): Choice {
-  if (knowledge.removed.has(state.object)) return { target: undefined, reason: 'it is being removed' }
+  const isEnding = knowledge.removed.has(state.object) || knowledge.context.takenOff.has(state.object)
+  if (isEnding) return { target: undefined, reason: 'it is being removed' }
   const incomplete = isFarBehind(state, knowledge) ? knowledge.awaitLog(now) : undefined
   if (incomplete !== undefined)
     return { target: undefined, reason: incomplete.reason.sentence, inMs: incomplete.inMs ?? LEAST_FIRST_WAIT_MS }

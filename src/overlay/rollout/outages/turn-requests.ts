@@ -139,12 +139,15 @@ export class TurnRequests {
       (one) => one.id !== outage.record?.id && (one.incarnation ?? incarnation) === incarnation && !isDone(one)
     )
     for (const request of this.#requests)
-      if (this.#host.removed.has(request.object ?? '') && request.order !== undefined)
-        this.#refuse(request, 'failed', REMOVED)
+      if (this.#isRemoved(request.object ?? '') && request.order !== undefined) this.#refuse(request, 'failed', REMOVED)
     for (const request of this.#requests) if (request !== this.#active?.request) this.#review(request, now)
     this.#reviewDeletedFiles()
     for (const object of this.#objects.values()) this.#reviewHang(object, now)
     this.#host.forced = this.#requests.find(({ isForced, purpose }) => isForced && purpose !== 'backup')
+  }
+
+  #isRemoved(object: string): boolean {
+    return this.#host.removed.has(object) || this.#host.context.takenOff.has(object)
   }
 
   /** While an object has deleted files open, only its rescue or forced work may stop it. */

@@ -45,6 +45,40 @@ function inject(lone: LonePeer, lineages: string[], more = {}): string {
   return lone.submit('entry', entry.bytes)
 }
 
+describe('S67: the removal of a service from one host', () => {
+  const removeFrom = (lone: LonePeer, peer: string) =>
+    lone.submit('directive', lone.world.makeDirective({ what: 'remove-from', object: OBJECT, peer }))
+
+  it('ends the object and keeps its state, but leaves the service in the fleet', () => {
+    const lone = install()
+    const before = stateOf(lone)
+    removeFrom(lone, lone.peer.id)
+    const boundMs = lone.peer.limits.drainMs
+    assert.deepEqual(lone.commands, [{ command: 'end', object: OBJECT, keep: 1, boundMs, isLocal: true }])
+    lone.answer('end')
+    for (let starts = 0; starts < 2; starts++) lone.restart()
+    inject(lone, [OBJECT])
+    assertEnded(lone)
+    assert.deepEqual([lone.commands, stateOf(lone), lone.peer.log.head.version], [[], before, 2])
+    // Release 0.8.0 would take the objects in this list to be removed from the whole fleet.
+    assert.deepEqual([lone.peer.removed.size, (lone.durable.get('removed') as { ended: string[] }).ended], [0, []])
+  })
+
+  it('is completed after a crash', () => {
+    const lone = install()
+    removeFrom(lone, lone.peer.id)
+    lone.restart()
+    assert.deepEqual(settle(lone), ['end'])
+    assertEnded(lone)
+  })
+
+  it('changes nothing on another host', () => {
+    const lone = install()
+    removeFrom(lone, 'peer-z')
+    assert.deepEqual([lone.commands, lone.peer.versionVector[OBJECT]!.serving], [[], true])
+  })
+})
+
 describe('L30: the removal of a service', () => {
   it('ends the object, keeps its state, and starts nothing after a restart', () => {
     const lone = install()

@@ -63,7 +63,7 @@ function fleetAt(versions: number, when = immediately()) {
       facts,
       awaitLog: () => undefined,
       fleetTime: (now: number) => now,
-      context: { allowed: undefined },
+      context: { allowed: undefined, takenOff: new Set<string>() },
       pieces: { isReady: () => true },
       adopted: { all: new Map() },
       get standings(): never {

@@ -1,0 +1,83 @@
+/** Implements `remove --host`, which ends a service on one peer and keeps its data there (SPEC S67). It cannot be withdrawn. */
+
+import { Refusal, UsageRefusal } from '../../../src/errors.ts'
+import { advise, formatRemedy, ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
+import { isGone, nameIn } from '../../operator/status/peer-status.ts'
+import type { PeerStatus, Status } from '../../operator/status/status.ts'
+import { type Answer, EXIT_CODES, type Terminal } from '../command-output.ts'
+import type { Connect } from '../connection.ts'
+import { findPeer } from '../named-peer.ts'
+import { pollOutcome, type Reading } from '../watching/wait.ts'
+import { findObject, type RemoveOptions } from './remove.ts'
+import { makeStatement } from './statement.ts'
+
+const runs = ({ objects }: PeerStatus, object: string): boolean => (objects[object]?.version ?? 0) > 0
+
+/** @throws Refusal if the host cannot obey, or if its copy of the service is still needed */
+export function checkHostRemoval(status: Status, object: string, peer: string, isForced: boolean): void {
+  const host = status.peers.find((one) => one.peer === peer)
+  const name = nameIn(status, peer)
+  if (host === undefined) throw new Refusal('Usage', `the peer ${name} is not known`, { fix: 'correct --host' })
+  if (!runs(host, object)) return
+  if (host.obeys?.includes('remove-from') !== true)
+    throw new UsageRefusal(
+      'PeerTooOld',
+      `${name} is not known to run release 0.9.0 or later, which this command needs`,
+      {
+        fix: advise('repair', 'update upstart-peer first', upstart`host update`, ITS_HOST)
+      }
+    )
+  if (isForced) return
+  const force = option('force', 'to take it off all the same', step('pass --force'))
+  if (host.misplaced?.includes(object) !== true)
+    throw new Refusal('StillNeeded', `${object} belongs on ${name}`, {
+      fix: [option('repair', null, step('change the labels of the host, or the "hosts" of the service, first')), force]
+    })
+  if (!status.peers.some((one) => one !== host && !isGone(one) && runs(one, object)))
+    throw new Refusal('StillNeeded', `${name} is the only host that runs ${object}`, {
+      fix: [option('repair', 'if it should go on running there', step('give the host its label again')), force]
+    })
+}
+
+export function readHostRemoval(status: Status, object: string, peer: string): Reading {
+  const host = status.peers.find((one) => one.peer === peer)
+  const name = nameIn(status, peer)
+  const hasEnded = host !== undefined && !runs(host, object) && host.removing?.includes(object) !== true
+  if (hasEnded) return { outcome: 'done', text: `${object} has ended on ${name}`, done: 1, of: 1 }
+  const text = host?.missed
+    ? `${name} cannot be reached, and will end ${object} on returning`
+    : `${object} has yet to end on ${name}`
+  return { outcome: undefined, text, done: 0, of: 1 }
+}
+
+export async function removeFromHost(
+  connect: Connect,
+  name: string,
+  host: string,
+  options: RemoveOptions,
+  terminal: Terminal
+): Promise<Answer> {
+  let object = name
+  let peer = host
+  const answer = await makeStatement(connect, options, async (ask) => {
+    object = findObject(await ask(), name)
+    peer = await findPeer(host, ask)
+    checkHostRemoval(await ask(), object, peer, options.force === true)
+    return { what: 'remove-from', role: 'operator', object, peer }
+  })
+  const json = { ...answer.json, object }
+  if (options.out !== undefined || answer.code !== undefined) return { ...answer, json }
+  const { outcome, text } = await pollOutcome(connect, options, terminal, (status) =>
+    readHostRemoval(status, object, peer)
+  )
+  const isDone = outcome === 'done'
+  const remedy = isDone
+    ? advise('repair', 'its data stays until you delete it on that host', upstart`discard ${object} --data DIR`)
+    : advise('wait', 'the removal goes on; to wait for it again, run', upstart`remove ${object} --host ${host}`)
+  return {
+    json: { ...json, outcome, pending: isDone ? [] : [peer], remedy },
+    next: [formatRemedy(remedy)],
+    text: `${answer.text}\n${isDone ? text : `${outcome}: ${text}`}`,
+    code: EXIT_CODES[outcome]
+  }
+}

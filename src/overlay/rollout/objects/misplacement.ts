@@ -1,0 +1,30 @@
+/** Finds the hosts that run a service which does not belong on them (SPEC S66). Such a host keeps serving until an operator takes it off. */
+import { placementOf } from '../../../schedule/placement.ts'
+import { conditionsOf } from '../../../schedule/schedule.ts'
+import { isMeantFor, placesIn, selectsPeer } from '../../../schedule/selected-peers.ts'
+import type { PeerContext } from '../../protocol/peer-context.ts'
+import type { PeerRecord } from '../../protocol/record.ts'
+import { abortOf } from './aborts.ts'
+
+type Knowledge = Pick<PeerContext, 'log' | 'statements' | 'removed'>
+type Host = Pick<PeerRecord, 'peer' | 'labels' | 'objects'>
+
+/**
+ * The newest `hosts` decides. A `where` may merely stage one version, so it misplaces a host only if no version is meant for that
+ * host.
+ */
+export function isMisplaced(knowledge: Knowledge, object: string, host: Host): boolean {
+  if ((host.objects[object]?.version ?? 0) === 0) return false
+  const { schema } = knowledge.log
+  let isExcluded = false
+  for (const { entry, upgrade } of schema.versions(object).toReversed()) {
+    if (schema.replaced.has(entry.hash) || abortOf(knowledge, entry) !== undefined) continue
+    const placement = placementOf(upgrade.schedule)
+    if (placement !== undefined) return !selectsPeer(placement, host)
+    if (isMeantFor(upgrade, host)) return false
+    // A version that only `hasten` starts, with `never()`, is for any host.
+    if (![...conditionsOf(placesIn(upgrade.schedule))].some(({ kind }) => kind === 'where')) return false
+    isExcluded = true
+  }
+  return isExcluded
+}
