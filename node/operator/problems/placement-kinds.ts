@@ -1,8 +1,36 @@
-/** The kinds of problems with the labels that place an application's workers (SPEC Y39). */
+/** The kinds of problems with the labels that place services and their workers (SPEC S66, Y39). */
+import { option, step, upstart } from '../../../src/remedy.ts'
 import { adviseOnLabel, listUnplacedWorkers } from '../applications/unplaced-workers.ts'
+import { peerArgument } from '../remedies/peer-remedies.ts'
+import { isGone, nameIn } from '../status/peer-status.ts'
 import { derivedKind } from './kind-definition.ts'
 
 export const PLACEMENT_KINDS = {
+  misplaced: derivedKind({
+    title: 'the service runs on a host on which it does not belong',
+    concern: 'setting',
+    find: ({ status }) =>
+      status.peers
+        .filter((one) => !isGone(one))
+        .flatMap(({ peer, misplaced = [] }) =>
+          misplaced.map((object) => ({ subject: { peer, object }, severity: 'asks' as const, facts: {} }))
+        ),
+    text: ({ subject }, { status }) =>
+      `${subject.object} does not belong on ${nameIn(status, subject.peer!)}, where it keeps serving its own data but gets no more versions`,
+    remedy: ({ subject }, { status }) => [
+      option('repair', 'if it should run there', step('give the host the label of the service')),
+      option(
+        'repair',
+        'if it should not',
+        step(
+          'take it off that host, which keeps its data',
+          upstart`remove ${subject.object!} --host ${peerArgument(status, subject.peer!)}`
+        )
+      )
+    ],
+    example: { subject: { peer: 'PEER', object: 'Cart' }, severity: 'asks', facts: {} }
+  }),
+
   'unplaced-worker': derivedKind<{ label: string }>({
     title: 'a worker runs on no host',
     concern: 'setting',

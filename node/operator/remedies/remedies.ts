@@ -7,7 +7,7 @@ import type { FindingRank, RankedFinding } from '../../../src/upgrade/peer-rehea
 import { propertiesOf } from '../../../src/wait-kinds.ts'
 import { remedyOf } from '../earlier-releases.ts'
 import type { DescribedProblem } from '../problems/problem.ts'
-import { nameIn } from '../status/peer-status.ts'
+import { isPlacedElsewhere, nameIn } from '../status/peer-status.ts'
 import {
   countUnlisted,
   isAboutRollback,
@@ -139,6 +139,7 @@ export function remediesOf(
   { version, phase, target, why }: ObjectRecord,
   unreachable?: readonly Unreachable[]
 ): Remedy {
+  if (isPlacedElsewhere({ version, why }) && why?.kind === 'where') return []
   const involved = [peer, ...(why?.peers ?? [])]
   const isFaultAhead = ({ subject, severity }: DescribedProblem): boolean =>
     severity === 'bad' && subject.object === object && (subject.version ?? 0) > version

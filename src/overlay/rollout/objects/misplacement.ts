@@ -2,6 +2,7 @@
 import { placementOf } from '../../../schedule/placement.ts'
 import { conditionsOf } from '../../../schedule/schedule.ts'
 import { isMeantFor, placesIn, selectsPeer } from '../../../schedule/selected-peers.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { PeerRecord } from '../../protocol/record.ts'
 import { abortOf } from './aborts.ts'
@@ -19,11 +20,12 @@ export function isMisplaced(knowledge: Knowledge, object: string, host: Host): b
   let isExcluded = false
   for (const { entry, upgrade } of schema.versions(object).toReversed()) {
     if (schema.replaced.has(entry.hash) || abortOf(knowledge, entry) !== undefined) continue
-    const placement = placementOf(upgrade.schedule)
+    const { schedule } = decodeVersion(upgrade)
+    const placement = placementOf(schedule)
     if (placement !== undefined) return !selectsPeer(placement, host)
     if (isMeantFor(upgrade, host)) return false
     // A version that only `hasten` starts, with `never()`, is for any host.
-    if (![...conditionsOf(placesIn(upgrade.schedule))].some(({ kind }) => kind === 'where')) return false
+    if (![...conditionsOf(placesIn(schedule))].some(({ kind }) => kind === 'where')) return false
     isExcluded = true
   }
   return isExcluded

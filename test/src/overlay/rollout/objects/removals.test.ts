@@ -57,7 +57,7 @@ describe('S67: the removal of a service from one host', () => {
     assert.deepEqual(lone.commands, [{ command: 'end', object: OBJECT, keep: 1, boundMs, isLocal: true }])
     lone.answer('end')
     for (let starts = 0; starts < 2; starts++) lone.restart()
-    inject(lone, [OBJECT])
+    inject(lone, ['A'])
     assertEnded(lone)
     assert.deepEqual([lone.commands, stateOf(lone), lone.peer.log.head.version], [[], before, 2])
     // Release 0.8.0 would take the objects in this list to be removed from the whole fleet.

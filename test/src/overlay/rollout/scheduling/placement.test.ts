@@ -1,8 +1,11 @@
 import assert from 'node:assert/strict'
+import { confirmHasten } from '../../../../../node/cli/rollout/hasten-warning.ts'
+import { checkHostRemoval } from '../../../../../node/cli/rollout/remove-from-host.ts'
 import { FIGURES } from '../../../../../node/http/metrics.ts'
 import { unreadiness } from '../../../../../node/http/readiness.ts'
 import { verdictOf } from '../../../../../node/operator/health/headline.ts'
 import { findServiceObstacle } from '../../../../../node/operator/health/patch-gate.ts'
+import { remediesOf } from '../../../../../node/operator/remedies/remedies.ts'
 import { forecast } from '../../../../../node/operator/rollout/forecast.ts'
 import {
   after,
@@ -199,5 +202,86 @@ describe('a service that only some hosts run (SPEC P8)', () => {
         [0, undefined]
       ]
     )
+  })
+})
+
+describe('a host on which a class does not belong (SPEC S66, S67)', () => {
+  const placedOn = (host: string) => ({
+    kind: 'class' as const,
+    ...withPlacement({ when: immediately(), constraints: [] }, placementFor(`role=${host}`))
+  })
+  const listMisplaced = (hosts: ServiceHosts) =>
+    hosts.status().fleetProblems!.flatMap(({ kind, subject }) => (kind === 'misplaced' ? subject.peer : []))
+
+  function withStray(): ServiceHosts {
+    const hosts = new ServiceHosts()
+    hosts.ship('Shelf', { kind: 'class' })
+    hosts.ship('Shelf', placedOn('peer-a'))
+    return hosts
+  }
+
+  it('keeps serving, is reported, and holds up no roll-out, until it gets the label', () => {
+    const hosts = withStray()
+    assert.deepEqual([hosts.versions('Shelf'), hosts.record('peer-b', 'Shelf').serving], [[2, 1], true])
+    const { state, of } = forecast(hosts.status(), '2')
+    assert.deepEqual([listMisplaced(hosts), state, of], [['peer-b'], 'done', 1])
+    assert.match(hosts.status().fleetProblems![0]!.fix, /upstart remove Shelf --host /)
+    hosts.network.step('peer-b', { type: 'labels', labels: { role: 'peer-a' } })
+    hosts.settle()
+    assert.deepEqual([hosts.versions('Shelf'), listMisplaced(hosts)], [[2, 2], []])
+  })
+
+  it('is reported if no "where" selects it, but not if a "where" only stages one version', () => {
+    const hosts = new ServiceHosts()
+    hosts.ship('Shelf', { kind: 'class', when: ON_A })
+    hosts.ship('Mail', { kind: 'class' })
+    hosts.ship('Mail', { kind: 'class', when: ON_A })
+    assert.deepEqual(listMisplaced(hosts), [])
+    hosts.network.step('peer-a', { type: 'labels', labels: { role: 'other' } })
+    hosts.settle()
+    assert.deepEqual(
+      hosts.status().peers.flatMap(({ misplaced = [] }) => misplaced),
+      ['Shelf']
+    )
+  })
+
+  it('"remove --host" needs an updated host, on which the class does not belong, and another copy', () => {
+    const status = withStray().status()
+    const check = (peer: string, isForced = false) => checkHostRemoval(status, 'Shelf', peer, isForced)
+    assert.throws(() => check('peer-b', true), { message: /0\.9\.0/ })
+    for (const one of status.peers) one.obeys = ['remove-from']
+    check('peer-b')
+    assert.throws(() => check('peer-a'), { code: 'StillNeeded', message: /belongs on/ })
+    check('peer-a', true)
+    status.peers = status.peers.filter(({ peer }) => peer === 'peer-b')
+    assert.throws(() => check('peer-b'), { code: 'StillNeeded', message: /only host/ })
+  })
+
+  function withWaitingVersion(release: string) {
+    const hosts = new ServiceHosts({ 'peer-b': release })
+    hosts.ship('Shelf', { kind: 'class', when: ON_A })
+    const { hash } = hosts.ship('Shelf', { kind: 'class', when: all(ON_A, manual()) })
+    return { status: hosts.status(), hash }
+  }
+
+  it('"explain" does not recommend hasten for it', () => {
+    const { status } = withWaitingVersion('0.9.0')
+    const host = status.peers.find(({ peer }) => peer === 'peer-b')!
+    assert.deepEqual(remediesOf(status, host, 'Shelf', host.objects['Shelf']!), [])
+  })
+
+  it('"hasten" warns if it runs an earlier release, and asks in a terminal', async () => {
+    const hasten = async (release: string, answer?: string) => {
+      const { status, hash } = withWaitingVersion(release)
+      let printed = ''
+      const error = (text: string) => {
+        printed += text
+      }
+      await confirmHasten(status, hash, { out: error, error, ask: async () => answer })
+      return printed
+    }
+    assert.equal(await hasten('0.9.0', 'no'), '')
+    for (const answer of [undefined, 'yes']) assert.match(await hasten('0.8.0', answer), /Shelf .*peer-b.* empty copy/)
+    await assert.rejects(hasten('0.8.0', 'no'), { code: 'NotConfirmed' })
   })
 })
