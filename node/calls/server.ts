@@ -1,7 +1,7 @@
 /** The serving end of a wire (SPEC N8, N9). It enforces flow control, deadlines and cancellation, and queues calls per caller. */
 import { CallError, Refusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
-import type { CallSignal, ReceivedCall } from '../encoding/call.ts'
+import type { CallSignal, CallWait, ReceivedCall } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import { FrameReader, type Parts, PREFIX_BYTES } from '../encoding/frames.ts'
 import { Deadlines, InFlight } from '../host-protocol/in-flight.ts'
@@ -21,6 +21,9 @@ import { type HeadSeen, type LogHeadHeader, WriteBatch } from './write-batch.ts'
 
 /** The wire is aborted if the caller leaves more than this many bytes of responses unread. */
 const MAX_UNREAD_BYTES = 64 * 1024 * 1024
+
+/** Calls that wait for a change may use half of a wire's window, so that the caller can always send other calls. */
+const MAX_WAITING_CREDIT = WINDOW_BYTES / 2
 
 /** Returns an error if the peer is not allowed to call, and undefined otherwise (SPEC A7). */
 export type Admit = (peer: string, ticket: string | undefined) => CallError | undefined
@@ -145,6 +148,8 @@ export class CallServer {
   )
   readonly #queuedNested = new Set<RunningCall>()
   #usedCredit = 0
+  /** The part of the used credit that belongs to calls which have waited for a change. */
+  #waitingCredit = 0
   #ticket: string | undefined
 
   constructor(init: CallServerInit) {
@@ -248,6 +253,16 @@ export class CallServer {
   async #execute(running: RunningCall): Promise<void> {
     running.isStarted = true
     if (this.#queuedNested.size > 0) this.#queuedNested.delete(running)
+    const wait: CallWait = {
+      isAllowed: this.#waitingCredit + running.cost <= MAX_WAITING_CREDIT,
+      hasBegun: false,
+      // A waiting call does no work, so it gives its place to the caller's next call.
+      onBegin: () => {
+        this.#waitingCredit += running.cost
+        this.#init.queue.end()
+      }
+    }
+    running.call.wait = wait
     try {
       const value = await this.#init.serve(
         running.endsAt === running.deadline ? running.call : this.#withRemainingTime(running)
@@ -257,7 +272,8 @@ export class CallServer {
       // This also handles a result that is too large to send. The call was executed, and the caller must be told so.
       if (this.#isOpen(running)) this.#answer(running, [writeFrame(errorFrame(running.id, error))])
     }
-    this.#init.queue.end()
+    if (wait.hasBegun) this.#waitingCredit -= running.cost
+    else this.#init.queue.end()
     if (this.#queuedNested.size > 0) this.#startForDrain()
   }
 

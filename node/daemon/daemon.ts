@@ -361,6 +361,7 @@ class Daemon implements StartedPeer {
     for (const stop of this.#stopTasks) stop()
     // Clients are served while background processes finish their jobs.
     await this.#parts.objects.prepareShutdown()
+    this.#parts.objects.announceDrains()
     await listeners.drain()
     await this.#endpoints?.close()
     // Close these together, so that the listeners can still send responses while objects finish their running calls.

@@ -65,6 +65,15 @@ export interface ReceivedCall extends Omit<Call, 'signal'> {
   from: string
   ticket?: string | undefined
   signal: CallSignal
+  wait?: CallWait | undefined
+}
+
+/** Follows whether a call has waited for a change in its object's process (SPEC N32). All copies of a call share it. */
+export interface CallWait {
+  /** False if the caller has too many waiting calls. */
+  readonly isAllowed: boolean
+  hasBegun: boolean
+  onBegin?(): void
 }
 
 /** The maximum size of a call's arguments or result. */

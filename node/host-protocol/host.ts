@@ -18,7 +18,7 @@ import type { Value } from '../../src/versions/author-api.ts'
 import type { DelegateCall } from '../../src/versions/caller-side-links.ts'
 import type { Count } from '../../src/versions/class-metrics.ts'
 import type { InPlaceContext, InPlaceOutcome, MigrateTrial } from '../../src/versions/in-place-transform.ts'
-import type { Call, CallSignal, Target } from '../encoding/call.ts'
+import type { Call, CallSignal, CallWait, Target } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import type { AttachedCommand, Attachment, CommandPlan, HostedCommand } from './command.ts'
 
@@ -139,6 +139,7 @@ export type HostCall = Pick<
    * object is stopping.
    */
   continues?: boolean
+  wait?: CallWait | undefined
 }
 
 /** Describes the simulation objects that run on this node for an object on another node (SPEC G). */
@@ -278,6 +279,10 @@ export interface ObjectProcess {
   releaseFile?(): void
   /** Returns the next batch of tracked changes. Each change is returned once. Rejects if too many changes have accumulated. */
   changes?(): Promise<Encoded>
+  /** Whether a call that is in progress has waited for a change. Hosts without processes omit this and `announceDrain`. */
+  readonly hasWaitingCalls?: boolean
+  /** Fires `context.draining` ahead of `stop`, while calls are still served. It resolves when the waits have ended, and never rejects. */
+  announceDrain?(): Promise<void>
   /**
    * Stops the object. Running calls get `boundMs` to finish, and the rest fail with OutcomeUnknown. The state is then
    * checkpointed and closed, and the process exits.

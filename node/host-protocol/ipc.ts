@@ -44,6 +44,7 @@ interface PendingRequest {
    * be executed.
    */
   begun: (() => void) | undefined
+  wait: HostCall['wait']
   /** Stops watching the call's deadline. */
   stop: (() => void) | undefined
   resolve(value: any): void
@@ -125,7 +126,7 @@ export class IpcChannel {
    */
   call(
     kind: 'call' | 'visit',
-    call: Pick<HostCall, 'timeoutMs' | 'signal'>,
+    call: Pick<HostCall, 'timeoutMs' | 'signal' | 'wait'>,
     args: unknown[],
     begun?: () => void
   ): Promise<Encoded> {
@@ -139,6 +140,7 @@ export class IpcChannel {
         throw error
       }
       pending.begun = begun
+      pending.wait = call.wait
       pending.stop = onDeadline(call, (error) => {
         reject(error)
         this.#pending.delete(pending.id)
@@ -152,6 +154,20 @@ export class IpcChannel {
   /** Records that the other side has started executing these calls. */
   begun(ids: Iterable<number>): void {
     for (const id of ids) this.#begin(id, this.#pending.get(id))
+  }
+
+  /** Records that these calls have begun to wait for a change. */
+  waiting(ids: Iterable<number>): void {
+    for (const id of ids) {
+      const wait = this.#pending.get(id)?.wait
+      if (wait === undefined || wait.hasBegun) continue
+      wait.hasBegun = true
+      wait.onBegin?.()
+    }
+  }
+
+  get hasWaitingCalls(): boolean {
+    return this.#pending.all().some(({ wait }) => wait?.hasBegun === true)
   }
 
   #begin(id: number, pending = this.#unbegun.get(id)): void {
@@ -177,6 +193,7 @@ export class IpcChannel {
       kind,
       sent: false,
       begun: undefined,
+      wait: undefined,
       stop: undefined,
       resolve,
       reject

@@ -25,6 +25,8 @@ import { RareChecks } from './rare-checks.ts'
 import type { RecentOutput } from './recent-output.ts'
 
 const RETRY_AFTER_MS = 500
+/** The longest time by which the end of the waits may delay a stop. */
+const ANNOUNCE_MS = 1000
 
 export const encodedSchema = z.custom<Encoded>((value) => value instanceof Encoded)
 
@@ -161,7 +163,9 @@ export class ChildObject implements ObjectProcess {
 
   call(call: HostCall): Promise<Encoded> {
     const { version, method, args, callId, held, timeoutMs, simulates = null, continues = false } = call
-    const fields = [version, method, callId, held, timeoutMs, simulates, continues, call.position ?? null, args]
+    const position = call.position ?? null
+    const mayWait = call.wait?.isAllowed ?? true
+    const fields = [version, method, callId, held, timeoutMs, simulates, continues, position, mayWait, args]
     const { conversation } = this.#hosted
     // Raw HTTP requests bypass the lanes. A request consists of several calls, and the later calls must not be refused because
     // of load. The program has its own queue.
@@ -246,6 +250,15 @@ export class ChildObject implements ObjectProcess {
 
   async changes(): Promise<Encoded> {
     return encodedSchema.parse(await this.#ask(this.#settings.startTimeoutMs, 'changes'))
+  }
+
+  get hasWaitingCalls(): boolean {
+    return this.#hosted.conversation.hasWaitingCalls
+  }
+
+  async announceDrain(): Promise<void> {
+    // The stop that follows ends the waits too, and reports a process that has died or hangs.
+    await Promise.allSettled([this.#ask(ANNOUNCE_MS, 'announce-drain')])
   }
 
   async stop(boundMs: number, ended?: () => Promise<void>): Promise<Stopped> {

@@ -228,6 +228,7 @@ export class ProcessHost implements ServerHost {
         log(String(message), fields)
       },
       begun: ([ids]) => hosted.conversation.begun(ids),
+      waiting: ([ids]) => hosted.conversation.waiting(ids),
       faulty: ([version, reason]) => outward.faulty?.(Number(version), mask(brief(reason))),
       counted: ([className, version, counts]) =>
         outward.counted?.(nameSchema.parse(className), versionSchema.parse(version), countsSchema.parse(counts)),

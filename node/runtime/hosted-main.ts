@@ -100,7 +100,12 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
     health: () => reported('health failed', runtime().health()).catch(rethrowHostFailure),
     serve: () => runtime().serve(),
     'holds-data': () => runtime().holdsData(),
-    ...callHandlers(runtime, { threw, begun: (ids) => conversation.notify('begun', ids) }),
+    ...callHandlers(runtime, {
+      threw,
+      begun: (ids) => conversation.notify('begun', ids),
+      waiting: (ids) => conversation.notify('waiting', ids)
+    }),
+    'announce-drain': () => runtime().announceDrain(),
     simulate: ([link]: [LinkPlan]) => {
       modules.push(link)
       return reported(`the adapter for version ${link.version} did not start`, runtime().simulate(link))

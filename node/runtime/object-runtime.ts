@@ -31,7 +31,7 @@ import type {
 } from '../../src/versions/author-api.ts'
 import { type CallerSideLink, CallerSideLinks, type DelegateCall } from '../../src/versions/caller-side-links.ts'
 import { Chain } from '../../src/versions/chain.ts'
-import type { CallTicket, ChainCall, OutwardCall } from '../../src/versions/chain-interface.ts'
+import type { ChainCall, OutwardCall } from '../../src/versions/chain-interface.ts'
 import type { Count } from '../../src/versions/class-metrics.ts'
 import { versionsLike } from '../../src/versions/form-methods.ts'
 import { type LinkInit, mergeLinks } from '../../src/versions/link.ts'
@@ -49,12 +49,12 @@ import { syncNow } from '../files/file-sync.ts'
 import { removeFile, removeTreeSync } from '../files/removed-trees.ts'
 import { countdown, within } from '../host-protocol/deadlines.ts'
 import type { CallerSidePlan, LinkPlan, ObjectPlan, Started } from '../host-protocol/host.ts'
-import { InFlight } from '../host-protocol/in-flight.ts'
 import { encoded, type Handlers } from '../host-protocol/ipc.ts'
 import { enterStablePaths } from '../host-protocol/stable-paths.ts'
 import { connectFailure, connectTo, type ServiceAddress } from '../http1/service-address.ts'
 import type { Step } from '../http1/tunnel.ts'
 import { filesOf, ObjectState, STORE_CHANGED } from '../sqlite/object-state.ts'
+import { type CallProgress, Ticket, Tickets } from './call-tickets.ts'
 import type { RequestService } from './request-service.ts'
 
 /** `node:crypto` is loaded on first use, because loading it takes a tenth of the start of a process. */
@@ -329,6 +329,11 @@ export class ObjectRuntime {
     return this.#state
   }
 
+  /** Ends the waits ahead of `stop`, while calls are still accepted. */
+  async announceDrain(): Promise<void> {
+    await this.#chain?.announceDrain()
+  }
+
   /** Gives running calls up to `boundMs` to finish, aborts the remaining calls, and closes the state. */
   async stop(boundMs: number): Promise<{ cut: number }> {
     let cut = 0
@@ -569,25 +574,9 @@ type CallArguments = [
   simulates: number | null,
   continues: boolean,
   position: string | null,
+  mayWait: boolean,
   args: Encoded
 ]
-
-/** A call that the daemon can cancel. */
-class Ticket implements CallTicket {
-  readonly id: number
-  cancelled = false
-  hasBegun = false
-  onBegin: (() => void) | undefined
-
-  constructor(id: number) {
-    this.id = id
-  }
-
-  begin(): void {
-    this.hasBegun = true
-    this.onBegin?.()
-  }
-}
 
 /** The details of a failed call that are logged with its error. */
 export interface FailedCall {
@@ -595,31 +584,18 @@ export interface FailedCall {
   args: readonly Value[]
 }
 
-export interface CallWatch {
-  /** Receives the IDs of calls that have started but not yet returned, so that the daemon can send more calls. */
-  begun?(ids: number[]): void
+export interface CallWatch extends CallProgress {
   /** Receives the error of each failed call. */
   threw?(method: string, error: unknown, call: FailedCall): void
 }
 
 /** Returns the handlers with which a hosted process executes and cancels the calls that its daemon sends (SPEC H4). */
-export function callHandlers(runtime: () => ObjectRuntime, { begun: tellBegun, threw }: CallWatch = {}): Handlers {
-  /** The calls that have not returned yet. */
-  const tickets = new InFlight<Ticket>()
-  let begun: number[] = []
-  const noteBegun = (id: number): void => {
-    // Wait for the end of this event loop turn. Most calls return by then, and their response already shows that they started.
-    if (begun.push(id) === 1) setImmediate(tell)
-  }
-  const tell = (): void => {
-    const running = begun.filter((id) => tickets.get(id) !== undefined)
-    begun = []
-    if (running.length > 0) tellBegun?.(running)
-  }
+export function callHandlers(runtime: () => ObjectRuntime, { threw, ...progress }: CallWatch = {}): Handlers {
+  const tickets = new Tickets(progress)
   return {
     call: (fields: CallArguments, id) => {
-      const [version, method, callId, held, timeoutMs, simulated, continues, nested, encodedArgs] = fields
-      const ticket = new Ticket(id)
+      const [version, method, callId, held, timeoutMs, simulated, continues, nested, mayWait, encodedArgs] = fields
+      const ticket = new Ticket(tickets, id, encodedArgs.bytes.byteLength, mayWait)
       const leftMs = countdown(timeoutMs)
       const simulates = simulated ?? undefined
       const args = encodedArgs.value as Value[]
@@ -628,17 +604,12 @@ export function callHandlers(runtime: () => ObjectRuntime, { begun: tellBegun, t
       const answer = runtime().call(call)
       if (!(answer instanceof Promise)) return encoded(answer, method)
       tickets.add(ticket)
-      if (ticket.hasBegun) noteBegun(id)
-      else ticket.onBegin = () => noteBegun(id)
       const failed = (error: unknown): never => {
         threw?.(`${method}@${version} threw`, error, { callId, args })
         throw error
       }
-      return answer.then((value) => encoded(value, method), failed).finally(() => tickets.delete(id))
+      return answer.then((value) => encoded(value, method), failed).finally(() => tickets.delete(ticket))
     },
-    cancel: ([id]: [number]) => {
-      const ticket = tickets.get(id)
-      if (ticket !== undefined) ticket.cancelled = true
-    }
+    cancel: ([id]: [number]) => tickets.cancel(id)
   }
 }

@@ -1,7 +1,7 @@
 /**
  * The `upstart-peer/testing` entry point, which runs objects in memory under any test runner. A group of peers runs
  * inside the test's process, using the same code as real peers. It supports adapters and upgrades, but has no network,
- * schedules or time limits.
+ * schedules or call timeouts.
  */
 import type { TransformFunction, Value } from '../../src/versions/author-api.ts'
 import { MemoryGroup, type TestGroup, type TestGroupInit } from './group.ts'

@@ -294,6 +294,12 @@ export class Chain {
     })
   }
 
+  /** Fires `context.draining` ahead of `drain`, and goes on accepting calls. Resolves when all waits have ended. */
+  async announceDrain(): Promise<void> {
+    this.#beginDrain(this.#links)
+    await this.#waiters.settle()
+  }
+
   /** Fires `context.draining` of the links, and ends their waits (V20). */
   #beginDrain(links: readonly Link[]): void {
     for (const link of links) link.beginDrain()
@@ -400,7 +406,7 @@ export class Chain {
       this.#marks.start(link.version)
     })
     link.delegate?.dependents.push(link)
-    if (this.#phase === 'draining') this.#beginDrain([link])
+    if (link.delegate?.draining.aborted === true) this.#beginDrain([link])
   }
 
   /** Stops serving a link and all links that depend on it. The caller must hold the lock. */

@@ -65,7 +65,7 @@ export class Waiters {
   readonly #index = new ChangeIndex<Waiter>()
   /** The groups of waiters that the open transaction concerns. */
   readonly #written = new Set<ReadonlySet<Waiter>>()
-  /** The waiters whose change has been committed, in the order in which they are woken. */
+  /** The waiters whose change has been committed or whose link is draining, in the order in which they are woken. */
   readonly #due = new Set<Waiter>()
   #isWaking = false
 
@@ -88,8 +88,10 @@ export class Waiters {
       operation.overload = new CallError('Unavailable', text, { retryAfterMs: RETRY_AFTER_MS })
       throw operation.overload
     }
+    operation.ticket?.wait?.()
     // A method that waits in a loop must not block the event loop.
-    return await new Promise<undefined>((resolve) => this.#components.defer(() => resolve(undefined)))
+    await this.#nextTurn()
+    return undefined
   }
 
   /** Notes a write of the open transaction. @param isCurrent whether it went to the current object's part of the store */
@@ -108,7 +110,23 @@ export class Waiters {
 
   /** Ends the waits of the links that have begun to drain. */
   endDraining(): void {
-    for (const waiter of this.#all) if (waiter.link.draining.aborted) waiter.end()
+    for (const waiter of this.#all) {
+      if (!waiter.link.draining.aborted) continue
+      waiter.isOver = true
+      this.#due.add(waiter)
+    }
+    if (!this.#isWaking) this.#wakeSome()
+  }
+
+  /** Resolves in a turn of the event loop after the last due waiter has been woken. */
+  async settle(): Promise<void> {
+    do await this.#nextTurn()
+    while (this.#isWaking)
+    await this.#nextTurn()
+  }
+
+  #nextTurn(): Promise<void> {
+    return new Promise((resolve) => this.#components.defer(resolve))
   }
 
   #wakeSome(): void {

@@ -11,6 +11,7 @@ import type { CallSignal } from '../../encoding/call.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
 import type { HostCall, ObjectProcess, Stopped } from '../../host-protocol/host.ts'
 import { type SlotHolder, SlotPool } from '../../network/slot-pool.ts'
+import { HeldResponses } from './held-responses.ts'
 import type { PassedRequests } from './passed-requests.ts'
 import { Retirement } from './retirement.ts'
 import type { ServedCalls } from './served-calls.ts'
@@ -193,6 +194,9 @@ export class ObjectService {
   readonly #retirements = new Map<Running, Retirement>()
   readonly #tunnelled = new TunnelledRequests()
   readonly #delivery: CallDelivery
+  readonly #held = new HeldResponses()
+  /** It is defined while the waits are being ended ahead of a stop. */
+  #announced: Promise<void> | undefined
   readonly #unavailableMs: number[] = []
   readonly #unavailableAt: number[] = []
   #cutCalls = 0
@@ -247,6 +251,7 @@ export class ObjectService {
       this.#unavailableAt.push(performance.timeOrigin + before.since)
     }
     this.#gate.open()
+    this.#held.releaseGradually()
   }
 
   /** Called when a process exits. Returns true if that process was serving the object. */
@@ -281,7 +286,20 @@ export class ObjectService {
    */
   async stop(boundMs: number, stopped?: () => Promise<void>): Promise<Stopped> {
     const retired = this.endRetirements(boundMs)
+    // Ending many waits takes time, so it is done before the pause begins.
+    if (this.running?.process.hasWaitingCalls === true) {
+      this.#held.begin()
+      this.#announced ??= this.announceDrain().finally(() => {
+        this.#announced = undefined
+      })
+    }
+    if (this.#announced !== undefined) await this.#announced
     return await this.#stopCurrent(boundMs, stopped).finally(() => retired)
+  }
+
+  /** Tells the object that a stop is coming, so that it ends its waits (SPEC V20). It still serves calls. */
+  async announceDrain(): Promise<void> {
+    await this.running?.process.announceDrain?.()
   }
 
   async #stopCurrent(boundMs: number, stopped?: () => Promise<void>): Promise<Stopped> {
@@ -306,11 +324,12 @@ export class ObjectService {
   /** Fails the queued calls and all later calls. The running calls continue. */
   refuseCalls(error: CallError): void {
     this.#gate.shut(error)
+    this.#held.releaseAll()
   }
 
   /** Stops the object, and refuses all calls from now on. */
   async close(boundMs: number): Promise<void> {
-    this.#gate.shut(new CallError('Unavailable', 'this peer is stopping', { retryAfterMs: 1000 }))
+    this.refuseCalls(new CallError('Unavailable', 'this peer is stopping', { retryAfterMs: 1000 }))
     // A server or an application that is already stopping for an upgrade gets its full stop timeout.
     if (this.#state.name === 'stopping' && this.stopMs > 0) await this.#state.running.process.ended
     await this.stop(boundMs)
@@ -338,6 +357,7 @@ export class ObjectService {
 
   /** @param by the calling object, if it runs on this node @param from the calling peer or client */
   call(call: HostCall, by: string | undefined, from: string | undefined): Promise<Encoded> {
+    call.wait ??= { isAllowed: true, hasBegun: false }
     const replaced = this.isRetiring ? this.#findReplaced(call) : undefined
     if (replaced !== undefined) return this.#continue(call, replaced)
     const { running } = this
@@ -347,13 +367,20 @@ export class ObjectService {
     return this.#send(running, call).then(
       (value) => {
         ended?.(value)
-        return value
+        return this.#held.isHolding ? this.#holdIfWaited(call, begun, value) : value
       },
       (error) => {
         const left = this.#remainingForRetry(running, error, call.timeoutMs - (performance.now() - begun), ended)
         return this.#callLate({ ...call, timeoutMs: left }, by, from)
       }
     )
+  }
+
+  /** The response to a nested call is never held, because another object's drain may be waiting for it. */
+  async #holdIfWaited({ wait, position, timeoutMs }: HostCall, begun: number, value: Encoded): Promise<Encoded> {
+    if (wait?.hasBegun === true && position === undefined)
+      await this.#held.hold(maxWaitMs(timeoutMs - (performance.now() - begun)))
+    return value
   }
 
   #send({ process }: Running, call: HostCall): Promise<Encoded> {
@@ -404,7 +431,7 @@ export class ObjectService {
       try {
         const value = await this.#send(running, { ...call, timeoutMs: left })
         ended?.(value)
-        return value
+        return this.#held.isHolding ? this.#holdIfWaited({ ...call, timeoutMs: left }, begun, value) : value
       } catch (error) {
         left = this.#remainingForRetry(running, error, left - (performance.now() - begun), ended)
       } finally {
@@ -458,6 +485,8 @@ export class ObjectService {
     if (counter === undefined) return undefined
     if (call.method === HTTP_METHOD) return this.#tunnelled.onCall(call.args, counter, running)
     return (_, error) => {
+      // A call that has waited for a change was meant to take long, and its client is free to leave.
+      if (call.wait?.hasBegun === true) return counter.count(error)
       const durationMs = performance.now() - begun
       const hangs = error !== POSTPONED && isCancellation(error) && durationMs >= ABANDONED_MS
       counter.count(hangs ? hangError(durationMs) : error, durationMs)

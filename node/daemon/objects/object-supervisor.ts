@@ -245,6 +245,11 @@ export class ObjectSupervisor {
     return result
   }
 
+  /** Ends the waits of all objects at a shutdown, because the listeners and the calling objects would wait for them. */
+  announceDrains(): void {
+    for (const { service } of this.#objects.values()) void service.announceDrain()
+  }
+
   /** Whether any object is finishing its calls before a stop. */
   get isDraining(): boolean {
     return [...this.#objects.values()].some(({ service }) => service.isDraining)

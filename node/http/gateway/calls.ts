@@ -60,13 +60,19 @@ export function addCalls(
     const signal = disconnectSignal(reply.raw)
     // A chunked body has no declared length, so assume the maximum.
     const { 'content-length': length = headers['transfer-encoding'] === undefined ? 0 : MAX_BODY_BYTES } = headers
-    const body = await readBody(raw, budget.reserve(reply.raw, Math.min(Number(length), MAX_BODY_BYTES)))
+    const reservedBytes = Math.min(Number(length), MAX_BODY_BYTES)
+    const refusal = budget.refusalOf(reservedBytes)
+    const setUsedBytes = budget.track(reply.raw)
+    if (refusal === undefined) setUsedBytes(reservedBytes)
+    const body = await readBody(raw, refusal)
+    // The call may wait for a long time, so it must not keep more than it uses.
+    setUsedBytes(body.length)
     const onAttempt = (_: string, warning?: string): void => {
       if (warning !== undefined) reply.header(WARNING_HEADER, warning)
     }
     const called = { class: className, version: pinned.version, method }
     const answer = await perform(called, (request) => callFromGateway(request, onAttempt), { headers, body, signal })
-    budget.track(reply.raw)(answer.body.length)
+    setUsedBytes(body.length + answer.body.length)
     reply.type(answer.type)
     return answer.body
   })

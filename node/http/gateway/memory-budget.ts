@@ -12,13 +12,6 @@ export class MemoryBudget {
     this.#maxBytes = maxBytes
   }
 
-  /** Reserves memory for a request until its response closes. Returns an error if not enough memory is left. */
-  reserve(response: ServerResponse, bytes: number): CallError | undefined {
-    const refusal = this.refusalOf(bytes)
-    if (refusal === undefined) this.track(response)(bytes)
-    return refusal
-  }
-
   /** Returns an error if this many more bytes would exceed the budget, and undefined otherwise. */
   refusalOf(bytes: number): CallError | undefined {
     if (this.#usedBytes + bytes <= this.#maxBytes) return undefined

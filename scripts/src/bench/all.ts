@@ -25,6 +25,7 @@ const COMMANDS: readonly { name: string; command: string }[] = [
   { name: 'sim', command: 'scripts/bench sim 1000 10000 100000' },
   { name: 'idle', command: 'scripts/bench idle' },
   { name: 'restart', command: 'scripts/bench restart' },
+  { name: 'waiters', command: 'scripts/bench waiters' },
   { name: 'sqlite', command: 'scripts/bench sqlite' },
   { name: 'migration', command: 'scripts/bench migration' },
   { name: 'rehearsal', command: 'scripts/bench rehearsal' },

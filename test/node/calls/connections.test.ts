@@ -56,6 +56,12 @@ async function serve(node: Node, gate: Promise<void>, call: ReceivedCall): Promi
       case 'late':
         await gate
         return call.args
+      case 'news':
+        if (!call.wait!.isAllowed) throw new CallError('Unavailable', 'too many calls are waiting')
+        call.wait!.hasBegun = true
+        call.wait!.onBegin!()
+        await gate
+        return call.args
       case 'hang':
         return await new Promise((_resolve, reject) => {
           call.signal.addEventListener('abort', () => reject(call.signal.reason), { once: true })
@@ -173,6 +179,19 @@ for (const [name, create] of forms) {
         b.began.filter((one) => one.startsWith('late')),
         [0, 1, 2, 3, 4].map((index) => `late ${index}`)
       )
+    })
+
+    it("N32: calls that wait for a change leave their caller's queue, and get half of the window", async () => {
+      const a = await make()
+      const b = await make({ concurrency: 1 })
+      const large = message('news', 0, new Uint8Array(WINDOW_BYTES / 8 - 1000))
+      const waiting = Array.from({ length: 4 }, () => call(a, b, large))
+      await until('all are waiting', () => b.running.length === 4)
+      await assert.rejects(call(a, b, large), { name: 'Unavailable' })
+      assert.deepEqual(await call(a, b, message('echo', 1)), [1])
+      b.release()
+      await Promise.all(waiting)
+      await call(a, b, large)
     })
 
     it("V19: a nested call passes its caller's queue, but only during a drain", async () => {

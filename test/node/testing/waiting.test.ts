@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { setImmediate as turn } from 'node:timers/promises'
+import fc from 'fast-check'
 import { nextForm } from '../../../node/library/forms/index.ts'
 import { createTestGroup } from '../../../node/testing/index.ts'
 import { adapterOf } from '../../../src/versions/adapter.ts'
@@ -82,6 +83,33 @@ describe('waiting in a test group (V20)', () => {
         )
       }
     }
+  })
+
+  it('wakes exactly the callers whose view a random write has changed', async () => {
+    const version = fc.constantFrom(...VERSIONS)
+    const name = fc.constantFrom('a', 'ab', 'b')
+    const fields = fc.record({ text: fc.constantFrom('hi', 'ho'), seen: fc.boolean(), tag: fc.constantFrom('', 'red') })
+    const step = fc.record({ writer: version, reader: version, name, fields, prefixLength: fc.nat(8) })
+    const property = fc.asyncProperty(version, fc.array(step, { minLength: 8 }), async (current, steps) => {
+      await using box = await boxAt(current.version)
+      for (const { writer, reader, name, fields, prefixLength } of steps) {
+        const prefix = `${reader.prefix}ab`.slice(0, prefixLength)
+        const known = await box.at(reader.version).read(prefix)
+        let woken = known
+        const waiting = box.at(reader.version).news(prefix, known)
+        void waiting.then((news: unknown) => {
+          woken = news
+        })
+        await turn()
+        const { text, seen, tag } = fields
+        await box
+          .at(writer.version)
+          .put(writer.prefix + name, [text, { text, seen }, { text, seen, tag }][writer.version - 1])
+        await turn()
+        assert.deepEqual(woken, await box.at(reader.version).read(prefix))
+      }
+    })
+    await fc.assert(property, { numRuns: 25 })
   })
 
   it('wakes under a prefix that is shorter than a renamed one', async () => {
