@@ -11,6 +11,7 @@ import { type Gateway, openGateway } from '../../../../node/http/gateway/gateway
 import { MemoryBudget } from '../../../../node/http/gateway/memory-budget.ts'
 import { type Answer, HttpTunnels, type Step } from '../../../../node/http1/tunnel.ts'
 import { answerOf } from '../../../../node/library/program/http.ts'
+import { MAX_BODY_BYTES } from '../../../../node/library/program/http-call.ts'
 import { CallError } from '../../../../src/errors.ts'
 import type { CallRequest, Value } from '../../../../src/index.ts'
 import { until } from '../../../harness/fleet.ts'
@@ -102,6 +103,26 @@ describe('requests of local programs', () => {
     answer('written')
     assert.equal(await (await first).json(), 'written')
     await until('its room is free again', async () => (await send(raw, '/')).status === 204)
+  })
+
+  it('N32 a waiting call with a chunked body keeps only the memory that it uses', async () => {
+    const { promise: result, resolve: answer } = Promise.withResolvers<Value>()
+    let asked = 0
+    const call = (): Promise<Value> => {
+      asked += 1
+      return result
+    }
+    const port = await listen('gateway', call, new MemoryBudget(MAX_BODY_BYTES + 1000))
+    const responses: Promise<string>[] = []
+    for (const count of [1, 2]) {
+      const client = connect(port, '127.0.0.1')
+      const chunked = head('POST /call/Value/set', 0).replace('content-length: 0', 'transfer-encoding: chunked')
+      client.write(`${chunked}2\r\n[]\r\n0\r\n\r\n`)
+      responses.push(text(client))
+      await until('the call is made', () => asked === count)
+    }
+    answer(null)
+    for (const response of await Promise.all(responses)) assert.match(response, /^HTTP\/1\.1 200 /)
   })
 
   it('Y8 a service that has not responded yet learns that its client has disconnected', async () => {
