@@ -4,6 +4,7 @@ import { FieldError, type FieldPath } from '../../src/field-issues.ts'
 import { DEFAULT_LIMITS, type PeerLimits } from '../../src/overlay/protocol/peer-defaults.ts'
 import { deadline, defaultSchedule } from '../../src/schedule/dsl.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
+import { splitPlacement, withPlacement } from '../../src/schedule/placement.ts'
 import { type Constraint, conditionsOf, type Schedule } from '../../src/schedule/schedule.ts'
 import { withWaveGuard } from '../../src/schedule/wave-guards.ts'
 import { independentSchedule } from '../../src/upgrade/application/independent-hosts.ts'
@@ -225,10 +226,15 @@ function upgradeAction(
   const defaults = defaultsOf(document, files.isApplication, replaces !== undefined)
   const written = scheduleOf(document, one.schedule, defaults, [...path, 'schedule'])
   const own = written && files.translateConditions(written)
-  const packed = own === undefined ? real && files.listSchedules(real) : undefined
+  const packed = real && files.listSchedules(real)
   const usual = index === 0 ? immediateSchedule : defaults.schedule
   const ended = ({ when, constraints }: Schedule): Schedule =>
     one.deadline === undefined ? { when, constraints } : { when: deadline(when, { after: one.deadline }), constraints }
+  // The scenario may change when the hosts of a class upgrade, but not which hosts those are.
+  const retimed = ({ when, constraints }: Schedule): Schedule => {
+    const { placement, timing } = splitPlacement(when)
+    return withPlacement(ended(own ?? { when: timing, constraints }), placement)
+  }
   const simulate = classes?.find((each) => each.simulate !== undefined)?.simulate
   const code = { ...real?.code, ...(own === undefined ? {} : enclosed.code) }
   const effort = effortOf(one, enclosed)
@@ -237,8 +243,8 @@ function upgradeAction(
   return {
     atMs,
     what: 'upgrade',
-    schedule: ended(own ?? packed?.[files.lineages[0]!] ?? usual),
-    ...(packed && { schedules: mapValues(packed, ended) }),
+    schedule: retimed(packed?.[files.lineages[0]!] ?? usual),
+    ...(packed && { schedules: mapValues(packed, retimed) }),
     ...(real && { file: files.translate(index) }),
     ...(files.isApplication && { isRelease: true }),
     ...(simulate === undefined ? {} : { simulate }),

@@ -4,11 +4,13 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { planRuns } from '../../../sim/cli/plan.ts'
 import { Simulator } from '../../../sim/fleet/simulator.ts'
+import { listServiceHosts } from '../../../sim/network/service-hosts.ts'
 import { renderReport } from '../../../sim/report/page.ts'
 import { perform, type Run } from '../../../sim/runs/outcome.ts'
 import { formatSummary } from '../../../sim/runs/terminal.ts'
 import { compile } from '../../../sim/scenario-file/compile.ts'
 import { PEER_LABEL } from '../../../src/schedule/peer-label.ts'
+import { placementFor, withPlacement } from '../../../src/schedule/placement.ts'
 import type { Condition, Constraint, Schedule } from '../../../src/schedule/schedule.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { RELEASE, UpgradeFiles } from '../upgrade-files.ts'
@@ -130,6 +132,18 @@ describe('upgrade files in the simulator', function () {
       await files.write(3, { schedule: only({ kind: 'all', of: [named, byClass] }) })
       const { outcome } = await files.play({ upgrades: [V3], calls: { perSecond: 0 } })
       assert.deepEqual([outcome.outcome, outcome.upgraded.peers], ['finished', 1])
+    })
+
+    it('S66: upgrade a class only on its hosts, also under a schedule or a deadline of the scenario', async () => {
+      await files.write(3, { ...CLASS, schedule: withPlacement(AT_ONCE, placementFor('role=store')) })
+      const fleet = { peers: 6, labels: { role: { store: '50%', web: '50%' } }, calls: { perSecond: 0 } }
+      for (const more of [{}, { schedule: 'default' }, { deadline: '1s' }]) {
+        const scenario = { ...fleet, upgrades: [{ ...V3, ...more }] }
+        const { document, enclosed } = await files.load(scenario)
+        const hosts = listServiceHosts(compile(document, enclosed, 1))!
+        const { outcome } = await files.play(scenario)
+        assert.deepEqual([outcome.outcome, outcome.upgraded.peers], ['finished', hosts.length])
+      }
     })
 
     it('do not wait for a service that the file lacks, and the report says so', async () => {
