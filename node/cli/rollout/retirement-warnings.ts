@@ -96,7 +96,17 @@ function endedVersions({ version, classes }: LoggedUpgrade, { log }: Status): st
  */
 function listNeeds(entry: LoggedUpgrade, status: Status, nameOf = (peer: string) => nameIn(status, peer)): Need[] {
   const { callers = [] } = entry.evidence ?? {}
-  const classes = callers.map((one) => {
+  // A retirement covers the older versions too, so only the newest adapter of each class needs to be named.
+  const named = callers.filter(
+    ({ class: name, serves }) =>
+      serves === undefined || !callers.some((other) => other.class === name && (other.serves ?? 0) > serves)
+  )
+  const classes = named.map((one) => {
+    if (one.serves !== undefined)
+      return {
+        text: `the adapter for the clients of version ${one.serves} of ${one.class} calls ${one.calls} at version ${one.at}`,
+        fix: `retire version ${one.serves} first`
+      }
     const where = one.peer === null ? 'which is current' : `which runs at ${nameOf(one.peer)}`
     const text = `service ${one.class} of version ${one.version}, ${where}, calls ${one.calls} at version ${one.at}`
     return { text, fix: 'upgrade that service first' }

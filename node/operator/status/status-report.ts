@@ -20,7 +20,7 @@ import { listNextStops } from '../../../src/overlay/rollout/objects/target.ts'
 import { finishTarget } from '../../../src/statements/statement.ts'
 import { parseRoot } from '../../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../../src/trust/rotation.ts'
-import type { Entry, Manifest } from '../../../src/upgrade/manifest.ts'
+import type { Entry, Interface, Manifest } from '../../../src/upgrade/manifest.ts'
 import { takesRollbackTurns } from '../../../src/upgrade/rollback-turns.ts'
 import { decodeVersion, findApplicationRole, isFromServiceFile } from '../../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
@@ -576,13 +576,15 @@ function ownObjects(peer: Peer): Record<string, ObjectRecord> {
 
 const MAX_BEHIND = 8
 
+type Caller = VersionUsage['callers'][number]
+
 const presentRecords = (peer: Peer): PeerRecord[] => peer.records().filter((record) => !peer.isGone(record))
 
 /** What uses the versions of the upgrade log at one moment. It reads the records once, because a status covers every version. */
 export class Usage {
   readonly #peer: Peer
   readonly #records: readonly PeerRecord[]
-  readonly #callers: VersionUsage['callers']
+  readonly #callers: Caller[]
   readonly #lastCalls = new Map<string, (version: number) => number>()
 
   constructor(peer: Peer) {
@@ -597,11 +599,12 @@ export class Usage {
     const lastCallOf = (object: string): number =>
       getOrInsert(this.#lastCalls, object, () => readLastCalls(this.#peer, object))(version)
     const lastCall = Math.max(0, ...objects.map(lastCallOf))
+    const isCovered = (name: string, at: number): boolean =>
+      at <= version && objects.includes(schema.lineageOf(name) ?? '')
+    const isRetiredAlong = (one: Caller): boolean => one.serves !== undefined && isCovered(one.class, one.serves)
     return {
       behind: this.listBehind(objects, version),
-      callers: this.#callers.filter(
-        ({ calls, at }) => at <= version && objects.includes(schema.lineageOf(calls) ?? '')
-      ),
+      callers: this.#callers.filter((one) => isCovered(one.calls, one.at) && !isRetiredAlong(one)),
       lastCall: lastCall === 0 ? null : new Date(lastCall).toISOString()
     }
   }
@@ -621,19 +624,32 @@ export class Usage {
   }
 }
 
-/** Lists the calls that classes declare. It considers each class from its oldest running version to its newest. */
-function listCallers({ log, removed }: Peer, records: readonly PeerRecord[]): VersionUsage['callers'] {
-  const found: VersionUsage['callers'] = []
+/**
+ * Lists the calls that running code may make. That is each class from its oldest running version on, the future adapters that
+ * some peer still needs, and the past adapters of all versions that are not retired.
+ */
+function listCallers({ log, removed, statements }: Peer, records: readonly PeerRecord[]): Caller[] {
+  const found: Caller[] = []
   for (const [object, versions] of log.schema.lineages) {
     if (removed.has(object)) continue
     const runs = (record: PeerRecord) => record.objects[object]?.version ?? 0
     const oldest = Math.min(...records.map(runs).filter((one) => one > 0))
-    for (const one of versions.filter((known) => known.version >= oldest)) {
-      const { interface: own, past, future } = one.upgrade
-      const sos = [past, future].flatMap((so) => (so === null || so === 'subtype' ? [] : [so.interface]))
-      const runner = records.find((record) => runs(record) === one.version)?.peer ?? null
-      for (const [calls, at] of [own, ...sos].flatMap((face) => Object.entries(face.calls)))
-        found.push({ class: one.className, version: one.version, peer: runner, calls, at })
+    if (!Number.isFinite(oldest)) continue
+    const retired = versions.findLast(({ entry }) => statements.retired(entry.hash) !== undefined)?.version ?? 0
+    const served = new Set(log.schema.past(object, oldest))
+    for (const [index, { className, version, upgrade }] of versions.entries()) {
+      const add = (declared: Interface, adapter: Pick<Caller, 'serves'> = {}): void => {
+        for (const [calls, at] of Object.entries(declared.calls)) {
+          const peer = records.find((record) => runs(record) === version)?.peer ?? null
+          found.push({ class: className, version, peer, calls, at, ...adapter })
+        }
+      }
+      const { past, future } = upgrade
+      const serves = versions[index - 1]?.version ?? 0
+      if (version >= oldest) add(upgrade.interface)
+      if (version > oldest && future !== null) add(future.interface)
+      if (past === null || past === 'subtype' || serves <= retired) continue
+      if (version > oldest || served.has(serves)) add(past.interface, { serves })
     }
   }
   return found

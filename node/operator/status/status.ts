@@ -263,8 +263,11 @@ export interface Unreached {
 export interface VersionUsage {
   /** The known peers that still run this version or an older one, starting with the peer that is furthest behind. */
   behind: { peer: string; object: string; version: number; heardAt: string }[]
-  /** The active classes whose code or adapters call this version or an older one. */
-  callers: { class: string; version: number; peer: string | null; calls: string; at: number }[]
+  /**
+   * The classes and adapters that call this version or an older one, and that its retirement would leave running. For a past
+   * adapter, `serves` is the version whose clients it serves, and `version` is the version that introduced it.
+   */
+  callers: { class: string; version: number; peer: string | null; calls: string; at: number; serves?: number }[]
   /** The last hour in which any peer served a call to this version or an older one, or null if no call is known. */
   lastCall: string | null
 }
