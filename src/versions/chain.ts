@@ -621,7 +621,7 @@ export class Chain {
 
   #callDelegate(link: Link, method: string, args: Value[]): Promise<Value> | Value {
     const frame = currentContext()
-    const delegate = link.delegate!.serving
+    const delegate = link.delegate!.servingFor(method)
     if (frame === undefined || frame.link !== link) {
       throw new Error(`${link.title} may call its delegate only while one of its own methods runs`)
     }

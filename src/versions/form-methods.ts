@@ -7,6 +7,16 @@ import type { Interface, MethodDeclaration } from '../upgrade/manifest.ts'
 /** The internal methods through which derived simulation objects access the state (SPEC V16). Ordinary callers cannot use them. */
 export const FORM_METHODS = { formRead: 'observer', formChange: 'mutator' } as const
 
+/**
+ * The key under which a derived future simulation object stores the number of its side-row space. If the object serves calls
+ * while the simulation object is not running, the host discards this entry and thereby invalidates the side rows.
+ */
+export const FORM_MARK = 'form'
+
+/** Whether an entry of a simulation object is that number, rather than data of its callers. */
+export const isFormMark = ([key, value]: readonly [string, unknown]): boolean =>
+  key === FORM_MARK && typeof value === 'number'
+
 type Methods = Readonly<Record<string, MethodDeclaration>>
 
 export const hasFormMethods = (methods: Methods): boolean =>

@@ -9,7 +9,7 @@ import { HTTP_METHOD } from '../http-method.ts'
 import type { Interface, MethodDeclaration } from '../upgrade/manifest.ts'
 import type { Effect, HostedObject, HostedSimulation, KeyValueStore, SimulationContext, Value } from './author-api.ts'
 import type { Methods } from './called-object.ts'
-import { hasFormMethods, listOwnMethods } from './form-methods.ts'
+import { FORM_METHODS, isFormMark, listOwnMethods, withoutFormMethods } from './form-methods.ts'
 import { contextOf, type LinkPorts } from './object-context.ts'
 import type { LinkRole } from './state-store.ts'
 
@@ -105,7 +105,8 @@ export class Link {
 
   /**
    * Looks for a later link that restores this version's code, so that the later link can serve this version's callers directly.
-   * Otherwise their calls would be translated to an intermediate version and back, which can lose information.
+   * Otherwise their calls would be translated to an intermediate version and back, which can lose information. An
+   * adapter that is derived from a form would also keep running the class of its version, after a later version has corrected it.
    *
    * The shortcut is not used if this link has stored data that no other link can read. It is also not used if this link or an
    * older link intercepts calls, because an interceptor recognizes its own calls by their path through the chain.
@@ -113,17 +114,20 @@ export class Link {
    */
   findRelease(links: readonly Link[]): void {
     const { methods } = this.interface
-    // The hand-written simulation object of a rollback may forward the form methods without being derived from a form.
-    const isDerived = hasFormMethods(methods) && !(Symbol.for('upstart-peer/forms/passes') in Object(this.instance))
-    const isLinked = isDerived || HTTP_METHOD in methods || 'replicaVote' in methods
+    const isLinked = HTTP_METHOD in methods || 'replicaVote' in methods
     const isIntercepted = links.some((one) => one.version <= this.version && one.intercepts.size > 0)
     if (this.role !== 'past' || isLinked || isIntercepted || this.#init.hasFiles?.() === true) return
-    const [stored] = this.space.entries({ limit: 1 })
-    if (stored !== undefined) return
+    if (this.#hasEntries()) return
     const found = links.findLast(
       (one) => one.role !== 'future' && one.version > this.version && one.#hasSameCodeAs(this)
     )
     this.#sameCodeLink = found?.serving
+  }
+
+  #hasEntries(): boolean {
+    const stored = [...this.space.entries({ limit: 2 })]
+    if (!Object.hasOwn(this.interface.methods, 'formChange')) return stored.length > 0
+    return !stored.every(isFormMark)
   }
 
   /**
@@ -142,9 +146,14 @@ export class Link {
     return this.#sameCodeLink?.fault === null ? this.#sameCodeLink : this
   }
 
+  /** Like `serving`, except that the methods of forms pass through every link, because each link validates the writes to its view. */
+  servingFor(method: string): Link {
+    return Object.hasOwn(FORM_METHODS, method) ? this : this.serving
+  }
+
   #hasSameCodeAs(earlier: Link): boolean {
     const own = this.interface.methods
-    const { methods } = earlier.interface
+    const methods = withoutFormMethods(earlier.interface.methods)
     const versions = [earlier.version, ...(earlier.#init.sameAs ?? [])]
     return (
       this.#init.sameAs?.some((one) => versions.includes(one)) === true &&

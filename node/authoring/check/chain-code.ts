@@ -181,7 +181,8 @@ export class ChainCode {
    * unchanged, or if a rollback restored it.
    */
   #identityOf(planned: PlannedVersion): string {
-    const [earlier] = versionsLike(this.#classOf(planned))
+    // A subtype names the versions that its predecessor has restored, but it has code of its own.
+    const [earlier] = planned.upgrade.past === 'subtype' ? [] : versionsLike(this.#classOf(planned))
     // Skip replaced versions. A version that reintroduces one with `again` contains corrected code, so the two are not
     // identical.
     const original = this.#plan.versions.find(({ version, isReplaced }) => version === earlier && !isReplaced)

@@ -6,15 +6,10 @@
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import type { KeyValueStore, LinkState, TransformContext, TransformFunction } from '../../../src/versions/author-api.ts'
+import { isFormMark } from '../../../src/versions/form-methods.ts'
 import { KEEPS_STATE } from '../../../src/versions/kept-state.ts'
 import { move } from '../../files/directories.ts'
 import { removeTreeSync } from '../../files/removed-trees.ts'
-
-/**
- * The key under which a derived future simulation object stores the number of its side-row space. If the object serves calls
- * while the simulation object is not running, the host discards this entry and thereby invalidates the side rows.
- */
-export const MARK = 'form'
 
 /** Whether the state has a directory. An in-memory state has none, and throws if its `directory` is read. */
 export const hasDirectory = (link: LinkState): boolean => Object.keys(link).includes('directory')
@@ -25,8 +20,8 @@ export const filesIn = (link: LinkState): string[] =>
 /** Describes one entry or file that the simulation object has stored. Returns undefined if it has stored nothing. */
 function describeStored(future: LinkState | null): string | undefined {
   if (future === null) return undefined
-  for (const [key, value] of future.state.entries({ limit: 2 }))
-    if (key !== MARK || typeof value !== 'number') return `the entry ${JSON.stringify(key.slice(0, 60))}`
+  for (const entry of future.state.entries({ limit: 2 }))
+    if (!isFormMark(entry)) return `the entry ${JSON.stringify(entry[0].slice(0, 60))}`
   const [file] = filesIn(future)
   return file === undefined ? undefined : `the file ${JSON.stringify(file.slice(0, 60))}`
 }

@@ -41,6 +41,12 @@ export function formOf(Class: AnyClass): StateForm {
   throw new TypeError(`${Class.name} has no "static form = nextForm(…)"; add it`)
 }
 
+/** Whether a class stores its entries in the same format as its predecessor, whose form has the given number. */
+export function keepsEntries(Class: AnyClass | undefined, formNumber: number): boolean {
+  const form = Class?.form
+  return !isStateForm(form) || form.number <= formNumber || Object.keys(form.entries).length === 0
+}
+
 export function checkedFunction<Run>(given: Run): Run {
   if (typeof given === 'function') return given
   throw new TypeError('only adapters in the same process can call this method')

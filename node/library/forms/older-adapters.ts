@@ -73,7 +73,7 @@ function checkAdapter(version: string, Adapter: AnyClass & { intercepts?: readon
     )
 }
 
-/** Tells the host to treat the simulation object as an ordinary hand-written one, although it has the form methods. */
+/** Tells peers of releases before 0.9.0 to treat the simulation object as an ordinary hand-written one, although it has the form methods. */
 const PASSES_FORMS = Symbol.for('upstart-peer/forms/passes')
 
 /**

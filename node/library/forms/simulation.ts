@@ -7,8 +7,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { CallError, Refusal } from '../../../src/errors.ts'
 import type { MethodDeclarationInput, SimulationContext, Value } from '../../../src/versions/author-api.ts'
 import { exact, exactContext } from '../../../src/versions/exact-context.ts'
-import { FORM_METHODS, SAME_AS } from '../../../src/versions/form-methods.ts'
-import { MARK } from './adapter-state.ts'
+import { FORM_MARK, FORM_METHODS, SAME_AS } from '../../../src/versions/form-methods.ts'
 import { completed } from './earlier-releases.ts'
 import { Conversion, DERIVED, type StateForm } from './form.ts'
 import { type LinkState, StateView } from './link-state.ts'
@@ -180,7 +179,7 @@ class Simulation {
     const { conversion, role, sameAs, isNewForm } = this.#plan
     const again = isNewForm ? this.#plan.like() : []
     const like = sameAs === undefined ? again : [sameAs]
-    const mark = role === 'past' ? PAST_MARK : ((state.get(MARK) as number | undefined) ?? this.#newMark(below))
+    const mark = role === 'past' ? PAST_MARK : ((state.get(FORM_MARK) as number | undefined) ?? this.#newMark(below))
     this.#view = new StateView(below, {
       versions,
       conversion,
@@ -204,7 +203,7 @@ class Simulation {
       .spaces()
       .map((space) => space.split('/').map((part) => Number.parseInt(part, 10)) as [number, number])
     const mark = 1 + Math.max(PAST_MARK, ...marks.filter(([of]) => of === version).map(([, one]) => one))
-    state.put(MARK, mark)
+    state.put(FORM_MARK, mark)
     return mark
   }
 

@@ -4,13 +4,14 @@
  */
 import type { KeyValueStore, TransformContext, TransformFunction, Value } from '../../../src/versions/author-api.ts'
 import { namingEntry } from '../../../src/versions/failed-entry.ts'
+import { FORM_MARK } from '../../../src/versions/form-methods.ts'
 import {
   CONVERT_GRADUALLY,
   type GradualConversion,
   type MakeConversion
 } from '../../../src/versions/gradual-transform.ts'
 import { isSame } from '../conversions/same-value.ts'
-import { checkNothingStored, MARK } from './adapter-state.ts'
+import { checkNothingStored } from './adapter-state.ts'
 import { copyFiles } from './copy-files.ts'
 import { Conversion, type StateForm } from './form.ts'
 import { StateView, StoredState } from './link-state.ts'
@@ -28,7 +29,7 @@ export interface Step {
   again?: readonly number[]
 }
 
-const markIn = (state: KeyValueStore | undefined): number | undefined => state?.get(MARK) as number | undefined
+const markIn = (state: KeyValueStore | undefined): number | undefined => state?.get(FORM_MARK) as number | undefined
 
 /** A version that the conversion passes through or ends at. */
 interface Reached {

@@ -4,11 +4,11 @@ import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
-import { MARK } from '../../../node/library/forms/adapter-state.ts'
 import { RESERVED } from '../../../node/library/forms/side-rows.ts'
 import { Transform } from '../../../node/runtime/transform.ts'
 import { filesOf, ObjectState, STATE_FILE } from '../../../node/sqlite/object-state.ts'
 import type { Value } from '../../../src/versions/author-api.ts'
+import { FORM_MARK } from '../../../src/versions/form-methods.ts'
 import { CHAIN_SPACE, simulationSpace } from '../../../src/versions/state-store.ts'
 import { Place } from '../host/fixture.ts'
 
@@ -71,7 +71,7 @@ describe('host: background migration', () => {
   it('H15 writes by callers of the new version are kept if the future adapter starts during the migration', async () => {
     const written: [string, string, Value][] = [
       [CHAIN_SPACE, 'started/2', true],
-      [simulationSpace(2), MARK, 1],
+      [simulationSpace(2), FORM_MARK, 1],
       ['object', `${RESERVED}2/1/row/1`, { value: 1, twice: 7 }]
     ]
     write(1, written)

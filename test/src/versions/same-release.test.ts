@@ -1,6 +1,7 @@
 /** Which links handle a call in a chain where later versions restore the code of earlier ones. */
 import assert from 'node:assert/strict'
 import type { SimulationContext } from '../../../src/versions/author-api.ts'
+import { FORM_MARK, FORM_METHODS } from '../../../src/versions/form-methods.ts'
 import type { LinkInit } from '../../../src/versions/link.ts'
 import { type Code, link, world } from './chain-fixture.ts'
 
@@ -60,6 +61,22 @@ describe('restored and reintroduced versions', () => {
   it('a link is not bypassed if it has stored something, or if it or a dependent link intercepts calls', async () => {
     const cases: Record<number, Code>[] = [{ 2: Storing }, { 2: Intercepting }, { 1: Intercepting }]
     for (const codes of cases) assert.deepEqual(await wayOf(2, linksOf(4, { 4: [2] }, codes)), [2, 3, 4])
+  })
+
+  it('V16 a derived adapter is bypassed too, except by the methods of forms', async () => {
+    class Derived extends Passing {
+      static override methods = { ...Passing.methods, ...FORM_METHODS }
+      initial(): void {
+        if (this.context.version === 2) this.context.state.put(FORM_MARK, 1)
+      }
+      formRead(): void {}
+      async formChange(): Promise<number[]> {
+        const { version, delegate } = this.context
+        return [version, ...((await delegate?.formChange()) ?? [])]
+      }
+    }
+    const { call } = await world(linksOf(4, { 4: [2] }, { 1: Derived, 2: Derived, 3: Derived, 4: Derived }))
+    assert.deepEqual([await call(2, 'way'), await call(1, 'formChange')], [[4], [1, 2, 3, 4]])
   })
 
   it('callers can use only the methods of their own version', async () => {

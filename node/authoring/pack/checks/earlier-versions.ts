@@ -12,6 +12,7 @@ import { inspectBuilt } from '../modules/author-modules.ts'
 import type { Statics } from '../modules/module-exports.ts'
 import { readParents } from '../parent-files.ts'
 import { type BundledFiles, type ClassInForce, formerCode } from '../rollback/former-code.ts'
+import { findRestored } from '../rollback/restored-class.ts'
 
 /** Lists the versions of a class that appear in the given upgrade files, newest first. */
 export async function readLineage(last: ClassInForce, paths: readonly string[]): Promise<ClassInForce[]> {
@@ -52,6 +53,35 @@ export async function findRelatedVersions(
     if (like.some((other) => editions.has(other))) for (const other of like) editions.add(other)
   }
   return [...editions]
+}
+
+/** The earlier versions whose callers a class serves directly, because it restores or corrects them. */
+export interface SameAs {
+  versions: readonly number[]
+  /** The number of the class's form, in whose format these callers expect the entries. */
+  formNumber: number
+}
+
+export const NO_VERSIONS: SameAs = { versions: [], formNumber: 1 }
+
+/**
+ * Reads which versions the newest class of a lineage restores or corrects.
+ * @param retired the newest retired version
+ */
+export async function readSameAs(
+  lineage: readonly ClassInForce[],
+  paths: readonly string[],
+  retired: number
+): Promise<SameAs> {
+  const chain = lineage.map(({ entry }) => entry).toReversed()
+  const served = lineage.filter(({ entry }) => entry.content.version > retired)
+  // Only a rollback leads to such versions, and it takes a process to inspect a class.
+  if (!served.some((one) => findRestored(one, chain) !== undefined)) return NO_VERSIONS
+  const newest = lineage[0]!
+  const withCode = await readParents(paths.filter((path) => hasBundle(path)))
+  if (!withCode.some(({ hash }) => hash === newest.entry.hash)) return NO_VERSIONS
+  const { sameAs = [], form } = await packedStatics(newest.upgrade.object, newest, paths)
+  return { versions: sameAs.filter((version) => version > retired), formNumber: form?.number ?? 1 }
 }
 
 /** A version whose past simulation object is derived from a form. */

@@ -7,7 +7,15 @@ import { listOwnMethods } from '../../../../src/versions/form-methods.ts'
 import { hasBundle } from '../../../bundles/upgrade-file.ts'
 import { type BundledTypes, bundledTypes } from '../../types/bundled-types.ts'
 import { typesFile } from '../../types/client-plan.ts'
-import { checkOlderVersions, findRelatedVersions, inspectClass, readLineage } from '../checks/earlier-versions.ts'
+import {
+  checkOlderVersions,
+  findRelatedVersions,
+  inspectClass,
+  NO_VERSIONS,
+  readLineage,
+  readSameAs,
+  type SameAs
+} from '../checks/earlier-versions.ts'
 import { checkKeys } from '../checks/secrets.ts'
 import { parseSignatures, readSignatures } from '../checks/signatures.ts'
 import { readParents } from '../parent-files.ts'
@@ -18,6 +26,7 @@ import {
   collectModuleFiles,
   formerCode
 } from '../rollback/former-code.ts'
+import { redirectCalls } from '../rollback/restored-class.ts'
 import { type Declared, isModule, modulesOf, PACKAGE_JSON, readDeclarations } from './author-modules.ts'
 import { type Built, buildFiles, bundledPath, describeOwnFile, largestFirst } from './build.ts'
 import {
@@ -27,6 +36,7 @@ import {
   hasNewForm,
   linkedObjectText,
   linkedSimulationText,
+  linkedSubtypeText,
   linkedTransformText,
   withExactValues
 } from './derived.ts'
@@ -94,7 +104,7 @@ export async function buildUpgrade(
   generated: Readonly<Record<string, string>> = {}
 ): Promise<BuiltUpgrade> {
   const { classes } = definition
-  const earlier = await earlierVersions(definition, before, files)
+  const earlier = await earlierVersions(definition, before, files, retired)
   const texts = { ...linkedTexts(definition, before, earlier), ...generated }
   const formNotes = await addFormKeys(texts, definition, directory, before, files)
   const modules = modulesOf(classes)
@@ -173,9 +183,10 @@ async function listOldClients(
       version: lineage[0]!.entry.content.version,
       past: adapter === undefined ? 'subtype' : { module: past, interface: adapter.interface },
       delegate: declared.get(object)!.interface,
-      readStatics: async () => adapter!.statics
+      readStatics: async () => adapter!.statics,
+      readSameAs: async () => declared.get(object)!.statics.sameAs ?? []
     }
-    const older = [previous, ...listOlderVersions(lineage, files)]
+    const older = [previous, ...listOlderVersions(lineage, files, retired)]
     const sentence = await describeOldClients(to, older, { retired, obstacle: obstacles.get(to) })
     if (sentence !== undefined) sentences.push(sentence)
   }
@@ -191,18 +202,29 @@ type Earlier = ReadonlyMap<string, EarlierVersions>
 interface EarlierVersions {
   lineage: readonly ClassInForce[]
   again: readonly number[]
+  /**
+   * The versions that the previous class restores or corrects. Their callers must keep reaching its successor. An adapter that is
+   * derived from a form contains the previous class, which names them, so they are read only for other adapters.
+   */
+  inherited: SameAs
 }
 
 async function earlierVersions(
   { classes, programs, again }: UpgradeDefinition,
   before: ClassesBefore,
-  files: readonly string[]
+  files: readonly string[],
+  retired: number
 ): Promise<Earlier> {
-  const earlier = new Map<string, { lineage: ClassInForce[]; again: number[] }>()
-  for (const { from, to, object } of classes) {
+  const earlier = new Map<string, EarlierVersions>()
+  for (const { from, to, object, past } of classes) {
     if (from === null || programs[object] !== undefined) continue
     const lineage = await readLineage(before.get(from)!, files)
-    earlier.set(to, { lineage, again: again === undefined ? [] : await findRelatedVersions(again, lineage, files) })
+    const isWritten = past !== null && past !== 'form' && !isService(lineage[0]!.upgrade.interface)
+    earlier.set(to, {
+      lineage,
+      again: again === undefined ? [] : await findRelatedVersions(again, lineage, files),
+      inherited: isWritten ? await readSameAs(lineage, files, retired) : NO_VERSIONS
+    })
   }
   return earlier
 }
@@ -258,13 +280,14 @@ function linkedTexts(
 ): Record<string, string> {
   const texts: Record<string, string> = {}
   for (const { from, to, object, transform, ways, future, past, application } of classes) {
-    const again = earlier.get(to)?.again ?? []
-    if (programs[object] === undefined) texts[object] = linkedObjectText(object, again)
+    const { again = [], inherited = NO_VERSIONS } = earlier.get(to) ?? {}
+    if (past === 'subtype' && inherited.versions.length > 0) texts[object] = linkedSubtypeText(object, again, inherited)
+    else if (programs[object] === undefined) texts[object] = linkedObjectText(object, again)
     for (const module of [future, past])
       if (module?.startsWith('./') === true && texts[module] === undefined) texts[module] = linkedSimulationText(module)
     if (from === null) continue
     const former = before.get(from)!.upgrade
-    const releases = releasesOf(former)
+    const releases = [...new Set([...releasesOf(former), ...inherited.versions])]
     if (past?.startsWith('./') === true) {
       if (isService(former.interface)) texts[past] = sharedServiceText(past, releases)
       else if (past !== object && releases.length > 0) texts[past] = sharedSimulationText(past, releases)
@@ -338,6 +361,7 @@ async function derivedFor(
     before: replaced,
     former: { files, form: statics.form },
     again,
+    calls: redirectCalls(replaced, await readParents(paths)),
     forwarded: obstacle === undefined ? methods.filter((one) => !Object.hasOwn(through, one)) : undefined
   })
   return { derived, former: files, obstacle }

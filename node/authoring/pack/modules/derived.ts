@@ -16,6 +16,7 @@ import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { listNeeds, missingPermissions } from '../../../../src/upgrade/permissions.ts'
 import { hasFormMethods } from '../../../../src/versions/form-methods.ts'
 import { acceptsRequests, carriersOf } from '../../../library/forms/requests.ts'
+import type { SameAs } from '../checks/earlier-versions.ts'
 import { type BundledFiles, type ClassInForce, ownText, usesFiles } from '../rollback/former-code.ts'
 import type { Statics } from './module-exports.ts'
 
@@ -30,6 +31,8 @@ export interface Succession {
   former: { files: BundledFiles; form: Statics['form'] }
   /** The rolled-back versions that this version reintroduces. @default none */
   again?: readonly number[]
+  /** The versions at which the derived past simulation object calls other classes. @default those that its class declares */
+  calls?: Interface['calls'] | undefined
   /** The methods that the derived past simulation object passes to the new class. @default none */
   forwarded?: readonly string[] | undefined
 }
@@ -63,7 +66,7 @@ export function copyModule(name: string, module: string, files: BundledFiles, in
 
 /** Generates the modules that can be derived from the form of a class. Hand-written modules take precedence. */
 export function derive(succession: Succession): Derived {
-  const { definition, before, former, again = [], forwarded } = succession
+  const { definition, before, former, again = [], calls, forwarded } = succession
   const { to, object, future, past, transform } = definition
   const notes: string[] = []
   const texts: Record<string, string> = {}
@@ -83,7 +86,7 @@ export function derive(succession: Succession): Derived {
           `${to}: the class of version ${before.entry.content.version} seems to use context.directory. The directory is not available when that class serves old callers after the upgrade, so their calls will fail. Write "past" by hand, with a class that extends pastOf(${to})`
         )
       const code = copyModule(`${to}.former`, before.upgrade.object, former.files, files)
-      texts[next.past] = `${own}import Former from '${code}'\n${pastText(forwarded)}`
+      texts[next.past] = `${own}import Former from '${code}'\n${pastText(forwarded, calls)}`
     } else {
       next.past = null
       notes.push(`${to}: cannot derive a past adapter from the form: ${lacking.past}`)
@@ -119,10 +122,12 @@ export function derive(succession: Succession): Derived {
 const classText = (object: string, again: readonly number[]): string =>
   `import Class from '${object}'\n${again.length === 0 ? '' : `import { sameRelease } from 'upstart-peer/forms/linked'\nsameRelease(Class, [${again.join(', ')}])\n`}`
 
-function pastText(forwarded: readonly string[] | undefined): string {
+function pastText(forwarded: Succession['forwarded'], calls: Succession['calls']): string {
   const imports = "import { pastOf } from 'upstart-peer/forms'\n"
-  if (forwarded === undefined) return `${imports}export default pastOf(Class, Former)\n`
-  return `${imports}import { forwarding } from 'upstart-peer/forms/linked'\nexport default forwarding(pastOf(Class, Former), ${JSON.stringify(forwarded)})\n`
+  const derived = 'pastOf(Class, Former)'
+  const past = calls === undefined ? derived : `Object.assign(${derived}, ${JSON.stringify({ calls })})`
+  if (forwarded === undefined) return `${imports}export default ${past}\n`
+  return `${imports}import { forwarding } from 'upstart-peer/forms/linked'\nexport default forwarding(${past}, ${JSON.stringify(forwarded)})\n`
 }
 
 const codeOf = ({ upgrade }: ClassInForce, files: BundledFiles): string =>
@@ -239,3 +244,14 @@ export const linkedSimulationText = (simulation: string): string =>
  */
 export const linkedObjectText = (object: string, like: readonly number[] = []): string =>
   `import * as module from '${object}'\nimport { linkedClass } from 'upstart-peer/forms/linked'\nexport default linkedClass(${['module.default', ...like].join(', ')})\n`
+
+/**
+ * Wraps an object with `past: 'subtype'` whose predecessor restores or corrects earlier versions. There is no adapter that could
+ * name these versions, so the object does, unless it has a new form that changes the entries.
+ */
+export const linkedSubtypeText = (object: string, again: readonly number[], { versions, formNumber }: SameAs): string =>
+  `import * as module from '${object}'
+import { keepsEntries, linkedClass } from 'upstart-peer/forms/linked'
+const inherited = keepsEntries(module.default, ${formNumber}) ? [${versions.join(', ')}] : []
+export default linkedClass(module.default, ...[${again.join(', ')}], ...inherited)
+`

@@ -10,7 +10,7 @@ import type { ClassDefinition } from '../../../../src/upgrade/define.ts'
 import type { Interface, Simulation } from '../../../../src/upgrade/manifest.ts'
 import { decodeModule, type ModuleRole } from '../../../../src/upgrade/module-names.ts'
 import { hasFormMethods, listOwnMethods } from '../../../../src/versions/form-methods.ts'
-import { packedStatics } from '../checks/earlier-versions.ts'
+import { packedStatics, readSameAs } from '../checks/earlier-versions.ts'
 import { isSameSignature, type Signatures } from '../checks/signatures.ts'
 import type { ClassInForce } from '../rollback/former-code.ts'
 import type { Statics } from './module-exports.ts'
@@ -78,6 +78,8 @@ export interface ServedVersion {
   /** The interface of the next version. */
   delegate: Interface
   readStatics(module: string): Promise<Statics>
+  /** Returns the earlier versions that the class of the next version restores or corrects. */
+  readSameAs(): Promise<readonly number[]>
 }
 
 const FORWARDING_ROLES: ReadonlySet<ModuleRole | undefined> = new Set(['passingPast', 'forwardingPast'])
@@ -98,13 +100,29 @@ const keepsSomeMethods = ({ past, delegate }: ServedVersion): boolean =>
   listOwnMethods(past.interface.methods).some((method) => !Object.hasOwn(delegate.methods, method))
 
 /** Lists the versions before the previous one, newest first. @param lineage the earlier versions of the class, newest first */
-export const listOlderVersions = (lineage: readonly ClassInForce[], paths: readonly string[]): ServedVersion[] =>
+export const listOlderVersions = (
+  lineage: readonly ClassInForce[],
+  paths: readonly string[],
+  retired: number
+): ServedVersion[] =>
   lineage.map((next, at) => ({
     version: lineage[at + 1]?.entry.content.version ?? next.entry.content.version - 1,
     past: next.upgrade.past,
     delegate: next.upgrade.interface,
-    readStatics: (module) => packedStatics(module, next, paths)
+    readStatics: (module) => packedStatics(module, next, paths),
+    readSameAs: async () => (await readSameAs(lineage.slice(at), paths, retired)).versions
   }))
+
+/**
+ * Lists the versions whose clients do not get past an adapter that runs its own class. The clients of a corrected or restored
+ * version bypass that adapter, unless the class is replicated.
+ * @param served the version of that adapter, followed by the older versions
+ */
+async function listLeftBehind(served: readonly ServedVersion[]): Promise<number[]> {
+  const first = served[0]!
+  const bypassing = 'replicaVote' in first.delegate.methods ? [] : await first.readSameAs()
+  return served.map(({ version }) => version).filter((version) => !bypassing.includes(version))
+}
 
 /**
  * Names the versions whose clients do not reach the new class. Returns undefined if there are none.
@@ -121,7 +139,7 @@ export async function describeOldClients(
   const kept: number[] = []
   for (const [at, one] of served.entries()) {
     const handling = await findHandling(one)
-    if (handling === 'runs its class') kept.push(...served.slice(at).map(({ version }) => version))
+    if (handling === 'runs its class') kept.push(...(await listLeftBehind(served.slice(at))))
     if (handling !== 'forwards') break
     if (keepsSomeMethods(one)) kept.push(one.version)
   }

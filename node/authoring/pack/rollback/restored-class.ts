@@ -1,5 +1,6 @@
 /** Recognizes the classes of a rollback, and finds the versions whose code they restore (SPEC U12). */
 
+import type { Interface } from '../../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import type { ClassInForce } from './former-code.ts'
 
@@ -18,6 +19,33 @@ export function findRestored<Entry extends ClassInForce['entry']>(
   // A program that reintroduces a rolled-back version also names that version, but it has code of its own.
   const isAgain = content.replaces === undefined && findUndoing(entry, earlier) !== undefined
   return isAgain ? undefined : { upgrade: restored, entry }
+}
+
+/**
+ * Returns the versions at which the adapter of a rollback's class calls other classes, or undefined if they are as declared.
+ *
+ * Suppose that version 3 restores version 1 of a caller and of its callee. The adapter of version 3 then calls the callee at
+ * version 3, which has the same code. If it called version 1, that version could be retired only together with version 3, and so
+ * with version 2, whose clients the correction still serves.
+ */
+export function redirectCalls(
+  { upgrade, entry }: ClassInForce,
+  chain: readonly ClassInForce['entry'][]
+): Interface['calls'] | undefined {
+  const isRestored = ([name, at]: [string, number]): boolean => {
+    const callee = entry.content.classes.find(({ to }) => to === name)
+    if (callee === undefined) return false
+    const called = chain.findLast(
+      ({ content }) => content.version <= at && content.classes.some(({ to }) => to === name)
+    )
+    let restored = findRestored({ upgrade: callee, entry }, chain)
+    while (restored !== undefined && restored.entry !== called) restored = findRestored(restored, chain)
+    return restored !== undefined
+  }
+  const { calls } = upgrade.interface
+  const redirected = Object.entries(calls).filter(isRestored)
+  if (redirected.length === 0) return undefined
+  return { ...calls, ...Object.fromEntries(redirected.map(([name]) => [name, entry.content.version])) }
 }
 
 /** Finds the entry that has replaced an upgrade, or else the rollback that was appended as the next version of its classes. */

@@ -16,7 +16,8 @@ export interface Runtimes {
 }
 
 const outward = {
-  call: async () => null,
+  // A call of another class responds with the version at which it was made.
+  call: async ({ version }: { version: number }) => version,
   members: () => [],
   log: () => undefined,
   progress: () => undefined,
