@@ -3,8 +3,14 @@ import assert from 'node:assert/strict'
 import { blocksOf, readPage } from './pages.ts'
 
 const QUOTED = {
+  'docs/guides/two-services.md': ['mail/v1/upgrade.ts', 'mail/v1/mailbox.ts', 'mail/v2/relay.ts'],
   'docs/tasks/replication.md': ['seats/v1/seats.ts', 'seats/v2/seats.ts', 'seats/v2/upgrade.ts'],
-  'docs/tasks/migrations.md': ['tracker/index/transform.ts', 'tracker/keys/transform.ts', 'tracker/split/transform.ts']
+  'docs/tasks/migrations.md': [
+    'mail/v2/mail.ts',
+    'tracker/index/transform.ts',
+    'tracker/keys/transform.ts',
+    'tracker/split/transform.ts'
+  ]
 }
 
 describe('excerpts of the examples', () => {

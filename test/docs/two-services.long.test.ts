@@ -33,7 +33,9 @@ describe(PAGE, function () {
   it('its commands print what it shows, and every request gets the right response meanwhile', async () => {
     const ports = new Map<string, number>()
     for (const shown of ['8080', '9001', '9003']) ports.set(shown, await freePracticePort())
-    const blocks = blocksOf(readPage(PAGE).replaceAll(/\d+/g, (number) => `${ports.get(number) ?? number}`))
+    // The last section has its own test, in test/examples/mail.
+    const [page] = readPage(PAGE).split('## Classes on different hosts')
+    const blocks = blocksOf(page!.replaceAll(/\d+/g, (number) => `${ports.get(number) ?? number}`))
     const change = blocks.findIndex(({ text }) => text.startsWith('$ upstart host set'))
     await reader.followBlocks(blocks.slice(0, change))
 
