@@ -1,5 +1,6 @@
 /** Takes examples/mail through the life of a version on four real peers, while its clients send mail and wait for it. */
 import assert from 'node:assert/strict'
+import { setMaxListeners } from 'node:events'
 import { cp, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -33,13 +34,14 @@ class Traffic {
   readonly sent: any[] = []
   readonly failures: string[] = []
   readonly #peers: RunningPeer[]
+  readonly #stopped = new AbortController()
   readonly #loops: Promise<void>[]
   #versions = [1]
   #isSending = true
-  #isWaiting = true
 
   constructor(peers: RunningPeer[]) {
     this.#peers = peers
+    setMaxListeners(0, this.#stopped.signal)
     this.clients = Array.from({ length: CLIENTS }, (_, at) => ({
       address: `user${at}@${STORES[at % 2]}`,
       version: 1,
@@ -54,7 +56,11 @@ class Traffic {
   }
 
   #call(at: number, request: Parameters<RunningPeer['call']>[0]): Promise<any> {
-    return this.#peers[at % this.#peers.length]!.call({ ...request, timeoutMs: TIMEOUT_MS })
+    return this.#peers[at % this.#peers.length]!.call({
+      ...request,
+      timeoutMs: TIMEOUT_MS,
+      signal: this.#stopped.signal
+    })
   }
 
   #record(what: string, error: unknown): void {
@@ -78,7 +84,7 @@ class Traffic {
 
   async #receive(client: Client, at: number): Promise<void> {
     const to = { peer: client.address.split('@')[1]! }
-    while (this.#isWaiting) {
+    while (!this.#stopped.signal.aborted) {
       const version = this.#versions[Math.floor(at / 2) % this.#versions.length]!
       client.version = version
       try {
@@ -88,7 +94,7 @@ class Traffic {
         const { text, ...others } = mail
         client.received.push(version === 1 ? { ...others, body: text } : mail)
       } catch (error) {
-        if (!this.#isWaiting) return
+        if (this.#stopped.signal.aborted) return
         this.#record(`receive at ${version}`, error)
         await delay(1000)
       }
@@ -115,11 +121,9 @@ class Traffic {
     await this.#loops[0]
   }
 
-  /** The calls that are still waiting end when the peers stop. */
-  async stop(stopPeers: () => Promise<void>): Promise<void> {
-    this.#isWaiting = false
+  async stop(): Promise<void> {
     await this.stopSending()
-    await stopPeers()
+    this.#stopped.abort()
     await Promise.all(this.#loops)
   }
 }
@@ -139,7 +143,8 @@ describe('examples/mail on four peers, with 100 waiting clients', function () {
   })
   after(async () => {
     delete process.env['UPSTART_SETTLE']
-    await (traffic?.stop(() => fleet.close()) ?? fleet.close())
+    await traffic?.stop()
+    await fleet.close()
   })
 
   const copy = (version: string) => cp(join(EXAMPLE, version), fleet.path(`mail/${version}`), { recursive: true })
