@@ -24,6 +24,8 @@ export interface CallCounter {
   count(error: unknown, durationMs?: number, http?: HttpFacts): void
   /** Returns the error to count for a response with this status, or undefined if the status is not a failure. */
   failureOf(status: number): CallError | undefined
+  /** Whether the author has declared that requests for this target wait for news. @default false */
+  isLongPoll?(target: string): boolean
 }
 
 /**
@@ -34,6 +36,15 @@ export const ABANDONED_CONNECTION = new CallError('Cancelled', 'the client close
 
 export const isCancellation = (error: unknown): boolean => error instanceof CallError && error.name === 'Cancelled'
 
+const describeWait = (waitedMs: number): string =>
+  `a client waited ${(waitedMs / 1000).toFixed(1)} s and got no complete response`
+
 /** Returns the error that is counted for a hang. */
-export const hangError = (waitedMs: number): CallError =>
-  new CallError('DeadlineExceeded', `a client waited ${(waitedMs / 1000).toFixed(1)} s and got no complete response`)
+export const hangError = (waitedMs: number): CallError => new CallError('DeadlineExceeded', describeWait(waitedMs))
+
+/** The hang of an HTTP request whose client has given up. The response might still have come. */
+export class Abandonment extends CallError {
+  constructor(waitedMs: number) {
+    super('DeadlineExceeded', describeWait(waitedMs))
+  }
+}

@@ -5,24 +5,21 @@
  * A request counts as failed if an adapter throws, if the response breaks off, if the request hangs, or if the response has a
  * failure status. The failure statuses are 500 to 599, unless the version's `failureStatuses` replaces them (`src/http-method.ts`).
  * A request hangs if the service is silent for 30 seconds, or if the client gives up after at least half a second of silence. A
- * hang is treated as status 504.
+ * hang is treated as status 504. A long poll (SPEC Y56) never hangs, and has no duration.
  *
  * A request is counted exactly once, as soon as its outcome is certain. Its duration is measured from the last byte of the
  * request to the head of the response, because everything else depends on the client's speed. All times come from
  * `performance.now`.
  */
 import type { CallError } from '../../src/errors.ts'
-import { ABANDONED_MS, type CallCounter, hangError, isCancellation } from './call-counter.ts'
+import { ABANDONED_MS, Abandonment, type CallCounter, hangError, isCancellation } from './call-counter.ts'
 
 /**
  * A service that sends nothing for this long is considered hung, even if the client keeps waiting. The value is half the soak
  * time of the default schedule.
  */
 export const HANG_MS = 30_000
-/**
- * A hang is counted as this HTTP status, which a proxy would send on a timeout. If a service uses long polling, exempting
- * status 504 therefore also exempts its hangs.
- */
+/** A hang is counted as this HTTP status, which a proxy would send on a timeout. Exempting the status also exempts hangs. */
 const GATEWAY_TIMEOUT = 504
 
 export interface WatchedResponse {
@@ -39,6 +36,7 @@ export class RequestWatch {
   readonly #counter: CallCounter
   readonly #target: string
   readonly #method: string
+  readonly #isLongPoll: boolean
   #progressAt: number
   #response: WatchedResponse | undefined
   #durationMs: number | undefined
@@ -49,6 +47,7 @@ export class RequestWatch {
     this.#method = method
     this.#target = target
     this.#counter = counter
+    this.#isLongPoll = counter.isLongPoll?.(target) === true
     this.#progressAt = now
   }
 
@@ -67,12 +66,12 @@ export class RequestWatch {
 
   /** Called about once a second while the client waits for the service. */
   onWaiting(now: number): void {
-    this.#countHang(now, HANG_MS)
+    this.#countHang(now, HANG_MS, hangError)
   }
 
   /** Called when the client disconnects while it is waiting for the service. */
   onAbandoned(now: number): void {
-    this.#countHang(now, ABANDONED_MS)
+    this.#countHang(now, ABANDONED_MS, (waitedMs) => new Abandonment(waitedMs))
   }
 
   /** @param error The error, or undefined if the response was complete. */
@@ -83,16 +82,17 @@ export class RequestWatch {
     this.#count(outcome, this.#durationMs ?? now - this.#progressAt)
   }
 
-  #countHang(now: number, leastMs: number): void {
+  #countHang(now: number, leastMs: number, toError: (waitedMs: number) => CallError): void {
+    if (this.#isLongPoll) return
     const waitedMs = now - this.#progressAt
     if (this.#isCounted || waitedMs < leastMs || this.#response?.hasLength === false) return
-    if (this.#counter.failureOf(GATEWAY_TIMEOUT) !== undefined) this.#count(hangError(waitedMs), waitedMs)
+    if (this.#counter.failureOf(GATEWAY_TIMEOUT) !== undefined) this.#count(toError(waitedMs), waitedMs)
   }
 
   #count(error: unknown, durationMs: number): void {
     if (this.#isCounted) return
     this.#isCounted = true
-    this.#counter.count(error, durationMs, {
+    this.#counter.count(error, this.#isLongPoll ? undefined : durationMs, {
       method: this.#method,
       target: this.#target,
       status: this.#response?.status

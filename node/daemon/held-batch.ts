@@ -54,7 +54,7 @@ export class HeldBatch {
 type Measured = Extract<Event, { type: 'measured' }>
 
 function addWindows(earlier: Measured, later: Measured): Measured {
-  const sum = (field: 'probes' | 'failedProbes' | 'rejected') =>
+  const sum = (field: 'probes' | 'failedProbes' | 'rejected' | 'abandoned') =>
     (earlier[field] ?? later[field]) === undefined ? {} : { [field]: (earlier[field] ?? 0) + (later[field] ?? 0) }
   const routes = new RouteWindow()
   for (const one of [...(earlier.routes ?? []), ...(later.routes ?? [])]) routes.add(one)
@@ -65,6 +65,7 @@ function addWindows(earlier: Measured, later: Measured): Measured {
     ...sum('probes'),
     ...sum('failedProbes'),
     ...sum('rejected'),
+    ...sum('abandoned'),
     ...addSamples({ durations: [], ...earlier }, { durations: [], ...later })
   }
 }

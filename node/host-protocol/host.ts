@@ -218,7 +218,10 @@ export interface ObjectProcess {
   start(): Promise<Started>
   /** How long the object may take to start and to stop. It is set only for applications. */
   readonly application?:
-    | Pick<ApplicationDescription, 'startMs' | 'stopMs' | 'overlap' | 'workers' | 'volumes' | 'healthHost'>
+    | Pick<
+        ApplicationDescription,
+        'startMs' | 'stopMs' | 'overlap' | 'workers' | 'volumes' | 'healthHost' | 'longPolls'
+      >
     | undefined
   /** Whether the object has a state that the next version needs. That is false only for an application (SPEC Y38). */
   holdsData?(): Promise<boolean>

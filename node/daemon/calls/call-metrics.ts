@@ -9,6 +9,7 @@ import type { Event } from '../../../src/overlay/protocol/events.ts'
 import { RouteWindow } from '../../../src/overlay/protocol/route-window.ts'
 import { staysQuiet } from '../../../src/overlay/rollout/scheduling/load-thresholds.ts'
 import { LOAD_SECONDS } from '../../../src/schedule/custom-condition.ts'
+import { Abandonment } from '../../calls/call-counter.ts'
 import { CallRate } from './call-rate.ts'
 import { isFault, type RequestKind } from './served-calls.ts'
 
@@ -26,7 +27,7 @@ interface AttemptCalls {
   readonly attempt: number
   window: CallWindow
   /** The HTTP requests in the window that the core treats specially. */
-  requests: { probes?: number; failedProbes?: number; rejected?: number }
+  requests: { probes?: number; failedProbes?: number; rejected?: number; abandoned?: number }
   routes?: RouteWindow | undefined
   /** The error of the last failed call in the window. */
   error: unknown
@@ -85,6 +86,7 @@ export class CallMetrics {
     if (failed) counted.error = error
     counted.window.count(failed, durationMs)
     const { requests } = counted
+    if (error instanceof Abandonment) requests.abandoned = (requests.abandoned ?? 0) + 1
     if (kind === 'probe' && failed) requests.failedProbes = (requests.failedProbes ?? 0) + 1
     if (kind === 'probe') requests.probes = (requests.probes ?? 0) + 1
     else if (kind !== undefined) requests.rejected = (requests.rejected ?? 0) + Number(kind === 'rejected')

@@ -253,7 +253,7 @@ class ConnectedObject implements Service {
     let reportedAt: number | undefined
     // This peer is both the caller and the callee, so the request is counted on both sides.
     this.#counter = {
-      failureOf: served.failureOf,
+      ...served,
       count: (error, durationMs, http) => {
         const outcome = (error as CallError | undefined)?.name ?? 'ok'
         served.count(error, durationMs, http)

@@ -9,6 +9,7 @@ import { DEFAULT_HEALTH_PATH } from '../../../src/http-method.ts'
 import { NO_CALLS } from '../../../src/overlay/protocol/call-sample.ts'
 import { DIVERTED, routeOf } from '../../../src/overlay/protocol/route-window.ts'
 import { type CallCounts, mostlyFails } from '../../../src/schedule/traffic-comparison.ts'
+import { isLongPoll } from '../../../src/upgrade/application/long-polls.ts'
 import { ABANDONED_CONNECTION, type CallCounter, type HttpFacts, isCancellation } from '../../calls/call-counter.ts'
 import type { ObjectProcess } from '../../host-protocol/host.ts'
 import { DURATION_BOUNDS_MS, type ServedCount } from '../../operator/status/served-counts.ts'
@@ -135,6 +136,7 @@ export class ServedCalls {
         totals.durations[bucket]! += 1
         totals.durationSumMs += durationMs
       },
+      isLongPoll: (target) => isLongPoll(process?.application?.longPolls, target),
       failureOf: (status) => {
         if (!isFailure(object, status)) return undefined
         if (namedVersion !== served.version) failures.clear()

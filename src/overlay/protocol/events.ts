@@ -418,6 +418,8 @@ export type Event =
       failedProbes?: number
       /** How many of the other calls got a 4xx status. It is omitted if there were no HTTP responses to judge. */
       rejected?: number
+      /** How many of the failed calls were HTTP requests that their clients have abandoned. */
+      abandoned?: number
       /** The requests of an application, by route. */
       routes?: readonly RouteCalls[]
     }

@@ -51,6 +51,8 @@ export interface TrafficReport {
    * releases up to 0.8.0.
    */
   readonly requests?: CallCounts | undefined
+  /** Set if the failures behind an alarm are requests that their clients have abandoned. Releases up to 0.8.0 omit it. */
+  readonly onlyAbandoned?: true | undefined
   /** Releases up to 0.7.0 neither publish nor read this field. */
   readonly routeFindings?: RouteFindings | undefined
 }
@@ -102,6 +104,7 @@ const reportSchema = z.object({
   hadWorked: lenient(z.literal(true)),
   hasRecovered: lenient(z.literal(true)),
   requests: lenient(figuresSchema),
+  onlyAbandoned: lenient(z.literal(true)),
   routeFindings: lenient(routeFindingsSchema)
 })
 

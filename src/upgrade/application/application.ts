@@ -10,6 +10,7 @@ import { volumeDirectorySchema } from '../permissions.ts'
 import { commandSchema, MAX_VARIABLES, variableNameSchema } from '../program-fields.ts'
 import { STOP_SIGNALS } from '../stop-signals.ts'
 import { withoutTrailingSlash } from './application-paths.ts'
+import { longPollsSchema } from './long-polls.ts'
 import { adviseMove, areNested, findVolume, type Volumes } from './volumes.ts'
 
 const MAX_PATHS = 64
@@ -296,6 +297,11 @@ const APPLICATION_KEYS = {
       .optional()
       .describe('The name in the Host header of health checks. The default is 127.0.0.1.'),
     feature: { name: 'health-host', since: '0.8.0' }
+  },
+  /** The paths whose requests wait for news, like '/poll'. A `*` stands for one segment. It needs peers of release 0.9.0. */
+  longPolls: {
+    schema: longPollsSchema.optional().describe('The paths whose requests wait for news. `*` stands for one segment.'),
+    feature: { name: 'long-polls', since: '0.9.0' }
   },
   /**
    * Tests a release on its first hosts, which reach it at `UPSTART_URL`. The `limit` of its time is '5m' by default. Only `deploy` of a

@@ -98,6 +98,20 @@ describe('counts of served calls (SPEC Y25)', () => {
     assert.partialDeepStrictEqual(served.counts(), [{ calls: 1, failed: 1 }])
   })
 
+  it('Y56 a long poll neither hangs nor has a duration, but its failure status counts', () => {
+    const process = { application: { startMs: 1, stopMs: 1, longPolls: ['/poll'] } }
+    const counter = served.counterOf('A', { attempt: 1, version: 1, process }, 1)
+    for (const status of [undefined, 200, 500]) {
+      const request = new RequestWatch(counter, 0, '/poll?after=7')
+      request.onWaiting(HANG_MS)
+      if (status === undefined) request.onAbandoned(HANG_MS)
+      else request.onResponse({ ...OK, status }, HANG_MS)
+      request.end(status === undefined ? CANCELLED : undefined, HANG_MS)
+    }
+    assert.deepEqual(outcomes(), ['Cancelled', 'ok', 'ApplicationError'])
+    assert.ok(ended.every(([, , durationMs]) => durationMs === undefined))
+  })
+
   it('Y25 a held connection that its client has closed is counted separately, and is not a failure', () => {
     const counter = served.counterOf('A', { attempt: 1, version: 1 }, 1)
     for (const error of [ABANDONED_CONNECTION, ABANDONED_CONNECTION, CANCELLED]) counter.count(error)

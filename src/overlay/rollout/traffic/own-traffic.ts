@@ -43,6 +43,7 @@ import type { Baseline, RouteFindings, TrafficReport } from '../../protocol/traf
 import type { MigrationRuns } from '../applications/migration-runs.ts'
 import type { HaltReports } from '../standing/halt-reports.ts'
 import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
+import { addFailures, markAbandoned } from './abandoned-requests.ts'
 import { addResponses, describeJump } from './client-errors.ts'
 import { ForgottenRoute } from './forgotten-route.ts'
 import { dismissFailures, dismissRoutes, followRoutes, showsFailures } from './incident.ts'
@@ -232,6 +233,10 @@ export class ObjectTraffic {
     this.#history = (isOldCode ? addOldCodeWindow : addWindow)(this.#history, { calls, failed, durations }, ms, fault)
     // The failures of old code may be due to the migration of a later release.
     this.#countRequests(event, isOldCode ? 0 : failed)
+    if (failed > 0) {
+      const failureKinds = addFailures(this.#history.failureKinds, { ...measured, failed })
+      this.#history = { ...this.#history, failureKinds }
+    }
     this.#followRoutes(measured, ms)
     this.#countRoutes(event)
     if (isOldCode) this.#publishOldCode(now)
@@ -580,7 +585,7 @@ export class ObjectTraffic {
   }
 
   #publish(report: TrafficReport | undefined, isUrgent: boolean): void {
-    this.#published = report
+    this.#published = report && markAbandoned(report, this.#history.failureKinds)
     this.#publishedAt = this.#context.time
     const { annex, hosted } = this.#context
     const reports = hosted.flatMap(({ state, publishedTraffic: one }): [string, TrafficReport][] =>

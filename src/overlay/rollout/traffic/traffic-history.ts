@@ -22,6 +22,7 @@ import {
 import { addSamples, type CallSample, countTail, figuresOf, NO_CALLS, scaleSample } from '../../protocol/call-sample.ts'
 import type { Baseline } from '../../protocol/traffic-report.ts'
 import { type OldCodeWatch, watchOldCode } from '../applications/old-code.ts'
+import type { FailureKinds } from './abandoned-requests.ts'
 import { type ClientErrors, usualClientErrors } from './client-errors.ts'
 import type { RouteHistory } from './route-history.ts'
 import type { RouteWatch } from './route-watch.ts'
@@ -57,6 +58,7 @@ export interface TrafficHistory {
   /** The requests up to the moment at which they show that the version works (SPEC L52). */
   readonly requests: CallCounts
   readonly clientErrors?: ClientErrors
+  readonly failureKinds?: FailureKinds
   /** A description of the last failure. */
   readonly fault: string | undefined
   /** The newest calls, which none of the other periods contains yet. */

@@ -3,17 +3,19 @@ import assert from 'node:assert/strict'
 import { RequestWatch } from '../../../../node/calls/request-watch.ts'
 import { CallMetrics } from '../../../../node/daemon/calls/call-metrics.ts'
 import { ServedCalls } from '../../../../node/daemon/calls/served-calls.ts'
+import { CallError } from '../../../../src/errors.ts'
 import { WINDOW_MS } from '../../../../src/overlay/protocol/call-sample.ts'
 import { canary, guard } from '../../../../src/schedule/dsl.ts'
 import { HOSTS, ServiceHosts } from '../../../src/overlay/rollout/service-hosts.ts'
 
 type Host = (typeof HOSTS)[number]
-/** The number of requests in a window and their status, by method and path. */
-export type Requests = Record<string, readonly [count: number, status: number]>
+/** The number of requests in a window and their status, by method and path. A client that has `left` got no response. */
+export type Requests = Record<string, readonly [count: number, status: number | 'left']>
 
 export const MINUTE = 60_000 / WINDOW_MS
 export const GOOD: Requests = { 'GET /orders/7': [10, 200] }
-const PROCESS = { application: { startMs: 1, stopMs: 1 } }
+const PROCESS = { application: { startMs: 1, stopMs: 1, longPolls: ['/rooms/*/poll'] } }
+const LEFT = new CallError('Cancelled', 'the client has disconnected')
 const CANARY = canary({ where: { role: 'peer-a' }, soak: '2m' })
 
 export class Shop extends ServiceHosts {
@@ -51,8 +53,9 @@ export class Shop extends ServiceHosts {
       for (let sent = 0; sent < count; sent++) {
         const [method, target] = line.split(' ')
         const watch = new RequestWatch(counter, 0, target, method)
-        watch.onResponse({ status, hasLength: true, isEndless: false }, 1)
-        watch.end(undefined, 1)
+        if (status === 'left') watch.onAbandoned(3_000)
+        else watch.onResponse({ status, hasLength: true, isEndless: false }, 1)
+        watch.end(status === 'left' ? LEFT : undefined, 1)
       }
     metrics.onStopped('Shop', current.attempt)
   }

@@ -24,7 +24,7 @@ const DEFAULTS = { data: [], scratch: [], variables: {}, strict: false }
 
 /** The keys of release 0.6.0. */
 const EARLIER_KEYS: Required<
-  Omit<Application, 'scratchTables' | 'stopSignal' | 'volumes' | 'node' | 'healthHost' | 'smokeTest'>
+  Omit<Application, 'scratchTables' | 'stopSignal' | 'volumes' | 'node' | 'healthHost' | 'longPolls' | 'smokeTest'>
 > = {
   data: ['db.sqlite3'],
   scratch: ['*.bak'],
@@ -48,6 +48,7 @@ const EVERY_KEY: Required<Application> = {
   scratchTables: ['cache_*'],
   stopSignal: 'SIGINT',
   healthHost: 'shop.example',
+  longPolls: ['/poll'],
   smokeTest: { command: ['./smoke'], limit: '2m' },
   volumes: { files: '/mnt/files' },
   node: { version: 22, path: '/usr/bin/node' }
