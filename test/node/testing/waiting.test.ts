@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { setImmediate as turn } from 'node:timers/promises'
 import fc from 'fast-check'
 import { nextForm } from '../../../node/library/forms/index.ts'
+import { mutator, observer, Replicated } from '../../../node/library/replicated/index.ts'
 import { createTestGroup } from '../../../node/testing/index.ts'
 import { adapterOf } from '../../../src/versions/adapter.ts'
 
@@ -85,12 +86,17 @@ describe('waiting in a test group (V20)', () => {
     }
   })
 
-  it('wakes exactly the callers whose view a random write has changed', async () => {
+  it('wakes exactly the callers whose view a random write has changed @long', async () => {
     const version = fc.constantFrom(...VERSIONS)
-    const name = fc.constantFrom('a', 'ab', 'b')
-    const fields = fc.record({ text: fc.constantFrom('hi', 'ho'), seen: fc.boolean(), tag: fc.constantFrom('', 'red') })
+    // Most writes repeat the key and the text, so that many change only a side row.
+    const name = fc.constantFrom('ab', 'ab', 'ab', 'b')
+    const fields = fc.record({
+      text: fc.constantFrom('hi', 'hi', 'hi', 'ho'),
+      seen: fc.boolean(),
+      tag: fc.constantFrom('', 'red')
+    })
     const step = fc.record({ writer: version, reader: version, name, fields, prefixLength: fc.nat(8) })
-    const property = fc.asyncProperty(version, fc.array(step, { minLength: 8 }), async (current, steps) => {
+    const property = fc.asyncProperty(version, fc.array(step, { minLength: 30 }), async (current, steps) => {
       await using box = await boxAt(current.version)
       for (const { writer, reader, name, fields, prefixLength } of steps) {
         const prefix = `${reader.prefix}ab`.slice(0, prefixLength)
@@ -152,6 +158,33 @@ describe('waiting in a test group (V20)', () => {
     await turn()
     await peer.object('Box', 2).put('mail/2', 'ho')
     assert.deepEqual(await older, [['mail/2', 'ho']])
+  })
+
+  it('wakes in a replicated class for a change through another member, and not for its own reads', async () => {
+    class Shared extends Replicated<string> {
+      static override methods = { ...Replicated.methods, put: mutator, news: observer }
+      static override calls = { Shared: 1 }
+      put(key: string): Promise<null> {
+        return this.change(key, () => ['hi', null])
+      }
+      news(key: string): Promise<unknown> {
+        const check = () => {
+          checks += 1
+          return this.read(key)
+        }
+        return this.context.waitFor(check, { prefix: key, timeoutMs: LONG_MS })
+      }
+    }
+    await using group = await createTestGroup({ classes: { Shared: { object: Shared } }, peers: 3 })
+    const writer = group.peers[1]!.object('Shared')
+    await writer.put('other')
+    await turn()
+    checks = 0
+    const waiting = group.peers[0]!.object('Shared').news('a')
+    await turn()
+    assert.equal(checks, 1)
+    await writer.put('a')
+    assert.equal(await waiting, 'hi')
   })
 
   it('ends the waits of all versions for an upgrade, and a wait at its time limit', async () => {
