@@ -67,10 +67,13 @@ export function listStops(
   isAborted: (one: LineageVersion) => boolean = () => false
 ): LineageVersion[] {
   const hops: Hop[] = []
+  // The peers keep the code of the release that an appended rollback undoes, but not that of each release before it.
+  const mayLeadTo = ({ entry }: LineageVersion, from: string): boolean =>
+    from === held.entry || entry.manifest.replaces !== undefined
   for (const target of schema.versions(lineage)) {
     if (target.version <= held.version || target.version > last || schema.replaced.has(target.entry.hash)) continue
     if (decodeVersion(target.upgrade).kind === 'rollback')
-      dropBypassed(hops, held, (from) => wayTo(schema, lineage, target, from) !== undefined)
+      dropBypassed(hops, held, (from) => mayLeadTo(target, from) && wayTo(schema, lineage, target, from) !== undefined)
     const from = hops.at(-1)?.target.entry.hash ?? held.entry
     // A peer that cannot run `revert` would never get further. It goes forward on its current data, as it does for a correction.
     const previous = hops.at(-1)?.target
