@@ -518,7 +518,7 @@ export class Chain {
     caller: Caller,
     { ticket, simulates, version = called.version }: Partial<ChainCall> = {}
   ): Promise<Value> | Value {
-    const link = called.serving
+    const link = called.servingFor(method)
     // The serving link may have more methods than the called version, so check that the called version declares the method too.
     if (link !== called || version < called.version) called.declared(method, version)
     const { kind, concurrent } = link.declared(method)

@@ -29,9 +29,10 @@ export const withoutFormMethods = (methods: Methods): Record<string, MethodDecla
 /** Matches the methods that the members of a replica group call on each other. */
 export const AMONG_MEMBERS = /^replica(Vote|Look|Store|Round)$/
 
+export const isOwnMethod = (name: string): boolean => !Object.hasOwn(FORM_METHODS, name) && !AMONG_MEMBERS.test(name)
+
 /** Returns the names of the methods that the author has declared, without those of forms and of replication. */
-export const listOwnMethods = (methods: Methods): string[] =>
-  Object.keys(withoutFormMethods(methods)).filter((name) => !AMONG_MEMBERS.test(name))
+export const listOwnMethods = (methods: Methods): string[] => Object.keys(methods).filter(isOwnMethod)
 
 /**
  * Gives a subclass the name and the `constructor` property of its parent. Subclasses do not inherit private static members, and

@@ -9,7 +9,7 @@ import { HTTP_METHOD } from '../http-method.ts'
 import type { Interface, MethodDeclaration } from '../upgrade/manifest.ts'
 import type { Effect, HostedObject, HostedSimulation, KeyValueStore, SimulationContext, Value } from './author-api.ts'
 import type { Methods } from './called-object.ts'
-import { FORM_METHODS, isFormMark, listOwnMethods, withoutFormMethods } from './form-methods.ts'
+import { isFormMark, isOwnMethod, listOwnMethods, withoutFormMethods } from './form-methods.ts'
 import { contextOf, type LinkPorts } from './object-context.ts'
 import type { LinkRole } from './state-store.ts'
 
@@ -113,8 +113,7 @@ export class Link {
    * @param links all links in ascending order. This method must already have run on the links closer to the current object.
    */
   findRelease(links: readonly Link[]): void {
-    const { methods } = this.interface
-    const isLinked = HTTP_METHOD in methods || 'replicaVote' in methods
+    const isLinked = HTTP_METHOD in this.interface.methods
     const isIntercepted = links.some((one) => one.version <= this.version && one.intercepts.size > 0)
     if (this.role !== 'past' || isLinked || isIntercepted || this.#init.hasFiles?.() === true) return
     if (this.#hasEntries()) return
@@ -146,9 +145,13 @@ export class Link {
     return this.#sameCodeLink?.fault === null ? this.#sameCodeLink : this
   }
 
-  /** Like `serving`, except that the methods of forms pass through every link, because each link validates the writes to its view. */
+  /**
+   * Like `serving`, except for the methods of forms and of replication. They pass through every link, because each link converts
+   * or validates the values of its version.
+   */
   servingFor(method: string): Link {
-    return Object.hasOwn(FORM_METHODS, method) ? this : this.serving
+    const { serving } = this
+    return serving === this || isOwnMethod(method) ? serving : this
   }
 
   #hasSameCodeAs(earlier: Link): boolean {

@@ -5,7 +5,13 @@
  */
 import type { MethodDeclarationInput, ObjectContext, Value } from '../../../src/versions/author-api.ts'
 import { exactContext } from '../../../src/versions/exact-context.ts'
-import { FORM_METHODS, keepingIdentity, SAME_AS, versionsLike } from '../../../src/versions/form-methods.ts'
+import {
+  FORM_METHODS,
+  keepingIdentity,
+  SAME_AS,
+  sameRelease,
+  versionsLike
+} from '../../../src/versions/form-methods.ts'
 import { checkWait, type HostWaitOptions, STORED_PREFIXES } from '../../../src/versions/wait-options.ts'
 import { refusalBy } from '../conversions/author-functions.ts'
 import { completed, withContext } from './earlier-releases.ts'
@@ -115,9 +121,10 @@ const canBeLinked = ({ methods }: AnyClass): boolean => {
  * of this class.
  */
 export function linkedClass(Class: AnyClass, ...sameAs: number[]): AnyClass {
-  if (typeof Class !== 'function' || !canBeLinked(Class)) return withContext(Class)
-  const own = authored(Class)
+  if (typeof Class !== 'function') return Class
   const like = [...sameAs, ...ownVersionsLike(Class)]
+  if (!canBeLinked(Class)) return sameRelease(withContext(Class), like)
+  const own = authored(Class)
   const carriers = carriersOf(own.methods ?? {})
   const Linked = class extends own {
     static override methods = { ...own.methods, ...FORM_METHODS }

@@ -115,12 +115,11 @@ export const listOlderVersions = (
 
 /**
  * Lists the versions whose clients do not get past an adapter that runs its own class. The clients of a corrected or restored
- * version bypass that adapter, unless the class is replicated.
+ * version bypass that adapter.
  * @param served the version of that adapter, followed by the older versions
  */
 async function listLeftBehind(served: readonly ServedVersion[]): Promise<number[]> {
-  const first = served[0]!
-  const bypassing = 'replicaVote' in first.delegate.methods ? [] : await first.readSameAs()
+  const bypassing = await served[0]!.readSameAs()
   return served.map(({ version }) => version).filter((version) => !bypassing.includes(version))
 }
 
@@ -141,7 +140,10 @@ export async function describeOldClients(
     const handling = await findHandling(one)
     if (handling === 'runs its class') kept.push(...(await listLeftBehind(served.slice(at))))
     if (handling !== 'forwards') break
-    if (keepsSomeMethods(one)) kept.push(one.version)
+    if (!keepsSomeMethods(one)) continue
+    // The next version is the rollback, and the one after it may be the correction.
+    const corrected = (await served[at - 1]?.readSameAs()) ?? []
+    if (!corrected.includes(one.version)) kept.push(one.version)
   }
   if (kept.length === 0) return undefined
   const versions = `${kept.length === 1 ? 'version' : 'versions'} ${formatSome(kept.toReversed().map(String), 8)}`

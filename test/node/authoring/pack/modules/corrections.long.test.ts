@@ -5,7 +5,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { readParents } from '../../../../../node/authoring/pack/parent-files.ts'
 import { packWithRollback } from '../../../../../node/authoring/pack/rollback/pack-rollback.ts'
-import type { Sources } from '../../../../../node/authoring/scaffold/scaffold.ts'
+import { firstReplicated, replicatedClasses } from '../../../../../node/authoring/scaffold/replicated-scaffold.ts'
+import { type Sources, upgradeFile } from '../../../../../node/authoring/scaffold/scaffold.ts'
 import { removeDirectory } from '../../../../harness/removal.ts'
 import { FAR, testFleet } from '../../../../src/upgrade/fleet.ts'
 import { PackedNode } from '../../../library/forms/packed-node.ts'
@@ -80,7 +81,7 @@ describe('the clients of a corrected version', function () {
     const upgrade = `import { defineUpgrade } from 'upstart-peer'
 export default defineUpgrade({ version: ${version}, ${again === 0 ? '' : `again: ${again},`} description: 'shop',
   classes: { Stock: { object: './stock.ts', ${fields} }, ${others} } })`
-    const source = await writeSources(join(service, `v${version}`), { ...sources, 'upgrade.ts': upgrade })
+    const source = await writeSources(join(service, `v${version}`), { 'upgrade.ts': upgrade, ...sources })
     const init = { source, fleet, parents: await readParents(files), files: [...files], expiresMs: FAR }
     const { oldClients, path } = await packWithRollback({ ...init, out: `${source}.upgrade` })
     files.push(path)
@@ -168,6 +169,54 @@ export default defineUpgrade({ version: ${version}, ${again === 0 ? '' : `again:
     assert.equal(await upgrade(node, 4), 'fix fix fix fix')
     assert.equal(await upgrade(node, 5), 'sub sub sub sub sub')
     assert.equal(await upgrade(node, 6), 'last last last last last last')
+  })
+
+  it('V16: run the correction of a replicated class, and its next bug fix', async () => {
+    const next = (version: number, base: number, code: string, again = ''): Sources => {
+      const running = { name: 'Stock', code: `../v${base}/stock.ts`, models: null, ways: [] }
+      const generated = replicatedClasses(version, [{ ...running, interface: { methods: {}, calls: { Stock: 1 } } }])
+      const methods = "{ ...Former.methods, code: 'observer' }"
+      return {
+        ...generated.sources,
+        'upgrade.ts': upgradeFile(version, 'next', generated.classes).replace('description:', `${again} description:`),
+        'stock.ts': generated.sources['stock.ts']!.replace('{ ...Former.methods }', methods).replace(
+          /^}/m,
+          `  code(): string { return '${code}' }\n}`
+        )
+      }
+    }
+    await pack(firstReplicated(['Stock']))
+    await pack(next(2, 1, 'bug'))
+    await undo()
+    assert.equal(await pack(next(4, 1, 'fix', 'again: 2,')), '')
+    await pack(next(5, 4, 'last'))
+    const node = await start()
+    for (const [to, code] of [
+      [2, 'bug'],
+      [3, 'bug'],
+      [4, 'fix'],
+      [5, 'last']
+    ] as const) {
+      await node.upgrade(to)
+      await node.call(1, 'put', 'tea', `${to} euros`)
+      assert.deepEqual([await node.call(2, 'code'), await node.call(2, 'get', 'tea')], [code, `${to} euros`])
+    }
+  })
+
+  it('keep their own format if a subtype with a new form follows a rollback, and is rolled back too', async () => {
+    const fields = "past: './past.ts', future: './future.ts'"
+    await pack({ 'stock.ts': stock('old') })
+    await pack({ 'stock.ts': stock('bug'), 'past.ts': adapter(), 'future.ts': adapter() }, { fields })
+    await undo()
+    await pack({ 'stock.ts': inCents('sub') }, { fields: "past: 'subtype'" })
+    await undo()
+    const node = await start()
+    await node.call(1, 'put', { euros: 1 })
+    for (const to of [2, 3, 4, 5]) await node.upgrade(to)
+    assert.deepEqual(
+      [await node.call(1, 'get'), await node.call(4, 'get')],
+      [{ euros: 1 }, { cents: 100, unit: 'cup' }]
+    )
   })
 
   it('R6: the adapter of a rollback calls the restored classes at the version of the rollback', async () => {
