@@ -37,6 +37,7 @@ describe('the reference page of recipes', () => {
     // The type checker rejects this record when the interface gains or loses a field.
     const fields: Record<Exclude<keyof ReplacingServer, 'server'>, true> = {
       becomes: true,
+      hosts: true,
       needs: true,
       new: true,
       schedule: true,

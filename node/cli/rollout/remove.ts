@@ -67,10 +67,13 @@ function listCallers(status: Status, object: string): Need[] {
   // The evidence also covers the calls that adapters make.
   const adapting = findNewestOf(status, object)?.evidence?.callers.filter(({ calls }) => names.includes(calls)) ?? []
   const callers = new Set([...direct, ...adapting.map((one) => one.class)].filter((name) => !names.includes(name)))
-  return [...callers].map((name) => ({
-    text: `the service ${name} calls it`,
-    fix: `remove ${name}, or deploy a version of it without these calls`
-  }))
+  const adviseOn = (name: string): string => {
+    const own = adapting.filter((one) => one.class === name)
+    const isOnlyAdapter = !direct.includes(name) && own.every(({ serves }) => serves !== undefined)
+    if (isOnlyAdapter) return `retire version ${Math.max(...own.map(({ serves }) => serves!))} first`
+    return `remove ${name}, or deploy a version of it without these calls`
+  }
+  return [...callers].map((name) => ({ text: `the service ${name} calls it`, fix: adviseOn(name) }))
 }
 
 function listClients(status: Status, object: string): Need[] {

@@ -41,7 +41,7 @@ export class HeldResponses {
     clearTimeout(this.#timer)
     if (this.#held.size === 0) return
     this.#timer = setTimeout(() => {
-      for (const send of this.#held.values().take(SENT_AT_ONCE)) send()
+      for (const send of [...this.#held].slice(0, SENT_AT_ONCE)) send()
       this.releaseGradually()
     }, INTERVAL_MS)
   }

@@ -328,7 +328,7 @@ async function skipLost(lineage: readonly ClassInForce[], paths: readonly string
 async function derivedFor(
   definition: ClassDefinition,
   { built, declared, types }: { built: Built; declared: Declared; types: BundledTypes },
-  { lineage, again }: EarlierVersions,
+  { lineage, again }: Pick<EarlierVersions, 'lineage' | 'again'>,
   paths: readonly string[]
 ): Promise<Derivation> {
   const { to, object, future, past } = definition

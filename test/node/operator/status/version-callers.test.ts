@@ -16,7 +16,10 @@ describe('the callers of a version', () => {
 
   function ship(classes: Record<string, Calls>, kind: 'immediately' | 'manual' = 'immediately'): Entry {
     const { world } = hosts.network
-    const calling = (at?: number) => ({ methods: {}, calls: at === undefined ? {} : { Stock: at } })
+    const calling = (at?: number): ClassUpgrade['interface'] => ({
+      methods: {},
+      calls: at === undefined ? {} : { Stock: at }
+    })
     const adapter = (at?: number) => ({ module: 'adapter.js', interface: calling(at), intercepts: [] })
     const upgrades = Object.entries(classes).map(([to, { own, past, future }]): ClassUpgrade => {
       const isFirst = !world.entries.some(({ manifest }) => manifest.classes.some((one) => one.to === to))
