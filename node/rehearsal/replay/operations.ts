@@ -42,6 +42,15 @@ function messagesIn({ target, headers, body }: RecordedRequest): unknown[] {
   return isQuery ? [{ query: body }] : [tryParseJson(body)].flat()
 }
 
+/** A persisted query has no document, and is named by its hash or by its operation. */
+function isGraphqlMessage(message: unknown): boolean {
+  const { operationName, query, extensions } = Object(message) as Record<string, unknown>
+  if (typeof query === 'string') return namesInQuery(query).length > 0
+  return typeof operationName === 'string' || Object(extensions).persistedQuery !== undefined
+}
+
+export const isGraphql = (request: RecordedRequest): boolean => messagesIn(request).some(isGraphqlMessage)
+
 const known = new WeakMap<RecordedRequest, string>()
 
 /** Returns the JSON-RPC method or the GraphQL operation, or the empty string. The names in a batch are joined with "+". */

@@ -8,8 +8,10 @@ import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import { Encoded } from '../../encoding/encoded-value.ts'
 import type { ObjectProcess } from '../../host-protocol/host.ts'
+import type { Headers } from '../../http1/message.ts'
 import { request } from '../../http1/node-http.ts'
 import { filledIn, placeholdersIn, type RecordedRequest, readBody, valueIn } from '../../http1/recorded-request.ts'
+import { findHiddenFailure } from './hidden-failures.ts'
 import { isCall, isCondition, isReadingMethod, routeOf, type Sample, type SampledCall } from './samples.ts'
 
 export interface Observation {
@@ -27,6 +29,8 @@ export interface Observation {
   /** Whether the request first got 304, and was then repeated without its conditions. */
   isUnmodified?: boolean
   cookies?: readonly string[]
+  /** How the request has failed although its status is a success, such as 'to the same URL'. */
+  hiddenFailure?: string | undefined
 }
 
 /** The responses of one process to one list of samples. */
@@ -49,6 +53,9 @@ const MAX_KEPT_BYTES = 64 * 1024 * 1024
 const PACED = new Set([408, 429])
 /** A caller would retry after these errors. */
 const RETRIED = new Set(['Unavailable', 'OutcomeUnknown', 'NotCommitted', 'DeadlineExceeded', 'WouldBlock'])
+
+const pairsOf = ({ headersDistinct }: IncomingMessage): Headers =>
+  Object.entries(headersDistinct).flatMap(([name, values = []]) => values.map((one): [string, string] => [name, one]))
 
 /** Replays samples against any number of processes. It keeps each distinct body once, and bounds their total size. */
 export class Player {
@@ -133,24 +140,28 @@ export class Player {
 
   async #request(
     process: Target['process'],
-    { version, method, target, body }: RecordedRequest,
-    headers: string[],
+    sample: RecordedRequest,
+    headers: Headers,
     signal: AbortSignal
   ): Promise<Observation> {
+    const { version, method, target, body } = sample
     const socket = await process.connect(version)
     try {
       const bytes = readBody(body)
       const length = bytes === undefined ? [] : ['content-length', String(bytes.length)]
-      const all = [...headers, ...length, 'connection', 'close']
+      const all = [...headers.flat(), ...length, 'connection', 'close']
       const sent = request({ createConnection: () => socket, method, path: target, headers: all, signal })
       // Once the response has begun, its stream reports any error too.
       sent.on('error', () => undefined).end(bytes)
       const [response] = (await once(sent, 'response', { signal })) as [IncomingMessage]
       const { statusCode = 0, headers: received } = response
+      const kept = await this.#keep(response)
+      const answer = { status: statusCode, headers: pairsOf(response), body: kept.bytes }
       return {
         outcome: PACED.has(statusCode) ? 'unknown' : statusCode < 400 ? 'success' : 'refusal',
         status: String(statusCode),
-        body: await this.#keep(response),
+        hiddenFailure: this.#isLegacy ? undefined : findHiddenFailure(sample, headers, answer),
+        body: kept,
         headers: {
           'content-type': received['content-type'],
           location: received.location,
@@ -180,7 +191,7 @@ export class Player {
     return { digest, bytes: this.#bodies.get(digest) }
   }
 
-  #headersOf({ headers, given }: RecordedRequest): string[] | undefined {
+  #headersOf({ headers, given }: RecordedRequest): Headers | undefined {
     const valueFor = (name: string): string | undefined => {
       const source = given[name]
       const login = source && this.#logins.get(source.answer)
@@ -190,7 +201,7 @@ export class Player {
     // A compressed body could not be compared by its structure.
     const sent = headers.filter(([name]) => !/^accept-encoding$/i.test(name))
     const filled = sent.map(([name, value]) => [name, filledIn(value, valueFor)] as const)
-    if (filled.every(([, value]) => value !== undefined)) return filled.flat() as string[]
+    if (filled.every(([, value]) => value !== undefined)) return filled as Headers
     for (const [, value] of sent)
       for (const name of placeholdersIn(value)) if (valueFor(name) === undefined) this.lacking.add(name)
     return undefined

@@ -60,8 +60,23 @@ const hasOneStatus = (runs: readonly Observation[]): boolean =>
 const isReworded = ({ old: [was], now }: Pair): boolean =>
   was!.outcome === 'refusal' && now.outcome === 'refusal' && was!.body?.digest !== now.body?.digest
 
-function statusDifference({ sample, old: [was], now }: Pair): Difference | undefined {
+/** A hidden failure that the old version has too, if only at times, is compared like any other response. */
+const hasNewHiddenFailure = ({ old, now }: Pair): boolean =>
+  now.hiddenFailure !== undefined && old.every(({ hiddenFailure }) => hiddenFailure === undefined)
+
+const succeedsAsBefore = (pair: Pair): boolean =>
+  pair.now.outcome === 'success' && pair.now.status === pair.old[0]!.status && !hasNewHiddenFailure(pair)
+
+function statusDifference(pair: Pair): Difference | undefined {
+  const { sample, now } = pair
+  const [was] = pair.old
   const found = { sample, paths: [], was: was!.status, now: now.status }
+  if (hasNewHiddenFailure(pair))
+    return {
+      kind: was!.outcome === 'success' ? 'fails' : 'status',
+      ...found,
+      now: `${now.status} ${now.hiddenFailure}`
+    }
   if (now.status === was!.status) return undefined
   if (now.outcome === 'disallowed') return { kind: 'disallowed', ...found }
   if (was!.outcome === 'success') return { kind: now.outcome === 'success' ? 'status' : 'fails', ...found }
@@ -122,7 +137,7 @@ export function compareRounds(init: ComparisonInit): Comparison {
   const result: Comparison = { findings: [], compared, notCompared: [], noise: new Map() }
   for (const [route, all] of Map.groupBy(pairs, ({ sample }) => routeOf(sample, isLegacy))) {
     const some = all.filter(hasSteadyStatus)
-    const successes = some.filter((one) => one.now.outcome === 'success' && one.now.status === one.old[0]!.status)
+    const successes = some.filter(succeedsAsBefore)
     const comparison = new RouteComparison(successes, { ...rules, noise: noise?.get(route) })
     const differences = [...some.map(statusDifference), ...successes.flatMap((one) => comparison.differencesOf(one))]
     const found = differences.filter((one) => one !== undefined)
