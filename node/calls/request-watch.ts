@@ -11,7 +11,7 @@
  * request to the head of the response, because everything else depends on the client's speed. All times come from
  * `performance.now`.
  */
-import type { CallError } from '../../src/errors.ts'
+import { CallError } from '../../src/errors.ts'
 import { ABANDONED_MS, Abandonment, type CallCounter, hangError, isCancellation } from './call-counter.ts'
 
 /**
@@ -21,6 +21,16 @@ import { ABANDONED_MS, Abandonment, type CallCounter, hangError, isCancellation 
 export const HANG_MS = 30_000
 /** A hang is counted as this HTTP status, which a proxy would send on a timeout. Exempting the status also exempts hangs. */
 const GATEWAY_TIMEOUT = 504
+
+/** A path of long polls may also take writes, which respond quickly. Until this age, a request may still be one of those. */
+const PARKED_MS = 500
+const INTERRUPTED = new CallError('Cancelled', 'the long poll was interrupted, because the object is stopping')
+
+export interface RequestLine {
+  readonly method: string
+  /** The path and the query. */
+  readonly target: string
+}
 
 export interface WatchedResponse {
   status: number
@@ -37,6 +47,7 @@ export class RequestWatch {
   readonly #target: string
   readonly #method: string
   readonly #isLongPoll: boolean
+  readonly #begunAt: number
   #progressAt: number
   #response: WatchedResponse | undefined
   #durationMs: number | undefined
@@ -48,7 +59,33 @@ export class RequestWatch {
     this.#target = target
     this.#counter = counter
     this.#isLongPoll = counter.isLongPoll?.(target) === true
+    this.#begunAt = now
     this.#progressAt = now
+  }
+
+  get line(): RequestLine {
+    return { method: this.#method, target: this.#target }
+  }
+
+  /** Whether it is a long poll whose end is not in sight. A response with a length has the news already. */
+  get awaitsNews(): boolean {
+    const response = this.#response
+    return this.#isLongPoll && response?.hasLength !== true && response?.isEndless !== true
+  }
+
+  /** Whether another version can take the request without its client noticing, provided that it has no body. */
+  get isMovable(): boolean {
+    return this.awaitsNews && this.#method === 'GET' && this.#response === undefined
+  }
+
+  /** Whether a drain may interrupt the request instead of waiting for it. */
+  isParked(now: number): boolean {
+    return this.isMovable || (this.awaitsNews && now - this.#begunAt >= PARKED_MS)
+  }
+
+  /** Called when a drain interrupts a long poll, which is not the fault of the version. */
+  onInterrupted(now: number): void {
+    this.end(INTERRUPTED, now)
   }
 
   /** Called when a chunk of a body has been forwarded in either direction. */

@@ -235,9 +235,9 @@ function createSupervisor(
 function reportForcedStops(log: Logger, loop: Below['loop']): ObjectSupervisorInit['forced'] {
   let forcedStops: Record<string, ForcedStop> = {}
   return (object, stop) => {
-    const { cut: calls, killedAfterMs } = stop
+    const { cut: calls, route, killedAfterMs } = stop
     if (calls !== undefined)
-      log.warn({ object, calls }, 'calls that exceeded the drain timeout were aborted (OutcomeUnknown)')
+      log.warn({ object, calls, route }, 'calls that exceeded the drain timeout were aborted (OutcomeUnknown)')
     if (killedAfterMs !== undefined)
       log.warn({ object, killedAfterMs }, 'the application did not exit after its stop signal, and was killed')
     forcedStops = { ...forcedStops, [object]: { ...stop, at: Date.now() } }

@@ -203,6 +203,8 @@ export interface Started {
 export interface Stopped {
   /** The number of calls that were aborted. */
   cut: number
+  /** One of the HTTP requests that were still running when the time to drain was over. */
+  overdue?: { readonly method: string; readonly target: string }
   /**
    * Set if a server, or a process that it left behind, had to be killed, so that it may not have saved its data. The value is a
    * sentence for the operator that says what was killed and why.

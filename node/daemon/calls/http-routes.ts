@@ -243,12 +243,13 @@ class ConnectedObject implements Service {
     this.#version = version
     this.leavesOpen = isTranslated
     const sample = init.objects.sampleOf(object)
-    this.tap = (head) => tapRequest(sample, called, head)
     this.findFallback = ({ method, target }, { status, text }) => {
       const answer = init.applications.findAsset(object, method, target)?.(status, pairsIn(text))
       return answer && serveInProcess(answer)
     }
     const served = init.served.counterOf(object, running, version)
+    // The copy in a rehearsal has no news, so a long poll would only use up its time.
+    this.tap = (head) => (served.isLongPoll?.(head.target) === true ? undefined : tapRequest(sample, called, head))
     const call = { class: called.class, version, method: HTTP_METHOD }
     let reportedAt: number | undefined
     // This peer is both the caller and the callee, so the request is counted on both sides.

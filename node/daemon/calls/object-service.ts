@@ -15,6 +15,7 @@ import { HeldResponses } from './held-responses.ts'
 import type { PassedRequests } from './passed-requests.ts'
 import { Retirement } from './retirement.ts'
 import type { ServedCalls } from './served-calls.ts'
+import { sendPollCall } from './tunnelled-polls.ts'
 import { type OnEnded, TunnelledRequests } from './tunnelled-requests.ts'
 
 /** The maximum number of queued calls per object. When the queue is full, the caller with the most queued calls loses its oldest call. */
@@ -268,8 +269,15 @@ export class ObjectService {
     const retirement = new Retirement(old, { drainMs, hasTunnelled })
     this.#retirements.set(old, retirement)
     const stopped = await retirement.stopped.finally(() => this.#retirements.delete(old))
+    return this.#noteStop(old, stopped)
+  }
+
+  /** Counts what a stop has cut off. Only the stop of an application names a request, since only its author can act on that. */
+  #noteStop(running: Running, { overdue: direct, ...stopped }: Stopped): Stopped {
     this.#cutCalls += stopped.cut
-    return stopped
+    if (stopped.cut === 0 || running.process.application === undefined) return stopped
+    const overdue = direct ?? this.#tunnelled.findLost(running)
+    return { ...stopped, ...(overdue && { overdue }) }
   }
 
   /** Resolves when the replaced processes have exited. Their requests get at most `boundMs`. A failure is left to the caller of `retire`. */
@@ -312,10 +320,9 @@ export class ObjectService {
     try {
       const { requests, process } = before.running
       // Drain the HTTP requests first, because stopping the process also stops the program that serves them.
-      const cutRequests = await requests.drain(boundMs)
+      const drained = await requests.drain(boundMs)
       const { cut, ...ending } = await process.stop(Math.max(0, boundMs - (performance.now() - since)), stopped)
-      this.#cutCalls += cut + cutRequests
-      return { ...ending, cut: cut + cutRequests }
+      return this.#noteStop(before.running, { ...ending, ...drained, cut: cut + drained.cut })
     } finally {
       this.#state = { name: 'stopped', since }
     }
@@ -383,8 +390,10 @@ export class ObjectService {
     return value
   }
 
-  #send({ process }: Running, call: HostCall): Promise<Encoded> {
-    return this.#delivery.send(call, process)
+  #send({ process, requests }: Running, call: HostCall): Promise<Encoded> {
+    const poll = call.method === HTTP_METHOD ? this.#tunnelled.findLongPoll(call.args) : undefined
+    if (poll === undefined) return this.#delivery.send(call, process)
+    return sendPollCall(call, poll, requests, (one) => this.#delivery.send(one, process))
   }
 
   /** Offers a nested call to the draining process (SPEC V19). Any other call, and one that the process refuses, has to wait. */

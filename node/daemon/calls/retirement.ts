@@ -45,10 +45,10 @@ export class Retirement {
 
   async #stop({ hasTunnelled }: RetirementInit): Promise<Stopped> {
     const { requests, process } = this.#running
-    const isBusy = (): boolean => !requests.isEmpty || hasTunnelled()
+    const isBusy = (): boolean => !requests.isIdle || hasTunnelled()
     while (this.#isWaiting && this.#leftMs > 0 && isBusy()) await delay(POLL_MS)
-    const cutRequests = await requests.drain(Math.max(LAST_MS, this.#leftMs))
+    const drained = await requests.drain(Math.max(LAST_MS, this.#leftMs))
     const { cut, ...ending } = await process.stop(Math.max(LAST_MS, this.#leftMs))
-    return { ...ending, cut: cut + cutRequests }
+    return { ...ending, ...drained, cut: cut + drained.cut }
   }
 }

@@ -7,7 +7,7 @@
  */
 import { CallError } from '../../../src/errors.ts'
 import { type CallCounter, isCancellation } from '../../calls/call-counter.ts'
-import { RequestWatch } from '../../calls/request-watch.ts'
+import { type RequestLine, RequestWatch } from '../../calls/request-watch.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
 import { type Headers, isEndless } from '../../http1/message.ts'
 
@@ -50,6 +50,8 @@ export class TunnelledRequests {
   readonly #requests = new Map<unknown, Followed>()
   /** The requests with a large body, between their calls `begin` and `open`. */
   readonly #begun = new Map<unknown, Pick<Followed, 'owner' | 'calledAt'>>()
+  /** For each process, the last request that it has left without a response. */
+  readonly #lost = new WeakMap<object, RequestLine>()
   #timer: NodeJS.Timeout | undefined
 
   /** Returns the process that has received the earlier calls of a request, or undefined if the request is new or over. */
@@ -58,8 +60,21 @@ export class TunnelledRequests {
     return (this.#requests.get(id) ?? this.#begun.get(id))?.owner
   }
 
+  /** Long polls do not count. */
   hasRequestsOf(process: object): boolean {
-    return [...this.#requests.values(), ...this.#begun.values()].some(({ owner }) => owner === process)
+    const ordinary = this.#requests.values().filter(({ watch }) => !watch.awaitsNews)
+    return [...ordinary, ...this.#begun.values()].some(({ owner }) => owner === process)
+  }
+
+  /** Returns the watch of a long poll if this call waits for its news. */
+  findLongPoll(args: Encoded): RequestWatch | undefined {
+    const { step, id } = fieldsOf((args.value as unknown[])[0])
+    const watch = step === 'open' || step === 'read' ? this.#requests.get(id)?.watch : undefined
+    return watch?.awaitsNews === true ? watch : undefined
+  }
+
+  findLost(process: object): RequestLine | undefined {
+    return this.#lost.get(process)
   }
 
   /** Called before each call to `http`. Returns a callback for its outcome, or undefined if no uncounted request matches the call. */
@@ -120,6 +135,7 @@ export class TunnelledRequests {
   #end(id: unknown, request: Followed, error: unknown): void {
     const now = performance.now()
     if (isCancellation(error) && waitsForService(request)) request.watch.onAbandoned(now)
+    if (isLoss(error) && !request.watch.awaitsNews) this.#lost.set(request.owner, request.watch.line)
     request.watch.end(error, now)
     if (this.#requests.get(id) === request) this.#requests.delete(id)
   }
@@ -142,6 +158,8 @@ export function readHttpStatus(result: Encoded): number | undefined {
   const { status } = fieldsOf(result.value)
   return typeof status === 'number' ? status : undefined
 }
+
+const isLoss = (error: unknown): boolean => error instanceof CallError && error.name === 'OutcomeUnknown'
 
 const waitsForService = ({ isSent, writes, reads }: Followed): boolean => writes > 0 || (isSent && reads > 0)
 

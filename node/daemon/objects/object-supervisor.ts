@@ -10,6 +10,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { partsOf } from '../../../src/errors.ts'
 import type { ForcedStop } from '../../../src/overlay/protocol/annex-reports.ts'
 import { type Event, type HookCommand, type HostCommand, isHook } from '../../../src/overlay/protocol/events.ts'
+import { routeOf } from '../../../src/overlay/protocol/route-window.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { listNeeds, type Needs } from '../../../src/upgrade/permissions.ts'
@@ -567,11 +568,12 @@ export class ObjectSupervisor {
     object: string,
     version: number,
     drainMs: number,
-    { cut, killedAfterMs }: Stopped,
+    { cut, overdue, killedAfterMs }: Stopped,
     explanation: Partial<ForcedStop> = {}
   ): void {
     const forced = {
       ...(cut > 0 && { cut }),
+      ...(overdue && { route: routeOf(overdue.method, overdue.target) }),
       ...(killedAfterMs !== undefined && { killedAfterMs }),
       ...explanation
     }

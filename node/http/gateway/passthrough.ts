@@ -52,9 +52,10 @@ export type Upstream = Pick<Service, 'connect'>
 
 /** The interface through which a stopping process ends a request that is in progress. */
 export interface PassedRequest {
+  readonly watch: RequestWatch | undefined
   /** Ends the request if it would never end by itself, or if its client has stalled. Returns true if a response was cut short. */
   onStopping(): boolean
-  /** Aborts the request immediately. */
+  /** Aborts the request immediately. A long poll goes on to the next process instead, if it can (SPEC Y56). */
   cut(): void
 }
 
@@ -202,6 +203,10 @@ export class ProxyConnection implements PassedRequest {
     return this.#state.is === 'passing' ? this.#state : null
   }
 
+  get watch(): RequestWatch | undefined {
+    return this.#exchange?.watch
+  }
+
   /** Called every second. */
   tick(now: number): void {
     const idleMs = this.#pauses.lastsMs(now)
@@ -233,7 +238,9 @@ export class ProxyConnection implements PassedRequest {
 
   /** Ends a request that would never end by itself. Returns true if nothing is in progress or has happened after the given time. */
   drain(since: number): boolean {
-    if (this.#exchange !== null) this.onStopping()
+    // No process of this peer will take a long poll over.
+    if (this.watch?.isParked(performance.now()) === true) this.#abort(this.#exchange!)
+    else if (this.#exchange !== null) this.onStopping()
     return this.#client.writableLength === 0 && (this.#state.is === 'refused' || this.idleSince <= since)
   }
 
@@ -271,8 +278,19 @@ export class ProxyConnection implements PassedRequest {
   }
 
   cut(): void {
+    const exchange = this.#exchange!
+    const { watch, head, partial } = exchange
+    const isMovable = watch?.isMovable === true && isPlain(head) && partial.length === 0
+    if (!isMovable) return this.#abort(exchange)
+    watch.onInterrupted(performance.now())
+    this.#end(exchange, undefined)
+    this.#admit(head, 0)
+  }
+
+  #abort(exchange: Exchange): void {
+    if (exchange.watch?.awaitsNews === true) exchange.watch.onInterrupted(performance.now())
     const text = 'the object stopped for an upgrade before the request had finished; retry the request'
-    this.#fail(this.#exchange!, unknownOutcome(text))
+    this.#fail(exchange, unknownOutcome(text))
   }
 
   #waitsForClient({ phase, head }: Exchange): boolean {
@@ -591,8 +609,8 @@ export class ProxyConnection implements PassedRequest {
   /** Sends a request that has no body to the fallback of its service. Returns false if there is none. */
   #fallBack(exchange: Exchange, response: ResponseHead): boolean {
     const { service, head, socket } = exchange
-    const isPlain = head.body.isOver && !head.length && head.upgrade === undefined
-    const fallback = isPlain && exchange.fallback === undefined ? service.findFallback?.(head, response) : undefined
+    const fallback =
+      isPlain(head) && exchange.fallback === undefined ? service.findFallback?.(head, response) : undefined
     if (fallback === undefined) return false
     this.#kept = null
     // Many services log an error if the connection is closed before they have written the body.
@@ -777,6 +795,9 @@ export class ProxyConnection implements PassedRequest {
 }
 
 const ignore = (): void => undefined
+
+/** Whether the head is the whole request, so that it can be sent again. */
+const isPlain = ({ body, length, upgrade }: RequestHead): boolean => body.isOver && !length && upgrade === undefined
 
 const takesMore = ({ head, phase }: Exchange): boolean => phase === 'tunnel' || !head.body.isOver
 

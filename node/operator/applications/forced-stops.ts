@@ -58,5 +58,9 @@ const describeWaits = (object: string, waits: readonly PeerStop[]): string =>
 function describeCuts(object: string, cuts: readonly PeerStop[]): string {
   const count = cuts.reduce((sum, { cut = 0 }) => sum + cut, 0)
   const what = `${formatCount(count, 'request')} to ${object} ${count === 1 ? 'was' : 'were'} cut off on ${hostsOf(cuts)}`
-  return `${what} when it stopped; requests get ${exactDuration(cuts[0]!.drainMs)} to finish, which the peer's setting "drain" can raise`
+  const limit = `requests get ${exactDuration(cuts[0]!.drainMs)} to finish, which the peer's setting "drain" can raise`
+  const route = cuts.find((one) => one.route !== undefined)?.route
+  if (route === undefined) return `${what} when it stopped; ${limit}`
+  const advice = `If ${route} waits for news, list it in "longPolls" in upstart-service.yaml, which helps once such a release runs`
+  return `${what} when it stopped; ${limit}. ${advice}`
 }

@@ -143,6 +143,8 @@ const forcedStopSchema = z.object({
   /** The time that running requests had to finish, and the number of requests that did not. */
   drainMs: count,
   cut: count.optional(),
+  /** The route of one of those requests, if the object is an application. Releases up to 0.8.0 omit it. */
+  route: lenient(z.string().max(200)),
   /** The time that the application had after its stop signal. It is present only if the application was killed. */
   killedAfterMs: count.optional(),
   /** It is present if the stop has made requests wait although the application has `overlap`. */

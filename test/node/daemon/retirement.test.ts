@@ -47,6 +47,7 @@ describe('a replaced process', () => {
       end()
     }
     const request = {
+      watch: undefined,
       onStopping: () => {
         if (name === 'stream') close('is closed')
         return false

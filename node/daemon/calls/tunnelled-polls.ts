@@ -1,0 +1,44 @@
+/**
+ * Lets a drain interrupt a long poll that has arrived as calls, usually from the listener of another peer (SPEC Y56). While one of
+ * its calls waits for news, the poll stands among the requests that were passed directly.
+ */
+import { CallError } from '../../../src/errors.ts'
+import type { RequestWatch } from '../../calls/request-watch.ts'
+import { Encoded } from '../../encoding/encoded-value.ts'
+import type { HostCall } from '../../host-protocol/host.ts'
+import type { PassedRequest } from '../../http/gateway/passthrough.ts'
+import type { PassedRequests } from './passed-requests.ts'
+import { fieldsOf } from './tunnelled-requests.ts'
+
+/** A call that fails with `Unavailable` during a stop is queued for the next process. */
+const MOVED = new CallError('Unavailable', 'the object is stopping; not executed', { retryAfterMs: 100 })
+const CUT = new CallError('OutcomeUnknown', 'the object stopped before the request had finished; retry the request')
+
+/** Sends one call of a long poll. If the response arrives despite an interruption, the client still gets it. */
+export async function sendPollCall(
+  call: HostCall,
+  watch: RequestWatch,
+  requests: PassedRequests,
+  send: (call: HostCall) => Promise<Encoded>
+): Promise<Encoded> {
+  const { id, more } = fieldsOf((call.args.value as unknown[])[0])
+  let interruption: CallError | undefined
+  const cut = (): void => {
+    if (interruption !== undefined) return
+    // The rest of a large body arrives in other calls, which cannot be repeated.
+    interruption = watch.isMovable && more === false ? MOVED : CUT
+    watch.onInterrupted(performance.now())
+    const args = Encoded.of([{ step: 'cancel', id: String(id) }])
+    // If the cancellation fails, the stop of the process ends the poll's own call, which reports that.
+    send({ ...call, args, callId: `${call.callId}-cancel`, continues: true }).catch(() => undefined)
+  }
+  const request: PassedRequest = { watch, onStopping: () => false, cut }
+  requests.add(request)
+  try {
+    return await send(call)
+  } catch (error) {
+    throw interruption ?? error
+  } finally {
+    requests.delete(request)
+  }
+}
