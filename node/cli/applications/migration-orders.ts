@@ -5,6 +5,7 @@ import { advise, option, type Remedy, step, upstart } from '../../../src/remedy.
 import { MAX_OVERRIDDEN_RUNS } from '../../../src/statements/statement.ts'
 import {
   describeStop,
+  END_STATEMENT,
   findReachableHost,
   isUnknown,
   listAwaitedRuns,
@@ -118,5 +119,6 @@ export async function orderStop(name: string, ask: AskStatus, making: Making): P
   if (findReachableHost(status, run) === undefined)
     making.note(`${host} cannot be reached, and obeys only when it is back`)
   making.follows(`${host} ends the command, which ${describeStop(status, run.object, version)}`)
+  making.note(`the database may go on with the command's last statement, and keep its locks; ${END_STATEMENT}`)
   return { what: 'stop-migration', role: 'operator', run: run.id }
 }

@@ -128,6 +128,10 @@ export function describeStop(status: Known, object: string, version: number): st
   return `${risk}, and lets the run of version ${next.version} begin unless that version is paused`
 }
 
+/** PostgreSQL notices that a client has gone only when it sends the result, so a stop alone does not end an outage. */
+export const END_STATEMENT =
+  'in PostgreSQL, find the statement with "SELECT pid, xact_start, query FROM pg_stat_activity ORDER BY xact_start", and end it with "SELECT pg_terminate_backend(PID)"'
+
 /** Returns the run of a release or an earlier run that it waits for, if the outcome of that run is unknown. */
 export function findUnknownRun(status: Known, run: RunStatus): RunStatus | undefined {
   const awaited = listOpenRuns(status, run.object).filter(({ id }) => run.waitsFor?.includes(id))

@@ -4,6 +4,7 @@ import { option, type Remedy, type RemedyOption, step, upstart } from '../../../
 import { propertiesOf } from '../../../src/wait-kinds.ts'
 import {
   describeStop,
+  END_STATEMENT,
   findMigrated,
   findReachableHost,
   findUnknownRun,
@@ -163,6 +164,9 @@ export const MIGRATION_KINDS = {
       state === 'skipped'
         ? [option('retry', null, step('run it', upstart`migrate-again ${version!}`))]
         : [
+            ...(state === 'stopped'
+              ? [option('repair', 'if its statement still holds locks', step(END_STATEMENT))]
+              : []),
             seeOutput(status, object!, peer),
             replaceVersion(status, version!, 'if the migration is faulty'),
             migrateAgain('if the cause is fixed', version!)

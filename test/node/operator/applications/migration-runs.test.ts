@@ -215,6 +215,19 @@ describe('stop-migration', () => {
     for (const { fix } of [older, later]) assert.match(fix, /^check what its hosts share/)
   })
 
+  it('L44: says how to end the statement that the database may still run, and so does the status afterwards', async () => {
+    const notes: string[] = []
+    await orderStop('2', async () => statusWith({ state: 'running' }), {
+      ...MAKING,
+      note: (text) => void notes.push(text)
+    })
+    assert.match(notes.join(), /keep its locks.*pg_stat_activity.*pg_terminate_backend/)
+    const fixFor = (state: 'stopped' | 'failed') =>
+      assess(statusWith({ state }), []).fleetProblems.find(({ kind }) => kind === 'migration-failed')!.fix
+    assert.match(fixFor('stopped'), /pg_terminate_backend/)
+    assert.doesNotMatch(fixFor('failed'), /pg_terminate_backend/)
+  })
+
   it('L44: its remedy names the waiting run that will begin', () => {
     const { fleetProblems } = assess(statusWith({ state: 'running' }, { waitsFor: [idOf(2)] }), [])
     const { fix } = fleetProblems!.find(({ kind }) => kind === 'migration-running')!
