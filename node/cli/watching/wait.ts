@@ -12,6 +12,7 @@ import { formatDuration } from '../../../src/schedule/duration.ts'
 import { isConclusive } from '../../../src/schedule/traffic-comparison.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { countdown } from '../../host-protocol/deadlines.ts'
+import { listAbandoned } from '../../operator/health/abandoned-requests.ts'
 import { suspectOf } from '../../operator/health/fleet-health.ts'
 import { formatForecast } from '../../operator/health/headline.ts'
 import { unobservedIn } from '../../operator/health/unobserved.ts'
@@ -81,6 +82,8 @@ export interface Reading {
   awaitsPeer?: boolean
   /** Whether a few more failed calls would give a guard its verdict. */
   awaitsGuard?: boolean
+  /** Whether only abandoned requests speak against the version, as they do while a cache is cold. */
+  awaitsResponses?: boolean
 }
 
 type UpgradeReading = Reading & Omit<WaitResult, 'outcome' | 'reason'> & { notes: string[] }
@@ -97,6 +100,9 @@ const RECOVERY_MS = 120_000
 
 /** A guard needs more failed requests than an alarm does. On a quiet site, they get this multiple of the settling time to arrive. */
 const GUARD_PATIENCE = 4
+
+/** A halt that rests only on abandoned requests gets this multiple of the settling time to end by itself. */
+const RESPONSE_PATIENCE = 8
 
 /** Lets a command demand more of a roll-out than the forecast does. @param isLast whether the time has run out */
 export type Review = (forecast: Forecast, status: Status, isLast: boolean) => Forecast
@@ -137,7 +143,8 @@ export function readOutcome(told: Status, name: string, review?: Review, isLast 
   // A version that fails everywhere is first noticed on one route.
   const isUndecided = halt === null || halt.cause === 'route'
   const awaitsGuard = outcome === 'waits for you' && isUndecided && hasFewFailures(status, canaries)
-  return { ...result, outcome, text, notes, hasRestarted, mayRecover, awaitsPeer, awaitsGuard }
+  const awaitsResponses = outcome === 'waits for you' && listAbandoned(status, version ?? 0, found.peers).length > 0
+  return { ...result, outcome, text, notes, hasRestarted, mayRecover, awaitsPeer, awaitsGuard, awaitsResponses }
 }
 
 /** Whether calls have failed on a canary, but too few for the verdict of its guard. */
@@ -165,20 +172,35 @@ export class Settling {
   readonly #settledMs: number
   #outcome: Outcome | undefined
   #since = 0
+  /** It lasts as long as the outcome, because the alarm about the latency of those requests may be the last to end. */
+  #awaitsResponses = false
 
   constructor(settledMs = shortened(SETTLED_MS)) {
     this.#settledMs = settledMs
   }
 
-  /** Records an observed outcome and returns whether it is final. @param at The time of the status, in milliseconds. */
-  isFinal(reading: Pick<Reading, 'outcome'> & Partial<Reading>, at: number): boolean {
-    const { outcome, hasRestarted, mayRecover, awaitsPeer, awaitsGuard } = reading
-    if (outcome !== this.#outcome) this.#since = at
+  /** How long the present outcome has to last because it rests on abandoned requests, or 0 if it does not. */
+  get patienceMs(): number {
+    return this.#awaitsResponses ? RESPONSE_PATIENCE * this.#settledMs : 0
+  }
+
+  /**
+   * Records an observed outcome and returns whether it is final.
+   * @param at The time of the status, in milliseconds.
+   * @param isLast Whether the command has no time left. A version that hangs must then still count as halted.
+   */
+  isFinal(reading: Pick<Reading, 'outcome'> & Partial<Reading>, at: number, isLast = false): boolean {
+    const { outcome, hasRestarted, mayRecover, awaitsPeer, awaitsGuard, awaitsResponses } = reading
+    if (outcome !== this.#outcome) {
+      this.#since = at
+      this.#awaitsResponses = false
+    }
     this.#outcome = outcome
+    this.#awaitsResponses ||= awaitsResponses === true
     if (outcome === undefined || awaitsPeer === true) return false
     if ((outcome === 'done' && !hasRestarted) || outcome === 'aborted') return true
     const settledMs = this.#settledMs * (awaitsGuard === true ? GUARD_PATIENCE : 1)
-    return at - this.#since >= Math.max(settledMs, mayRecover ? RECOVERY_MS : 0)
+    return at - this.#since >= Math.max(settledMs, mayRecover ? RECOVERY_MS : 0, isLast ? 0 : this.patienceMs)
   }
 }
 
@@ -190,6 +212,8 @@ export interface Poll<Read> {
   silence: string | undefined
   /** Whether the outcome is final, so that no further poll follows. */
   isFinal: boolean
+  /** See `Settling`. */
+  patienceMs: number
 }
 
 /** A large fleet changes all the time. The command then leaves its peer this multiple of the time that a status takes. */
@@ -224,8 +248,8 @@ export async function pollOutcome<Read extends Reading>(
     for (let status = await connection.status(); ; ) {
       const isLast = timeLeft() <= 0
       const reading = await read(status, isLast)
-      const isFinal = silence === undefined && settling.isFinal(reading, Date.parse(status.at))
-      show({ status, reading, silence, isFinal })
+      const isFinal = silence === undefined && settling.isFinal(reading, Date.parse(status.at), isLast)
+      show({ status, reading, silence, isFinal, patienceMs: settling.patienceMs })
       if (isFinal) return { ...reading, outcome: reading.outcome! }
       if (isLast) {
         const text = `after ${formatDuration(options.for)} ${reading.text}${silence === undefined ? '' : `; ${silence}`}`
@@ -244,7 +268,7 @@ export async function pollOutcome<Read extends Reading>(
   })
 }
 
-function frameOf({ status, reading, silence, isFinal }: Poll<UpgradeReading>): ProgressFrame {
+function frameOf({ status, reading, silence, isFinal, patienceMs }: Poll<UpgradeReading>): ProgressFrame {
   const { state, text } = reading.forecast
   const logged = status.log.find(({ hash }) => hash === reading.hash)
   const lines = logged === undefined ? [] : listPeerLines(status, logged)
@@ -253,6 +277,10 @@ function frameOf({ status, reading, silence, isFinal }: Poll<UpgradeReading>): P
   if (reading.outcome === undefined) title.push(...describeStage(status, logged))
   const frame = { title: title.join(' · '), lines }
   if (silence !== undefined || isFinal) return { ...frame, note: silence }
+  if (patienceMs > 0) {
+    const note = `clients have abandoned requests; waiting up to ${formatDuration(patienceMs)} to see whether that passes`
+    return { ...frame, note }
+  }
   if (reading.outcome !== undefined && !reading.awaitsPeer)
     return { ...frame, note: 'waiting to see whether this state lasts' }
   // In a large fleet, the known peers can all be done while the census still counts others.
@@ -287,7 +315,8 @@ export async function wait(
   }
   const source = withAbridgedStatus(connect, (status) => !mayBeOmitted(status, name ?? upgrade))
   const reading = await pollOutcome(source, options, terminal, read, onPoll).finally(() => progress.close())
-  const { outcome, text, notes, hasRestarted, mayRecover, awaitsPeer, awaitsGuard, ...result } = reading
+  const { outcome, text, notes, hasRestarted, mayRecover, awaitsPeer, awaitsGuard, awaitsResponses, ...result } =
+    reading
   // The outcome comes last, where scripts and people look for it.
   if (!isQuiet && show === undefined)
     for (const line of listOtherProblems(result.otherConcerns)) printMessage(terminal, line)

@@ -10,6 +10,7 @@ import { option, type Remedy, type RemedyOption, step, upstart } from '../../../
 import { belongsToApplication, readKind } from '../applications/logged-kind.ts'
 import { isOldCodeCrashing } from '../applications/migration-runs.ts'
 import { readTimeoutSetting } from '../earlier-releases.ts'
+import { explainAbandoned } from '../health/abandoned-requests.ts'
 import { failingShare, healthOfVersion, listCases, OUTAGE_SHARE } from '../health/fleet-health.ts'
 import { findRunAfter } from '../health/incidents.ts'
 import { suspectPatch } from '../remedies/patch-remedies.ts'
@@ -226,7 +227,11 @@ export const VERSION_KINDS = {
           const patch = findSuspectPatch(status, some[0]!)
           const patched = patch === undefined ? '' : `; ${patch.clause}`
           const likewise = others.length === 0 ? '' : `; likewise on ${namesIn(status, others)}`
-          return `${nameIn(status, first!)} ${some[0]!.detail}${patched}${likewise}`
+          const { facts, subject, detail } = some[0]!
+          const abandoned = OF_CALLS.has(facts.symptom)
+            ? explainAbandoned(status, subject.version!, [first!, ...others])
+            : ''
+          return `${nameIn(status, first!)} ${detail}${patched}${likewise}${abandoned}`
         })
         .join('; '),
     remedy: (problem, { status, peers }) => {
@@ -253,7 +258,8 @@ export const VERSION_KINDS = {
       listVersions(status).flatMap(({ object, className, version, cases, failed }) => {
         const halt = haltOf(status, { object, version })
         if (halt === undefined || isExplained(status, halt, cases.length, failed)) return []
-        const { peers, text: detail } = halt
+        const { peers, text } = halt
+        const detail = text + explainAbandoned(status, version, peers)
         return [{ subject: { object, version }, severity: 'bad', facts: { className }, peers, detail }]
       }),
     text: ({ subject, facts }) => `the roll-out of ${facts.className} ${subject.version} is halted`,

@@ -91,7 +91,10 @@ export interface TrafficStatus {
 function reportOf(peer: Peer, record: PeerRecord, object: string): TrafficReport | undefined {
   const version = record.objects[object]?.version ?? 0
   const own = record.peer === peer.id ? peer.objects.get(object)?.traffic?.report(peer.now) : undefined
-  return own?.version === version ? own : trafficAt(peer.lastAnnexOf(record.peer), object, version)
+  const published = trafficAt(peer.lastAnnexOf(record.peer), object, version)
+  if (own?.version !== version) return published
+  // The mark belongs to the published alarm, which lasts longer than the figures that have raised it.
+  return published?.onlyAbandoned === true ? { ...own, onlyAbandoned: true } : own
 }
 
 export function peerTraffic(peer: Peer, record: PeerRecord): Record<string, TrafficReport> {
