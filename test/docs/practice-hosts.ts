@@ -55,8 +55,8 @@ export class PracticeHosts {
   async #configure(command: string): Promise<void> {
     for (const [index, host] of this.#hosts.entries()) {
       let settings = command.match(/\S+=\S*/g)!.join(' ')
-      for (const [address, port] of settings.matchAll(/0\.0\.0\.0:(\d+)/g))
-        settings = settings.replace(address, `0.0.0.0:${await this.portOf(host, port!)}`)
+      for (const [address, port] of settings.matchAll(/(?:0\.0\.0\.0|127\.0\.0\.1):(\d+)/g))
+        settings = settings.replace(address, `127.0.0.1:${await this.portOf(host, port!)}`)
       const text = `$ upstart host set ${this.#fleet}-${index + 1} ${settings}\n…`
       await this.#reader.run({ language: 'sh', info: '', line: 0, text })
     }

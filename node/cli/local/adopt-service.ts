@@ -32,6 +32,7 @@ import { checkPort } from '../../relocation/adoption/preconditions.ts'
 import { planUnit } from '../../relocation/adoption/systemd.ts'
 import { type Answer, noteLines, printMessage, type Terminal } from '../command-output.ts'
 import { isPremature } from '../earlier-releases.ts'
+import { checkHostNames } from './adopt-host-names.ts'
 
 export interface AdoptOptions extends Partial<Commands> {
   data: string
@@ -243,6 +244,7 @@ interface Run {
   view: View
   begin(plan: Plan): ServiceAdoption
   say(text: string): void
+  ask: Terminal['ask']
 }
 
 export async function adopt(name: string, options: AdoptOptions, terminal: Terminal): Promise<Answer> {
@@ -266,7 +268,8 @@ export async function adopt(name: string, options: AdoptOptions, terminal: Termi
     hold = await prepareHold(name, options, view, journal)
     const init = { data, name, atMostMs: atMost, trial: options.trial, isServer, hold, say }
     const begin = (plan: Plan) => new ServiceAdoption({ ...init, plan })
-    const run = { name, options, view, begin, say }
+    const isQuiet = options.dryRun === true || options.json === true
+    const run = { name, options, view, begin, say, ask: isQuiet ? undefined : terminal.ask?.bind(terminal) }
     const isUnderWay = journal !== undefined && journal.step !== 'copying'
     if (options.empty === true) return await beginEmpty(run, isUnderWay)
     if (isUnderWay) return await resume(run, await readResumedJournal(run, known!))
@@ -355,6 +358,7 @@ async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answe
   // The peer needs the code of an application to name its data.
   if (view.mayBeApplication === true && options.dryRun !== true) await waitUntilInstallable(options.data, name, true)
   const { notes, ...plan } = await readPlan(name, options, view, last)
+  notes.push(...(await checkHostNames(view, plan, run.ask)))
   const hidden = hiddenProcesses(plan.sources.map(({ path }) => path))
   if (hidden !== undefined) notes.push(hidden)
   if (plan.port !== null && !(await isPortTaken(plan.port)))

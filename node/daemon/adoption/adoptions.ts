@@ -57,7 +57,7 @@ export interface AdoptionRequestsInit {
   returning: Map<string, ReturningService>
   /** How the peer confines hosted code. */
   sandbox: Sandbox
-  options: Pick<Configuration, 'portsAddresses' | 'serverMemoryLimitMib'>
+  options: Pick<Configuration, 'portsAddresses' | 'serverMemoryLimitMib' | 'allowedHosts' | 'proxyNames'>
   log: Logger
 }
 
@@ -385,6 +385,7 @@ export class AdoptionRequests {
       isKnown: first !== undefined,
       mayBeApplication: first !== undefined && isApplication(decodeVersion(first.upgrade).kind),
       isHttp: Object.hasOwn(first?.upgrade.interface.methods ?? {}, HTTP_METHOD),
+      hostNames: [...this.#init.options.allowedHosts, ...this.#init.options.proxyNames],
       server: this.#serverView(name)
     }
   }

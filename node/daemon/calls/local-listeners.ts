@@ -163,6 +163,11 @@ export class LocalListeners {
     return this.#gateway?.visited() ?? []
   }
 
+  /** Returns the listeners that refuse most of their requests for their host names. */
+  refusing(): Listed[] {
+    return this.#gateway?.refusing() ?? []
+  }
+
   /** Returns the number of requests that a listener has received, or undefined if its port is not open. */
   requestsAt(listener: Listed): number | undefined {
     return this.#gateway?.requestsAt(listener)

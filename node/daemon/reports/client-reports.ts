@@ -2,13 +2,14 @@
 import { isIPv6 } from 'node:net'
 import { MAX_PORTS, type ReportedPort } from '../../../src/overlay/protocol/annex-reports.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
+import { pinnedOf } from '../../config/http-address.ts'
 import { CLIENT_DESCRIPTORS, type Shortage } from '../../os/descriptor-budget.ts'
 import type { LocalListeners } from '../calls/local-listeners.ts'
 import type { ServedCalls } from '../calls/served-calls.ts'
 import type { Monitors } from '../monitors.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
-import { ListenerUse, PortUse } from './listener-use.ts'
+import { addressOf, ListenerUse, PortUse } from './listener-use.ts'
 import { FlowWatches } from './traffic-flow.ts'
 
 /** Store keys. */
@@ -19,7 +20,7 @@ const PORT_USE = 'port-use'
 export type ClientReportsInit = Pick<Resources, 'snapshot' | 'options'> &
   Pick<RunningCore, 'core' | 'now'> &
   Pick<Monitors, 'annex' | 'problems'> & {
-    listeners: Pick<LocalListeners, 'configured' | 'visited' | 'requestsAt'>
+    listeners: Pick<LocalListeners, 'configured' | 'visited' | 'refusing' | 'requestsAt'>
     served: Pick<ServedCalls, 'counts'>
   }
 
@@ -48,6 +49,14 @@ export function connectClientReports(init: ClientReportsInit): void {
     const severity = shortage.effect === 'refusing' ? 'bad' : 'poor'
     return [{ kind: 'descriptors', subject: {}, severity, facts: { ...shortage, pid: process.pid } }]
   })
+  problems.add(() =>
+    listeners.refusing().map(({ text }) => {
+      const { class: name } = pinnedOf(text)!
+      const address = addressOf(text)
+      const subject = { object: init.core.log.schema.lineageOf(name) ?? name, name: address }
+      return { kind: 'host-name', subject, severity: 'bad', facts: { address } }
+    })
+  )
 }
 
 /** Lists the ports that `--ports-address` has opened. Connections are counted for each server, so its ports share one flow. */

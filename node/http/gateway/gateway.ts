@@ -15,6 +15,7 @@ import { formatListenerUrl, isAddressMissing, openPort } from '../listener.ts'
 import { limitConnections } from '../request-origin.ts'
 import type { CallingPeer } from './calls.ts'
 import { MemoryBudget } from './memory-budget.ts'
+import { RefusedHosts } from './refused-hosts.ts'
 import { RequestOrder } from './request-order.ts'
 import type { RequestRecorder } from './request-recorder.ts'
 import { logWithheldCauses } from './withheld-causes.ts'
@@ -31,6 +32,8 @@ export interface Gateway {
   closed(): { flag: Flag; text: string; refusal: Refusal }[]
   /** Returns the listeners that have a connected client, or have had one since this method was last called. */
   visited(): Listed[]
+  /** Returns the listeners that refuse most of their requests for their host names. */
+  refusing(): Listed[]
   /** Returns the number of requests that a listener has received, or undefined if its port is not open. */
   requestsAt(listener: Listed): number | undefined
   /** Opens and closes listeners to match the given addresses. */
@@ -57,6 +60,8 @@ const DEFAULT_WAIT_MS = 300_000
 /** A drain keeps a connection open for this long after its last activity, because its client may be sending a request just now. */
 const LINGER_MS = 1_000
 const DRAIN_POLL_MS = 20
+/** A gateway responds with this status only to an unknown host name. */
+const MISDIRECTED = 421
 
 /** The part that systemd plays for the listeners. */
 export interface Activation {
@@ -87,6 +92,7 @@ interface Endpoint {
   readonly server: Server
   /** The number of requests that have arrived. */
   readonly requests: number
+  readonly refusedHosts: RefusedHosts
   /** Lets the running requests end. Returns true if there are none, and no client has been active after the given time. */
   drain(since: number): boolean
   close(timeoutMs: number): Promise<void>
@@ -143,6 +149,7 @@ export async function openGateway(
     closed: () =>
       [...listeners].flatMap(({ flag, text, refusal }) => (refusal === null ? [] : [{ flag, text, refusal }])),
     visited: () => [...listeners].filter((one) => one.takeVisit()),
+    refusing: () => [...listeners].filter((one) => one.isRefusing),
     requestsAt: (wanted) => [...listeners].find(isSame(wanted))?.requests,
     update(addresses) {
       const before = updating
@@ -232,6 +239,10 @@ class PinnedListener implements Listed {
     return this.refusal === null ? this.#endpoint.requests : undefined
   }
 
+  get isRefusing(): boolean {
+    return this.#endpoint.refusedHosts.areMost(performance.now())
+  }
+
   /** Returns true if a client is connected, or has connected since this method was last called. */
   takeVisit(): boolean {
     const hadClient = this.#hadClient || this.#clients > 0
@@ -295,6 +306,7 @@ class PinnedListener implements Listed {
 class CallEndpoint implements Endpoint {
   readonly server: HttpServer
   requests = 0
+  readonly refusedHosts = new RefusedHosts()
   readonly #running = new Set<Promise<void>>()
   #activeAt = 0
   #isDraining = false
@@ -307,9 +319,11 @@ class CallEndpoint implements Endpoint {
     server.prependListener('request', (_, response) => {
       if (this.#isDraining) response.setHeader('connection', 'close')
       this.requests += 1
+      this.refusedHosts.countRequest()
       const ended = new Promise<void>((resolve) => response.once('close', resolve)).finally(() => {
         this.#running.delete(ended)
         this.#activeAt = performance.now()
+        if (response.statusCode === MISDIRECTED) this.refusedHosts.countRefusal(this.#activeAt)
       })
       this.#running.add(ended)
     })

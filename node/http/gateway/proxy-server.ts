@@ -9,6 +9,7 @@ import { SlotPool } from '../../network/slot-pool.ts'
 import { admitSocket, originProblem } from '../request-origin.ts'
 import { ProxyConnection, type ProxyListener, type Route, type Service, type SettledRoute } from './passthrough.ts'
 import { CalledService, type ProxyServerInit } from './proxy.ts'
+import { RefusedHosts } from './refused-hosts.ts'
 import type { RequestOrder } from './request-order.ts'
 import { type LogCause, logWithheldCauses } from './withheld-causes.ts'
 
@@ -34,6 +35,7 @@ export class ProxyServer implements ProxyListener {
   isClosing = false
   /** The number of requests that have arrived. */
   requests = 0
+  readonly refusedHosts = new RefusedHosts()
   readonly #init: ProxyServerInit
   readonly #slots = new SlotPool(MAX_CONNECTIONS)
   readonly #connections = new Set<ProxyConnection>()
@@ -84,6 +86,7 @@ export class ProxyServer implements ProxyListener {
 
   problemOf({ method, host = '' }: Pick<RequestHead, 'method' | 'host'>): Problem | undefined {
     this.requests += 1
+    this.refusedHosts.countRequest()
     if (REFUSED_METHODS.has(method))
       return { status: 501, title: 'Usage', detail: `${method} is not supported by this proxy` }
     const { pinned, names } = this.#init
@@ -91,7 +94,15 @@ export class ProxyServer implements ProxyListener {
     if (host === this.#knownHost || host === '' || !isOwnHost(pinned.place)) return undefined
     const problem = originProblem({ headers: { host } }, pinned.place, 'proxy', names)
     if (problem === undefined) this.#knownHost = host
+    else this.#noteRefusedHost(problem)
     return problem
+  }
+
+  /** Any visitor can choose the name, so it appears only in this peer's log. */
+  #noteRefusedHost({ detail }: Problem): void {
+    this.refusedHosts.countRefusal(performance.now())
+    if (this.#mayLog('host'))
+      this.#init.log.warn({ class: this.#init.pinned.class }, `a request was refused: ${detail}`)
   }
 
   route(): Route {

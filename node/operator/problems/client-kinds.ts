@@ -74,6 +74,18 @@ export const CLIENT_KINDS = {
     example: { subject: {}, severity: 'bad', facts: { limit: 1024, effect: 'refusing', pid: 4711 } }
   }),
 
+  'host-name': reportedKind({
+    title: 'a listener refuses most requests for their host names',
+    concern: 'setting',
+    text: ({ facts }) =>
+      `the listener at ${facts.address} refuses most requests with status 421, because it does not know their host names`,
+    // The refused names may be those of an attack, so the operator has to supply the right one.
+    remedy: () =>
+      advise('repair', 'allow each name that you have given the service', upstart`host set allowed-host+=DOMAIN`),
+    affectsClients: () => true,
+    example: { subject: { object: 'Cart' }, severity: 'bad', facts: { address: '127.0.0.1:8080' } }
+  }),
+
   'silent-listener': derivedKind<{ addresses: string }>({
     title: 'clients have stopped arriving, although they still reach other peers',
     concern: 'host',

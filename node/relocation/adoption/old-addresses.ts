@@ -4,7 +4,6 @@ import { get } from 'node:http'
 import { connect } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { errorCode, errorMessage } from '../../../src/error-codes.ts'
-import { isOwnHost } from '../../config/http-address.ts'
 import {
   addressesOf,
   addressesOn,
@@ -36,13 +35,9 @@ export function readAddresses(port: number): { addresses: ListeningAddress[]; no
   // Ignore PID 1, which holds the sockets of all systemd socket units.
   const processes = holdersOf(port).flatMap(({ pid }) => (pid === 1 ? [] : pid))
   const others = addressesOf(processes).filter((one) => one.port !== port)
-  const notes = [
-    others.length > 0 &&
-      `the service also listens on ${others.map(formatAddress).join(', ')}, but nothing will listen there after the adoption. To keep all of its ports, adopt the service as a server`,
-    addresses.some(({ address }) => isOwnHost({ host: address, port })) &&
-      'on a loopback address, the peer refuses requests for host names other than localhost. If a reverse proxy forwards requests for other names, start the peer with --allowed-host for each name'
-  ].filter((note) => note !== false)
-  return { addresses, notes }
+  if (others.length === 0) return { addresses, notes: [] }
+  const note = `the service also listens on ${others.map(formatAddress).join(', ')}, but nothing will listen there after the adoption. To keep all of its ports, adopt the service as a server`
+  return { addresses, notes: [note] }
 }
 
 /** Expands a wildcard to all addresses of the host. Link-local addresses are skipped, because they require an interface name. */

@@ -112,6 +112,8 @@ export interface View {
   mayBeApplication?: boolean
   /** For `describe`, the entries of an application's `data`, once the peer has its code. A slash marks a directory. */
   data?: readonly string[] | undefined
+  /** The names that a listener on loopback accepts besides localhost. Releases up to 0.8.0 omit this field. */
+  hostNames?: readonly string[]
   /** Undefined if the class is not a server. */
   server?: ServerView | undefined
 }
