@@ -2,7 +2,7 @@
 
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, formatRemedy, ITS_HOST, option, step, upstart } from '../../../src/remedy.ts'
-import { isGone, nameIn } from '../../operator/status/peer-status.ts'
+import { isMisplacedOn, nameIn, runsInPlace } from '../../operator/status/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status/status.ts'
 import { type Answer, EXIT_CODES, type Terminal } from '../command-output.ts'
 import type { Connect } from '../connection.ts'
@@ -29,13 +29,14 @@ export function checkHostRemoval(status: Status, object: string, peer: string, i
     )
   if (isForced) return
   const force = option('force', 'to take it off all the same', step('pass --force'))
-  if (host.misplaced?.includes(object) !== true)
+  if (!isMisplacedOn(host, object))
     throw new Refusal('StillNeeded', `${object} belongs on ${name}`, {
       fix: [option('repair', null, step('change the labels of the host, or the "hosts" of the service, first')), force]
     })
-  if (!status.peers.some((one) => one !== host && !isGone(one) && runs(one, object)))
-    throw new Refusal('StillNeeded', `${name} is the only host that runs ${object}`, {
-      fix: [option('repair', 'if it should go on running there', step('give the host its label again')), force]
+  // A mistake in a label misplaces every host, and a removal cannot be withdrawn.
+  if (!runsInPlace(status, object))
+    throw new Refusal('StillNeeded', `${object} runs on no host on which it belongs`, {
+      fix: [option('repair', null, step('give its label to a host, or correct its "hosts", first')), force]
     })
 }
 

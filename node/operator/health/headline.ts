@@ -82,9 +82,10 @@ function describeNewest(status: Status): Headline {
   const [behind] = byUrgency(hosted)
   const newest = behind?.versions[0]
   if (behind === undefined || newest === undefined) {
-    const idle = status.log.every(isRemoved)
-      ? 'all services have been removed'
+    const unhosted = status.peers.some(({ misplaced }) => misplaced !== undefined)
+      ? 'no service runs on a host on which it belongs'
       : 'no known peer hosts any of the services in the upgrades'
+    const idle = status.log.every(isRemoved) ? 'all services have been removed' : unhosted
     const text = status.log.length === 0 ? 'no upgrade yet' : idle
     return { ...calm, state: 'done', text }
   }

@@ -2,7 +2,8 @@
 import { option, step, upstart } from '../../../src/remedy.ts'
 import { adviseOnLabel, listUnplacedWorkers } from '../applications/unplaced-workers.ts'
 import { peerArgument } from '../remedies/peer-remedies.ts'
-import { isGone, nameIn } from '../status/peer-status.ts'
+import { findNewestOf, replaceVersion } from '../remedies/version-remedies.ts'
+import { isGone, nameIn, runsInPlace } from '../status/peer-status.ts'
 import { derivedKind } from './kind-definition.ts'
 
 export const PLACEMENT_KINDS = {
@@ -19,14 +20,16 @@ export const PLACEMENT_KINDS = {
       `${subject.object} does not belong on ${nameIn(status, subject.peer!)}, where it keeps serving its own data but gets no more versions`,
     remedy: ({ subject }, { status }) => [
       option('repair', 'if it should run there', step('give the host the label of the service')),
-      option(
-        'repair',
-        'if it should not',
-        step(
-          'take it off that host, which keeps its data',
-          upstart`remove ${subject.object!} --host ${peerArgument(status, subject.peer!)}`
-        )
-      )
+      runsInPlace(status, subject.object!)
+        ? option(
+            'repair',
+            'if it should not',
+            step(
+              'take it off that host for good, which keeps its data',
+              upstart`remove ${subject.object!} --host ${peerArgument(status, subject.peer!)}`
+            )
+          )
+        : replaceVersion(status, findNewestOf(status, subject.object!)?.version ?? 0, 'if "hosts" is wrong')
     ],
     example: { subject: { peer: 'PEER', object: 'Cart' }, severity: 'asks', facts: {} }
   }),

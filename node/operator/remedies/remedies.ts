@@ -134,7 +134,7 @@ export interface Unreachable {
  */
 export function remediesOf(
   status: Status,
-  { peer, missed }: PeerStatus,
+  { peer, missed, misplaced }: PeerStatus,
   object: string,
   { version, phase, target, why }: ObjectRecord,
   unreachable?: readonly Unreachable[]
@@ -164,6 +164,8 @@ export function remediesOf(
     const when = `if ${peerArgument(status, member)} cannot upgrade`
     remedy.push(option('force', when, step('let the leader go first', upstart`hold ${member.slice(-8)}`)))
   }
+  // A misplaced host waits for its place, and not for a time.
+  if (misplaced?.includes(object) === true) return distinctOptions(remedy)
   // Hastening a faulty version would spread its fault.
   if (!problems.some(isFaultAhead) && why !== undefined && propertiesOf(why).isFirm !== true)
     remedy.push(option('force', 'in an emergency', step('skip the conditions', upstart`hasten ${target}`)))

@@ -134,13 +134,19 @@ function hasUpgraded({ peer, object }: Hosted, wanted: number): boolean {
   return !isStayingReady(record) && !hasWorker(peer, object, 'starting')
 }
 
+function describeMissingHosts({ peers }: Status, { classes }: LoggedUpgrade): string {
+  const names = classes.map(({ name }) => name).join(' or ')
+  const isRunning = peers.some(({ misplaced = [] }) => classes.some(({ object }) => misplaced.includes(object)))
+  return isRunning ? `no known peer has the label of ${names}` : `no known peer hosts ${names}`
+}
+
 function judgeProgress(status: Status, upgrade: LoggedUpgrade): Verdict {
   const { version, classes } = upgrade
   const hosted = classes.flatMap(({ object }) => listHosted(status, object).map((peer) => ({ peer, object })))
   const behind = hosted.filter((one) => !hasUpgraded(one, version))
   const count = (some: Hosted[]): number => new Set(some.map(({ peer }) => peer)).size
   const of = count(hosted)
-  if (of === 0) return { state: 'waiting', text: `no known peer hosts ${classes.map(({ name }) => name).join(' or ')}` }
+  if (of === 0) return { state: 'waiting', text: describeMissingHosts(status, upgrade) }
   // When a host goes down, its last record still says that it is serving.
   const done = of - count([...behind, ...hosted.filter(({ peer }) => peer.missed)])
   const verdict = countsOnlyReachable(status, upgrade, hosted)

@@ -3,7 +3,7 @@
 import { formatCommand, type RemedyCommand, upstart } from '../../../src/remedy.ts'
 import { commandToLift } from '../../../src/statements/describe.ts'
 import { appliesTo } from '../../../src/statements/statement.ts'
-import { isGone, isPlacedElsewhere } from '../status/peer-status.ts'
+import { isGone, isMisplacedOn, isPlacedElsewhere } from '../status/peer-status.ts'
 import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../status/status.ts'
 import { listOpen } from './upgrade-end.ts'
 
@@ -26,7 +26,7 @@ export function listHosted({ log, peers }: Status, object: string): PeerStatus[]
   const { version: first, classes } = log.find((one) => classIn(one, object) !== undefined)!
   if (classes.some((one) => one.object === object && one.removed)) return []
   return peers.filter((peer) => {
-    if (peer.misplaced?.includes(object) === true) return false
+    if (isMisplacedOn(peer, object)) return false
     const record = peer.objects[object]
     return !isGone(peer) && (record === undefined ? peer.head.version < first : !isPlacedElsewhere(record))
   })

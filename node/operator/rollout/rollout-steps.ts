@@ -13,7 +13,7 @@ import { type Cohort, formatStep, type ScheduleStep, stepsOf } from '../../../sr
 import type { RunStatus } from '../applications/run-status.ts'
 import { peerArgument } from '../remedies/peer-remedies.ts'
 import { isOffAsAllowed } from '../status/absent-hosts.ts'
-import { hostsService, isGone, isSwitching, type ObjectWait, waitOf } from '../status/peer-status.ts'
+import { hostsService, isGone, isMisplacedOn, isSwitching, type ObjectWait, waitOf } from '../status/peer-status.ts'
 import type { RolloutStep, RolloutSteps, Status } from '../status/status.ts'
 
 /** What the peers report about the upgrade of one object. */
@@ -110,7 +110,8 @@ function withRun(steps: RolloutStep[], status: Pick<Status, 'peers'>, run: RunSt
 
 function collectReports({ peers }: Pick<Status, 'peers'>, object: string, version: number): Reports {
   // A peer that runs twice reports only that, wherever it is in the schedule.
-  const hosting = peers.filter((peer) => !isGone(peer) && peer.duplicates == null && hostsService(peer, object))
+  const present = peers.filter((peer) => !isGone(peer) && peer.duplicates == null)
+  const hosting = present.filter((peer) => hostsService(peer, object) && !isMisplacedOn(peer, object))
   const reasons = new Map<string, Reported>()
   // The last reason of an unreachable peer may be long out of date.
   for (const peer of hosting.filter(({ missed }) => !missed)) {

@@ -170,6 +170,14 @@ export const isSwitching = ({ phase }: Pick<ObjectRecord, 'phase'>): boolean =>
 export const hostsService = ({ objects }: Pick<PeerStatus, 'objects'>, object: string): boolean =>
   objects[object] !== undefined && !isPlacedElsewhere(objects[object])
 
+/** Whether a peer runs a service that does not belong on it (S66). */
+export const isMisplacedOn = ({ misplaced }: Pick<PeerStatus, 'misplaced'>, object: string): boolean =>
+  misplaced?.includes(object) === true
+
+/** Whether a service runs on some host on which it belongs. */
+export const runsInPlace = ({ peers }: Pick<Status, 'peers'>, object: string): boolean =>
+  peers.some((one) => !isGone(one) && (one.objects[object]?.version ?? 0) > 0 && !isMisplacedOn(one, object))
+
 /** Returns a service because of which a peer of an earlier release counts a member as down, although that member does not host it. */
 export function findMiscountedService(peer: PeerStatus, member: PeerStatus): string | undefined {
   if (!hasCoupledServices(peer)) return undefined

@@ -55,6 +55,7 @@ import { conflict } from '../../options.ts'
 import { injectUpgrade } from '../../rollout/inject.ts'
 import { Steps } from '../steps.ts'
 import { attachEntry, Delivery, type DeployOptions, holdsUpgrade, isSameUpgrade } from './deploy-delivery.ts'
+import { checkPlacements } from './deploy-placement.ts'
 import { DeployReport } from './deploy-report.ts'
 import { needsWithdrawal, Withdrawal } from './deploy-withdrawal.ts'
 
@@ -246,6 +247,7 @@ class Deployment {
     const injected = log.find((one) => one.version === version)
     if (injected !== undefined) return await this.#resume(injected)
     refusePlaceholders(this.#sources)
+    checkPlacements(this.#sources.definition.classes, this.#status)
     const withdrawn = `no peer has installed version ${head.version}, so version ${version - 1} withdraws it first`
     this.#report.begin(directory, withdrawal === undefined ? [] : [withdrawn])
     if (this.#scratch !== undefined) return await this.#plan(this.#scratch)

@@ -8,25 +8,27 @@ import type { PeerRecord } from '../../protocol/record.ts'
 import { abortOf } from './aborts.ts'
 
 type Knowledge = Pick<PeerContext, 'log' | 'statements' | 'removed'>
-type Host = Pick<PeerRecord, 'peer' | 'labels' | 'objects'>
+type Host = Pick<PeerRecord, 'peer' | 'labels'>
+
+export const isMisplaced = (knowledge: Knowledge, object: string, host: Host & Pick<PeerRecord, 'objects'>): boolean =>
+  (host.objects[object]?.version ?? 0) > 0 && !belongsOn(knowledge, object, host)
 
 /**
- * The newest `hosts` decides. A `where` may merely stage one version, so it misplaces a host only if no version is meant for that
+ * The newest `hosts` decides. A `where` may merely stage one version, so it excludes a host only if no version is meant for that
  * host.
  */
-export function isMisplaced(knowledge: Knowledge, object: string, host: Host): boolean {
-  if ((host.objects[object]?.version ?? 0) === 0) return false
+export function belongsOn(knowledge: Knowledge, object: string, host: Host): boolean {
   const { schema } = knowledge.log
   let isExcluded = false
   for (const { entry, upgrade } of schema.versions(object).toReversed()) {
     if (schema.replaced.has(entry.hash) || abortOf(knowledge, entry) !== undefined) continue
     const { schedule } = decodeVersion(upgrade)
     const placement = placementOf(schedule)
-    if (placement !== undefined) return !selectsPeer(placement, host)
-    if (isMeantFor(upgrade, host)) return false
+    if (placement !== undefined) return selectsPeer(placement, host)
+    if (isMeantFor(upgrade, host)) return true
     // A version that only `hasten` starts, with `never()`, is for any host.
-    if (![...conditionsOf(placesIn(schedule))].some(({ kind }) => kind === 'where')) return false
+    if (![...conditionsOf(placesIn(schedule))].some(({ kind }) => kind === 'where')) return true
     isExcluded = true
   }
-  return isExcluded
+  return !isExcluded
 }

@@ -7,7 +7,7 @@
 
 import type { ConstraintFacts } from '../../../schedule/constraints.ts'
 import { withoutPace } from '../../../schedule/gates.ts'
-import { placementOf } from '../../../schedule/placement.ts'
+import { placementOf, splitPlacement } from '../../../schedule/placement.ts'
 import type { RealSchedule } from '../../../schedule/schedule.ts'
 import { evaluateSchedulingFunction, firstDelayOf } from '../../../schedule/scheduling-function.ts'
 import { selectsPeer } from '../../../schedule/selected-peers.ts'
@@ -37,6 +37,7 @@ import { awaitRun, type RunKnowledge } from '../applications/run-waits.ts'
 import { findOtherPlace } from '../scheduling/placement.ts'
 import { abortOf } from './aborts.ts'
 import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
+import { belongsOn } from './misplacement.ts'
 
 /** `inMs` is the delay after which another version may become the right choice, even if nothing else changes. */
 export type Choice = ({ target: LineageVersion } | { target: undefined; reason: string | undefined }) & {
@@ -223,10 +224,15 @@ export function awaitPause(target: LineageVersion, context: PausedPeer, now: num
 export function scheduleFor(
   target: LineageVersion,
   { object, current }: ObjectState,
-  context: Pick<ScheduleContext, 'standings'>
+  context: Pick<ScheduleContext, 'standings' | 'log' | 'statements' | 'removed' | 'self' | 'labels'>
 ): RealSchedule {
   const { schedule, installsCode } = decodeVersion(target.upgrade)
-  return installsCode ? context.standings.scheduleFor(object, target, current?.version ?? 0) : schedule
+  if (installsCode) return context.standings.scheduleFor(object, target, current?.version ?? 0)
+  const { placement, timing } = splitPlacement(schedule.when)
+  const host = { peer: context.self, labels: context.labels }
+  if (current === null || placement === undefined || selectsPeer(placement, host)) return schedule
+  // A class takes its versions in order, so a host that has got its place back needs those that left it out too (S66).
+  return belongsOn(context, object, host) ? { ...schedule, when: timing } : schedule
 }
 
 /** Whether an operator has let the run of a release go ahead, so that it begins as soon as a host waits for it. */

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { checkPlacements } from '../../../../../node/cli/fleet/deploy/deploy-placement.ts'
 import { confirmHasten } from '../../../../../node/cli/rollout/hasten-warning.ts'
 import { checkHostRemoval } from '../../../../../node/cli/rollout/remove-from-host.ts'
 import { FIGURES } from '../../../../../node/http/metrics.ts'
@@ -254,7 +255,51 @@ describe('a host on which a class does not belong (SPEC S66, S67)', () => {
     assert.throws(() => check('peer-a'), { code: 'StillNeeded', message: /belongs on/ })
     check('peer-a', true)
     status.peers = status.peers.filter(({ peer }) => peer === 'peer-b')
-    assert.throws(() => check('peer-b'), { code: 'StillNeeded', message: /only host/ })
+    assert.throws(() => check('peer-b'), { code: 'StillNeeded', message: /on no host on which it belongs/ })
+  })
+
+  it('is not to be removed if a wrong label has misplaced every host', () => {
+    const hosts = new ServiceHosts()
+    hosts.ship('Shelf', { kind: 'class' })
+    hosts.ship('Shelf', placedOn('typo'))
+    const status = hosts.status()
+    for (const one of status.peers) one.obeys = ['remove-from']
+    assert.throws(() => checkHostRemoval(status, 'Shelf', 'peer-b', false), { code: 'StillNeeded' })
+    assert.equal(listMisplaced(hosts).length, 2)
+    for (const { fix } of status.fleetProblems!) assert.doesNotMatch(fix, /upstart remove/)
+    assert.doesNotMatch(`${status.headline!.text} ${forecast(status, '2').text}`, /no known peer hosts/)
+  })
+
+  it('"deploy" refuses to move a running class to a label that no host has', () => {
+    const status = withStray().status()
+    const check = (from: string | null, label: string) =>
+      checkPlacements([{ from, to: 'Shelf', hosts: { label } }], status)
+    assert.throws(() => check('Shelf', 'role=typo'), { message: /role=typo, which no host has/ })
+    check('Shelf', 'role=peer-b')
+    check(null, 'role=typo')
+  })
+
+  it('catches up when a later version selects it again', () => {
+    const hosts = new ServiceHosts()
+    const timing = { when: canary({ count: 1, soak: '1s' }), constraints: IN_TURNS }
+    hosts.ship('Shelf', { kind: 'class' })
+    hosts.ship('Shelf', { kind: 'class', ...withPlacement(timing, placementFor('role=peer-a')) })
+    assert.deepEqual(hosts.versions('Shelf'), [2, 1])
+    hosts.ship('Shelf', { kind: 'class' })
+    assert.deepEqual([hosts.versions('Shelf'), listMisplaced(hosts)], [[3, 3], []])
+  })
+
+  it('shows no halted step, and is not advised to hasten', () => {
+    const hosts = new ServiceHosts()
+    hosts.ship('Shelf', { kind: 'class' })
+    const timing = { when: canary({ count: 1, soak: '1s' }), constraints: [] }
+    hosts.state({ what: 'pause', target: null, of: { peer: 'peer-a' } })
+    hosts.ship('Shelf', { kind: 'class', ...withPlacement(timing, placementFor('role=peer-a')) })
+    const status = hosts.status()
+    const host = status.peers.find(({ peer }) => peer === 'peer-b')!
+    assert.equal(host.objects['Shelf']!.why?.kind, 'where')
+    assert.doesNotMatch(JSON.stringify(status.rollouts), /this peer has/)
+    assert.doesNotMatch(JSON.stringify(remediesOf(status, host, 'Shelf', host.objects['Shelf']!)), /hasten/)
   })
 
   function withWaitingVersion(release: string) {
