@@ -14,7 +14,14 @@ import type { Event } from '../../src/overlay/protocol/events.ts'
 import { RouteWindow } from '../../src/overlay/protocol/route-window.ts'
 
 const DROPPED: ReadonlySet<Event['type']> = new Set(['message', 'published', 'found', 'head-seen', 'unreached', 'wake'])
-const REPLACED: ReadonlySet<Event['type']> = new Set(['called', 'wanted', 'readiness', 'addresses', 'data-use'])
+const REPLACED: ReadonlySet<Event['type']> = new Set([
+  'called',
+  'wanted',
+  'readiness',
+  'addresses',
+  'data-use',
+  'route-words'
+])
 
 export class HeldBatch {
   readonly batch: Batch

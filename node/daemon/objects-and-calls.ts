@@ -21,6 +21,7 @@ import { CallerSideCalls } from './calls/caller-side-calls.ts'
 import { CallerAuthorization, IncomingCalls } from './calls/incoming-calls.ts'
 import { Locality } from './calls/locality.ts'
 import { OperatorCalls } from './calls/operator-calls.ts'
+import { RouteWords, type WantedWords } from './calls/route-words.ts'
 import { type IsFailure, ServedCalls, type ServedCallsInit } from './calls/served-calls.ts'
 import {
   absenceOf,
@@ -155,7 +156,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
 }
 
 function createCounting(
-  { core, upcalls, post }: Below,
+  { core, upcalls, post, changes, logs }: Below,
   { serving, onFrontPage }: Pick<ObjectSupervisor, 'serving'> & Required<Pick<ServedCallsInit, 'onFrontPage'>>
 ): { metrics: CallMetrics; served: ServedCalls; isFailure: IsFailure } {
   const metrics = new CallMetrics({
@@ -165,11 +166,27 @@ function createCounting(
       return running?.attempt === attempt ? running.process.quoteError?.(since) : undefined
     }
   })
+  const routeWords = new RouteWords({
+    post,
+    findWanted: () => findWantedWords(core, serving),
+    onError: (err) =>
+      logs.objects.warn({ err }, 'the names of failing routes stay hidden, because the code cannot be read')
+  })
+  changes.watch(() => void routeWords.lookUp())
   upcalls.on('watchLoad', (thresholds) => metrics.watchLoad(thresholds))
   upcalls.on('readLoad', (object, report) => report(metrics.readLoad(object)))
   const isFailure: IsFailure = (object, status) => isFailureStatus(status, serving(object)?.process.failureStatuses)
   const published = (object: string) => core.objects.get(object)?.publishedTraffic?.recent
   return { metrics, isFailure, served: new ServedCalls({ metrics, isFailure, published, onFrontPage, now: Date.now }) }
+}
+
+function findWantedWords(core: Below['core'], serving: ObjectSupervisor['serving']): WantedWords | undefined {
+  for (const [object, { traffic }] of core.objects) {
+    const words = traffic?.uncheckedWords ?? []
+    const directory = words.length === 0 ? undefined : serving(object)?.process.codeDirectory
+    if (directory !== undefined) return { object, words, directory }
+  }
+  return undefined
 }
 
 function createLocality(
@@ -234,14 +251,24 @@ function createSupervisor(
 /** The report is posted before the upgrade continues, so that it spreads no later than the new version. */
 function reportForcedStops(log: Logger, loop: Below['loop']): ObjectSupervisorInit['forced'] {
   let forcedStops: Record<string, ForcedStop> = {}
-  return (object, stop) => {
-    const { cut: calls, route, killedAfterMs } = stop
+  const publish = (object: string, stop: ForcedStop): void => {
+    forcedStops = { ...forcedStops, [object]: stop }
+    loop.post({ type: 'annex', fields: { forcedStops } })
+  }
+  return (object, stop, route) => {
+    const { cut: calls, killedAfterMs } = stop
     if (calls !== undefined)
-      log.warn({ object, calls, route }, 'calls that exceeded the drain timeout were aborted (OutcomeUnknown)')
+      log.warn({ object, calls }, 'calls that exceeded the drain timeout were aborted (OutcomeUnknown)')
     if (killedAfterMs !== undefined)
       log.warn({ object, killedAfterMs }, 'the application did not exit after its stop signal, and was killed')
-    forcedStops = { ...forcedStops, [object]: { ...stop, at: Date.now() } }
-    loop.post({ type: 'annex', fields: { forcedStops } })
+    const report = { ...stop, at: Date.now() }
+    publish(object, report)
+    // The upgrade must not wait while the code is searched for the words of the route.
+    route?.then(
+      (name) => forcedStops[object] === report && publish(object, { ...report, route: name }),
+      (err) =>
+        log.warn({ object, err }, 'the route of an aborted request stays hidden, because the code cannot be read')
+    )
   }
 }
 

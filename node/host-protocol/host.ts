@@ -267,6 +267,10 @@ export interface ObjectProcess {
   readonly rareChecks?: { onClientRequest(status: number | undefined): void; takeTurn(): boolean } | undefined
   /** Returns the latest error that an application has printed since a time of `performance.now`, with its secrets masked. */
   quoteError?(since: number): string | undefined
+  /** Replaces each secret that the process may know with `[secret NAME]`. */
+  readonly maskSecrets?: (text: string) => string
+  /** The directory with the signed code of the version. */
+  readonly codeDirectory?: string | undefined
   /** Called after a client has requested the path of health checks, so that its line in the output is not taken for the peer's. */
   onClientProbe?(): void
   /**

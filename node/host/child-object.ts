@@ -1,6 +1,7 @@
 /** The daemon's side of an object that runs in a hosted process (SPEC H1). */
 
 import type { Socket } from 'node:net'
+import { dirname } from 'node:path'
 import { z } from 'zod'
 import { CallError } from '../../src/errors.ts'
 import { BAD_REQUEST, DEFAULT_HEALTH_PATH, type FailureStatus, HTTP_METHOD } from '../../src/http-method.ts'
@@ -59,6 +60,7 @@ export class ChildObject implements ObjectProcess {
   readonly #settings: Settings
   readonly #probe: (module: string) => Promise<void>
   readonly application: ObjectProcess['application']
+  readonly maskSecrets: (text: string) => string
   readonly #checks: HealthCheckLines
   readonly #recent: RecentOutput | undefined
   readonly #locking: CallLane
@@ -84,7 +86,7 @@ export class ChildObject implements ObjectProcess {
     settings: Settings,
     probe: (module: string) => Promise<void>,
     application: ObjectProcess['application'],
-    output: { checks: HealthCheckLines; recent: RecentOutput | undefined }
+    output: { checks: HealthCheckLines; recent: RecentOutput | undefined; mask: (text: string) => string }
   ) {
     this.application = application
     this.#hosted = hosted
@@ -94,6 +96,7 @@ export class ChildObject implements ObjectProcess {
     this.#probe = probe
     this.#checks = output.checks
     this.#recent = output.recent
+    this.maskSecrets = output.mask
     this.ended = hosted.ended
     this.#links = plan.links
     this.#locking = new CallLane(plan.object)
@@ -150,6 +153,11 @@ export class ChildObject implements ObjectProcess {
 
   quoteError(since: number): string | undefined {
     return this.#recent?.quoteError(since)
+  }
+
+  get codeDirectory(): string | undefined {
+    const module = this.#plan.links.find(({ role }) => role === 'current')?.module
+    return module == null ? undefined : dirname(module)
   }
 
   onClientProbe(): void {

@@ -240,7 +240,7 @@ export class ProcessHost implements ServerHost {
     const request = { ...plan, ...setting, volumeTargets, mark: hosted.mark }
     const hasInstallation = (await this.#ready(hosted, 'warm', request)) === true
     const application = setting.application ?? (hasInstallation ? COMPILED_APPLICATION : undefined)
-    const output = { checks, recent }
+    const output = { checks, recent, mask }
     return new ChildObject(hosted, plan, outward, this.#settings, (module) => this.probe(module), application, output)
   }
 

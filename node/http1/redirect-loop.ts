@@ -2,7 +2,7 @@
 import type { Headers } from './message.ts'
 import { cookiesIn } from './recorded-request.ts'
 
-const isRedirect = (status: number): boolean => [301, 302, 303, 307, 308].includes(status)
+export const isRedirect = (status: number): boolean => [301, 302, 303, 307, 308].includes(status)
 
 const valuesOf = (headers: Headers, wanted: string): string[] =>
   headers.flatMap(([name, value]) => (name.toLowerCase() === wanted ? value : []))

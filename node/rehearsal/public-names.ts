@@ -65,6 +65,20 @@ async function findUnknown(words: Iterable<string>, directories: readonly string
   return unknown
 }
 
+/** @param least the length of the shortest part that is shown */
+function maskName(name: string, least: number, unknown: ReadonlySet<string>): string {
+  // Any code contains every letter and many numbers, so their presence proves nothing.
+  const isPublic = (part: string) =>
+    part.length >= least && /\p{L}/u.test(part) && !wordsIn(part).some((word) => unknown.has(word))
+  return name.replaceAll(PART, (part) => (isPublic(part) ? part : '*'))
+}
+
+/** Masks each of the segments of requests' paths. */
+export async function maskSegments(segments: readonly string[], directories: readonly string[]): Promise<string[]> {
+  const unknown = await findUnknown(segments.flatMap(wordsIn), directories)
+  return segments.map((segment) => maskName(segment, 2, unknown))
+}
+
 /** @param directories the directories with the code of the versions */
 export async function withPublicNames(
   findings: readonly Finding[],
@@ -74,10 +88,7 @@ export async function withPublicNames(
   const names = findings.filter(isNamed).flatMap(({ subject, fields }) => [subject, ...fields])
   if (names.length === 0) return [...findings]
   const unknown = await findUnknown(names.flatMap(wordsIn), directories)
-  // Any code contains every letter and many numbers, so their presence proves nothing.
-  const isPublic = (part: string, least: number) =>
-    part.length >= least && /\p{L}/u.test(part) && !wordsIn(part).some((word) => unknown.has(word))
-  const mask = (name: string, least: number) => name.replaceAll(PART, (part) => (isPublic(part, least) ? part : '*'))
+  const mask = (name: string, least: number) => maskName(name, least, unknown)
   const maskField = (field: string) =>
     field
       .split(POSITION)

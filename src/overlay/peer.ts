@@ -61,6 +61,7 @@ type ObjectEvent = EventOf<
   | 'wanted'
   | 'done'
   | 'measured'
+  | 'route-words'
   | 'died'
   | 'repaired'
   | 'workers'
@@ -414,6 +415,7 @@ export class Peer {
       case 'wanted':
       case 'done':
       case 'measured':
+      case 'route-words':
       case 'died':
       case 'repaired':
       case 'workers':
@@ -472,6 +474,8 @@ export class Peer {
         return object?.onDone(event, this.now)
       case 'measured':
         return object?.onMeasured(event, this.now)
+      case 'route-words':
+        return object?.traffic?.onRouteWords(event)
       case 'died':
         return object?.onDied(event, this.now)
       case 'repaired':

@@ -73,6 +73,8 @@ export interface PeerTraffic {
   readonly usual?: Figures | undefined
   readonly baseline?: Figures | undefined
   readonly brokenRoute?: BrokenRoute | undefined
+  /** The route for whose recovery the peer keeps its figures, although its error rate is normal again. */
+  readonly awaitedRoute?: string | undefined
   /** The description of its failures from its record, or an empty string. */
   readonly reason: string
 }
@@ -199,6 +201,11 @@ function tooManyErrors(evidence: Evidence, limits: Worse): Halt | undefined {
   const spares = ({ isHealthy, recent }: Repaired): boolean =>
     !isHealthy || (recent !== undefined && recent.failed > 0 && !exceedsLimits(now, recent, limits))
   const fail = `${percentOf(now)} of ${Math.round(now.calls)} calls to ${evidence.of} fail`
+  const awaited = findAwaitedRoute(evidence)
+  if (awaited !== undefined && !isDueToRoutes(evidence)) {
+    const past = `${awaited} has not worked since it failed, although the error rate is normal again`
+    return halt('route', past, examples, spares)
+  }
   if (before === undefined)
     return halt('no-baseline', `${fail}, and there are too few earlier calls for a comparison`, examples, spares)
   const finding = `${fail}, compared with ${percentOf(before)} ${when}`
@@ -259,13 +266,20 @@ function peersWithErrors(
   return suffering.length >= SHARED_BY * behind.length ? suffering : []
 }
 
+const hasMoreErrors = ({ recent, baseline }: PeerTraffic): boolean =>
+  baseline === undefined ? mostlyFails(recent) : failsMore(recent, baseline)
+
 /** Whether broken routes explain the errors of every host that has more of them. `routeFails` then halts the version. */
 function isDueToRoutes({ upgraded = [] }: Evidence): boolean {
   const others = upgraded.filter(({ brokenRoute }) => brokenRoute?.isSoleCause !== true)
-  if (others.length === upgraded.length) return false
-  return !others.some(({ recent, baseline }) =>
-    baseline === undefined ? mostlyFails(recent) : failsMore(recent, baseline)
-  )
+  return others.length < upgraded.length && !others.some(hasMoreErrors)
+}
+
+/** Returns a route if every host with more errors merely waits for such a route to work again. A retry ends that wait. */
+function findAwaitedRoute({ upgraded = [] }: Evidence): string | undefined {
+  const others = upgraded.filter(({ awaitedRoute }) => awaitedRoute === undefined)
+  if (others.some(hasMoreErrors)) return undefined
+  return upgraded.find(({ awaitedRoute }) => awaitedRoute !== undefined)?.awaitedRoute
 }
 
 /** Only the host has the counts of each route, so it has already compared them with the guard's limits (S65). */

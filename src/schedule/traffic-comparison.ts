@@ -18,9 +18,12 @@ export interface Figures extends CallCounts {
   readonly p99FloorMs?: number | undefined
 }
 
-/** A route of an application that worked before a host's upgrade, and now fails most of its requests there. */
+/** A route of an application that worked before a host's upgrade, and now fails most of its requests there, or refuses all writes. */
 export interface BrokenRoute {
+  /** Its name, in which `*` stands for an id or for a word that does not occur in the code, and `**` for the slugs of a group. */
   readonly route: string
+  /** It tells routes with the same name apart. Releases up to 0.8.0 omit it. */
+  readonly id?: string | undefined
   readonly now: CallCounts
   readonly before: CallCounts
   /** The number of further such routes. */

@@ -6,12 +6,14 @@
 import { CallError } from '../../../src/errors.ts'
 import { CallWindow, WINDOW_MS } from '../../../src/overlay/protocol/call-sample.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
-import { RouteWindow } from '../../../src/overlay/protocol/route-window.ts'
+import { type RouteCalls, RouteWindow } from '../../../src/overlay/protocol/route-window.ts'
 import { staysQuiet } from '../../../src/overlay/rollout/scheduling/load-thresholds.ts'
 import { LOAD_SECONDS } from '../../../src/schedule/custom-condition.ts'
 import { Abandonment } from '../../calls/call-counter.ts'
+import type { Mask } from '../../host/secret-mask.ts'
 import { CallRate } from './call-rate.ts'
-import { isFault, type RequestKind } from './served-calls.ts'
+import { hideSecrets } from './route-words.ts'
+import { isFault, type RequestKind, type RouteOutcome } from './served-calls.ts'
 
 type MetricEvent = Extract<Event, { type: 'measured' | 'load' }>
 
@@ -29,6 +31,7 @@ interface AttemptCalls {
   /** The HTTP requests in the window that the core treats specially. */
   requests: { probes?: number; failedProbes?: number; rejected?: number; abandoned?: number }
   routes?: RouteWindow | undefined
+  maskSecrets?: Mask | undefined
   /** The error of the last failed call in the window. */
   error: unknown
   /** The timer that flushes the window. It is set only while the window contains calls. */
@@ -50,6 +53,13 @@ const faultText = (error: unknown): string => {
     .replaceAll(/\s+/g, ' ')
     .trim()
     .slice(0, MAX_FAULT_TEXT)
+}
+
+function withoutSecrets(window: RouteWindow, mask: Mask | undefined): RouteCalls[] {
+  if (mask === undefined) return window.list()
+  const cleaned = new RouteWindow(Number.POSITIVE_INFINITY)
+  for (const one of window.list()) cleaned.add({ ...one, route: hideSecrets(one.route, mask) })
+  return cleaned.list()
 }
 
 /** Keeps one open window per object. A window never mixes the calls of two upgrade attempts. */
@@ -93,10 +103,12 @@ export class CallMetrics {
     counted.timer ??= setTimeout(() => this.#flush(object, counted), WINDOW_MS).unref()
   }
 
-  onRouteEnded(object: string, attempt: number, route: string, hasFailed: boolean): void {
+  onRouteEnded(object: string, attempt: number, route: string, outcome: RouteOutcome, maskSecrets?: Mask): void {
     const counted = this.#callsOf(object, attempt)
     counted.routes ??= new RouteWindow()
-    counted.routes.count(route, hasFailed)
+    counted.maskSecrets = maskSecrets
+    if (typeof outcome === 'number') counted.routes.countRefusal(route, outcome)
+    else counted.routes.count(route, outcome === 'failed')
   }
 
   /**
@@ -123,7 +135,7 @@ export class CallMetrics {
       failed,
       durations,
       ...requests,
-      ...(routes && { routes: routes.list() }),
+      ...(routes && { routes: withoutSecrets(routes, counted.maskSecrets) }),
       ...(failed === 0 ? {} : { fault: this.#describeFault(object, attempt, error) })
     })
   }

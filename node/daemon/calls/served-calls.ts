@@ -11,6 +11,7 @@ import { DIVERTED, routeOf } from '../../../src/overlay/protocol/route-window.ts
 import { type CallCounts, mostlyFails } from '../../../src/schedule/traffic-comparison.ts'
 import { isLongPoll } from '../../../src/upgrade/application/long-polls.ts'
 import { ABANDONED_CONNECTION, type CallCounter, type HttpFacts, isCancellation } from '../../calls/call-counter.ts'
+import type { Mask } from '../../host/secret-mask.ts'
 import type { ObjectProcess } from '../../host-protocol/host.ts'
 import { DURATION_BOUNDS_MS, type ServedCount } from '../../operator/status/served-counts.ts'
 import { FailureStreak } from './failure-streak.ts'
@@ -21,12 +22,19 @@ interface Served {
   readonly version: number
   readonly process?: Pick<
     ObjectProcess,
-    'failureStatuses' | 'healthPath' | 'onClientProbe' | 'rareChecks' | 'application'
+    'failureStatuses' | 'healthPath' | 'onClientProbe' | 'rareChecks' | 'application' | 'maskSecrets'
   >
 }
 
 /** An HTTP request is a `probe` of the health path, or was `rejected` with a 4xx status, or was `accepted`. */
 export type RequestKind = 'probe' | 'rejected' | 'accepted'
+
+/** A number is the status with which a request that writes was refused. */
+export type RouteOutcome = 'worked' | 'failed' | number
+
+const READING_METHODS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS'])
+/** A removed route responds with 405 or 410, and a rate limit with 429. A 404 is counted as diverted. */
+const HARMLESS_REFUSALS: ReadonlySet<number> = new Set([405, 410, 429])
 
 /** The errors that count as failures of the object. Declared refusals and caller mistakes do not count. */
 const FAULTS: ReadonlySet<string> = new Set<CallErrorName>([
@@ -43,7 +51,7 @@ export interface ServedCallsInit {
   metrics: {
     onCallEnded(object: string, attempt: number, error: unknown, durationMs?: number, kind?: RequestKind): void
     /** Follows `onCallEnded` for a request to an application. */
-    onRouteEnded?(object: string, attempt: number, route: string, hasFailed: boolean): void
+    onRouteEnded?(object: string, attempt: number, route: string, outcome: RouteOutcome, maskSecrets?: Mask): void
   }
   /** Called when an application has responded to a client's request of `/` without a failure. */
   onFrontPage?(object: string, version: number, status: number): void
@@ -154,11 +162,12 @@ export class ServedCalls {
   #countRoute(object: string, { attempt, version, process }: Served, http: HttpFacts, error: unknown): void {
     if (process?.application === undefined) return
     const { method = 'GET', target, status } = http
-    const hasWorked = error === undefined && status !== undefined && !isTurnedAway(status)
-    if (!hasWorked && !isFault(error)) return
+    const outcome = judgeRequest(method, status, error, process)
+    if (outcome === undefined) return
+    const hasWorked = outcome === 'worked' && status !== undefined
     const route = routeOf(method, target)
     const suffix = hasWorked && isDiverted(route, status) ? DIVERTED : ''
-    this.#init.metrics.onRouteEnded?.(object, attempt, route + suffix, !hasWorked)
+    this.#init.metrics.onRouteEnded?.(object, attempt, route + suffix, outcome, process.maskSecrets)
     if (hasWorked && route === 'GET /') this.#init.onFrontPage?.(object, version, status)
   }
 
@@ -186,6 +195,21 @@ const hasHung = (error: unknown): boolean => error instanceof CallError && error
 
 /** Such a request has usually not reached the code of its route. A 404 may well be what the database has said. */
 const isTurnedAway = (status: number): boolean => status >= 400 && status !== 404
+
+/** Returns undefined if the request says nothing about its route. */
+function judgeRequest(
+  method: string,
+  status: number | undefined,
+  error: unknown,
+  { failureStatuses }: NonNullable<Served['process']>
+): RouteOutcome | undefined {
+  if (isFault(error)) return 'failed'
+  if (error !== undefined || status === undefined) return undefined
+  if (!isTurnedAway(status)) return 'worked'
+  // An author who lists the failures has said that other statuses are none.
+  if (failureStatuses !== undefined || READING_METHODS.has(method)) return undefined
+  return status >= 500 || HARMLESS_REFUSALS.has(status) ? undefined : status
+}
 
 /** A redirect is the usual end of a form's POST, and 304 is that of a page that the client has cached. */
 function isDiverted(route: string, status: number): boolean {

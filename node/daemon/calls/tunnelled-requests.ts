@@ -6,10 +6,11 @@
  * connection. A hang during the response is therefore counted only after the full timeout.
  */
 import { CallError } from '../../../src/errors.ts'
-import { type CallCounter, isCancellation } from '../../calls/call-counter.ts'
+import { type CallCounter, isCancellation, REDIRECT_LOOP } from '../../calls/call-counter.ts'
 import { type RequestLine, RequestWatch } from '../../calls/request-watch.ts'
 import type { Encoded } from '../../encoding/encoded-value.ts'
 import { type Headers, isEndless } from '../../http1/message.ts'
+import { isRedirect, isRedirectLoop } from '../../http1/redirect-loop.ts'
 
 const TICK_MS = 1_000
 /** A request is forgotten after this many milliseconds without a call, which matches the object's own timeout. */
@@ -33,6 +34,8 @@ interface Followed {
   /** The process that has the request. */
   readonly owner: object
   readonly watch: RequestWatch
+  /** The fields that opened the request, without its body. */
+  head?: Pick<Fields, 'method' | 'path' | 'headers'>
   /** Whether the client has sent the whole body. */
   isSent: boolean
   /** `writes` counts the running calls that write the request body. `reads` counts the running calls that wait for part of the response. */
@@ -79,7 +82,7 @@ export class TunnelledRequests {
 
   /** Called before each call to `http`. Returns a callback for its outcome, or undefined if no uncounted request matches the call. */
   onCall(args: Encoded, counter: CallCounter, owner: object): OnEnded | undefined {
-    const { step, id, method, path, more } = fieldsOf((args.value as unknown[])[0])
+    const { step, id, method, path, headers, more } = fieldsOf((args.value as unknown[])[0])
     const now = performance.now()
     if (step === 'begin') return this.#onBegin(id, counter, owner)
     this.#begun.delete(id)
@@ -88,6 +91,7 @@ export class TunnelledRequests {
     const request = this.#requests.get(id)
     if (request === undefined) return undefined
     request.calledAt = now
+    if (step === 'open') request.head = { method, path, headers }
     if (step === 'cancel') return void this.#end(id, request, new CallError('Cancelled', 'the client has disconnected'))
     if (step === 'open' || step === 'write') request.isSent = more !== true
     if (step === 'write' || !request.isSilent) request.watch.onProgress(now)
@@ -126,7 +130,11 @@ export class TunnelledRequests {
   #onResponse(id: unknown, request: Followed, { status, headers, length, body, more }: Fields): void {
     if (typeof status === 'number') {
       const isStream = more === true && isHeaders(headers) && isEndless(headers)
-      request.watch.onResponse({ status, hasLength: length !== undefined, isEndless: isStream }, performance.now())
+      const error = isLoop(request, status, headers) ? REDIRECT_LOOP : undefined
+      request.watch.onResponse(
+        { status, hasLength: length !== undefined, isEndless: isStream, error },
+        performance.now()
+      )
     }
     request.isSilent = body?.length === 0
     if (more !== true) this.#end(id, request, undefined)
@@ -160,6 +168,12 @@ export function readHttpStatus(result: Encoded): number | undefined {
 }
 
 const isLoss = (error: unknown): boolean => error instanceof CallError && error.name === 'OutcomeUnknown'
+
+function isLoop({ head = {} }: Followed, status: number, headers: unknown): boolean {
+  if (!isRedirect(status) || !isHeaders(headers) || !isHeaders(head.headers)) return false
+  const request = { method: asText(head.method) ?? '', target: asText(head.path) ?? '', headers: head.headers }
+  return isRedirectLoop(request, { status, headers })
+}
 
 const waitsForService = ({ isSent, writes, reads }: Followed): boolean => writes > 0 || (isSent && reads > 0)
 

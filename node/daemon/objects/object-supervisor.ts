@@ -34,6 +34,7 @@ import type { HeldPortsInit } from '../../server/held-ports.ts'
 import { isDamage } from '../bundle-effects.ts'
 import { ObjectService, type ObjectServiceInit, type Running, type Unavailability } from '../calls/object-service.ts'
 import { PassedRequests } from '../calls/passed-requests.ts'
+import { showRoute } from '../calls/route-words.ts'
 import { sampleCall } from '../rehearsal/call-sampling.ts'
 import { RequestSample } from '../rehearsal/request-sample.ts'
 import type { StateGuard } from '../rescue/state-guard.ts'
@@ -84,7 +85,7 @@ export interface ObjectSupervisorInit extends ObjectServiceInit, ObjectSite {
   /** Called when an object has to start, but cannot do so until the daemon is restarted. */
   mustEnd?(reason: string): void
   /** Called when a stop has killed a process, or has aborted calls. Their callers receive OutcomeUnknown. */
-  forced?(object: string, stop: Omit<ForcedStop, 'at'>): void
+  forced?(object: string, stop: Omit<ForcedStop, 'at'>, route?: Promise<string>): void
 }
 
 interface Hosted {
@@ -557,33 +558,34 @@ export class ObjectSupervisor {
 
   /** Stops an object, and reports what the stop has cut short. */
   async #stop(object: string, service: ObjectService, drainMs: number, ended?: () => Promise<void>): Promise<Stopped> {
-    const version = service.running?.version
+    const { running } = service
     const stopped = await service.stop(drainMs, ended)
-    if (version !== undefined)
-      this.#reportForced(object, version, drainMs, stopped, this.#extension?.explainStop(object))
+    if (running !== undefined)
+      this.#reportForced(object, running, drainMs, stopped, this.#extension?.explainStop(object))
     return stopped
   }
 
   #reportForced(
     object: string,
-    version: number,
+    { version, process }: Running,
     drainMs: number,
     { cut, overdue, killedAfterMs }: Stopped,
     explanation: Partial<ForcedStop> = {}
   ): void {
     const forced = {
       ...(cut > 0 && { cut }),
-      ...(overdue && { route: routeOf(overdue.method, overdue.target) }),
       ...(killedAfterMs !== undefined && { killedAfterMs }),
       ...explanation
     }
-    if (Object.keys(forced).length > 0) this.#init.forced?.(object, { version, drainMs, ...forced })
+    if (overdue === undefined && Object.keys(forced).length === 0) return
+    const route = overdue && showRoute(routeOf(overdue.method, overdue.target), process)
+    this.#init.forced?.(object, { version, drainMs, ...forced }, route)
   }
 
   /** Stops a process that has been replaced, and leaves its directory to the extension. No command waits for that. */
   #retire({ name, service }: Hosted, old: Running, drainMs: number): void {
     const stopped = service.retire(old, drainMs)
-    const reported = stopped.then((how) => this.#reportForced(name, old.version, drainMs, how))
+    const reported = stopped.then((how) => this.#reportForced(name, old, drainMs, how))
     this.#extension?.onReplaced(name, old, reported)
   }
 

@@ -626,7 +626,7 @@ export class ProxyConnection implements PassedRequest {
     exchange.phase = 'answering'
     exchange.response = response
     exchange.partial = EMPTY
-    watchResponse(exchange.watch, response)
+    watchResponse(exchange.watch, head, response)
     if (response.cause !== undefined) this.#listener.logCause(response.cause)
     // A client that has not received `100 Continue` will not send its body.
     const isUnsent = head.expects && !head.body.isOver
@@ -693,7 +693,7 @@ export class ProxyConnection implements PassedRequest {
       throw new FramingError('it switches protocols, but the client did not request an upgrade')
     exchange.phase = 'tunnel'
     exchange.response = response
-    watchResponse(exchange.watch, response)
+    watchResponse(exchange.watch, exchange.head, response)
     this.#client.write(`${response.text}Upgrade: ${response.upgrade ?? ''}\r\nConnection: Upgrade\r\n\r\n`, 'latin1')
     if (rest.length > 0) this.#write(exchange.socket!, rest)
     if (this.#unread.length > 0) this.#passRequest(exchange, this.#unread)

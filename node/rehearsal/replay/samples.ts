@@ -1,4 +1,5 @@
 /** The requests and calls that a rehearsal replays. Both kinds are plain data, so they can be passed to another process. */
+import { withoutId } from '../../../src/overlay/protocol/route-window.ts'
 import type { RecordedRequest } from '../../http1/recorded-request.ts'
 import { operationOf } from './operations.ts'
 
@@ -22,12 +23,6 @@ export const isReadingMethod = (httpMethod: string): boolean => READING_METHODS.
 /** Whether a header lets the service respond to a read with 304 and no body. */
 export const isCondition = ([name]: readonly [string, string]): boolean =>
   /^if-(none-match|modified-since)$/i.test(name)
-
-/** Matches names such as "invoices", "due_date" and "v2", but not numbers, UUIDs or mail addresses. */
-const NAME = /^[A-Za-z_$][A-Za-z_.$-]{0,47}\d{0,2}$/
-
-/** Replaces a path segment or a key with "*" if it looks like an id. */
-export const withoutId = (name: string): string => (name === '' || NAME.test(name) ? name : '*')
 
 /**
  * Returns the method of a call, or the route of a request, such as "GET /invoices/*" or "POST /rpc#balance". A route may still

@@ -1,9 +1,10 @@
 /** Parses the body and the headers of a response into the values that a rehearsal compares. */
 import { isUtf8 } from 'node:buffer'
 import { Parser } from 'htmlparser2'
+import { withoutId } from '../../../src/overlay/protocol/route-window.ts'
 import { Encoded } from '../../encoding/encoded-value.ts'
 import type { Observation } from '../replay/player.ts'
-import { isCall, type Sample, withoutId } from '../replay/samples.ts'
+import { isCall, type Sample } from '../replay/samples.ts'
 import { parseJson } from './fields.ts'
 import { type Page, readPage } from './page.ts'
 

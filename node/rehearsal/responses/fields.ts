@@ -3,8 +3,9 @@
  * are compared without regard to order, so no item of one list has to be matched with an item of another. That keeps the
  * comparison meaningful for unordered lists, and for items whose ids are random.
  */
+
+import { withoutId } from '../../../src/overlay/protocol/route-window.ts'
 import { keyOf } from '../../../src/spec/model/deep-equality.ts'
-import { withoutId } from '../replay/samples.ts'
 import { Decimal, isComputed, readNumber, withoutRoundingError } from './numbers.ts'
 
 /** The path of the value as a whole. */

@@ -1,7 +1,7 @@
 /** Reads an HTML page, and separates the values that a user sees or submits from the template around them. */
 import { hash } from 'node:crypto'
 import { Parser } from 'htmlparser2'
-import { withoutId } from '../replay/samples.ts'
+import { withoutId } from '../../../src/overlay/protocol/route-window.ts'
 
 export interface PageValue {
   /** The innermost elements around the value, such as "tbody.tr.td[2]", or the control, such as "input.price". */

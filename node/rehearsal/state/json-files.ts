@@ -5,8 +5,8 @@
 import { hash } from 'node:crypto'
 import { closeSync, openSync } from 'node:fs'
 import { hasCode } from '../../../src/error-codes.ts'
+import { withoutId } from '../../../src/overlay/protocol/route-window.ts'
 import { readFully } from '../../files/file-contents.ts'
-import { withoutId } from '../replay/samples.ts'
 import { parseJson, ROOT, roundedKey, scalarKey } from '../responses/fields.ts'
 import { isComputed } from '../responses/numbers.ts'
 

@@ -1,17 +1,18 @@
-/** Counts the requests of an application by route, for one window of its traffic (SPEC S62). */
+/** Defines the route of a request, and counts the requests of an application by route for one window of its traffic (SPEC S62). */
 import type { CallCounts } from '../../schedule/traffic-comparison.ts'
 
-/** Routes that only succeed may take half of this room, so that they never hide a failure. */
-const MAX_ROUTES = 256
-const MAX_PATH_LENGTH = 200
-const MAX_SEGMENTS = 4
-/** A segment that looks like a part of the application's code, and not like an id, a token or an address. */
-const WORD = /^(?:[A-Za-z][a-z_.-]{0,23}|[a-z]{1,10}(?:[A-Z][a-z]{2,10}){1,2}|v\d{1,2}|)$/
+/** Routes that only succeed may take half of this room, and refused ones three quarters, so that neither hides a failure. */
+const MAX_ROUTES = 1024
+const MAX_TARGET_LENGTH = 400
+const MAX_SEGMENTS = 24
+/** Matches names such as "invoices", "due_date", "AddItem" and "v2", but not numbers, UUIDs or mail addresses. */
+const NAME = /^[A-Za-z_$][A-Za-z_.$-]{0,47}\d{0,2}$/
 
 /** A script such as `index.php` has its routes in the query. */
 const SCRIPT = /\.(?:php|cgi|aspx?)$/
 const ACTION = /(?:^|&)((?:action|do|route)=[a-z_-]{1,24})(?:&|$)/
 
+export const ANY_ID = '*'
 /** The suffix of a route whose response may have come from the router or the login, and not from the route's own code. */
 export const DIVERTED = ' diverted'
 
@@ -19,38 +20,68 @@ export interface RouteCalls extends CallCounts {
   readonly route: string
   /** The successes before the first failure of the window. */
   readonly leading: number
+  /** The writes that got a 4xx status, with the latest such status. They are not among the calls. */
+  readonly refused?: Refusals | undefined
 }
 
-/** Returns a name such as `GET /orders/*`. It may be published, so it keeps only plain words. */
+export interface Refusals {
+  readonly count: number
+  readonly status: number
+}
+
+/** Replaces a path segment or a key with "*" if it looks like an id. */
+export const withoutId = (name: string): string => (name === '' || NAME.test(name) ? name : ANY_ID)
+
+/** Returns a route such as `GET /orders/*`. A visitor's name can look like any other word, so a route never leaves its host. */
 export function routeOf(method: string, target: string): string {
-  const [path, query] = target.slice(0, MAX_PATH_LENGTH).split('?', 2)
+  const [path, query] = target.slice(0, MAX_TARGET_LENGTH).split('?', 2)
   const action = query !== undefined && SCRIPT.test(path!) ? ACTION.exec(query)?.[1] : undefined
-  const segments = path!.split('/', MAX_SEGMENTS + 1).map((one) => (WORD.test(one) ? one : '*'))
+  const segments = path!.split('/', MAX_SEGMENTS + 1).map(withoutId)
   // A trailing slash would keep pages from being recognized as siblings.
   if (segments.length > 2 && segments.at(-1) === '') segments.pop()
   const route = `${method === 'HEAD' ? 'GET' : method.slice(0, 10)} ${segments.join('/')}`
   return action === undefined ? route : `${route}?${action}`
 }
 
+export const addRefusals = (earlier: Refusals | undefined, later: Refusals | undefined): Refusals | undefined =>
+  earlier && later ? { count: earlier.count + later.count, status: later.status } : (earlier ?? later)
+
+function findRoom({ failed, refused }: RouteCalls): number {
+  if (failed > 0) return 1
+  return refused === undefined ? 0.5 : 0.75
+}
+
 export class RouteWindow {
   readonly #routes = new Map<string, RouteCalls>()
+  readonly #maxRoutes: number
+
+  constructor(maxRoutes = MAX_ROUTES) {
+    this.#maxRoutes = maxRoutes
+  }
 
   count(route: string, hasFailed: boolean): void {
     this.add({ route, calls: 1, failed: Number(hasFailed), leading: Number(!hasFailed) })
   }
 
+  countRefusal(route: string, status: number): void {
+    this.add({ route, calls: 0, failed: 0, leading: 0, refused: { count: 1, status } })
+  }
+
   add(later: RouteCalls): void {
     const { route, calls, failed, leading } = later
     const known = this.#routes.get(route)
-    const room = failed > 0 ? MAX_ROUTES : MAX_ROUTES / 2
-    if (known !== undefined)
-      this.#routes.set(route, {
-        route,
-        calls: known.calls + calls,
-        failed: known.failed + failed,
-        leading: known.leading + (known.failed === 0 ? leading : 0)
-      })
-    else if (this.#routes.size < room) this.#routes.set(route, later)
+    if (known === undefined) {
+      if (this.#routes.size < this.#maxRoutes * findRoom(later)) this.#routes.set(route, later)
+      return
+    }
+    const sum = {
+      route,
+      calls: known.calls + calls,
+      failed: known.failed + failed,
+      leading: known.leading + (known.failed === 0 ? leading : 0)
+    }
+    const refused = addRefusals(known.refused, later.refused)
+    this.#routes.set(route, refused === undefined ? sum : { ...sum, refused })
   }
 
   list(): RouteCalls[] {

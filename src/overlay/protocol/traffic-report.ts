@@ -13,14 +13,25 @@ export interface Baseline extends Figures {
 }
 
 export const MAX_LISTED_ROUTES = 8
+export const MAX_WAIVED_ROUTES = 32
+export const MAX_ROUTE_NAME = 200
 
-/** What the host of an application has found out about single routes. A list of eight routes stands for all routes. */
+/**
+ * What the host of an application has found out about single routes. Hosts compare routes by their ids, which releases up to 0.8.0 lack.
+ * Those compare names, so `failing` and `waived` list the routes whose names hide nothing. Eight names stand for all routes.
+ */
 export interface RouteFindings {
   readonly broken?: BrokenRoute | undefined
   /** The routes that have just failed here, while a neighbour runs a newer version. */
   readonly failing?: readonly string[] | undefined
+  readonly failingIds?: readonly string[] | undefined
   /** The routes that no longer halt this version, because an operator has retried it. */
   readonly waived?: readonly string[] | undefined
+  readonly waivedIds?: readonly string[] | undefined
+  /** The routes that have refused every write at this version. */
+  readonly refusedIds?: readonly string[] | undefined
+  /** The routes that a neighbour on a newer version refuses, and that still succeed here. */
+  readonly acceptedIds?: readonly string[] | undefined
   /** How often `broken` has ended at this version. It tells a recovery from a loss of the host's data. */
   readonly ended?: number | undefined
 }
@@ -40,8 +51,10 @@ export interface TrafficReport {
   readonly baseline?: Baseline | undefined
   /** The latest error, while the figures show failures. Releases up to 0.6.0 omit this field and the following ones. */
   readonly fault?: string | undefined
-  /** The route of an application that has failed most, among those that have not worked again. */
+  /** The masked name of an application's route that has failed most, among those that have not worked again. */
   readonly route?: string | undefined
+  /** Set if the error rate is normal again, and the figures are kept only for that route. Releases up to 0.8.0 omit it. */
+  readonly awaitsOnlyRoute?: true | undefined
   /** Set if the failing routes had served well at this version. */
   readonly hadWorked?: true | undefined
   /** Set just after the routes that failed have worked again. */
@@ -68,14 +81,17 @@ const figuresSchema = z.object({
   p99FloorMs: amount.optional()
 })
 
-const routeSchema = z.string().max(200)
+const routeSchema = z.string().max(MAX_ROUTE_NAME)
 const faultSchema = lenient(z.string().max(300))
 const routeListSchema = z.array(routeSchema).max(MAX_LISTED_ROUTES).readonly().optional()
+const idSchema = z.string().max(16)
+const idListSchema = z.array(idSchema).max(MAX_WAIVED_ROUTES).readonly().optional()
 
 const routeFindingsSchema = z.object({
   broken: z
     .object({
       route: routeSchema,
+      id: idSchema.optional(),
       now: figuresSchema,
       before: figuresSchema,
       others: count,
@@ -84,7 +100,11 @@ const routeFindingsSchema = z.object({
     })
     .optional(),
   failing: routeListSchema,
+  failingIds: idListSchema,
   waived: routeListSchema,
+  waivedIds: idListSchema,
+  refusedIds: idListSchema,
+  acceptedIds: idListSchema,
   ended: count.optional()
 })
 
@@ -101,6 +121,7 @@ const reportSchema = z.object({
     .optional(),
   fault: faultSchema,
   route: lenient(routeSchema),
+  awaitsOnlyRoute: lenient(z.literal(true)),
   hadWorked: lenient(z.literal(true)),
   hasRecovered: lenient(z.literal(true)),
   requests: lenient(figuresSchema),

@@ -49,8 +49,8 @@ import { OwnVerdicts } from './standing/own-verdicts.ts'
 import { Standings } from './standing/standings.ts'
 import { awaitForgotten } from './standing/stored-halts.ts'
 import { Verdicts } from './standing/verdicts.ts'
-import { ObjectTraffic, storedHistories, type TrafficOwner } from './traffic/own-traffic.ts'
-import type { TrafficHistory } from './traffic/traffic-history.ts'
+import { ObjectTraffic, type TrafficOwner } from './traffic/own-traffic.ts'
+import { type StoredHistory, storedHistories } from './traffic/stored-history.ts'
 
 /** Each host waits this much longer than the host before it until it dials an awaited host, so that few hosts dial the same canary. */
 const CHECK_STEP_MS = 5_000
@@ -98,7 +98,7 @@ export class ObjectHost {
   #releaseMemory: ReleaseMemory | undefined
   #standings: Standings | undefined
   #verdicts: { stored: Verdicts; own: OwnVerdicts } | undefined
-  readonly #histories: ReadonlyMap<string, TrafficHistory> | undefined
+  readonly #histories: ReadonlyMap<string, StoredHistory> | undefined
 
   /** @param snapshot the key-value pairs that earlier steps persisted */
   constructor(

@@ -22,8 +22,10 @@ const WORDS = LETTERS.flatMap((first) => LETTERS.map((second) => `${first}${seco
 const PAGES = WORDS.map((word) => routeOf('GET', `/${word[1]}/${word}`))
 const INVENTED = WORDS.map((word) => routeOf('GET', `/${word}/setup.php`))
 const HOME = routeOf('GET', '/')
-const COMMENT = routeOf('POST', '/comments')
-const ORDER = routeOf('POST', '/orders')
+/** These two differ only in their last segment, so the healthy one must not hide the broken one. */
+const COMMENT = routeOf('POST', '/api/v1/items/7/comments')
+const ORDER = routeOf('POST', '/api/v1/items/7/orders')
+const LOGIN_EXPIRED = 401
 const FEED = routeOf('GET', '/feed.xml')
 
 const repeat = (route: string, times: number): string[] => Array.from({ length: times }, () => route)
@@ -68,8 +70,10 @@ export class Clients {
     })
     for (const [route, hasFailed] of requests) {
       metrics.onCallEnded(OBJECT, 0, hasFailed ? FAILURE : undefined)
-      metrics.onRouteEnded(OBJECT, 0, route, hasFailed)
+      metrics.onRouteEnded(OBJECT, 0, route, hasFailed ? 'failed' : 'worked')
     }
+    // One client keeps trying with a login that has expired, which must halt no release.
+    metrics.onRouteEnded(OBJECT, 0, ORDER, LOGIN_EXPIRED)
     metrics.onStopped(OBJECT, 0)
     if (release !== undefined) this.#record(machine, release, sample)
     return sample

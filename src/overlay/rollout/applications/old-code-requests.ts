@@ -7,7 +7,15 @@ import type { CallCounts } from '../../../schedule/traffic-comparison.ts'
 import { changedFields } from '../../protocol/annex.ts'
 import type { EventOf } from '../../protocol/events.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
-import { addRoutes, fadeRoutes, haveRecovered, NO_ROUTES, type RouteHistory } from '../traffic/route-history.ts'
+import {
+  addFailedRoutes,
+  type FailedRoutes,
+  fadeRoutes,
+  haveRecovered,
+  type LegacyFailedRoutes,
+  readLegacyFailures
+} from '../traffic/failed-routes.ts'
+import type { RouteTable } from '../traffic/route-table.ts'
 import { type OldCodeWatch, watchOldCode } from './old-code.ts'
 
 export const OLD_CODE_VERDICTS = 'old-code-verdicts'
@@ -17,9 +25,36 @@ export type RequestsContext = Pick<PeerContext, 'objects' | 'outbox' | 'annex' |
 interface Requests {
   readonly version: number
   readonly watch?: OldCodeWatch
-  readonly routes: RouteHistory
+  readonly failedRoutes: FailedRoutes
   readonly state: 'working' | 'failing' | 'blamed'
 }
+
+/** Releases up to 0.8.0 store only `routes`, and need that field to read a verdict. */
+type StoredVerdict = Pick<Requests, 'version' | 'state'> & { failedRoutes?: FailedRoutes; routes: LegacyFailedRoutes }
+
+/** The calls from before the run, and the routes from before the window. */
+export interface EarlierTraffic {
+  readonly calls: CallCounts
+  readonly table: RouteTable
+}
+
+const decodeVerdict = ({
+  version,
+  state,
+  routes,
+  failedRoutes = readLegacyFailures(routes)
+}: StoredVerdict): Requests => ({
+  version,
+  state,
+  failedRoutes
+})
+
+const encodeVerdict = ({ version, state, failedRoutes }: Requests): StoredVerdict => ({
+  version,
+  state,
+  failedRoutes,
+  routes: { failed: failedRoutes }
+})
 
 export class OldCodeRequests {
   readonly #context: RequestsContext
@@ -27,27 +62,31 @@ export class OldCodeRequests {
 
   constructor(context: RequestsContext, stored: unknown) {
     this.#context = context
-    this.#byObject = new Map(Object.entries((stored ?? {}) as Record<string, Requests>))
+    const verdicts = Object.entries((stored ?? {}) as Record<string, StoredVerdict>)
+    this.#byObject = new Map(verdicts.map(([object, one]) => [object, decodeVerdict(one)]))
     if (this.#byObject.size > 0) this.#publish()
   }
 
-  /**
-   * Returns whether the window gives a reason to suspect the version, or shows that it has recovered.
-   * @param before the calls from before the run
-   */
-  add(version: number, window: EventOf<'measured'>, before: CallCounts): 'fails' | 'recovered' | undefined {
+  /** Returns whether the window gives a reason to suspect the version, or shows that it has recovered. */
+  add(version: number, window: EventOf<'measured'>, before: EarlierTraffic): 'fails' | 'recovered' | undefined {
     const { object, calls, failed } = window
-    const known = this.#byObject.get(object) ?? { version, routes: NO_ROUTES, state: 'working' }
+    const known = this.#byObject.get(object) ?? { version, failedRoutes: [], state: 'working' }
     if (known.version !== version) return undefined
-    const watch = watchOldCode(known.watch, window, before)
-    const routes = addRoutes(known.routes, window.routes ?? [], this.#context.unixTime(), false)
+    const watch = watchOldCode(known.watch, window, before.calls)
+    const routes = addFailedRoutes(
+      known.failedRoutes,
+      before.table,
+      window.routes ?? [],
+      this.#context.unixTime(),
+      false
+    )
     const fails = watch.failing !== undefined && failed > 0
     const state = fails && known.state === 'working' ? 'failing' : known.state
     const hasRecovered = state !== 'working' && haveRecovered(routes)
     const kept = state === 'working' ? fadeRoutes(routes, calls - failed) : routes
     if (hasRecovered) this.#byObject.delete(object)
-    else this.#byObject.set(object, { version, watch, routes: kept, state })
-    const hasNewRoutes = routes.failed.length > known.routes.failed.length
+    else this.#byObject.set(object, { version, watch, failedRoutes: kept, state })
+    const hasNewRoutes = routes.length > known.failedRoutes.length
     if (state === 'blamed' && (hasRecovered || hasNewRoutes)) this.#commit()
     if (hasRecovered) return 'recovered'
     return fails && state !== 'blamed' ? 'fails' : undefined
@@ -75,7 +114,7 @@ export class OldCodeRequests {
   }
 
   #commit(): void {
-    const stored = this.#listBlamed().map(([object, { watch: _, ...verdict }]) => [object, verdict])
+    const stored = this.#listBlamed().map(([object, one]) => [object, encodeVerdict(one)])
     if (stored.length > 0) this.#context.outbox.persist(OLD_CODE_VERDICTS, Object.fromEntries(stored))
     else this.#context.outbox.forget(OLD_CODE_VERDICTS)
     this.#publish()

@@ -3,7 +3,7 @@
  * verdict may become final, so neither the locks of the run nor an outage of the database must lead to it.
  */
 
-import { type CallCounts, manyFail } from '../../../schedule/traffic-comparison.ts'
+import { manyFail } from '../../../schedule/traffic-comparison.ts'
 import type { View } from '../../gossip/view.ts'
 import type { AnnexFields } from '../../protocol/annex.ts'
 import type { WorkerReport } from '../../protocol/annex-reports.ts'
@@ -12,7 +12,7 @@ import type { EventOf } from '../../protocol/events.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { crashesOf } from '../../protocol/recorded-kill.ts'
 import type { TrafficReport } from '../../protocol/traffic-report.ts'
-import { OldCodeRequests, type RequestsContext } from './old-code-requests.ts'
+import { type EarlierTraffic, OldCodeRequests, type RequestsContext } from './old-code-requests.ts'
 import type { RunLedger } from './run-ledger.ts'
 
 /** A window that ends this soon after a run may contain requests that have waited for its locks. */
@@ -66,8 +66,7 @@ export class OldCodeSuspects {
     this.#requests = new OldCodeRequests(context, stored)
   }
 
-  /** @param before the calls from before the run */
-  onMeasured(version: number, window: EventOf<'measured'>, before: CallCounts, now: number): void {
+  onMeasured(version: number, window: EventOf<'measured'>, before: EarlierTraffic, now: number): void {
     const { object } = window
     if (!this.#isSettled(object, now)) return
     const finding = this.#requests.add(version, window, before)

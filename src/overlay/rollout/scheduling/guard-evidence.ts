@@ -257,8 +257,17 @@ function withReported(view: View, reported: Map<string, ReportedHost> | undefine
 function withCalls(peer: string, { reason }: ObjectRecord, report: TrafficReport | undefined): PeerTraffic[] {
   if (report === undefined || report.recent.calls === 0) return []
   const { recent, usual, baseline, routeFindings } = report
+  const awaitedRoute = report.awaitsOnlyRoute && report.route
   return [
-    { peer, recent, usual, baseline, brokenRoute: routeFindings?.broken, reason: describeFailures(reason, report) }
+    {
+      peer,
+      recent,
+      usual,
+      baseline,
+      brokenRoute: routeFindings?.broken,
+      awaitedRoute,
+      reason: describeFailures(reason, report)
+    }
   ]
 }
 

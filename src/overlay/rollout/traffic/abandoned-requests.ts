@@ -4,15 +4,10 @@
  */
 import type { TrafficReport } from '../../protocol/traffic-report.ts'
 import { showsFailures } from './incident.ts'
+import type { FailureKinds } from './traffic-history.ts'
 
 /** A busy service always has a few other failures, which do not explain a halt. */
 const LEAST_SHARE = 0.9
-
-/** All failed calls at one version, and how many of them were abandoned. */
-export interface FailureKinds {
-  readonly failed: number
-  readonly abandoned: number
-}
 
 export const addFailures = (
   { failed, abandoned }: FailureKinds = { failed: 0, abandoned: 0 },

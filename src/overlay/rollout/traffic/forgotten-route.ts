@@ -6,51 +6,60 @@ import type { Slower } from '../../../schedule/schedule.ts'
 import { isSlower } from '../../../schedule/traffic-comparison.ts'
 import { DIVERTED, type RouteCalls } from '../../protocol/route-window.ts'
 import type { TrafficReport } from '../../protocol/traffic-report.ts'
-import { isReported, lacksOwnBaseline } from './route-counts.ts'
-import { isListed, MANY_SUCCESSES, type RouteWatch } from './route-watch.ts'
+import { isDiverted } from './route-groups.ts'
+import type { RouteIds } from './route-names.ts'
+import { indexRoutes, isReported, lacksOwnBaseline, type RouteTable } from './route-table.ts'
+import { MANY_SUCCESSES } from './route-watch.ts'
 
-/** Returns undefined if the report has other causes too, because the recovery of one route says nothing about them. */
+/** Returns the route's id, or undefined if the report has other causes too, about which the recovery of one route says nothing. */
 function findSoleRoute(
   { routeFindings, recent, baseline }: TrafficReport,
-  slower: Slower | undefined
+  slower: Slower | undefined,
+  ids: RouteIds
 ): string | undefined {
   const broken = routeFindings?.broken
   if (broken?.isSoleCause !== true || broken.others > 0) return undefined
   const isSlow = slower !== undefined && baseline !== undefined && isSlower(recent, baseline, slower)
-  return isSlow ? undefined : broken.route
+  return isSlow ? undefined : (broken.id ?? ids.identifyLegacy(broken.route))
 }
 
 /** A redirect counts only for a route that has served no pages before the upgrade. */
-function selectRequests(route: string, { routes }: RouteWatch, window: readonly RouteCalls[]): RouteCalls[] {
-  const own = routes.find((one) => one.route === route)
-  const redirects = routes.find((one) => one.route === route + DIVERTED)
-  const hasRedirected = redirects !== undefined && !lacksOwnBaseline(redirects.before)
-  const hasServed = own !== undefined && !lacksOwnBaseline(own.before)
-  const names = hasRedirected && !hasServed ? [route, redirects.route] : [route]
-  return window.filter((one) => isListed(names, one.route))
+function selectRequests(id: string, table: RouteTable, window: readonly RouteCalls[], ids: RouteIds): RouteCalls[] {
+  const index = indexRoutes(table)
+  const hasBaseline = (route: string): boolean => index.has(route) && !lacksOwnBaseline(index.get(route)!.before)
+  return window.filter(({ route }) => {
+    if (!isDiverted(route)) return ids.covers([id], route)
+    const plain = route.slice(0, -DIVERTED.length)
+    return ids.covers([id], plain) && hasBaseline(route) && !hasBaseline(plain)
+  })
 }
 
 export class ForgottenRoute {
   /** The successes in a row. They are not stored, because those on a restored disk may be older than the fault. */
   #successes = 0
-  #route: string | undefined
+  #id: string | undefined
+  readonly #ids: RouteIds
 
-  /** Returns the watch, in which the report has ended if this window completes the recovery. */
+  constructor(ids: RouteIds) {
+    this.#ids = ids
+  }
+
+  /** Returns the table, in which the report has ended if this window completes the recovery. */
   follow(
-    watch: RouteWatch,
+    table: RouteTable,
     report: TrafficReport,
     window: readonly RouteCalls[],
     slower: Slower | undefined
-  ): RouteWatch {
+  ): RouteTable {
     const ended = report.routeFindings?.ended ?? 0
-    const isRemembered = watch.routes.some(isReported) || (watch.ended ?? 0) > ended
-    const route = isRemembered ? undefined : findSoleRoute(report, slower)
-    if (route !== this.#route) this.#successes = 0
-    this.#route = route
-    if (route === undefined) return watch
-    const requests = selectRequests(route, watch, window)
+    const isRemembered = table.routes.some(isReported) || (table.ended ?? 0) > ended
+    const id = isRemembered ? undefined : findSoleRoute(report, slower, this.#ids)
+    if (id !== this.#id) this.#successes = 0
+    this.#id = id
+    if (id === undefined) return table
+    const requests = selectRequests(id, table, window, this.#ids)
     for (const { calls } of requests) this.#successes += calls
     if (requests.some(({ failed }) => failed > 0)) this.#successes = 0
-    return this.#successes < MANY_SUCCESSES ? watch : { ...watch, ended: ended + 1 }
+    return this.#successes < MANY_SUCCESSES ? table : { ...table, ended: ended + 1 }
   }
 }

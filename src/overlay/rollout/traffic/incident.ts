@@ -6,7 +6,8 @@ import { type CallCounts, failsMore, manyFail, mostlyFails } from '../../../sche
 import { addSamples, type CallSample, NO_CALLS } from '../../protocol/call-sample.ts'
 import type { RouteCalls } from '../../protocol/route-window.ts'
 import type { Baseline } from '../../protocol/traffic-report.ts'
-import { addRoutes, fadeRoutes, findOpenRoute, haveRecovered, NO_ROUTES } from './route-history.ts'
+import { addFailedRoutes, fadeRoutes, findOpenRoute, haveRecovered } from './failed-routes.ts'
+import { NO_ROUTES } from './route-table.ts'
 import { figuresIn, restartRecent, type TrafficHistory } from './traffic-history.ts'
 
 const NO_CALM = { ...NO_CALLS, ms: 0 }
@@ -38,38 +39,44 @@ export function followRoutes(
   baseline: Baseline | undefined,
   isPublished: boolean
 ): TrafficHistory {
-  const { incident: earlier, routes: known = NO_ROUTES, ...plain } = history
+  const { incident: earlier, failedRoutes: known = [], ...plain } = history
   const isOver = earlier?.state === 'recovered' && !isPublished
   const incident = isOver ? undefined : earlier
   const measured = figuresIn(plain, baseline)
   const isFailing = showsFailures({ ...measured, baseline }) || history.oldCode?.failing !== undefined
   const hasSubsided = incident !== undefined && !isFailing
-  const routes = addRoutes(isOver ? { ...known, failed: [] } : known, window.routes, window.at, hasSubsided)
+  const table = history.routeTable ?? NO_ROUTES
+  const failedRoutes = addFailedRoutes(isOver ? [] : known, table, window.routes, window.at, hasSubsided)
   if (incident === undefined && !isFailing)
-    return { ...plain, routes: fadeRoutes(routes, window.calls - window.failed) }
+    return { ...plain, failedRoutes: fadeRoutes(failedRoutes, window.calls - window.failed) }
 
   const { figures: held = measured, calm: calmBefore = NO_CALM } = incident ?? {}
   const isDiluted = mostlyFails(held.recent) && !mostlyFails(measured.recent)
   const isNews = isFailing && window.failed > 0
   const figures = isNews && !isDiluted ? measured : held
   const calm = window.failed > 0 ? NO_CALM : { ...addSamples(calmBefore, window), ms: calmBefore.ms + window.ms }
-  if (findOpenRoute(routes) !== undefined) return { ...plain, routes, incident: { state: 'open', figures, calm } }
+  if (findOpenRoute(failedRoutes) !== undefined)
+    return { ...plain, failedRoutes, incident: { state: 'open', figures, calm, retries: incident?.retries } }
 
-  const recovered = { routes, incident: { state: 'recovered', figures, calm } } as const
-  if (calm.calls > 0 && haveRecovered(routes)) return { ...restartRecent(plain, calm), ...recovered }
+  const recovered = { failedRoutes, incident: { state: 'recovered', figures, calm } } as const
+  if (calm.calls > 0 && haveRecovered(failedRoutes)) return { ...restartRecent(plain, calm), ...recovered }
   // The routes work at times, so only the error rate can tell.
-  if (!isFailing && !isPublished) return { ...plain, routes: { ...routes, failed: [] } }
-  return { ...plain, routes, incident: { state: 'uncertain', figures: isFailing ? measured : figures, calm } }
+  if (!isFailing && !isPublished) return plain
+  return { ...plain, failedRoutes, incident: { state: 'uncertain', figures: isFailing ? measured : figures, calm } }
+}
+
+/** Whether the error rate is normal, so that only routes that have not worked again keep the alarm. */
+export function awaitsOnlyRoutes({ incident, ...plain }: TrafficHistory, baseline: Baseline | undefined): boolean {
+  return incident !== undefined && !showsFailures({ ...figuresIn(plain, baseline), baseline })
 }
 
 /** Stops waiting for routes that nobody may request again, provided that nothing else keeps the alarm. */
 export function dismissRoutes(history: TrafficHistory, baseline: Baseline | undefined): TrafficHistory {
-  const { incident, routes, ...plain } = history
-  if (incident === undefined || showsFailures({ ...figuresIn(plain, baseline), baseline })) return history
-  return { ...plain, routes: { ...routes!, failed: [] } }
+  const { incident: _, failedRoutes: _routes, ...plain } = history
+  return awaitsOnlyRoutes(history, baseline) ? plain : history
 }
 
 /** Forgets the recent calls and their alarm, because an operator has accepted the failures among them. */
-export function dismissFailures({ incident: _, routes = NO_ROUTES, ...plain }: TrafficHistory): TrafficHistory {
-  return { ...restartRecent(plain, NO_CALM), routes: { ...routes, failed: [] } }
+export function dismissFailures({ incident: _, failedRoutes: _routes, ...plain }: TrafficHistory): TrafficHistory {
+  return restartRecent(plain, NO_CALM)
 }

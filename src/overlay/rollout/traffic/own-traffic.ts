@@ -33,31 +33,26 @@ import type { View } from '../../gossip/view.ts'
 import { changedFields } from '../../protocol/annex.ts'
 import { WINDOW_MS } from '../../protocol/call-sample.ts'
 import type { EventOf } from '../../protocol/events.ts'
-import { estimateRequests, failsMostRequests, showWorking } from '../../protocol/host-evidence.ts'
+import { failsMostRequests, showWorking } from '../../protocol/host-evidence.ts'
 import type { ObjectState } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { ObjectRecord } from '../../protocol/record.ts'
 import { showsCleared } from '../../protocol/release-facts.ts'
-import { entriesUnder, TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
+import { TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
 import type { Baseline, RouteFindings, TrafficReport } from '../../protocol/traffic-report.ts'
 import type { MigrationRuns } from '../applications/migration-runs.ts'
 import type { HaltReports } from '../standing/halt-reports.ts'
 import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
 import { addFailures, markAbandoned } from './abandoned-requests.ts'
 import { addResponses, describeJump } from './client-errors.ts'
+import { expireRoutes, findOpenRoute, hadWorked } from './failed-routes.ts'
 import { ForgottenRoute } from './forgotten-route.ts'
-import { dismissFailures, dismissRoutes, followRoutes, showsFailures } from './incident.ts'
-import { countRoutes, inheritRoutes } from './route-counts.ts'
-import { expireRoutes, findOpenRoute, hadWorked } from './route-history.ts'
-import {
-  countKnownFailures,
-  isListed,
-  isUnsettled,
-  listFailing,
-  type RouteCircumstances,
-  reviewRoutes,
-  toFindings
-} from './route-watch.ts'
+import { awaitsOnlyRoutes, dismissFailures, dismissRoutes, followRoutes, showsFailures } from './incident.ts'
+import { askOlderHosts, listUncheckedWords, tellCanaries, toFindings } from './route-findings.ts'
+import { maskRoute, RouteIds, revealsMore } from './route-names.ts'
+import { addWords, countRoutes, inheritRoutes, NO_ROUTES } from './route-table.ts'
+import { countKnownFailures, isUnsettled, type RouteCircumstances, reviewRoutes } from './route-watch.ts'
+import { decodeHistory, encodeHistory, type StoredHistory } from './stored-history.ts'
 import {
   addOldCodeWindow,
   addWindow,
@@ -95,6 +90,7 @@ const RECOVERED_BEHIND_MS = 30_000
 const CAUSE_MS = 30_000
 /** Routes that have just failed are reviewed at this interval. */
 const ROUTE_REVIEW_MS = 1_000
+const NO_WORDS: readonly string[] = []
 
 /** Allows a burst of publications, and then one in each interval. */
 class Budget {
@@ -181,13 +177,16 @@ export class ObjectTraffic {
   #routeLists: Budget | undefined
   #routeFindings: RouteFindings | undefined
   #forgotten: ForgottenRoute | undefined
+  #uncheckedWords = NO_WORDS
+  /** The history and the circumstances of the last review of the routes, and the time until which its result holds. */
+  #review: { history: TrafficHistory; outline: string; until: number } | undefined
 
   /** @param stored the history that an earlier process stored, which may be for another version */
   constructor(
     owner: TrafficOwner,
     context: PeerContext,
     view: Pick<View, 'judged' | 'annexes'>,
-    stored?: TrafficHistory,
+    stored?: StoredHistory,
     runs?: Pick<MigrationRuns, 'ledger' | 'suspects'>
   ) {
     this.#runs = runs
@@ -195,9 +194,24 @@ export class ObjectTraffic {
     this.#context = context
     this.#view = view
     const entry = owner.state.current?.entry ?? ''
-    this.#history = stored?.entry === entry ? stored : emptyHistory(entry)
+    this.#history = stored?.entry === entry ? decodeHistory(stored, this.#ids) : emptyHistory(entry)
     this.#stored = { served: this.#history.served, at: context.time }
-    this.#routeFindings = this.#history.routeWatch && toFindings(this.#history.routeWatch, [], this.#areRoutesSoleCause)
+    const table = this.#history.routeTable
+    this.#routeFindings = table && toFindings(table, this.#ids, this.#areRoutesSoleCause)
+  }
+
+  get #ids(): RouteIds {
+    return new RouteIds((text) => this.#context.hash53(text))
+  }
+
+  /** The words of failing routes that the driver should look up in the code, and report with `route-words`. */
+  get uncheckedWords(): readonly string[] {
+    return this.#uncheckedWords
+  }
+
+  onRouteWords({ words }: EventOf<'route-words'>): void {
+    this.#history = { ...this.#history, routeTable: addWords(this.#history.routeTable ?? NO_ROUTES, words) }
+    this.#dueAt = 0
   }
 
   get #baseline(): Baseline | undefined {
@@ -238,10 +252,12 @@ export class ObjectTraffic {
       this.#history = { ...this.#history, failureKinds }
     }
     this.#followRoutes(measured, ms)
+    if (isOldCode) {
+      const before = { calls: this.#history.oldCode!.last, table: this.#history.routeTable ?? NO_ROUTES }
+      this.#runs!.suspects.onMeasured(current!.version, { ...measured, failed }, before, now)
+    }
     this.#countRoutes(event)
     if (isOldCode) this.#publishOldCode(now)
-    if (isOldCode)
-      this.#runs!.suspects.onMeasured(current!.version, { ...measured, failed }, this.#history.oldCode!.last, now)
     if (probes > 0) this.#history = { ...this.#history, probes: (this.#history.probes ?? 0) + probes }
     this.#dueAt = now
     const { served } = this.#history
@@ -268,9 +284,9 @@ export class ObjectTraffic {
     } else if (routes !== undefined) {
       const window = { calls, failed, durations, routes, ms, at: this.#context.unixTime() }
       const isPublished = this.#published !== undefined && showsFailures(this.#published)
-      const known = this.#history.routes
+      const known = this.#history.failedRoutes
       if (known !== undefined && !this.#isGuarding)
-        this.#history = { ...this.#history, routes: expireRoutes(known, window.at) }
+        this.#history = { ...this.#history, failedRoutes: expireRoutes(known, window.at) }
       this.#history = followRoutes(this.#history, window, this.#baseline, isPublished)
     }
   }
@@ -278,12 +294,13 @@ export class ObjectTraffic {
   #countRoutes({ routes: window, fault }: EventOf<'measured'>): void {
     if (window === undefined) return
     const { host, state } = this.#owner
-    const known = this.#history.routeWatch ?? { routes: [] }
+    const known = this.#history.routeTable ?? NO_ROUTES
     const reported = host.halts?.findOwnTraffic(state.object, state.current!.entry)
-    this.#forgotten = reported && (this.#forgotten ?? new ForgottenRoute())
-    const watch = this.#forgotten?.follow(known, reported!, window, this.#demands.slower) ?? known
-    const routes = countRoutes(watch.routes, window, this.#context.unixTime(), fault)
-    this.#history = { ...this.#history, routeWatch: { ...watch, routes } }
+    this.#forgotten = reported && (this.#forgotten ?? new ForgottenRoute(this.#ids))
+    const table = this.#forgotten?.follow(known, reported!, window, this.#demands.slower) ?? known
+    const hasNewer = this.#listNeighbourReports().some(({ version }) => version > state.current!.version)
+    const routeTable = countRoutes(table, { routes: window, at: this.#context.unixTime(), fault, hasNewer })
+    this.#history = { ...this.#history, routeTable }
   }
 
   get #isCleared(): boolean {
@@ -298,10 +315,10 @@ export class ObjectTraffic {
 
   /** The failures of a waived route must not halt the roll-out again through the error rate. Afterwards they count as usual. */
   #withoutWaived(measured: EventOf<'measured'>): EventOf<'measured'> {
-    const { waived } = this.#history.routeWatch ?? {}
+    const { waived } = this.#history.routeTable ?? {}
     const { routes = [], failed } = measured
     if (waived === undefined || !this.#isRollingOut) return measured
-    const omitted = routes.filter((one) => one.failed > 0 && isListed(waived, one.route))
+    const omitted = routes.filter((one) => one.failed > 0 && this.#ids.covers(waived, one.route))
     const left = omitted.reduce((rest, one) => rest - one.failed, failed)
     return { ...measured, failed: Math.max(0, left), routes: routes.filter((one) => !omitted.includes(one)) }
   }
@@ -311,17 +328,22 @@ export class ObjectTraffic {
     const baseline = this.#baseline
     const { recent } = figuresIn(this.#history, baseline)
     if (baseline === undefined || mostlyFails(recent)) return false
-    const failed = Math.max(0, recent.failed - countKnownFailures(this.#history.routeWatch!))
+    const failed = Math.max(0, recent.failed - countKnownFailures(this.#history.routeTable!, this.#ids))
     return !failsMore({ calls: recent.calls, failed }, baseline)
   }
 
   /** Only neighbours count, because the last report of an offline host would excuse a route for good. */
+  #listNeighbourReports(): TrafficReport[] {
+    const { object } = this.#owner.state
+    return this.#context.neighbours.flatMap((peer) => this.#view.annexes.get(peer)?.annex.traffic?.[object] ?? [])
+  }
+
   #readCircumstances(): RouteCircumstances & { hasNewer: boolean } {
-    const { neighbours, log, statements, self } = this.#context
+    const { log, statements, self } = this.#context
     const { object, current } = this.#owner.state
     const { version, entry } = current!
     const release = log.schemaOf(entry).at(object, version)!
-    const reports = neighbours.flatMap((peer) => this.#view.annexes.get(peer)?.annex.traffic?.[object] ?? [])
+    const reports = this.#listNeighbourReports()
     const mayHalt = decodeVersion(release.upgrade).kind !== 'rollback' && this.#isRollingOut
     return {
       at: this.#context.unixTime(),
@@ -331,33 +353,59 @@ export class ObjectTraffic {
       retries: statements.retries(entry, self),
       older: reports.filter((one) => one.version < version).flatMap((one) => one.routeFindings ?? []),
       alike: reports.filter((one) => one.version === version).flatMap((one) => one.routeFindings ?? []),
-      hasNewer: reports.some((one) => one.version > version)
+      newer: reports.filter((one) => one.version > version).flatMap((one) => one.routeFindings ?? []),
+      hasNewer: reports.some((one) => one.version > version),
+      ids: this.#ids
     }
   }
 
-  /** Stores and publishes the findings about routes if they have changed. Returns the time of the next review. */
+  /** Reviews the routes if anything has changed, because the table is too large to be read in every step. Returns the time of the next review. */
   #reviewRoutes(now: number): number {
-    const known = this.#history.routeWatch
-    const last = this.#routeFindings
-    const isCurrent = last?.failing === undefined && last?.ended === known?.ended
-    if (isCurrent && known?.routes.some(({ streak }) => streak !== undefined) !== true) return NEVER
+    if (this.#history.routeTable === undefined) return NEVER
     const circumstances = this.#readCircumstances()
-    const routeWatch = reviewRoutes(known!, circumstances)
-    this.#history = { ...this.#history, routeWatch }
+    const outline = JSON.stringify({ ...circumstances, at: undefined })
+    const last = this.#review
+    const isCurrent = last?.history === this.#history && last.outline === outline
+    if (isCurrent && now < last.until) return last.until
+    this.#followRetries(circumstances.retries, now)
+    const routeTable = reviewRoutes(this.#history.routeTable, circumstances)
+    this.#history = { ...this.#history, routeTable }
+    this.#publishRoutes(circumstances, now)
+    this.#uncheckedWords = listUncheckedWords(routeTable, findAwaitedRoute(this.#history))
+    const until = isUnsettled(routeTable, circumstances.at) ? now + ROUTE_REVIEW_MS : NEVER
+    this.#review = { history: this.#history, outline, until }
+    return until
+  }
+
+  /** A retry ends an alarm that only waits for routes, because nobody may ever request those again. */
+  #followRetries(retries: number, now: number): void {
+    const { incident } = this.#history
+    if (incident?.state !== 'open' || incident.retries === retries) return
+    this.#history = { ...this.#history, incident: { ...incident, retries } }
+    if (incident.retries === undefined) return
+    this.#history = dismissRoutes(this.#history, this.#baseline)
+    this.#persist(now)
+    if (this.#history.incident === undefined) this.#publish(this.report(now), true)
+  }
+
+  /** Stores and publishes the findings about routes if they have changed. */
+  #publishRoutes(circumstances: RouteCircumstances & { hasNewer: boolean }, now: number): void {
+    const table = this.#history.routeTable!
+    const last = this.#routeFindings
     const isSoleCause = this.#areRoutesSoleCause
     this.#routeLists ??= new Budget(32, MINUTE_MS)
-    const mayList = circumstances.hasNewer && this.#routeLists.availableAt <= now
-    const findings = toFindings(routeWatch, mayList ? listFailing(routeWatch, circumstances.at) : [], isSoleCause)
+    const mayList = this.#routeLists.availableAt <= now
+    const told = mayList && circumstances.hasNewer ? tellCanaries(table, circumstances) : {}
+    const asked = mayList ? askOlderHosts(table, circumstances) : {}
+    const findings = toFindings(table, circumstances.ids, isSoleCause, { ...told, ...asked })
     this.#routeFindings = findings
-    if (outlineRoutes(findings) !== outlineRoutes(last)) {
-      if (findings?.failing !== undefined) this.#routeLists.spend(now)
-      const isWaived = isSoleCause && findings?.waived?.length !== last?.waived?.length
-      if (isWaived) this.#history = dismissFailures(this.#history)
-      const { routeFindings: _, ...report } = (isWaived ? undefined : this.#published) ?? this.report(now)!
-      this.#persist(now)
-      this.#publish({ ...report, ...(findings && { routeFindings: findings }) }, true)
-    }
-    return isUnsettled(routeWatch, circumstances.at) ? now + ROUTE_REVIEW_MS : NEVER
+    if (outlineRoutes(findings) === outlineRoutes(last)) return
+    if (findings?.failingIds ?? findings?.acceptedIds ?? findings?.refusedIds) this.#routeLists.spend(now)
+    const isWaived = isSoleCause && findings?.waivedIds?.join() !== last?.waivedIds?.join()
+    if (isWaived) this.#history = dismissFailures(this.#history)
+    const { routeFindings: _, ...report } = (isWaived ? undefined : this.#published) ?? this.report(now)!
+    this.#persist(now)
+    this.#publish({ ...report, ...(findings && { routeFindings: findings }) }, true)
   }
 
   /** Whether an alarm keeps the version from other hosts. Its routes then have to work, however long nobody requests them. */
@@ -412,15 +460,17 @@ export class ObjectTraffic {
   /** Resets the history, because the object now runs another version or none. */
   onVersion(): void {
     const now = this.#context.time
-    const { current } = this.#owner.state
-    const routes = current === null ? [] : inheritRoutes(this.#history.routeWatch?.routes ?? [])
-    this.#history = { ...emptyHistory(current?.entry ?? ''), ...(routes.length > 0 && { routeWatch: { routes } }) }
+    const { current, object } = this.#owner.state
+    const { routeTable: table, entry } = this.#history
+    const routeTable = current && table && inheritRoutes(table, isTakenBack(this.#owner.host, object, entry))
+    this.#history = { ...emptyHistory(current?.entry ?? ''), ...(routeTable && { routeTable }) }
     this.#routeFindings = this.#forgotten = undefined
+    this.#uncheckedWords = NO_WORDS
     this.#rate = new RequestRate()
     this.#calm = undefined
     this.#stored = { served: 0, at: now }
-    if (routes.length > 0) this.#persist(now)
-    else this.#context.outbox.forget(TRAFFIC_KEYS + this.#owner.state.object)
+    if (routeTable) this.#persist(now)
+    else this.#context.outbox.forget(TRAFFIC_KEYS + object)
     if (this.#context.annex.oldCodeFailures !== undefined) this.#publishOldCode(now)
     this.#publish(this.report(now), false)
   }
@@ -438,7 +488,7 @@ export class ObjectTraffic {
       ...(probes === 0 ? {} : { probes }),
       perSecond: this.#rate.at(now),
       ...figures,
-      ...(showsFailures({ ...figures, baseline }) && causeIn(this.#history)),
+      ...(showsFailures({ ...figures, baseline }) && causeIn(this.#history, baseline)),
       ...(figures.recent.failed > 0 && { requests }),
       ...(incident?.state === 'recovered' && { hasRecovered: true }),
       ...(this.#routeFindings && { routeFindings: this.#routeFindings }),
@@ -536,7 +586,9 @@ export class ObjectTraffic {
   #findCauseTime(last: Cause, next: Cause): number {
     if (CAUSE_FIELDS.every((field) => last[field] === next[field])) return NEVER
     this.#causes ??= new Budget(4, 10 * MINUTE_MS)
-    return Math.max(this.#causes.availableAt, this.#publishedAt + CAUSE_MS)
+    // The words of a route are looked up within moments of its alarm, and its name should not stay hidden.
+    const isNamed = last.route !== undefined && next.route !== undefined && revealsMore(next.route, last.route)
+    return Math.max(this.#causes.availableAt, isNamed ? 0 : this.#publishedAt + CAUSE_MS)
   }
 
   /**
@@ -601,26 +653,6 @@ export class ObjectTraffic {
   }
 }
 
-/** In the stored format, which earlier releases read too, an empty `fault` means that no call has failed. */
-type StoredHistory = Omit<TrafficHistory, 'requests'> & Partial<TrafficHistory> & { readonly fault: string }
-
-const encodeHistory = (history: TrafficHistory): StoredHistory => ({ ...history, fault: history.fault ?? '' })
-
-/** Releases up to 0.8.0 did not count the requests, so the successes that their figures prove stand for them. */
-function decodeHistory(stored: StoredHistory): TrafficHistory {
-  const { usual, level, chunk, served, probes = 0 } = stored
-  const recent = { calls: level.calls + chunk.calls, failed: level.failed + chunk.failed }
-  const { requests = estimateRequests({ served: served - probes, recent, usual }) } = stored
-  return { ...stored, requests, fault: stored.fault || undefined }
-}
-
-/** Returns the stored histories by object, or undefined if there are none, as on most simulated peers. */
-export function storedHistories(snapshot: ReadonlyMap<string, unknown>): Map<string, TrafficHistory> | undefined {
-  const entries = entriesUnder(snapshot, TRAFFIC_KEYS)
-  if (entries.length === 0) return undefined
-  return new Map(entries.map(([key, value]) => [key.slice(TRAFFIC_KEYS.length), decodeHistory(value as StoredHistory)]))
-}
-
 /** The counts of a broken route change with each request, and are published along with other changes. */
 const outlineRoutes = (findings: RouteFindings | undefined): string =>
   JSON.stringify({ ...findings, broken: findings?.broken && { ...findings.broken, now: undefined, fault: undefined } })
@@ -631,18 +663,29 @@ const pickCounts = ({ calls, failed }: Figures) => ({ calls, failed })
 export const storedBaseline = (baseline: Baseline | undefined): Pick<ObjectState, 'before' | 'baseline'> =>
   baseline === undefined ? { before: null } : { before: pickCounts(baseline), baseline }
 
-const CAUSE_FIELDS = ['fault', 'route', 'hadWorked'] as const
+const CAUSE_FIELDS = ['fault', 'route', 'hadWorked', 'awaitsOnlyRoute'] as const
 type Cause = Pick<TrafficReport, (typeof CAUSE_FIELDS)[number]>
 
-const pickCause = ({ fault, route, hadWorked }: Cause): Cause => ({
+const pickCause = ({ fault, route, hadWorked, awaitsOnlyRoute }: Cause): Cause => ({
   ...(fault && { fault }),
   ...(route && { route }),
-  ...(hadWorked && { hadWorked })
+  ...(hadWorked && { hadWorked }),
+  ...(awaitsOnlyRoute && { awaitsOnlyRoute })
 })
 
-function causeIn({ fault, routes, incident }: TrafficHistory): Cause {
-  if (routes === undefined || incident === undefined) return pickCause({ fault })
-  return pickCause({ fault, route: findOpenRoute(routes), hadWorked: hadWorked(routes) || undefined })
+const findAwaitedRoute = ({ failedRoutes = [], incident }: TrafficHistory): string | undefined =>
+  incident && findOpenRoute(failedRoutes)
+
+function causeIn(history: TrafficHistory, baseline: Baseline | undefined): Cause {
+  const { fault, failedRoutes = [], incident, routeTable } = history
+  if (incident === undefined) return pickCause({ fault })
+  const route = findAwaitedRoute(history)
+  return pickCause({
+    fault,
+    route: route && maskRoute(route, routeTable?.words),
+    hadWorked: hadWorked(failedRoutes) || undefined,
+    awaitsOnlyRoute: (route !== undefined && awaitsOnlyRoutes(history, baseline)) || undefined
+  })
 }
 
 /** Whether this report from a single canary would trigger a guard with these limits. */

@@ -6,20 +6,21 @@ import type { Worse } from '../../../schedule/schedule.ts'
 import { failsMore, failureRate } from '../../../schedule/traffic-comparison.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { WINDOW_MS } from '../../protocol/call-sample.ts'
-import { MAX_LISTED_ROUTES, type RouteFindings } from '../../protocol/traffic-report.ts'
+import { MAX_WAIVED_ROUTES, type RouteFindings } from '../../protocol/traffic-report.ts'
+import { isAlwaysRefused, toStreak } from './refused-routes.ts'
+import { isGroup, isInside } from './route-groups.ts'
+import { ALL_ROUTES, type RouteIds } from './route-names.ts'
 import {
   type CountedRoute,
-  countSuccesses,
   endStreak,
   findBaseline,
-  isGroup,
   isReported,
   LEAST_FAILURES,
   LEAST_SUCCESSES,
-  listGroups,
+  type RouteTable,
   type Streak,
   successesIn
-} from './route-counts.ts'
+} from './route-table.ts'
 
 /** By this time after a first failure, the hosts on the old version have said whether they have it too. */
 const HEARING_MS = WINDOW_MS + 2_000
@@ -30,13 +31,8 @@ const FEW_SUCCESSES = 3
 export const MANY_SUCCESSES = 20
 /** A streak is over once it has had no failure for this long, and enough successes. */
 const CALM_MS = 20_000
-/** A host on the old version lists a route from this many failures on, until this long after the last one. */
-const SHARED_FAILURES = 2
-const SHARED_MS = 15_000
-
-export interface RouteWatch extends Pick<RouteFindings, 'waived' | 'ended'> {
-  readonly routes: readonly CountedRoute[]
-}
+/** A host on the old version lists a route from this many failures on. */
+export const SHARED_FAILURES = 2
 
 export interface RouteCircumstances {
   /** The Unix time in milliseconds. */
@@ -47,18 +43,12 @@ export interface RouteCircumstances {
   readonly retries: number
   /** Whether most of all requests fail, which no retry may hide. */
   readonly isFailing: boolean
-  /** What the neighbours on older versions publish, and those on this version. */
+  /** What the neighbours on older versions publish, those on this version, and those on newer ones. */
   readonly older: readonly RouteFindings[]
   readonly alike: readonly RouteFindings[]
+  readonly newer: readonly RouteFindings[]
+  readonly ids: RouteIds
 }
-
-/** Whether a list has a route, or a group of it. */
-export const isListed = (list: readonly string[], route: string): boolean =>
-  [route, ...listGroups(route)].some((one) => list.includes(one))
-
-/** A full list stands for all routes. */
-const covers = (list: readonly string[] | undefined, route: string): boolean =>
-  list !== undefined && (list.length >= MAX_LISTED_ROUTES || isListed(list, route))
 
 /** A clock that is set back must not make a wait endless. */
 const hasPassed = (ms: number, since: number, at: number): boolean => Math.abs(at - since) >= ms
@@ -69,90 +59,111 @@ function hasRecovered(streak: Streak, at: number): boolean {
   return streak.after >= needed && hasPassed(shortened(CALM_MS), streak.lastAt, at)
 }
 
-function isBroken({ routes }: RouteWatch, one: CountedRoute, { at, limits, isCleared }: RouteCircumstances): boolean {
+const hasWorkedHere = ({ usual }: CountedRoute): boolean => successesIn(usual) >= FEW_SUCCESSES
+
+function isBroken(table: RouteTable, one: CountedRoute, { at, limits, isCleared }: RouteCircumstances): boolean {
   const streak = one.streak!
   if (limits === undefined || streak.failed < LEAST_FAILURES) return false
-  const patienceMs = successesIn(one.usual) >= FEW_SUCCESSES ? OUTAGE_MS : HEARING_MS
+  const patienceMs = hasWorkedHere(one) ? OUTAGE_MS : HEARING_MS
   if (streak.after > 0 || !hasPassed(patienceMs, streak.firstAt, at)) return false
   if (isCleared && successesIn(one.usual) >= LEAST_SUCCESSES) return false
-  const before = findBaseline(routes, one)
+  const before = findBaseline(table, one)
   return successesIn(before) >= LEAST_SUCCESSES && failsMore(streak, before, limits)
 }
 
 /** A host whose own version has broken a route excuses nothing. */
-function isShared({ route, streak }: CountedRoute, older: readonly RouteFindings[], at: number): boolean {
+function isShared({ route, streak }: CountedRoute, { older, at, ids }: RouteCircumstances): boolean {
   if (hasPassed(OUTAGE_MS, streak!.lastAt, at)) return false
-  return older.some(({ failing, broken }) => broken === undefined && covers(failing, route))
+  const witnesses = older.filter(({ broken }) => broken === undefined)
+  return witnesses.some(({ failingIds, failing }) => ids.covers(failingIds ?? ids.fromLegacy(failing), route))
+}
+
+/** Lists the routes about which a canary asks the hosts on older versions. */
+export function listRefused({ routes, waived = [] }: RouteTable, circumstances: RouteCircumstances): CountedRoute[] {
+  const { limits, isCleared, ids } = circumstances
+  if (limits === undefined || isCleared) return []
+  return routes.filter((one) => isAlwaysRefused(one, limits) && !ids.covers(waived, one.route))
+}
+
+/** The waiver of a group does not extend to a page that has shown at this version that it has code of its own. */
+function isWaived(one: CountedRoute, waived: readonly string[], ids: RouteIds): boolean {
+  if (!ids.covers(waived, one.route)) return false
+  if (!hasWorkedHere(one) || isGroup(one.route)) return true
+  return [ALL_ROUTES, ids.identify(one.route), ids.identifyLegacy(one.route)].some((id) => waived.includes(id))
+}
+
+function listWaived({ routes, waived = [] }: RouteTable, circumstances: RouteCircumstances): string[] {
+  const { retries, isFailing, alike, ids } = circumstances
+  const retried = isFailing ? [] : routes.filter(({ streak }) => (streak?.retries ?? retries) < retries)
+  const known = new Set([
+    ...waived,
+    ...retried.map(({ route, isLegacy }) => (isLegacy ? ids.identifyLegacy(route) : ids.identify(route))),
+    ...alike.flatMap(({ waivedIds = [] }) => waivedIds)
+  ])
+  // A peer of 0.8.0 repeats the names that it has taken over from this host, and its names cover more routes.
+  const isRepeated = (name: string): boolean => known.has(ids.identify(name))
+  for (const { waived: names = [] } of alike.filter(({ waivedIds }) => waivedIds === undefined))
+    for (const id of ids.fromLegacy(names.every(isRepeated) ? [] : names)) known.add(id)
+  return known.has(ALL_ROUTES) || known.size > MAX_WAIVED_ROUTES ? [ALL_ROUTES] : [...known]
+}
+
+/** Whether narrower routes account for the failures of a group. A retry would otherwise waive all other pages of the group. */
+function isExplained({ route, streak }: CountedRoute, known: readonly CountedRoute[]): boolean {
+  if (!isGroup(route)) return false
+  const inner = known.filter((one) => isInside(one.route, route))
+  const explained = inner.reduce((sum, one) => sum + (isGroup(one.route) ? one.streak!.failed : 1), 0)
+  return streak!.failed - explained < LEAST_FAILURES
 }
 
 /** Once a route is reported, only its recovery or a retry ends that. A later outage of the old version must not lift the halt. */
-export function reviewRoutes(watch: RouteWatch, circumstances: RouteCircumstances): RouteWatch {
-  const { at, retries, isFailing, older, alike } = circumstances
-  const retried = watch.routes.filter(({ streak }) => (streak?.retries ?? retries) < retries).map(({ route }) => route)
-  const known = [watch, ...alike].flatMap((one) => one.waived ?? [])
-  const waived = [...new Set([...known, ...(isFailing ? [] : retried)])].slice(0, MAX_LISTED_ROUTES)
-  const routes = watch.routes.map((one): CountedRoute => {
-    const { route, streak } = one
-    if (streak === undefined) return one
-    if (hasRecovered(streak, at)) return endStreak(one)
-    if (covers(waived, route)) return { ...one, streak: { ...streak, retries: undefined } }
-    if (isReported(one)) return { ...one, streak: { ...streak, retries } }
-    if (isShared(one, older, at)) return { ...one, streak: undefined }
-    return isBroken(watch, one, circumstances) ? { ...one, streak: { ...streak, retries } } : one
+export function reviewRoutes(table: RouteTable, circumstances: RouteCircumstances): RouteTable {
+  const { at, retries, older, ids } = circumstances
+  const waived = listWaived(table, circumstances)
+  const withRetries = (one: CountedRoute, count: number | undefined): CountedRoute => ({
+    ...one,
+    streak: { ...one.streak!, retries: count }
   })
-  const hasEnded = watch.routes.some(isReported) && !routes.some(isReported)
-  return { routes, ...(waived.length > 0 && { waived }), ended: hasEnded ? (watch.ended ?? 0) + 1 : watch.ended }
+  const changed = new Map<string, CountedRoute>()
+  const known: CountedRoute[] = []
+  const suspects: CountedRoute[] = []
+  const shared = table.routes.filter((one) => one.streak !== undefined && isShared(one, circumstances))
+  // A page that is excused loses its streak, and would then fail anew in each of its groups.
+  const isExcused = ({ route }: CountedRoute): boolean =>
+    shared.some((one) => one.route === route || (isGroup(route) && isInside(one.route, route)))
+  for (const one of table.routes) {
+    if (one.streak === undefined) continue
+    if (hasRecovered(one.streak, at)) changed.set(one.route, endStreak(one))
+    else if (isWaived(one, waived, ids)) known.push(withRetries(one, undefined))
+    else if (isReported(one)) known.push(withRetries(one, retries))
+    else if (isExcused(one)) changed.set(one.route, { ...one, streak: undefined })
+    else if (isBroken(table, one, circumstances)) suspects.push(one)
+  }
+  const accepted = older.flatMap(({ acceptedIds = [] }) => acceptedIds)
+  for (const one of listRefused({ ...table, waived }, circumstances))
+    if (accepted.includes(ids.identify(one.route))) suspects.push({ ...one, streak: toStreak(one, at) })
+  const broken = suspects.filter((one) => !isExplained(one, [...known, ...suspects]))
+  for (const one of [...known, ...broken.map((one) => withRetries(one, retries))]) changed.set(one.route, one)
+  const routes = table.routes.map((one) => changed.get(one.route) ?? one)
+  const hasEnded = table.routes.some(isReported) && !routes.some(isReported)
+  const ended = hasEnded ? (table.ended ?? 0) + 1 : table.ended
+  return { ...table, routes, ...(waived.length > 0 && { waived }), ended }
 }
 
-const listFailedWithin = (ms: number, { routes }: RouteWatch, at: number): CountedRoute[] =>
-  routes.filter(({ streak }) => (streak?.failed ?? 0) >= SHARED_FAILURES && !hasPassed(ms, streak!.lastAt, at))
+export function listFailedWithin(ms: number, { routes }: RouteTable, at: number): CountedRoute[] {
+  const isFailing = ({ failed, lastAt, isRefusal }: Streak): boolean =>
+    failed >= SHARED_FAILURES && !isRefusal && !hasPassed(ms, lastAt, at)
+  return routes.filter(({ streak }) => streak !== undefined && isFailing(streak))
+}
 
 /** Whether the mere passing of time may change the findings. */
-export const isUnsettled = (watch: RouteWatch, at: number): boolean => listFailedWithin(OUTAGE_MS, watch, at).length > 0
-
-/** Lists what a host on the old version tells the canaries. Paths that a scanner has invented must not fill the list. */
-export function listFailing(watch: RouteWatch, at: number): string[] {
-  const failing = listFailedWithin(SHARED_MS, watch, at)
-  const real = failing.filter((one) => countSuccesses(one) > 0)
-  const listed = failing.length < MAX_LISTED_ROUTES ? failing : real
-  return listed
-    .map(({ route }) => route)
-    .sort()
-    .slice(0, MAX_LISTED_ROUTES)
-}
+export const isUnsettled = (table: RouteTable, at: number): boolean => listFailedWithin(OUTAGE_MS, table, at).length > 0
 
 /** Counts the failures of the routes that are reported or waived. */
-export function countKnownFailures({ routes, waived = [] }: RouteWatch): number {
-  const known = [...waived, ...routes.filter(isReported).map(({ route }) => route)]
-  const failing = routes.filter(({ route, streak }) => streak !== undefined && !isGroup(route))
-  return failing.reduce((sum, { route, streak }) => sum + (isListed(known, route) ? streak!.failed : 0), 0)
-}
-
-/** Returns undefined if there is nothing to say. The route that broke first stands for all. */
-export function toFindings(
-  { routes, waived, ended }: RouteWatch,
-  failing: readonly string[],
-  isSoleCause: boolean
-): RouteFindings | undefined {
-  const reported = routes.filter(isReported)
-  const [first] = reported.sort((a, b) => a.streak!.firstAt - b.streak!.firstAt || (a.route < b.route ? 1 : -1))
-  const describe = (one: CountedRoute): RouteFindings['broken'] => {
-    const { calls, failed, fault } = one.streak!
-    const others = reported.length - 1
-    return {
-      route: one.route,
-      now: { calls, failed },
-      before: findBaseline(routes, one),
-      others,
-      isSoleCause,
-      ...(fault && { fault })
-    }
-  }
-  const findings = {
-    ...(first && { broken: describe(first) }),
-    ...(failing.length > 0 && { failing }),
-    ...(waived && { waived }),
-    ...(ended !== undefined && { ended })
-  }
-  return Object.keys(findings).length > 0 ? findings : undefined
+export function countKnownFailures({ routes, waived = [] }: RouteTable, ids: RouteIds): number {
+  const reported = routes.filter(isReported).map(({ route }) => route)
+  const isKnown = (route: string): boolean =>
+    reported.some((one) => one === route || isInside(route, one)) || ids.covers(waived, route)
+  const failing = routes.filter(({ streak }) => streak !== undefined && !streak.isRefusal)
+  const pages = failing.filter(({ route }) => !isGroup(route) && isKnown(route))
+  return pages.reduce((sum, { streak }) => sum + streak!.failed, 0)
 }

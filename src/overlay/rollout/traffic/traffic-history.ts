@@ -22,10 +22,9 @@ import {
 import { addSamples, type CallSample, countTail, figuresOf, NO_CALLS, scaleSample } from '../../protocol/call-sample.ts'
 import type { Baseline } from '../../protocol/traffic-report.ts'
 import { type OldCodeWatch, watchOldCode } from '../applications/old-code.ts'
-import type { FailureKinds } from './abandoned-requests.ts'
 import { type ClientErrors, usualClientErrors } from './client-errors.ts'
-import type { RouteHistory } from './route-history.ts'
-import type { RouteWatch } from './route-watch.ts'
+import type { FailedRoutes } from './failed-routes.ts'
+import type { RouteTable } from './route-table.ts'
 
 const MINUTE_MS = 60_000
 /** New calls are kept separate until there are this many, so that earlier calls do not dilute a change. */
@@ -47,6 +46,12 @@ const BURST_MS = MINUTE_MS
 
 interface Period extends CallSample {
   readonly ms: number
+}
+
+/** All failed calls at one version, and how many of them were abandoned. */
+export interface FailureKinds {
+  readonly failed: number
+  readonly abandoned: number
 }
 
 export interface TrafficHistory {
@@ -76,8 +81,8 @@ export interface TrafficHistory {
   /** Present once the `migrateOnce` of a later release has begun. `before` and `last` are the usual and the recent calls of that moment. */
   readonly oldCode?: OldCodeWatch & { readonly before: Period; readonly last: CallCounts; readonly hasFailed: boolean }
   /** Only applications have these three. */
-  readonly routeWatch?: RouteWatch
-  readonly routes?: RouteHistory
+  readonly routeTable?: RouteTable
+  readonly failedRoutes?: FailedRoutes
   readonly incident?: Incident
 }
 
@@ -89,6 +94,8 @@ interface Incident {
   readonly figures: { recent: Figures; usual?: Figures }
   /** The calls since the last failure. */
   readonly calm: Period
+  /** The number of retries of the version that it has outlasted while it was open. */
+  readonly retries?: number | undefined
 }
 
 const NONE: Period = { ...NO_CALLS, ms: 0 }

@@ -71,9 +71,9 @@ describe('a route that fails on the canary', function () {
     shop.serve(3 * MINUTE, FAILS, PAGES)
     assert.deepEqual([...shop.versions('Shop'), ...standingsIn(shop)], [2, 2, 'good', 'good'])
     shop.serve(1, FAILS)
-    assert.deepEqual(shop.network.annex('peer-a', 'peer-b')!.traffic!['Shop']!.routeFindings, {
-      waived: ['POST /comments']
-    })
+    const { waived, waivedIds, ...others } = shop.network.annex('peer-b', 'peer-a')!.traffic!['Shop']!.routeFindings!
+    assert.deepEqual([waived, waivedIds!.length, others], [['POST /comments'], 1, { ended: 1 }])
+    assert.deepEqual(shop.network.annex('peer-a', 'peer-b')!.traffic!['Shop']!.routeFindings, { waivedIds })
   })
 
   it('S65: a route that raises the error rate is treated alike, and shows in that rate after the roll-out', () => {

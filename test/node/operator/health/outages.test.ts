@@ -187,11 +187,46 @@ describe('the alarms of an application', function () {
     assert.deepEqual(shop.serve(4 * MINUTE, GOOD).versions('Shop'), [2, 2])
   })
 
-  it('S62: the name of a route has no query, id or token', () => {
-    const targets = ['/', '/api/v2/orders/17?key=a', '/reset/xKqPzTbW/', '/users/a@b.org', '/a/b/c/d/e']
+  it('S62: a route has all segments of its path, but no query or id', () => {
+    const targets = [
+      '/',
+      '/api/v2/orders/17?key=a',
+      '/reset/x7Kq9PzT/',
+      '/users/a@b.org',
+      '/a/b/c/d/e',
+      '/Cart/AddItem'
+    ]
     assert.deepEqual(
-      targets.map((target) => routeOf('HEAD', target)),
-      ['GET /', 'GET /api/v2/orders/*', 'GET /reset/*', 'GET /users/*', 'GET /a/b/c/d']
+      [...targets, '/api/trpc/post.addComment'].map((target) => routeOf('HEAD', target).slice('GET '.length)),
+      ['/', '/api/v2/orders/*', '/reset/*', '/users/*', '/a/b/c/d/e', '/Cart/AddItem', '/api/trpc/post.addComment']
+    )
+  })
+
+  const FEED: Requests = { ...GOOD, 'GET /feed.xml': [20, 500] }
+
+  it('S62: a request that has failed in every release halts the next one only while it raises the error rate', () => {
+    const shop = new Shop().serve(MINUTE, GOOD).serve(2, FEED, GOOD)
+    shop.shipOnTrial()
+    assert.deepEqual(shop.serve(MINUTE, FEED, GOOD).versions('Shop'), [3, 2])
+    assert.deepEqual(shop.serve(5 * MINUTE, GOOD).versions('Shop'), [3, 3])
+  })
+
+  it('S62: a retry ends a halt that only waits for a route, and the status says so', () => {
+    const shop = new Shop(true).serve(4, FEED, GOOD)
+    const retry = () => shop.state({ what: 'retry', target: shop.network.world.entries[1]!.hash, peer: null })
+    retry()
+    assert.deepEqual(shop.serve(5 * MINUTE, GOOD).versions('Shop'), [2, 1])
+    const [{ cause, fix } = assert.fail(), ...others] = shop.alarms('peer-b')
+    assert.match(cause!, /^GET \/feed.xml has not worked since it failed/)
+    assert.match(fix, /upstart retry 2/)
+    assert.deepEqual(others, [])
+    retry()
+    assert.deepEqual(
+      [shop.serve(3 * MINUTE, GOOD).versions('Shop'), shop.counts],
+      [
+        [2, 2],
+        [0, 0]
+      ]
     )
   })
 })

@@ -20,6 +20,9 @@ const CANARY = canary({ where: { role: 'peer-a' }, soak: '2m' })
 
 export class Shop extends ServiceHosts {
   error = 'OperationalError: connection refused'
+  /** The words that do not occur in the application's code. */
+  privateWords: string[] = []
+  process: object = PROCESS
 
   /** Version 1 serves well, and then version 2 reaches both hosts, or only its canary. */
   constructor(isRollingOut = false, before = GOOD) {
@@ -35,6 +38,11 @@ export class Shop extends ServiceHosts {
     assert.deepEqual(this.versions('Shop'), [2, isRollingOut ? 1 : 2])
   }
 
+  shipOnTrial(): this {
+    this.ship('Shop', { constraints: [guard({ worseThanBaseline: true })], when: CANARY })
+    return this
+  }
+
   serve(windows: number, onFirst: Requests, onSecond = onFirst): this {
     for (let window = 0; window < windows; window++) {
       this.#count('peer-a', onFirst)
@@ -48,7 +56,7 @@ export class Shop extends ServiceHosts {
     const current = this.network.peer(host).objects.get('Shop')!.state.current!
     const metrics = new CallMetrics({ post: (event) => this.network.step(host, event), quoteError: () => this.error })
     const served = new ServedCalls({ metrics, isFailure: (_, status) => status >= 500, now: Date.now })
-    const counter = served.counterOf('Shop', { ...current, process: PROCESS }, 1)
+    const counter = served.counterOf('Shop', { ...current, process: this.process }, 1)
     for (const [line, [count, status]] of Object.entries(requests))
       for (let sent = 0; sent < count; sent++) {
         const [method, target] = line.split(' ')
@@ -58,6 +66,9 @@ export class Shop extends ServiceHosts {
         watch.end(status === 'left' ? LEFT : undefined, 1)
       }
     metrics.onStopped('Shop', current.attempt)
+    const unchecked = this.network.peer(host).objects.get('Shop')!.traffic?.uncheckedWords ?? []
+    const words = unchecked.map((word) => [word, this.privateWords.includes(word) ? '*' : word] as const)
+    if (words.length > 0) this.network.step(host, { type: 'route-words', object: 'Shop', words })
   }
 
   alarms(host: Host = 'peer-a') {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import type { AnnexFields } from '../../../../../src/overlay/protocol/annex.ts'
 import { OldCodeSuspects } from '../../../../../src/overlay/rollout/applications/old-code-suspects.ts'
+import { NO_ROUTES } from '../../../../../src/overlay/rollout/traffic/route-table.ts'
 
 const withWorker = (fault?: string) => ({ workers: { Shop: [{ name: 'jobs', version: 2, fault }] } })
 const withCalls = (calls: number, failed = 0) => ({
@@ -29,7 +30,7 @@ function findVerdict(symptom: 'requests' | 'crashes', canaryAt: (second: number)
   for (second = 0; second < 600; second++) {
     const window = { type: 'measured', object: 'Shop', attempt: 1, calls: 5, failed: 5 } as const
     if (symptom === 'crashes') suspects.onCrashing('Shop', 1, 1000 * second)
-    else suspects.onMeasured(1, window, { calls: 100, failed: 0 }, 1000 * second)
+    else suspects.onMeasured(1, window, { calls: { calls: 100, failed: 0 }, table: NO_ROUTES }, 1000 * second)
     suspects.judge(1000 * second)
     if (context.annex.oldCodeVerdicts !== undefined) verdict ??= second
   }

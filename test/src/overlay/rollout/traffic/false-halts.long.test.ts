@@ -1,16 +1,26 @@
 /** Counts the good releases that the rule for broken routes halts, on two real cores with seeded traffic (SPEC S65). */
 import assert from 'node:assert/strict'
+import { CallMetrics } from '../../../../../node/daemon/calls/call-metrics.ts'
+import { ServedCalls } from '../../../../../node/daemon/calls/served-calls.ts'
 import { WINDOW_MS } from '../../../../../src/overlay/protocol/call-sample.ts'
-import { RouteWindow } from '../../../../../src/overlay/protocol/route-window.ts'
 import { Generator } from '../../../../../src/prng.ts'
 import { canary, guard } from '../../../../../src/schedule/dsl.ts'
 import type { HaltCause } from '../../../../../src/schedule/guard.ts'
 import { HOSTS, ServiceHosts } from '../service-hosts.ts'
 
-const ROUTES = Array.from({ length: 50 }, (_, at) => `GET /section${at % 10}/page${at}`)
+const WORDS = [...'abcdefghij'].map((letter) => `${letter}word`)
+/** Every fourth route writes. */
+const ROUTES = Array.from(
+  { length: 50 },
+  (_, at) => `${at % 4 === 2 ? 'POST' : 'GET'} /${WORDS[at % 10]}/${WORDS[Math.floor(at / 10)]}`
+)
+const WRITES = ROUTES.filter((route) => route.startsWith('POST'))
 /** The route of rank n gets 1/n of the requests of the first. */
 const REQUESTED = ROUTES.flatMap((route, at) => new Array<string>(Math.round(500 / (at + 1))).fill(route))
 const SOAK_MS = 60_000
+/** This file halts so many of its good releases when it runs in a checkout of upstart-peer 0.8.0. */
+const HALTED_BY_0_8_0 = 0
+const PROCESS = { application: { startMs: 1, stopMs: 1 } }
 const RELEASE = {
   when: canary({ where: { role: 'peer-a' }, soak: '1h' }),
   constraints: [guard({ worseThanBaseline: true })]
@@ -26,6 +36,24 @@ function drawBurst(random: Generator): (route: string, atMs: number) => boolean 
   return (route, atMs) => fromMs <= atMs && atMs < untilMs && routes.has(route) && random.chance(share)
 }
 
+type Request = readonly [route: string, status: number]
+
+/** Returns the requests of a visitor who arrives during a third of the soaks, and stays on one host. */
+function drawVisitor(random: Generator, draw: () => Request): (host: string, atMs: number) => Request[] {
+  if (!random.chance(1 / 3)) return () => []
+  const visited = random.pick(['peer-a', 'peer-a', 'peer-b'])
+  const fromMs = random.below(SOAK_MS)
+  const perWindow = random.pick([1, 3, 10])
+  return (host, atMs) => (host === visited && atMs >= fromMs ? Array.from({ length: perWindow }, draw) : [])
+}
+
+/** A scanner invents paths, a few of which crash the application. A protection against CSRF refuses all of its writes. */
+function drawScan(random: Generator): Request {
+  const name = Array.from({ length: 5 }, () => random.pick([...'klmnopqrst'])).join('')
+  const path = random.pick([`/${name}`, `/${name}/setup.php`, `/${random.pick(WORDS)}/${name}`])
+  return random.chance(0.3) ? [`POST ${path}`, 403] : [`GET ${path}`, random.chance(0.1) ? 500 : 404]
+}
+
 /** Returns the causes of all halts during the soak, however brief. @param broken a route that always fails on the canary */
 function soak(seed: number, broken?: string): Set<HaltCause> {
   const random = new Generator(seed)
@@ -35,25 +63,45 @@ function soak(seed: number, broken?: string): Set<HaltCause> {
   const shares: Record<string, number> = { 'peer-a': 1, 'peer-b': random.pick([1, 1, 0.5, 0.1]) }
   const fleet = new ServiceHosts()
   const { network } = fleet
-  const serve = (host: string, ms: number, fails: (route: string, atMs: number) => boolean): void => {
-    const window = new RouteWindow()
-    const counts = { calls: 0, failed: 0 }
+  const expired = random.pick([0, 0.02, 0.1])
+  const serve = (
+    host: string,
+    ms: number,
+    respond: (route: string, atMs: number) => number,
+    extra: Request[] = []
+  ): void => {
+    const requests = [...extra]
     for (let atMs = 0; atMs < ms; atMs += 250 / perSecond) {
       if (!random.chance(0.25 * shares[host]!)) continue
       const route = random.pick(REQUESTED)
-      const hasFailed = random.chance(scattered) || fails(route, atMs)
-      window.count(route, hasFailed)
-      counts.calls += 1
-      counts.failed += Number(hasFailed)
+      const usual = random.chance(expired) ? 401 : respond(route, atMs)
+      requests.push([route, random.chance(scattered) ? 500 : usual])
     }
-    const { attempt } = network.peer(host).objects.get('Shop')!.state.current!
-    network.step(host, { type: 'measured', object: 'Shop', attempt, ...counts, routes: window.list() })
+    const current = network.peer(host).objects.get('Shop')!.state.current!
+    const metrics = new CallMetrics({ post: (event) => network.step(host, event) })
+    const served = new ServedCalls({ metrics, isFailure: (_, status) => status >= 500, now: () => 1 })
+    const counter = served.counterOf('Shop', { ...current, process: PROCESS }, 1)
+    for (const [route, status] of random.shuffle(requests)) {
+      const [method, target] = route.split(' ')
+      counter.count(counter.failureOf(status), undefined, { method, target, status })
+    }
+    metrics.onStopped('Shop', current.attempt)
   }
   fleet.ship('Shop')
-  for (const host of HOSTS) serve(host, 20 * 60_000, () => false)
+  for (const host of HOSTS) serve(host, 20 * 60_000, () => 200)
   fleet.ship('Shop', RELEASE)
   assert.deepEqual(fleet.versions('Shop'), [2, 1])
   const isInBurst = drawBurst(random)
+  const removed = broken === undefined && random.chance(1 / 3) ? random.pick(ROUTES) : undefined
+  const removedStatus = random.pick([404, 405, 410, 308])
+  const retried: Request = [random.pick(WRITES), random.pick([401, 403, 419])]
+  const visitors = [drawVisitor(random, () => drawScan(random)), drawVisitor(random, () => retried)]
+  const visit = (host: string, atMs: number): Request[] => visitors.flatMap((one) => one(host, atMs))
+  const onOld = (route: string, atMs: number): number => (isInBurst(route, atMs) ? 500 : 200)
+  const onCanary = (route: string, atMs: number): number => {
+    if (route === broken) return 500
+    return route === removed ? removedStatus : onOld(route, atMs)
+  }
   const waiting = network.peer('peer-b')
   const causes = new Set<HaltCause>()
   // The windows of the two hosts end at different times.
@@ -64,9 +112,9 @@ function soak(seed: number, broken?: string): Set<HaltCause> {
     if (halt !== undefined) causes.add(halt.cause)
   }
   for (let fromMs = 0; fromMs < SOAK_MS; fromMs += WINDOW_MS) {
-    serve('peer-a', WINDOW_MS, (route, atMs) => route === broken || isInBurst(route, fromMs + atMs))
+    serve('peer-a', WINDOW_MS, (route, atMs) => onCanary(route, fromMs + atMs), visit('peer-a', fromMs))
     pass(offsetMs)
-    serve('peer-b', WINDOW_MS, (route, atMs) => isInBurst(route, fromMs + offsetMs + atMs))
+    serve('peer-b', WINDOW_MS, (route, atMs) => onOld(route, fromMs + offsetMs + atMs), visit('peer-b', fromMs))
     pass(WINDOW_MS - offsetMs)
   }
   return causes
@@ -79,12 +127,12 @@ function countHalts(releases: number, broken?: string): { byTotals: number; byRo
   return { byTotals: halted.length - byRoute, byRoute }
 }
 
-describe('the guard of an application with 50 routes, scattered errors and shared bursts', function () {
+describe('the guard of an application with 50 routes, scattered errors, shared bursts, scanners, expired logins and removed routes', function () {
   this.timeout(1_200_000)
 
-  it('S65: halts at most five more of 1,000 good releases than the error rate does', () => {
+  it('S65: halts at most five more of 1,000 good releases than upstart-peer 0.8.0 does', () => {
     const counts = countHalts(1000)
-    assert.ok(counts.byRoute <= 5, JSON.stringify(counts))
+    assert.ok(counts.byTotals + counts.byRoute <= HALTED_BY_0_8_0 + 5, JSON.stringify(counts))
   })
 
   it('S65: halts the releases that break the rarest route, most of which the error rate misses', () => {

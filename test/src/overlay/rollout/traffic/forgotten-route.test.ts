@@ -1,5 +1,8 @@
 import assert from 'node:assert/strict'
+import { hash53 } from '../../../../../src/overlay/protocol/record-signing.ts'
 import { ForgottenRoute } from '../../../../../src/overlay/rollout/traffic/forgotten-route.ts'
+import { RouteIds } from '../../../../../src/overlay/rollout/traffic/route-names.ts'
+import { NO_ROUTES } from '../../../../../src/overlay/rollout/traffic/route-table.ts'
 import { DEFAULT_SLOWER } from '../../../../../src/schedule/traffic-comparison.ts'
 
 const route = 'POST /comments'
@@ -17,7 +20,7 @@ function recovers({ p99FloorMs = 10, isSoleCause = true, guardsLatency = true })
   }
   const window = [{ route, calls: 20, failed: 0, leading: 20 }]
   const slower = guardsLatency ? DEFAULT_SLOWER : undefined
-  return new ForgottenRoute().follow({ routes: [] }, report, window, slower).ended === 1
+  return new ForgottenRoute(new RouteIds(hash53)).follow(NO_ROUTES, report, window, slower).ended === 1
 }
 
 describe('the recovery of a route whose counts were lost', () => {

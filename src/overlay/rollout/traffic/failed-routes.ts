@@ -1,14 +1,17 @@
 /**
- * Remembers which routes of an application have worked and which have failed, as plain data that the peer stores (SPEC S62). An
- * error rate cannot tell a recovery from clients that have turned to other pages, or an outage from a page that has never worked.
+ * The routes for whose recovery an alarm waits, as plain data that the peer stores (SPEC S62). An error rate cannot tell a recovery from
+ * clients that have turned to other pages, or an outage from a page that has never worked. The table of routes says what has worked.
  */
 import { type CallCounts, failsMore, failureRate } from '../../../schedule/traffic-comparison.ts'
 import { DIVERTED, type RouteCalls, RouteWindow } from '../../protocol/route-window.ts'
+import { isDiverted, isInside, listFamilies, type Slugs } from './route-groups.ts'
+import { listLegacyNames } from './route-names.ts'
+import { countOwnSuccesses, indexRoutes, type RouteIndex, type RouteTable } from './route-table.ts'
 
 const MAX_ROUTES = 64
 /** A route that has failed less often may never be requested again. */
 const REPEATED = 3
-/** This many such routes below one path are taken for the pages of one route, as in a wiki. */
+/** This many such routes of one family are taken for the pages of one route, as in a wiki. */
 const SIBLINGS = 6
 /** Without an alarm, this many successes halve the weight of earlier failures. */
 const FADING_CALLS = 32
@@ -30,74 +33,78 @@ interface FailedRoute extends CallCounts {
   readonly after: number
   /** When it last failed, in Unix milliseconds. */
   readonly at: number
+  /** Set if upstart-peer 0.8.0 has named the route. */
+  readonly isLegacy?: true | undefined
 }
 
-export interface RouteHistory {
-  /** The successes of the routes that were used last, oldest first. */
-  readonly worked: readonly (readonly [route: string, successes: number])[]
-  /** The route with the most failures comes first. */
-  readonly failed: readonly FailedRoute[]
+/** The route with the most failures comes first. */
+export type FailedRoutes = readonly FailedRoute[]
+
+/** Releases up to 0.8.0 stored the routes in this form. */
+export interface LegacyFailedRoutes {
+  readonly failed: FailedRoutes
 }
 
-export const NO_ROUTES: RouteHistory = { worked: [], failed: [] }
+export const readLegacyFailures = (stored: LegacyFailedRoutes | undefined): FailedRoutes =>
+  stored?.failed.map((one) => ({ ...one, isLegacy: true })) ?? []
 
-const sum = (routes: readonly FailedRoute[], field: Exclude<keyof FailedRoute, 'route' | 'at'>): number =>
+const sum = (routes: readonly FailedRoute[], field: 'calls' | 'failed' | 'before' | 'after'): number =>
   routes.reduce((all, one) => all + one[field], 0)
 const totalOf = (routes: readonly FailedRoute[]): CallCounts => ({
   calls: sum(routes, 'calls'),
   failed: sum(routes, 'failed')
 })
 
-/** The routes at the top level have nothing in common, so each is a family of its own. */
-function familyOf(route: string): string {
-  const last = route.lastIndexOf('/')
-  return last === route.indexOf('/') ? route : `${route.slice(0, last)}/**`
-}
-
 /**
+ * @param table does not have the requests of the window yet
  * @param at the Unix time in milliseconds
  * @param hasSubsided whether the error rate is back to normal, so that a route may fail a minority of its requests, as it may always have
  */
-export function addRoutes(
-  history: RouteHistory,
+export function addFailedRoutes(
+  earlier: FailedRoutes,
+  table: RouteTable,
   window: readonly RouteCalls[],
   at: number,
   hasSubsided: boolean
-): RouteHistory {
-  const worked = new Map(history.worked)
-  const failed = new Map(history.failed.map((one) => [one.route, one]))
+): FailedRoutes {
+  if (earlier.length === 0 && window.every(({ failed }) => failed === 0)) return earlier
+  const index = indexRoutes(table)
+  const failed = new Map(earlier.map((one) => [one.route, one]))
   const grouped = new RouteWindow()
   for (const one of window) {
-    const route = attribute(one.route, worked, failed)
+    const route = one.calls === 0 ? undefined : attribute(one.route, failed, index, table.slugs)
     if (route !== undefined) grouped.add({ ...one, route })
   }
   for (const one of grouped.list()) {
     const { route, calls, leading } = one
     const known = failed.get(route)
-    const before = (worked.get(route) ?? 0) + leading
+    const before = countOwnSuccesses(index.get(route)) + leading
+    // A route that has never worked in any release has nothing to recover from.
+    const isHopeless = before === 0 && index.get(route)?.hasAlwaysFailed === true
     if (known !== undefined) failed.set(route, addCalls(known, one, at, hasSubsided))
-    else if (one.failed > 0)
+    else if (one.failed > 0 && !isHopeless)
       failed.set(route, { route, calls: calls - leading, failed: one.failed, before, after: 0, at })
-    if (known !== undefined) continue
-    worked.delete(route)
-    if (before > 0) worked.set(route, before)
   }
-  const all = joinSiblings([...failed.values()], worked).sort((a, b) => b.failed - a.failed)
-  return { worked: [...worked].slice(-MAX_ROUTES), failed: all.slice(0, MAX_ROUTES) }
+  const all = joinSiblings([...failed.values()], index, table.slugs)
+  return all.sort((a, b) => b.failed - a.failed).slice(0, MAX_ROUTES)
 }
 
 /** Returns the route for which requests count, or undefined if they prove nothing. */
 function attribute(
   route: string,
-  worked: ReadonlyMap<string, number>,
-  failed: ReadonlyMap<string, FailedRoute>
+  failed: ReadonlyMap<string, FailedRoute>,
+  index: RouteIndex,
+  slugs: Slugs
 ): string | undefined {
   if (failed.has(route)) return route
-  if (!route.endsWith(DIVERTED)) return failed.has(familyOf(route)) ? familyOf(route) : route
+  if (!isDiverted(route)) {
+    const family = listFamilies(route, slugs).find((one) => failed.has(one))
+    return family ?? listLegacyNames(route).find((name) => failed.get(name)?.isLegacy) ?? route
+  }
   const plain = route.slice(0, -DIVERTED.length)
   if (!failed.has(plain)) return route
-  const isUsual = worked.has(route) && !worked.has(plain)
-  return isUsual ? plain : undefined
+  const hasRedirected = countOwnSuccesses(index.get(route)) > 0
+  return hasRedirected && failed.get(plain)!.before === 0 ? plain : undefined
 }
 
 function addCalls(known: FailedRoute, window: CallCounts, at: number, hasSubsided: boolean): FailedRoute {
@@ -107,30 +114,35 @@ function addCalls(known: FailedRoute, window: CallCounts, at: number, hasSubside
   return { ...known, calls: known.calls + known.after + calls, failed: known.failed + failed, after: 0, at }
 }
 
-function joinSiblings(routes: readonly FailedRoute[], worked: ReadonlyMap<string, number>): FailedRoute[] {
-  const families = Map.groupBy(routes, ({ route, failed }) => (failed < REPEATED ? familyOf(route) : route))
-  return [...families].flatMap(([route, members]) => {
-    if (members.length < SIBLINGS) return members
-    const before = [...worked].reduce((all, [one, successes]) => all + (familyOf(one) === route ? successes : 0), 0)
-    return [{ route, ...totalOf(members), before, after: 0, at: Math.max(...members.map(({ at }) => at)) }]
-  })
+function joinSiblings(routes: readonly FailedRoute[], index: RouteIndex, slugs: Slugs): FailedRoute[] {
+  const rare = routes.filter(({ failed }) => failed < REPEATED)
+  if (rare.length < SIBLINGS) return [...routes]
+  const memberships = rare.flatMap((one) => listFamilies(one.route, slugs).map((family) => ({ family, one })))
+  const left = new Set(routes)
+  const joined: FailedRoute[] = []
+  for (const [route, all] of Map.groupBy(memberships, ({ family }) => family)) {
+    const members = all.map(({ one }) => one).filter((one) => left.has(one) && isInside(one.route, route))
+    if (members.length < SIBLINGS) continue
+    for (const one of members) left.delete(one)
+    const at = Math.max(...members.map((one) => one.at))
+    joined.push({ route, ...totalOf(members), before: countOwnSuccesses(index.get(route)), after: 0, at })
+  }
+  return [...left, ...joined]
 }
 
 /** @param at the Unix time in milliseconds */
-export const expireRoutes = ({ worked, failed }: RouteHistory, at: number): RouteHistory => ({
-  worked,
-  failed: failed.filter((one) => at - one.at < FORGOTTEN_MS)
-})
+export const expireRoutes = (failed: FailedRoutes, at: number): FailedRoutes =>
+  failed.filter((one) => at - one.at < FORGOTTEN_MS)
 
 /** Lets successes outweigh the failures that have raised no alarm, so that those have no say in the next one. */
-export function fadeRoutes({ worked, failed }: RouteHistory, successes: number): RouteHistory {
+export function fadeRoutes(failed: FailedRoutes, successes: number): FailedRoutes {
   const factor = 0.5 ** (successes / FADING_CALLS)
   const faded = failed.map((one) => ({ ...one, calls: factor * one.calls, failed: factor * one.failed }))
-  return { worked, failed: faded.filter((one) => one.failed >= 0.5) }
+  return faded.filter((one) => one.failed >= 0.5)
 }
 
 /** Returns the route whose success an alarm waits for first, or undefined if the failed routes have worked again. */
-export function findOpenRoute({ failed }: RouteHistory): string | undefined {
+export function findOpenRoute(failed: FailedRoutes): string | undefined {
   const repeated = failed.filter((one) => one.failed >= REPEATED)
   const open = repeated.filter(({ after }) => after === 0)
   if (open.length > 0 && sum(open, 'failed') >= OPEN_SHARE * sum(repeated, 'failed')) return open[0]!.route
@@ -143,15 +155,15 @@ export function findOpenRoute({ failed }: RouteHistory): string | undefined {
 }
 
 /** Whether the failed routes have had more successes since than chance would explain if they were still failing. */
-export function haveRecovered(history: RouteHistory): boolean {
-  if (findOpenRoute(history) !== undefined) return false
-  const healed = history.failed.filter(({ after }) => after > 0)
+export function haveRecovered(failed: FailedRoutes): boolean {
+  if (failed.length === 0 || findOpenRoute(failed) !== undefined) return false
+  const healed = failed.filter(({ after }) => after > 0)
   const during = totalOf(healed)
   return failureRate(during) >= TOTAL_SHARE || failsMore(during, { calls: sum(healed, 'after'), failed: 0 })
 }
 
 /** Whether most failures are on routes that had served well, and then began to fail most of their requests. */
-export function hadWorked({ failed }: RouteHistory): boolean {
+export function hadWorked(failed: FailedRoutes): boolean {
   const changed = failed.filter((one) => one.before > 0 && failureRate(one) > 0.5)
   return sum(changed, 'before') >= WELL_SERVED && 2 * sum(changed, 'failed') > sum(failed, 'failed')
 }

@@ -1,0 +1,112 @@
+/** Turns the table of routes into what the host publishes (SPEC S65). A route leaves the host only as a masked name or as an id. */
+import type { BrokenRoute } from '../../../schedule/traffic-comparison.ts'
+import { MAX_LISTED_ROUTES, type RouteFindings } from '../../protocol/traffic-report.ts'
+import { countEarlierWrites, listAccepted } from './refused-routes.ts'
+import { ANY_NAME, isInside } from './route-groups.ts'
+import { ALL_ROUTES, listWords, maskRoute, type RouteIds, toLegacyName } from './route-names.ts'
+import { type CountedRoute, countSuccesses, findBaseline, isReported, type RouteTable } from './route-table.ts'
+import { listFailedWithin, listRefused, type RouteCircumstances, SHARED_FAILURES } from './route-watch.ts'
+
+/** A host on the old version lists a route until this long after its last failure. */
+const SHARED_MS = 15_000
+/** The words of so many routes fit into the table's memory of words. */
+const MAX_NAMED_ROUTES = 10
+
+const countSlugs = (route: string): number => route.split(ANY_NAME).length - 1
+const identify = (routes: readonly CountedRoute[], ids: RouteIds): string[] =>
+  routes.map(({ route }) => ids.identify(route)).sort()
+
+/** The route that broke first comes first, and of those the narrowest. */
+const listReported = ({ routes }: RouteTable): CountedRoute[] =>
+  routes.filter(isReported).sort((a, b) => a.streak!.firstAt - b.streak!.firstAt || (a.route < b.route ? 1 : -1))
+
+/** Lists the words that the driver has yet to look up, because a finding or an alarm may soon show them. */
+export function listUncheckedWords(table: RouteTable, awaited: string | undefined): string[] {
+  const mayShow = (one: CountedRoute): boolean =>
+    (one.streak?.failed ?? 0) >= SHARED_FAILURES && countSuccesses(one) > 0
+  const shown = [...listReported(table), ...table.routes.filter(mayShow)].map(({ route }) => route)
+  const routes = [...(awaited === undefined ? [] : [awaited]), ...shown].slice(0, MAX_NAMED_ROUTES)
+  const checked = new Map(table.words)
+  return [...new Set(routes.flatMap(listWords))].filter((word) => !checked.has(word))
+}
+
+/**
+ * Lists routes for peers of 0.8.0, which compare names. A masked name would match other routes there, so a route with a hidden word is
+ * left out, unless the list is full and stands for all routes anyway.
+ */
+function listNames(routes: readonly string[], { words }: RouteTable, isAll: boolean): string[] {
+  const names = [...new Set(routes)].sort()
+  if (isAll && names.length >= MAX_LISTED_ROUTES)
+    return names.slice(0, MAX_LISTED_ROUTES).map((name) => maskRoute(name, words))
+  const isPublic = (name: string): boolean => countSlugs(name) <= 1 && maskRoute(name, words) === name
+  return names.filter(isPublic).slice(0, MAX_LISTED_ROUTES - 1)
+}
+
+/** Returns what a host on the old version tells the canaries. Paths that a scanner has invented must not fill the list. */
+export function tellCanaries(table: RouteTable, { at, ids, newer }: RouteCircumstances): RouteFindings {
+  const all = listFailedWithin(SHARED_MS, table, at)
+  const real = all.filter((one) => countSuccesses(one) > 0)
+  const failing = all.length < MAX_LISTED_ROUTES ? all : real
+  const groups = failing.filter(({ route }) => countSlugs(route) > 0)
+  const widest = failing.filter(({ route }) => !groups.some((group) => isInside(route, group.route)))
+  const isAll = widest.length >= MAX_LISTED_ROUTES
+  const names = failing.filter(({ route }) => countSlugs(route) <= 1).map(({ route }) => toLegacyName(route))
+  return {
+    failing: listNames(names, table, true),
+    failingIds: isAll ? [ALL_ROUTES] : identify(widest, ids),
+    acceptedIds: listAccepted(table, newer, ids)
+  }
+}
+
+/** Returns what a canary asks the hosts on older versions. */
+export function askOlderHosts(table: RouteTable, circumstances: RouteCircumstances): RouteFindings {
+  const narrowest = listRefused(table, circumstances).sort((a, b) => (a.route < b.route ? 1 : -1))
+  return { refusedIds: identify(narrowest.slice(0, MAX_LISTED_ROUTES), circumstances.ids) }
+}
+
+/** A name of 0.8.0 that merges several routes would waive them all there. */
+function listWaivedNames(table: RouteTable, ids: RouteIds): string[] {
+  const { routes, waived = [] } = table
+  const isWaived = (route: string): boolean =>
+    [ALL_ROUTES, ids.identify(route), ids.identifyLegacy(route)].some((id) => waived.includes(id))
+  const failing = routes.filter(({ streak }) => streak !== undefined).map(({ route }) => route)
+  const names = failing.filter((route) => toLegacyName(route) === route && isWaived(route))
+  return listNames(names, table, waived.includes(ALL_ROUTES))
+}
+
+function describeBroken(table: RouteTable, ids: RouteIds, isSoleCause: boolean): BrokenRoute | undefined {
+  const [first, ...others] = listReported(table)
+  if (first === undefined) return undefined
+  const { calls, failed, fault, isRefusal } = first.streak!
+  return {
+    route: maskRoute(first.route, table.words),
+    id: first.isLegacy ? ids.identifyLegacy(first.route) : ids.identify(first.route),
+    now: { calls, failed },
+    before: isRefusal ? countEarlierWrites(first) : findBaseline(table, first),
+    others: others.length,
+    isSoleCause,
+    ...(fault && { fault })
+  }
+}
+
+/**
+ * Returns undefined if there is nothing to say. The route that broke first stands for all.
+ * @param lists what the host tells or asks its neighbours
+ */
+export function toFindings(
+  table: RouteTable,
+  ids: RouteIds,
+  isSoleCause: boolean,
+  lists: RouteFindings = {}
+): RouteFindings | undefined {
+  const findings: RouteFindings = {
+    broken: describeBroken(table, ids, isSoleCause),
+    ...lists,
+    waived: table.waived && listWaivedNames(table, ids),
+    waivedIds: table.waived,
+    ended: table.ended
+  }
+  const isEmpty = (value: unknown): boolean => value === undefined || (Array.isArray(value) && value.length === 0)
+  const fields = Object.entries(findings).filter(([, value]) => !isEmpty(value))
+  return fields.length > 0 ? Object.fromEntries(fields) : undefined
+}

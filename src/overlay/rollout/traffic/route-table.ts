@@ -1,0 +1,260 @@
+/**
+ * The host's table of an application's routes, as plain data that the peer stores (SPEC S65). It counts the requests of each route at
+ * one version and before it. The guard and the alarms both read it. It is bounded, and paths that are rarely requested never displace an
+ * established route.
+ */
+import { type CallCounts, failureRate } from '../../../schedule/traffic-comparison.ts'
+import { addRefusals, DIVERTED, type Refusals, type RouteCalls, RouteWindow } from '../../protocol/route-window.ts'
+import { isDiverted, isGroup, learnSlugs, listGroups, type Slugs } from './route-groups.ts'
+import { type CheckedWords, listLegacyNames } from './route-names.ts'
+
+/** A route is broken only after this many failures, and only if it had this many successes before the upgrade. */
+export const LEAST_FAILURES = 5
+export const LEAST_SUCCESSES = 10
+/** Established routes have room of their own. Of the others, the table keeps the latest and those that are closest to joining them. */
+const ESTABLISHED_ROUTES = 1536
+const LATEST_ROUTES = 512
+const RISING_ROUTES = 512
+export const MAX_TABLE_ROUTES = ESTABLISHED_ROUTES + LATEST_ROUTES + RISING_ROUTES
+const MAX_WORDS = 256
+/** The requests of earlier versions count as at most this many. */
+const INHERITED_CALLS = 64
+/** A window in which no more than this share of a route's requests fail does not prolong a streak. */
+const SCATTERED_SHARE = 0.1
+
+/** The requests from a failure to the last one, for as long as most of them fail. */
+export interface Streak extends CallCounts {
+  /** The successes since then. */
+  readonly after: number
+  /** Both times are in Unix milliseconds. */
+  readonly firstAt: number
+  readonly lastAt: number
+  readonly fault: string | undefined
+  /** Set once the route is reported as broken, to the number of retries that the version had then. */
+  readonly retries?: number | undefined
+  /** Set if the requests were refused instead. Refusals become a streak only when they are reported. */
+  readonly isRefusal?: true | undefined
+}
+
+export interface CountedRoute {
+  readonly route: string
+  readonly before: CallCounts
+  /** The requests at this version, without those of the streak. */
+  readonly usual: CallCounts
+  readonly streak?: Streak | undefined
+  /** The writes that were refused at this version, and their number before it. */
+  readonly refused?: Refusals | undefined
+  readonly refusedBefore?: number | undefined
+  /** By how many its successes have outnumbered its refusals since a neighbour began to run a newer version. */
+  readonly lead?: number | undefined
+  /** Set if the route had nothing but failures in the previous release, and that release was not taken back. */
+  readonly hasAlwaysFailed?: true | undefined
+  /** Set if the route is the first to go when established routes run out of room, because a group stands for it. */
+  readonly isSpare?: true | undefined
+  /** Set if upstart-peer 0.8.0 has named the route. It then counts the same requests as it did there, until the next version. */
+  readonly isLegacy?: true | undefined
+}
+
+export interface RouteTable {
+  /** The route that was requested last comes last. */
+  readonly routes: readonly CountedRoute[]
+  readonly slugs: Slugs
+  readonly words?: CheckedWords | undefined
+  /** The ids of the routes that no longer halt this version. */
+  readonly waived?: readonly string[] | undefined
+  /** How often a report of broken routes has ended at this version. */
+  readonly ended?: number | undefined
+}
+
+export const NO_ROUTES: RouteTable = { routes: [], slugs: [] }
+
+export interface CountedWindow {
+  readonly routes: readonly RouteCalls[]
+  /** When it ended, in Unix milliseconds. */
+  readonly at: number
+  readonly fault: string | undefined
+  /** Whether a neighbour runs a newer version. */
+  readonly hasNewer: boolean
+}
+
+export type RouteIndex = ReadonlyMap<string, CountedRoute>
+
+const NONE: CallCounts = { calls: 0, failed: 0 }
+
+const add = (a: CallCounts, b: CallCounts): CallCounts => ({ calls: a.calls + b.calls, failed: a.failed + b.failed })
+export const successesIn = ({ calls, failed }: CallCounts): number => calls - failed
+export const countSuccesses = (one: CountedRoute | undefined): number =>
+  one === undefined ? 0 : successesIn(add(one.before, one.usual))
+export const isReported = (one: CountedRoute | undefined): boolean => one?.streak?.retries !== undefined
+export const indexRoutes = ({ routes }: RouteTable): Map<string, CountedRoute> =>
+  new Map(routes.map((one) => [one.route, one]))
+
+/** Counts the successes at this version. */
+export function countOwnSuccesses(one: CountedRoute | undefined): number {
+  if (one === undefined) return 0
+  const { usual, streak } = one
+  return successesIn(usual) + (streak === undefined ? 0 : successesIn(streak) + streak.after)
+}
+
+/** Adds the requests of a streak to the usual ones. */
+function absorb({ streak, ...one }: CountedRoute): CountedRoute {
+  const { calls = 0, failed = 0, after = 0 } = streak ?? {}
+  return { ...one, usual: add(one.usual, { calls: calls + after, failed }) }
+}
+
+/** Ends a streak. A long one was an incident, which must not lower the standard for the next version. */
+export function endStreak(one: CountedRoute): CountedRoute {
+  const { failed, isRefusal } = one.streak!
+  if (failed < LEAST_FAILURES) return absorb(one)
+  return absorb({ ...one, streak: undefined, ...(isRefusal && { refused: undefined }) })
+}
+
+export function countRoutes(table: RouteTable, window: CountedWindow): RouteTable {
+  const index = indexRoutes(table)
+  const isNew = ({ route, calls, failed }: RouteCalls): boolean => calls > failed && !index.has(route)
+  const added = window.routes.filter(isNew).map(({ route }) => route)
+  const slugs = learnSlugs(table.slugs, added.filter(isPage), () => [...listServed(table), ...added].filter(isPage))
+  const { grouped, spare } = groupRequests(window.routes, index, slugs)
+  for (const one of grouped) {
+    const { route } = one
+    const { isSpare: _, ...known } = index.get(route) ?? ({ route, before: NONE, usual: NONE } as CountedRoute)
+    const counted = addWrites(addCalls(known, one, window), one, window.hasNewer)
+    index.delete(route)
+    index.set(route, spare.has(route) ? { ...counted, isSpare: true } : counted)
+  }
+  const routes = selectKept([...index.values()])
+  return { ...table, slugs, routes: window.hasNewer ? routes : routes.map(withoutLead) }
+}
+
+const isPage = (route: string): boolean => !isGroup(route) && !isDiverted(route)
+const listServed = ({ routes }: RouteTable): string[] =>
+  routes.filter((one) => countSuccesses(one) > 0).map(({ route }) => route)
+const withoutLead = (one: CountedRoute): CountedRoute => (one.lead === undefined ? one : { ...one, lead: undefined })
+
+/** Returns the requests of a window for each page and each group. */
+function groupRequests(
+  window: readonly RouteCalls[],
+  index: RouteIndex,
+  slugs: Slugs
+): { grouped: RouteCalls[]; spare: Set<string> } {
+  const grouped = new RouteWindow(Number.POSITIVE_INFINITY)
+  const spare = new Set<string>()
+  const hasLegacy = [...index.values()].some(({ isLegacy }) => isLegacy)
+  for (const requests of window) {
+    const page = attribute(requests.route, index)
+    const groups = listGroups(page, slugs)
+    if (hasLegacy && !isDiverted(page))
+      for (const name of listLegacyNames(page)) if (index.get(name)?.isLegacy) groups.set(name, false)
+    for (const [route, isSpare] of groups) {
+      grouped.add(isGroup(route) ? countOnce(requests, index.get(page), route, index) : { ...requests, route })
+      if (isSpare) spare.add(route)
+    }
+  }
+  return { grouped: grouped.list(), spare }
+}
+
+/** In a group, each page fails or is refused only once, because one page says nothing about the others. */
+function countOnce(requests: RouteCalls, page: CountedRoute | undefined, route: string, index: RouteIndex): RouteCalls {
+  const { calls, failed, leading, refused } = requests
+  const isRepeated = page?.streak !== undefined && !isReported(index.get(route))
+  const pages = isRepeated ? 0 : Math.min(1, failed)
+  const counted = { route, calls: calls - failed + pages, failed: pages, leading }
+  return refused === undefined || page?.refused !== undefined
+    ? counted
+    : { ...counted, refused: { ...refused, count: 1 } }
+}
+
+export const lacksOwnBaseline = (before: CallCounts): boolean =>
+  successesIn(before) < LEAST_SUCCESSES && failureRate(before) <= 0.5
+
+/** A redirect to the login says nothing about a route that has served pages. Some routes always redirect, though. */
+function attribute(route: string, index: RouteIndex): string {
+  if (!isDiverted(route)) return route
+  const plain = route.slice(0, -DIVERTED.length)
+  const counted = index.get(plain)
+  return counted?.streak !== undefined && lacksOwnBaseline(counted.before) ? plain : route
+}
+
+/** Returns the requests that a route had before the upgrade. */
+export function findBaseline({ routes }: RouteTable, { route, before }: CountedRoute): CallCounts {
+  if (!lacksOwnBaseline(before)) return before
+  const diverted = route + DIVERTED
+  return add(before, routes.find((one) => one.route === diverted)?.before ?? NONE)
+}
+
+function addCalls(known: CountedRoute, requests: RouteCalls, { at, fault }: CountedWindow): CountedRoute {
+  const { calls, failed, leading } = requests
+  if (known.streak === undefined && failed === 0) return { ...known, usual: add(known.usual, requests) }
+  const skipped = known.streak === undefined ? leading : 0
+  const earlier = known.streak ?? { ...NONE, after: 0, firstAt: at, lastAt: at, fault }
+  const goesOn = known.streak === undefined || failureRate(requests) > SCATTERED_SHARE
+  const streak: Streak = goesOn
+    ? { ...earlier, ...add(earlier, { calls: earlier.after + calls - skipped, failed }), after: 0, lastAt: at, fault }
+    : { ...earlier, after: earlier.after + calls - failed }
+  const counted = { ...known, usual: add(known.usual, { calls: skipped, failed: 0 }), streak }
+  return isReported(counted) || 2 * streak.failed > streak.calls + streak.after ? counted : absorb(counted)
+}
+
+function addWrites(known: CountedRoute, requests: RouteCalls, hasNewer: boolean): CountedRoute {
+  const refused = addRefusals(known.refused, requests.refused)
+  const counted = refused === undefined ? known : { ...known, refused }
+  if (!hasNewer) return counted
+  const lead = (known.lead ?? 0) + successesIn(requests) - (requests.refused?.count ?? 0)
+  return { ...counted, lead: Math.max(0, Math.min(LEAST_SUCCESSES, lead)) }
+}
+
+function selectKept(all: CountedRoute[]): CountedRoute[] {
+  if (all.length <= MAX_TABLE_ROUTES) return all
+  // The sort is stable, so of two routes with the same rank, the one that was requested later stays.
+  const selectBest = (some: CountedRoute[], count: number, rank: (one: CountedRoute) => number): CountedRoute[] =>
+    some.sort((a, b) => rank(a) - rank(b)).slice(-count)
+  const isEstablished = (one: CountedRoute): boolean => isReported(one) || countSuccesses(one) >= LEAST_SUCCESSES
+  const others = all.filter((one) => !isEstablished(one))
+  const kept = new Set([
+    ...selectBest(all.filter(isEstablished), ESTABLISHED_ROUTES, (one) => (isReported(one) ? 2 : Number(!one.isSpare))),
+    ...selectBest(others.slice(0, -LATEST_ROUTES), RISING_ROUTES, rankRising),
+    ...others.slice(-LATEST_ROUTES)
+  ])
+  return all.filter((one) => kept.has(one))
+}
+
+const rankRising = (one: CountedRoute): number =>
+  Math.min(LEAST_SUCCESSES, countSuccesses(one) + (one.streak?.failed ?? 0)) * (one.isSpare ? 0.25 : 1)
+
+export const addWords = (table: RouteTable, words: CheckedWords): RouteTable => ({
+  ...table,
+  words: [...new Map([...(table.words ?? []), ...words])].slice(-MAX_WORDS)
+})
+
+/**
+ * Returns the table with which the next version begins. It has to repair a reported route, but not any other that fails now.
+ * @param isTakenBack whether the version that ends was rolled back or replaced, so that its failures excuse nothing
+ */
+export function inheritRoutes({ routes, slugs }: RouteTable, isTakenBack: boolean): RouteTable {
+  const inherit = (one: CountedRoute): CountedRoute => {
+    const { route, isSpare } = one
+    const hasFailed = one.hasAlwaysFailed === true || (one.streak !== undefined && !isTakenBack)
+    const hasAlwaysFailed = hasFailed && successesIn(one.before) + countOwnSuccesses(one) === 0
+    return {
+      route,
+      ...inheritCounts(one),
+      usual: NONE,
+      ...(hasAlwaysFailed && { hasAlwaysFailed }),
+      ...(isSpare && { isSpare })
+    }
+  }
+  return { routes: routes.map(inherit), slugs }
+}
+
+function inheritCounts(one: CountedRoute): Pick<CountedRoute, 'before' | 'refusedBefore'> {
+  const { before, usual, streak, refused, refusedBefore = 0 } = one
+  const isFailing = streak?.after === 0 && streak.failed >= LEAST_FAILURES
+  if (isFailing && !isReported(one) && !streak.isRefusal) return { before: { calls: 1, failed: 1 } }
+  const calls = Math.min(before.calls, INHERITED_CALLS)
+  const weight = Math.min(1, INHERITED_CALLS / Math.max(before.calls, refusedBefore))
+  const refusals = Math.round(weight * refusedBefore) + (isReported(one) ? 0 : (refused?.count ?? 0))
+  return {
+    before: add(usual, { calls, failed: Math.round(calls * failureRate(before)) }),
+    ...(refusals > 0 && { refusedBefore: refusals })
+  }
+}
