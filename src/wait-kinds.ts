@@ -101,6 +101,8 @@ export const WAIT_KINDS = {
   rehearsal: PASSING,
   /** Other peers rehearse a version that no peer runs yet. */
   otherRehearsal: { ...PASSING, awaitsRecords: true, namesSomePeers: true },
+  /** The release has not passed its smoke test on its first hosts. If there are none, the peer claims to go first. */
+  smokeTest: { ...PASSING, awaitsRecords: true, namesSomePeers: true },
 
   // A member of a cluster (SPEC X).
   /** It is preparing the version. */

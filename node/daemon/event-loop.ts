@@ -52,6 +52,8 @@ export interface Upcalls {
   rehearsal: [effect: Extract<Effect, { type: 'rehearsal' }>]
   /** The core starts or stops a run of `migrateOnce`. */
   migrateOnce: [effect: Extract<Effect, { type: 'migrate-once' }>]
+  /** The core starts or stops the smoke test of a release. */
+  smokeTest: [effect: Extract<Effect, { type: 'smoke-test' }>]
   /** The core wants an event whenever the load crosses one of these thresholds, in calls per second. */
   watchLoad: [thresholds: readonly number[]]
   /** A scheduling function needs the recent calls per second of an object. */
@@ -339,6 +341,8 @@ export class EventLoop {
         return void upcalls.emit('rehearsal', effect)
       case 'migrate-once':
         return void upcalls.emit('migrateOnce', effect)
+      case 'smoke-test':
+        return void upcalls.emit('smokeTest', effect)
       case 'ask-schedule':
         return void this.#askSchedule(effect)
       case 'answer':

@@ -98,7 +98,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
       counted: (...counted) => counters.add(object, ...counted)
     })
   })
-  const applications: Applications = new Applications(below, site)
+  const applications: Applications = new Applications(below, site, (object) => objects.serving(object))
   const writersOf = (object: string) => applications.writersOf(object)
   const stateGuard = new StateGuard({ ...below, objects: () => objects, writersOf })
   const objects: ObjectSupervisor = createSupervisor(below, site, locality, {
@@ -149,7 +149,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
       operatorCalls.close()
       const stop = () =>
         Promise.all([rehearsals.close(), applications.close(objects.close(STOP_MS)), callerSideCalls.close()])
-      stopped ??= applications.finishMigrations(STOP_MS)?.then(stop) ?? stop()
+      stopped ??= applications.finishCommands(STOP_MS)?.then(stop) ?? stop()
       return stopped
     }
   }

@@ -1,10 +1,11 @@
 /** The interface for a command that runs in the environment of an application's version, in a hosted process of its own (SPEC Y37). */
+import type { Socket } from 'node:net'
 import type { Readable } from 'node:stream'
 import type { Needs } from '../../src/upgrade/permissions.ts'
 
 export interface CommandPlan {
-  /** The purpose of the process, as `ps` shows it. */
-  role: 'task' | 'worker' | 'once'
+  /** The purpose of the process, as `ps` shows it. A `smoke` test gets `UPSTART_URL`, whose connections the daemon accepts. */
+  role: 'task' | 'smoke' | 'worker' | 'once'
   /** The name of a worker, which becomes part of its host name. @default the role */
   name?: string
   /** The name under which the command appears in the object's log. */
@@ -84,7 +85,12 @@ export interface CommandControls {
   signal(name: NodeJS.Signals): void
 }
 
-export type AttachedCommand = HostedCommand & CommandControls
+export interface AttachedCommand extends HostedCommand, CommandControls {
+  /** Hides the secrets of the version in a line of the command's output. */
+  readonly mask: (line: string) => string
+  /** Resolves with the next connection to `UPSTART_URL`, or with undefined once the command has exited. */
+  accept(): Promise<Socket | undefined>
+}
 
 /** The limits on what has been sent but not written. They bound the memory of every process on the way. */
 const WINDOW_BYTES = 1024 * 1024

@@ -1,4 +1,5 @@
 /** The daemon's handle on a command that runs in the environment of an application's version (SPEC Y37). */
+import type { Socket } from 'node:net'
 import { constants } from 'node:os'
 import { z } from 'zod'
 import type { AttachedCommand, Attachment, CommandExit, WindowSize } from '../host-protocol/command.ts'
@@ -26,11 +27,14 @@ export const outputHandlers = (attachment: Attachment | undefined): Handlers =>
 /** A command that has started. Its hosted process is killed when it exits, and takes all remaining descendants along. */
 export class ChildCommand implements AttachedCommand {
   readonly ended: Promise<CommandExit>
+  readonly mask: AttachedCommand['mask']
   readonly #hosted: HostedProcess
+  #isOver = false
   #stopped: Promise<{ isKilled: boolean }> | undefined
 
   constructor(hosted: HostedProcess) {
     this.#hosted = hosted
+    this.mask = hosted.mask
     this.ended = this.#watch()
   }
 
@@ -38,6 +42,7 @@ export class ChildCommand implements AttachedCommand {
     const hosted = this.#hosted
     // The request fails only if the hosted process has exited, which is reported by its `ended`.
     const reported = await this.#ask('wait').catch(() => undefined)
+    this.#isOver = true
     const exit = exitSchema.safeParse(reported).data
     // The processes that a stopping command has left behind get the rest of its time.
     if (exit !== undefined) await this.#stopped
@@ -78,6 +83,10 @@ export class ChildCommand implements AttachedCommand {
 
   pids(): Promise<number[]> {
     return this.#hosted.pids()
+  }
+
+  accept(): Promise<Socket | undefined> {
+    return this.#hosted.connect(0).catch((error: unknown) => (this.#isOver ? undefined : Promise.reject(error)))
   }
 
   /** A command that has exited reads no more input. */

@@ -678,7 +678,7 @@ export class ProcessHost implements ServerHost {
 
   async #track(role: string[], settings: Settings, confinement: Reach, log: ProcessLog, handlers: Handlers) {
     const records = this.#records
-    const sendsSockets = role[0] === 'object'
+    const sendsSockets = role[0] === 'object' || role[0] === 'smoke'
     const hosted = await HostedProcess.start({ role, settings, records, confinement, sendsSockets, handlers, log })
     // If the host was closed while this process was starting, `close` has missed it, so kill it here.
     if (this.#closed) {

@@ -18,6 +18,7 @@ import { basicEnvironment, nameLoopback, ProgramProcess } from '../library/progr
 import { explainUnrunnable } from '../os/program-lookup.ts'
 import { filesOf } from '../sqlite/object-state.ts'
 import { AttachedProcess } from './attached-process.ts'
+import { type LoopbackListener, listenOnLoopback } from './loopback-listener.ts'
 import { findOrphans } from './marked-orphans.ts'
 import { importDefault } from './object-runtime.ts'
 
@@ -28,6 +29,7 @@ export interface CommandRequest extends CommandPlan, ApplicationSetting {
 
 /** The daemon calls these methods by name. */
 export interface RunningCommand extends Partial<CommandControls> {
+  accept?: LoopbackListener['accept'] | undefined
   wait(): Promise<CommandExit>
   stop(graceMs: number, signal: NodeJS.Signals): Promise<{ isKilled: boolean }>
 }
@@ -56,14 +58,16 @@ export async function startCommand(request: CommandRequest, daemon: IpcChannel):
   const obstacle = explainUnrunnable(words[0]!, directory, env['PATH']!)
   if (obstacle !== undefined) throw refuseProgram(words[0]!, obstacle)
   nameLoopback()
+  const listener = request.role === 'smoke' ? await listenOnLoopback() : undefined
   const running = await AttachedProcess.start({
     words,
     cwd: directory,
-    env,
+    env: { ...env, ...(listener && { UPSTART_URL: listener.url }) },
     attachment: { ...streams, output: (name, bytes) => daemon.request('output', name, bytes) },
     findOrphans: () => findOrphans(mark)
   })
   return {
+    accept: listener?.accept,
     wait: () => running.ended,
     stop: (graceMs, signal) => running.stop(graceMs, signal),
     write: (bytes) => running.write(bytes),

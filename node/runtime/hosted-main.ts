@@ -114,7 +114,8 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
       modules.push(...links)
       return reported('an adapter of the rollback did not start', runtime().renumber(links, isTrial))
     },
-    connect: async ([id, version]: [number, number]) => sendSocket(id, await runtime().connect(version)),
+    connect: async ([id, version]: [number, number]) =>
+      sendSocket(id, await (command?.accept?.() ?? runtime().connect(version))),
     remove: ([versions]: [number[]]) => runtime().remove(versions),
     stop: async ([boundMs]: [number]) => {
       const stopped = await runtime().stop(boundMs)

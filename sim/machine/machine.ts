@@ -322,6 +322,12 @@ export class Machine implements ObservedMachine, HostContext {
         return this.#context.timers.set(this.index, effect.at - this.#context.originMs - this.startSkewMs)
       case 'rehearsal':
         return this.#rehearse(effect)
+      case 'smoke-test': {
+        // Simulated hosts run no commands, so the test finds nothing.
+        const { object, number, step } = effect
+        if (step === 'start') this.#completeLater({ type: 'smoke-tested', object, number, outcome: 'passed' })
+        return
+      }
       case 'reserve':
       case 'contested':
         // Simulated peers need no relay, and two processes never share an identity.

@@ -19,6 +19,7 @@ export type ScheduleName = 'default' | 'manual' | 'window' | 'gradual' | 'immedi
  * - `late`: it works for two minutes, and then fails every request on every host.
  * - `crashes`: it exits a few seconds after each start, and `leaks` after 90 s.
  * - `loses-data`: its rehearsal has findings.
+ * - `silent`: its responses are wrong but have status 200, so only a smoke test notices.
  */
 export type ReleaseFault =
   | 'broken'
@@ -30,11 +31,14 @@ export type ReleaseFault =
   | 'crashes'
   | 'leaks'
   | 'loses-data'
+  | 'silent'
 
 export interface ReleasePlan {
   schedule: ScheduleName
   fault?: ReleaseFault | undefined
   migrateOnce?: MigrationPlan | undefined
+  /** How long its smoke test takes, if it has one. */
+  smokeTestMs?: number | undefined
 }
 
 /**
@@ -110,6 +114,8 @@ const ROLL_OUT_MS: Record<ScheduleName, number> = {
   'long-soak': 370_000
 }
 const MOMENTS: readonly Moment[] = ['served', 'halted', 'cleared']
+/** The longest test outlasts the usual soak. */
+const SMOKE_TESTS_MS = [500, 20_000, 80_000]
 const MIGRATION: MigrationPlan = { durationMs: 3000, ending: 'succeeds' }
 const ENDINGS: readonly MigrationPlan['ending'][] = ['fails', 'fails', 'hangs']
 
@@ -147,7 +153,8 @@ class Stories {
       this.#partialOutage,
       this.#slowCrashes,
       this.#laterWave,
-      this.#overtakenFault
+      this.#overtakenFault,
+      this.#failedSmokeTest
     ]
     // Consecutive seeds take the stories in turn, and disturb them little, so that a small batch meets the premise of every law.
     this.#noise = 0.04
@@ -157,6 +164,8 @@ class Stories {
     for (const step of this.steps)
       if (step.what === 'deploy' && step.fault === 'errors' && random.chance(0.4))
         step.fault = random.pick(['route', 'route', 'route', 'flaky'] as const)
+    if (random.chance(0.25))
+      for (const step of this.steps) if (step.what === 'deploy') step.smokeTestMs ??= random.pick(SMOKE_TESTS_MS)
   }
 
   #halt(fault = this.#random.pick(FAULTS)): void {
@@ -300,6 +309,23 @@ class Stories {
       this.#rollOut()
     }
     this.#add({ what: 'undo' })
+  }
+
+  /** Only its smoke test shows that a release is broken, and its first host may then disappear or move on. */
+  #failedSmokeTest(): void {
+    this.#needSecondHost()
+    const random = this.#random
+    const plan = { ...this.#plan(), smokeTestMs: random.pick(SMOKE_TESTS_MS) }
+    const schedule = random.pick(['default', 'gradual', 'immediate'] as const)
+    this.#add({ what: 'back-up' }, 0)
+    this.#add({ what: 'deploy', ...plan, schedule, fault: 'silent' }, LONG_MS)
+    if (random.chance(0.5)) this.#add({ what: random.pick(['remove', 'restore'] as const), host: 'reporter' }, 30_000)
+    if (random.chance(0.4)) this.#night('bystander')
+    if (random.chance(0.3)) this.#add({ what: 'add' }, 30_000)
+    this.#retry()
+    this.#add(
+      random.pick<ApplicationDeed>([{ what: 'hasten', back: 0 }, { what: 'undo' }, { what: 'deploy', ...plan }])
+    )
   }
 
   #prove(): void {

@@ -50,6 +50,9 @@ export const PREMISES = {
     'law 13: a remedy deploys a correction',
     'law 13: a remedy corrects a slow crash loop',
     'law 13: a remedy corrects a release with "migrateOnce" that fails in a later wave',
+    'law 14: a host follows after a smoke test',
+    'law 14: a peer knows of a failed smoke test',
+    'law 14: a failed smoke test runs again',
     'remedies: the operator follows a remedy'
   ]
 } as const

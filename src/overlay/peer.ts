@@ -43,6 +43,7 @@ import { entriesUnder, hostedStates, keptBytes, keptObjects, REPORT_KEYS } from 
 import type { LocalTurnState, OrderMark } from './protocol/turn.ts'
 import { type ComponentName, Reconciler } from './reconcile.ts'
 import type { RunLedger } from './rollout/applications/run-ledger.ts'
+import type { SmokeGate } from './rollout/applications/smoke-gate.ts'
 import { withWorkerCrashes } from './rollout/applications/worker-crashes.ts'
 import { type Resolved, resolveClass } from './rollout/hosted-objects.ts'
 import type { Adoption } from './rollout/objects/adoptions.ts'
@@ -69,6 +70,7 @@ type ObjectEvent = EventOf<
   | 'quarantined'
   | 'readiness'
   | 'rehearsal'
+  | 'smoke-tested'
   | 'data-use'
 >
 
@@ -133,6 +135,9 @@ export class Peer {
   }
   get standings(): Standings {
     return this.#host.standings
+  }
+  get smokeGate(): SmokeGate {
+    return this.#host.smokeGate
   }
   /** Whether a later release has corrected one that it could not replace (L46). */
   isCorrected(object: string, version: number): boolean {
@@ -295,7 +300,8 @@ export class Peer {
     const waiting = guards.countHeld(halt, one, object, guarded)
     const reporters = reports.map(({ peer }) => peer)
     const unconfirmed = [...new Set([...reporters, ...left, ...(halts?.listDamagedPeers(one.version) ?? [])])]
-    const isShown = waiting > 0 || (halt.cause === 'route' && standings.isFaultUnseen(object, one))
+    const hasFailedTest = this.smokeGate.listFailed(object, one).length > 0
+    const isShown = waiting > 0 || hasFailedTest || (halt.cause === 'route' && standings.isFaultUnseen(object, one))
     return isShown ? { ...halt, waiting, unconfirmed } : undefined
   }
   /** The addresses of other live processes with this peer's identity, or undefined if none is known. */
@@ -423,6 +429,7 @@ export class Peer {
       case 'quarantined':
       case 'readiness':
       case 'rehearsal':
+      case 'smoke-tested':
       case 'data-use':
         return this.#onObjectEvent(event)
       case 'schedule-answer':
@@ -495,6 +502,8 @@ export class Peer {
         return object?.server?.onReadiness(event, this.now)
       case 'rehearsal':
         return object?.host.rehearsals?.onEvent(object, event)
+      case 'smoke-tested':
+        return object && this.#host.smokeRuns?.onEnded(object, event, this.now)
       default:
         event satisfies never
     }

@@ -232,7 +232,7 @@ const ACCEPTED = new Set<ObstacleKind>(['rehearsal-finding', 'rehearsal-incomple
 /** The kinds of failures that `migrate-again` clears. */
 const MIGRATED_AGAIN = new Set<ObstacleKind>(['migration-failed', 'migration-unknown', 'migration-hand-over'])
 /** The kinds of failures that a retry clears. */
-const RETRIED = new Set<ObstacleKind>(['rolled-back', ...ACCEPTED, 'killed'])
+const RETRIED = new Set<ObstacleKind>(['rolled-back', ...ACCEPTED, 'killed', 'smoke-test'])
 
 /** Finds what still holds a version back, apart from what the decision itself clears. */
 async function findAfterDecision(

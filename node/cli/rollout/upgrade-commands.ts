@@ -10,8 +10,9 @@ import { option, step, upstart } from '../../../src/remedy.ts'
 import { doesAbortReach, sharesService } from '../../../src/upgrade/replacement.ts'
 import { leaveVersion } from '../../operator/remedies/version-remedies.ts'
 import { listOpen } from '../../operator/rollout/upgrade-end.ts'
+import { findLogged } from '../../operator/status/logged-versions.ts'
 import { isGone, isPlacedElsewhere } from '../../operator/status/peer-status.ts'
-import type { Status } from '../../operator/status/status.ts'
+import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
 import { findPeer } from '../named-peer.ts'
 import { intervalOption, settleOption, waitOption } from '../options.ts'
 import type { AcceptOptions } from './accept.ts'
@@ -132,6 +133,16 @@ const EFFECTS = {
 
 type Decision = { what: keyof typeof EFFECTS; target: string; peer?: string | null }
 
+/** A failed smoke test shows in no record, because its host keeps serving the version. */
+function describeEffectOnTest(what: Decision['what'], upgrade: LoggedUpgrade | undefined): Effect | undefined {
+  if (upgrade?.smokeTest?.state !== 'failed') return undefined
+  if (what === 'retry') return { follows: `the smoke test of version ${upgrade.version} runs again` }
+  if (what !== 'hasten') return undefined
+  return {
+    follows: `version ${upgrade.version} goes on without its smoke test, and without waiting for its conditions`
+  }
+}
+
 /** Names the later versions that an abort stops too, and the later releases of its application that it does not stop (SPEC L11). */
 function noteReach(status: Status, version: number, making: Making): void {
   const aborted = status.log[version - 1]!
@@ -158,7 +169,8 @@ async function describeEffect({ what, target, peer }: Decision, status: AskStatu
   }
   if (what === 'abort') noteReach(await status(), version, making)
   const objects = all.filter((one) => one.peer === (peer ?? one.peer) && !isPlacedElsewhere(one))
-  const effect: Effect = EFFECTS[what](version, objects)
+  const ofTest = describeEffectOnTest(what, findLogged(await status(), version))
+  const effect: Effect = ofTest ?? EFFECTS[what](version, objects)
   if ('idle' in effect) {
     const { log, ...known } = await status()
     const after = { ...known, log: log.map((one) => (one.hash === target ? { ...one, aborted: true } : one)) }
@@ -357,7 +369,7 @@ export const hastenCommand = defineStatement({
   name: 'hasten',
   summary: 'skip the conditions of a schedule',
   description:
-    'skip the conditions in the schedule of an upgrade, its rehearsal, and the turns that a rollback takes in place of a scheduling function; its constraints and pauses still apply, and no further host gets the service',
+    'skip the conditions in the schedule of an upgrade, its rehearsal, its smoke test, and the turns that a rollback takes in place of a scheduling function; its constraints and pauses still apply, and no further host gets the service',
   examples: {
     'hasten 2 --sign operator': 'roll out an urgent fix without canaries, delays or rehearsals'
   },

@@ -21,6 +21,7 @@ import { isRevertNeedless, watchMigrations } from './migration-reports.ts'
 import { MigrationRunner } from './migration-runner.ts'
 import { findOrderedCopy, isOrdered, listRestorable } from './restore-orders.ts'
 import type { StraySearch } from './stray-search.ts'
+import { SmokeRunner, type SmokeRunnerInit } from './tasks/smoke-runner.ts'
 import { StateUsers } from './tasks/state-users.ts'
 import { TaskServer } from './tasks/task-server.ts'
 import { watchVolumes } from './volume-problems.ts'
@@ -41,12 +42,13 @@ export class Applications {
   readonly #taskServer: TaskServer
   readonly #assets: ReleaseAssets
   readonly #migrations: MigrationRunner
+  readonly #smokeTests: SmokeRunner
   readonly #extension: ApplicationExtension
   /** These two are loaded on demand, because only an operator's command needs them. */
   #straySearch: StraySearch | undefined
   #keptCopies: KeptCopyReader | undefined
 
-  constructor(below: Below, site: ObjectSite) {
+  constructor(below: Below, site: ObjectSite, serving: SmokeRunnerInit['serving']) {
     const { options, core, loop, upcalls, logs, annex } = below
     const directories = new AttemptDirectories(site)
     this.#below = { ...below, directories }
@@ -72,6 +74,9 @@ export class Applications {
         warn: (fields, message) => options.log.warn(fields, message)
       })
     )
+
+    this.#smokeTests = new SmokeRunner({ ...below, tasks: this.#stateUsers.tasks, findAsset: this.findAsset, serving })
+    upcalls.on('smokeTest', (effect) => this.#smokeTests.perform(effect))
 
     this.frontPages = createFrontPages(below, site)
     this.#extension = new ApplicationExtension({
@@ -126,7 +131,8 @@ export class Applications {
   }
 
   /** Must resolve before the objects are closed, because that kills all commands. Returns undefined if no `migrateOnce` runs. */
-  finishMigrations(boundMs: number): Promise<unknown> | undefined {
+  finishCommands(boundMs: number): Promise<unknown> | undefined {
+    this.#smokeTests.close()
     return this.#migrations.close(boundMs)
   }
 

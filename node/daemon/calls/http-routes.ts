@@ -16,16 +16,14 @@ import type { LineageVersion, Schema } from '../../../src/upgrade/version-schema
 import type { CallCounter } from '../../calls/call-counter.ts'
 import { RequestWatch } from '../../calls/request-watch.ts'
 import { removedError } from '../../calls/router.ts'
-import type { PassedRequest, Route, Service, SettledRoute, Upstream } from '../../http/gateway/passthrough.ts'
-import { type Connection, connectionPair } from '../../http1/connection.ts'
+import type { PassedRequest, Route, Service, SettledRoute } from '../../http/gateway/passthrough.ts'
 import { pairsIn } from '../../http1/framing.ts'
-import { RequestConnection } from '../../http1/request-connection.ts'
-import type { Answer } from '../../http1/tunnel.ts'
 import type { ReturningService } from '../adoption/returning-service.ts'
 import type { Monitors } from '../monitors.ts'
 import type { ObjectsAndCalls } from '../objects-and-calls.ts'
 import { tapRequest } from '../rehearsal/proxy-sampling.ts'
 import type { RunningCore } from '../running-core.ts'
+import { serveInProcess } from './in-process-upstream.ts'
 import type { Running } from './object-service.ts'
 import { candidates, isRemoved } from './service-directory.ts'
 
@@ -279,16 +277,6 @@ class ConnectedObject implements Service {
   end(request: PassedRequest): void {
     this.running.requests.delete(request)
   }
-}
-
-/** Returns an upstream for a single request, which this process answers itself. */
-function serveInProcess(answer: Answer): Upstream {
-  const connect = async (): Promise<Connection> => {
-    const [near, far] = connectionPair()
-    new RequestConnection(far, async (request, respond) => await respond(await answer(request)))
-    return near
-  }
-  return { connect }
 }
 
 /** The requests to a hand-written program pass through unchanged. */

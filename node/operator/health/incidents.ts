@@ -124,6 +124,7 @@ export function assessHealth(
       hosts: hosts.filter((host) => host.version === version || findLogged(status, host.version)?.aborted !== true),
       failed: readFailures(status, object, version, isExplained),
       halt: findHalt(status, object, version)?.cause,
+      hasFailedSmokeTest: findLogged(status, version)?.smokeTest?.state === 'failed',
       isUntested: isOnlyIncomplete(status, version),
       beganDuringRun: beganDuringRun(status, object, version, earlier),
       breaksOnSchema: (status.migrationRuns?.broken[object] ?? 0) >= version

@@ -32,6 +32,7 @@ export interface Incident {
   /** The hosts that have failed to install this version. */
   failed: readonly HostSigns[]
   halt?: HaltCause | undefined
+  hasFailedSmokeTest?: boolean
   /** Whether only rehearsals have failed, and only because they could not be completed. */
   isUntested?: boolean
   /** Whether the `migrateOnce` of a later release is running, and began before the failures. */
@@ -93,6 +94,8 @@ function findGround(incident: Incident): Ground | undefined {
   if (affected.length === 0 && halt === undefined) return undefined
   if (incident.isUntested && suffering.length === 0) return 'untested'
   if (spansVersions(incident, suffering)) return 'several versions'
+  // The author has said what has to work, so this needs no comparison with other hosts.
+  if (incident.hasFailedSmokeTest) return 'only this version'
   if (halt === 'no-baseline') return 'no baseline'
   if (halt === 'route' && affected.every(hasBadCalls)) return 'one route'
   return compareHosts(incident, affected)

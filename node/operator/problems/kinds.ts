@@ -16,6 +16,7 @@ import { PLACEMENT_KINDS } from './placement-kinds.ts'
 import type { Observation } from './problem.ts'
 import { PROCESS_KINDS } from './process-kinds.ts'
 import { REHEARSAL_KINDS } from './rehearsal-kinds.ts'
+import { SMOKE_KINDS } from './smoke-kinds.ts'
 import { STATE_KINDS } from './state-kinds.ts'
 import { TASK_KINDS } from './task-kinds.ts'
 import { TURN_KINDS } from './turn-kinds.ts'
@@ -24,6 +25,7 @@ import { VERSION_KINDS } from './version-kinds.ts'
 
 const KINDS = {
   ...MIGRATION_KINDS,
+  ...SMOKE_KINDS,
   ...VERSION_KINDS,
   ...REHEARSAL_KINDS,
   ...GROUP_KINDS,

@@ -158,6 +158,7 @@ const listAbsent = (status: Known, peers: readonly string[]): string[] =>
 /** Whether another problem reports the cause of a halt. The crashes of a host that is off, or was restored, show in no other problem. */
 function isExplained(status: Known, halt: HaltStatus, cases: number, failed: number): boolean {
   if (halt.cause === 'route') return false
+  if (halt.cause === 'unhealthy' && findLogged(status, halt.version)?.smokeTest?.state === 'failed') return true
   if (halt.unconfirmed !== undefined && cases + failed === 0) return false
   if (cases > 0 && isAboutCalls(halt)) return !ONLY_GUARD_KNOWS.has(groundOf(status, halt))
   if (isAboutCalls(halt)) return false

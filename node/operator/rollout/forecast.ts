@@ -23,6 +23,7 @@ import {
   isStayingReady,
   isSwitching,
   nameIn,
+  namesIn,
   waitOf
 } from '../status/peer-status.ts'
 import type { Concern, Forecast, LoggedUpgrade, PeerStatus, Status } from '../status/status.ts'
@@ -42,13 +43,14 @@ const FAULTS: ReadonlyMap<ObstacleKind, Forecast['outcome']> = new Map([
   ['rolled-back', 'rolled back'],
   ['rehearsal-finding', 'rolled back'],
   ['rehearsal-incomplete', 'waits for you'],
+  ['smoke-test', 'waits for you'],
   ['halted', 'waits for you'],
   ['unhealthy', 'waits for you'],
   ['flapping', 'waits for you'],
   ['old-code-fails', 'waits for you']
 ])
 /** The faults that show only once a peer has installed the version. */
-const FAULTS_IN_SERVICE: ReadonlySet<string> = new Set<ProblemKind>(['killed', 'unhealthy', 'flapping'])
+const FAULTS_IN_SERVICE: ReadonlySet<string> = new Set<ProblemKind>(['killed', 'smoke-test', 'unhealthy', 'flapping'])
 const HOST_FAULTS = new Set<ObstacleKind>([
   'alone',
   'unreachable',
@@ -213,6 +215,9 @@ const findFaults = (status: Status, { version }: LoggedUpgrade): Obstacle[] =>
 function judgeInstalled(status: Status, upgrade: LoggedUpgrade, hosted: readonly Hosted[]): Progress {
   const [fault] = findFaults(status, upgrade)
   if (fault !== undefined) return describe(status, fault)
+  const testing = upgrade.smokeTest?.state === 'pending' ? upgrade.smokeTest.peers : []
+  if (testing.length > 0)
+    return { state: 'moving', text: `its smoke test is running on ${namesIn(status, testing)}`, peers: testing }
   const { by, objects } = status.tally
   if (by === 'sample') return { state: 'moving', text: 'the census of the whole fleet has not arrived yet' }
   const others = objects

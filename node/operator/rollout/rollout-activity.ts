@@ -216,6 +216,8 @@ export class Activities {
       return isHaltedByRehearsal(peer, object, failure.version)
         ? `failed its rehearsal of version ${failure.version}`
         : `failed to install version ${failure.version}`
+    const { smokeTest } = log.find(({ version }) => version === record.version) ?? {}
+    if (smokeTest?.state === 'failed' && smokeTest.peers.includes(peer.peer)) return 'has failed the smoke test'
     const isBlamed = halts.some(
       (one) => one.object === object && one.version === record.version && one.peers.includes(peer.peer)
     )
@@ -230,6 +232,7 @@ export class Activities {
     if (kind === 'canary' || kind === 'waves' || kind === 'domains')
       return { text: this.#describeCohortWait(object, record, until), until }
     if (kind === 'otherRehearsal') return { text: `waiting for the rehearsal on ${this.#names(peers)}` }
+    if (kind === 'smokeTest' && peers.length > 0) return { text: `waiting for the smoke test on ${this.#names(peers)}` }
     if (kind === 'assets') return { text: `waiting for its assets to reach ${this.#names(peers)}` }
     if (kind === 'pace') return { text: 'waiting for its turn' }
     if (kind === 'permit') return { text: this.#describePermitWait(peer, peers) }

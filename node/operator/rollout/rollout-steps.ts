@@ -39,7 +39,7 @@ type Described = Pick<ScheduleStep, 'text' | 'constraints'> & Pick<RolloutStep, 
 /** The kinds of waits that begin only after all conditions of the schedule are met. */
 const AFTER_CONDITIONS: ReadonlySet<string> = new Set([
   ...['permit', 'pace', 'turn', 'rolling', 'guard', 'notWhile', 'adoption', 'rehearsal', 'otherRehearsal'],
-  ...['check', 'leader', 'beforeStop', 'unfinished', 'downgrade', 'restore', 'assets', 'migrateOnce']
+  ...['check', 'leader', 'beforeStop', 'unfinished', 'downgrade', 'restore', 'assets', 'migrateOnce', 'smokeTest']
 ])
 const BEFORE_SCHEDULE: ReadonlySet<string> = new Set(['idle', 'fetching'])
 

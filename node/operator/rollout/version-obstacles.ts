@@ -224,6 +224,7 @@ const STOPPING: ReadonlySet<string> = new Set<ProblemKind>([
 ])
 /** These stop it too, until the version is hastened. */
 const HASTENED: ReadonlySet<string> = new Set<ProblemKind>([
+  'smoke-test',
   'old-code-fails',
   'migration-waits',
   'earlier-migration-unknown'

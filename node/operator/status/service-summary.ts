@@ -80,7 +80,8 @@ const FAULTS: Readonly<Record<FaultCause, string>> = {
   'long migration': 'its migration may hang',
   installation: 'its rehearsal or installation has failed',
   crashes: 'it crashes',
-  requests: 'requests fail or are slow'
+  requests: 'requests fail or are slow',
+  'smoke test': 'its smoke test has failed'
 }
 
 /** Returns words such as "faulty, because it crashes". A later release of upstart-peer may report a cause that is not known here. */

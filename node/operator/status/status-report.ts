@@ -33,6 +33,7 @@ import type { RelaysReport } from '../../network/relays.ts'
 import { describeRunOf, describeRuns } from '../applications/migration-runs.ts'
 import { independenceOf } from '../applications/offline-hosts.ts'
 import { describeOutdated, describeRelease, describeStanding } from '../applications/release-status.ts'
+import { describeSmokeTest } from '../applications/smoke-status.ts'
 import { headlineOf } from '../health/headline.ts'
 import { findUnobserved } from '../health/unobserved.ts'
 import { assess, withFaultFixes } from '../problems/assessment.ts'
@@ -343,6 +344,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     ...describeRunOf(peer, entry),
     ...describeRelease(peer, entry),
     ...describeStanding(peer, entry, objects),
+    ...describeSmokeTest(peer, entry),
     ...(objects.some((object) => peer.isCorrected(object, version)) && { corrected: true as const }),
     ...(isAvailable(peer, entry) && { available: true as const }),
     ...(isStored(peer, entry) && { stored: true as const }),

@@ -289,6 +289,16 @@ export interface LoggedServer {
   unit?: string
 }
 
+export interface SmokeTestStatus {
+  object: string
+  state: 'pending' | 'passed' | 'failed' | 'skipped'
+  /** The hosts that are running the test, have passed it, or have failed it. */
+  peers: string[]
+  /** How the test has ended on the first of the hosts that have failed it, and its last lines with the secrets masked. */
+  reason?: string
+  output?: string
+}
+
 export interface LoggedUpgrade {
   version: number
   hash: string
@@ -342,6 +352,8 @@ export interface LoggedUpgrade {
   standing?: Standing
   /** Why the version is faulty, with up to 8 of the hosts that show it. */
   fault?: VersionFault
+  /** It is omitted if the release has no smoke test, is withdrawn, or is so old that the outcome is forgotten. */
+  smokeTest?: SmokeTestStatus
   /** The newest earlier release of the service whose rollback has failed in a rehearsal. */
   irreversible?: number | undefined
   /** Whether the peer or one of its neighbours has the whole bundle. Releases up to 0.4.0 omit this field. */

@@ -119,7 +119,8 @@ export function trafficStatusOf(peer: Peer, isUnreachable?: (peer: string) => bo
       const canaries = findCanaries(peer, object, one, records)
       if (canaries !== undefined) status.canaries.push(canaries)
       const hasBrokenRoute = records.some((record) => reportOf(peer, record, object)?.routeFindings?.broken)
-      const halt = one.version > oldest || hasBrokenRoute ? peer.haltOf(one, object, isUnreachable) : undefined
+      const isHaltedOnAllHosts = hasBrokenRoute || peer.smokeGate.listFailed(object, one).length > 0
+      const halt = one.version > oldest || isHaltedOnAllHosts ? peer.haltOf(one, object, isUnreachable) : undefined
       if (halt === undefined) continue
       const { cause, sentence: text, peers, waiting, unconfirmed } = halt
       status.halts.push({

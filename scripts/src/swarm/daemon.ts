@@ -114,7 +114,8 @@ export class SimulatedDaemon extends RecordedPeer {
     if (isAlarmed || disk.get(RESTARTS) !== counted) this.#host.onCrash()
     for (const effect of effects) if (effect.type === 'rehearsal') this.#rehearse(effect)
     for (const effect of effects) if (effect.type === 'alarm') this.#host.onAlarm(effect.name)
-    return effects
+    // The episode decides how a smoke test ends, and has seen its effect in `onStep`.
+    return effects.filter(({ type }) => type !== 'smoke-test')
   }
 
   publishReports(): void {

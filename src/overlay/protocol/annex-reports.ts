@@ -2,6 +2,7 @@
  * The reports in a peer's annex. Reports are shown to operators, and no peer decides from them whether to stop an
  * object. They get the space that the other fields leave, so any report may be omitted, and `reportsAll` then becomes false.
  */
+
 import { z } from 'zod'
 import {
   countSchema as count,
@@ -15,6 +16,7 @@ import {
 import { MAX_GAP_TEXT, rankedFindingSchema, rehearsalResultSchema } from '../../upgrade/peer-rehearsal.ts'
 import { byObjectSchema, lenient, MAX_AWAITED } from './record.ts'
 import { publishedVerdictsSchema } from './release-facts.ts'
+import { smokeFailureSchema } from './smoke-facts.ts'
 import { awaitedMembersSchema, turnSchema } from './turn.ts'
 
 export const MAX_FAULTS = 8
@@ -345,6 +347,7 @@ export const reportFields = {
   workerLabels: lenient(byObjectSchema(workerLabelsSchema)),
   /** The verdicts on the newest versions (SPEC L52). Releases up to 0.7.0 lack this field. */
   proven: lenient(publishedVerdictsSchema),
+  smokeFailures: lenient(byObjectSchema(smokeFailureSchema)),
   forcedStops: lenient(byObjectSchema(forcedStopSchema)),
   workerKills: lenient(byObjectSchema(workerKillSchema)),
   migrations: lenient(byObjectSchema(migrationReportSchema)),

@@ -15,6 +15,7 @@ import { patchReportSchema, reportFields } from './annex-reports.ts'
 import { addressesSchema, byObjectSchema, lenient } from './record.ts'
 import { releaseFactsSchema } from './release-facts.ts'
 import { claimSchema, MAX_SUCCESSORS, runFactsSchema, successorSchema } from './run-facts.ts'
+import { smokeTestSchema } from './smoke-facts.ts'
 import { fitTraffic, trafficSchema } from './traffic-report.ts'
 import { conditionSchema, MAX_RESTART_RESULTS, restartResultSchema, turnSchema, unreadinessSchema } from './turn.ts'
 
@@ -71,6 +72,8 @@ const safetyFields = {
   removing: lenient(z.array(nameSchema)),
   /** The newest releases that hosts have served (SPEC L46). Releases up to 0.6.0 lack this field. */
   releases: lenient(releaseFactsSchema),
+  /** For each object whose release has a smoke test, how that test stands on this host (SPEC L53). */
+  smokeTests: lenient(byObjectSchema(smokeTestSchema)),
   /** What the peer knows about the runs of `migrateOnce` (SPEC L41). */
   runs: lenient(runFactsSchema),
   /** The claim with which a restarted peer keeps its runs, and the claims of other peers that it has witnessed (SPEC L43). */

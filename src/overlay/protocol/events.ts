@@ -34,6 +34,7 @@ import type { Message } from './messages.ts'
 import type { PeerRecord, SignedRecord } from './record.ts'
 import type { RouteCalls } from './route-window.ts'
 import type { RunOutcome } from './run-facts.ts'
+import type { SmokeFailure } from './smoke-facts.ts'
 import type { LocalRequest, OrderMark, RescueWish } from './turn.ts'
 
 /** The fields of a trust root that the overlay reads. */
@@ -344,6 +345,14 @@ export type Event =
     }
   /** The command of a `migrate-once` effect and all of its descendants have exited, or the command could not start. */
   | { type: 'migrated'; run: string; outcome: RunOutcome; reason: string }
+  /** The run of a `smoke-test` effect has ended. It is `interrupted` if the peer has ended it, or could not admit it. */
+  | {
+      type: 'smoke-tested'
+      object: string
+      number: number
+      outcome: 'passed' | 'failed' | 'interrupted'
+      failure?: SmokeFailure | undefined
+    }
   /** The bundle of a later release says that it corrects this release (L46). */
   | { type: 'corrected'; version: number; entry: string }
   /** The process has begun a clean shutdown. */
@@ -512,6 +521,8 @@ export type Effect =
       number: number
       request: { step: 'read' } | { step: 'run'; scope: RehearsalScope; mustFinish?: true } | { step: 'cancel' }
     }
+  /** Starts or stops the smoke test of the version that an object serves. One `smoke-tested` event follows each start. */
+  | { type: 'smoke-test'; step: 'start' | 'stop'; object: string; version: number; number: number }
   /** Starts or stops the `migrateOnce` command of the release `entry`. One `migrated` event follows each start. */
   | { type: 'migrate-once'; step: 'start' | 'stop'; run: string; object: string; entry: string }
   /** The response to an operator's request. It contains only plain values, because it is sent to another process. */

@@ -8,9 +8,11 @@
  * - L4: Any failure before the commit rolls back to the old version. After the commit there is no automatic rollback.
  * - L5: A version that has failed on this peer is not tried again until an operator retries it.
  */
+
 import type { Progress } from '../../schedule/verdict.ts'
 import type { FindingLevel, RehearsalLists, RehearsalResult } from '../../upgrade/peer-rehearsal.ts'
 import type { PhaseName } from './record.ts'
+import type { OwnSmokeTest } from './smoke-facts.ts'
 import type { Baseline } from './traffic-report.ts'
 
 /** `target` and `entry` are the version number and the entry hash of the upgrade in progress. */
@@ -115,6 +117,8 @@ export interface ObjectState {
   recoveryMs?: number | undefined
   /** The workers of the version with this entry that keep crashing (Y39). Excused crashes do not count against it. */
   crashingWorkers?: (CrashingWorkers & { entry: string; isExcused: boolean }) | undefined
+  /** How the smoke test of the current version stands on this host, if it has one (L53). */
+  smokeTest?: OwnSmokeTest | undefined
   /** The last version of a server that has stayed ready for its minimum time without a crash. */
   stayedReady?: number
   /**

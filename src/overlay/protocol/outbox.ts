@@ -16,6 +16,7 @@ type Work = Extract<
       | 'ask-schedule'
       | 'rehearsal'
       | 'migrate-once'
+      | 'smoke-test'
       | 'store-piece'
       | 'reuse-pieces'
       | 'unpack'

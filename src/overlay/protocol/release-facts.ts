@@ -30,11 +30,11 @@ export const showsCleared = (
 /** Release 0.8.0 ignores a longer list. */
 export const MAX_PUBLISHED_VERDICTS = 4
 export const MAX_STORED_VERDICTS = 8
-export const MAX_LEFT_FAULTS = 3
+export const MAX_LEFT_FAULTS = 4
 
-/** The fault with which a host has left a version, and the number of retries that it knew then. */
+/** The fault with which a host has left a version or has failed its smoke test, and the number of retries that it knew then. */
 const leftFaultSchema = z.object({
-  cause: z.enum(['halted', 'crashes', 'requests']),
+  cause: z.enum(['halted', 'crashes', 'requests', 'smoke test']),
   peer: peerIdSchema,
   retries: countSchema
 })
@@ -48,6 +48,7 @@ const verdictSchema = z.object({
   /** Release 0.8.0 requires this list, and fills it with the routes that have worked. */
   routes: z.array(z.string().max(200)).max(4),
   hasServedRequests: lenient(z.literal(true)),
+  hasPassedSmokeTest: lenient(z.literal(true)),
   faults: lenient(z.array(leftFaultSchema).max(MAX_LEFT_FAULTS))
 })
 

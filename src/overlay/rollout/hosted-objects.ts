@@ -117,6 +117,7 @@ export class HostedObjects {
     }
     this.readsCensus = census.reads > reads || this.all.some((object) => object.waitProperties.readsCensus)
     this.#publish(now)
+    next = Math.min(next, this.#host.smokeRuns?.tick(this.all, now) ?? next)
     const steadyAt = this.#host.ownVerdicts?.tick(this.all, now) ?? next
     // The soak was judged before the objects published their new figures, which may halt the release.
     if (this.#context.annex.traffic !== traffic && this.#host.releaseMemory?.isSoaking === true) next = now

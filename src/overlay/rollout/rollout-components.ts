@@ -28,6 +28,8 @@ import { explainsAbsence, hasBegun } from '../protocol/turn.ts'
 import type { OtherHost } from './applications/asset-wait.ts'
 import { MigrationRuns } from './applications/migration-runs.ts'
 import { ReleaseMemory, type StoredMemory } from './applications/release-memory.ts'
+import { SmokeGate } from './applications/smoke-gate.ts'
+import { SmokeRuns } from './applications/smoke-runs.ts'
 import { Acceptances } from './documents/acceptances.ts'
 import { Directives } from './documents/directives.ts'
 import { AdoptedClasses } from './objects/adoptions.ts'
@@ -97,6 +99,8 @@ export class ObjectHost {
   #customSchedules: CustomSchedules | undefined
   #releaseMemory: ReleaseMemory | undefined
   #standings: Standings | undefined
+  #smokeGate: SmokeGate | undefined
+  #smokeRuns: SmokeRuns | undefined
   #verdicts: { stored: Verdicts; own: OwnVerdicts } | undefined
   readonly #histories: ReadonlyMap<string, StoredHistory> | undefined
 
@@ -183,6 +187,22 @@ export class ObjectHost {
   }
   get ownVerdicts(): OwnVerdicts | undefined {
     return this.verdicts && this.#verdicts!.own
+  }
+
+  get smokeGate(): SmokeGate {
+    this.#smokeGate ??= new SmokeGate(this, this.#gossip.view)
+    return this.#smokeGate
+  }
+  /** This is undefined until the upgrade log has an application. */
+  get smokeRuns(): SmokeRuns | undefined {
+    if (this.releaseMemory !== undefined)
+      this.#smokeRuns ??= new SmokeRuns(this.context, this.smokeGate, this.verdicts!)
+    return this.#smokeRuns
+  }
+
+  /** Returns why a release stays on its first hosts, or undefined if this host may install it (L53). */
+  awaitSmokeTest(object: string, target: LineageVersion, claimedMs: number): Delay | undefined {
+    return this.#observing().smokeGate.awaited(object, target, claimedMs)
   }
 
   #openVerdicts(persisted: unknown): void {

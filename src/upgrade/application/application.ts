@@ -304,8 +304,8 @@ const APPLICATION_KEYS = {
     feature: { name: 'long-polls', since: '0.9.0' }
   },
   /**
-   * Tests a release on its first hosts, which reach it at `UPSTART_URL`. The `limit` of its time is '5m' by default. Only `deploy` of a
-   * service file sets it (SPEC L53).
+   * Tests a release on its first hosts, which reach it at `UPSTART_URL`. The `limit` of its time is '5m' by default. It needs peers
+   * of release 0.9.0.
    */
   smokeTest: {
     schema: z.strictObject(smokeTestFields).optional(),

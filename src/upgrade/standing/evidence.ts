@@ -24,7 +24,15 @@ export interface HostEvidence {
  */
 export type RunStage = 'none' | 'pending' | 'running' | 'succeeded' | 'failed' | 'stuck' | 'overtaken'
 
-export type FaultCause = 'aborted' | 'halted' | 'migration' | 'long migration' | 'installation' | 'crashes' | 'requests'
+export type FaultCause =
+  | 'aborted'
+  | 'halted'
+  | 'migration'
+  | 'long migration'
+  | 'installation'
+  | 'crashes'
+  | 'requests'
+  | 'smoke test'
 
 /** Why a version is faulty. */
 export interface VersionFault {
@@ -62,7 +70,7 @@ export interface VersionEvidence {
   readonly hasBeenSteady: boolean
   /** Whether one host has counted ten successful requests, and more successes than failures. */
   readonly hasServedRequests: boolean
-  /** The faults with which hosts have moved on to a later version. */
+  /** The faults with which hosts have moved on to a later version, and the failures of its smoke test. No recovery ends them. */
   readonly leftFaults: readonly VersionFault[]
   /** Whether the hosts' faults exceed the limits of the schedule's guard or canaries. */
   readonly exceedsLimits: boolean

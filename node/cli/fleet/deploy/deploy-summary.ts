@@ -92,7 +92,11 @@ export function summarizeForecast(forecast: Forecast, status: Status, areHostsIn
 export function summarizeRollout(status: Status, { version, classes }: UpgradeDefinition): Evidence {
   const evidence: Required<Evidence> = { checked: [], unchecked: [], urgent: [], notes: [] }
   const upgrade = status.log.find((one) => one.version === version)
-  const { classes: logged = [], servers = [], ordered = [], migrateOnce } = upgrade ?? {}
+  const { classes: logged = [], servers = [], ordered = [], migrateOnce, smokeTest } = upgrade ?? {}
+  const testers = smokeTest?.peers.map((peer) => peerArgument(status, peer)) ?? []
+  if (smokeTest?.state === 'passed')
+    evidence.checked.push(testers.length === 0 ? 'the smoke test' : `the smoke test on ${formatSome(testers)}`)
+  if (smokeTest?.state === 'skipped') evidence.unchecked.push('the smoke test, because the release was hastened')
   if (migrateOnce?.state === 'succeeded')
     evidence.checked.push(`"migrateOnce" has succeeded on ${peerArgument(status, migrateOnce.peer)}`)
   if (upgrade !== undefined && findBrokenPredecessor(status, upgrade) !== undefined)
@@ -103,6 +107,7 @@ export function summarizeRollout(status: Status, { version, classes }: UpgradeDe
     const object = logged.find(({ name }) => name === to)?.object
     const own = listRehearsals(status, version).filter((one) => one.object === object)
     const skip = (why: string) => evidence.unchecked.push(`the data of ${to}, because ${why}`)
+    if (from === null && smokeTest?.state === 'passed') continue
     if (from === null) evidence.unchecked.push(`the behaviour of ${to}, because it has no earlier version`)
     else if (servers.some((one) => one.object === object)) skip('servers are not rehearsed')
     else if (rehearse?.peers === 'none') skip(`its definition has rehearse: 'none'`)

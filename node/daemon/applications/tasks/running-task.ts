@@ -1,4 +1,4 @@
-/** One command of `upstart run`, from its admission until none of its processes is left (SPEC Y40). */
+/** One command of `upstart run`, or a smoke test, from its admission until none of its processes is left (SPEC Y40). */
 import { constants } from 'node:os'
 import type { AttachedCommand } from '../../../host-protocol/command.ts'
 import type { RunResult } from './task-protocol.ts'
@@ -46,6 +46,10 @@ export class RunningTask {
     // Only the death of the hosted process, as at the memory limit, leaves neither a code nor a signal.
     const endedBecause = this.#endedBecause ?? (code === null && signal === null ? reason : undefined)
     return { service, version, task, exitCode, ...(endedBecause !== undefined && { endedBecause }) }
+  }
+
+  get isEndedByPeer(): boolean {
+    return this.#endedBecause !== undefined
   }
 
   /** @param because a clause for the task's caller */

@@ -50,6 +50,11 @@ export interface TasksInit
   changed(object: string): void
 }
 
+export interface TaskRequest extends RunRequest {
+  /** The version whose smoke test this is. The task then runs in no other version, and gets `UPSTART_URL`. */
+  tests?: number
+}
+
 /** The other end of a task. */
 export interface TaskCaller extends Pick<Attachment, 'output'> {
   /** Aborted when the connection has closed. */
@@ -125,7 +130,7 @@ export class Tasks {
   }
 
   /** Lets a switch or a waiting release go first, and starts the task in the version that serves then. @throws Refusal */
-  async start(request: RunRequest, caller: TaskCaller): Promise<RunningTask> {
+  async start(request: TaskRequest, caller: TaskCaller): Promise<RunningTask> {
     const object = this.resolve(request.service)
     if (this.#running.size + this.#waiting.size >= MAX_TASKS)
       throw new Refusal('TaskRefused', `this host already has ${MAX_TASKS} tasks`, { fix: 'see "upstart tasks"' })
@@ -140,6 +145,8 @@ export class Tasks {
       await this.#nextChange(caller.closed, wait?.boundMs)
     }
     const current = this.#durable.get(object)?.current
+    if (request.tests !== undefined && request.tests !== current?.version)
+      throw new Refusal('TaskRefused', `${object} no longer runs version ${request.tests}`)
     if (current != null) return this.#begin(object, current, request, caller)
     throw new Refusal('TaskRefused', `${object} is not installed on this host yet`, { fix: 'see "upstart status"' })
   }
@@ -180,7 +187,7 @@ export class Tasks {
     for (const wake of this.#waiting) wake()
   }
 
-  #begin(object: string, current: Current, request: RunRequest, caller: TaskCaller): RunningTask {
+  #begin(object: string, current: Current, request: TaskRequest, caller: TaskCaller): RunningTask {
     const { now, changed, logs } = this.#init
     const { version, attempt } = current
     const since = now()
@@ -195,7 +202,7 @@ export class Tasks {
       version,
       attempt,
       since,
-      program: basename(request.words[0]!),
+      program: request.tests === undefined ? basename(request.words[0]!) : 'smokeTest',
       start
     })
     this.#running.add(task)
@@ -225,7 +232,7 @@ export class Tasks {
     object: string,
     { version, attempt }: Current,
     number: number,
-    { words, terminal, terminalType, isMerged }: RunRequest,
+    { words, terminal, terminalType, isMerged, tests }: TaskRequest,
     { output }: TaskCaller
   ): Promise<AttachedCommand> {
     const { core, loop, host, options, logs, directories } = this.#init
@@ -233,7 +240,8 @@ export class Tasks {
     const schema = core.schemaFor(object, version)
     const plan = {
       ...(await commandVersion(schema, object, version, (sha256) => loop.bundles.codeOf(sha256))),
-      ...{ role: 'task' as const, title: `${object}@${version} task ${number}`, peer: core.id, group: options.group },
+      role: tests === undefined ? ('task' as const) : ('smoke' as const),
+      ...{ title: `${object}@${version} task ${number}`, peer: core.id, group: options.group },
       attemptDirectory: directories.pathOf(object, attempt),
       words,
       ...(terminalType !== undefined && { variables: { TERM: terminalType } })

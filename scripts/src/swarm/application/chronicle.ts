@@ -41,6 +41,8 @@ export interface ShippedRelease extends ReleasePlan {
   /** Whether a host has started its code, if only for the health check. */
   wasStarted?: true
   wasServed?: true
+  /** The runs of its smoke test. */
+  readonly tests: ObservedTest[]
   isMended?: true
   /** For how long some host has served it without showing a fault. */
   soakedMs?: number
@@ -77,6 +79,15 @@ export interface ObservedRun {
   readonly beganMs: number
   /** It is undefined while the command runs, and after it has died with its host. */
   hasSucceeded?: boolean
+}
+
+export interface ObservedTest {
+  readonly node: number
+  readonly process: number
+  /** It is undefined while the test runs, and after it has been stopped. */
+  outcome?: 'passed' | 'failed'
+  /** How many retries its host had at the end. */
+  retries?: number
 }
 
 export class Chronicle {
@@ -172,6 +183,12 @@ export class Chronicle {
   mayBeCleared(release: ShippedRelease): boolean {
     if (release.wasServed !== true) return false
     return this.isOrdered('hasten', release) || (release.soakedMs ?? 0) >= soakMsOf(release)
+  }
+
+  /** Whether a release has no smoke test, or every run of it has passed. */
+  isTested({ smokeTestMs, tests }: ShippedRelease): boolean {
+    if (smokeTestMs === undefined) return true
+    return tests.length > 0 && tests.every(({ outcome }) => outcome === 'passed')
   }
 
   /** Whether nobody has ever had a reason to call a release faulty. */

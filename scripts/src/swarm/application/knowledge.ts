@@ -12,7 +12,7 @@ import { BEGUN, targetOf } from '../../../../src/overlay/protocol/lifecycle.ts'
 import type { PeerRecord } from '../../../../src/overlay/protocol/record.ts'
 import { trafficAt } from '../../../../src/overlay/protocol/traffic-report.ts'
 import type { Statement } from '../../../../src/statements/statement.ts'
-import { type Chronicle, OBJECT, type ShippedRelease, soakMsOf } from './chronicle.ts'
+import { type Chronicle, OBJECT, type ObservedTest, type ShippedRelease, soakMsOf } from './chronicle.ts'
 
 export const LOOK_MS = 1000
 /** After this many looks, two neighbours have exchanged what they know. */
@@ -56,6 +56,8 @@ export class Knowledge {
   answered = new Set<ShippedRelease>()
   /** The releases that the peer has called good after it had seen both. */
   verdicts = new Set<ShippedRelease>()
+  /** The failed smoke tests of which the peer has had the time to learn from their hosts. */
+  failedTests = new Set<ObservedTest>()
   /** The last switch that a power cut has interrupted. The peer completes it after its boot. */
   interrupted: { version: number; atMs: number } | undefined
   readonly #machine: Machine
@@ -79,7 +81,8 @@ export class Knowledge {
       cleared: new Set(this.cleared),
       steady: new Set(this.steady),
       answered: new Set(this.answered),
-      verdicts: new Set(this.verdicts)
+      verdicts: new Set(this.verdicts),
+      failedTests: new Set(this.failedTests)
     })
   }
 
@@ -140,15 +143,24 @@ export class Knowledge {
     this.#count(`${other.index} ${other.process}`)
     const release = this.#chronicle.get(other.host.servedVersion(OBJECT))
     if (release === undefined) return
-    const looks = this.#count(`${other.index} serves ${release.version}`)
+    this.#count(`${other.index} serves ${release.version}`)
+    this.#watchTests(other, release)
     const works = release.recoveredAtMs.get(other.index) === other.kernel.now
     if (works && hasRequests) this.#count(`${other.index} answers ${release.version}`)
     this.#watchSuccess(other, release)
     this.#watchCrashes(other, release)
+    if (!this.#chronicle.isTested(release)) return
+    const looks = this.#count(`${other.index} may clear ${release.version}`)
     const soaks = soakMsOf(release) > 0
     if (looks !== (soaks ? soakMsOf(release) / LOOK_MS + SETTLING_LOOKS : ACQUAINTED_LOOKS)) return
     if (soaks && this.#chronicle.buildsOnAborted(release)) return
     if (!soaks || this.#chronicle.isBlameless(release)) this.cleared.add(release)
+  }
+
+  #watchTests({ index, process }: Machine, { tests, version }: ShippedRelease): void {
+    if (version > this.head) return
+    const failed = tests.filter((one) => one.node === index && one.process === process && one.outcome === 'failed')
+    for (const test of failed) if (this.#count(test) === ACQUAINTED_LOOKS) this.failedTests.add(test)
   }
 
   #watchSuccess({ index, kernel }: Machine, release: ShippedRelease): void {

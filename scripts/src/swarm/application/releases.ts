@@ -2,6 +2,7 @@
  * Models `deploy` and `undo`. The product's own functions decide from a peer's status what a release corrects, what its rollback
  * restores, where its migration runs, and when a command refuses. Only the packing is left out.
  */
+
 import type { ReleaseRecord } from '../../../../node/authoring/application/packed-release.ts'
 import { findCorrection } from '../../../../node/authoring/application/release-correction.ts'
 import { isLost, ReleaseHistory, type ServiceVersion } from '../../../../node/authoring/application/release-history.ts'
@@ -20,7 +21,9 @@ import type { ReleasePlan, ScheduleName } from '../../../../sim/swarm/applicatio
 import { canary, gradual, immediately, manual, window } from '../../../../src/schedule/dsl.ts'
 import { rollbackSchedule } from '../../../../src/schedule/rollback-schedule.ts'
 import type { Condition, Schedule } from '../../../../src/schedule/schedule.ts'
+import { featureOf } from '../../../../src/upgrade/application/application.ts'
 import { independentSchedule } from '../../../../src/upgrade/application/independent-hosts.ts'
+import { markFeatures } from '../../../../src/upgrade/application/required-features.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
 import { CANARY_REGION, LINEAGE, OBJECT, WINDOW_EVERY_MINUTES, WINDOW_OPEN_MS } from './chronicle.ts'
 import type { ApplicationSite } from './site.ts'
@@ -43,6 +46,12 @@ const SCHEDULES: Record<ScheduleName, Schedule> = {
   pinned: guarded(canary({ where: { region: CANARY_REGION }, soak: '1m' })),
   'long-soak': guarded(canary({ count: 1, soak: '5m' }))
 }
+
+/** A rollback requires the features of the release that it restores. */
+const withFeatures = ({ when, constraints }: Schedule, { smokeTestMs }: ReleasePlan): Schedule => ({
+  when,
+  constraints: [...constraints, ...markFeatures(smokeTestMs === undefined ? [] : [featureOf('smokeTest').name])]
+})
 
 /** A simulated bundle has no bytes, so the records come from the site. */
 class SimulatedHistory extends ReleaseHistory {
@@ -101,7 +110,7 @@ export class Releases {
     const { restored, superseded, skipped } = await chooseRestored(history, good, plan.migrateOnce !== undefined)
     const schedule = history.newest === undefined ? 'immediate' : plan.schedule
     const entry = this.#sign(lineage, {
-      schedule: SCHEDULES[schedule],
+      schedule: withFeatures(SCHEDULES[schedule], plan),
       runHost: runHost && { kind: 'migrateOnce', ...runHost },
       packed: { ways },
       ...(replaced.length > 0 && { replaces: replaced.map(({ hash }) => world.entryOf(hash)!) })
@@ -152,8 +161,9 @@ export class Releases {
     const isNewest = undone === status.log.at(-1)
     if (!isNewest) checkAppended(status, undone, OBJECT, options as UndoOptions)
     if (options.force !== true) judgeUndo(site, site.contacted!, rollback.restores)
+    const schedule = rollbackSchedule(independentSchedule(), SCHEDULES[release.schedule])
     const entry = this.#sign(LINEAGE, {
-      schedule: rollbackSchedule(independentSchedule(), SCHEDULES[release.schedule]),
+      schedule: withFeatures(schedule, site.chronicle.get(rollback.restores)!),
       repeats: rollback.restores,
       packed: { ways: isNewest ? rollback.ways : [] },
       ...(isNewest && { replaces: [release.entry] })
@@ -190,7 +200,7 @@ export class Releases {
     if (mustSupersede(site, previous, migrateOnce !== undefined)) previous.supersededBy = version
   }
 
-  #record(entry: Entry, { schedule, fault, migrateOnce }: ReleasePlan, origin: number): void {
+  #record(entry: Entry, { schedule, fault, migrateOnce, smokeTestMs }: ReleasePlan, origin: number): void {
     const { chronicle, fleet } = this.#site
     const { version, manifest } = entry
     const isGuarded = manifest.classes[0]!.schedule.constraints.some(({ kind }) => kind === 'guard')
@@ -201,6 +211,8 @@ export class Releases {
       schedule,
       fault,
       migrateOnce,
+      smokeTestMs,
+      tests: [],
       isGuarded,
       servedMs: 0,
       triedBy: new Set(),

@@ -1,4 +1,5 @@
 /** Sets the simulator up for the episode of an application: its hosts with their power switches, its clients and its faults. */
+
 import type { ReleaseRecord } from '../../../../node/authoring/application/packed-release.ts'
 import type { Status } from '../../../../node/operator/status/status.ts'
 import { ForgottenMarks } from '../../../../sim/checks/forgotten-marks.ts'
@@ -22,6 +23,7 @@ import { Clients } from './clients.ts'
 import { Knowledge, LOOK_MS } from './knowledge.ts'
 import { findCondemningHalt, isGood } from './observations.ts'
 import { judgeRest, REST_MS } from './rest-laws.ts'
+import { beginTest, judgeTestedStart } from './smoke-law.ts'
 import {
   COMPARE_MS,
   judgeClearing,
@@ -255,6 +257,7 @@ export class ApplicationSite implements Witness {
     this.note(`${peerName(node)} starts version ${release.version}`)
     const machine = this.fleet.machines[node]!
     judgeStart(this, machine, release)
+    judgeTestedStart(this, machine, release)
     release.wasStarted = true
     this.#onTried(machine, release)
     const { brokenOn } = this.fleet.world
@@ -272,6 +275,7 @@ export class ApplicationSite implements Witness {
   #onStep(machine: Machine, event: Event, effects: readonly Effect[], head: number): void {
     judgeClearing(this, machine)
     judgeSending(this, machine, effects)
+    for (const effect of effects) if (effect.type === 'smoke-test') this.#runSmokeTest(machine, effect)
     if (event.type !== 'message' || machine.knownVersion === head) return
     const sender = this.fleet.machines[indexOfPeer(event.from)]!
     for (const release of this.chronicle.releases)
@@ -324,6 +328,23 @@ export class ApplicationSite implements Witness {
     const run = this.chronicle.runs.get(id)!
     run.hasSucceeded = hasSucceeded
     this.note(`"migrateOnce" of version ${run.version} has ${hasSucceeded ? 'succeeded' : 'failed'}`)
+  }
+
+  /** A run that is stopped ends as usual, because the peer has to ignore its outcome anyway. */
+  #runSmokeTest(machine: Machine, effect: Extract<Effect, { type: 'smoke-test' }>): void {
+    if (effect.step === 'stop') return
+    const { object, version, number } = effect
+    const { process } = machine
+    const { durationMs, end } = beginTest(this, machine, effect)
+    this.note(`${machine.id} begins the smoke test of version ${version}`)
+    this.#after(durationMs, () => {
+      if (!machine.up || machine.process !== process) return
+      const isServed = machine.host.servedVersion(OBJECT) === version
+      const outcome = isServed ? end() : 'interrupted'
+      this.note(`the smoke test of version ${version} on ${machine.id} is over: ${outcome}`)
+      const failure = outcome === 'failed' ? { reason: 'it has exited with code 1', output: 'no orders' } : undefined
+      machine.step({ type: 'smoke-tested', object, number, outcome, failure })
+    })
   }
 
   /** A daemon publishes from which version its host came to each release, and `undo` reads from that which ones were skipped. */

@@ -2,6 +2,7 @@
  * Compares the standing that each peer gives a release with the one that follows from the injected faults and from what that peer has
  * been told. A wrong standing is thus found even if no host happens to act on it.
  */
+
 import type { Status } from '../../../../node/operator/status/status.ts'
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import { peerName } from '../../../../sim/names.ts'
@@ -11,6 +12,7 @@ import { showsCleared } from '../../../../src/overlay/protocol/release-facts.ts'
 import type { Standing } from '../../../../src/upgrade/standing/standing.ts'
 import { OBJECT, type ShippedRelease, soakMsOf } from './chronicle.ts'
 import { findCondemningHalt, isGood, listHalts, type Observations } from './observations.ts'
+import { findFailedTest, judgeTestedClearing } from './smoke-law.ts'
 import { judgeVerdict } from './verdict-law.ts'
 
 /** Standings are compared at this interval. A difference has to show twice in a row, because news may be on its way. */
@@ -64,6 +66,10 @@ function expectStanding(seen: Observations, machine: Machine, release: ShippedRe
     const isTold = aborts.some((one) => told.statements.has(one))
     return isTold ? { law: 9, allowed: HALTED, because: 'an abort has stopped it' } : undefined
   }
+  if (findFailedTest(seen, machine, release) !== undefined) {
+    journal.meet('law 14: a peer knows of a failed smoke test')
+    return { law: 14, allowed: HALTED, because: 'its smoke test has failed' }
+  }
   if (!isGood(seen, machine, release)) return expectHalt(seen, machine, release) ?? expectNoHalt(seen, machine, release)
   journal.meet('law 9: a release must be good')
   return { law: 9, allowed: ['good'], because: 'it is cleared and has no fault of its own' }
@@ -92,6 +98,8 @@ function expectNoHalt(seen: Observations, machine: Machine, release: ShippedRele
   if (release.migrateOnce !== undefined && !isServed) return undefined
   if (release.forgivenBy !== undefined && told.statements.has(release.forgivenBy))
     return { law: 2, allowed: NOT_FAULTY, because: 'it has not failed since it was retried' }
+  // No recovery ends the failure of a smoke test.
+  if (release.tests.some(({ outcome }) => outcome === 'failed')) return undefined
   // A cleared release stays faulty for as long as a host has failed most of its requests, unless it has served requests elsewhere.
   const hasFailedMost = [...release.requests.values()].some(({ successes, failures }) => failures >= successes)
   const mayNeverHaveWorked = release.wasCleared && hasFailedMost && !told.answered.has(release)
@@ -112,6 +120,7 @@ export function judgeClearing(seen: Observations, machine: Machine): void {
       journal.report('law 8', `${machine.id} clears version ${release.version} ${text}`)
     const soaks = soakMsOf(release) > 0
     if (soaks && listHalts(seen, machine, release).length > 0) report('during its halt')
+    judgeTestedClearing(seen, machine, release)
     release.wasCleared = true
     journal.note(`${machine.id} clears version ${release.version}`)
     if (!release.wasStarted) report('before any host has started it')

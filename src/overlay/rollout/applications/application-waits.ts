@@ -1,8 +1,9 @@
-/** The waits of an application's versions (SPEC L31, L41, S54 to S56), of which a rollback may borrow the pace (S64). `scheduling/checks.ts` has their order. */
+/** The waits of an application's versions (SPEC L31, L41, L53, S54 to S56), of which a rollback may borrow the pace (S64). `scheduling/checks.ts` has their order. */
 
 import { restartSpreadingTimers } from '../../../schedule/spreading-timers.ts'
 import { type Delay, earlier, type Reason } from '../../../schedule/verdict.ts'
 import { hasIndependentHosts } from '../../../upgrade/application/independent-hosts.ts'
+import { hasSmokeTest } from '../../../upgrade/application/smoke-test.ts'
 import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
@@ -27,6 +28,8 @@ export class ApplicationWaits {
   #assetWait: AssetWait | undefined
   /** This is undefined until the object has to take turns with independent hosts. */
   #pace: Pace | undefined
+  /** Since when no earlier check has kept the object from a release with a smoke test. */
+  #readySince: number | undefined
 
   constructor(object: Owner) {
     this.#object = object
@@ -71,6 +74,21 @@ export class ApplicationWaits {
     if (awaited === undefined) return undefined
     const checkInMs = host.checkOnHosts(awaited.reason.peers!, target.entry, object, now)
     return { ...awaited, inMs: earlier(awaited.inMs, checkInMs) }
+  }
+
+  awaitSmokeTest(target: LineageVersion, now: number): Delay | undefined {
+    if (!hasSmokeTest(target.upgrade)) return undefined
+    const { host, state } = this.#object
+    this.#readySince ??= now
+    const awaited = host.awaitSmokeTest(state.object, target, now - this.#readySince)
+    // If the awaited host goes offline, all others must not take its place at once.
+    if (awaited?.reason.peers !== undefined) this.#readySince = undefined
+    return awaited
+  }
+
+  /** Called while the object waits at a check before the smoke test, where the other hosts do not see its claim to go first. */
+  withdrawClaim(): void {
+    this.#readySince = undefined
   }
 
   /** Claims a turn among the neighbours. A host that does not serve interrupts nothing, and needs no turn. */

@@ -25,6 +25,7 @@ import { SoakTimer } from '../scheduling/soak-timer.ts'
 import type { KnownHost, ReportSources } from '../standing/host-reports.ts'
 import type { Standings } from '../standing/standings.ts'
 import { ReleaseLedger, type StoredReleases } from './release-ledger.ts'
+import type { SmokeGate } from './smoke-gate.ts'
 
 const NEVER = Number.POSITIVE_INFINITY
 /** A neighbour that claims a longer upgrade log, and sends no entry for this long, holds nothing back any more. */
@@ -40,6 +41,7 @@ export interface StoredMemory {
 
 interface MemoryHost extends ReportSources, Pick<PeerContext, 'log' | 'statements' | 'removed'> {
   readonly standings: Standings
+  readonly smokeGate: Pick<SmokeGate, 'isOpen'>
   facts(entry: Entry, object: string): ConstraintFacts
 }
 
@@ -170,8 +172,10 @@ export class ReleaseMemory {
       if (evidence.isCleared) continue
       // A rollback may still need a release before the current one. Only its hosts have kept the reports against it.
       if (isPassed && release.version !== held) continue
-      const clearedAt = ledger.isServed(object, release) ? this.#judge(object, release, hosts, now) : undefined
-      if (clearedAt === undefined) continue
+      const soakedAt = ledger.isServed(object, release) ? this.#judge(object, release, hosts, now) : undefined
+      if (soakedAt === undefined) continue
+      // The soak runs concurrently with the smoke test.
+      const clearedAt = soakedAt > now || this.#host.smokeGate.isOpen(object, release) ? soakedAt : NEVER
       if (clearedAt <= now) {
         ledger.learn(release.version, release.entry.hash, CLEARED)
         isPassed = true
@@ -183,7 +187,7 @@ export class ReleaseMemory {
     return next
   }
 
-  /** Returns `now` if a served release is cleared, when to look again if it is soaking here, and otherwise undefined. */
+  /** Returns `now` if a served release has passed its schedule, when to look again if it is soaking here, and otherwise undefined. */
   #judge(object: string, release: LineageVersion, hosts: readonly KnownHost[], now: number): number | undefined {
     const { statements, guards, standings } = this.#host
     const { entry, upgrade, version } = release

@@ -43,6 +43,7 @@ export interface Situation {
   /** Each of the following steps begins when its check is first reached. They return undefined once they are done. */
   awaitRehearsal(): Delay | undefined
   awaitAssets(): Delay | undefined
+  awaitSmokeTest(): Delay | undefined
   awaitPermit(): Reason | undefined
   awaitPace(): Delay | undefined
 }
@@ -172,6 +173,9 @@ export const CHECKS = [
     find: (one) => (one.keepsProcess ? undefined : untilChanged(one.outage))
   },
 
+  // The release has not passed its smoke test (L53). This reason claims to go first, so only the turn may come later.
+  { name: 'smoke test', stage: 'stop', isRepeated: false, find: (one) => one.awaitSmokeTest() },
+
   // The group has not granted the permit. A permit holds the other members back, so it is requested last.
   {
     name: 'permit',
@@ -194,6 +198,11 @@ type ListedCheck = (typeof CHECKS)[number]
 export interface FailedCheck extends Obstacle, Pick<ListedCheck, 'name' | 'stage'> {}
 
 export const REPEATED_CHECKS: readonly ListedCheck[] = CHECKS.filter(({ isRepeated }) => isRepeated)
+
+const positionOf = (name: ListedCheck['name']): number => CHECKS.findIndex((one) => one.name === name)
+
+export const precedes = (check: ListedCheck['name'], other: ListedCheck['name']): boolean =>
+  positionOf(check) < positionOf(other)
 
 /** Returns the first check that makes the object wait, or undefined if the upgrade may begin. No later check is made. */
 export function findFailedCheck(

@@ -14,7 +14,7 @@ import { ApplicationWaits } from '../applications/application-waits.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
 import { awaitPause, findExclusion, scheduleFor, skipsCondition } from '../objects/target.ts'
 import type { Claim } from '../outages/outage-work.ts'
-import { type FailedCheck, findFailedCheck, type Obstacle, REPEATED_CHECKS } from './checks.ts'
+import { type FailedCheck, findFailedCheck, type Obstacle, precedes, REPEATED_CHECKS } from './checks.ts'
 import { type Approach, LiveSituation } from './live-situation.ts'
 import { SoakTimer } from './soak-timer.ts'
 import { claimOf, isInTheWay, isRepair, isReplacement, type WaitingObject } from './upgrade-claim.ts'
@@ -107,6 +107,7 @@ export class Decision {
     this.#advanceTimers(situation, target, now)
     const failed = findFailedCheck(situation)
     this.#noteWait(failed, situation, target, now)
+    if (failed !== undefined && precedes(failed.name, 'smoke test')) this.#application.withdrawClaim()
     if (failed?.name === 'pace') return { obstacle: failed, wish: undefined }
     return { obstacle: failed && this.#watch(failed, target, now), wish: situation.wish }
   }

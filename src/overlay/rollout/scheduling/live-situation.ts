@@ -128,6 +128,10 @@ export class LiveSituation implements Situation {
     return this.#application.awaitAssets(this.#target, this.#now)
   }
 
+  awaitSmokeTest(): Delay | undefined {
+    return this.#application.awaitSmokeTest(this.#target, this.#now)
+  }
+
   awaitPermit(): Reason | undefined {
     const admission = this.claim && this.#object.host.outage.admit(this.claim, this.#now)
     const reason = typeof admission === 'string' ? undefined : admission

@@ -309,7 +309,7 @@ function toReports(judged: readonly (Judged & { object: string })[]): AnnexField
 }
 
 /** Whether this peer is a canary, or in the first wave or domain. If the schedule has none of these, every peer goes first. */
-function goesFirst(when: Condition, facts: Facts): boolean {
+export function goesFirst(when: Condition, facts: Facts): boolean {
   const verdicts = [...conditionsOf(when, facts.classes())].flatMap((one) => {
     if (one.kind === 'domains') return [one.order[0]!.includes(facts.labels[one.by] ?? '')]
     if (one.kind !== 'canary' && one.kind !== 'waves') return []

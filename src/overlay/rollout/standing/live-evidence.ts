@@ -1,5 +1,7 @@
 /** Presents what a running peer knows about a service as the input of `judgeVersion` and `chooseVersion`. */
+
 import { gatesOf } from '../../../schedule/gates.ts'
+import { hasSmokeTest } from '../../../upgrade/application/smoke-test.ts'
 import { originOf, readApplicationLog } from '../../../upgrade/application/standing-releases.ts'
 import type {
   HostEvidence,
@@ -132,8 +134,9 @@ class LiveVersion implements VersionEvidence {
   get isCleared(): boolean {
     const ledger = this.#ledger
     if (ledger === undefined) return this.#service.hosts.havePassedFirstHosts(this.#object, this.logged)
-    // A first release is cleared by its schedule alone.
-    return ledger.horizonOf(this.#object) === 0 ? this.kind === 'first' : ledger.isCleared(this.#object, this.logged)
+    if (ledger.horizonOf(this.#object) > 0) return ledger.isCleared(this.#object, this.logged)
+    // A first release is cleared by its schedule alone, unless it has to pass a test.
+    return this.kind === 'first' && !hasSmokeTest(this.logged.upgrade)
   }
   get hasBeenSteady(): boolean {
     return this.#sources.verdicts?.find(this.#object, this.logged)?.isSteady === true

@@ -103,7 +103,8 @@ export class OwnVerdicts {
   #findOwnFault({ object, crashing }: ObjectState, release: LineageVersion): LeftFault | undefined {
     const { self: peer, statements } = this.#context
     const { fault } = this.#standings.judge(object, release)
-    if (fault === undefined) return undefined
+    // A failed smoke test has been stored already.
+    if (fault === undefined || fault.cause === 'smoke test') return undefined
     const { hosts, isOfApplication } = this.#standings.at(object, release)
     const own = hosts.find((one) => one.peer === peer)
     // A guard also halts for the pooled failures of hosts of which none is troubled by itself.

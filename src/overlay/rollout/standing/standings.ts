@@ -1,4 +1,5 @@
 /** Lets the parts of a peer, and its status, ask the pure functions of `src/upgrade/standing` about the versions in its upgrade log. */
+
 import { getOrInsert } from '../../../caches.ts'
 import { peersInReason } from '../../../format.ts'
 import { withoutGuards, withoutTiming } from '../../../schedule/gates.ts'
@@ -20,6 +21,9 @@ export interface LaggingHosts {
 }
 
 type Numbered = Pick<LineageVersion, 'version'>
+
+export const describeFailedTest = (peers: readonly string[]): string =>
+  `the smoke test has failed on ${peersInReason(peers[0]!)}`
 
 /** It stores nothing, so peers agree whenever they know the same facts. A version that is passed in must be on the log's chain. */
 export class Standings {
@@ -72,6 +76,8 @@ export class Standings {
     if (fault?.peers[0] === undefined) return undefined
     const host = peersInReason(fault.peers[0])
     const common = { peers: fault.peers, spares: () => true }
+    if (fault.cause === 'smoke test')
+      return { ...common, cause: 'unhealthy', sentence: describeFailedTest(fault.peers) }
     if (fault.cause === 'halted')
       return { ...common, cause: 'unhealthy', sentence: `the version had halted on ${host} when that host left it` }
     if (fault.cause === 'crashes')

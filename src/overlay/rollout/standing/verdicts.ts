@@ -35,6 +35,7 @@ function mergeFaults(faults: readonly LeftFault[]): LeftFault[] {
 function combine({ version, entry }: LineageVersion, known: Finding, found: Finding): Verdict {
   // Release 0.8.0 has proven single routes, each with ten successful requests.
   const hasServedRequests = [known, found].some((one) => one.hasServedRequests ?? one.routes?.length)
+  const hasPassedSmokeTest = known.hasPassedSmokeTest ?? found.hasPassedSmokeTest
   const faults = mergeFaults([...(known.faults ?? []), ...(found.faults ?? [])])
   return {
     version,
@@ -42,6 +43,7 @@ function combine({ version, entry }: LineageVersion, known: Finding, found: Find
     isSteady: known.isSteady === true || found.isSteady === true,
     routes: [],
     ...(hasServedRequests && { hasServedRequests: true }),
+    ...(hasPassedSmokeTest && { hasPassedSmokeTest }),
     ...(faults.length > 0 && { faults })
   }
 }
@@ -70,11 +72,13 @@ export class Verdicts {
     return found?.routes.length ? combine(release, found, {}) : found
   }
 
-  /** Lists the faults with which hosts have left a version, except those that an operator has retried since. */
+  /** Lists the stored faults of a version, except those that an operator has retried since, and a smoke test that is skipped. */
   listLeftFaults(object: string, release: LineageVersion): LeftFault[] {
     const { statements } = this.#context
     const faults = this.find(object, release)?.faults ?? []
-    return faults.filter(({ peer, retries }) => statements.retries(release.entry.hash, peer) <= retries)
+    return faults
+      .filter(({ peer, retries }) => statements.retries(release.entry.hash, peer) <= retries)
+      .filter(({ cause }) => cause !== 'smoke test' || !statements.hastened(release.entry.hash))
   }
 
   #findVersion(object: string, version: number, hash = ''): LineageVersion | undefined {

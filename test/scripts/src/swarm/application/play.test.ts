@@ -8,7 +8,7 @@ import { type DaemonHost, SimulatedDaemon } from '../../../../../scripts/src/swa
 import type { ApplicationEpisode, ApplicationStep } from '../../../../../sim/swarm/application-episode.ts'
 import { shrinkApplicationEpisode } from '../../../../../sim/swarm/shrink.ts'
 import type { Authority, Effect, Event } from '../../../../../src/overlay/protocol/events.ts'
-import { HALT_KEYS } from '../../../../../src/overlay/protocol/snapshot.ts'
+import { HALT_KEYS, STEADY_RELEASES } from '../../../../../src/overlay/protocol/snapshot.ts'
 import { option, step, upstart } from '../../../../../src/remedy.ts'
 
 /** Each line has an episode that once failed, and the behaviour that it shows. The first one has a halt and a night. */
@@ -77,6 +77,28 @@ class ForgetfulAdviser extends SimulatedDaemon {
   }
 }
 
+class ImpatientDaemon extends SimulatedDaemon {
+  constructor(host: DaemonHost, authority: Authority) {
+    super(host, authority)
+    this.smokeGate.awaited = () => undefined
+  }
+}
+
+class UntestingDaemon extends SimulatedDaemon {
+  constructor(host: DaemonHost, authority: Authority) {
+    super(host, authority)
+    this.smokeGate.isOpen = () => true
+  }
+}
+
+class VerdictLosingDaemon extends SimulatedDaemon {
+  constructor(host: DaemonHost, authority: Authority) {
+    host.machine.disk.delete(STEADY_RELEASES)
+    super(host, authority)
+  }
+}
+
+const TESTED: ApplicationStep = { what: 'deploy', schedule: 'immediate', smokeTestMs: 40_000, thenMs: 100_000 }
 const HALT: ApplicationStep = { what: 'deploy', schedule: 'default', fault: 'errors', thenMs: 120_000 }
 const OUTAGE: ApplicationStep[] = [
   { what: 'deploy', schedule: 'default', thenMs: 400_000, until: 'proven' },
@@ -138,6 +160,23 @@ describe('scripts/swarm --application', function () {
 
   it('a remedy whose correction has to wait for a halted release breaks law 13', () =>
     assertFound(LATER_WAVE, ForgetfulAdviser, /law 13/))
+
+  it('a host that does not wait for a smoke test breaks law 14', () =>
+    assertFound([TESTED], ImpatientDaemon, /law 14.*before it has passed/))
+
+  it('a peer that clears an untested release breaks law 14', () =>
+    assertFound([TESTED], UntestingDaemon, /law 14.*without its smoke test/))
+
+  it('a peer that forgets a failed smoke test breaks law 14', () =>
+    assertFound(
+      [
+        { ...TESTED, fault: 'silent' },
+        { what: 'all-off', isClean: false, quietMs: 0, thenMs: 1000 },
+        { what: 'on', host: 'bystander', thenMs: 100_000 }
+      ],
+      VerdictLosingDaemon,
+      /law 14/
+    ))
 
   it('a failure is shrunk to the steps and hosts that it needs', async () => {
     const hasNight = async ({ steps }: ApplicationEpisode) => steps.some(({ what }) => what === 'all-off')

@@ -14,7 +14,7 @@ const delay = (sentence: string, inMs?: number) => ({ reason: reason(sentence), 
 const done = () => undefined
 
 function situationOf(...troubles: Trouble[]): Situation {
-  const steps = { awaitRehearsal: done, awaitAssets: done, awaitPermit: done, awaitPace: done }
+  const steps = { awaitRehearsal: done, awaitAssets: done, awaitSmokeTest: done, awaitPermit: done, awaitPace: done }
   const schedule = Object.assign({ progress: {} }, ...troubles.map((one) => one.schedule))
   return Object.assign(steps, ...troubles, { schedule })
 }
@@ -45,6 +45,7 @@ const TABLE: [name: string, trouble: Trouble, sentence: string][] = [
   ['data in use', { dataUse: reason('a task') }, 'a task'],
   ['migrateOnce', { migrateOnce: reason('not migrated') }, 'not migrated'],
   ['outage', { outage: reason('a backup') }, 'a backup'],
+  ['smoke test', { awaitSmokeTest: () => delay('not tested') }, 'not tested'],
   ['permit', { awaitPermit: () => reason('no quorum') }, 'no quorum'],
   ['pace', { awaitPace: () => delay('a neighbour') }, 'a neighbour']
 ]
@@ -88,7 +89,17 @@ describe('the checks before an upgrade (SPEC S)', () => {
     })
 
   it('repeats the schedule and the use of the data before the stop', () => {
-    const once = ['bundle', 'permission', 'rehearsal', 'assets', 'migrateOnce', 'outage', 'permit', 'pace']
+    const once = [
+      'bundle',
+      'permission',
+      'rehearsal',
+      'assets',
+      'migrateOnce',
+      'outage',
+      'smoke test',
+      'permit',
+      'pace'
+    ]
     assert.deepEqual(listPassed({}, REPEATED_CHECKS), once)
   })
 

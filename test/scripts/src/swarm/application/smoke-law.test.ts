@@ -1,0 +1,130 @@
+/** Smoke tests on simulated peers, with the product's own status and commands (SPEC L53). The laws of the swarm apply throughout. */
+import assert from 'node:assert/strict'
+import { isBlamed } from '../../../../../node/cli/fleet/deploy/deploy-halt.ts'
+import { readOutcome } from '../../../../../node/cli/watching/wait.ts'
+import { OBJECT } from '../../../../../scripts/src/swarm/application/chronicle.ts'
+import { ApplicationCommands } from '../../../../../scripts/src/swarm/application/commands.ts'
+import { ApplicationSite } from '../../../../../scripts/src/swarm/application/site.ts'
+import type { ReleasePlan } from '../../../../../sim/swarm/application-episode.ts'
+
+const TESTED = { schedule: 'immediate', smokeTestMs: 30_000 } as const
+const BROKEN = { ...TESTED, fault: 'silent' } as const
+
+describe('L53: the smoke test of a release', function () {
+  this.timeout(120_000)
+  let site: ApplicationSite
+  let commands: ApplicationCommands
+
+  async function deploy(plan: ReleasePlan, thenMs: number) {
+    commands.plan = plan
+    await run(thenMs, 'deploy')
+  }
+  async function run(thenMs: number, ...args: string[]) {
+    await commands.run(...args)
+    site.wait(thenMs)
+  }
+  async function start(hosts: number, first: ReleasePlan = { schedule: 'immediate' }, thenMs = 20_000) {
+    site = new ApplicationSite({ seed: 1, hosts, steps: [] })
+    commands = new ApplicationCommands(site)
+    site.wait(5000)
+    await deploy(first, thenMs)
+  }
+  const served = () => site.running.map(({ host }) => host.servedVersion(OBJECT)).sort()
+  const logged = (version: number) => site.status().log[version - 1]!
+  const outcomes = (version: number) => site.chronicle.get(version)!.tests.map(({ outcome }) => outcome)
+  const tester = (version: number) => site.fleet.machines[site.chronicle.get(version)!.tests[0]!.node]!
+  const read = (version: number) => readOutcome(site.status(), `${version}`)
+
+  afterEach(() => assert.deepEqual(site.journal.breaches, []))
+
+  it('one host runs it for a first release, which is on trial until then', async () => {
+    await start(3, TESTED, 25_000)
+    assert.deepEqual([served(), logged(1).standing, logged(1).smokeTest?.state], [[0, 0, 1], 'on trial', 'pending'])
+    site.wait(30_000)
+    assert.deepEqual([served(), logged(1).standing, outcomes(1)], [[1, 1, 1], 'good', ['passed']])
+  })
+
+  it('the other hosts wait for a test that outlasts the soak of the canary', async () => {
+    await start(3)
+    await deploy({ schedule: 'default', smokeTestMs: 150_000 }, 140_000)
+    assert.deepEqual([served(), logged(2).standing, read(2).outcome], [[1, 1, 2], 'on trial', undefined])
+    site.wait(80_000)
+    assert.deepEqual([served(), outcomes(2), read(2).outcome], [[2, 2, 2], ['passed'], 'done'])
+  })
+
+  it('a held host does not keep the others from going first', async () => {
+    await start(3)
+    for (const { id } of site.hosts.slice(0, 2)) await run(1000, 'hold', id)
+    await deploy(TESTED, 60_000)
+    assert.deepEqual([served(), logged(2).standing], [[1, 1, 2], 'good'])
+  })
+
+  it('a single host is not done during the test, and its failure is blamed on the release', async () => {
+    await start(1)
+    await deploy(BROKEN, 20_000)
+    assert.deepEqual([served(), read(2).outcome], [[2], undefined])
+    site.wait(30_000)
+    const waited = read(2)
+    assert.equal(isBlamed({ ...waited, outcome: waited.outcome!, reason: waited.text }), true)
+    assert.match(waited.text, /the smoke test of \w+ 2 has failed on .*exited with code 1: no orders/)
+    assert.deepEqual(
+      site.status().fleetProblems!.map(({ kind }) => kind),
+      ['smoke-test']
+    )
+  })
+
+  it('a failure outlasts its host and a restart, and a retry lets another host run the test', async () => {
+    await start(3)
+    await deploy(BROKEN, 70_000)
+    const first = tester(2)
+    site.switchOff(site.hosts, false)
+    site.switchOn(site.hosts.filter((one) => one !== first))
+    site.mend()
+    site.wait(150_000)
+    assert.deepEqual([served(), logged(2).fault], [[1, 1], { cause: 'smoke test', peers: [first.id] }])
+    await run(100_000, 'retry', '2')
+    assert.deepEqual([served(), outcomes(2), logged(2).standing], [[2, 2], ['failed', 'passed'], 'good'])
+  })
+
+  it('a failure outlasts the next release on its host', async () => {
+    await start(1)
+    await deploy(BROKEN, 20_000)
+    await deploy({ schedule: 'manual' }, 30_000)
+    await run(20_000, 'approve', '3')
+    assert.deepEqual([served(), logged(2).standing, site.status().fleetProblems], [[3], 'faulty', []])
+  })
+
+  it('a restart repeats a test that it has interrupted, but not one that has failed', async () => {
+    await start(1)
+    await deploy(BROKEN, 20_000)
+    for (const _ of [1, 2]) {
+      site.switchOff(site.hosts, false)
+      site.switchOn(site.hosts)
+      site.wait(60_000)
+    }
+    assert.deepEqual([outcomes(2), logged(2).standing], [[undefined, 'failed'], 'faulty'])
+  })
+
+  it('each retry runs it once more, and hasten skips it', async () => {
+    await start(2)
+    await deploy(BROKEN, 70_000)
+    await run(60_000, 'retry', '2')
+    assert.deepEqual(
+      [served(), outcomes(2)],
+      [
+        [1, 2],
+        ['failed', 'failed']
+      ]
+    )
+    await run(30_000, 'hasten', '2')
+    assert.deepEqual([served(), logged(2).standing, logged(2).smokeTest?.state], [[2, 2], 'good', 'skipped'])
+    assert.equal(outcomes(2).length, 2)
+  })
+
+  it('a rollback does not run it', async () => {
+    await start(2, TESTED, 70_000)
+    await deploy(BROKEN, 70_000)
+    await run(20_000, 'undo')
+    assert.deepEqual([served(), outcomes(3), logged(3).smokeTest], [[3, 3], [], undefined])
+  })
+})
