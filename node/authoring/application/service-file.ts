@@ -314,6 +314,7 @@ const orderedKeys = {
     'How long the service needs after a response to write its data, up to 3s.'
   ),
   failureStatuses: program.failureStatuses.describe('The HTTP statuses that count as failures. The default is [5xx].'),
+  longPolls: application.longPolls,
   schedule: writtenScheduleSchema.optional().describe('When each peer upgrades. By default, a canary goes first.'),
   rehearse: z
     .union([rehearsing, mapping({ peers: rehearsing.optional(), limit: duration.optional() })])

@@ -14,28 +14,31 @@ import { fieldsOf } from './tunnelled-requests.ts'
 const MOVED = new CallError('Unavailable', 'the object is stopping; not executed', { retryAfterMs: 100 })
 const CUT = new CallError('OutcomeUnknown', 'the object stopped before the request had finished; retry the request')
 
-/** Sends one call of a long poll. If the response arrives despite an interruption, the client still gets it. */
+/** Sends one call of a long poll. If the head of the response arrives despite an interruption, the client still gets it. */
 export async function sendPollCall(
   call: HostCall,
   watch: RequestWatch,
   requests: PassedRequests,
   send: (call: HostCall) => Promise<Encoded>
 ): Promise<Encoded> {
-  const { id, more } = fieldsOf((call.args.value as unknown[])[0])
+  const { step, id, more } = fieldsOf((call.args.value as unknown[])[0])
   let interruption: CallError | undefined
+  const uncancellable = Promise.withResolvers<never>()
   const cut = (): void => {
     if (interruption !== undefined) return
     // The rest of a large body arrives in other calls, which cannot be repeated.
     interruption = watch.isMovable && more === false ? MOVED : CUT
     watch.onInterrupted(performance.now())
     const args = Encoded.of([{ step: 'cancel', id: String(id) }])
-    // If the cancellation fails, the stop of the process ends the poll's own call, which reports that.
-    send({ ...call, args, callId: `${call.callId}-cancel`, continues: true }).catch(() => undefined)
+    send({ ...call, args, callId: `${call.callId}-cancel`, continues: true }).catch(uncancellable.reject)
   }
   const request: PassedRequest = { watch, onStopping: () => false, cut }
   requests.add(request)
   try {
-    return await send(call)
+    const result = await Promise.race([send(call), uncancellable.promise])
+    // A cancelled body seems to end, and its client must not take it for complete.
+    if (interruption !== undefined && step === 'read') throw interruption
+    return result
   } catch (error) {
     throw interruption ?? error
   } finally {

@@ -23,6 +23,8 @@ import { until } from '../../harness/fleet.ts'
 import { callingPeer } from '../http/gateway/calling-peer.ts'
 
 const LONG_MS = 600_000
+/** The head of this response is sent before the news. */
+const STREAM = '/poll?stream'
 const APPLICATION = { startMs: 1, stopMs: 1, longPolls: ['/poll'] }
 
 for (const way of ['connection', 'calls'] as const)
@@ -37,9 +39,10 @@ for (const way of ['connection', 'calls'] as const)
 
     async function start(version: number): Promise<Running> {
       const respond = (target: string, send: () => void) => (version === 1 ? waiting.set(target, send) : send())
-      const server = createServer((asked: IncomingMessage, response: ServerResponse) =>
+      const server = createServer((asked: IncomingMessage, response: ServerResponse) => {
+        if (asked.url === STREAM) response.flushHeaders()
         respond(asked.url!, () => response.end(`version ${version}`))
-      )
+      })
       await once(server.listen(0, '127.0.0.1'), 'listening')
       closing.push(() => server.close().closeAllConnections())
       const lost = Promise.withResolvers<never>()
@@ -48,6 +51,15 @@ for (const way of ['connection', 'calls'] as const)
         new Promise<HttpResponse>((resolve, reject) => {
           signal!.addEventListener('abort', () => reject(new Error('the request was aborted')))
           lost.promise.catch(reject)
+          if (target === STREAM) {
+            const end = Promise.withResolvers<null>()
+            resolve({
+              status: 200,
+              reason: '',
+              headers: [],
+              body: { length: undefined, read: () => end.promise, cancel: () => end.resolve(null) }
+            })
+          }
           const body = new BytesBody(Buffer.from(`version ${version}`))
           respond(target, () => resolve({ status: 200, reason: '', headers: [], body }))
         })
@@ -170,6 +182,14 @@ for (const way of ['connection', 'calls'] as const)
       const { reply } = await park('/poll', 'POST')
       assert.deepEqual(await service.stop(LONG_MS), { cut: 0 })
       assert.deepEqual([await reply, countFailures()], ['502', 0])
+    })
+
+    it('breaks off a response that has begun, so that it does not seem complete', async () => {
+      const sent = request({ host: '127.0.0.1', port, path: STREAM, agent: false }).on('error', () => undefined)
+      const [response] = await once(sent.end(), 'response')
+      await until('the poll waits for its news', () => waiting.has(STREAM))
+      const [stopped] = await Promise.all([service.stop(LONG_MS), assert.rejects(text(response))])
+      assert.deepEqual([stopped, countFailures()], [{ cut: 0 }, 0])
     })
 
     it('names an undeclared request that outlasts the drain', async () => {
