@@ -8,8 +8,8 @@ import type { MigrationPlan } from '../scenario.ts'
 /** The number of hosts that an episode can add to its first ones. */
 export const SPARE_HOSTS = 2
 
-/** `pinned` names the first host as its canary, and `long-soak` keeps its canary alone for five minutes. */
-export type ScheduleName = 'default' | 'manual' | 'window' | 'gradual' | 'immediate' | 'pinned' | 'long-soak'
+/** `pinned` names the first host as its canary, `long-soak` keeps its canary alone for five minutes, and `pair` has two. */
+export type ScheduleName = 'default' | 'manual' | 'window' | 'gradual' | 'immediate' | 'pinned' | 'long-soak' | 'pair'
 
 /**
  * - `broken`: the release fails its health check on every host, and `fragile` on about half of them.
@@ -111,7 +111,8 @@ const ROLL_OUT_MS: Record<ScheduleName, number> = {
   gradual: 100_000,
   immediate: 50_000,
   pinned: 130_000,
-  'long-soak': 370_000
+  'long-soak': 370_000,
+  pair: 130_000
 }
 const MOMENTS: readonly Moment[] = ['served', 'halted', 'cleared']
 /** The longest test outlasts the usual soak. */

@@ -20,7 +20,12 @@ export const WINDOW_EVERY_MINUTES = 10
 export const WINDOW_OPEN_MS = 120_000
 
 /** The soak of each schedule that has one, less the error of looking only once a second. */
-const SOAKS_MS: Partial<Record<ScheduleName, number>> = { default: 58_000, pinned: 58_000, 'long-soak': 298_000 }
+const SOAKS_MS: Partial<Record<ScheduleName, number>> = {
+  default: 58_000,
+  pinned: 58_000,
+  pair: 58_000,
+  'long-soak': 298_000
+}
 
 export const soakMsOf = ({ schedule }: ReleasePlan): number => SOAKS_MS[schedule] ?? 0
 

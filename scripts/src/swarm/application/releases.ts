@@ -44,7 +44,8 @@ const SCHEDULES: Record<ScheduleName, Schedule> = {
   gradual: guarded(gradual({ over: '1m' })),
   immediate: AT_ONCE,
   pinned: guarded(canary({ where: { region: CANARY_REGION }, soak: '1m' })),
-  'long-soak': guarded(canary({ count: 1, soak: '5m' }))
+  'long-soak': guarded(canary({ count: 1, soak: '5m' })),
+  pair: guarded(canary({ count: 2, soak: '1m' }))
 }
 
 /** A rollback requires the features of the release that it restores. */

@@ -27,8 +27,9 @@ export function judgeTestedStart(seen: Observations, machine: Machine, release: 
     journal.report('law 14', `${machine.id} starts version ${release.version}, ${text}`)
   if (findFailedTest(seen, machine, release) !== undefined) report('whose smoke test it knows to have failed')
   if (hasPassed(release)) return journal.meet('law 14: a host follows after a smoke test')
-  // That host is a canary even if another one has gone first.
+  // These hosts are canaries even if another one has gone first.
   if (release.schedule === 'pinned' && machine.index === 0) return
+  if (release.schedule === 'pair' && release.triedBy.size < 2) return
   const first = running.find((other) => {
     if (other === machine || chronicle.installed.get(other.index) !== release.version) return false
     return told[machine.index]!.reaches(other)

@@ -52,6 +52,26 @@ describe('L53: the smoke test of a release', function () {
     assert.deepEqual([served(), outcomes(2), read(2).outcome], [[2, 2, 2], ['passed'], 'done'])
   })
 
+  it('each canary runs it, and no other host does', async () => {
+    await start(4)
+    await deploy({ schedule: 'pair', smokeTestMs: 150_000 }, 140_000)
+    assert.deepEqual(served(), [1, 1, 2, 2])
+    site.wait(100_000)
+    assert.deepEqual([served(), outcomes(2), logged(2).standing], [[2, 2, 2, 2], ['passed', 'passed'], 'good'])
+  })
+
+  it('the second canary runs it even if the first one has passed by then', async () => {
+    await start(3)
+    await deploy({ schedule: 'pair', smokeTestMs: 1 }, 140_000)
+    assert.deepEqual(
+      [served(), outcomes(2)],
+      [
+        [2, 2, 2],
+        ['passed', 'passed']
+      ]
+    )
+  })
+
   it('a held host does not keep the others from going first', async () => {
     await start(3)
     for (const { id } of site.hosts.slice(0, 2)) await run(1000, 'hold', id)
