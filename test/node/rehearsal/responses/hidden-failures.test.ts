@@ -38,7 +38,7 @@ async function listHalts(sample: RecordedRequest, ...replies: Reply[]): Promise<
   const rounds = []
   while (left.length > 0) rounds.push(await player.play(target as unknown as Target, [sample]))
   const { findings } = compareRounds({ old: rounds.slice(0, -1), now: rounds.at(-1)!, after: 'upgrade', subtypes: [] })
-  const rules = { strict: false, hasAdapter: false }
+  const rules = { data: [], strict: false, hasAdapter: false }
   const judged = judgeRelease(
     findings.map(({ finding }) => finding),
     rules,
