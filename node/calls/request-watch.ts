@@ -22,7 +22,10 @@ export const HANG_MS = 30_000
 /** A hang is counted as this HTTP status, which a proxy would send on a timeout. Exempting the status also exempts hangs. */
 const GATEWAY_TIMEOUT = 504
 
-/** A path of long polls may also take writes, which respond quickly. Until this age, a request may still be one of those. */
+/**
+ * A path of long polls may also take writes, which respond quickly, and the head of a response may be followed by the news at once.
+ * A drain leaves this much time for either.
+ */
 const PARKED_MS = 500
 const INTERRUPTED = new CallError('Cancelled', 'the long poll was interrupted, because the object is stopping')
 
@@ -47,7 +50,8 @@ export class RequestWatch {
   readonly #target: string
   readonly #method: string
   readonly #isLongPoll: boolean
-  readonly #begunAt: number
+  /** When the last byte of the request, or the head of the response, has passed. The heartbeats of a stream do not count. */
+  #waitingSince: number
   #progressAt: number
   #response: WatchedResponse | undefined
   #durationMs: number | undefined
@@ -59,7 +63,7 @@ export class RequestWatch {
     this.#target = target
     this.#counter = counter
     this.#isLongPoll = counter.isLongPoll?.(target) === true
-    this.#begunAt = now
+    this.#waitingSince = now
     this.#progressAt = now
   }
 
@@ -80,7 +84,7 @@ export class RequestWatch {
 
   /** Whether a drain may interrupt the request instead of waiting for it. */
   isParked(now: number): boolean {
-    return this.isMovable || (this.awaitsNews && now - this.#begunAt >= PARKED_MS)
+    return this.isMovable || (this.awaitsNews && now - this.#waitingSince >= PARKED_MS)
   }
 
   /** Called when a drain interrupts a long poll, which is not the fault of the version. */
@@ -91,12 +95,14 @@ export class RequestWatch {
   /** Called when a chunk of a body has been forwarded in either direction. */
   onProgress(now: number): void {
     this.#progressAt = now
+    if (this.#response === undefined) this.#waitingSince = now
   }
 
   onResponse(response: WatchedResponse, now: number): void {
     this.#response = response
     this.#durationMs = now - this.#progressAt
     this.#progressAt = now
+    this.#waitingSince = now
     const failure = response.error ?? this.#counter.failureOf(response.status)
     if (failure !== undefined || response.isEndless) this.#count(failure, this.#durationMs)
   }

@@ -200,6 +200,23 @@ for (const way of ['connection', 'calls'] as const)
     })
   })
 
+describe('Y56 a long poll that cannot go on to the next version', () => {
+  const counter = { count() {}, failureOf: () => undefined, isLongPoll: () => true }
+
+  it('is not interrupted while its client is still sending', () => {
+    const watch = new RequestWatch(counter, 0, '/poll', 'POST')
+    watch.onProgress(2_000)
+    assert.deepEqual([watch.isParked(2_100), watch.isParked(2_500)], [false, true])
+  })
+
+  it('gets time to send its news after the head, which no heartbeat prolongs', () => {
+    const watch = new RequestWatch(counter, 0, '/poll', 'GET')
+    watch.onResponse({ status: 200, hasLength: false, isEndless: false }, 20_000)
+    watch.onProgress(20_400)
+    assert.deepEqual([watch.isParked(20_401), watch.isParked(20_500)], [false, true])
+  })
+})
+
 describe('Y56 the warning about a drain that has timed out', () => {
   it('names the route and the key', () => {
     const stop = { at: 1, version: 1, drainMs: 10_000, cut: 1, route: 'GET /news' }
