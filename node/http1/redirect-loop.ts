@@ -11,12 +11,16 @@ const valuesOf = (headers: Headers, wanted: string): string[] =>
 const firstEntryOf = (headers: Headers, name: string): string | undefined =>
   valuesOf(headers, name)[0]?.split(',', 1)[0]?.trim()
 
-/** Returns the URL that the client has asked for, as far as the proxies in front of the peer have told. */
+/**
+ * Returns the URL that the client has asked for, as far as the proxies in front of the peer have told. Returns null for a target that
+ * a client would spell differently after a redirect, such as `/a/../b`, because many servers redirect that one to its normal form.
+ */
 function readOwnUrl(target: string, headers: Headers): URL | null {
   const forwarded = /(?:^|;)\s*proto="?(\w+)/i.exec(firstEntryOf(headers, 'forwarded') ?? '')?.[1]
   const scheme = firstEntryOf(headers, 'x-forwarded-proto') ?? forwarded ?? 'http'
   const host = firstEntryOf(headers, 'x-forwarded-host') ?? firstEntryOf(headers, 'host') ?? 'localhost'
-  return URL.parse(target.startsWith('/') ? `${scheme}://${host}${target}` : target)
+  const url = URL.parse(target.startsWith('/') ? `${scheme}://${host}${target}` : target)
+  return url !== null && [url.href, url.href.slice(url.origin.length)].includes(target) ? url : null
 }
 
 /** With another cookie, the client's next request may get the page. */

@@ -73,6 +73,8 @@ describe('Q34 a page that now redirects', () => {
     ['leads to HTTPS', page(), redirect(OWN)],
     ['leads to another host', page(TLS), redirect('https://www.shop.test/cart?a=1')],
     ['leads to another query', page(), redirect('/cart')],
+    ['removes dot segments', { ...page(), target: '/old/../cart' }, redirect('/cart')],
+    ['replaces a backslash', { ...page(), target: '/my\\cart' }, redirect('/my/cart')],
     ['sets a new cookie', page({ ...TLS, cookie: 'a=1' }), redirect(OWN, { 'set-cookie': 'a=2' })],
     ['has no valid location', page(), redirect('http://[')],
     ['follows a form', { ...page(TLS), method: 'POST' }, redirect(OWN)]
