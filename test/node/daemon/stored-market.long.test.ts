@@ -78,8 +78,10 @@ for (const name of releasesSince('0.8.0-4f8e6b3e'))
 
     it('S65: the canary still reports its broken route', async () => {
       await market.untilEdition('Menu', 'second', 'b')
-      const status = await market.untilStanding('b', brokenRoute, 'faulty')
-      assert.equal(findHost(status, 'b').traffic.Menu.routeFindings.broken.route, 'GET /orders')
+      await market.untilStanding('b', brokenRoute, 'faulty')
+      // The name is hidden until its words have been found in the code.
+      const findRoute = (status: any) => findHost(status, 'b').traffic?.Menu?.routeFindings?.broken?.route
+      await market.untilStatus('b', 'b names the route', (status) => findRoute(status) === 'GET /orders')
     })
 
     it('a class that "where" places runs on the old and the new host with its label, and on no other', async () => {

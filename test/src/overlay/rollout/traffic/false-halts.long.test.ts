@@ -18,8 +18,11 @@ const WRITES = ROUTES.filter((route) => route.startsWith('POST'))
 /** The route of rank n gets 1/n of the requests of the first. */
 const REQUESTED = ROUTES.flatMap((route, at) => new Array<string>(Math.round(500 / (at + 1))).fill(route))
 const SOAK_MS = 60_000
-/** This file halts so many of its good releases when it runs in a checkout of upstart-peer 0.8.0. */
-const HALTED_BY_0_8_0 = 0
+/**
+ * With the code of upstart-peer 0.8.0, `soak` halts at least this many of the good releases, nearly all of them during a burst. Count
+ * them again if the traffic changes.
+ */
+const HALTED_BY_0_8_0 = 184
 const PROCESS = { application: { startMs: 1, stopMs: 1 } }
 const RELEASE = {
   when: canary({ where: { role: 'peer-a' }, soak: '1h' }),
@@ -132,7 +135,7 @@ describe('the guard of an application with 50 routes, scattered errors, shared b
 
   it('S65: halts at most five more of 1,000 good releases than upstart-peer 0.8.0 does', () => {
     const counts = countHalts(1000)
-    assert.ok(counts.byTotals + counts.byRoute <= HALTED_BY_0_8_0 + 5, JSON.stringify(counts))
+    assert.ok(counts.byTotals + counts.byRoute <= HALTED_BY_0_8_0 + 5 && counts.byRoute <= 5, JSON.stringify(counts))
   })
 
   it('S65: halts the releases that break the rarest route, most of which the error rate misses', () => {
