@@ -119,6 +119,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
   upcalls.on('rehearsal', (effect) => rehearsals.perform(effect))
   annex.addFields(() => rehearsals.space.poll())
   annex.addFields(() => rehearsals.poll())
+  annex.addFields(() => rehearsals.pollPrograms())
 
   const authorization = new CallerAuthorization(core)
   const called = reportCalls(below)

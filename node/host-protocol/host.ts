@@ -21,6 +21,7 @@ import type { InPlaceContext, InPlaceOutcome, MigrateTrial } from '../../src/ver
 import type { Call, CallSignal, CallWait, Target } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
 import type { AttachedCommand, Attachment, CommandPlan, HostedCommand } from './command.ts'
+import type { DatabaseCopy } from './database-copy.ts'
 
 /** The flag that makes a hosted process log the argument values of failed calls. */
 export const LOG_ARGUMENTS = '--log-arguments'
@@ -65,6 +66,8 @@ export interface ApplicationSetting {
   sealDirectory?: string
   /** Where this process finds each volume. A migration has none. */
   volumeTargets?: Volumes | undefined
+  /** It is present only in the rehearsal of a database. */
+  databaseCopy?: DatabaseCopy | undefined
 }
 
 export interface ObjectPlan extends ApplicationSetting {

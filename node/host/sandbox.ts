@@ -187,6 +187,28 @@ export function confinedModule(bwrap: string | null, module: string, directory: 
   return { command: bwrap, args: [...flags, '--', process.execPath, ...args] }
 }
 
+/** The user "nobody". */
+const UNPRIVILEGED = '65534'
+
+/**
+ * Returns the command line that runs a program of the host. Under a peer that runs as root, the program sees itself as another user,
+ * because PostgreSQL refuses to run as root.
+ * @param mounts maps further paths in the sandbox to writable directories of the host
+ */
+export function confinedProgram(
+  bwrap: string,
+  confinement: Confinement,
+  mounts: Readonly<Record<string, string>>,
+  words: readonly string[]
+): CommandLine {
+  const isOutside = confinement.network === 'outside'
+  const last = Object.entries(mounts).flatMap(([path, source]) => ['--bind', source, path])
+  if (isOutside) last.push(...nameServerFlags(confinement.workDirectory))
+  else if (process.getuid?.() === 0) last.push('--unshare-user', '--uid', UNPRIVILEGED, '--gid', UNPRIVILEGED)
+  const outer = isOutside ? [...OUTER_FLAGS, bwrap] : []
+  return { command: bwrap, args: [...outer, ...bubblewrapFlags(confinement, false, last), '--', ...words] }
+}
+
 function bubblewrapFlags(reach: Reach, addsCapabilities: boolean, last: readonly string[] = []): string[] {
   const { network, readable, hostName } = reach
   const own = [process.execPath, realpathSync(process.execPath), ...programDirectories()]

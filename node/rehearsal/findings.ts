@@ -35,6 +35,8 @@ export type FindingKind =
   | 'changed'
   /** A table no longer has a UNIQUE constraint or a primary key. The fields name the constraints. */
   | 'constraint'
+  /** A migration keeps writers from a table of a shared database for too long. The cause says for how long. */
+  | 'lock'
   /** A form returns another value after it has converted an entry and converted it back. */
   | 'round trip'
   /** A form breaks the law from(to(n), n) = n. */
@@ -77,6 +79,8 @@ export interface Finding {
   cause?: string
   /** Whether this is a change that does not halt a release from a service file, but that its author has to be shown. */
   isReported?: true
+  /** Whether the old code has shown this, on a shared database that the release has migrated. */
+  isOldCode?: true
   /** Why the old version has not run again, to show whether it causes this difference by itself. */
   unconfirmed?: Unconfirmed
   /** Users' data. Never log or gossip it. */
@@ -108,6 +112,7 @@ const RANKS: Readonly<Record<FindingKind, FindingRank>> = {
   unmatched: 'data',
   failure: 'failures',
   irreversible: 'failures',
+  lock: 'failures',
   fails: 'failures',
   disallowed: 'failures',
   succeeds: 'values',
@@ -145,7 +150,8 @@ function broadId(service: string, finding: Finding): string {
   const { kind, after, fields, unit } = finding
   const subject = finding.idSubject ?? finding.subject
   if (kind === 'irreversible') return formatId([service, 'no-rollback'])
-  const what = `${after === 'rollback' ? 'rollback-' : ''}${kind.replace(' ', '-')}`
+  const prefix = finding.isOldCode ? 'old-code-' : after === 'rollback' ? 'rollback-' : ''
+  const what = `${prefix}${kind.replace(' ', '-')}`
   const namesFields = RANKS[kind] === 'data' || kind === 'stored' || kind === 'field lost'
   const columns = namesFields ? fields.toSorted() : []
   const parts = [service, what, ...(unit === 'row' || unit === 'entry' ? [unit === 'row' ? 'table' : 'prefix'] : [])]
@@ -217,7 +223,7 @@ export const formatUnits = (count: number, unit: Unit): string =>
 export const describeSubject = (subject: string, unit: Unit): string =>
   unit === 'row' ? `table ${subject}` : unit === 'entry' ? `prefix '${subject}'` : subject
 
-type CountedKind = Exclude<FindingKind, 'failure' | 'unmatched' | 'constraint' | 'stored' | 'irreversible'>
+type CountedKind = Exclude<FindingKind, 'failure' | 'unmatched' | 'constraint' | 'stored' | 'irreversible' | 'lock'>
 
 const EFFECTS: Readonly<Record<CountedKind, string>> = {
   fails: 'failed instead of succeeding',
@@ -268,7 +274,8 @@ function describe(finding: Finding, why: string): string {
   const { kind, after, subject, fields, statuses, count, of, unit, cause, emptied } = finding
   if (kind === 'irreversible')
     return `this release cannot be rolled back, because ${formatSome(fields.map(describeRoute), SHOWN_ROUTES)} would then fail`
-  if (kind === 'failure' && cause !== undefined) return cause
+  if (kind === 'lock') return `${describeSubject(subject, unit)}: ${cause}`
+  if (kind === 'failure' && cause !== undefined) return finding.excuse === undefined ? cause : `${cause}${why}`
   if (kind === 'failure' && subject === MIGRATION)
     return `the ${after === 'upgrade' ? 'migration' : 'reverse migration'} failed${why}`
   if (kind === 'failure') return `the ${after} failed in the step "${subject}"${why}`
@@ -276,7 +283,8 @@ function describe(finding: Finding, why: string): string {
   if (kind === 'constraint')
     return `${describeSubject(subject, unit)}: the upgrade drops ${formatSome(fields, SHOWN_FIELDS) || 'a constraint'}${why}`
   const moment = after === 'upgrade' ? 'the upgrade' : 'the upgrade and its rollback'
-  const when = kind === 'round trip' || kind === 'law' ? '' : ` after ${moment}`
+  const occasion = finding.isOldCode ? ' in the old code on the new schema' : ` after ${moment}`
+  const when = kind === 'round trip' || kind === 'law' ? '' : occasion
   const where = fields.length === 0 ? '' : ` (${describeFields(finding)})`
   if (kind === 'stored')
     return `${describeSubject(subject, unit)}: the same writes now store other values${where}${why}`

@@ -147,6 +147,8 @@ export interface RehearsalReport {
   isPartial?: true
   /** Whether the `migrate` command or the start of a release has changed the data. It is missing as long as that is unknown. */
   isDataChanged?: boolean
+  /** For the rehearsal of a shared database, whether `migrateOnce` has succeeded on its copy. */
+  hasMigratedCopy?: boolean
   /** Whether the old version has started on the copy, once it has been tried, and whether the new version is known to have. */
   starts?: { old?: boolean; next?: true }
   /** Some of the shipped files that the service had rewritten, and that a release from a service file replaces. */
@@ -169,7 +171,8 @@ export interface RehearsalReport {
 }
 
 /** Says what was compared, without users' data. */
-export function describeCompared({ compared }: Pick<RehearsalReport, 'compared'>): string {
+export function describeCompared(report: Pick<RehearsalReport, 'compared' | 'hasMigratedCopy'>): string {
+  const { compared, hasMigratedCopy } = report
   const { reads, writes, refusedReads, refusedWrites, rows, entries, files, allFiles, converted, rollback } = compared
   const sent = (count: number, refused: number, noun: string) =>
     `${formatCount(count, noun)}${refused === 0 ? '' : ` (${refused} tested nothing, because the old version also refused)`}`
@@ -185,5 +188,6 @@ export function describeCompared({ compared }: Pick<RehearsalReport, 'compared'>
     [converted, `the round trip of ${formatUnits(converted, 'entry')}`]
   ]
   const listed = parts.flatMap(([count, text]) => (count === 0 ? [] : [text]))
+  if (hasMigratedCopy === true) return ['"migrateOnce" on a copy of the database', ...listed].join(', ')
   return listed.length === 0 ? 'nothing' : `${listed.join(', ')}, ${rollback ? 'with' : 'without'} the rollback`
 }

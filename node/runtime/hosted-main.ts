@@ -234,9 +234,11 @@ async function offerRuntime({
   program,
   mark,
   volumeTargets,
+  databaseCopy,
   sealDirectory: directory
 }: ApplicationSetting): Promise<void> {
   if (application === undefined) return
+  if (databaseCopy !== undefined) await (await import('./database-relay.ts')).offerCopy(databaseCopy)
   const runtime = await import('../application/peer-runtime.ts')
   const { findOrphans } = await import('./marked-orphans.ts')
   const onKilled = (): void => {

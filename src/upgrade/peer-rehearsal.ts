@@ -59,6 +59,8 @@ export const rehearsalResultSchema = z.object({
   level: z.enum(FINDING_LEVELS).optional(),
   /** Present if the rehearsal has ended at its first findings. The peer rehearses in full once those are accepted. */
   isPartial: z.literal(true).optional(),
+  /** Present if the rehearsal was for a run of `migrateOnce`, on a copy of its database. Releases up to 0.8.0 lack this field. */
+  hasDatabase: z.literal(true).optional(),
   /** What was compared. It is absent if nothing was compared. */
   compared: z.string().max(MAX_RESULT_TEXT).optional(),
   /** The findings that halt the roll-out, unless an operator overrides them. */
@@ -164,6 +166,12 @@ export type Acceptance = AnnexDocument<AcceptanceBody>
 export interface Accepted {
   readonly statements: Approvals
   readonly acceptances?: { has(entryHash: string, id: string): boolean } | undefined
+}
+
+/** The id of the finding that a database was not rehearsed in full. Accepting it in advance skips that rehearsal (SPEC L54). */
+export function unrehearsedDatabaseId(object: string): string {
+  const kind = ':not-compared:database'
+  return object.slice(0, MAX_FINDING_ID - kind.length) + kind
 }
 
 export function isFindingAccepted(known: Accepted, entryHash: string, finding: HaltingFinding): boolean {

@@ -11,7 +11,7 @@ export const SETTINGS_FILE = 'upstart-rehearsal.json'
 export const CURRENT_RULES = 2
 
 /** A timer for more than 24.8 days fires at once, so a longer limit is read as this one. */
-const MAX_LIMIT_MS = 24 * 86_400_000
+export const MAX_LIMIT_MS = 24 * 86_400_000
 
 /** What a rehearsal has to know about a release from a service file. */
 const releaseRulesSchema = z.object({

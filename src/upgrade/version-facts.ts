@@ -16,6 +16,7 @@ import {
 } from '../schedule/markers.ts'
 import type { RealConstraint, RealSchedule, Schedule } from '../schedule/schedule.ts'
 import { FEATURES } from './application/application-description.ts'
+import { DATABASE_FEATURE } from './application/database.ts'
 import type { ClassUpgrade } from './manifest.ts'
 import {
   decodeFuture,
@@ -175,6 +176,12 @@ export function decodeVersion(upgrade: ClassUpgrade | undefined): VersionFacts |
 export function decodeVersion(upgrade: ClassUpgrade | undefined): VersionFacts | undefined {
   return upgrade && decode(upgrade)
 }
+
+/** Whether the `migrateOnce` of a release is rehearsed on a copy of its database before it runs (SPEC L54). */
+export const declaresDatabase = ({ manifest }: { manifest: { classes: readonly ClassUpgrade[] } }): boolean =>
+  manifest.classes
+    .map((one) => decodeVersion(one))
+    .some(({ runHost, requiredFeatures }) => runHost !== undefined && requiredFeatures.includes(DATABASE_FEATURE))
 
 /** Returns what the entry with these classes is to an application, or undefined if it belongs to none. */
 export function findApplicationRole([only, ...others]: readonly ClassUpgrade[]): 'release' | 'rollback' | undefined {

@@ -82,7 +82,8 @@ const toOptionalWords = (line: string | undefined): string[] | undefined =>
 /** Copies the keys of an application from its service file. Only those with another form in that file are named here. */
 function toApplication(service: ServiceFile, files: readonly FoundFile[], strict: boolean): ApplicationFields {
   const { settings } = service
-  const { migrate, revert, migrateOnce, assets } = settings
+  const { migrate, revert, migrateOnce, assets, database, rehearse } = settings
+  const limit = typeof rehearse === 'object' ? rehearse.limit : undefined
   const smokeTest = typeof settings.smokeTest === 'string' ? { command: settings.smokeTest } : settings.smokeTest
   const workers = listWorkers(settings).map(({ name, ...one }) => [name, { ...one, command: toWords(one.command) }])
   const converted = {
@@ -93,6 +94,7 @@ function toApplication(service: ServiceFile, files: readonly FoundFile[], strict
     revert: toOptionalWords(revert),
     migrateOnce: toOptionalWords(migrateOnce),
     smokeTest: smokeTest && { ...smokeTest, command: toWords(smokeTest.command) },
+    database: database && { ...database, ...(limit !== undefined && { limit }) },
     workers: settings.workers && Object.fromEntries(workers),
     strict
   }
@@ -222,7 +224,7 @@ export async function planRelease(
   checkPeerFeatures(service, hosts)
   const { migrateOnce, data } = settings
   const runHost = migrateOnce && nameRunHost(fleet.status, history.object, hosts.peers, options.migratingPeer)
-  // A rehearsal never reaches the shared database, so without `data` it would have nothing to work on.
+  // Only the host of the run rehearses the shared database, so without `data` the other hosts have nothing to work on.
   const rehearse = migrateOnce !== undefined && data.length === 0 ? 'none' : settings.rehearse
   const given = await readAdapters(service, options, history)
   const previous = history.newest

@@ -29,6 +29,7 @@ import {
   isBareName,
   withoutTrailingSlash
 } from '../../../src/upgrade/application/application-paths.ts'
+import { databaseFields } from '../../../src/upgrade/application/database.ts'
 import { filePathSchema, missingPermissions, type Needs, needsSchema } from '../../../src/upgrade/permissions.ts'
 import { objectProgramSchema } from '../../../src/upgrade/program.ts'
 import { variableNameSchema } from '../../../src/upgrade/program-fields.ts'
@@ -86,8 +87,10 @@ const PER_RELEASE: Readonly<Record<string, string>> = {
   future: 'pass the adapter with "upstart deploy --future FILE"'
 }
 
-function mapping<Shape extends z.ZodRawShape>(shape: Shape) {
+/** @param form says what to write instead of a value that is no mapping */
+function mapping<Shape extends z.ZodRawShape>(shape: Shape, form?: string) {
   const error: z.core.$ZodErrorMap = (issue) => {
+    if (issue.code === 'invalid_type' && form !== undefined) return `expected a mapping; ${form}`
     if (issue.code !== 'unrecognized_keys') return undefined
     const key = issue.keys[0]!
     const keys = Object.keys(shape)
@@ -277,7 +280,7 @@ const orderedKeys = {
   scratchTables: list(tablePatternSchema)
     .transform(unlessEmpty)
     .optional()
-    .describe('SQLite tables, such as caches, whose rows may change or vanish without halting a release.'),
+    .describe('Tables, such as caches, whose rows may change or vanish without halting a release.'),
   revert: line('./bin/revert').optional().describe('A shell line that reverses `migrate` before a rollback.'),
   migrateOnce: line('python3 manage.py migrate')
     .optional()
@@ -324,6 +327,11 @@ const orderedKeys = {
     .optional()
     .describe(
       'A shell line that each canary runs against a new release at $UPSTART_URL, or its `command` with a time `limit`, which is 5m by default.'
+    ),
+  database: mapping(databaseFields, 'write it as in { postgres: DATABASE_URL }')
+    .optional()
+    .describe(
+      'Rehearses `migrateOnce` on a private copy. `postgres` names the variable or secret with the URL, and `direct` one that leads past a pooler. `lockLimit` is 5s by default.'
     )
 }
 
@@ -333,6 +341,21 @@ const isUnordered = <Key extends string>(key: Key): key is Exclude<Key, keyof ty
 /** Every other key of an application is written as `application.ts` declares it. */
 const otherKeys = shapeOf(SETTABLE_KEYS.filter(isUnordered))
 
+function checkDatabase(settings: z.infer<z.ZodObject<typeof orderedKeys>>, context: z.core.$RefinementCtx): void {
+  const { database, migrateOnce, rehearse, variables, secrets } = settings
+  if (database === undefined) return
+  const refuse = (message: string, ...path: string[]): void => context.addIssue({ code: 'custom', path, message })
+  if (migrateOnce === undefined)
+    refuse('there is no "migrateOnce" to rehearse; add that key, or remove this one', 'database')
+  if ((typeof rehearse === 'object' ? rehearse.peers : rehearse) === 'none')
+    refuse('"database" asks for a rehearsal; remove one of the two keys', 'rehearse')
+  for (const field of ['postgres', 'direct'] as const) {
+    const name = database[field]
+    if (name === undefined || Object.hasOwn(variables, name) || secrets?.names.includes(name)) continue
+    refuse(`the service has no such variable; list it in the "names" of "secrets"`, 'database', field)
+  }
+}
+
 export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
   .superRefine((settings, context) => checkVolumePlaces({ ...settings, data: settings.data.map(pathOf) }, context))
   .superRefine(({ node, needs }, context) => checkNodeVisible(node?.path ?? '', needs?.files ?? [], context))
@@ -340,10 +363,14 @@ export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
     path: ['revert'],
     error: 'there is no "migrate" to reverse; add that key, or remove this one'
   })
-  .refine(({ data, scratchTables = [] }) => data.length > 0 || scratchTables.length === 0, {
-    path: ['scratchTables'],
-    error: 'only the SQLite databases in "data" are compared; list the database there, or remove this key'
-  })
+  .refine(
+    ({ data, database, scratchTables = [] }) => data.length > 0 || database !== undefined || scratchTables.length === 0,
+    {
+      path: ['scratchTables'],
+      error:
+        'only the SQLite databases in "data" are compared, and the one in "database"; list the database there, or remove this key'
+    }
+  )
   .refine(({ migrate, skipNoopMigrate }) => migrate !== undefined || skipNoopMigrate !== true, {
     path: ['skipNoopMigrate'],
     error: 'there is no "migrate" to skip; add that key, or remove this one'
@@ -374,12 +401,15 @@ export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
       'two versions cannot listen on the same "port"; let the service listen on $PORT and remove "port", or remove this key'
   })
   .refine(
-    ({ migrateOnce, data, rehearse = 'none' }) => migrateOnce === undefined || data.length > 0 || rehearse === 'none',
+    ({ migrateOnce, data, database, rehearse = 'none' }) =>
+      migrateOnce === undefined || data.length > 0 || database !== undefined || rehearse === 'none',
     {
       path: ['rehearse'],
-      error: 'a service with "migrateOnce" and without "data" has nothing that could be rehearsed; remove this key'
+      error:
+        'a service with "migrateOnce" and without "data" has nothing that could be rehearsed; add "database", or remove this key'
     }
   )
+  .superRefine(checkDatabase)
 
 type WrittenSettings = z.infer<typeof serviceSchema>
 

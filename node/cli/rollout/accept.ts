@@ -60,7 +60,9 @@ export function acceptAll(subject: Subject, making: Making): Content | Settled {
   // The statement would also waive the steps that a rehearsal has left out, and whatever loss they would find.
   const ids = listOpenFindings(halting).map(({ id }) => id)
   const isUnfinished = level === 'data' && halting.some(({ result }) => result.isPartial)
-  if (isUnfinished && ids.length > 0) return acceptSome(subject, ids, making)
+  // It would waive the rehearsal of a shared database too, which may be yet to come.
+  const hasDatabase = status.log.some((one) => one.hash === hash && one.rehearsesDatabase)
+  if ((isUnfinished || hasDatabase) && ids.length > 0) return acceptSome(subject, ids, making)
   const command = { what: 'approve', target: acceptanceTarget(hash, level) } as const
   if (halting.length === 0) {
     const effect = listRehearsals(status, version).some(({ result }) => result.findings.length > 0)

@@ -365,7 +365,7 @@ export const approveCommand = defineStatement({
   run: decide('approve')
 })
 
-export const hastenCommand = defineStatement({
+export const hastenCommand = defineStatement<StatementOptions & { skipDatabaseRehearsal?: true }>({
   name: 'hasten',
   summary: 'skip the conditions of a schedule',
   description:
@@ -373,15 +373,23 @@ export const hastenCommand = defineStatement({
   examples: {
     'hasten 2 --sign operator': 'roll out an urgent fix without canaries, delays or rehearsals'
   },
-  options: (command) => command.argument('<upgrade>', 'version or entry hash'),
-  run: (options, [upgrade], { connect, terminal }) =>
-    makeStatement(connect, options, async (status, making) => {
+  options: (command) =>
+    command
+      .argument('<upgrade>', 'version or entry hash')
+      .option('--skip-database-rehearsal', 'also run "migrateOnce" without rehearsing it on a copy of the database'),
+  run: async (options, [upgrade], { connect, terminal }) => {
+    const { noteDatabaseRehearsal, skipDatabaseRehearsal } = await import('./hasten-database.ts')
+    const skipped = options.skipDatabaseRehearsal && (await skipDatabaseRehearsal(connect, upgrade!, options))
+    const answer = await makeStatement(connect, options, async (status, making) => {
       const said = { what: 'hasten', target: await findEntryHash(upgrade!, status) } as const
       if (options.peer === undefined) return said
       await (await import('./hasten-warning.ts')).confirmHasten(await status(), said.target, terminal)
       await describeEffect(said, status, making)
+      if (!skipped) noteDatabaseRehearsal(await status(), said.target, making)
       return said
     })
+    return skipped ? { ...answer, text: `${skipped.text}\n${answer.text}` } : answer
+  }
 })
 
 export const abortCommand = defineStatement({

@@ -13,7 +13,7 @@ import type { Writers } from '../rescue/state-watch.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
 import { findEarlierStarts, needsRepair } from './earlier-starts.ts'
-import { type PeerRehearsalInit, rehearseOnPeer, subjectOf } from './peer-rehearsal.ts'
+import { type PeerRehearsalInit, rehearseDatabaseOnPeer, rehearseOnPeer, subjectOf } from './peer-rehearsal.ts'
 import { describeInterrupted, type Rehearsed } from './results.ts'
 
 const MIB = 1024 * 1024
@@ -41,48 +41,67 @@ export interface RehearsalOrder
   directory: string
 }
 
-export async function rehearseHosted(
-  { options, host, sandbox, core, loop, logs, objects, previous, writersOf }: RehearsingPeer,
-  { entry: hash, directory, ...order }: RehearsalOrder
-): Promise<Rehearsed> {
+const NOT_SERVING = 'the old version is not serving'
+
+export async function rehearseHosted(peer: RehearsingPeer, order: RehearsalOrder): Promise<Rehearsed> {
+  const { core, objects, sandbox } = peer
   const { object } = order
-  const { data, group } = options
-  const entry = core.log.get(hash)!
+  const entry = core.log.get(order.entry)!
   const hosted = core.objects.get(object)!
   const running = objects.serving(object)
-  const { current, futures, withheld } = hosted.state
-  const hasSandbox = sandbox.bwrap !== null
+  const { current } = hosted.state
   const hasStarts = current !== null && order.settings.release !== undefined
   const earlierStarts = hasStarts ? findEarlierStarts(core, object, current.version, entry.version) : undefined
-  const subject = subjectOf({ ...order, entry, hasSandbox, earlierStarts })
+  const subject = subjectOf({ ...order, entry, hasSandbox: sandbox.bwrap !== null, earlierStarts })
   // The repair of a release that is down must not wait for an operator, whatever its standing is. The peer keeps the old state.
   const isRepair = subject.isRelease === true && needsRepair(hosted)
   if (running === undefined || current === null)
-    return describeInterrupted(subject, { why: 'the old version is not serving', obstacle: isRepair ? null : 'error' })
+    return describeInterrupted(subject, { why: NOT_SERVING, obstacle: isRepair ? null : 'error' })
   if (core.log.at(current.version)?.hash !== current.entry)
     return describeInterrupted(subject, {
       why: 'the old version belongs to another branch of the upgrade log',
       obstacle: null
     })
-  const from = objects.directoryOf(object, running.attempt)
+  const serving = await describeServing(peer, object, running, subject.isRelease === true)
+  const rehearsed = await rehearseOnPeer({ ...describePeer(peer, order), ...serving, earlierStarts })
+  objects.onRehearsed(object, {
+    entry: entry.hash,
+    attempt: running.attempt,
+    isDataUnchanged: rehearsed.isDataUnchanged
+  })
+  return rehearsed
+}
+
+/** Rehearses `migrateOnce`. Only the replay of the requests needs a version that is serving. */
+export async function rehearseHostedDatabase(peer: RehearsingPeer, order: RehearsalOrder): Promise<Rehearsed> {
+  const { core, objects } = peer
+  const { object } = order
+  const init = describePeer(peer, order)
+  const running = objects.serving(object)
+  const { current } = core.objects.get(object)!.state
+  const withoutReplay = (from: string): Promise<Rehearsed> =>
+    rehearseDatabaseOnPeer({ ...init, from, snapshot: () => Promise.reject(new Error(from)) })
+  if (current === null) return await withoutReplay('this host runs no earlier version')
+  if (running === undefined) return await withoutReplay(NOT_SERVING)
+  const isEarlier = current.version < init.entry.version && core.log.at(current.version)?.hash === current.entry
+  if (!isEarlier) return await withoutReplay('the version on this host does not precede the release')
+  return await rehearseDatabaseOnPeer({ ...init, ...(await describeServing(peer, object, running, true)) })
+}
+
+function describePeer(peer: RehearsingPeer, { entry: hash, directory, ...order }: RehearsalOrder) {
+  const { options, sandbox, core, loop, logs, objects, previous } = peer
+  const { object } = order
+  const { data, group } = options
+  const entry = core.log.get(hash)!
+  const hosted = core.objects.get(object)!
   const hostDirectory = join(data, 'host')
-  const spare = new SpareCode(hostDirectory, object)
-  const omitsCode = subject.isRelease === true && spare.measure(from) !== undefined
-  if (omitsCode) await spare.untilReturned()
-  const reclaimCode = (state: string): Promise<void> =>
-    spare.reclaim(state, parkIn(host)).catch((error: unknown) => {
-      logs.objects.warn({ object, reason: errorMessage(error) }, 'the code of a rehearsal could not be kept for reuse')
-    })
-  const rehearsed = await rehearseOnPeer({
+  return {
     ...order,
-    spareCodeIn: omitsCode ? hostDirectory : undefined,
-    reclaimCode: omitsCode ? reclaimCode : undefined,
     makeRoom: previous?.makeRoom.bind(previous),
     peer: core.id,
     group,
     entry,
     schema: schemaUpTo(core.log, entry.version),
-    from: { version: running.version, directory: from, future: futures.filter((one) => !withheld.includes(one)) },
     pastOf: (version) => hosted.pastOf(version),
     bundlePath: (sha256) => loop.bundles.codeOf(sha256),
     host: {
@@ -96,10 +115,32 @@ export async function rehearseHosted(
       maxResidentBytes: options.memoryLimitMib * MIB,
       maxProcessors: options.cpuLimit ?? Number.POSITIVE_INFINITY
     },
-    hasSandbox,
-    earlierStarts,
+    hasSandbox: sandbox.bwrap !== null,
     sample: objects.sampleOf(object),
-    log: (message) => logs.objects.info({ object }, message),
+    log: (message) => logs.objects.info({ object }, message)
+  } satisfies Partial<PeerRehearsalInit>
+}
+
+async function describeServing(
+  { options: { data }, host, core, logs, objects, writersOf }: RehearsingPeer,
+  object: string,
+  running: NonNullable<ReturnType<ObjectSupervisor['serving']>>,
+  isRelease: boolean
+): Promise<Pick<PeerRehearsalInit, 'spareCodeIn' | 'reclaimCode' | 'from' | 'snapshot'>> {
+  const { futures, withheld } = core.objects.get(object)!.state
+  const from = objects.directoryOf(object, running.attempt)
+  const hostDirectory = join(data, 'host')
+  const spare = new SpareCode(hostDirectory, object)
+  const omitsCode = isRelease && spare.measure(from) !== undefined
+  if (omitsCode) await spare.untilReturned()
+  const reclaimCode = (state: string): Promise<void> =>
+    spare.reclaim(state, parkIn(host)).catch((error: unknown) => {
+      logs.objects.warn({ object, reason: errorMessage(error) }, 'the code of a rehearsal could not be kept for reuse')
+    })
+  return {
+    spareCodeIn: omitsCode ? hostDirectory : undefined,
+    reclaimCode: omitsCode ? reclaimCode : undefined,
+    from: { version: running.version, directory: from, future: futures.filter((one) => !withheld.includes(one)) },
     snapshot: (to, signal, onInstant) =>
       takeSnapshot({
         ...{ host, data, object, from, to, signal, onInstant, omitsCode },
@@ -109,9 +150,7 @@ export async function rehearseHosted(
         longestMs: LONGEST_PAUSE_MS,
         log: (message, fields) => logs.objects.info({ object, fields }, message)
       })
-  })
-  objects.onRehearsed(object, { entry: hash, attempt: running.attempt, isDataUnchanged: rehearsed.isDataUnchanged })
-  return rehearsed
+  }
 }
 
 /** Returns the schema as of a version. The rollback of that version can follow it even if the log has later versions. */

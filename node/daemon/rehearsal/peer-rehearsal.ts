@@ -22,11 +22,12 @@ import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { planVersion } from '../../attempt/version-plan.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import { freeBytes, packagesIn, sizeOf } from '../../files/state-files.ts'
-import type { BundlePath } from '../../host/chain-plan.ts'
+import { type BundlePath, commandVersion } from '../../host/chain-plan.ts'
 import type { HostOptions } from '../../host/options.ts'
 import { lacksSpace } from '../../os/system-errors.ts'
 import type { Obstacle, RehearsalReport } from '../../rehearsal/report.ts'
 import { unpackRollback } from '../../rehearsal/rollback.ts'
+import type { Versions } from './database-code.ts'
 import { neededBytes } from './needed-space.ts'
 import type { RehearsalJob } from './rehearsal-main.ts'
 import { restorePriority } from './rehearsal-priority.ts'
@@ -53,6 +54,7 @@ const PATIENT = { warmTimeoutMs: 240_000, startTimeoutMs: 240_000, healthTimeout
 const MAX_ROUNDS = 2
 
 const NO_SPACE = 'the disk has too little space for the copies'
+const NO_SANDBOX = 'the host has no sandbox, so a rehearsal could reach the live database; install bubblewrap there'
 
 export interface PeerRehearsalInit extends Pick<Plan, 'spareCodeIn'>, Pick<RehearsalJob, 'mayEndEarly'> {
   object: string
@@ -85,6 +87,11 @@ export interface PeerRehearsalInit extends Pick<Plan, 'spareCodeIn'>, Pick<Rehea
   onActivity?(activity: string): void
   /** Cancels the rehearsal. */
   signal: AbortSignal
+}
+
+export interface DatabaseRehearsalInit extends Omit<PeerRehearsalInit, 'from'> {
+  /** The version that is serving, or the reason why no requests are replayed. */
+  from: PeerRehearsalInit['from'] | string
 }
 
 /** Ends a rehearsal early. The message says why, and contains no users' data. */
@@ -148,20 +155,39 @@ interface Run {
   hasFilledDisk?: boolean
 }
 
+type Compare = (run: Run, signal: AbortSignal) => Promise<Rehearsed>
+
 /** Resolves when the processes of the rehearsal have exited and its copies are deleted. */
-export async function rehearseOnPeer(init: PeerRehearsalInit): Promise<Rehearsed> {
+export function rehearseOnPeer(init: PeerRehearsalInit): Promise<Rehearsed> {
+  const subject = subjectOf(init)
+  return rehearseInRounds(init, subject, (run, signal) => compare(init, run, subject, signal))
+}
+
+/** Rehearses the `migrateOnce` of the release instead. Whatever keeps that from being complete needs an operator (SPEC L54). */
+export function rehearseDatabaseOnPeer(init: DatabaseRehearsalInit): Promise<Rehearsed> {
+  const { object, entry, limitMs } = init
+  const kind = { scope: 'all', mustCompareData: true, isRelease: true, isDatabase: true } as const
+  const subject = { ...kind, object, version: entry.version, limitMs }
+  return rehearseInRounds(init, subject, (run, signal) => compareDatabase(init, run, subject, signal))
+}
+
+async function rehearseInRounds(init: DatabaseRehearsalInit, subject: Subject, perform: Compare): Promise<Rehearsed> {
   const begun = performance.now()
   for (let round = 1; ; round++) {
     const run: Run = { begun }
-    const rehearsed = await rehearseOnce(init, run)
+    const rehearsed = await rehearseOnce(init, run, subject, perform)
     if (run.hasFilledDisk !== true || round === MAX_ROUNDS) return rehearsed
     if ((await init.makeRoom?.()) !== true) return rehearsed
   }
 }
 
-async function rehearseOnce(init: PeerRehearsalInit, run: Run): Promise<Rehearsed> {
+async function rehearseOnce(
+  init: DatabaseRehearsalInit,
+  run: Run,
+  subject: Subject,
+  perform: Compare
+): Promise<Rehearsed> {
   const { host } = init
-  const subject = subjectOf(init)
   const ended = new AbortController()
   const signal = AbortSignal.any([init.signal, ended.signal])
   try {
@@ -169,7 +195,7 @@ async function rehearseOnce(init: PeerRehearsalInit, run: Run): Promise<Rehearse
     makeDirectories(host.directory)
     using _ = watchBounds(init, run, (why) => ended.abort(why))
     signal.throwIfAborted()
-    return await compare(init, run, subject, signal)
+    return await perform(run, signal)
   } catch (error) {
     const cause: unknown = signal.aborted ? signal.reason : error
     run.hasFilledDisk = cause instanceof OutOfSpace || lacksSpace(cause)
@@ -184,13 +210,17 @@ async function rehearseOnce(init: PeerRehearsalInit, run: Run): Promise<Rehearse
 }
 
 /** The release would otherwise write all files again. */
-async function returnCode({ host: { directory }, reclaimCode }: PeerRehearsalInit): Promise<void> {
+async function returnCode({ host: { directory }, reclaimCode }: DatabaseRehearsalInit): Promise<void> {
   if (reclaimCode === undefined) return
   await endRehearsal(directory)
   for (const state of globSync('{snapshot,work/*/state}', { cwd: directory })) await reclaimCode(join(directory, state))
 }
 
-function watchBounds({ host, limitMs }: PeerRehearsalInit, { begun }: Run, end: (why: Skipped) => void): Disposable {
+function watchBounds(
+  { host, limitMs }: DatabaseRehearsalInit,
+  { begun }: Run,
+  end: (why: Skipped) => void
+): Disposable {
   const endsAt = begun + limitMs
   const timer = setInterval(() => {
     if (performance.now() > endsAt) end(new OutOfTime(limitMs))
@@ -243,13 +273,7 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
   if (spareCodeIn === undefined) await checkSpace(from.directory, false)
 
   // The process imports its code while the snapshot is taken.
-  const child = await RehearsalProcess.start(host.directory)
-  child.onInterim((report) => {
-    run.interim = report
-  })
-  child.onActivity((activity) => init.onActivity?.(activity))
-  init.onActivity?.('copying the data')
-  signal.addEventListener('abort', () => child.kill(), { once: true })
+  const child = await startProcess(init, run, signal)
   using _ = preventStarvation(child, init.log)
   const [snapshot, work, code] = ['snapshot', 'work', 'rollback'].map((name) => join(host.directory, name)) as Paths
   const versions = await planVersions(init, scope === 'conversions' ? undefined : code)
@@ -276,12 +300,59 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
       limitMs: leftMs
     }
   })
+  return describeReport(subject, await awaitReport(child, leftMs, signal), limits)
+}
+
+async function startProcess(init: DatabaseRehearsalInit, run: Run, signal: AbortSignal): Promise<RehearsalProcess> {
+  const child = await RehearsalProcess.start(init.host.directory)
+  child.onInterim((report) => {
+    run.interim = report
+  })
+  child.onActivity((activity) => init.onActivity?.(activity))
+  init.onActivity?.('copying the data')
+  signal.addEventListener('abort', () => child.kill(), { once: true })
+  return child
+}
+
+async function awaitReport(child: RehearsalProcess, leftMs: number, signal: AbortSignal): Promise<RehearsalReport> {
   const timer = setTimeout(() => child.send('stop'), leftMs)
   const outcome = await child.outcome.finally(() => clearTimeout(timer))
   signal.throwIfAborted()
   if ('error' in outcome) throw new Error(outcome.error)
-  return describeReport(subject, outcome.report, limits)
+  return outcome.report
 }
+
+async function compareDatabase(
+  init: DatabaseRehearsalInit,
+  run: Run,
+  subject: Subject,
+  signal: AbortSignal
+): Promise<Rehearsed> {
+  const { object, peer, group, entry, schema, bundlePath, from, host, sample, spareCodeIn } = init
+  if (!init.hasSandbox) throw new Skipped('error', NO_SANDBOX)
+  const child = await startProcess(init, run, signal)
+  using _ = preventStarvation(child, init.log)
+  child.onWantsWrites(async () => {
+    using writes = sample.collectWrites()
+    if (isWritten(sample)) await Promise.race([writes.isFull, delay(COLLECT_MS, undefined, { ref: false })])
+    return writes.samples
+  })
+  const [snapshot, work] = ['snapshot', 'work'].map((name) => join(host.directory, name)) as Paths
+  const prepare = async (running: PeerRehearsalInit['from']): Promise<Versions> => {
+    const { old, next } = await planVersions({ ...init, from: running }, undefined)
+    await takeSnapshot(init, snapshot, false, signal)
+    return { old, next, snapshot, reads: sample.reads(performance.now()) }
+  }
+  const versions = typeof from === 'string' ? from : await prepare(from)
+  const command = { ...(await commandVersion(schema, object, entry.version, bundlePath)), peer, group }
+  makeDirectories(work)
+  signal.throwIfAborted()
+  const limitMs = Math.max(0, run.begun + COMPARING_SHARE * init.limitMs - performance.now())
+  child.send({ host: { ...host, ...PATIENT }, database: { command, versions, work, spareCodeIn, limitMs } })
+  return describeReport(subject, await awaitReport(child, limitMs, signal), [])
+}
+
+const isWritten = ({ writtenAt }: RequestSample): boolean => performance.now() - writtenAt < WRITTEN_MS
 
 type Paths = [snapshot: string, work: string, code: string]
 type Plan = RehearsalJob['plan']
@@ -291,7 +362,7 @@ type Plan = RehearsalJob['plan']
  * something that the snapshot does not have.
  */
 async function takeSnapshot(
-  { sample, snapshot }: PeerRehearsalInit,
+  { sample, snapshot }: DatabaseRehearsalInit,
   to: string,
   wantsRequests: boolean,
   signal: AbortSignal
@@ -310,7 +381,7 @@ async function takeSnapshot(
       ? new Skipped('time', 'no snapshot could be taken with only a short pause of the service', { cause: error })
       : error
   })
-  if (writes !== undefined && performance.now() - sample.writtenAt < WRITTEN_MS)
+  if (writes !== undefined && isWritten(sample))
     await Promise.race([writes.isFull, delay(COLLECT_MS, undefined, { signal, ref: false })])
   return { reads, writes: writes?.samples ?? [] }
 }

@@ -9,18 +9,18 @@ import { errorMessage } from '../../../src/error-codes.ts'
 import { listAddedVolumes } from '../../../src/upgrade/application/volumes.ts'
 import { readDescription } from '../../bundles/description-file.ts'
 import type { HostOptions } from '../../host/options.ts'
-import { ProcessHost } from '../../host/process-host.ts'
 import { openMask } from '../../host/process-secrets.ts'
-import type { ObjectPlan, ObjectProcess, Outward, TransformPlan, TransformProcess } from '../../host-protocol/host.ts'
-import type { Log } from '../../host-protocol/log-throttle.ts'
 import { readVolumes } from '../../rehearsal/applications/volume-gaps.ts'
 import { endsRehearsal, excused, type Finding, MIGRATION } from '../../rehearsal/findings.ts'
 import type { RehearsalPlan } from '../../rehearsal/plan.ts'
 import { rehearseObject } from '../../rehearsal/rehearsal.ts'
 import { EMPTY_VOLUME } from '../../rehearsal/replay/evidence.ts'
+import type { Sample } from '../../rehearsal/replay/samples.ts'
 import type { RehearsalReport } from '../../rehearsal/report.ts'
 import { currentOf } from '../../rehearsal/stage.ts'
-import { type Isolation, prepareIsolation } from './isolation.ts'
+import type { DatabaseJob } from './database-code.ts'
+import { IsolatedHost } from './isolated-host.ts'
+import { prepareIsolation } from './isolation.ts'
 import { NICENESS } from './rehearsal-priority.ts'
 
 export interface RehearsalJob {
@@ -31,32 +31,18 @@ export interface RehearsalJob {
   mayEndEarly?: boolean | undefined
 }
 
+export interface SharedJob extends Pick<RehearsalJob, 'host'> {
+  database: DatabaseJob
+}
+
 /** `stop` asks for a report of what has been compared so far. After `starved`, new processes get the normal priority. */
-export type ToRehearsal = RehearsalJob | 'stop' | 'starved'
+export type ToRehearsal = RehearsalJob | SharedJob | { writes: readonly Sample[] } | 'stop' | 'starved'
 /** `error` may contain users' data. */
 export type Outcome = { report: RehearsalReport } | { error: string }
-/** `interim` keeps the findings so far from being lost if the process is killed. */
-export type FromRehearsal = Outcome | { interim: RehearsalReport } | { activity: string }
+/** `interim` keeps the findings so far from being lost if the process is killed. The daemon answers `wantsWrites` with `writes`. */
+export type FromRehearsal = Outcome | { interim: RehearsalReport } | { activity: string } | { wantsWrites: true }
 
 const WITHHELD = 'a rehearsal has no network and no sockets of the host, which may be the cause'
-
-/** A host that never grants the network, and that grants only those files which `Isolation` has selected. */
-class IsolatedHost extends ProcessHost {
-  readonly #narrow: Isolation['narrow']
-
-  constructor(options: HostOptions, { allowed, substitutes, narrow }: Isolation) {
-    super({ ...options, allowed, substitutes })
-    this.#narrow = narrow
-  }
-
-  override warm(plan: ObjectPlan, outward: Outward): Promise<ObjectProcess> {
-    return super.warm({ ...plan, needs: this.#narrow(plan.needs) }, outward)
-  }
-
-  override warmTransform(plan: TransformPlan, log?: Log): Promise<TransformProcess> {
-    return super.warmTransform({ ...plan, needs: this.#narrow(plan.needs) }, log)
-  }
-}
 
 async function rehearse(
   { host: options, plan, mayEndEarly }: RehearsalJob,
@@ -94,6 +80,38 @@ async function rehearse(
   }
 }
 
+async function rehearseShared({ host: options, database }: SharedJob, signal: AbortSignal): Promise<RehearsalReport> {
+  const { rehearseBundledDatabase } = await import('./database-code.ts')
+  const { command, versions } = database
+  const needs = [command.needs, typeof versions === 'string' ? undefined : versions.old.needs]
+  const isolation = prepareIsolation(needs, options.allowed ?? [], join(options.directory, 'needs'))
+  const host = new IsolatedHost({ ...options, sessionNiceness: () => sessionNiceness }, isolation)
+  const described = readDescription(command.module)?.program?.environment?.file
+  const mask = openMask({ files: needs.flatMap((one) => one?.files ?? []) }, described)
+  const masked = ({ findings, upgrade, firstFailure, ...report }: RehearsalReport): RehearsalReport => ({
+    ...report,
+    findings: findings.map((one) => ({ ...one, examples: one.examples.map(mask) })),
+    firstFailure: firstFailure && { ...firstFailure, request: mask(firstFailure.request) },
+    upgrade: { ...upgrade, failure: upgrade.failure && { ...upgrade.failure, reason: mask(upgrade.failure.reason) } }
+  })
+  const hooks = {
+    signal,
+    interim: (report: RehearsalReport) => respond({ interim: masked(report) }),
+    activity: (activity: string) => respond({ activity }),
+    collectWrites: () =>
+      new Promise<readonly Sample[]>((resolve) => {
+        awaitedWrites.push(resolve)
+        respond({ wantsWrites: true })
+      })
+  }
+  try {
+    return masked(await rehearseBundledDatabase(database, host, options, hooks))
+  } finally {
+    await host.close()
+  }
+}
+
+const awaitedWrites: ((writes: readonly Sample[]) => void)[] = []
 let sessionNiceness = NICENESS
 const stopped = new AbortController()
 const respond = (outcome: FromRehearsal): void => void process.send!(outcome)
@@ -104,7 +122,9 @@ process.on('message', (message: ToRehearsal) => {
     sessionNiceness = 0
     return
   }
-  rehearse(message, stopped.signal).then(
+  if ('writes' in message) return awaitedWrites.shift()?.(message.writes)
+  const outcome = 'database' in message ? rehearseShared(message, stopped.signal) : rehearse(message, stopped.signal)
+  outcome.then(
     (report) => respond({ report }),
     (error: unknown) => respond({ error: errorMessage(error) })
   )

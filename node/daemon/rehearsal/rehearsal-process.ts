@@ -6,6 +6,7 @@ import { extname, join } from 'node:path'
 import { removeGradually } from '../../files/gradual-removal.ts'
 import { endSurvivors, ProcessRecords } from '../../host/orphans.ts'
 import { offerToOomKiller } from '../../os/processes.ts'
+import type { Sample } from '../../rehearsal/replay/samples.ts'
 import type { RehearsalReport } from '../../rehearsal/report.ts'
 import { LOADING } from '../../startup/loading.ts'
 import type { FromRehearsal, Outcome, ToRehearsal } from './rehearsal-main.ts'
@@ -69,6 +70,14 @@ export class RehearsalProcess {
   onActivity(receive: (activity: string) => void): void {
     this.#child.on('message', (message: FromRehearsal) => {
       if ('activity' in message) receive(message.activity)
+    })
+  }
+
+  /** Answers the process's requests for writes, one after the other. */
+  onWantsWrites(collect: () => Promise<readonly Sample[]>): void {
+    let answered = Promise.resolve()
+    this.#child.on('message', (message: FromRehearsal) => {
+      if ('wantsWrites' in message) answered = answered.then(async () => this.send({ writes: await collect() }))
     })
   }
 

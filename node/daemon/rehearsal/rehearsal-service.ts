@@ -10,19 +10,25 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { DriverFields } from '../../../src/overlay/protocol/annex.ts'
 import type { Effect, EventOf } from '../../../src/overlay/protocol/events.ts'
+import { parseDuration } from '../../../src/schedule/duration.ts'
 import { DEFAULT_REHEARSAL_LIMIT_MS, deriveRehearsalWish } from '../../../src/upgrade/bundle-facts.ts'
 import type { RehearsalWish } from '../../../src/upgrade/peer-rehearsal.ts'
-import type { RehearsalSettings } from '../../../src/upgrade/rehearsal-settings.ts'
+import { MAX_LIMIT_MS, type RehearsalSettings } from '../../../src/upgrade/rehearsal-settings.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
+import { readDescription } from '../../bundles/description-file.ts'
+import { commandVersion } from '../../host/chain-plan.ts'
+import { listPostgresDirectories } from '../../os/postgres-programs.ts'
 import { readRehearsalSettings } from '../../rehearsal/settings.ts'
-import type { RehearsingPeer } from './hosted-rehearsal.ts'
+import type { RehearsalOrder, RehearsingPeer } from './hosted-rehearsal.ts'
 import { SpaceWatch } from './needed-space.ts'
-import type { RehearsalDetails } from './results.ts'
+import type { RehearsalDetails, Rehearsed } from './results.ts'
 
 /** The pause before a request is tried again, if the peer could not even read the bundle or load its own code. */
 const TRY_AGAIN_MS = 5_000
 /** Each change of the annex is sent to all peers, so a rehearsal publishes its steps only once it has run for this long. */
 const QUIET_MS = 3_000
+/** How often the host is searched for the programs of PostgreSQL. */
+const SEARCH_MS = 10_000
 
 type Requested = Extract<Effect, { type: 'rehearsal' }>
 type RunRequest = Extract<Requested['request'], { step: 'run' }>
@@ -39,6 +45,7 @@ export class RehearsalService {
   #queue: Promise<unknown> = Promise.resolve()
   #socket: Disposable | undefined
   #isClosed = false
+  #programs = { dueAt: 0, areFound: false }
   #running: { object: string; begun: number; activity: string } | undefined
 
   /** @param publish updates the annex */
@@ -96,6 +103,14 @@ export class RehearsalService {
     return { rehearsalSteps: isQuiet ? undefined : { [running.object]: running.activity } }
   }
 
+  /** Lets `deploy` say before it signs that this host could not rehearse a database. */
+  pollPrograms(): Pick<DriverFields, 'lacksPostgres'> {
+    const now = performance.now()
+    if (now >= this.#programs.dueAt)
+      this.#programs = { dueAt: now + SEARCH_MS, areFound: listPostgresDirectories().length > 0 }
+    return { lacksPostgres: this.#programs.areFound ? undefined : true }
+  }
+
   /** Returns the details of each object's last rehearsal. They contain users' data. */
   details(): RehearsalDetails[] {
     return [...this.#details.values()]
@@ -141,7 +156,8 @@ export class RehearsalService {
     return wish === undefined ? {} : { wish }
   }
 
-  async #rehearse(effect: Requested, { scope, mustFinish }: RunRequest, signal: AbortSignal): Promise<Response> {
+  async #rehearse(effect: Requested, request: RunRequest, signal: AbortSignal): Promise<Response> {
+    const { scope, mustFinish, database } = request
     const { object, entry } = effect
     const { release, logs } = this.#init
     const checkRelease = (): void => {
@@ -149,7 +165,6 @@ export class RehearsalService {
       if (reason !== undefined) throw new Error(reason)
     }
     checkRelease()
-    const { rehearseHosted } = await import('./hosted-rehearsal.ts')
     const settings = await this.#readSettings(effect)
     const { limitMs = DEFAULT_REHEARSAL_LIMIT_MS } = settings
     const begun = performance.now()
@@ -166,15 +181,16 @@ export class RehearsalService {
       signal,
       onActivity,
       directory: this.#directory,
-      mayEndEarly: mustFinish !== true
+      mayEndEarly: mustFinish !== true && database === undefined
     }
     logs.objects.info({ object, scope }, 'rehearsing the upgrade on a copy of the state')
-    const { result, lists, details } = await rehearseHosted(this.#init, order).finally(() => {
+    const { result, lists, details } = await this.#rehearseParts(order, request).finally(() => {
       this.#running = undefined
       if (!this.#isClosed) this.#publish()
     })
     if (signal.aborted) return {}
-    if (result.level !== undefined && settings.release !== undefined) await this.#checkCode(effect, begun, signal)
+    const isRelease = settings.release !== undefined || database !== undefined
+    if (result.level !== undefined && isRelease) await this.#checkCode(effect, begun, signal)
     if (signal.aborted) return {}
     // A result from a mixture of two releases says nothing about the version.
     checkRelease()
@@ -182,6 +198,25 @@ export class RehearsalService {
     // The result is nested, because its `level` would replace the level of the log entry.
     logs.objects.info({ object, result }, 'the rehearsal has ended')
     return { result, lists }
+  }
+
+  async #rehearseParts(order: RehearsalOrder, { database }: RunRequest): Promise<Rehearsed> {
+    const { rehearseHosted, rehearseHostedDatabase } = await import('./hosted-rehearsal.ts')
+    if (database === undefined) return await rehearseHosted(this.#init, order)
+    const { joinRehearsed } = await import('./results.ts')
+    const shared = await rehearseHostedDatabase(this.#init, { ...order, limitMs: await this.#readDatabaseLimit(order) })
+    if (database === 'alone' || deriveRehearsalWish(order.settings) === undefined) return shared
+    return joinRehearsed(await rehearseHosted(this.#init, order), shared)
+  }
+
+  async #readDatabaseLimit({ object, entry }: RehearsalOrder): Promise<number> {
+    const { core, loop } = this.#init
+    const { version } = core.log.get(entry)!
+    const { module } = await commandVersion(core.log.schemaOf(entry), object, version, (one) =>
+      loop.bundles.codeOf(one)
+    )
+    const limitMs = parseDuration(readDescription(module)?.database?.limit ?? '')
+    return Math.min(limitMs ?? DEFAULT_REHEARSAL_LIMIT_MS, MAX_LIMIT_MS)
   }
 
   /** @throws Error if a bundle was damaged, in which case the findings say nothing about the version */

@@ -2,6 +2,7 @@
 import { formatSome, shortenAtWord } from '../../../src/format.ts'
 import { exactDuration } from '../../../src/schedule/duration.ts'
 import {
+  FINDING_RANKS,
   type FindingRank,
   fitLines,
   type HaltingFinding,
@@ -10,7 +11,8 @@ import {
   MAX_RESULT_LINES,
   MAX_RESULT_TEXT,
   type RehearsalLists,
-  type RehearsalResult
+  type RehearsalResult,
+  unrehearsedDatabaseId
 } from '../../../src/upgrade/peer-rehearsal.ts'
 import { excerptCause } from '../../os/cause-lines.ts'
 import {
@@ -78,6 +80,8 @@ export interface Subject extends Pick<RehearsalResult, 'version' | 'scope'> {
   mustCompareData: boolean
   /** Whether the version is a release from a service file, which has no `upgrade.ts` for declarations. @default false */
   isRelease?: boolean
+  /** Whether this is the rehearsal of `migrateOnce` on a copy of a shared database. @default false */
+  isDatabase?: boolean
   /** It is present only for such a release. */
   earlierStarts?: EarlierStarts | undefined
   /** The time limit of the rehearsal. @default no limit */
@@ -95,6 +99,8 @@ const OBSTACLES: Readonly<Record<Obstacle, string>> = {
   space: 'the host has too little disk space or memory',
   error: 'a step of the rehearsal failed'
 }
+
+const UNREHEARSED = 'database'
 
 const NO_LONGER_STARTS =
   'the running version used to start on a copy of its data but fails now, so the data may be damaged, and the new version was not started'
@@ -137,10 +143,12 @@ function describeChanges(reported: readonly Finding[]): string[] {
 }
 
 /** Explains why the data was not compared. A retry would reach the time limit again, so that cause comes with its fix. */
-function describeObstacle({ isRelease, limitMs }: Subject, observed: Observed, obstacle: Obstacle): string {
-  const general = `the migrated data was not compared in full, because ${OBSTACLES[obstacle]}`
+function describeObstacle({ isRelease, isDatabase, limitMs }: Subject, observed: Observed, obstacle: Obstacle): string {
+  const general = isDatabase
+    ? observed.skipped[0]!
+    : `the migrated data was not compared in full, because ${OBSTACLES[obstacle]}`
   if (!observed.isAtLimit || limitMs === undefined) return general
-  const isUnfinished = isRelease === true && observed.isDataChanged === undefined
+  const isUnfinished = isRelease === true && !isDatabase && observed.isDataChanged === undefined
   const cause = isUnfinished ? `${OBSTACLES.time} before the new version had started, so it may change data` : general
   const file = isRelease === true ? 'the service file' : 'upgrade.ts'
   return `${cause}; write rehearse: { limit: '${exactDuration(LIMIT_FACTOR * limitMs)}' } in ${file}`
@@ -154,7 +162,10 @@ function listDoubts(subject: Subject, observed: Observed): { name: string; text:
   const mustStart = earlierStarts?.hasOldStarted === true && !earlierStarts.isCorrection
   if (mustStart && starts?.old === false) doubts.push({ name: 'old-version', text: NO_LONGER_STARTS })
   if (mustCompareData && isDataChanged !== false && obstacle !== null)
-    doubts.push({ name: obstacle, text: clip(describeObstacle(subject, observed, obstacle)) })
+    doubts.push({
+      name: subject.isDatabase ? UNREHEARSED : obstacle,
+      text: clip(describeObstacle(subject, observed, obstacle))
+    })
   return doubts
 }
 
@@ -189,7 +200,7 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
     })
   }
   for (const { name, text } of listDoubts(subject, observed).toReversed()) {
-    const id = formatId([object, 'not-compared', name])
+    const id = name === UNREHEARSED ? unrehearsedDatabaseId(object) : formatId([object, 'not-compared', name])
     const at = counts.data + counts.failures
     halting.splice(at, 0, { id, rank: 'unknown', text, level: 'data' })
     detailed.splice(at, 0, { id, rank: 'unknown', summary: text, halts: true, examples: [], declaration: null })
@@ -206,6 +217,7 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
     scope,
     ...haltedBy(halting),
     ...(observed.isPartial && { isPartial: true }),
+    ...(subject.isDatabase && { hasDatabase: true }),
     ...(compared !== undefined && { compared: clip(compared) }),
     notes: fitLines([...rewritten, ...noted.map(summarize)]),
     ...(reported.length > 0 && { changes: describeChanges(reported) }),
@@ -239,7 +251,7 @@ function observe(report: RehearsalReport): Observed {
   })
   return {
     findings,
-    compared: hasCompared ? describeCompared(report) : undefined,
+    compared: hasCompared || report.hasMigratedCopy === true ? describeCompared(report) : undefined,
     obstacle,
     isAtLimit: obstacle === 'time',
     hasServedRollback: rollback?.failure === null && rollback.requests > 0,
@@ -293,4 +305,34 @@ export function describeInterrupted(
     skipped: [why, ...skipped]
   })
   return withOutput(rehearsed, interim)
+}
+
+/** A peer has one result for each object, so the results for its own files and for the shared database are joined. */
+export function joinRehearsed(own: Rehearsed, database: Rehearsed): Rehearsed {
+  const findings = [...database.lists.findings, ...own.lists.findings]
+  const notCompared = [...database.lists.notCompared, ...own.lists.notCompared]
+  const counts = { ...own.result.counts! }
+  for (const rank of FINDING_RANKS) counts[rank] += database.result.counts![rank]
+  const parts = [database, own].flatMap(({ result }) => result.compared ?? [])
+  const compared = parts.length === 0 ? undefined : clip(parts.join('; '))
+  const join = <Key extends 'findings' | 'failures' | 'skipped'>(key: Key) =>
+    [...database.details[key], ...own.details[key]] as RehearsalDetails[Key]
+  const notes = fitLines([...database.result.notes, ...own.result.notes])
+  return {
+    isDataUnchanged: own.isDataUnchanged,
+    lists: { findings, notCompared },
+    result: {
+      ...own.result,
+      hasDatabase: true,
+      ...haltedBy(findings),
+      ...(compared !== undefined && { compared }),
+      ...{ counts, notes, skipped: fitLines(notCompared) }
+    },
+    details: {
+      ...own.details,
+      ...database.details,
+      ...{ counts, compared: compared ?? 'nothing', ignored: own.details.ignored },
+      ...{ findings: join('findings'), failures: join('failures'), skipped: join('skipped') }
+    }
+  }
 }

@@ -80,11 +80,18 @@ export const formatVariables = (variables: Iterable<readonly [name: string, valu
 /** The fields of a program that determine its environment. */
 export type WithVariables = Pick<Partial<ObjectProgram>, 'environment' | 'application'>
 
+let overrides: Readonly<Record<string, string | undefined>> = {}
+
+/** Changes the variables of all programs that this process starts from now on. An undefined value removes its variable. */
+export function overrideVariables(values: typeof overrides): void {
+  overrides = values
+}
+
 /** Returns the variables that the author gives a program: those of its service file, and the host's secrets. */
-export const programVariables = ({ application, environment }: WithVariables): Record<string, string> => ({
-  ...application?.variables,
-  ...hostVariables(environment)
-})
+export function programVariables({ application, environment }: WithVariables): Record<string, string> {
+  const all = Object.entries({ ...application?.variables, ...hostVariables(environment), ...overrides })
+  return Object.fromEntries(all.filter((one): one is [string, string] => one[1] !== undefined))
+}
 
 /**
  * Reads the program's environment file. Node cannot pass a value that is not valid UTF-8 to a process unchanged, so such a

@@ -22,7 +22,12 @@ import { parseRoot } from '../../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../../src/trust/rotation.ts'
 import type { Entry, Interface, Manifest } from '../../../src/upgrade/manifest.ts'
 import { takesRollbackTurns } from '../../../src/upgrade/rollback-turns.ts'
-import { decodeVersion, findApplicationRole, isFromServiceFile } from '../../../src/upgrade/version-facts.ts'
+import {
+  declaresDatabase,
+  decodeVersion,
+  findApplicationRole,
+  isFromServiceFile
+} from '../../../src/upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
 import { readRollbackFacts } from '../../bundles/release-record.ts'
 import { canRollBack } from '../../bundles/rollback.ts'
@@ -342,6 +347,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     ...independenceOf(manifest),
     ...(isPending && objects.some((object) => hasOwnTurns(peer, entry, object)) && { takesTurns: true as const }),
     ...describeRunOf(peer, entry),
+    ...(declaresDatabase(entry) && { rehearsesDatabase: true }),
     ...describeRelease(peer, entry),
     ...describeStanding(peer, entry, objects),
     ...describeSmokeTest(peer, entry),
@@ -484,7 +490,7 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: VersionVector): P
     ...(annex.forcedStops && { forcedStops: annex.forcedStops }),
     ...workersIn(annex),
     ...(annex.frontPages && { frontPages: annex.frontPages }),
-    ...(annex.isUnconfined && { isUnconfined: true }),
+    ...listLacks(annex),
     ...readRehearsals(annex),
     ...(annex.migrations && { migrations: annex.migrations }),
     ...listKeptStates(annex),
@@ -513,6 +519,11 @@ function peerStatus(init: StatusInit, record: PeerRecord, own: VersionVector): P
     ...(ports === undefined ? {} : { ports: [...ports] })
   }
 }
+
+const listLacks = ({ isUnconfined, lacksPostgres }: ReturnType<Peer['annexOf']>) => ({
+  ...(isUnconfined && { isUnconfined }),
+  ...(lacksPostgres && { lacksPostgres })
+})
 
 const listKeptStates = ({ previousStates, givenUpStates, evictedStates }: ReturnType<Peer['annexOf']>) => ({
   ...(previousStates && { previousStates: [...previousStates] }),

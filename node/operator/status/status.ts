@@ -233,6 +233,8 @@ export interface PeerStatus {
   workerKills?: Record<string, WorkerKill>
   /** Present if the peer runs code without a sandbox. Releases up to 0.5.0 omit this field. */
   isUnconfined?: true
+  /** It is present if the host lacks the programs with which a PostgreSQL database is rehearsed. */
+  lacksPostgres?: true
   /** Why the peer's host needs a reboot. Only a peer that runs under systemd reports this. */
   rebootNeed?: string
   /** The last patch of the peer's host, and its timer. Releases up to 0.4.0 omit this field. */
@@ -334,6 +336,8 @@ export interface LoggedUpgrade {
   restores?: number | undefined
   /** The run that decides whether hosts may start the release. It is present only if the release has `migrateOnce`. */
   migrateOnce?: RunStatus
+  /** It is present if that run is rehearsed on a copy of the database first. */
+  rehearsesDatabase?: true
   /** For a rollback, the release with its code, while the `migrateOnce` of that release has not succeeded. */
   awaitsRunOf?: number
   /** Whether the roll-out goes on without offline hosts. Releases up to 0.5.0 omit this field. */

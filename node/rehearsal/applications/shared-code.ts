@@ -8,20 +8,22 @@ import type { RehearsalPlan } from '../plan.ts'
 import type { CodeLender, Run } from '../stage.ts'
 import type { Inspector } from '../state/inspector.ts'
 
+type LendingPlan = Pick<RehearsalPlan, 'object' | 'spareCodeIn' | 'next' | 'rollback' | 'isCorrected'>
+
 export class SharedCode implements CodeLender {
-  readonly #plan: RehearsalPlan
+  readonly #plan: LendingPlan
   readonly #spare: SpareCode
   readonly #inspector: Inspector
   /** The states that keep their code, because a `revert` may have to run in a copy of them. */
   readonly #whole = new Set<string>()
 
   /** Returns undefined unless the snapshot is parked. */
-  static of(plan: RehearsalPlan, inspector: Inspector): SharedCode | undefined {
+  static of(plan: LendingPlan, inspector: Inspector): SharedCode | undefined {
     const { spareCodeIn, object } = plan
     return spareCodeIn === undefined ? undefined : new SharedCode(plan, new SpareCode(spareCodeIn, object), inspector)
   }
 
-  private constructor(plan: RehearsalPlan, spare: SpareCode, inspector: Inspector) {
+  private constructor(plan: LendingPlan, spare: SpareCode, inspector: Inspector) {
     this.#plan = plan
     this.#spare = spare
     this.#inspector = inspector

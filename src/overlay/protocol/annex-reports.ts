@@ -376,6 +376,8 @@ export const reportFields = {
   node: lenient(z.string().regex(/^\d{1,3}\.\d{1,3}\.\d{1,3}$/)),
   /** Present if the peer runs code without a sandbox. */
   isUnconfined: lenient(z.literal(true)),
+  /** Present if the host lacks the server programs of PostgreSQL. Releases up to 0.8.0 lack this field. */
+  lacksPostgres: lenient(z.literal(true)),
   recentTurns: lenient(z.array(recentTurnSchema).max(MAX_RECENT_TURNS)),
   /** The lists behind `rehearsals`. They are reports of their own, so that a long list never displaces a result. */
   findings: lenient(z.array(rankedFindingSchema.extend({ object: nameSchema }))),

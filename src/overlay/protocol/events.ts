@@ -519,7 +519,11 @@ export type Effect =
       object: string
       entry: string
       number: number
-      request: { step: 'read' } | { step: 'run'; scope: RehearsalScope; mustFinish?: true } | { step: 'cancel' }
+      request:
+        | { step: 'read' }
+        /** With `database`, `migrateOnce` is rehearsed on a copy of the shared database, alone or with the peer's own files (L54). */
+        | { step: 'run'; scope: RehearsalScope; mustFinish?: true; database?: 'alone' | 'with files' }
+        | { step: 'cancel' }
     }
   /** Starts or stops the smoke test of the version that an object serves. One `smoke-tested` event follows each start. */
   | { type: 'smoke-test'; step: 'start' | 'stop'; object: string; version: number; number: number }

@@ -104,7 +104,14 @@ export interface ObjectState {
   /** All statistics of those calls. An earlier release that commits an upgrade changes only `before`, so this value can be outdated. */
   baseline?: Baseline | null
   /** The last rehearsal, and the number of `retry` statements for its entry when it began. Release 0.3.0 stored no lists. */
-  rehearsal?: { entry: string; retries: number; result: RehearsalResult; lists?: RehearsalLists }
+  rehearsal?: {
+    entry: string
+    retries: number
+    result: RehearsalResult
+    lists?: RehearsalLists
+    /** If it has included the shared database, identifies the run that it was for, and the runs that had begun before (L54). */
+    basis?: string
+  }
   /** How many times the upgrade in progress has been interrupted because a process was killed (L20). */
   interruptions: number
   /** The progress of the target version's schedule. */
@@ -211,11 +218,15 @@ export function withFailure(state: ObjectState, reason: string, retries: number)
   if (!('entry' in state.phase))
     throw new Error(`${state.object} has no upgrade to mark as failed in the phase ${state.phase.name}`)
   const { target, entry } = state.phase
-  const others = state.failures.filter((one) => one.entry !== entry)
   // Within one attempt, an earlier failure is the kill of the old server, which the operator must still learn about.
   const kill = state.phase.name === 'waiting' ? undefined : state.failures.find((one) => one.entry === entry)
   const reasons = kill === undefined ? reason : `${kill.reason}; then: ${reason}`.slice(0, 300)
-  return { ...state, failures: [...others, { version: target, entry, reason: reasons, retries }].slice(-8) }
+  return addFailure(state, { version: target, entry, reason: reasons, retries })
+}
+
+/** Records a failure of any version, in place of its earlier one. */
+export function addFailure(state: ObjectState, failure: Failure): ObjectState {
+  return { ...state, failures: [...state.failures.filter(({ entry }) => entry !== failure.entry), failure].slice(-8) }
 }
 
 /** Repeats an interrupted step in a new attempt. Returns undefined after too many interruptions (L20). */

@@ -10,6 +10,7 @@ import { volumeDirectorySchema } from '../permissions.ts'
 import { commandSchema, MAX_VARIABLES, variableNameSchema } from '../program-fields.ts'
 import { STOP_SIGNALS } from '../stop-signals.ts'
 import { withoutTrailingSlash } from './application-paths.ts'
+import { DATABASE_FEATURE, databaseSchema } from './database.ts'
 import { longPollsSchema } from './long-polls.ts'
 import { adviseMove, areNested, findVolume, type Volumes } from './volumes.ts'
 
@@ -261,7 +262,7 @@ const APPLICATION_KEYS = {
       ),
     feature: { name: 'skip-noop-migrate', since: '0.6.0' }
   },
-  /** The SQLite tables that rehearsals do not compare, like 'cache_*'. Peers keep their rows. It needs peers of release 0.7.0. */
+  /** The tables that rehearsals do not compare, like 'cache_*'. Peers keep their rows. It needs peers of release 0.7.0. */
   scratchTables: {
     schema: z.array(tablePatternSchema).max(MAX_PATHS).optional(),
     feature: { name: 'scratch-tables', since: '0.7.0' }
@@ -310,7 +311,12 @@ const APPLICATION_KEYS = {
   smokeTest: {
     schema: z.strictObject(smokeTestFields).optional(),
     feature: { name: 'smoke-test', since: '0.9.0' }
-  }
+  },
+  /**
+   * Names the variable with the address of the PostgreSQL database, on a private copy of which `migrateOnce` is rehearsed. Only
+   * `deploy` of a service file sets it (SPEC L54).
+   */
+  database: { schema: databaseSchema.optional(), feature: { name: DATABASE_FEATURE, since: '0.9.0' } }
 } as const satisfies Record<string, KeyDeclaration>
 
 type Declarations = typeof APPLICATION_KEYS

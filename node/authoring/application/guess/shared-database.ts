@@ -42,13 +42,20 @@ export function findSharedKeys(project: Project, configured: readonly Findings[]
       `that production uses ${product}. If it uses SQLite instead, remove the service file, and run "init" again with --writes FILE`
     )
   const named = servers.flatMap(({ variables = [] }) => variables)
+  const names = named.length === 0 ? [USUAL_VARIABLE] : named
+  const address = names.find((name) => /UR[LI]$/.test(name)) ?? USUAL_VARIABLE
+  // The key is only suggested, because the hosts need programs for it.
+  const advice =
+    product === 'PostgreSQL' && migrate !== undefined
+      ? `That database is not rolled back. To rehearse each migration on a private copy, add "database: { postgres: ${address} }", and install PostgreSQL on the hosts`
+      : 'That database is not copied, rehearsed or rolled back'
   // Each host would have its own copy of the files, and two versions cannot use them at once.
   const withoutData = data === undefined ? { hosts: 'each', overlap: true } : {}
   return {
     guesses: guessed(source, { needs: { network: true }, ...withoutData }),
-    secrets: { source, names: named.length === 0 ? [USUAL_VARIABLE] : named },
+    secrets: { source, names },
     notes: [
-      `${describe(servers[0]!)}. That database is not copied, rehearsed or rolled back`,
+      `${describe(servers[0]!)}. ${advice}`,
       'the service needs the network to reach it, so allow that on the hosts with "upstart host set allow+=network"',
       ...noteIf(migrate === undefined, 'no migration was found. If the database has one, add it as "migrateOnce"'),
       ...noteIf(

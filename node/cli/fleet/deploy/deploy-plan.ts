@@ -42,6 +42,8 @@ export interface ServicePlan {
   /** The steps of the schedule. */
   order: string[]
   rehearsal: 'canaries' | 'all' | 'none'
+  /** It is present if `migrateOnce` is rehearsed on a copy of the database, on the host that runs it. */
+  rehearsesDatabase?: true
   rollback: 'yes' | 'no' | 'while-mixed' | 'until-finish'
   /** The peers on which there is no rollback, although the version has one. If that is all of them, `rollback` is `no`. */
   noRollbackOn: MemberPlan['peers']
@@ -105,7 +107,7 @@ class ServicePlanner {
     if (stops && constraints.some(({ kind }) => kind === 'rolling'))
       this.#unknown.add(`the order in which members get the permit${server?.leader ? ', and which of them leads' : ''}`)
     const { peers: rehearsal = 'none' } = await readRehearsalSettings((await unpack(entry.hash))!, upgrade.to)
-    if (rehearsal !== 'none') this.#unknown.add('what the rehearsal will find')
+    if (rehearsal !== 'none' || declaresDatabase(entry)) this.#unknown.add('what the rehearsal will find')
     const limit = server?.undo === 'while-mixed' ? 'while-mixed' : server?.finish === true ? 'until-finish' : 'yes'
     const lacking = listPeersWithoutRollback(upgrade, this.#input.status)
     const upgraded = members.flatMap(({ from, peers }) => (from === null ? [] : peers))
@@ -117,6 +119,7 @@ class ServicePlanner {
       members,
       order: steps.map((step) => namer(this.#input.status.peers)(formatStep(step))),
       rehearsal,
+      ...(declaresDatabase(entry) && { rehearsesDatabase: true }),
       rollback: hasRollback && upgrade.from !== null && !isNowhere ? limit : 'no',
       noRollbackOn,
       unknown: [...this.#unknown]
@@ -256,6 +259,10 @@ const MAX_CHANGES = 12
 
 export function describePlan(plan: ServicePlan): string {
   const { class: name, kind, members, order, rehearsal, rollback, noRollbackOn, unknown } = plan
+  const rehearsals = [
+    ...(plan.rehearsesDatabase && rehearsal === 'none' ? [] : [REHEARSALS[rehearsal]]),
+    ...(plan.rehearsesDatabase ? ['on a copy of the database'] : [])
+  ]
   const where = `${rollback === 'no' ? '' : ', with exceptions'}, because ${NO_PACKAGES} on ${formatSome(noRollbackOn.map(nameOf))}`
   return [
     `${name} (${kind})`,
@@ -264,7 +271,7 @@ export function describePlan(plan: ServicePlan): string {
       ? '  order (only members that restart take turns):'
       : '  order:',
     ...order.map((text, at) => `    ${at + 1}. ${text}`),
-    `  rehearsal: ${REHEARSALS[rehearsal]}`,
+    `  rehearsal: ${rehearsals.join(', and ')}`,
     `  rollback: ${ROLLBACKS[rollback]}${noRollbackOn.length === 0 ? '' : where}`,
     ...unknown.map((text) => `  not known: ${text}`)
   ].join('\n')

@@ -3,7 +3,7 @@
 import { formatCount, formatSome } from '../../../../src/format.ts'
 import { formatCommand, upstart } from '../../../../src/remedy.ts'
 import type { UpgradeDefinition } from '../../../../src/upgrade/define.ts'
-import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
+import { declaresDatabase, decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { findBrokenPredecessor } from '../../../operator/applications/migration-runs.ts'
 import { peerArgument } from '../../../operator/remedies/peer-remedies.ts'
 import { listRehearsals, type PeerRehearsal } from '../../../operator/status/rehearsal-status.ts'
@@ -51,7 +51,8 @@ export function formatEvidence(all: readonly Evidence[], room: number): string[]
 export function summarizeChecks({ manifest, chains, types, hints, oldClients }: CheckedUpgrade): Evidence {
   const evidence: Required<Evidence> = { checked: [], unchecked: [], urgent: [], notes: [] }
   const [runHost] = manifest.classes.flatMap((one) => decodeVersion(one).runHost ?? [])
-  if (runHost !== undefined) evidence.unchecked.push('the database, which is not copied or rehearsed')
+  if (runHost !== undefined && !declaresDatabase({ manifest }))
+    evidence.unchecked.push('the database, which is not copied or rehearsed')
   if (runHost?.takesOver === true)
     evidence.unchecked.push('whether the unreachable host of the previous "migrateOnce" runs that of another deploy')
   for (const { className, compared, methods, gaps, findings, callsPeers, notes } of chains) {
@@ -103,12 +104,15 @@ export function summarizeRollout(status: Status, { version, classes }: UpgradeDe
     evidence.urgent.push('warning: the old code has failed on the new schema, so "upstart undo" needs --force')
   for (const { from, to, rehearse, application } of classes) {
     // The line about the database says it all.
-    if (from !== null && application?.migrateOnce !== undefined && application.data.length === 0) continue
+    const hasDatabase = application?.database !== undefined
+    if (from !== null && application?.migrateOnce !== undefined && application.data.length === 0 && !hasDatabase)
+      continue
     const object = logged.find(({ name }) => name === to)?.object
     const own = listRehearsals(status, version).filter((one) => one.object === object)
     const skip = (why: string) => evidence.unchecked.push(`the data of ${to}, because ${why}`)
-    if (from === null && smokeTest?.state === 'passed') continue
-    if (from === null) evidence.unchecked.push(`the behaviour of ${to}, because it has no earlier version`)
+    if (from === null && smokeTest?.state === 'passed' && !hasDatabase) continue
+    if (hasDatabase) addDatabaseRehearsal(evidence, status, own, migrateOnce?.peer)
+    else if (from === null) evidence.unchecked.push(`the behaviour of ${to}, because it has no earlier version`)
     else if (servers.some((one) => one.object === object)) skip('servers are not rehearsed')
     else if (rehearse?.peers === 'none') skip(`its definition has rehearse: 'none'`)
     else if (own.length === 0) skip(ordered.includes('hasten') ? 'it was hastened' : 'no peer reports a rehearsal')
@@ -122,6 +126,19 @@ export function summarizeRollout(status: Status, { version, classes }: UpgradeDe
     else evidence.unchecked.push(`real traffic, because the canaries ${unreported > 0 ? 'reported' : 'had'} none`)
   }
   return evidence
+}
+
+/** Only the host of the run has rehearsed the database, so its result comes first. */
+function addDatabaseRehearsal(
+  evidence: Required<Evidence>,
+  status: Status,
+  all: readonly PeerRehearsal[],
+  runHost: string | undefined
+): void {
+  const { ofHost = [], others = [] } = Object.groupBy(all, ({ peer }) => (peer.peer === runHost ? 'ofHost' : 'others'))
+  if (!ofHost.some(({ result }) => result.hasDatabase))
+    evidence.unchecked.push('the database, because its rehearsal was skipped')
+  if (all.length > 0) addRehearsals(evidence, status, [...ofHost, ...others])
 }
 
 /** A peer that had nothing to compare is mentioned only if that is true of all peers. */

@@ -15,6 +15,7 @@
 import { getOrInsert } from '../../../caches.ts'
 import { shortenAtWord } from '../../../format.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
+import { declaresDatabase } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { listShared, refusedPermission } from '../../bundles/needed-bundles.ts'
@@ -29,6 +30,7 @@ import { crashesOf } from '../../protocol/recorded-kill.ts'
 import { MAX_HAND_OVERS, MAX_RUN_REASON, type RunFacts, type RunState } from '../../protocol/run-facts.ts'
 import type { Directives } from '../documents/directives.ts'
 import { findPause, forbidden } from '../objects/target.ts'
+import type { Rehearsals } from '../scheduling/rehearsals.ts'
 import type { Standings } from '../standing/standings.ts'
 import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
 import { OLD_CODE_VERDICTS } from './old-code-requests.ts'
@@ -52,6 +54,7 @@ interface RunsHost extends VersionHistory, Pick<PeerContext, 'self' | 'log' | 's
   readonly pieces: BundleTransfer
   readonly standings: Standings
   readonly directives: Directives | undefined
+  readonly rehearsals: Pick<Rehearsals, 'clearsRun' | 'keepRuns'> | undefined
   readonly departure: { readonly isRequested: boolean }
   readonly outage: { readonly isHostAtWork: boolean }
   fleetTime(now: number): number
@@ -141,6 +144,7 @@ export class MigrationRuns {
     this.#handOvers = []
     this.#host.context.runCode = [...this.#live.values()].flatMap(({ run }) => this.#listCode(run))
     for (const run of this.#listOwn()) if (ledger.isOpen(run)) next = Math.min(next, this.#advanceOwn(run, now))
+    this.#host.rehearsals?.keepRuns(this.#listOwn().filter((run) => isUnbegun(ledger.stateOf(run))))
     if (JSON.stringify(this.#handOvers) !== awaited) this.#publishedRevision = -1
     next = Math.min(next, this.#succession.advance(now))
     this.#commit()
@@ -196,7 +200,7 @@ export class MigrationRuns {
     const { context } = this.#host
     context.runCode = [...context.runCode!, ...this.#listCode(run)]
     if (this.#ledger.listBlockers(run).length > 0) this.#record(run, 'asked')
-    else if (agreedAt <= now && this.#canRun(run)) this.#begin(run)
+    else if (agreedAt <= now && this.#canRun(run) && this.#isRehearsed(run)) this.#begin(run)
     return agreedAt > now ? agreedAt : NEVER
   }
 
@@ -293,6 +297,12 @@ export class MigrationRuns {
     if (head.version < (standings.findSuperseding(run.object, target) ?? 0)) return false
     const fleetTime = (at: number): number => this.#host.fleetTime(at)
     return findPause(target, { statements, self: peer, labels, fleetTime }, now) === undefined
+  }
+
+  /** Starts the rehearsal of the database if the release asks for one. It comes last, so that it sees the schema that the run will. */
+  #isRehearsed(run: Run): boolean {
+    if (!declaresDatabase(run.entry)) return true
+    return this.#host.rehearsals?.clearsRun(run, this.#ledger.stampSchemaFor(run)) === true
   }
 
   #begin(run: Run): void {

@@ -266,6 +266,12 @@ export class RunLedger {
     return this.#listDecided(object).findLast((run) => BEGUN.has(this.stateOf(run)))?.entry.version ?? 0
   }
 
+  /** Returns a string that changes whenever another run of the object may have changed the database. */
+  stampSchemaFor(run: Run): string {
+    const begun = this.#listDecided(run.object).filter((other) => BEGUN.has(this.stateOf(other)))
+    return [run, ...begun].map(({ id }) => id).join()
+  }
+
   /** Returns the runs that have to be over before this one may begin. */
   listBlockers(run: Run): Run[] {
     const blocks = (other: Run): boolean =>

@@ -2,7 +2,7 @@
 
 import { formatCount, peersInReason } from '../../../format.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
-import { decodeVersion } from '../../../upgrade/version-facts.ts'
+import { declaresDatabase, decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { LaggingHosts, Standings } from '../standing/standings.ts'
 import { isUnbegun, type Run, type RunLedger } from './run-ledger.ts'
@@ -54,5 +54,6 @@ function describeWait(ledger: RunLedger, run: Run, lagging: LaggingHosts | undef
     return `waits for "migrateOnce", which begins once version ${lagging.preceding} has reached ${peersInReason(first!)}${more}`
   }
   const [blocker] = ledger.listBlockers(run)
-  return blocker === undefined ? `waits for "migrateOnce" to begin on ${host}` : describeEarlier(blocker)
+  if (blocker !== undefined) return describeEarlier(blocker)
+  return `waits for "migrateOnce" to ${declaresDatabase(run.entry) ? 'be rehearsed and ' : ''}begin on ${host}`
 }

@@ -4,6 +4,9 @@
  *
  * A finding is recorded as a failed attempt, so the guards of every release halt the roll-out. The failure is cleared by
  * `upstart retry`, which rehearses again, or once `upstart accept` has covered every finding.
+ *
+ * The host of a run of `migrateOnce` also rehearses a declared database, when nothing else keeps that run from beginning (SPEC L54). A
+ * peer has one result for each object, so that rehearsal includes the peer's own files.
  */
 import { peersInReason, shortenAtWord } from '../../../format.ts'
 import { firstWave } from '../../../schedule/canaries-and-waves.ts'
@@ -18,17 +21,20 @@ import {
   isFindingAccepted,
   type RehearsalResult,
   type RehearsalScope,
-  type RehearsalWish
+  type RehearsalWish,
+  unrehearsedDatabaseId
 } from '../../../upgrade/peer-rehearsal.ts'
-import { decodeVersion } from '../../../upgrade/version-facts.ts'
+import { declaresDatabase, decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { View } from '../../gossip/view.ts'
 import type { Membership } from '../../membership/membership.ts'
 import { type AnnexFields, changedFields, jsonBytes } from '../../protocol/annex.ts'
 import type { Effect, EventOf } from '../../protocol/events.ts'
-import { fail, type ObjectState } from '../../protocol/lifecycle.ts'
+import { addFailure, fail, type ObjectState } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isWrittenOff } from '../../protocol/record.ts'
+import { isUnbegun, type Run } from '../applications/run-ledger.ts'
+import type { RunKnowledge } from '../applications/run-waits.ts'
 import type { Acceptances } from '../documents/acceptances.ts'
 import { areFindingsAccepted } from '../objects/target.ts'
 import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
@@ -53,6 +59,16 @@ interface RehearsedObject {
   persistState(state: ObjectState): void
 }
 
+type RehearsedRun = Pick<Run, 'id' | 'object' | 'entry'>
+
+/** A rehearsal for a run that the daemon has not completed yet. It does not depend on the object's target. */
+interface RunRehearsal {
+  readonly run: RehearsedRun
+  readonly basis: string
+  readonly number: number
+  readonly retries: number
+}
+
 /** What this process knows about the rehearsal of an object's target version. */
 interface Plan {
   readonly entry: string
@@ -73,8 +89,9 @@ export class Rehearsals {
   readonly #view: View
   readonly #accepted: Pick<PeerContext, 'statements'> & { acceptances: Acceptances | undefined }
   readonly #membership: Membership
-  readonly #history: VersionHistory
+  readonly #history: VersionHistory & Pick<RunKnowledge, 'runs'>
   readonly #plans = new Map<string, Plan>()
+  readonly #ofRuns = new Map<string, RunRehearsal>()
   #requests = 0
   /** For each object, the list of failures that its published result reflects. */
   readonly #published = new Map<string, ObjectState['failures']>()
@@ -86,7 +103,7 @@ export class Rehearsals {
     view: View,
     acceptances: Acceptances | undefined,
     membership: Membership,
-    history: VersionHistory
+    history: VersionHistory & Pick<RunKnowledge, 'runs'>
   ) {
     this.#history = history
     this.#membership = membership
@@ -104,8 +121,10 @@ export class Rehearsals {
   awaited(state: ObjectState, target: LineageVersion, facts: Facts, now: number): Delay | undefined {
     const { statements, self } = this.#context
     const { hash } = target.entry
+    if (this.#ofRuns.get(state.object)?.run.entry.hash === hash) return { reason: REHEARSING, inMs: undefined }
     if (state.current === null || decodeVersion(target.upgrade).server !== undefined || this.#isWaived(hash))
       return undefined
+    if (this.#isLeftToRun(state, target)) return undefined
     const plan = this.#planFor(state.object, hash)
     if (plan.wish === null) return undefined
     if (plan.wish === undefined) return this.#ask(state.object, plan, { step: 'read' }, READING)
@@ -135,6 +154,64 @@ export class Rehearsals {
     return this.#ask(state.object, plan, { step: 'run', scope }, REHEARSING)
   }
 
+  /** Whether this peer's files will be rehearsed together with the database. */
+  #isLeftToRun({ object }: ObjectState, { entry }: LineageVersion): boolean {
+    if (!declaresDatabase(entry) || this.#isDatabaseWaived({ object, entry })) return false
+    const ledger = this.#history.runs?.ledger
+    const run = ledger?.runsOf(entry.hash).at(-1)
+    return run?.peer === this.#context.self && ledger!.isOpen(run) && isUnbegun(ledger!.stateOf(run))
+  }
+
+  /** `hasten` does not waive this rehearsal, because what a migration does to a shared database cannot be taken back. */
+  #isDatabaseWaived({ object, entry }: Omit<RehearsedRun, 'id'>): boolean {
+    const { statements, acceptances } = this.#accepted
+    return (
+      isAccepted(statements, entry.hash, 'data') || acceptances?.has(entry.hash, unrehearsedDatabaseId(object)) === true
+    )
+  }
+
+  /**
+   * Whether a run may begin as far as its database is concerned. Starts the rehearsal if there has been none.
+   * @param basis changes whenever another run may have changed the schema
+   */
+  clearsRun(run: RehearsedRun, basis: string): boolean {
+    const { statements, self, outbox, objects } = this.#context
+    const { object } = run
+    const entry = run.entry.hash
+    const state = objects.get(object)?.state
+    if (state === undefined) return this.#isDatabaseWaived(run)
+    const retries = statements.retries(entry, self)
+    const { rehearsal } = state
+    if (rehearsal?.entry === entry && rehearsal.basis === basis && rehearsal.retries === retries) {
+      const { level } = rehearsal.result
+      return level === undefined || areFindingsAccepted(this.#accepted, state, entry, level)
+    }
+    if (this.#isDatabaseWaived(run)) return true
+    if (this.#ofRuns.get(object)?.basis === basis) return false
+    this.#cancelForRun(object)
+    const number = ++this.#requests
+    this.#ofRuns.set(object, { run, basis, number, retries })
+    const hasFiles = state.current !== null && state.current.version < run.entry.version && !this.#isWaived(entry)
+    const scope = hasFiles ? this.#fullScope(state, run) : 'all'
+    const request = { step: 'run', scope, database: hasFiles ? 'with files' : 'alone' } as const
+    outbox.run({ type: 'rehearsal', object, entry, number, request })
+    return false
+  }
+
+  /** Cancels the rehearsals that no run needs any more. @param unbegun this peer's runs that may still begin */
+  keepRuns(unbegun: readonly RehearsedRun[]): void {
+    for (const [object, { run }] of this.#ofRuns)
+      if (!unbegun.some(({ id }) => id === run.id) || this.#isDatabaseWaived(run)) this.#cancelForRun(object)
+  }
+
+  #cancelForRun(object: string): void {
+    const pending = this.#ofRuns.get(object)
+    if (pending === undefined) return
+    this.#ofRuns.delete(object)
+    const { run, number } = pending
+    this.#context.outbox.run({ type: 'rehearsal', object, entry: run.entry.hash, number, request: { step: 'cancel' } })
+  }
+
   /** Cancels a rehearsal that the object no longer waits for. It is called after each of the object's steps. */
   review({ object, phase, rehearsal, failures }: ObjectState): void {
     const mayBeAccepted = failures.length > 0 && this.#publishedRevision !== this.#revision
@@ -147,6 +224,12 @@ export class Rehearsals {
 
   onEvent(owner: RehearsedObject, { number, wish, result, lists }: EventOf<'rehearsal'>): void {
     const { object, phase } = owner.state
+    const ofRun = this.#ofRuns.get(object)
+    if (ofRun?.number === number && result !== undefined) {
+      const { run, retries, basis } = ofRun
+      this.#ofRuns.delete(object)
+      return this.#record(owner, { entry: run.entry.hash, retries, basis, result, ...(lists && { lists }) })
+    }
     const plan = this.#plans.get(object)
     if (plan?.pending?.number !== number) return
     const { retries } = plan.pending
@@ -166,7 +249,11 @@ export class Rehearsals {
       const isIncomplete = open.length > 0 && open.every(({ rank }) => rank === 'unknown')
       const outcome = `${isIncomplete ? 'is incomplete' : 'found'}: ${result.findings.join('; ')}`
       const reason = shortenAtWord(`its rehearsal on a copy of the data ${outcome}`, 300)
-      state = fail(state, reason, statements.retries(entry, self))
+      const retries = statements.retries(entry, self)
+      // The host of a run may itself be on its way to another version.
+      state = isWaitingFor(state, entry)
+        ? fail(state, reason, retries)
+        : addFailure(state, { version, entry, reason, retries })
       state.failures = state.failures.map((one) => (one.entry === entry ? { ...one, finding: level } : one))
       outbox.alarm('UpgradeFailed', `${state.object}: version ${version} was not installed, because ${reason}`)
     }
@@ -194,7 +281,7 @@ export class Rehearsals {
   }
 
   /** The replacement of a faulty version is meant to respond differently from that version, but not from earlier versions. */
-  #fullScope({ object, current }: ObjectState, target: LineageVersion): RehearsalScope {
+  #fullScope({ object, current }: ObjectState, target: Pick<LineageVersion, 'entry'>): RehearsalScope {
     if (isTakenBack(this.#history, object, current!.entry)) return 'data'
     return isAccepted(this.#context.statements, target.entry.hash, 'responses') ? 'data' : 'all'
   }
@@ -273,6 +360,9 @@ export class Rehearsals {
     this.#context.annex = changedFields(this.#context.annex, toReports(judged))
   }
 }
+
+const isWaitingFor = ({ phase }: ObjectState, entry: string): boolean =>
+  phase.name === 'waiting' && phase.entry === entry
 
 interface Judged {
   result: RehearsalResult

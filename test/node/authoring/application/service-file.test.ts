@@ -179,6 +179,15 @@ schedule: { canary: { count: 1, soak: 10m } }
       /:5:1: rehearse: .*nothing/,
       /remove/
     ],
+    ['a database without a migration', `${MINIMAL}database: { postgres: URL }`, /no "migrateOnce"/, /add that key/],
+    ['a bare database', `${MINIMAL}migrateOnce: x\ndatabase: postgres`, /database: expected a mapping/, /DATABASE_URL/],
+    ['an unknown address', `${MINIMAL}migrateOnce: x\ndatabase: { postgres: URL }`, /no such variable/, /"secrets"/],
+    [
+      'an address in place of its variable',
+      `${MINIMAL}migrateOnce: x\ndatabase: { postgres: "postgres://a:secret@b/c" }`,
+      /^(?!.*a:secret).*name of the variable/,
+      /DATABASE_URL/
+    ],
     ['a lone reverse migration', `${MINIMAL}revert: x`, /revert: there is no "migrate"/, /add that key/],
     [
       'all tables as scratch',

@@ -24,7 +24,10 @@ const DEFAULTS = { data: [], scratch: [], variables: {}, strict: false }
 
 /** The keys of release 0.6.0. */
 const EARLIER_KEYS: Required<
-  Omit<Application, 'scratchTables' | 'stopSignal' | 'volumes' | 'node' | 'healthHost' | 'longPolls' | 'smokeTest'>
+  Omit<
+    Application,
+    'scratchTables' | 'stopSignal' | 'volumes' | 'node' | 'healthHost' | 'longPolls' | 'smokeTest' | 'database'
+  >
 > = {
   data: ['db.sqlite3'],
   scratch: ['*.bak'],
@@ -50,6 +53,7 @@ const EVERY_KEY: Required<Application> = {
   healthHost: 'shop.example',
   longPolls: ['/poll'],
   smokeTest: { command: ['./smoke'], limit: '2m' },
+  database: { postgres: 'DATABASE_URL', lockLimit: '10s' },
   volumes: { files: '/mnt/files' },
   node: { version: 22, path: '/usr/bin/node' }
 }

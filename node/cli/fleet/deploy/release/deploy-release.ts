@@ -18,6 +18,7 @@ import type { Steps } from '../../steps.ts'
 import { BackgroundWork } from '../background-work.ts'
 import { type DeployOptions, listRepeatedFlags } from '../deploy-delivery.ts'
 import { offerCorrection } from './correction-offer.ts'
+import { checkDatabaseHost } from './deploy-database.ts'
 import { checkHostNeeds } from './deploy-needs.ts'
 import { refuseRemovedData } from './deploy-removed-entries.ts'
 import { askForStrays, refuseStrays, refuseStraysBeforeBuild } from './deploy-strays.ts'
@@ -42,6 +43,8 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
   await checkHostNeeds(steps, service, fleet, output)
   const history = new ReleaseHistory(fleet, service.settings.name)
   const hosts = chooseHosts(service, fleet.status.peers, history.object, options.defaultPeer)
+  if (steps.options.hostCheck !== false)
+    checkDatabaseHost(service, fleet.status, history.object, hosts.peers, options.migratingPeer)
   for (const warning of listWarnings(service, hosts)) output.warn(warning)
 
   // Without a build, the hosts search while this machine reads and packs its files.

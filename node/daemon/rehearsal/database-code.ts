@@ -1,0 +1,141 @@
+/** Runs `migrateOnce` and the two versions of an application for the rehearsal of its database, in the process of that rehearsal. */
+import { join } from 'node:path'
+import { findDescribedProgram } from '../../../src/upgrade/application/application-description.ts'
+import { isInWritable } from '../../../src/upgrade/application/volumes.ts'
+import { grantedNeeds, listNeeds, missingPermissions } from '../../../src/upgrade/permissions.ts'
+import { readDescription } from '../../bundles/description-file.ts'
+import { makeDirectories } from '../../files/directories.ts'
+import type { HostOptions } from '../../host/options.ts'
+import { resolveSandbox } from '../../host/sandbox.ts'
+import { parkIn, SpareCode } from '../../host/spare-code.ts'
+import type { CommandPlan } from '../../host-protocol/command.ts'
+import type { DatabaseCopy } from '../../host-protocol/database-copy.ts'
+import { programVariables } from '../../library/program/host-variables.ts'
+import { listPostgresDirectories } from '../../os/postgres-programs.ts'
+import { SharedCode } from '../../rehearsal/applications/shared-code.ts'
+import { readVolumes } from '../../rehearsal/applications/volume-gaps.ts'
+import type { RehearsalPlan } from '../../rehearsal/plan.ts'
+import { rehearseDatabase } from '../../rehearsal/postgres/database-rehearsal.ts'
+import type { Code, DatabasePlan, RehearsedCode, StartedMigration, Traffic } from '../../rehearsal/postgres/plan.ts'
+import { EMPTY_VOLUME, LACKS_NEEDS } from '../../rehearsal/replay/evidence.ts'
+import type { Target } from '../../rehearsal/replay/player.ts'
+import type { RehearsalReport } from '../../rehearsal/report.ts'
+import { Stage } from '../../rehearsal/stage.ts'
+import { Inspector } from '../../rehearsal/state/inspector.ts'
+import type { IsolatedHost } from './isolated-host.ts'
+
+export type Versions = Pick<RehearsalPlan, 'snapshot' | 'old' | 'next' | 'reads'>
+
+export interface DatabaseJob extends Pick<RehearsalPlan, 'work' | 'spareCodeIn'> {
+  /** The release whose `migrateOnce` is rehearsed. */
+  command: Pick<CommandPlan, 'object' | 'peer' | 'group' | 'version' | 'module' | 'needs'>
+  /** The versions that get the requests, or the reason why none is started. */
+  versions: Versions | string
+  limitMs: number
+}
+
+type Hooks = Pick<DatabasePlan, 'signal' | 'interim' | 'activity'> & Pick<Traffic, 'collectWrites'>
+
+class BundledCode implements RehearsedCode, AsyncDisposable {
+  readonly #job: DatabaseJob
+  readonly #host: IsolatedHost
+  readonly #words: readonly string[]
+  readonly #signal: AbortSignal
+  readonly #stack = new AsyncDisposableStack()
+  #stage: Stage | undefined
+  #migrations = 0
+
+  constructor(job: DatabaseJob, host: IsolatedHost, words: readonly string[], signal: AbortSignal) {
+    this.#job = job
+    this.#host = host
+    this.#words = words
+    this.#signal = signal
+  }
+
+  redirect(copy: DatabaseCopy, socketDirectory: string): void {
+    this.#host.offerDatabase(copy, socketDirectory)
+  }
+
+  async migrate(onLine: (line: string) => void): Promise<StartedMigration> {
+    const { command, work, spareCodeIn } = this.#job
+    const attemptDirectory = join(work, `migration-${++this.#migrations}`, 'state')
+    const spare = spareCodeIn === undefined ? undefined : new SpareCode(spareCodeIn, command.object)
+    makeDirectories(attemptDirectory)
+    await spare?.lend(attemptDirectory)
+    const plan = { ...command, role: 'once', title: 'migrateOnce', installs: true } as const
+    const started = await this.#host.startCommand({ ...plan, attemptDirectory, words: this.#words }, onLine)
+    const end = async (): Promise<void> => {
+      await started.kill('the rehearsal has ended it')
+      await spare?.reclaim(attemptDirectory, parkIn(this.#host))
+    }
+    return { ended: started.ended, end }
+  }
+
+  /** The old code runs on the snapshot itself, and so leaves it as a stop would. */
+  async serve(code: Code, onLine: (line: string) => void, use: (target: Target) => Promise<void>): Promise<void> {
+    const versions = this.#job.versions as Versions
+    this.#stage ??= this.#openStage(versions)
+    const stage = this.#stage
+    const { snapshot, old, next } = versions
+    const run =
+      code === 'old'
+        ? { version: old, directory: snapshot }
+        : { version: next, directory: await stage.newDirectory(), from: snapshot }
+    const listen = (target: Target): Promise<void> => {
+      stage.onLine = onLine
+      return use(target)
+    }
+    await stage.run({ ...run, use: listen }).catch((error: unknown) => {
+      if (stage.onLine === undefined) for (const line of stage.said) onLine(line)
+      throw error
+    })
+  }
+
+  #openStage(versions: Versions): Stage {
+    const { command, work, spareCodeIn } = this.#job
+    const { object, peer, group } = command
+    const own = { host: this.#host, signal: this.#signal, isIsolated: true, rollback: undefined }
+    const plan = { ...versions, ...own, object, peer, group, work, spareCodeIn }
+    return new Stage(plan, SharedCode.of(plan, this.#stack.use(new Inspector(plan))))
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#stack.disposeAsync()
+  }
+}
+
+/** The old code shows what fails without the other services, but not what fails without something that only the new code needs. */
+function findExcuse({ old, next }: Versions): string | undefined {
+  if (missingPermissions(next.needs ?? {}, listNeeds(old.needs)).length > 0) return LACKS_NEEDS
+  const known = readVolumes(old)
+  return Object.keys(readVolumes(next)).some((path) => !(path in known)) ? EMPTY_VOLUME : undefined
+}
+
+/** @param options have the permissions of the live service */
+export async function rehearseBundledDatabase(
+  job: DatabaseJob,
+  host: IsolatedHost,
+  { allowed = [], directory }: HostOptions,
+  { collectWrites, ...hooks }: Hooks
+): Promise<RehearsalReport> {
+  const { command, versions, limitMs } = job
+  const program = findDescribedProgram(readDescription(command.module)!)!
+  const { database, migrateOnce, scratchTables = [] } = program.application
+  const { network, files } = grantedNeeds(command.needs, allowed)
+  const { bwrap } = await resolveSandbox('bwrap')
+  await using code = new BundledCode(job, host, migrateOnce!, hooks.signal)
+  return await rehearseDatabase({
+    ...hooks,
+    settings: database!,
+    scratchTables,
+    variables: programVariables(program),
+    grants: { network, readable: files.filter((path) => !isInWritable(path, allowed)) },
+    bwrap: bwrap!,
+    installations: listPostgresDirectories(),
+    directory,
+    code,
+    traffic:
+      typeof versions === 'string' ? versions : { reads: versions.reads, collectWrites, excuse: findExcuse(versions) },
+    limitMs
+  })
+}

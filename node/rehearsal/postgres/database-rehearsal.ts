@@ -1,0 +1,349 @@
+/**
+ * Rehearses `migrateOnce` on a private copy of a PostgreSQL database (SPEC Q42, Q43).
+ *
+ * 1. The database is copied into a private server. Large tables stay empty at first, and are locked, so that any use of them shows.
+ * 2. The command runs on a clone of that copy, while its locks are watched. If the large tables matter, both steps are repeated with them.
+ * 3. The clone is compared with the copy.
+ * 4. The sampled requests are replayed on the old and the new code.
+ */
+import { join } from 'node:path'
+import { errorMessage } from '../../../src/error-codes.ts'
+import { formatCount } from '../../../src/format.ts'
+import { exactDuration, parseDuration } from '../../../src/schedule/duration.ts'
+import { DEFAULT_LOCK_LIMIT } from '../../../src/upgrade/application/database.ts'
+import { freeBytes } from '../../files/state-files.ts'
+import { COPY_CERTIFICATE, COPY_PORT } from '../../host-protocol/database-copy.ts'
+import { findProgram } from '../../os/processes.ts'
+import { lacksSpace } from '../../os/system-errors.ts'
+import { describeGaps, partition, placeOf } from '../coverage.ts'
+import { type Finding, worstFirst } from '../findings.ts'
+import type { Sample } from '../replay/samples.ts'
+import { emptyLeg, type Gap, type Leg, type RehearsalReport } from '../report.ts'
+import { type Address, formatCopyAddress, parseAddress, redirectVariables, toVariables } from './address.ts'
+import { LiveDatabase, type LiveRelation, qualify, titleOf } from './live-database.ts'
+import { LockWatch } from './lock-watch.ts'
+import { NotRehearsed } from './obstacles.ts'
+import type { DatabasePlan } from './plan.ts'
+import { ORIGINAL, PrivateServer } from './private-server.ts'
+import { explainMissing, listInstallations, Programs } from './programs.ts'
+import { NOT_REPLAYED, type Replayed, SchemaReplay, skipResponses } from './schema-replay.ts'
+import { literal, type Session } from './session.ts'
+import { type ComparedTable, compareTables, isOfMigrationTool, isScratch } from './table-losses.ts'
+import { listTables, stampSchema, type Table } from './tables.ts'
+
+const MIB = 1024 * 1024
+const SMALL_BYTES = 16 * MIB
+/** After a change of the schema, the requests get the rows of untouched tables too, unless those are larger than this. */
+const REPLAYED_BYTES = 2048 * MIB
+/** The copy, its migrated clone, and a further clone or the old values of a table. */
+const COPIES = 3
+/** The WAL, and what is left to the live service. */
+const RESERVE_BYTES = 384 * MIB
+const MAX_LINES = 1_000
+
+const KILLED = new NotRehearsed('the rehearsal ended early')
+const NOT_CONNECTED = '"migrateOnce" has succeeded without connecting to the copy; let it take its address from'
+
+const sum = (counts: readonly number[]): number => counts.reduce((total, count) => total + count, 0)
+
+/** Keeps the smallest tables, among which are those of the migration tool. Leaving out only a little is not worth a second run. */
+function chooseEmpty(tables: readonly LiveRelation[], smallBytes: number): LiveRelation[] {
+  let total = 0
+  const large = tables
+    .toSorted((a, b) => a.bytes - b.bytes)
+    .filter((table) => {
+      total += table.bytes
+      return total > smallBytes && !isOfMigrationTool(table)
+    })
+  if (sum(large.map(({ bytes }) => bytes)) <= smallBytes) return []
+  // A materialized view gets its rows from other tables.
+  return tables.filter((one) => large.includes(one) || one.kind === 'm')
+}
+
+/** The counter of a session is stored at its end, or when it is asked for. Returns undefined before PostgreSQL 15. */
+async function countSessions(session: Session, major: number): Promise<number | undefined> {
+  if (major < 15) return undefined
+  await session.run('SELECT pg_stat_force_next_flush()')
+  return await session.value(`SELECT sessions + numbackends FROM pg_stat_database WHERE datname = current_database()`)
+}
+
+/** What one run of the command has left. */
+interface Trial {
+  tables: Table[]
+  mark: string
+  /** `incomplete` means that the empty tables may have changed the outcome. */
+  outcome: 'succeeded' | 'failed' | 'incomplete'
+}
+
+class DatabaseRehearsal {
+  readonly #plan: DatabasePlan
+  readonly #programs: Programs
+  readonly #endsAt: number
+  readonly #gaps: Gap[] = []
+  readonly #compared: ComparedTable[] = []
+  #live!: LiveDatabase
+  #major = 0
+  #empty: readonly LiveRelation[] = []
+  #writes: Promise<readonly Sample[]> | undefined
+  #locks: Finding[] = []
+  #failure: Leg['failure'] = null
+  #hasMigrated = false
+  #replayed: Replayed = NOT_REPLAYED
+
+  constructor(plan: DatabasePlan, programs: Programs) {
+    this.#plan = plan
+    this.#programs = programs
+    this.#endsAt = performance.now() + plan.limitMs
+  }
+
+  async run(): Promise<RehearsalReport> {
+    try {
+      await this.#takeSteps()
+      return this.#report()
+    } catch (error) {
+      return this.#report(this.#explain(error))
+    }
+  }
+
+  #explain(cause: unknown): NotRehearsed {
+    if (this.#plan.signal.aborted) return new NotRehearsed('the rehearsal ran out of time', { obstacle: 'time' })
+    if (cause instanceof NotRehearsed) return cause
+    if (lacksSpace(cause)) return new NotRehearsed('the disk is full', { cause, obstacle: 'space' })
+    return new NotRehearsed('a step of the rehearsal failed', { cause })
+  }
+
+  async #takeSteps(): Promise<void> {
+    const { traffic, smallBytes = SMALL_BYTES, activity } = this.#plan
+    activity?.('starting a private PostgreSQL server')
+    const server = await this.#startServer()
+    let trial = await this.#try(server, chooseEmpty(this.#live.tables, smallBytes))
+    if (trial.outcome === 'incomplete') trial = await this.#try(server, [])
+    if (trial.outcome === 'failed') return
+    this.#hasMigrated = true
+    await this.#compare(server, trial)
+    if (typeof traffic === 'string') return void this.#gaps.push(skipResponses(traffic))
+    if (this.#empty.length > 0) {
+      const reason = `the copy left ${formatCount(this.#empty.length, 'large table')} empty, which the migration does not use`
+      this.#gaps.push(skipResponses(reason, 'the responses that need large tables'))
+    }
+    const replay = new SchemaReplay(this.#plan, traffic, await this.#writes!)
+    this.#replayed = await replay.run(server, this.#endsAt - performance.now())
+  }
+
+  #readAddress(name: string): Address {
+    const value = this.#plan.variables[name]
+    if (value === undefined) throw new NotRehearsed(`the service has no variable or secret ${name}; correct "database"`)
+    const address = parseAddress(value)
+    if (address === undefined)
+      throw new NotRehearsed(`${name} is not a URL; write it as postgres://USER:PASSWORD@HOST/NAME`)
+    return address
+  }
+
+  async #startServer(): Promise<PrivateServer> {
+    const { settings, variables, grants, directory, code, port = COPY_PORT } = this.#plan
+    const programs = this.#programs
+    const { postgres, direct = postgres } = settings
+    const addresses = new Map([postgres, direct].map((name) => [name, this.#readAddress(name)]))
+    const installations = await listInstallations(programs, this.#plan.installations)
+    const access = { ...grants, variables: toVariables(addresses.get(direct)!, variables) }
+    const live = await LiveDatabase.inspect(programs, installations.at(-1)!.directory, access)
+    const { facts } = live
+    const installation = installations.find(({ major }) => major >= facts.major)
+    if (installation === undefined) throw explainMissing(facts.major)
+    this.#live = live
+    this.#major = installation.major
+    if (installation.major > facts.major) {
+      const element = `behaviour of PostgreSQL ${facts.major}`
+      this.#gaps.push({
+        kind: 'data',
+        name: '',
+        element,
+        cause: 'scope',
+        reason: `the host has PostgreSQL ${installation.major}`
+      })
+    }
+    // A pooler may know a user by another name than the server does.
+    const findRole = (address: Address): string =>
+      facts.roles.find(({ name }) => name === toVariables(address, variables)['PGUSER'])?.name ?? facts.user
+    const logins = [...new Set([...addresses.values()].map(findRole))]
+    const server = await PrivateServer.start({
+      programs,
+      installation,
+      live,
+      directory: join(directory, 'postgres'),
+      logins
+    })
+    const placeOfCopy = (address: Address) => ({ user: findRole(address), database: server.name, port })
+    const redirected = redirectVariables(variables, placeOfCopy(addresses.get(postgres)!))
+    for (const [name, address] of addresses) redirected[name] = formatCopyAddress(address, placeOfCopy(address))
+    const openssl = facts.usesTls ? findProgram('openssl') : null
+    if (openssl !== null) {
+      await server.createCertificate(openssl)
+      Object.assign(redirected, { NODE_EXTRA_CA_CERTS: COPY_CERTIFICATE, PGSSLROOTCERT: COPY_CERTIFICATE })
+    }
+    await code.redirect({ variables: redirected }, server.socketDirectory)
+    return server
+  }
+
+  /** Copies the database, and runs the command on a clone. */
+  async #try(server: PrivateServer, empty: readonly LiveRelation[]): Promise<Trial> {
+    const { traffic, directory, activity } = this.#plan
+    const copied = this.#live.tables.filter((one) => !empty.includes(one))
+    const neededBytes = COPIES * sum(copied.map(({ totalBytes }) => totalBytes)) + RESERVE_BYTES
+    if (freeBytes(directory) < neededBytes) {
+      const needed = Math.ceil(neededBytes / MIB).toLocaleString('en')
+      throw new NotRehearsed(`the copies need ${needed} MiB; free that much on the disk of the peer`, {
+        obstacle: 'space'
+      })
+    }
+    activity?.('copying the database')
+    this.#empty = empty
+    this.#locks = []
+    await server.restore(empty)
+    // An earlier write would be in the copy already, and might be refused as a duplicate.
+    if (typeof traffic !== 'string') this.#writes = traffic.collectWrites()
+    await server.cloneFrom(ORIGINAL)
+    activity?.('running "migrateOnce" on the copy')
+    await using holder = empty.length === 0 ? undefined : await server.connect(server.name)
+    await using session = await server.connect(server.name)
+    // LOCK TABLE refuses a materialized view, but this statement takes the same lock.
+    await holder?.run('BEGIN', ...empty.map((one) => `ALTER TABLE ${qualify(one)} OWNER TO CURRENT_USER`))
+    return await this.#migrate(session)
+  }
+
+  async #migrate(session: Session): Promise<Trial> {
+    const { code, signal, settings } = this.#plan
+    const tables = await listTables(session)
+    const emptyNames = this.#empty.map((one) => literal(qualify(one)))
+    const emptyIds = await session.value<number[]>(`SELECT ARRAY[${emptyNames.join()}]::regclass[]::oid[]::int8[]`)
+    const watched = tables.filter((one) => !isOfMigrationTool(one)).map(({ id }) => id)
+    const watch = await LockWatch.open(session, watched, emptyIds)
+    const schema = await stampSchema(session)
+    const mark = await session.value<string>('SELECT txid_current()::text')
+    const sessions = await countSessions(session, this.#major)
+    const said: string[] = []
+    const command = await code.migrate((line) => {
+      if (said.push(line) > MAX_LINES) said.shift()
+    })
+    await watch.follow(command.ended, () => this.#judgeLocks(watch, tables)).finally(() => command.end())
+    const exit = await command.ended
+    signal.throwIfAborted()
+    const trial = (outcome: Trial['outcome']): Trial => ({ tables, mark, outcome })
+    // A command with a short `lock_timeout` may have failed at an empty table between two polls.
+    if (this.#empty.length > 0 && (watch.hasReachedEmpty || exit.code !== 0)) return trial('incomplete')
+    if (exit.isInterrupted)
+      throw new NotRehearsed('"migrateOnce" was killed on the copy', { cause: new Error(exit.reason) })
+    if (exit.code !== 0) {
+      this.#failure = { step: '"migrateOnce"', reason: exit.reason, said }
+      return trial('failed')
+    }
+    if (sessions !== undefined && sessions === (await countSessions(session, this.#major)))
+      throw new NotRehearsed(`${NOT_CONNECTED} ${settings.postgres}`)
+    const emptyBytes = sum(this.#empty.map(({ bytes }) => bytes))
+    const wantsRows = typeof this.#plan.traffic !== 'string' && emptyBytes > 0 && emptyBytes <= REPLAYED_BYTES
+    return trial(wantsRows && schema !== (await stampSchema(session)) ? 'incomplete' : 'succeeded')
+  }
+
+  #judgeLocks({ longest }: LockWatch, tables: readonly Table[]): void {
+    const limitMs = parseDuration(this.#plan.settings.lockLimit ?? DEFAULT_LOCK_LIMIT)!
+    const exceeding = tables.filter(({ id }) => (longest.get(id)?.ms ?? 0) > limitMs)
+    const known = this.#locks.length
+    this.#locks = [...Map.groupBy(exceeding, ({ root }) => root)].map(([root, parts]): Finding => {
+      const { ms, isWhole } = parts.map(({ id }) => longest.get(id)!).sort((a, b) => b.ms - a.ms)[0]!
+      const what = isWhole ? 'the table' : 'most of its rows'
+      const cause = `"migrateOnce" kept writers from ${what} for ${(ms / 1000).toFixed(1)}s, and "lockLimit" is ${exactDuration(limitMs)}`
+      const subject = titleOf(tables.find(({ id }) => id === root)!)
+      return {
+        kind: 'lock',
+        after: 'upgrade',
+        subject,
+        unit: 'row',
+        cause,
+        count: 1,
+        of: 1,
+        fields: [],
+        halts: true,
+        examples: []
+      }
+    })
+    if (this.#locks.length > known) this.#checkpoint()
+  }
+
+  async #compare(server: PrivateServer, { tables, mark }: Trial): Promise<void> {
+    const { scratchTables, activity } = this.#plan
+    activity?.('comparing the data')
+    const skip = (name: string, reason: string): void =>
+      void this.#gaps.push({ ...placeOf('row', name), cause: 'scope', reason })
+    for (const table of tables.filter((one) => isScratch(scratchTables, one)))
+      skip(titleOf(table), 'the service file says so in "scratchTables"')
+    await using original = await server.connect(ORIGINAL)
+    await using migrated = await server.connect(server.name)
+    const pair = { original, migrated, mark, transferFile: server.transferFile, encoding: this.#live.facts.encoding }
+    for await (const table of compareTables(pair, tables, (one) => !isScratch(scratchTables, one))) {
+      this.#compared.push(table)
+      if (table.findings.length > 0) this.#checkpoint()
+    }
+  }
+
+  #checkpoint(): void {
+    this.#plan.interim?.(this.#report(KILLED))
+  }
+
+  /** @param obstacle what has ended the rehearsal before its last step */
+  #report(obstacle?: NotRehearsed): RehearsalReport {
+    const replayed = this.#replayed
+    const failure = this.#failure
+    const findings = [
+      ...(failure === null ? [] : [describeFailure(failure.reason)]),
+      ...this.#compared.flatMap((one) => one.findings),
+      ...this.#locks,
+      ...replayed.findings
+    ]
+    const compared = this.#compared.map(({ name }) => placeOf('row', name))
+    const coverage = partition({ findings, compared, gaps: [...this.#gaps, ...replayed.gaps] })
+    const own =
+      obstacle?.cause === undefined ? null : { step: 'its rehearsal', reason: errorMessage(obstacle.cause), said: [] }
+    const rows = sum(this.#compared.map((one) => one.rows))
+    return {
+      findings: findings.sort(worstFirst),
+      coverage,
+      obstacle: obstacle?.obstacle ?? null,
+      hasMigratedCopy: this.#hasMigrated,
+      compared: { ...replayed.counts, rows, entries: 0, files: 0, converted: 0, rollback: false },
+      skipped: [...(obstacle === undefined ? [] : [obstacle.message]), ...describeGaps(coverage.notCompared)],
+      ignored: [],
+      lacking: [],
+      collections: [],
+      converted: null,
+      oldFailure: replayed.oldFailure,
+      firstFailure: replayed.firstFailure,
+      upgrade: { ...emptyLeg(), failure: failure ?? replayed.failure ?? own },
+      rollback: null
+    }
+  }
+}
+
+const describeFailure = (reason: string): Finding => ({
+  kind: 'failure',
+  after: 'upgrade',
+  subject: 'migrateOnce',
+  cause: '"migrateOnce" failed on a copy of the database',
+  unit: 'call',
+  count: 1,
+  of: 1,
+  fields: [],
+  halts: true,
+  examples: [reason]
+})
+
+/** Faults of the release are findings, and whatever else goes wrong is an obstacle. No program of PostgreSQL is left running. */
+export async function rehearseDatabase(plan: DatabasePlan): Promise<RehearsalReport> {
+  await using programs = new Programs(plan.bwrap, plan.directory)
+  const stop = (): void => void programs[Symbol.asyncDispose]()
+  plan.signal.addEventListener('abort', stop, { once: true })
+  try {
+    return await new DatabaseRehearsal(plan, programs).run()
+  } finally {
+    plan.signal.removeEventListener('abort', stop)
+  }
+}

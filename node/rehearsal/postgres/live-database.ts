@@ -1,0 +1,173 @@
+/**
+ * The only code of a rehearsal that reaches the live database (SPEC Q42). It sends one query of the catalog, which changes no setting
+ * of its session, and then runs `pg_dump`, which reads in a read-only transaction.
+ */
+import { join } from 'node:path'
+import type { Writable } from 'node:stream'
+import { formatSome } from '../../../src/format.ts'
+import { blame, NotRehearsed } from './obstacles.ts'
+import type { Access, Programs, Running } from './programs.ts'
+import { asJson, identifier, psqlWords } from './session.ts'
+
+export interface Named {
+  schema: string
+  name: string
+}
+
+export const qualify = ({ schema, name }: Named): string => `${identifier(schema)}.${identifier(name)}`
+/** Returns the name by which findings and `scratchTables` know a table. */
+export const titleOf = ({ schema, name }: Named): string => (schema === 'public' ? name : `${schema}.${name}`)
+
+export interface LiveRelation extends Named {
+  /** The value of `relkind`. */
+  kind: string
+  /** The size of the rows, and the size together with the indexes. */
+  bytes: number
+  totalBytes: number
+  isReadable: boolean
+  /** Whether the role has any privilege on it. */
+  isUsable: boolean
+  hidesRows: boolean
+}
+
+export interface LiveRole {
+  name: string
+  /** The attributes, as `CREATE ROLE` takes them. */
+  attributes: string
+  /** The privileges on the database, as `GRANT` takes them. */
+  privileges: string
+}
+
+export interface LiveFacts {
+  isDirect: boolean
+  usesTls: boolean
+  major: number
+  user: string
+  owner: string
+  encoding: string
+  timeZone: string
+  /** The row of `pg_database`, whose columns depend on the version. */
+  database: Record<string, string | null> & { datname: string; datcollate: string; datctype: string }
+  roles: LiveRole[]
+  memberships: { role: string; member: string; options: Record<string, unknown> }[]
+  /** The settings of the database and of roles, with the one that takes precedence last. */
+  settings: { role: string | null; name: string; value: string }[]
+  extensions: { name: string; owner: string }[]
+  relations: LiveRelation[]
+}
+
+export const IS_USER_SCHEMA = `n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'`
+
+/** Asking for the size of a table takes the same lock as reading it, which only a change of its schema has to wait for. */
+const RELATIONS = `SELECT n.nspname AS schema, c.relname AS name, c.relkind AS kind,
+    pg_table_size(c.oid) AS bytes, pg_total_relation_size(c.oid) AS "totalBytes",
+    has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') AS "isReadable",
+    has_schema_privilege(n.oid, 'USAGE') AND (has_table_privilege(c.oid, 'DELETE, TRUNCATE')
+      OR has_any_column_privilege(c.oid, 'SELECT, INSERT, UPDATE')) AS "isUsable",
+    row_security_active(c.oid) AS "hidesRows"
+  FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+  WHERE c.relkind IN ('r', 'p', 'm', 'v', 'S') AND ${IS_USER_SCHEMA}`
+
+const ROLES = `SELECT rolname AS name,
+    concat_ws(' ', CASE WHEN rolsuper THEN 'SUPERUSER' END, CASE WHEN NOT rolinherit THEN 'NOINHERIT' END,
+      CASE WHEN rolcreaterole THEN 'CREATEROLE' END, CASE WHEN rolcreatedb THEN 'CREATEDB' END,
+      CASE WHEN rolbypassrls THEN 'BYPASSRLS' END) AS attributes,
+    concat_ws(', ', 'CONNECT', CASE WHEN has_database_privilege(oid, current_database(), 'CREATE') THEN 'CREATE' END,
+      CASE WHEN has_database_privilege(oid, current_database(), 'TEMPORARY') THEN 'TEMPORARY' END) AS privileges
+  FROM pg_roles WHERE rolname !~ '^pg_'`
+
+const MEMBERSHIPS = `SELECT pg_get_userbyid(roleid) AS role, pg_get_userbyid(member) AS member, to_json(m) AS options
+  FROM pg_auth_members m WHERE pg_get_userbyid(member) !~ '^pg_'`
+
+/** Settings that only a superuser can make, and those that name tablespaces or libraries, describe the server. */
+const SETTINGS = `SELECT CASE WHEN setrole <> 0 THEN pg_get_userbyid(setrole) END AS role, one.name,
+    substr(setting, length(one.name) + 2) AS value
+  FROM pg_db_role_setting, unnest(setconfig) setting, LATERAL (SELECT split_part(setting, '=', 1) AS name) one
+  WHERE setdatabase IN (0, d.oid) AND one.name !~ 'tablespace|libraries'
+    AND (one.name = 'role' OR one.name ~ '[.]' OR EXISTS (SELECT FROM pg_settings s WHERE s.name = one.name AND context = 'user'))
+  ORDER BY setrole <> 0, setdatabase <> 0`
+
+const APPLICATION_NAME = 'upstart-peer rehearsal'
+
+/**
+ * A pooler hands out sessions that it has opened itself, so it can pass the client's name on only with SET, if at all. Only a direct
+ * session has got that name from the client's first packet.
+ */
+const IS_DIRECT = `SELECT source = 'client' AND setting = '${APPLICATION_NAME}' FROM pg_settings WHERE name = 'application_name'`
+
+const FACTS = `SELECT json_build_object(
+    'isDirect', (${IS_DIRECT}),
+    'usesTls', coalesce((SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()), false),
+    'major', current_setting('server_version_num')::int / 10000,
+    'user', session_user, 'owner', pg_get_userbyid(d.datdba),
+    'encoding', pg_encoding_to_char(d.encoding), 'timeZone', current_setting('TimeZone'),
+    'database', to_json(d),
+    'roles', ${asJson(ROLES)},
+    'memberships', ${asJson(MEMBERSHIPS)},
+    'settings', ${asJson(SETTINGS)},
+    'extensions', ${asJson('SELECT extname AS name, pg_get_userbyid(extowner) AS owner FROM pg_extension')},
+    'relations', ${asJson(RELATIONS)})
+  FROM pg_database d WHERE datname = current_database();`
+
+const POOLED =
+  'the address leads to a pooler, which pg_dump would disturb; name a variable with the direct address, as in database: { direct: DIRECT_URL }'
+
+/** @throws NotRehearsed if a dump would be unsafe or incomplete */
+function checkFacts({ isDirect, relations }: LiveFacts): void {
+  if (!isDirect) throw new NotRehearsed(POOLED)
+  const used = relations.filter(({ isUsable }) => isUsable)
+  const hidden = used.filter(({ hidesRows }) => hidesRows).map(titleOf)
+  if (hidden.length > 0)
+    throw new NotRehearsed(
+      `row-level security hides rows of ${formatSome(hidden, 1)}; let "database.direct" name an address whose role has BYPASSRLS`
+    )
+  const unread = used.filter(({ isReadable, kind }) => !isReadable && kind !== 'S').map(titleOf)
+  if (unread.length > 0)
+    throw new NotRehearsed(`the role may not read all of ${formatSome(unread, 1)}; grant it SELECT there`)
+}
+
+export class LiveDatabase {
+  readonly facts: LiveFacts
+  readonly #programs: Programs
+  readonly #access: Access
+
+  /**
+   * @param access the service's own grants, and libpq's variables
+   * @throws NotRehearsed
+   */
+  static async inspect(programs: Programs, directory: string, access: Access): Promise<LiveDatabase> {
+    const own = { PGAPPNAME: APPLICATION_NAME, PGCONNECT_TIMEOUT: '20' }
+    const named = { ...access, variables: { ...access.variables, ...own } }
+    const output = await programs
+      .run(psqlWords(directory), { ...named, variables: { ...named.variables, PGCLIENTENCODING: 'UTF8' } }, FACTS)
+      .catch(
+        blame('the catalog of the database could not be read; check its address, and that the service may reach it')
+      )
+    const facts: LiveFacts = JSON.parse(output)
+    checkFacts(facts)
+    return new LiveDatabase(facts, programs, named)
+  }
+
+  private constructor(facts: LiveFacts, programs: Programs, access: Access) {
+    this.facts = facts
+    this.#programs = programs
+    this.#access = access
+  }
+
+  /** The tables that the copy gets. The role cannot use the others, which may belong to another application. */
+  get tables(): LiveRelation[] {
+    return this.facts.relations.filter(({ kind, isReadable }) => isReadable && (kind === 'r' || kind === 'm'))
+  }
+
+  /** Starts to write a dump as SQL. It gives up instead of queueing behind a lock. */
+  dump(directory: string, flags: readonly string[], output: Writable): Promise<Running> {
+    const omitted = this.facts.relations.filter(({ isReadable }) => !isReadable)
+    const words = [
+      join(directory, 'pg_dump'),
+      ...['--no-password', '--no-subscriptions', '--no-tablespaces', '--no-security-labels', '--lock-wait-timeout=5s'],
+      ...omitted.map((one) => `--exclude-table${one.kind === 'S' ? '-data' : ''}=${qualify(one)}`),
+      ...flags
+    ]
+    return this.#programs.start(words, this.#access, output)
+  }
+}

@@ -1,0 +1,60 @@
+/** The input of the rehearsal of a database. The peer supplies the code from bundles, and runs it in sandboxes. */
+import type { DatabaseSettings } from '../../../src/upgrade/application/database.ts'
+import type { CommandExit } from '../../host-protocol/command.ts'
+import type { DatabaseCopy } from '../../host-protocol/database-copy.ts'
+import type { Target } from '../replay/player.ts'
+import type { Sample } from '../replay/samples.ts'
+import type { RehearsalReport } from '../report.ts'
+import type { Access } from './programs.ts'
+
+export type Code = 'old' | 'next'
+
+export interface StartedMigration {
+  ended: Promise<Pick<CommandExit, 'code' | 'reason' | 'isInterrupted'>>
+  /** Kills the command if it is still running, and cleans up after it. */
+  end(): Promise<void>
+}
+
+export interface RehearsedCode {
+  /** Lets all later processes reach the copy. @param socketDirectory is mounted at `COPY_DIRECTORY` */
+  redirect(copy: DatabaseCopy, socketDirectory: string): Promise<void> | void
+  /** Starts `migrateOnce`. */
+  migrate(onLine: (line: string) => void): Promise<StartedMigration>
+  /** Starts a version, calls `use` while it serves, and stops it. It rejects if the version does not start or exits. */
+  serve(code: Code, onLine: (line: string) => void, use: (target: Target) => Promise<void>): Promise<void>
+}
+
+export interface Traffic {
+  reads: readonly Sample[]
+  /** Is called once the copy exists, and resolves with the writes that the live service gets in the next seconds. */
+  collectWrites(): Promise<readonly Sample[]>
+  /** Why a failure of the new code may be due to the rehearsal. @default no reason is known */
+  excuse?: string | undefined
+}
+
+export interface DatabasePlan {
+  settings: DatabaseSettings
+  scratchTables: readonly string[]
+  /** The variables and the secrets of the service. */
+  variables: Readonly<Record<string, string>>
+  /** What the host grants to the service. Only the dump and the query of the catalog get it. */
+  grants: Pick<Access, 'network' | 'readable'>
+  bwrap: string
+  /** The directories with the programs of PostgreSQL. */
+  installations: readonly string[]
+  /** A private directory for the copies. The caller deletes it. */
+  directory: string
+  code: RehearsedCode
+  /** The requests to replay, or the reason why no version is started. */
+  traffic: Traffic | string
+  /** The port on which the code finds the copy. @default `COPY_PORT` */
+  port?: number
+  /** The tables beyond this total size are left empty at first. @default 16 MiB */
+  smallBytes?: number
+  /** Stops the rehearsal, which then reports what it has found. */
+  signal: AbortSignal
+  /** The time from the start of the rehearsal until `signal` aborts. */
+  limitMs: number
+  interim?(report: RehearsalReport): void
+  activity?(text: string): void
+}

@@ -1,0 +1,249 @@
+/**
+ * Finds the rows and values that a migration has lost or overwritten in a copy of a PostgreSQL database (SPEC Q43). The server does
+ * all comparing, and reads the values of a table only if the migration has touched that table.
+ */
+import { excused, type Finding, isDeclared, MAX_EXAMPLES } from '../findings.ts'
+import { isBookkeeping } from '../state/losses.ts'
+import { titleOf } from './live-database.ts'
+import { identifier, literal, type Session } from './session.ts'
+import { type Column, listTables, rowsOf, type Table } from './tables.ts'
+
+/** Further tables that frameworks rewrite when they migrate. */
+const FRAMEWORK_TABLES: ReadonlySet<string> = new Set(['ar_internal_metadata', 'django_content_type'])
+
+export const isOfMigrationTool = ({ name }: Pick<Table, 'name'>): boolean =>
+  FRAMEWORK_TABLES.has(name) || isBookkeeping({ unit: 'row', subject: name })
+
+/** A pattern cannot name a schema, so it applies to all of them. */
+export const isScratch = (patterns: readonly string[], { name }: Pick<Table, 'name'>): boolean =>
+  isDeclared(
+    patterns.map((one) => one.toLowerCase()),
+    name.toLowerCase()
+  )
+
+const NUMBERS = ['int2', 'int4', 'int8', 'numeric', 'float4', 'float8']
+const TIMES = ['date', 'timestamp', 'timestamptz']
+const JSON_TYPES = ['json', 'jsonb']
+
+const AS_JSON = `CREATE FUNCTION pg_temp.as_json(value text) RETURNS jsonb LANGUAGE plpgsql AS
+  'BEGIN RETURN value::jsonb; EXCEPTION WHEN data_exception THEN RETURN to_jsonb(value); END'`
+
+/** Two expressions that are equal if a value has been kept. */
+type Form = [was: string, now: string]
+
+/** Lists the ways in which a value can be the same in a new type. @param was has the old value as text */
+function listForms(was: string, from: string, now: string, to: string): Form[] {
+  const asText: Form = [was, `${now}::text COLLATE "C"`]
+  const areBoth = (types: readonly string[]): boolean => types.includes(from) && types.includes(to)
+  if (areBoth(NUMBERS)) return [[`${was}::${from}`, now]]
+  if (areBoth(TIMES)) {
+    // A migration usually takes the times without a zone for UTC, whatever the zone of its session is.
+    const inUtc = (value: string, type: string): string =>
+      type === 'timestamptz' ? `timezone('UTC', ${value})` : value
+    return [
+      [`${was}::${from}`, now],
+      [inUtc(`${was}::${from}`, from), inUtc(now, to)]
+    ]
+  }
+  if (JSON_TYPES.includes(to)) return [asText, [`pg_temp.as_json(${was})`, `pg_temp.as_json(${now}::text)`]]
+  if (from === 'bool' && NUMBERS.includes(to)) return [[`${was}::bool::int`, now]]
+  if (NUMBERS.includes(from) && to === 'bool') return [[`${was}::${from}`, `${now}::int`]]
+  return [asText]
+}
+
+/** The old value of a column, in the temporary table `x`. */
+const was = ({ number }: Column): string => `x.c${number}`
+const now = (column: Column | undefined): string => (column === undefined ? 'NULL' : `y.${identifier(column.name)}`)
+const formsOf = (old: Column, next: Column | undefined): Form[] =>
+  listForms(was(old), old.type, now(next), next?.type ?? 'text')
+/** A migration that replaces a NULL or an empty string loses nothing. */
+const hasValue = (column: Column): string => `${was(column)} <> ''`
+
+function differs(old: Column, next: Column | undefined): string {
+  const kept = formsOf(old, next).map((form) => form.join(' = '))
+  return `(${hasValue(old)} AND (${kept.join(' OR ')}) IS NOT TRUE)`
+}
+
+/** A column of the same name is what the application reads, even if the old one still exists under another name. */
+function findColumn(old: Column, before: Table, after: Table): Column | undefined {
+  const named = after.columns.find(({ name }) => name === old.name)
+  return named ?? after.columns.find(({ number }) => before.id === after.id && number === old.number)
+}
+
+const countOf = (condition: string): string => `count(*) FILTER (WHERE ${condition})`
+
+type Found = Pick<Finding, 'kind' | 'count'> & Partial<Finding>
+
+/** Compares the old rows in the temporary table with one table of the migrated copy. */
+class TableComparison {
+  readonly #session: Session
+  readonly #before: Table
+  readonly #after: Table
+  readonly #columns: Map<Column, Column | undefined>
+
+  constructor(session: Session, before: Table, after: Table) {
+    this.#session = session
+    this.#before = before
+    this.#after = after
+    const stored = before.columns.filter(({ isGenerated, number }) => !isGenerated || before.key.includes(number))
+    this.#columns = new Map(stored.map((one) => [one, findColumn(one, before, after)]))
+  }
+
+  run(): Promise<Found[]> {
+    const key = [...this.#columns].filter(([{ number }]) => this.#before.key.includes(number))
+    const hasKey = key.length > 0 && key.every(([, next]) => next !== undefined)
+    return hasKey ? this.#compareByKey(key) : this.#compareAsSets()
+  }
+
+  async #compareByKey(key: [Column, Column | undefined][]): Promise<Found[]> {
+    const on = key.map(([old, next]) => formsOf(old, next)[0]!.join(' = ')).join(' AND ')
+    const from = `FROM pg_temp.was x LEFT JOIN ${rowsOf(this.#after)} y ON ${on}`
+    const isLost = 'y.tableoid IS NULL'
+    const isChanged = (old: Column, next: Column | undefined): string => `NOT ${isLost} AND ${differs(old, next)}`
+    await this.#findMoved((old, next) => `SELECT ${countOf(isChanged(old, next))} ${from}`)
+    const pairs = [...this.#columns]
+    const conditions = pairs.map((pair) => isChanged(...pair))
+    const all = [isLost, conditions.join(' OR '), ...conditions].map(countOf)
+    const [lost, changed, ...counts] = await this.#session.value<number[]>(`SELECT ARRAY[${all.join()}] ${from}`)
+    const show = (value: string): string => `quote_nullable(left(${value}::text, 200))`
+    const row = `'the row ' || concat_ws(', ', ${key.map(([old]) => show(was(old))).join()})`
+    const listExamples = (text: string, where: string): Promise<string[]> =>
+      this.#session.value(`SELECT ARRAY(SELECT ${row} || ${text} ${from} WHERE ${where} LIMIT ${MAX_EXAMPLES})`)
+    const found: Found[] = []
+    if (lost! > 0) found.push({ kind: 'lost', count: lost!, examples: await listExamples("' is missing'", isLost) })
+    const affected = pairs.filter((_, at) => counts[at]! > 0)
+    if (affected.length === 0) return found
+    const [old, next] = affected[0]!
+    const outcome = next === undefined ? "' is dropped with its column'" : `' becomes ' || ${show(now(next))}`
+    const examples = await listExamples(`': ' || ${show(was(old))} || ${outcome}`, isChanged(old, next))
+    return [...found, { kind: 'changed', count: changed!, fields: affected.map(([{ name }]) => name), examples }]
+  }
+
+  /** Without a key, each column is compared as a multiset. */
+  async #compareAsSets(): Promise<Found[]> {
+    const table = rowsOf(this.#after)
+    const countMissing = (old: Column, next: Column | undefined): string => {
+      const counts = formsOf(old, next).map(
+        ([x, y]) =>
+          `(SELECT count(*) FROM (SELECT ${x} FROM pg_temp.was x WHERE ${hasValue(old)} EXCEPT ALL SELECT ${y} FROM ${table} y) missing)`
+      )
+      return `SELECT least(${counts.join()})`
+    }
+    await this.#findMoved(countMissing)
+    const lost = await this.#session.value<number>(
+      `SELECT greatest(0, (SELECT count(*) FROM pg_temp.was) - (SELECT count(*) FROM ${table}))`
+    )
+    const changed = new Map<string, number>()
+    for (const [old, next] of this.#columns) {
+      const count = (await this.#session.value<number>(countMissing(old, next))) - lost
+      if (count > 0) changed.set(old.name, count)
+    }
+    const found: Found[] = [
+      { kind: 'lost', count: lost },
+      { kind: 'changed', count: Math.max(0, ...changed.values()), fields: [...changed.keys()] }
+    ]
+    return found.filter(({ count }) => count > 0)
+  }
+
+  /**
+   * Lets another column stand in for a dropped one if it has all of its values. An earlier release may have filled that column, but an
+   * existing column that merely has the same constant proves nothing.
+   */
+  async #findMoved(countMissing: (old: Column, next: Column) => string): Promise<void> {
+    const existing = new Set(this.#columns.values())
+    const taken = new Set<Column>()
+    for (const [old, next] of this.#columns) {
+      if (next !== undefined) continue
+      const varies = await this.#session.value<boolean | null>(
+        `SELECT min(${was(old)}) <> max(${was(old)}) FROM pg_temp.was x WHERE ${hasValue(old)}`
+      )
+      const mayStandIn = (one: Column): boolean => !existing.has(one) || (varies === true && one.type === old.type)
+      for (const other of varies === null ? [] : this.#after.columns.filter(mayStandIn)) {
+        if (taken.has(other) || (await this.#session.value<number>(countMissing(old, other))) > 0) continue
+        this.#columns.set(old, other)
+        taken.add(other)
+        break
+      }
+    }
+  }
+}
+
+export interface CopyPair {
+  /** The sessions on the copy from before the migration, and on its migrated clone. */
+  original: Session
+  migrated: Session
+  /** The id of a transaction from just before the migration. */
+  mark: string
+  transferFile: string
+  encoding: string
+}
+
+/** A row that still has its old `xmin` has not been written since, and so has its old values unless its columns have changed. */
+async function isUntouched({ migrated, mark }: CopyPair, before: Table, after: Table, rows: number): Promise<boolean> {
+  const isKept = (old: Column): boolean => {
+    const next = findColumn(old, before, after)
+    return next?.number === old.number && next.type === old.type
+  }
+  if (before.id !== after.id || !before.columns.every(isKept)) return false
+  return (
+    rows ===
+    (await migrated.value(`SELECT count(*) FROM ${rowsOf(after)} WHERE age(xmin) > age(${literal(mark)}::xid)`))
+  )
+}
+
+/** Two databases cannot be joined, so the old values are copied into a temporary table of the migrated one. */
+async function transfer({ original, migrated, transferFile, encoding }: CopyPair, table: Table): Promise<void> {
+  const file = `${literal(transferFile)} (ENCODING ${literal(encoding)})`
+  const values = table.columns.map(({ name }) => `${identifier(name)}::text`)
+  await original.run(`COPY (SELECT ${values.join()} FROM ${rowsOf(table)}) TO ${file}`)
+  await migrated.run(
+    'DROP TABLE IF EXISTS pg_temp.was',
+    `CREATE TEMPORARY TABLE was (${table.columns.map(({ number }) => `c${number} text COLLATE "C"`).join()})`,
+    `COPY pg_temp.was FROM ${file}`,
+    `COPY (SELECT) TO ${file}`,
+    'ANALYZE pg_temp.was'
+  )
+}
+
+/** @param added the tables that the migration has created, one of which may have got the rows of a dropped table */
+async function compareTable(
+  pair: CopyPair,
+  before: Table,
+  rows: number,
+  after: Table | undefined,
+  added: readonly Table[]
+): Promise<Found[]> {
+  if (after !== undefined && (await isUntouched(pair, before, after, rows))) return []
+  if (after !== undefined || added.length > 0) await transfer(pair, before)
+  if (after !== undefined) return await new TableComparison(pair.migrated, before, after).run()
+  for (const other of added) if ((await new TableComparison(pair.migrated, before, other).run()).length === 0) return []
+  return [{ kind: 'lost', count: rows }]
+}
+
+export interface ComparedTable {
+  name: string
+  rows: number
+  findings: Finding[]
+}
+
+/** Compares one table at a time, so that the findings so far count even if the time runs out. */
+export async function* compareTables(pair: CopyPair, before: readonly Table[], isCompared: (table: Table) => boolean) {
+  await pair.migrated.run(AS_JSON)
+  const all = await listTables(pair.migrated)
+  const findTable = (old: Table): Table | undefined =>
+    all.find(({ schema, name }) => schema === old.schema && name === old.name) ?? all.find(({ id }) => id === old.id)
+  const successors = new Set(before.map(findTable))
+  const added = all.filter((one) => !successors.has(one))
+  for (const table of before.filter((one) => one.root === one.id && isCompared(one))) {
+    const rows = await pair.original.value<number>(`SELECT count(*) FROM ${rowsOf(table)}`)
+    const hasValues = rows > 0 && table.columns.length > 0
+    const found = hasValues ? await compareTable(pair, table, rows, findTable(table), added) : []
+    const name = titleOf(table)
+    const findings = found.map((one): Finding => {
+      const common = { after: 'upgrade', subject: name, unit: 'row', of: rows, halts: true } as const
+      const finding = { ...common, fields: [], examples: [], ...one }
+      return isOfMigrationTool(table) ? excused(finding, 'this is expected in the table of a migration tool') : finding
+    })
+    yield { name, rows, findings } satisfies ComparedTable
+  }
+}

@@ -1,0 +1,195 @@
+/** A PostgreSQL server that stands for the live one, and code that reaches its copy without a peer. */
+import { execFile, execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { chmodSync, chownSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import { connect } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { createInterface } from 'node:readline'
+import { promisify } from 'node:util'
+import { trySandbox } from '../../../../node/host/sandbox.ts'
+import { listPostgresDirectories } from '../../../../node/os/postgres-programs.ts'
+import { rehearseDatabase } from '../../../../node/rehearsal/postgres/database-rehearsal.ts'
+import type { Code, DatabasePlan, RehearsedCode } from '../../../../node/rehearsal/postgres/plan.ts'
+import { startRelay } from '../../../../node/runtime/database-relay.ts'
+
+export const [INSTALLATION] = listPostgresDirectories()
+export const PASSWORD = `p@ss:w/r?d#'" %ü`
+const NOBODY = 65534
+const AS_OWNER = process.getuid!() === 0 ? { uid: NOBODY, gid: NOBODY } : {}
+
+export async function findFreePort(): Promise<number> {
+  const server = createServer().listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  const { port } = server.address() as { port: number }
+  await new Promise((resolve) => server.close(resolve))
+  return port
+}
+
+/** Returns a directory that the unprivileged account of a server owns. */
+export function makeServerDirectory(): string {
+  const directory = mkdtempSync(join(tmpdir(), 'postgres-'))
+  if (AS_OWNER.uid !== undefined) chownSync(directory, NOBODY, NOBODY)
+  return directory
+}
+
+export class LiveServer {
+  readonly directory = makeServerDirectory()
+  port = 0
+  #databases = 0
+
+  /** The server logs every statement, asks for passwords, and offers TLS. */
+  async start(): Promise<void> {
+    this.port = await findFreePort()
+    const subject = ['-subj', '/CN=localhost', '-nodes', '-keyout', 'server.key', '-out', 'server.crt']
+    this.#own(
+      join(INSTALLATION!, 'initdb'),
+      '-N',
+      '-D',
+      'data',
+      '-U',
+      'admin',
+      '-A',
+      'trust',
+      '-E',
+      'UTF8',
+      '--no-locale'
+    )
+    this.#own('openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', ...subject)
+    chmodSync(join(this.directory, 'server.key'), 0o600)
+    writeFileSync(
+      join(this.directory, 'data/pg_hba.conf'),
+      'local all all trust\nhost all all 127.0.0.1/32 scram-sha-256\n'
+    )
+    const tls = `-c ssl=on -c ssl_cert_file=../server.crt -c ssl_key_file=../server.key`
+    const options = `-h 127.0.0.1 -p ${this.port} -k ${this.directory} -c fsync=off -c log_statement=all ${tls}`
+    this.#own(join(INSTALLATION!, 'pg_ctl'), '-D', 'data', '-l', 'log', '-o', options, 'start')
+    this.sql('postgres', `CREATE USER shop PASSWORD $$${PASSWORD}$$; CREATE ROLE reader`, 'admin')
+  }
+
+  #own(program: string, ...args: string[]): void {
+    execFileSync(program, args, { ...AS_OWNER, cwd: this.directory, stdio: ['ignore', 'ignore', 'pipe'] })
+  }
+
+  stop(): void {
+    this.#own(join(INSTALLATION!, 'pg_ctl'), '-D', 'data', '-m', 'immediate', 'stop')
+    rmSync(this.directory, { recursive: true })
+  }
+
+  get log(): string {
+    return readFileSync(join(this.directory, 'log'), 'utf8')
+  }
+
+  sql(database: string, input: string, user = 'shop'): string {
+    const args = ['-XqAt', '-v', 'ON_ERROR_STOP=1', '-h', this.directory, '-p', String(this.port), '-U', user, database]
+    return execFileSync(join(INSTALLATION!, 'psql'), args, { input, encoding: 'utf8', stdio: 'pipe' }).trim()
+  }
+
+  /** Returns the name of a new database. */
+  create(schema: string, options = ''): string {
+    const name = `shop${++this.#databases}`
+    this.sql('postgres', `CREATE DATABASE ${name} OWNER shop ${options}`, 'admin')
+    this.sql(name, schema)
+    return name
+  }
+
+  urlOf(database: string, port = this.port): string {
+    return `postgres://shop:${encodeURIComponent(PASSWORD)}@127.0.0.1:${port}/${database}`
+  }
+}
+
+/** For each code, the statement behind each path. A code without any does not start. */
+export type Routes = Partial<Record<Code, Record<string, string>>>
+
+/** Runs the migration with `psql`, and serves each request with one statement. */
+class PlainCode implements RehearsedCode {
+  variables: Record<string, string | undefined> = {}
+  relay: Awaited<ReturnType<typeof startRelay>> | undefined
+  migrations = 0
+  readonly #init: { port: number; migration: string; routes: Routes }
+
+  constructor(init: { port: number; migration: string; routes: Routes }) {
+    this.#init = init
+  }
+
+  async redirect({ variables }, directory: string): Promise<void> {
+    this.variables = variables
+    const [socket, certificate, key] = ['.s.PGSQL.5432', 'certificate.pem', 'key.pem'].map((one) =>
+      join(directory, one)
+    )
+    this.relay = await startRelay({ port: this.#init.port, socket: socket!, certificate: certificate!, key: key! })
+  }
+
+  get #words(): string[] {
+    return ['-XqAt', '-v', 'ON_ERROR_STOP=1', this.variables['DATABASE_URL']!]
+  }
+
+  async migrate(onLine: (line: string) => void) {
+    this.migrations += 1
+    const { migration } = this.#init
+    const child = migration === '' ? spawn('cat') : spawn(join(INSTALLATION!, 'psql'), this.#words)
+    child.stdin.end(migration)
+    let reason = ''
+    createInterface({ input: child.stderr }).on('line', (line) => {
+      reason += line
+      onLine(line)
+    })
+    const ended = once(child, 'close').then(([code]) => ({ code, reason, isInterrupted: false }))
+    return { ended, end: async () => void child.kill('SIGKILL') }
+  }
+
+  async serve(code: Code, onLine: (line: string) => void, use): Promise<void> {
+    const routes = this.#init.routes[code]
+    if (routes === undefined) throw new Error('Redis cannot be reached')
+    const server = createServer((request, response) => {
+      promisify(execFile)(join(INSTALLATION!, 'psql'), [...this.#words, '-c', routes[request.url!]!]).then(
+        ({ stdout }) => response.end(stdout),
+        ({ stderr }) => {
+          onLine(stderr.split('\n')[0])
+          response.writeHead(500).end()
+        }
+      )
+    }).listen(0, '127.0.0.1')
+    await once(server, 'listening')
+    const process = { connect: async () => connect((server.address() as { port: number }).port, '127.0.0.1') }
+    const target = {
+      process,
+      links: [{ className: 'Shop', version: 1 }],
+      outwardCalls: () => 0,
+      check: () => undefined
+    }
+    await use(target).finally(() => server.close())
+  }
+}
+
+export const sampleOf = (method: string, target: string) => ({
+  ...{ id: target, class: 'Shop', version: 1, method, target },
+  ...{ headers: [['host', 'shop']] as [string, string][], status: 200, given: {} }
+})
+
+/** @param migration a script for `psql`. If it is empty, the command does not connect. */
+export async function rehearse(url: string, migration: string, more: Partial<DatabasePlan> & { routes?: Routes } = {}) {
+  const directory = mkdtempSync(join(tmpdir(), 'rehearsal-'))
+  const port = await findFreePort()
+  const code = new PlainCode({ port, migration, routes: more.routes ?? {} })
+  try {
+    const report = await rehearseDatabase({
+      settings: { postgres: 'DATABASE_URL' },
+      scratchTables: [],
+      variables: { DATABASE_URL: url },
+      grants: { network: true },
+      bwrap: (await trySandbox()).bwrap!,
+      installations: [INSTALLATION!],
+      traffic: 'there is no earlier version',
+      signal: new AbortController().signal,
+      limitMs: 300_000,
+      ...{ directory, port, code },
+      ...more
+    })
+    return { ...report, migrations: code.migrations, variables: code.variables }
+  } finally {
+    code.relay?.close()
+    rmSync(directory, { recursive: true, maxRetries: 5 })
+  }
+}
