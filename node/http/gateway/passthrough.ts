@@ -281,7 +281,8 @@ export class ProxyConnection implements PassedRequest {
     const exchange = this.#exchange!
     const { watch, head, partial } = exchange
     const isMovable = watch?.isMovable === true && isPlain(head) && partial.length === 0
-    if (!isMovable) return this.#abort(exchange)
+    // A listener that is closing would hold the request for a process that never comes.
+    if (!isMovable || this.#listener.isClosing) return this.#abort(exchange)
     watch.onInterrupted(performance.now())
     this.#end(exchange, undefined)
     this.#admit(head, 0)

@@ -12,7 +12,7 @@ import { ServedCalls } from '../../../node/daemon/calls/served-calls.ts'
 import { Encoded } from '../../../node/encoding/encoded-value.ts'
 import type { HostCall } from '../../../node/host-protocol/host.ts'
 import type { CallingPeer } from '../../../node/http/gateway/calls.ts'
-import { openGateway } from '../../../node/http/gateway/gateway.ts'
+import { type Gateway, openGateway } from '../../../node/http/gateway/gateway.ts'
 import type { SettledRoute } from '../../../node/http/gateway/passthrough.ts'
 import { BytesBody, type HttpResponse } from '../../../node/http1/message.ts'
 import { type Answer, HttpTunnels, type Step } from '../../../node/http1/tunnel.ts'
@@ -33,6 +33,7 @@ for (const way of ['connection', 'calls'] as const)
     let served: ServedCalls
     let service: ObjectService
     let old: Running
+    let gateway: Gateway
     let port: number
     /** Version 1 responds to a request only when its function is called. Version 2 responds at once. */
     let waiting: Map<string, () => void>
@@ -131,7 +132,7 @@ for (const way of ['connection', 'calls'] as const)
       old = await start(1)
       const said: string[] = []
       const log = pino({}, { write: (line) => void said.push(line) })
-      const gateway = await openGateway({ gateway: [], proxy: ['A@1=127.0.0.1:0'] }, createPeer(), log)
+      gateway = await openGateway({ gateway: [], proxy: ['A@1=127.0.0.1:0'] }, createPeer(), log)
       closing.push(() => gateway.close(0))
       port = Number(/127\.0\.0\.1:(\d+)/.exec(said.join())![1])
     })
@@ -177,6 +178,16 @@ for (const way of ['connection', 'calls'] as const)
       // The process drains the calls itself, after the polls have gone.
       assert.equal(poll, way === 'connection' ? 'version 1' : 'version 2')
     })
+
+    if (way === 'connection')
+      it('responds to a GET at once if the peer is shutting down', async () => {
+        const { reply } = await park('/poll')
+        const closed = gateway.close(LONG_MS)
+        await new Promise(setImmediate)
+        assert.deepEqual(await service.stop(LONG_MS), { cut: 0 })
+        assert.deepEqual([await reply, countFailures()], ['502', 0])
+        await closed
+      })
 
     it('cuts off a POST, which is no failure', async () => {
       const { reply } = await park('/poll', 'POST')
