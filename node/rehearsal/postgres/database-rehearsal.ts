@@ -27,7 +27,7 @@ import type { DatabasePlan } from './plan.ts'
 import { ORIGINAL, PrivateServer } from './private-server.ts'
 import { explainMissing, listInstallations, Programs } from './programs.ts'
 import { NOT_REPLAYED, type Replayed, SchemaReplay, skipResponses } from './schema-replay.ts'
-import { literal, type Session } from './session.ts'
+import type { Session } from './session.ts'
 import { type ComparedTable, compareTables, isOfMigrationTool, isScratch } from './table-losses.ts'
 import { listTables, stampSchema, type Table } from './tables.ts'
 
@@ -204,20 +204,18 @@ class DatabaseRehearsal {
     if (typeof traffic !== 'string') this.#writes = traffic.collectWrites()
     await server.cloneFrom(ORIGINAL)
     activity?.('running "migrateOnce" on the copy')
-    await using holder = empty.length === 0 ? undefined : await server.connect(server.name)
+    await using guard = empty.length === 0 ? undefined : await server.connect(server.name)
     await using session = await server.connect(server.name)
     // LOCK TABLE refuses a materialized view, but this statement takes the same lock.
-    await holder?.run('BEGIN', ...empty.map((one) => `ALTER TABLE ${qualify(one)} OWNER TO CURRENT_USER`))
-    return await this.#migrate(session)
+    await guard?.run('BEGIN', ...empty.map((one) => `ALTER TABLE ${qualify(one)} OWNER TO CURRENT_USER`))
+    return await this.#migrate(session, (await guard?.value<number>('SELECT pg_backend_pid()')) ?? 0)
   }
 
-  async #migrate(session: Session): Promise<Trial> {
+  async #migrate(session: Session, guard: number): Promise<Trial> {
     const { code, signal, settings } = this.#plan
     const tables = await listTables(session)
-    const emptyNames = this.#empty.map((one) => literal(qualify(one)))
-    const emptyIds = await session.value<number[]>(`SELECT ARRAY[${emptyNames.join()}]::regclass[]::oid[]::int8[]`)
     const watched = tables.filter((one) => !isOfMigrationTool(one)).map(({ id }) => id)
-    const watch = await LockWatch.open(session, watched, emptyIds)
+    const watch = await LockWatch.open(session, watched, guard)
     const schema = await stampSchema(session)
     const mark = await session.value<string>('SELECT txid_current()::text')
     const sessions = await countSessions(session, this.#major)

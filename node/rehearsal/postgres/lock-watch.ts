@@ -10,11 +10,15 @@ const SAMPLED_PAGES = 64
 
 const BLOCKS_TABLE = ['ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock']
 
-const LOCKS = `SELECT relation::int8 AS id, virtualtransaction AS holder, granted AS "isGranted", mode,
+const selectLocks = (guard: number): string => `SELECT relation::int8 AS id, virtualtransaction AS holder, mode,
     1000 * extract(epoch FROM statement_timestamp()) AS at
   FROM pg_locks
-  WHERE locktype = 'relation' AND pid <> pg_backend_pid() AND (mode <> 'AccessShareLock' OR NOT granted)
+  WHERE locktype = 'relation' AND granted AND mode <> 'AccessShareLock' AND pid NOT IN (pg_backend_pid(), ${guard})
     AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`
+
+/** The wait need not be for a table itself. It may be for its sequence, or for its row in the catalog. */
+const selectWaiting = (guard: number): string =>
+  `SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND ${guard} = ANY (pg_blocking_pids(pid)))`
 
 /** It never waits for the migration, and holds its own locks for milliseconds. A table that it cannot read is locked as a whole. */
 const HAS_LOCKED_ROWS = `CREATE FUNCTION pg_temp.has_locked_rows(id regclass) RETURNS boolean
@@ -32,7 +36,6 @@ const HAS_LOCKED_ROWS = `CREATE FUNCTION pg_temp.has_locked_rows(id regclass) RE
 interface Lock {
   id: number
   holder: string
-  isGranted: boolean
   mode: string
   /** The time of the server, which does not depend on how soon this process gets to read the result. */
   at: number
@@ -51,21 +54,21 @@ export class LockWatch {
   hasReachedEmpty = false
   readonly #session: Session
   readonly #watched: ReadonlySet<number>
-  readonly #empty: ReadonlySet<number>
+  readonly #guard: number
   /** Both are keyed by the table and the transaction, and describe the last poll. */
   #held = new Set<string>()
   #blockedSince = new Map<string, number>()
 
-  /** @param empty the tables that another session of the rehearsal has locked, so that any use of them shows as a wait */
-  static async open(session: Session, watched: Iterable<number>, empty: Iterable<number>): Promise<LockWatch> {
+  /** @param guard the process of the session that has locked the empty tables, so that any use of them shows as a wait, or 0 */
+  static async open(session: Session, watched: Iterable<number>, guard: number): Promise<LockWatch> {
     await session.run(HAS_LOCKED_ROWS)
-    return new LockWatch(session, new Set(watched), new Set(empty))
+    return new LockWatch(session, new Set(watched), guard)
   }
 
-  private constructor(session: Session, watched: ReadonlySet<number>, empty: ReadonlySet<number>) {
+  private constructor(session: Session, watched: ReadonlySet<number>, guard: number) {
     this.#session = session
     this.#watched = watched
-    this.#empty = empty
+    this.#guard = guard
   }
 
   /** Polls until the migration has ended, or has reached an empty table. */
@@ -78,9 +81,9 @@ export class LockWatch {
   }
 
   async #poll(): Promise<void> {
-    const locks = await this.#session.rows<Lock>(LOCKS)
-    this.hasReachedEmpty ||= locks.some(({ id, isGranted }) => !isGranted && this.#empty.has(id))
-    const relevant = locks.filter(({ id, isGranted }) => isGranted && this.#watched.has(id) && !this.#empty.has(id))
+    if (this.#guard !== 0) this.hasReachedEmpty = await this.#session.value(selectWaiting(this.#guard))
+    const locks = await this.#session.rows<Lock>(selectLocks(this.#guard))
+    const relevant = locks.filter(({ id }) => this.#watched.has(id))
     const held = Map.groupBy(relevant, ({ id, holder }) => `${id} ${holder}`)
     const blockedSince = new Map<string, number>()
     for (const [key, some] of held) {

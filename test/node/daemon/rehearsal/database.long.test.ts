@@ -46,7 +46,7 @@ describe('the rehearsal of a database on real peers', function () {
     )
     secrets = join(fleet.directory, 'till.env')
     writeFileSync(secrets, `DATABASE_URL="${live.urlOf(database)}?sslmode=require"\n`, { mode: 0o600 })
-    const allowed = ['--allow', 'network', '--allow', secrets, '--allow', live.directory]
+    const allowed = ['--allow', 'network', '--allow', secrets, '--allow', live.socketDirectory]
     await fleet.start([allowed, allowed], { UPSTART_TEST_SPEED: '5' })
     first = fleet.tills[0]!
   })
@@ -60,7 +60,7 @@ describe('the rehearsal of a database on real peers', function () {
   function commit(script: string): void {
     const settings = [
       'name: Till\ncommand: node server.cjs\nhosts: each\ndata: [uploads/]\nmigrateOnce: sh migrate.sh',
-      `secrets: { file: ${secrets}, names: [DATABASE_URL] }\nneeds: { network: true, files: [${live.directory}] }`,
+      `secrets: { file: ${secrets}, names: [DATABASE_URL] }\nneeds: { network: true, files: [${live.socketDirectory}] }`,
       'database: { postgres: DATABASE_URL }\nschedule: { canary: { count: 1, soak: 1s } }\n'
     ]
     release += 1
@@ -93,7 +93,7 @@ describe('the rehearsal of a database on real peers', function () {
 
   it('Q42: a migration that ignores the variable reaches the live server neither by its port nor by its socket', async () => {
     const wipe = (address: string): string => `${PSQL} '${address}' -c 'DELETE FROM customers'`
-    const socket = `postgres://shop@/${database}?host=${live.directory}&port=${live.port}`
+    const socket = `postgres://shop@/${database}?host=${live.socketDirectory}&port=${live.port}`
     const { code, said } = await deploy(`${wipe(live.urlOf(database).replace("'", '%27'))} || ${wipe(socket)}`)
     assert.notEqual(code, 0)
     assert.match(said, /"migrateOnce" failed on a copy of the database/)

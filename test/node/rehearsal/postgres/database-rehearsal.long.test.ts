@@ -153,6 +153,8 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
     const idle = await rehearse(url, 'TABLE notes', { smallBytes: 20_000 })
     assertPassed(idle)
     assert.deepEqual([idle.migrations, idle.compared.rows], [1, 1])
+    const granting = await rehearse(url, 'GRANT SELECT ON customers TO reader', { smallBytes: 20_000 })
+    assert.deepEqual([granting.migrations, granting.obstacle], [2, null])
     const erasing = await rehearse(url, 'UPDATE customers SET phone = NULL', { smallBytes: 20_000 })
     assert.deepEqual([erasing.migrations, listHalting(erasing)], [2, ['changed:table:customers:phone']])
   })
@@ -210,7 +212,7 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
       const name = live.create(CUSTOMERS)
       const directory = makeServerDirectory()
       const port = await findFreePort()
-      const server = `host=${live.directory} port=${live.port} dbname=${name} user=shop`
+      const server = `host=${live.socketDirectory} port=${live.port} dbname=${name} user=shop`
       const options = `listen_addr=127.0.0.1\nlisten_port=${port}\nauth_type=any\npool_mode=transaction\nunix_socket_dir=`
       writeFileSync(join(directory, 'pooler.ini'), `[databases]\npooled=${server}\n[pgbouncer]\n${options}\n`, {
         mode: 0o644

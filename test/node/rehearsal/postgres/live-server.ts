@@ -36,6 +36,7 @@ export function makeServerDirectory(): string {
 
 export class LiveServer {
   readonly directory = makeServerDirectory()
+  readonly socketDirectory = makeServerDirectory()
   port = 0
   #databases = 0
 
@@ -58,13 +59,16 @@ export class LiveServer {
     )
     this.#own('openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', ...subject)
     chmodSync(join(this.directory, 'server.key'), 0o600)
+    chmodSync(this.socketDirectory, 0o755)
     writeFileSync(
       join(this.directory, 'data/pg_hba.conf'),
       'local all all trust\nhost all all 127.0.0.1/32 scram-sha-256\n'
     )
     const tls = `-c ssl=on -c ssl_cert_file=../server.crt -c ssl_key_file=../server.key`
-    const options = `-h 127.0.0.1 -p ${this.port} -k ${this.directory} -c fsync=off -c log_statement=all ${tls}`
+    const options = `-h 127.0.0.1 -p ${this.port} -k ${this.socketDirectory} -c fsync=off -c log_statement=all ${tls}`
     this.#own(join(INSTALLATION!, 'pg_ctl'), '-D', 'data', '-l', 'log', '-o', options, 'start')
+    // A rehearsal mounts the regular files of a granted directory, and may not be allowed to read this one.
+    chmodSync(join(this.socketDirectory, `.s.PGSQL.${this.port}.lock`), 0o644)
     this.sql('postgres', `CREATE USER shop PASSWORD $$${PASSWORD}$$; CREATE ROLE reader`, 'admin')
   }
 
@@ -74,7 +78,7 @@ export class LiveServer {
 
   stop(): void {
     this.#own(join(INSTALLATION!, 'pg_ctl'), '-D', 'data', '-m', 'immediate', 'stop')
-    rmSync(this.directory, { recursive: true })
+    for (const one of [this.directory, this.socketDirectory]) rmSync(one, { recursive: true })
   }
 
   get log(): string {
@@ -82,7 +86,18 @@ export class LiveServer {
   }
 
   sql(database: string, input: string, user = 'shop'): string {
-    const args = ['-XqAt', '-v', 'ON_ERROR_STOP=1', '-h', this.directory, '-p', String(this.port), '-U', user, database]
+    const args = [
+      '-XqAt',
+      '-v',
+      'ON_ERROR_STOP=1',
+      '-h',
+      this.socketDirectory,
+      '-p',
+      String(this.port),
+      '-U',
+      user,
+      database
+    ]
     return execFileSync(join(INSTALLATION!, 'psql'), args, { input, encoding: 'utf8', stdio: 'pipe' }).trim()
   }
 
