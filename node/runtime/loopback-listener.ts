@@ -18,6 +18,6 @@ export async function listenOnLoopback(): Promise<LoopbackListener> {
   await once(server.listen(0, '127.0.0.1'), 'listening')
   return {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
-    accept: async () => (await connections.next()).value[0]
+    accept: async () => (await connections.next()).value![0]
   }
 }

@@ -14,7 +14,8 @@ export class PassedRequests {
 
   /** Whether no request is running, apart from long polls. */
   get isIdle(): boolean {
-    return this.#running.values().every(awaitsNews)
+    for (const request of this.#running) if (!awaitsNews(request)) return false
+    return true
   }
 
   add(request: PassedRequest): void {

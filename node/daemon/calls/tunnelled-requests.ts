@@ -65,7 +65,7 @@ export class TunnelledRequests {
 
   /** Long polls do not count. */
   hasRequestsOf(process: object): boolean {
-    const ordinary = this.#requests.values().filter(({ watch }) => !watch.awaitsNews)
+    const ordinary = [...this.#requests.values()].filter(({ watch }) => !watch.awaitsNews)
     return [...ordinary, ...this.#begun.values()].some(({ owner }) => owner === process)
   }
 

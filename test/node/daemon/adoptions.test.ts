@@ -43,6 +43,7 @@ describe('Z3: how a peer answers adoption requests', () => {
     const others = {
       objects: { isBusy: () => false, filesOf: () => 'files' },
       listeners: { isChanging: false, proxiesOf: () => [] },
+      options: { allowedHosts: [], proxyNames: [] },
       returning: new Map(),
       loop: {},
       sandbox: { bwrap: null },

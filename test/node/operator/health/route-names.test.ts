@@ -86,7 +86,7 @@ describe('a route that writes, and that the canary refuses', function () {
     const shop = onTrial().serve(4, orders(403), orders(200))
     assert.match(haltsIn(shop)[0]!, /^route: 6 of 6 requests for POST \/orders .* refused with status 403/)
     const { outcome, ...reading } = readOutcome(shop.status(), '2')
-    assert.deepEqual([outcome, isBlamed({ ...reading, outcome, reason: '' })], ['waits for you', false])
+    assert.deepEqual([outcome, isBlamed({ ...reading, outcome: outcome!, reason: '' })], ['waits for you', false])
     retry(shop)
     assert.deepEqual(shop.serve(2 * MINUTE, orders(403), orders(200)).versions('Shop'), [2, 2])
   })

@@ -51,7 +51,8 @@ export default defineUpgrade({ version: ${version}, description: 'x', classes: {
       const node = await PackedNode.start(join(directory, `node-${release}`), 'Hall', files, runtimes)
       for (const version of [1, 2]) {
         await node.call(1, 'sell', 'A1')
-        assert.equal(await node.call(1, 'ask'), null)
+        // The stand-in for Door responds with the version at which it was called.
+        assert.equal(await node.call(1, 'ask'), 1)
         if (version === 1) await node.upgrade()
       }
       await node.close()

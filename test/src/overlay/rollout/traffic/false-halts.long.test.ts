@@ -85,7 +85,7 @@ function soak(seed: number, broken?: string): Set<HaltCause> {
     const served = new ServedCalls({ metrics, isFailure: (_, status) => status >= 500, now: () => 1 })
     const counter = served.counterOf('Shop', { ...current, process: PROCESS }, 1)
     for (const [route, status] of random.shuffle(requests)) {
-      const [method, target] = route.split(' ')
+      const [method, target] = route.split(' ') as [string, string]
       counter.count(counter.failureOf(status), undefined, { method, target, status })
     }
     metrics.onStopped('Shop', current.attempt)
