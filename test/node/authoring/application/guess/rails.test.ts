@@ -88,7 +88,10 @@ describe('init --app in a Rails project', () => {
     })
 
   for (const [settings, note] of [
-    ['adapter: postgresql\nurl: <%= ENV["DATABASE_URL"] %>', /names PostgreSQL/],
+    [
+      'adapter: postgresql\nurl: <%= ENV["DATABASE_URL"] %>',
+      /names PostgreSQL.*"database: \{ postgres: DATABASE_URL \}"/
+    ],
     ['<<: *shared\n# database: to/be/chosen.sqlite3', /does not show where.*add "migrate: bin\/rails db:prepare"/s],
     ['<<: *shared\ndatabase: <%= ENV["DATA"] %>/a.db', /does not show where the production database is/],
     ['<<: *shared\ndatabase: /data/a.db', /names \/data\/a.db, which is not below/],
