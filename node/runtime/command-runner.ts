@@ -18,7 +18,7 @@ import { basicEnvironment, nameLoopback, ProgramProcess } from '../library/progr
 import { explainUnrunnable } from '../os/program-lookup.ts'
 import { filesOf } from '../sqlite/object-state.ts'
 import { AttachedProcess } from './attached-process.ts'
-import type { LoopbackListener } from './loopback-listener.ts'
+import { type LoopbackListener, listenOnLoopback } from './loopback-listener.ts'
 import { findOrphans } from './marked-orphans.ts'
 import { importDefault } from './object-runtime.ts'
 
@@ -58,8 +58,7 @@ export async function startCommand(request: CommandRequest, daemon: IpcChannel):
   const obstacle = explainUnrunnable(words[0]!, directory, env['PATH']!)
   if (obstacle !== undefined) throw refuseProgram(words[0]!, obstacle)
   nameLoopback()
-  const listener =
-    request.role === 'smoke' ? await (await import('./loopback-listener.ts')).listenOnLoopback() : undefined
+  const listener = request.role === 'smoke' ? await listenOnLoopback() : undefined
   const running = await AttachedProcess.start({
     words,
     cwd: directory,

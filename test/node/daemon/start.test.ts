@@ -71,7 +71,7 @@ describe('the modules that are loaded at startup', () => {
     // The process reads its pipe once everything is loaded, and exits when the pipe closes.
     ;(child.stdio[3] as Duplex).end()
     await exit
-    const loaded = await assertFew('hosted', 59)
+    const loaded = await assertFew('hosted', 60)
     assert.deepEqual(
       loaded.filter((url) => url.includes('zod')),
       []
