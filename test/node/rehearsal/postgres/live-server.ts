@@ -128,7 +128,7 @@ class PlainCode implements RehearsedCode {
     this.#init = init
   }
 
-  async redirect({ variables }, directory: string): Promise<void> {
+  async redirect({ variables }: Parameters<RehearsedCode['redirect']>[0], directory: string): Promise<void> {
     this.variables = variables
     const [socket, certificate, key] = ['.s.PGSQL.5432', 'certificate.pem', 'key.pem'].map((one) =>
       join(directory, one)
@@ -154,7 +154,7 @@ class PlainCode implements RehearsedCode {
     return { ended, end: async () => void child.kill('SIGKILL') }
   }
 
-  async serve(code: Code, onLine: (line: string) => void, use): Promise<void> {
+  async serve(code: Code, onLine: (line: string) => void, use: Parameters<RehearsedCode['serve']>[2]): Promise<void> {
     const routes = this.#init.routes[code]
     if (routes === undefined) throw new Error('Redis cannot be reached')
     const server = createServer((request, response) => {
