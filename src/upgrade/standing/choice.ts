@@ -64,12 +64,12 @@ function listForNewHost(service: ServiceEvidence): VersionEvidence[] {
   const found: VersionEvidence[] = []
   for (const one of service.versions.slice(oldest && service.versions.lastIndexOf(oldest)).reverse()) {
     if (isWithdrawn(service, one)) continue
-    // No guard shows such a halt any more, so the schedule would let the host choose the version.
-    if (one !== oldest && one.leftFaults.length > 0) continue
     if (isBehindDatabase(service, one) || isBehindAllHosts(service, found)) break
     found.push(one)
   }
-  return found
+  // No guard shows the halt of a version that its host has left, so the schedule would let a new host choose it.
+  const open = found.filter((one) => one === oldest || one.leftFaults.length === 0)
+  return open.length > 0 ? open : found
 }
 
 const listReachable = ({ installed }: ServiceEvidence): number[] =>
