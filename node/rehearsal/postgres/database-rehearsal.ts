@@ -19,8 +19,15 @@ import { describeGaps, partition, placeOf } from '../coverage.ts'
 import { type Finding, worstFirst } from '../findings.ts'
 import type { Sample } from '../replay/samples.ts'
 import { emptyLeg, type Gap, type Leg, type RehearsalReport } from '../report.ts'
-import { type Address, formatCopyAddress, parseAddress, redirectVariables, toVariables } from './address.ts'
-import { LiveDatabase, type LiveRelation, qualify, titleOf } from './live-database.ts'
+import {
+  type Address,
+  type CopyPlace,
+  formatCopyAddress,
+  parseAddress,
+  redirectVariables,
+  toVariables
+} from './address.ts'
+import { LiveDatabase, type LiveRelation, qualify, type Route, titleOf } from './live-database.ts'
 import { LockWatch } from './lock-watch.ts'
 import { NotRehearsed } from './obstacles.ts'
 import type { DatabasePlan } from './plan.ts'
@@ -145,8 +152,12 @@ class DatabaseRehearsal {
     const { postgres, direct = postgres } = settings
     const addresses = new Map([postgres, direct].map((name) => [name, this.#readAddress(name)]))
     const installations = await listInstallations(programs, this.#plan.installations)
-    const access = { ...grants, variables: toVariables(addresses.get(direct)!, variables) }
-    const live = await LiveDatabase.inspect(programs, installations.at(-1)!.directory, access)
+    const routeTo = (name: string): Route => ({
+      name,
+      access: { ...grants, variables: toVariables(addresses.get(name)!, variables) }
+    })
+    const own = direct === postgres ? undefined : routeTo(postgres)
+    const live = await LiveDatabase.inspect(programs, installations.at(-1)!.directory, routeTo(direct), own)
     const { facts } = live
     const installation = installations.find(({ major }) => major >= facts.major)
     if (installation === undefined) throw explainMissing(facts.major)
@@ -162,10 +173,13 @@ class DatabaseRehearsal {
         reason: `the host has PostgreSQL ${installation.major}`
       })
     }
-    // A pooler may know a user by another name than the server does.
-    const findRole = (address: Address): string =>
-      facts.roles.find(({ name }) => name === toVariables(address, variables)['PGUSER'])?.name ?? facts.user
-    const logins = [...new Set([...addresses.values()].map(findRole))]
+    for (const table of live.omitted)
+      this.#gaps.push({
+        ...placeOf('row', titleOf(table)),
+        cause: 'scope',
+        reason: 'the service has no privilege on it'
+      })
+    const logins = [...new Set([live.serviceUser, facts.user])]
     const server = await PrivateServer.start({
       programs,
       installation,
@@ -173,9 +187,13 @@ class DatabaseRehearsal {
       directory: join(directory, 'postgres'),
       logins
     })
-    const placeOfCopy = (address: Address) => ({ user: findRole(address), database: server.name, port })
-    const redirected = redirectVariables(variables, placeOfCopy(addresses.get(postgres)!))
-    for (const [name, address] of addresses) redirected[name] = formatCopyAddress(address, placeOfCopy(address))
+    const placeOfCopy = (name: string): CopyPlace => ({
+      user: name === postgres ? live.serviceUser : facts.user,
+      database: server.name,
+      port
+    })
+    const redirected = redirectVariables(variables, placeOfCopy(postgres))
+    for (const [name, address] of addresses) redirected[name] = formatCopyAddress(address, placeOfCopy(name))
     const openssl = facts.usesTls ? findProgram('openssl') : null
     if (openssl !== null) {
       await server.createCertificate(openssl)

@@ -1,13 +1,13 @@
 /**
- * The only code of a rehearsal that reaches the live database (SPEC Q42). It sends one query of the catalog, which changes no setting
- * of its session, and then runs `pg_dump`, which reads in a read-only transaction.
+ * The only code of a rehearsal that reaches the live database (SPEC Q42). It queries the catalog, which changes no setting
+ * of a session, and then runs `pg_dump`, which reads in a read-only transaction.
  */
 import { join } from 'node:path'
 import type { Writable } from 'node:stream'
 import { formatSome } from '../../../src/format.ts'
 import { blame, NotRehearsed } from './obstacles.ts'
 import type { Access, Programs, Running } from './programs.ts'
-import { asJson, identifier, psqlWords } from './session.ts'
+import { asJson, identifier, literal, psqlWords } from './session.ts'
 
 export interface Named {
   schema: string
@@ -25,7 +25,7 @@ export interface LiveRelation extends Named {
   bytes: number
   totalBytes: number
   isReadable: boolean
-  /** Whether the role has any privilege on it. */
+  /** Whether the service has any privilege on it, under any role that it can take. */
   isUsable: boolean
   hidesRows: boolean
 }
@@ -38,11 +38,17 @@ export interface LiveRole {
   privileges: string
 }
 
-export interface LiveFacts {
+/** Where an address leads. A pooler may know the role and the database by other names than the server does. */
+export interface Destination {
+  user: string
+  /** The id and the name of the database. */
+  identity: string
+}
+
+export interface LiveFacts extends Destination {
   isDirect: boolean
   usesTls: boolean
   major: number
-  user: string
   owner: string
   encoding: string
   timeZone: string
@@ -58,12 +64,17 @@ export interface LiveFacts {
 
 export const IS_USER_SCHEMA = `n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'`
 
+/** A migration may use SET ROLE, and may log in as another role than the dump does. */
+const selectActing = (user: string | undefined): string => `SELECT oid FROM pg_roles
+  WHERE pg_has_role(session_user, oid, 'MEMBER') OR pg_has_role(${user === undefined ? 'session_user' : literal(user)}, oid, 'MEMBER')`
+
 /** Asking for the size of a table takes the same lock as reading it, which only a change of its schema has to wait for. */
 const RELATIONS = `SELECT n.nspname AS schema, c.relname AS name, c.relkind AS kind,
     pg_table_size(c.oid) AS bytes, pg_total_relation_size(c.oid) AS "totalBytes",
     has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') AS "isReadable",
-    has_schema_privilege(n.oid, 'USAGE') AND (has_table_privilege(c.oid, 'DELETE, TRUNCATE')
-      OR has_any_column_privilege(c.oid, 'SELECT, INSERT, UPDATE')) AS "isUsable",
+    EXISTS (SELECT FROM acting a WHERE has_schema_privilege(a.oid, n.oid, 'USAGE') AND (a.oid = c.relowner
+      OR has_table_privilege(a.oid, c.oid, 'DELETE, TRUNCATE')
+      OR has_any_column_privilege(a.oid, c.oid, 'SELECT, INSERT, UPDATE'))) AS "isUsable",
     row_security_active(c.oid) AS "hidesRows"
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
   WHERE c.relkind IN ('r', 'p', 'm', 'v', 'S') AND ${IS_USER_SCHEMA}`
@@ -95,11 +106,15 @@ const APPLICATION_NAME = 'upstart-peer rehearsal'
  */
 const IS_DIRECT = `SELECT source = 'client' AND setting = '${APPLICATION_NAME}' FROM pg_settings WHERE name = 'application_name'`
 
-const FACTS = `SELECT json_build_object(
+const DESTINATION = `'user', session_user, 'identity', d.oid || ' ' || d.datname`
+const FROM_DATABASE = 'FROM pg_database d WHERE datname = current_database();'
+
+const selectFacts = (user: string | undefined): string => `WITH acting AS (${selectActing(user)})
+  SELECT json_build_object(${DESTINATION},
     'isDirect', (${IS_DIRECT}),
     'usesTls', coalesce((SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()), false),
     'major', current_setting('server_version_num')::int / 10000,
-    'user', session_user, 'owner', pg_get_userbyid(d.datdba),
+    'owner', pg_get_userbyid(d.datdba),
     'encoding', pg_encoding_to_char(d.encoding), 'timeZone', current_setting('TimeZone'),
     'database', to_json(d),
     'roles', ${asJson(ROLES)},
@@ -107,14 +122,18 @@ const FACTS = `SELECT json_build_object(
     'settings', ${asJson(SETTINGS)},
     'extensions', ${asJson('SELECT extname AS name, pg_get_userbyid(extowner) AS owner FROM pg_extension')},
     'relations', ${asJson(RELATIONS)})
-  FROM pg_database d WHERE datname = current_database();`
+  ${FROM_DATABASE}`
 
 const POOLED =
   'the address leads to a pooler, which pg_dump would disturb; name a variable with the direct address, as in database: { direct: DIRECT_URL }'
 
+const ELSEWHERE = '"database.direct" leads to another database than "database.postgres" does; correct its address'
+
 /** @throws NotRehearsed if a dump would be unsafe or incomplete */
-function checkFacts({ isDirect, relations }: LiveFacts): void {
+function checkFacts({ isDirect, identity, user, relations }: LiveFacts, service: Destination | undefined): void {
   if (!isDirect) throw new NotRehearsed(POOLED)
+  // A migration tool would build its schema anew in the copy of another database, and nothing would be found.
+  if (service !== undefined && service.identity !== identity) throw new NotRehearsed(ELSEWHERE)
   const used = relations.filter(({ isUsable }) => isUsable)
   const hidden = used.filter(({ hidesRows }) => hidesRows).map(titleOf)
   if (hidden.length > 0)
@@ -123,33 +142,53 @@ function checkFacts({ isDirect, relations }: LiveFacts): void {
     )
   const unread = used.filter(({ isReadable, kind }) => !isReadable && kind !== 'S').map(titleOf)
   if (unread.length > 0)
-    throw new NotRehearsed(`the role may not read all of ${formatSome(unread, 1)}; grant it SELECT there`)
+    throw new NotRehearsed(`the role ${user} may not read all of ${formatSome(unread, 1)}; grant it SELECT there`)
+}
+
+/** An address, as libpq reaches it with the service's own grants. */
+export interface Route {
+  /** The variable that has the address. */
+  name: string
+  access: Access
+}
+
+const withVariables = (access: Access, variables: Record<string, string>): Access => ({
+  ...access,
+  variables: { ...access.variables, ...variables }
+})
+
+const OWN_VARIABLES = { PGAPPNAME: APPLICATION_NAME, PGCONNECT_TIMEOUT: '20' }
+
+async function ask<Row>(programs: Programs, directory: string, { name, access }: Route, query: string): Promise<Row> {
+  const output = await programs
+    .run(psqlWords(directory), withVariables(access, { ...OWN_VARIABLES, PGCLIENTENCODING: 'UTF8' }), query)
+    .catch(blame(`the database at ${name} could not be read; correct that address, or let the service reach it`))
+  return JSON.parse(output)
 }
 
 export class LiveDatabase {
   readonly facts: LiveFacts
+  /** The role as which the service's own address logs in. */
+  readonly serviceUser: string
   readonly #programs: Programs
   readonly #access: Access
 
   /**
-   * @param access the service's own grants, and libpq's variables
+   * @param direct the address that is dumped
+   * @param own the service's own address, if that is another one
    * @throws NotRehearsed
    */
-  static async inspect(programs: Programs, directory: string, access: Access): Promise<LiveDatabase> {
-    const own = { PGAPPNAME: APPLICATION_NAME, PGCONNECT_TIMEOUT: '20' }
-    const named = { ...access, variables: { ...access.variables, ...own } }
-    const output = await programs
-      .run(psqlWords(directory), { ...named, variables: { ...named.variables, PGCLIENTENCODING: 'UTF8' } }, FACTS)
-      .catch(
-        blame('the catalog of the database could not be read; check its address, and that the service may reach it')
-      )
-    const facts: LiveFacts = JSON.parse(output)
-    checkFacts(facts)
-    return new LiveDatabase(facts, programs, named)
+  static async inspect(programs: Programs, directory: string, direct: Route, own?: Route): Promise<LiveDatabase> {
+    const selectDestination = `SELECT json_build_object(${DESTINATION}) ${FROM_DATABASE}`
+    const service = own && (await ask<Destination>(programs, directory, own, selectDestination))
+    const facts = await ask<LiveFacts>(programs, directory, direct, selectFacts(service?.user))
+    checkFacts(facts, service)
+    return new LiveDatabase(facts, (service ?? facts).user, programs, withVariables(direct.access, OWN_VARIABLES))
   }
 
-  private constructor(facts: LiveFacts, programs: Programs, access: Access) {
+  private constructor(facts: LiveFacts, serviceUser: string, programs: Programs, access: Access) {
     this.facts = facts
+    this.serviceUser = serviceUser
     this.#programs = programs
     this.#access = access
   }
@@ -159,13 +198,18 @@ export class LiveDatabase {
     return this.facts.relations.filter(({ kind, isReadable }) => isReadable && (kind === 'r' || kind === 'm'))
   }
 
+  /** The tables that the copy lacks. A migration can still change them, as through a cascade or a function of their owner. */
+  get omitted(): LiveRelation[] {
+    return this.facts.relations.filter(({ kind, isReadable }) => !isReadable && kind === 'r')
+  }
+
   /** Starts to write a dump as SQL. It gives up instead of queueing behind a lock. */
   dump(directory: string, flags: readonly string[], output: Writable): Promise<Running> {
-    const omitted = this.facts.relations.filter(({ isReadable }) => !isReadable)
+    const unread = this.facts.relations.filter(({ isReadable }) => !isReadable)
     const words = [
       join(directory, 'pg_dump'),
       ...['--no-password', '--no-subscriptions', '--no-tablespaces', '--no-security-labels', '--lock-wait-timeout=5s'],
-      ...omitted.map((one) => `--exclude-table${one.kind === 'S' ? '-data' : ''}=${qualify(one)}`),
+      ...unread.map((one) => `--exclude-table${one.kind === 'S' ? '-data' : ''}=${qualify(one)}`),
       ...flags
     ]
     return this.#programs.start(words, this.#access, output)

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { rmSync, writeFileSync } from 'node:fs'
+import { rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
+import { freeBytes } from '../../../../node/files/state-files.ts'
 import { trySandbox } from '../../../../node/host/sandbox.ts'
 import { findProgram } from '../../../../node/os/processes.ts'
 import { findingId, summarize } from '../../../../node/rehearsal/findings.ts'
@@ -122,6 +123,7 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
       END $$`
     )
     assertPassed(report)
+    assert.match(report.skipped.join(), /foreign_secrets.*has no privilege/)
     assert.ok(!JSON.stringify(report).includes(encodeURIComponent(PASSWORD)))
     const intruder = await rehearse(create(''), '\\connect - upstart_rehearsal')
     assert.deepEqual(listHalting(intruder), ['failure:migrateOnce'])
@@ -198,12 +200,49 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
       assertWaits(await rehearse(create(hidden), 'SELECT'), /row-level security hides rows of customers/)
       const url = create(CUSTOMERS)
       assertWaits(await rehearse(url, 'SELECT', { installations: [] }), /apt-get install postgresql/)
-      assertWaits(await rehearse(url, 'SELECT', { grants: {} }), /catalog of the database could not be read/)
+      assertWaits(await rehearse(url, 'SELECT', { grants: {} }), /database at DATABASE_URL could not be read/)
       assertWaits(await rehearse(url, ''), /without connecting to the copy/)
       const stopped = new AbortController()
       const activity = (text: string): void =>
         void (text.startsWith('running') && setTimeout(() => stopped.abort(), 500))
       assertWaits(await rehearse(url, 'SELECT pg_sleep(170)', { signal: stopped.signal, activity }), /ran out of time/)
+    })
+
+    it('L54: is a missing extension, or too little disk space', async () => {
+      const extended = live.create('CREATE EXTENSION citext')
+      live.sql(extended, `UPDATE pg_extension SET extname = 'absent' WHERE extname = 'citext'`, 'admin')
+      const lacking = await rehearse(live.urlOf(extended), 'SELECT')
+      assertWaits(lacking, /lacks the extension absent; install .*"apt-cache search postgresql-\d+ absent"/)
+      // The size of a table includes this file, which is sparse and is never read.
+      const large = live.create(CUSTOMERS)
+      const fork = join(live.directory, 'data', live.sql(large, `SELECT pg_relation_filepath('customers') || '_init'`))
+      writeFileSync(fork, '')
+      truncateSync(fork, freeBytes(live.directory))
+      const full = await rehearse(live.urlOf(large), 'DELETE FROM customers')
+      assertWaits(full, /the copies need [\d,]+ MiB; free that much/)
+      assert.equal(full.obstacle, 'space')
+    })
+
+    it('Q42: is a dump that would lack tables which the migration can change', async () => {
+      const name = live.create(CUSTOMERS)
+      const password = `PASSWORD $$${PASSWORD}$$`
+      live.sql(
+        name,
+        `CREATE USER dumper BYPASSRLS ${password}; CREATE USER deployer NOINHERIT IN ROLE shop ${password}`,
+        'admin'
+      )
+      const urlFor = (user: string): string => live.urlOf(name).replace('//shop:', `//${user}:`)
+      const through = (direct: string) =>
+        rehearse(live.urlOf(name), 'DROP TABLE IF EXISTS customers', {
+          settings: { postgres: 'DATABASE_URL', direct: 'DIRECT_URL' },
+          variables: { DATABASE_URL: live.urlOf(name), DIRECT_URL: direct }
+        })
+      assertWaits(await through(live.urlOf('postgres')), /"database.direct" leads to another database/)
+      assertWaits(await through(urlFor('dumper')), /the role dumper may not read all of customers; grant it SELECT/)
+      const switching = await rehearse(urlFor('deployer'), 'SET ROLE shop; DROP TABLE IF EXISTS customers')
+      assertWaits(switching, /the role deployer may not read all of customers/)
+      live.sql(name, 'GRANT SELECT ON customers TO dumper')
+      assert.deepEqual(listHalting(await through(urlFor('dumper'))), ['lost:table:customers'])
     })
 
     it('Q42: is a pooler, through which nothing is dumped, unless the service names a direct address', async function () {
