@@ -3,10 +3,11 @@
  * the live server's socket, and the service has files of its own too. Each test depends on those before it.
  */
 import assert from 'node:assert/strict'
-import { existsSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { trySandbox } from '../../../../node/host/sandbox.ts'
 import { familyOf, isEnding, nameOf } from '../../../../node/os/processes.ts'
+import { unlessCode } from '../../../../src/error-codes.ts'
 import { until } from '../../../harness/fleet.ts'
 import { type Till, TillFleet } from '../../../harness/till-fleet.ts'
 import { INSTALLATION, LiveServer } from '../../rehearsal/postgres/live-server.ts'
@@ -15,7 +16,19 @@ import { ask, Traffic } from './site.ts'
 const BOUND_MS = 300_000
 const PSQL = `${INSTALLATION}/psql -XqAt -v ON_ERROR_STOP=1`
 
+/** The row of `hold` names a step, in which the rehearsal then hangs. Restoring the row checks it, and comparing it casts `mark`. */
+const HOLD = `CREATE FUNCTION pause(step text, wanted text) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+    IF step = wanted AND current_setting('listen_addresses') = '' THEN PERFORM pg_sleep(230); END IF;
+    RETURN true;
+  END $$;
+  CREATE TYPE mark AS ENUM ('set');
+  CREATE TABLE hold (step text CHECK (pause(step, 'restore')), mark mark);
+  CREATE FUNCTION show_mark(mark) RETURNS text LANGUAGE sql AS $$ SELECT public.pause(step, 'comparison')::text FROM public.hold $$;
+  CREATE CAST (mark AS text) WITH FUNCTION show_mark;`
+
 const server = (release: number): string => `
+if (process.env.DATABASE_URL.includes(':rehearsal@'))
+  require('node:child_process').execSync(\`${PSQL} "$DATABASE_URL" -c "SELECT pause(step, '${release}') FROM hold"\`)
 const queries = { GET: 'SELECT name FROM customers WHERE id = 1', POST: 'INSERT INTO orders DEFAULT VALUES' }
 require('node:http').createServer((request, response) => {
   if (request.url !== '/orders') return response.end('${release}')
@@ -42,7 +55,7 @@ describe('the rehearsal of a database on real peers', function () {
     live = new LiveServer()
     await live.start()
     database = live.create(
-      `CREATE TABLE customers AS SELECT 1 AS id, 'Ada' AS name; CREATE TABLE orders (id serial PRIMARY KEY)`
+      `CREATE TABLE customers AS SELECT 1 AS id, 'Ada' AS name; CREATE TABLE orders (id serial PRIMARY KEY); ${HOLD}`
     )
     secrets = join(fleet.directory, 'till.env')
     writeFileSync(secrets, `DATABASE_URL="${live.urlOf(database)}?sslmode=require"\n`, { mode: 0o600 })
@@ -116,26 +129,62 @@ describe('the rehearsal of a database on real peers', function () {
     assert.ok(hasColumn('tax'))
   })
 
-  it('Q42: a peer that is killed leaves no process, and deletes the copy when it is back', async () => {
-    const slowOnCopy = 'DO \\$\\$ BEGIN IF inet_server_port() IS NULL THEN PERFORM pg_sleep(280); END IF; END \\$\\$'
-    await deploy(runSql(`ALTER TABLE orders ADD late int; ${slowOnCopy}`), '--for', '1ms')
+  it('L54: a wrong password or a missing extension makes the release wait, with its cause and the command that accepts', async () => {
+    const correct = readFileSync(secrets, 'utf8')
+    writeFileSync(secrets, correct.replace('//shop:', '//shop:mistyped'))
+    const refused = await deploy(runSql('SELECT')).finally(() => writeFileSync(secrets, correct))
+    assert.match(refused.said, /database at DATABASE_URL could not be read; correct that address/)
+    assert.match(refused.said, /password authentication failed/)
+    assert.doesNotMatch(refused.said, /mistyped/)
+    const rename = (from: string, to: string): string =>
+      live.sql(database, `UPDATE pg_extension SET extname = '${to}' WHERE extname = '${from}'`, 'admin')
+    rename('plpgsql', 'absent')
+    const lacking = await deploy(runSql('SELECT')).finally(() => rename('absent', 'plpgsql'))
+    assert.match(lacking.said, /lacks the extension absent; install .*"apt-cache search postgresql-\d+ absent"/)
+    for (const { code, said } of [refused, lacking]) {
+      assert.notEqual(code, 0)
+      assert.match(said, /upstart accept \d/)
+    }
+  })
+
+  it('Q42: a peer that is killed at any step leaves no process, and deletes the copy when it is back', async () => {
     const directory = join(fleet.directory, first.name, 'host/rehearsal')
-    const listServers = (): number[] => familyOf(first.daemon.process.pid!).filter((pid) => nameOf(pid) === 'postgres')
+    const served = (await (await fetch(`http://127.0.0.1:${first.port}/`)).text()).trim()
     const isAt = (step: string) => async () =>
       (await fleet.status([first])).peers.some(({ rehearsalSteps }) => rehearsalSteps?.['Till']?.startsWith(step))
-    await until('the migration runs on the copy', isAt('running'), BOUND_MS)
-    const servers = listServers()
-    assert.ok(servers.length > 0)
-    await fleet.switchOff(first)
-    await until('the private server has ended', () => servers.every(isEnding), BOUND_MS)
-    await fleet.switchOn(first)
-    await until('the copy is deleted', () => !existsSync(join(directory, 'postgres')), BOUND_MS)
-    assert.ok(!hasColumn('late'))
+    const isRehearsal = (pid: number): boolean =>
+      unlessCode(() => readFileSync(`/proc/${pid}/cmdline`, 'utf8'), '', 'ENOENT', 'ESRCH').includes('rehearsal-main')
+    const listProcesses = (): number[] => familyOf(familyOf(first.daemon.process.pid!).find(isRehearsal)!)
+    const steps = [
+      { hold: 'restore', isReached: () => existsSync(join(directory, 'postgres/data')) },
+      { hold: 'restore', isReached: isAt('copying the database') },
+      { hold: 'migration', isReached: isAt('running') },
+      { hold: 'comparison', isReached: isAt('comparing') },
+      { hold: served, isReached: isAt('replaying requests on the old code') },
+      { hold: String(release + 1), isReached: isAt('replaying requests on the new code') }
+    ]
+    const migration = `ALTER TABLE orders ADD late int; UPDATE hold SET mark = mark; SELECT pause(step, 'migration') FROM hold`
+    const begin = (): Promise<unknown> => deploy(runSql(migration), '--for', '1ms')
+    // The killed peer cannot know that its run has not begun.
+    const repeat = (): Promise<unknown> => sign('migrate-again', String(release))
+    for (const [at, { hold, isReached }] of steps.entries()) {
+      live.sql(database, `DELETE FROM hold; INSERT INTO hold VALUES ('${hold}', 'set')`)
+      await (at === 0 ? begin() : repeat())
+      await until(`step ${at} is reached`, isReached, BOUND_MS)
+      const processes = listProcesses()
+      assert.ok(processes.some((pid) => ['initdb', 'postgres'].includes(nameOf(pid)!)))
+      await fleet.switchOff(first)
+      await until(`the processes of step ${at} have ended`, () => processes.every(isEnding), BOUND_MS)
+      assert.ok(existsSync(join(directory, 'postgres')))
+      await fleet.switchOn(first)
+      await until(`the copy of step ${at} is deleted`, () => !existsSync(directory), BOUND_MS)
+      await fleet.untilServes(first, Number(served))
+      assert.ok(!hasColumn('late'))
+    }
   })
 
   it('L54: hasten skips the rehearsal only with its flag', async () => {
     const version = String(release)
-    // The killed peer cannot know that its run has not begun.
     await sign('migrate-again', version)
     assert.match((await sign('hasten', version)).said, /still rehearsed.*--skip-database-rehearsal/)
     assert.ok(!hasColumn('late'))
