@@ -6,6 +6,7 @@ import { excused, type Finding, isDeclared, MAX_EXAMPLES } from '../findings.ts'
 import { isBookkeeping } from '../state/losses.ts'
 import { titleOf } from './live-database.ts'
 import { identifier, literal, type Session } from './session.ts'
+import { listStamped } from './stamped-columns.ts'
 import { type Column, listTables, rowsOf, type Table } from './tables.ts'
 
 /** Further tables that frameworks rewrite when they migrate. */
@@ -81,12 +82,15 @@ class TableComparison {
   readonly #after: Table
   readonly #columns: Map<Column, Column | undefined>
 
-  constructor(session: Session, before: Table, after: Table) {
+  /** @param stamped the columns that every update overwrites, so that a migration cannot keep their values */
+  constructor(session: Session, before: Table, after: Table, stamped: readonly number[] = []) {
     this.#session = session
     this.#before = before
     this.#after = after
     const stored = before.columns.filter(({ isGenerated, number }) => !isGenerated || before.key.includes(number))
-    this.#columns = new Map(stored.map((one) => [one, findColumn(one, before, after)]))
+    const isExempt = (one: Column): boolean =>
+      stamped.includes(one.number) && !before.key.includes(one.number) && findColumn(one, before, after) !== undefined
+    this.#columns = new Map(stored.filter((one) => !isExempt(one)).map((one) => [one, findColumn(one, before, after)]))
   }
 
   run(): Promise<Found[]> {
@@ -215,9 +219,23 @@ async function compareTable(
 ): Promise<Found[]> {
   if (after !== undefined && (await isUntouched(pair, before, after, rows))) return []
   if (after !== undefined || added.length > 0) await transfer(pair, before)
-  if (after !== undefined) return await new TableComparison(pair.migrated, before, after).run()
+  if (after !== undefined)
+    return await new TableComparison(pair.migrated, before, after, await listStamped(pair.original, before)).run()
   for (const other of added) if ((await new TableComparison(pair.migrated, before, other).run()).length === 0) return []
   return [{ kind: 'lost', count: rows }]
+}
+
+/** The old code relies on a default without naming the column, so its inserts would succeed, and store NULL. */
+function findDroppedDefaults(before: Table, after: Table | undefined): Found[] {
+  const isDropped = (old: Column): boolean => {
+    const next = after && findColumn(old, before, after)
+    return old.hasDefault && next?.hasDefault === false && next.isNullable
+  }
+  const fields = before.columns
+    .filter((one) => !one.isGenerated && isDropped(one))
+    .map(({ name }) => `DEFAULT(${name})`)
+  if (fields.length === 0) return []
+  return [{ kind: 'constraint', count: fields.length, fields, cause: 'an insert without that column now stores NULL' }]
 }
 
 export interface ComparedTable {
@@ -239,7 +257,7 @@ export async function* compareTables(pair: CopyPair, before: readonly Table[], i
     const hasValues = rows > 0 && table.columns.length > 0
     const found = hasValues ? await compareTable(pair, table, rows, findTable(table), added) : []
     const name = titleOf(table)
-    const findings = found.map((one): Finding => {
+    const findings = [...found, ...findDroppedDefaults(table, findTable(table))].map((one): Finding => {
       const common = { after: 'upgrade', subject: name, unit: 'row', of: rows, halts: true } as const
       const finding = { ...common, fields: [], examples: [], ...one }
       return isOfMigrationTool(table) ? excused(finding, 'this is expected in the table of a migration tool') : finding

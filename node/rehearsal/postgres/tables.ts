@@ -8,6 +8,8 @@ export interface Column {
   /** The name of the type without its length or precision, such as `numeric`. For a domain, it is that of the base type. */
   type: string
   isGenerated: boolean
+  hasDefault: boolean
+  isNullable: boolean
 }
 
 export interface Table extends Named {
@@ -21,6 +23,7 @@ export interface Table extends Named {
 }
 
 const COLUMNS = `SELECT attnum AS number, attname AS name, attgenerated <> '' AS "isGenerated",
+    atthasdef OR attidentity <> '' AS "hasDefault", NOT attnotnull AS "isNullable",
     (SELECT typname FROM pg_type WHERE oid = coalesce(nullif(t.typbasetype, 0), t.oid)) AS type
   FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
   WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum`
