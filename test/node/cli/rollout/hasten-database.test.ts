@@ -39,7 +39,7 @@ describe('hasten --skip-database-rehearsal', () => {
         get(connection, name: string) {
           if (name === 'status') return async () => status
           if (name.startsWith('inject')) sent.push(name)
-          return connection[name]
+          return Reflect.get(connection, name)
         }
       })
     const words = ['hasten', '2', '--skip-database-rehearsal', '--root', root, '--sign', key]

@@ -1,4 +1,5 @@
 /** A PostgreSQL server that stands for the live one, and code that reaches its copy without a peer. */
+import assert from 'node:assert/strict'
 import { execFile, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { chmodSync, chownSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -169,7 +170,7 @@ class PlainCode implements RehearsedCode {
     await once(server, 'listening')
     const process = { connect: async () => connect((server.address() as { port: number }).port, '127.0.0.1') }
     const target = {
-      process,
+      process: { ...process, call: () => assert.fail('an application has no methods') },
       links: [{ className: 'Shop', version: 1 }],
       outwardCalls: () => 0,
       check: () => undefined
