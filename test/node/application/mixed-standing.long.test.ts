@@ -38,8 +38,12 @@ async function untilAllServe(release: number): Promise<void> {
   }
 }
 
-const listStandings = (version: number): Promise<(string | undefined)[]> =>
-  Promise.all(fleet.tills.map(async (till) => (await fleet.status([till])).log[version - 1]?.standing))
+/** A command changes the working directory of this process, so the hosts are asked one at a time. */
+async function listStandings(version: number): Promise<(string | undefined)[]> {
+  const standings: (string | undefined)[] = []
+  for (const till of fleet.tills) standings.push((await fleet.status([till])).log[version - 1]?.standing)
+  return standings
+}
 
 /** Deploys the correction of the version after `good`, and rolls it back. */
 async function correctAndRollBack(asked: Till, good: number, settings: string): Promise<void> {
