@@ -178,7 +178,7 @@ export interface ObjectContext<Self = any, Entries = unknown> {
   /** A typed alternative to `call`, for example `context.object<typeof Seats>('Seats', { to: { group: 'hall' } }).hold('A1', 'ann')`. */
   object<Class = any>(className: string, target?: CallTarget): Declared<Class>
   /**
-   * Fires when the object begins to finish its calls, for example for an upgrade or a shutdown. Read it anew in each call,
+   * Fires when the object begins to finish its calls, for example for an upgrade or a shutdown. Read it again in each call,
    * because an object that goes on afterwards gets a new signal. It never fires on a peer that is older than upstart-peer 0.9.0.
    */
   readonly draining: AbortSignal

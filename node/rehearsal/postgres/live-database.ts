@@ -132,7 +132,7 @@ const ELSEWHERE = '"database.direct" leads to another database than "database.po
 /** @throws NotRehearsed if a dump would be unsafe or incomplete */
 function checkFacts({ isDirect, identity, user, relations }: LiveFacts, service: Destination | undefined): void {
   if (!isDirect) throw new NotRehearsed(POOLED)
-  // A migration tool would build its schema anew in the copy of another database, and nothing would be found.
+  // A migration tool would create its whole schema in the copy of another database, and nothing would be found.
   if (service !== undefined && service.identity !== identity) throw new NotRehearsed(ELSEWHERE)
   const used = relations.filter(({ isUsable }) => isUsable)
   const hidden = used.filter(({ hidesRows }) => hidesRows).map(titleOf)

@@ -26,7 +26,7 @@ export const countEarlierWrites = ({ before, refusedBefore = 0 }: CountedRoute):
   failed: refusedBefore
 })
 
-/** Whether a route used to accept writes, and has refused all of them at this version. */
+/** Whether a route accepted writes before the upgrade, and has refused all of them at this version. */
 export function isAlwaysRefused(one: CountedRoute, limits: Worse): boolean {
   const count = one.refused?.count ?? 0
   if (count < LEAST_FAILURES || one.streak !== undefined) return false

@@ -127,7 +127,7 @@ export function reviewRoutes(table: RouteTable, circumstances: RouteCircumstance
   const known: CountedRoute[] = []
   const suspects: CountedRoute[] = []
   const shared = table.routes.filter((one) => one.streak !== undefined && isShared(one, circumstances))
-  // A page that is excused loses its streak, and would then fail anew in each of its groups.
+  // A page that is excused loses its streak, and would then fail again in each of its groups.
   const isExcused = ({ route }: CountedRoute): boolean =>
     shared.some((one) => one.route === route || (isGroup(route) && isInside(one.route, route)))
   for (const one of table.routes) {
