@@ -21,7 +21,7 @@ import { makeArmTree, makePatchImage } from './patch-image.ts'
 import { makeContainerImage } from './podman.ts'
 import { REGION_PARTS, type RegionsOrder, runRegions } from './regions/run.ts'
 import { BARE_PLACES, type Order, PLACES, type Place } from './site.ts'
-import { makeClusterImage, makePatroniImage, makeRedmineImage, makeUnitImage } from './unit-image.ts'
+import { makeClusterImage, makeDatabaseImage, makePatroniImage, makeRedmineImage, makeUnitImage } from './unit-image.ts'
 
 const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with systemd, which it creates on this machine
 
@@ -31,6 +31,7 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       applications Send secrets to an application on two hosts, also faulty ones and with a host down. Run tasks
                    with a pipe, a terminal and a cut connection, release while root has the database open, and
                    roll back without writing unchanged files.
+      database     Rehearse three faulty migrations and a good one on two hosts that share PostgreSQL.
       redmine      Release and roll back Redmine on two hosts that share MariaDB and a volume. Replace a host, boot it
                    without the mount, and remove the service. Both hosts must serve every attachment.
       volumes      Replace the disk and the directory of a volume, and follow the advice of "status". Then boot the
@@ -84,6 +85,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   production: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client', 'ansible-playbook': 'ansible-core' },
   maintenance: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client', openssl: 'openssl' },
   applications: { ...WITH_SSH, script: 'bsdutils' },
+  database: WITH_SSH,
   redmine: WITH_SSH,
   volumes: WITH_SSH,
   units: WITH_SSH,
@@ -195,6 +197,7 @@ const say = (line: string): void => void process.stdout.write(`${line}\n`)
 async function addServers(on: Place, debian: Image, say: (line: string) => void): Promise<Image> {
   if (['guide', 'patches', 'timers', 'virtual', 'migration'].includes(on)) return await makePatchImage(debian, say)
   if (['galera', 'zookeeper', 'locked'].includes(on)) return await makeClusterImage(debian, say)
+  if (on === 'database') return await makeDatabaseImage(debian, say)
   if (on === 'redmine') return await makeRedmineImage(debian, say)
   if (on === 'patroni') return await makePatroniImage(debian, say)
   return ['units', 'recipes'].includes(on) ? await makeUnitImage(debian, say) : debian

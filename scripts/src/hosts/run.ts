@@ -14,6 +14,7 @@ import { AdoptionRun } from './adoption-run.ts'
 import { ApplicationRun } from './application-run.ts'
 import { ClusterRun } from './cluster-run.ts'
 import { Containers } from './containers.ts'
+import { DatabaseRun } from './database-run.ts'
 import { GuideRun } from './guide-run.ts'
 import { Hosts } from './hosts.ts'
 import { IncidentRun } from './incident-run.ts'
@@ -151,6 +152,7 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
   if (on === 'packages') return new PackageRun(directory, order, say)
   if (on === 'production') return new ProductionRun(directory, order, say)
   if (on === 'applications') return new ApplicationRun(directory, order, say)
+  if (on === 'database') return new DatabaseRun(directory, order, say)
   if (on === 'volumes') return new VolumeRun(directory, order, say)
   if (on === 'redmine') return new RedmineRun(directory, order, say)
   if (on === 'maintenance') return new MaintenanceRun(directory, order, say)

@@ -10,6 +10,7 @@ export const PLACES = [
   'hosts',
   'production',
   'applications',
+  'database',
   'redmine',
   'volumes',
   'maintenance',
@@ -38,6 +39,7 @@ export type Place = (typeof PLACES)[number]
 export const BARE_PLACES: readonly Place[] = [
   'production',
   'applications',
+  'database',
   'redmine',
   'volumes',
   'maintenance',

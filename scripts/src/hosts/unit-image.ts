@@ -82,6 +82,15 @@ export const makeRedmineImage = (image: Image, say: (line: string) => void): Pro
     units: 'mariadb'
   })
 
+export const makeDatabaseImage = (image: Image, say: (line: string) => void): Promise<Image> =>
+  addServers(image, say, {
+    name: 'database',
+    title: 'PostgreSQL and its driver for Python',
+    packages: [...POSTGRES_PACKAGES, 'python3-psycopg2'],
+    updated: [],
+    units: 'postgresql'
+  })
+
 async function addServers(image: Image, say: (line: string) => void, servers: ServerLayer): Promise<Image> {
   const base = image.bare[0]!
   const added = await layer(servers.name, [base, ...servers.packages], async (target) => {
