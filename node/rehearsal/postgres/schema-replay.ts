@@ -20,6 +20,7 @@ const MAX_LINES = 2_000
 const TIME_SHARE = 1 / 5
 /** Output takes another way than a response, so it may arrive during the next requests. */
 const LATE_REQUESTS = 2
+const UNMARKED_LINES = 3
 
 interface Served {
   round: Map<Sample, Observation>
@@ -63,7 +64,10 @@ function isSuspect([sample, { outcome, status }]: [Sample, Observation]): boolea
 function findError({ lines, offsets }: Served, sample: Sample): string[] {
   const bounds = [...offsets.values(), lines.length].slice([...offsets.keys()].indexOf(sample))
   const windows = bounds.slice(1, 2 + LATE_REQUESTS).map((end) => lines.slice(bounds[0], end))
-  return excerptError(windows.find(hasError) ?? [])
+  const stated = windows.find(hasError)
+  if (stated !== undefined) return excerptError(stated)
+  // An application may print only the message of an exception, which need not look like an error.
+  return windows.find((window) => window.length > 0)?.slice(-UNMARKED_LINES) ?? []
 }
 
 export class SchemaReplay {

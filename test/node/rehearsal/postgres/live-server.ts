@@ -162,7 +162,8 @@ class PlainCode implements RehearsedCode {
       promisify(execFile)(join(INSTALLATION!, 'psql'), [...this.#words, '-c', routes[request.url!]!]).then(
         ({ stdout }) => response.end(stdout),
         ({ stderr }) => {
-          onLine(stderr.split('\n')[0])
+          // Many applications log only the message of an exception.
+          onLine(stderr.split('\n')[0].replace(/^ERROR: +/, ''))
           response.writeHead(500).end()
         }
       )
