@@ -1,6 +1,7 @@
 /** Connects a rehearsal to the running peer: its upgrade log, the serving object, and the limits of its host. */
 
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
 import type { UpgradeLog } from '../../../src/upgrade/log.ts'
 import { Schema } from '../../../src/upgrade/version-schema.ts'
@@ -13,7 +14,13 @@ import type { Writers } from '../rescue/state-watch.ts'
 import type { Resources } from '../resources.ts'
 import type { RunningCore } from '../running-core.ts'
 import { findEarlierStarts, needsRepair } from './earlier-starts.ts'
-import { type PeerRehearsalInit, rehearseDatabaseOnPeer, rehearseOnPeer, subjectOf } from './peer-rehearsal.ts'
+import {
+  databaseSubjectOf,
+  type PeerRehearsalInit,
+  rehearseDatabaseOnPeer,
+  rehearseOnPeer,
+  subjectOf
+} from './peer-rehearsal.ts'
 import { describeInterrupted, type Rehearsed } from './results.ts'
 
 const MIB = 1024 * 1024
@@ -23,6 +30,7 @@ const MIB = 1024 * 1024
  */
 const SHORT_PAUSE_MS = 1_000
 const LONGEST_PAUSE_MS = 8_000
+const POLL_MS = 100
 
 export type RehearsingPeer = Pick<Resources, 'options' | 'host' | 'sandbox' | 'release'> &
   Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post'> & {
@@ -72,11 +80,25 @@ export async function rehearseHosted(peer: RehearsingPeer, order: RehearsalOrder
   return rehearsed
 }
 
-/** Rehearses `migrateOnce`. Only the replay of the requests needs a version that is serving. */
+/** A run does not wait for its host's own upgrade or restart, but the replay needs the old version. @returns false at the time limit */
+export async function awaitOldVersion({ core, objects }: RehearsingPeer, order: RehearsalOrder): Promise<boolean> {
+  const { object, limitMs, signal, onActivity } = order
+  const hosted = core.objects.get(object)!
+  const isAwaited = (): boolean =>
+    hosted.state.current !== null && objects.serving(object) === undefined && !needsRepair(hosted)
+  if (isAwaited()) onActivity?.('waiting until the old version serves')
+  for (const endsAt = performance.now() + limitMs; isAwaited(); await delay(POLL_MS))
+    if (signal.aborted || performance.now() > endsAt) return false
+  return true
+}
+
+/** Rehearses `migrateOnce`. The repair of a release that is down goes without the replay of the requests. */
 export async function rehearseHostedDatabase(peer: RehearsingPeer, order: RehearsalOrder): Promise<Rehearsed> {
   const { core, objects } = peer
   const { object } = order
   const init = describePeer(peer, order)
+  if (!(await awaitOldVersion(peer, order)))
+    return describeInterrupted(databaseSubjectOf(init), { why: NOT_SERVING, obstacle: 'error' })
   const running = objects.serving(object)
   const { current } = core.objects.get(object)!.state
   const withoutReplay = (from: string): Promise<Rehearsed> =>

@@ -163,11 +163,18 @@ export function rehearseOnPeer(init: PeerRehearsalInit): Promise<Rehearsed> {
   return rehearseInRounds(init, subject, (run, signal) => compare(init, run, subject, signal))
 }
 
+export function databaseSubjectOf({
+  object,
+  entry,
+  limitMs
+}: Pick<PeerRehearsalInit, 'object' | 'entry' | 'limitMs'>): Subject {
+  const kind = { scope: 'all', mustCompareData: true, isRelease: true, isDatabase: true } as const
+  return { ...kind, object, version: entry.version, limitMs }
+}
+
 /** Rehearses the `migrateOnce` of the release instead. Whatever keeps that from being complete needs an operator (SPEC L54). */
 export function rehearseDatabaseOnPeer(init: DatabaseRehearsalInit): Promise<Rehearsed> {
-  const { object, entry, limitMs } = init
-  const kind = { scope: 'all', mustCompareData: true, isRelease: true, isDatabase: true } as const
-  const subject = { ...kind, object, version: entry.version, limitMs }
+  const subject = databaseSubjectOf(init)
   return rehearseInRounds(init, subject, (run, signal) => compareDatabase(init, run, subject, signal))
 }
 
