@@ -4,7 +4,8 @@
  * depend on the machine.
  *
  * `--only passed,translated,bodies,slow` selects topics. The topic `wrk` needs that program, and runs only if it is named.
- * `--against COMMIT` adds a peer from that commit as a second baseline.
+ * `--against COMMIT` adds a peer from that commit as a second baseline. The topic `routes` needs it, and compares the two peers in
+ * front of an application.
  */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -19,6 +20,7 @@ import { Worker } from '../../../test/harness/worker.ts'
 import { compared, isOver, type Rounds, spentUs, spreadOf } from './calls/alternating.ts'
 import { atLeast, atMost, type Figure, figuresOf, printed, type Row } from './calls/table.ts'
 import { checkOut } from './checkout.ts'
+import { startApplication } from './http/application.ts'
 import { startNginx } from './http/nginx.ts'
 import { measureWithWrk } from './http/wrk.ts'
 
@@ -39,6 +41,8 @@ const { values } = parseArgs({
 })
 const topics = values.only.split(',')
 if (topics.includes('wrk') && spawnSync('wrk').error !== undefined) throw new Error('install wrk, or omit its topic')
+if (topics.includes('routes') && values.against === undefined)
+  throw new Error('the topic routes needs --against COMMIT')
 const pace = { rounds: Number(values.rounds), endsAt: performance.now() + Number(values.minutes) * 60_000 }
 const LOADS = [
   { load: '32 connections', connections: 32, requests: Number(values.requests), least: 0.6 },
@@ -48,11 +52,12 @@ const SOURCES = join(import.meta.dirname, 'http')
 const GET = 'GET / HTTP/1.1\r\nHost: localhost\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n'
 /** A request whose response differs between the two versions. */
 const TRANSLATED = GET.replace('GET /', 'GET /notes')
+const ROUTED = GET.replace('GET /', 'GET /api/v1/projects/7/issues/1024/comments?page=2')
 const CALL =
   'POST /call/Echo/echo HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 9\r\n\r\n["hello"]'
 
 interface Contender {
-  topic: 'passed' | 'translated'
+  topic: 'passed' | 'translated' | 'routes'
   name: string
   port: number
   request: string
@@ -120,6 +125,7 @@ async function compareWithWrk(port: number, others: readonly Contender[]): Promi
 }
 
 const fleet = await LiveFleet.create()
+const applications = new AsyncDisposableStack()
 /** The packed upgrades, by version. Both peers receive the same upgrades. */
 const upgrades: Awaited<ReturnType<LiveFleet['pack']>>[] = []
 const own = await freePort()
@@ -166,14 +172,19 @@ try {
   }
   const commit = values.against
   if (commit !== undefined) {
-    const checkout = checkOut(commit, join(fleet.directory, 'checkout'))
-    const other = await startPeer(fleet, 'p1', join(checkout, 'node/bin/upstart-peer.js'))
+    const program = join(checkOut(commit, join(fleet.directory, 'checkout')), 'node/bin/upstart-peer.js')
+    const other = await startPeer(fleet, 'p1', program)
     const name = `through an SO, ${commit}`
     found.push({ topic: 'translated', name, port: other.simulated, request: TRANSLATED, pids: other.translating })
     // Both peers get the same mix of work, because it decides how their code is optimized and how much garbage they collect.
     found.push({ topic: 'passed', name: `--gateway, ${commit}`, port: other.calls, request: CALL, pids: [other.pid] })
     const next = found.findIndex((one) => one.name === '--proxy')
     found.splice(next, 0, { topic: 'passed', name: commit, port: other.direct, request: GET, pids: [other.pid] })
+    if (topics.includes('routes')) {
+      const common = { topic: 'routes', request: ROUTED } as const
+      found.push({ ...common, name: 'application', ...(await startApplication(applications)) })
+      found.push({ ...common, name: `application, ${commit}`, ...(await startApplication(applications, program)) })
+    }
   }
   const contenders = found.filter(({ topic }) => topics.includes(topic))
   const baseline = nginx === undefined ? 'service' : 'nginx'
@@ -205,6 +216,10 @@ try {
         rows.push({ what: `requests/s, ${load}`, baseline: commit, ...atLeast(0.95, ratio('perSecond')) })
         rows.push({ what: `CPU time per request, ${load}`, baseline: commit, ...atMost(1.05, ratio('cpuUs')) })
       }
+    }
+    if (topics.includes('routes')) {
+      const ratio = compared(rounds, 'application', `application, ${commit}`, (a, b) => a.perSecond / b.perSecond)
+      rows.push({ what: `requests/s to an application, ${load}`, baseline: commit!, ...atLeast(0.95, ratio) })
     }
     if (topics.includes('translated')) {
       const ratio = (key: 'perSecond' | 'cpuUs') =>
@@ -251,5 +266,6 @@ try {
 } finally {
   endOthers()
   await client.end()
+  await applications.disposeAsync()
   await fleet.close()
 }
