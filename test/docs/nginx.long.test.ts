@@ -16,9 +16,16 @@ import { blocksUnder, readPage } from './pages.ts'
 const NGINX = '/usr/sbin/nginx'
 const NAME = 'shop.example.com'
 const PAGE = '<h1>We will be back soon.</h1>'
+const EVENT = 'data: tick\n\n'
+/** Together they exceed the 4 KiB that nginx allows for a response's headers by default. */
+const COOKIES = ['first', 'second', 'third'].map((name) => `${name}=${'x'.repeat(2000)}`)
 
 const serverOf = (release: number): string => `require('node:http')
-  .createServer(({ headers }, response) => response.end(JSON.stringify({ release: ${release}, headers })))
+  .createServer(({ url, headers }, response) => {
+    if (url === '/events') return response.writeHead(200, { 'content-type': 'text/event-stream' }).write(${JSON.stringify(EVENT)})
+    if (url === '/login') response.setHeader('set-cookie', ${JSON.stringify(COOKIES)})
+    response.end(JSON.stringify({ release: ${release}, headers }))
+  })
   .on('upgrade', (_, socket) => socket.end('HTTP/1.1 101 OK\\r\\nConnection: upgrade\\r\\nUpgrade: websocket\\r\\n\\r\\n'))
   .listen(process.env.PORT)
 `
@@ -46,9 +53,9 @@ describe('docs/tasks/clients.md: nginx in front of a peer', function () {
   let directory: string
   let port: number
 
-  const send = (method: string, headers = {}) => {
+  const send = (method: string, headers = {}, path = '/cart') => {
     const ca = readFileSync(join(directory, 'fullchain.pem'))
-    const target = { host: '127.0.0.1', port, path: '/cart', servername: NAME }
+    const target = { host: '127.0.0.1', port, path, servername: NAME }
     return request({ ...target, method, ca, agent: false, headers: { host: NAME, ...headers } }).end()
   }
   async function ask(method = 'GET', headers = {}) {
@@ -87,6 +94,27 @@ describe('docs/tasks/clients.md: nginx in front of a peer', function () {
     assert.doesNotMatch(body, /192\.0\.2\.7/)
     const isLogged = () => readFileSync(join(directory, 'shop.log'), 'utf8').includes('"PUT /cart HTTP/1.1" 200')
     await until('the request is logged', isLogged)
+  })
+
+  it('does not let a client choose the forwarded host or port', async () => {
+    const { body } = await ask('GET', { 'x-forwarded-host': 'other.example', 'x-forwarded-port': '1' })
+    const { headers } = JSON.parse(body)
+    assert.deepEqual([headers['x-forwarded-host'], headers['x-forwarded-port']], [NAME, undefined])
+  })
+
+  it('passes a server-sent event on while its stream is open', async () => {
+    const signal = AbortSignal.timeout(30_000)
+    const [response] = await once(send('GET', {}, '/events'), 'response', { signal })
+    const [event] = await once(response, 'data', { signal })
+    response.destroy()
+    assert.equal(String(event), EVENT)
+  })
+
+  it('passes large cookies on in both directions', async () => {
+    const cookie = COOKIES.join('; ')
+    const [response] = await once(send('POST', { cookie }, '/login'), 'response')
+    assert.deepEqual(response.headers['set-cookie'], COOKIES)
+    assert.equal(JSON.parse(await text(response)).headers.cookie, cookie)
   })
 
   it('passes a WebSocket on', async () => {
