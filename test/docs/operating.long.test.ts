@@ -68,7 +68,7 @@ describe('the pages on roll-outs and incidents', function () {
 
   it('a version is deployed, rolled back during a pause, corrected, and the first version is retired', async () => {
     await begin('shop-1')
-    await follow('Deploy a version')
+    await follow('With numbered directories')
     await assertServed(1)
     await run(cell(INCIDENTS, 'pause'))
     const [undo, wait] = commandsUnder('Roll back a version')

@@ -134,7 +134,7 @@ const AFTERWARDS: Record<string, () => string[]> = {
     "upstart call Cart put ann 'apples of shop-5' --at 1 --host shop-5"
   ],
   'Migrating away': () => [
-    ...commandsUnder('Migrating away'),
+    ...commandsUnder('Uninstall'),
     prints('ssh root@shop-4 cat /srv/shop/Cart/entries.jsonl', 'apples of shop-4'),
     "ssh root@shop-4 'test ! -e /opt/upstart-peer && ! systemctl cat upstart-peer 2>/dev/null'"
   ],

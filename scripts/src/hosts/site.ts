@@ -130,7 +130,7 @@ function sectionsOf(path: string): Section[] {
  * @throws Error unless exactly one section with that title has commands
  */
 export function commandsUnder(title: string, values: Readonly<Record<string, string>> = {}): string[] {
-  const sections = globSync(join(import.meta.dirname, '../../../docs/{deciding.md,tasks/*.md}'))
+  const sections = globSync(join(import.meta.dirname, '../../../docs/tasks/*.md'))
     .flatMap(sectionsOf)
     .filter((one) => one.title === title && one.commands.length > 0)
   if (sections.length !== 1) throw new Error(`the manual has ${sections.length} sections "${title}" with commands`)

@@ -42,7 +42,7 @@ export async function removeHost(invocation: Invocation, name: string, options: 
         option(
           'remove-peer',
           'to shut the fleet down',
-          step('export its data (see docs/deciding.md)', upstart`leave --export DIR`, {
+          step('export its data (see docs/tasks/installing.md#uninstall)', upstart`leave --export DIR`, {
             at: 'host',
             peer: id,
             name: host.name
