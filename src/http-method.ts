@@ -23,6 +23,12 @@ export const START_EARLY = Symbol.for('upstart-peer.start-early')
  */
 export const FIRST_INSTALLATION = Symbol.for('upstart-peer.first-installation')
 
+/**
+ * The static method with which a class unpacks its files next to its directory, while the service that it adopts is still running
+ * (SPEC Z17). The directory itself must stay missing. The method has no time limit, and receives the same context as `START_EARLY`.
+ */
+export const UNPACK_EARLY = Symbol.for('upstart-peer.unpack-early')
+
 /** An HTTP status code, or a whole class of status codes. */
 export type FailureStatus = number | '4xx' | '5xx'
 

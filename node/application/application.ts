@@ -5,17 +5,18 @@
 
 import { existsSync, readdirSync } from 'node:fs'
 import { errorMessage } from '../../src/error-codes.ts'
-import { FIRST_INSTALLATION, START_EARLY } from '../../src/http-method.ts'
+import { FIRST_INSTALLATION, START_EARLY, UNPACK_EARLY } from '../../src/http-method.ts'
 import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
 import type { Volumes } from '../../src/upgrade/application/volumes.ts'
 import type { ObjectProgram } from '../../src/upgrade/program.ts'
 import type { HostedObject, ObjectContext } from '../../src/versions/author-api.ts'
 import { IN_PLACE, type MakeInPlace } from '../../src/versions/in-place-transform.ts'
 import { makeDirectories, moveDurably } from '../files/directories.ts'
+import { removeTreeSync } from '../files/removed-trees.ts'
 import { PACKAGES } from '../files/state-files.ts'
 import type { Seals } from '../host-protocol/code-seals.ts'
 import { installWithoutCache, type PackedFiles } from '../library/program/installation.ts'
-import { isMissing, readRecord, writeRecord } from '../library/program/installation-record.ts'
+import { isMissing, RECORD, readRecord, writeRecord } from '../library/program/installation-record.ts'
 import { checkNodeVersion } from '../library/program/named-node.ts'
 import { objectOf, type Supervision } from '../library/program/object.ts'
 import { type ApplicationCommands, NOT_RUN, runDataCommand } from './application-commands.ts'
@@ -26,7 +27,7 @@ import { CodeDirectory, findLentCode } from './code-directory.ts'
 import type { ApplicationCode } from './fresh-directory.ts'
 import { placeInitialContents } from './initial-contents.ts'
 import { createDataDirectories } from './kept-files.ts'
-import { unparkInPlace, unparkState } from './parked-state.ts'
+import { addMissing, unparkInPlace, unparkState } from './parked-state.ts'
 import { createStandIns, linkVolumes } from './volume-links.ts'
 
 /** The static property that holds an application's code. The rollback of a later version reads it, so it is a released format. */
@@ -48,11 +49,17 @@ export function applicationOf(
   const code: ApplicationCode = { application, environment, bundle, packed, seals }
   /** The record of a large application takes a while to read, and the start is part of the downtime. */
   let installedIn: string | undefined
+  let unpacked: CodeDirectory | undefined
   return class extends objectOf(program, bundle, undefined, supervision) {
     static [CODE] = code
     /** The transform function that takes the state of any earlier version to this version. */
     static upgrade = inPlace((context) => new ApplicationUpgrade(code, context))
+    static [UNPACK_EARLY] = async ({ directory }: InstallationContext) => {
+      unpacked = await CodeDirectory.update(directory + PACKAGES, code)
+    }
     static [FIRST_INSTALLATION] = async (context: InstallationContext) => {
+      if (unpacked !== undefined) await joinAdopted(unpacked, code, context.directory)
+      unpacked = undefined
       await installIfMissing(code, context)
       installedIn = context.directory
     }
@@ -79,6 +86,20 @@ export async function installCode(code: ApplicationCode, directory: string) {
   code.seals?.report(null)
   createDataDirectories(directory, code.application.data)
   return installed
+}
+
+/**
+ * Moves the code that was unpacked in advance to the adopted data (SPEC Z17). Only the outermost entries are renamed. The data does
+ * not move and the record is written last, so after a crash `placeCode` finds all of the data, and adds the code that is missing.
+ */
+async function joinAdopted(unpacked: CodeDirectory, { packed }: ApplicationCode, directory: string): Promise<void> {
+  const draft = directory + PACKAGES
+  // A record shows that an earlier attempt has installed code here, which `placeCode` has to compare with this version.
+  if (isMissing(directory, RECORD)) {
+    await addMissing(draft, directory)
+    unpacked.record({ dropped: new Map(), history: [packed.sha256] }, directory)
+  }
+  removeTreeSync(draft)
 }
 
 /** Returns the outcome if the files had to be merged with others. */

@@ -230,7 +230,9 @@ export interface ObjectProcess {
     | undefined
   /** Whether the object has a state that the next version needs. That is false only for an application (SPEC Y38). */
   holdsData?(): Promise<boolean>
-  /** Whether `start` is running an application's first migration, which has no time limit. */
+  /** Unpacks the files of the version before its data is there, so that `start` need not. */
+  unpack?(): Promise<void>
+  /** Whether the process is unpacking its files or running an application's first migration. Neither has a time limit. */
   readonly isInstalling?: boolean
   /** Throws if the `health` method of any link throws. */
   health(): Promise<void>

@@ -119,13 +119,19 @@ export class ChildObject implements ObjectProcess {
     return this.#hosted.pids()
   }
 
+  unpack(): Promise<void> {
+    return this.#install('unpack')
+  }
+
+  async #install(step: 'unpack' | 'install'): Promise<void> {
+    this.isInstalling = true
+    await this.#hosted.conversation.request(step).finally(() => {
+      this.isInstalling = false
+    })
+  }
+
   async start(): Promise<Started> {
-    if (this.application !== undefined) {
-      this.isInstalling = true
-      await this.#hosted.conversation.request('install').finally(() => {
-        this.isInstalling = false
-      })
-    }
+    if (this.application !== undefined) await this.#install('install')
     const timeoutMs = this.#settings.startTimeoutMs + (this.application?.startMs ?? 0)
     const answer = startedSchema.parse(await this.#ask(timeoutMs, 'start'))
     this.acceptsConnections = answer.acceptsConnections

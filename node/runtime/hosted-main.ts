@@ -84,6 +84,7 @@ const conversation: IpcChannel = new IpcChannel(new Socket({ fd: PIPE, readable:
       flushCompileCache()
       return object.hasInstallation
     },
+    unpack: () => reported('the files could not be unpacked', runtime().unpack()).catch(rethrowHostFailure),
     install: () => reported('the installation failed', runtime().install()).catch(rethrowHostFailure),
     start: async () => {
       const started = await reported('start failed', runtime().start()).catch(rethrowHostFailure)

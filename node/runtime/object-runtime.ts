@@ -19,7 +19,8 @@ import {
   HEALTH_STATUS,
   HTTP_METHOD,
   PROGRAM_ADDRESS,
-  START_EARLY
+  START_EARLY,
+  UNPACK_EARLY
 } from '../../src/http-method.ts'
 import type { ScheduleContext, ScheduleFacts, ScheduleResult } from '../../src/schedule/custom-api.ts'
 import type {
@@ -88,6 +89,12 @@ interface Installation {
   run(): Promise<void>
 }
 
+/** What the class of the current version does before its object is constructed. */
+interface Preparations {
+  installation?: Installation
+  unpack?(): Promise<void> | undefined
+}
+
 const unwrapped: Wrap = (construct) => construct
 
 /**
@@ -104,7 +111,7 @@ export class ObjectRuntime {
   #chain: Chain | null = null
   #state: ObjectState | null = null
   #object: HostedObject | undefined
-  #installation: Installation | undefined
+  #preparations: Preparations = {}
   /** The HTTP endpoint for each version that a simulation object serves. */
   readonly #services = new Map<number, Promise<RequestService>>()
 
@@ -121,24 +128,28 @@ export class ObjectRuntime {
    */
   static async warm(plan: ObjectPlan, outward: RuntimeOutward, wrap = unwrapped): Promise<ObjectRuntime> {
     const code = new Map<LinkPlan, Code | null>()
-    let installation: Installation | undefined
+    let preparations: Preparations = {}
     for (const link of plan.links) {
       const ClassOfLink = link.module === null ? null : await importDefault(link.module)
       code.set(link, ClassOfLink && (await prepareCode(ClassOfLink, link, outward)))
-      if (link.role === 'current') installation = await prepareStart(ClassOfLink, link, plan, outward)
+      if (link.role === 'current') preparations = await prepareStart(ClassOfLink, link, plan, outward)
     }
     const runtime = new ObjectRuntime(plan, outward, code, wrap)
-    runtime.#installation = installation
+    runtime.#preparations = preparations
     return runtime
   }
 
   /** Whether `install` has to be called before `start`. */
   get hasInstallation(): boolean {
-    return this.#installation !== undefined
+    return this.#preparations.installation !== undefined
+  }
+
+  async unpack(): Promise<void> {
+    await this.#preparations.unpack?.()
   }
 
   async install(): Promise<void> {
-    await this.#installation?.run()
+    await this.#preparations.installation?.run()
   }
 
   /** Only the host of an application asks this, because the directory of any other object counts as its data. */
@@ -398,7 +409,7 @@ export class ObjectRuntime {
   }
 
   #linkInit(link: LinkPlan, code: Code | null): LinkInit {
-    const own = link.role === 'current' ? this.#installation?.directory : undefined
+    const own = link.role === 'current' ? this.#preparations.installation?.directory : undefined
     const directory = own ?? filesOf(this.#plan.attemptDirectory, spaceOf(link.role, link.version))
     makeDirectories(directory)
     if (link.interface.methods[HTTP_METHOD]?.concurrent === true) this.#rawVersions.add(link.version)
@@ -513,16 +524,17 @@ type StartContext = Pick<ObjectContext, 'peer' | 'group' | 'version' | 'director
 /** The static methods with which a class acts before its object is constructed. */
 interface StartSteps {
   [START_EARLY]?(context: StartContext): Promise<void> | void
+  [UNPACK_EARLY]?(context: StartContext): Promise<void>
   [FIRST_INSTALLATION]?(context: StartContext): Promise<void>
 }
 
-/** Runs the early start of the current version's class, and returns its installation step if it declares one. */
+/** Runs the early start of the current version's class, and returns the other steps that it declares. */
 async function prepareStart(
   Class: StartSteps | null,
   link: LinkPlan,
   plan: ObjectPlan,
   outward: RuntimeOutward
-): Promise<Installation | undefined> {
+): Promise<Preparations> {
   const { peer, group, attemptDirectory } = plan
   const install = Class?.[FIRST_INSTALLATION]?.bind(Class)
   // Installed code may store the absolute paths of its files, so those paths must outlive the attempt.
@@ -531,13 +543,14 @@ async function prepareStart(
   const log: StartContext['log'] = (message, fields = {}) => outward.log(message, fields)
   const context = { peer, group, version: link.version, directory, log }
   await Class?.[START_EARLY]?.(context)
-  if (install === undefined) return undefined
+  const unpack = () => Class?.[UNPACK_EARLY]?.(context)
+  if (install === undefined) return { unpack }
   const { removeStaleFiles } = await import('../application/stale-files.ts')
   const run = async (): Promise<void> => {
     await install(context)
     await removeStaleFiles(directory, log)
   }
-  return { directory, run }
+  return { unpack, installation: { directory, run } }
 }
 
 async function importClass(module: string): Promise<Construct> {

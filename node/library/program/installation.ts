@@ -59,6 +59,8 @@ export const BORROWED = 'UPSTART.borrowed'
  * later starts.
  */
 export interface Installer {
+  /** Fills the cache, so that a later installation need not. */
+  unpackIn(place: string): Promise<unknown>
   /** Installs the files for a program that runs in a temporary directory. */
   copyTo(directory: string, place: string): Promise<void>
   /**
@@ -73,6 +75,7 @@ export interface Installer {
  * is larger than all other code in such a module.
  */
 export const installerOf = (packed: PackedFiles, bundle: string): Installer => ({
+  unpackIn: (place) => unpackDurably(bundle, packed, place),
   copyTo: async (directory, place) => {
     // A cache inside the temporary directory would never be reused, so unpack the archive directly.
     if (dirname(place) === directory) await unpack(bundle, packed.archive, directory)

@@ -15,7 +15,8 @@ import {
   HEALTH_PATH,
   HEALTH_STATUS,
   PROGRAM_ADDRESS,
-  START_EARLY
+  START_EARLY,
+  UNPACK_EARLY
 } from '../../../src/http-method.ts'
 import { parseDuration } from '../../../src/schedule/duration.ts'
 import type { ObjectProgram } from '../../../src/upgrade/program.ts'
@@ -89,6 +90,9 @@ export function objectOf(
       if (!program.early) return
       early = new ProgramOfClass(context)
       await early.launch()
+    }
+    static [UNPACK_EARLY] = async ({ directory }: Pick<ObjectContext, 'directory'>): Promise<void> => {
+      if (!program.early) await installer?.unpackIn(`${directory}${PACKAGES}`)
     }
     static methods = { ...program.methods, ...(program.http ? HTTP_METHODS : {}) }
     static interchangeable = program.interchangeable

@@ -132,9 +132,10 @@ export type HostCommand =
   /**
    * Starts the processes of the new version and of the TF, and imports their code, while the old object keeps serving. It also
    * copies the state if no `copy` command preceded it. `past` lists the past SOs of the new object. `future` lists the future
-   * SOs of the old object. The future SOs above `version` carry over to the new object.
+   * SOs of the old object. The future SOs above `version` carry over to the new object. If the object is `adopted`, its
+   * files are unpacked too, because the original service stops next.
    */
-  | ({ command: 'warm'; past: readonly number[]; future: number[] } & OfUpgrade)
+  | ({ command: 'warm'; past: readonly number[]; future: number[]; adopted?: true } & OfUpgrade)
   /**
    * Lets the running object continue as `version`, which has the same code, and starts the past SOs that it lacks (L27). A trial
    * precedes the commit, and leaves no trace. After the commit, this command takes the place of `serve`.

@@ -4,6 +4,7 @@ import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { HostCommand } from '../../protocol/events.ts'
 import type { CurrentObject } from '../objects/current-object.ts'
 import type { FutureSimulationObjects, FutureSosOwner } from '../objects/future-sos.ts'
+import type { ObjectHost } from '../rollout-components.ts'
 import type { ServerMember } from '../servers/server-member.ts'
 
 /** The copy may take minutes, so it is made before the permit is requested. Otherwise the rest of the group would have to wait. */
@@ -15,6 +16,7 @@ const CHECKING: Reason = {
 
 /** The parts of a hosted object that a preparation needs. */
 interface PreparedObject extends Pick<FutureSosOwner, 'state' | 'isServing' | 'persistState' | 'run'> {
+  readonly host: Pick<ObjectHost, 'adopted'>
   readonly current: Pick<CurrentObject, 'hosted'>
   readonly futureSos: Pick<FutureSimulationObjects, 'loaded'>
   readonly server: Pick<ServerMember, 'inPlace'> | undefined
@@ -91,7 +93,8 @@ export class Preparation {
     const { object } = this.#object.state
     const { version } = this.#target
     const future = this.#object.futureSos.loaded()
-    return { command: 'warm', object, attempt: this.attempt, version, past, future, ...this.#inPlace }
+    const location = { ...this.#object.host.adopted.flagOf(this.#object.state), ...this.#inPlace }
+    return { command: 'warm', object, attempt: this.attempt, version, past, future, ...location }
   }
 
   onWarm(): void {
