@@ -1,5 +1,6 @@
 /** Defines which clients can connect to the addresses that `--ports-address` lists (SPEC X10). */
 import { isIPv4, SocketAddress } from 'node:net'
+import { Refusal } from '../../src/errors.ts'
 import { probePort } from './listening-ports.ts'
 
 const LOOPBACK = ['127.0.0.1', '::1']
@@ -29,23 +30,27 @@ function normalize(address: string): string {
 }
 
 /**
- * Returns notes on the clients that a service accepts on one port and the peer will not accept, and the other way round.
+ * Returns notes on the clients that a service accepts on one port and the peer will not accept.
  * @param addresses the addresses on which the service listens
+ * @throws Refusal if `::` would also expose the service to IPv4 clients, which the operator may not expect
  */
 export async function compareAddresses(listed: readonly string[], port: number, addresses: readonly string[]) {
   // The kernel's socket table does not show whether a listener on `::` accepts IPv4. If it does, no IPv4 address can be bound.
   const mayBeDual = addresses.includes('::') && !addresses.some((address) => isIPv4(address))
   const isDual = mayBeDual && typeof (await probePort(port, '127.0.0.1')) !== 'number'
   const served = isDual ? [...addresses, '0.0.0.0'] : addresses
-  const notes = served
+  if (isDualStack(listed) && addresses.includes('::') && !served.includes('0.0.0.0'))
+    throw new Refusal(
+      'Usage',
+      `the peer would accept clients on port ${port} of every IPv4 address, but the service does not`,
+      {
+        fix: `if you want that, restart the peer with an additional --ports-address 0.0.0.0, and otherwise with --ports-address ${addresses.find((address) => isIPv4(address)) ?? '127.0.0.1'}`
+      }
+    )
+  return served
     .filter((address) => !accepts(listed, address))
     .map(
       (address) =>
         `the service listens on port ${port} of ${address}, but the peer will not. Clients that connect there will be refused, unless you restart the peer with --ports-address ${address}`
     )
-  if (isDualStack(listed) && addresses.includes('::') && !served.includes('0.0.0.0'))
-    notes.push(
-      `the peer will accept clients on port ${port} of every IPv4 address, but the service does not. To prevent that, restart the peer with an additional --ports-address ${addresses.find((address) => isIPv4(address)) ?? '127.0.0.1'}`
-    )
-  return notes
 }

@@ -14,6 +14,7 @@ import { removeTreeSync } from '../../files/removed-trees.ts'
 import { addressesOf, addressesOn, isPortTaken } from '../../os/listening-ports.ts'
 import { sayBytes } from '../../os/text-layout.ts'
 import {
+  listTrialNotes,
   type Outcome,
   type Plan,
   ServiceAdoption,
@@ -26,7 +27,8 @@ import { ClientHold } from '../../relocation/adoption/client-hold.ts'
 import { type Journal, type KnownJournal, lockAdoption, readJournal } from '../../relocation/adoption/journal.ts'
 import { describeProbes, readAddresses } from '../../relocation/adoption/old-addresses.ts'
 import { OldServer, usersOf } from '../../relocation/adoption/old-server.ts'
-import { type Commands, hiddenProcesses, processesOfUnit } from '../../relocation/adoption/old-service.ts'
+import { type Commands, checkVisible, processesOfUnit } from '../../relocation/adoption/old-service.ts'
+import { replacesSymlink, surveySources } from '../../relocation/adoption/outward-symlinks.ts'
 import { askPeer, type View } from '../../relocation/adoption/peer-requests.ts'
 import { checkPort } from '../../relocation/adoption/preconditions.ts'
 import { planUnit } from '../../relocation/adoption/systemd.ts'
@@ -37,6 +39,7 @@ import { checkHostNames } from './adopt-host-names.ts'
 export interface AdoptOptions extends Partial<Commands> {
   data: string
   from?: string[]
+  keepSymlink?: string[]
   unit?: string
   port?: number
   atMost?: number
@@ -84,7 +87,7 @@ async function readCommands(options: AdoptOptions, last?: Journal, isUnderWay = 
   return { commands: all as Commands, notes, ...(unit === undefined ? {} : { unit }) }
 }
 
-/** Parses the `--from` options: either a single DIR, or several PATH=NAME pairs if the data is stored in several places. */
+/** Parses the `--from` options: a DIR, or PATH=NAME pairs if the data is stored in several places. */
 function readSources(data: string, texts: readonly string[] | undefined): Source[] {
   if (texts === undefined)
     throw new Refusal('Usage', '--from DIR is missing', {
@@ -102,7 +105,8 @@ function readSources(data: string, texts: readonly string[] | undefined): Source
     return { path: realpathSync(path), name }
   })
   const whole = sources.find(({ name }) => name === '')
-  if (whole !== undefined && (sources.length > 1 || !statSync(whole.path).isDirectory()))
+  const isApart = (one: Source): boolean => one !== whole && !replacesSymlink(one, whole!)
+  if (whole !== undefined && (sources.some(isApart) || !statSync(whole.path).isDirectory()))
     throw new Refusal(
       'Usage',
       `--from ${whole.path}: this path needs a name; write --from ${whole.path}=NAME, where NAME is the path that the service expects`
@@ -132,6 +136,7 @@ function checkSeparate(sources: readonly Source[]): void {
   for (const one of sources)
     for (const other of sources) {
       if (one === other || within(one.path, other.path) === within(one.name, other.name)) continue
+      if (replacesSymlink(one, other)) continue
       const flags = `--from ${quoted(`${other.path}=${other.name}`)} and --from ${quoted(`${one.path}=${one.name}`)}`
       throw new Refusal('Usage', `${flags} overlap, so one copy would overwrite the other`, {
         fix: 'pass each path only once, with the name that the program uses'
@@ -182,13 +187,14 @@ function findPort(
  */
 async function waitUntilInstallable(data: string, name: string, eachHost: boolean): Promise<void> {
   for (const end = performance.now() + READY_MS; ; await pause(READY_POLL_MS)) {
-    const { ready, reason, others, server } = await askPeer(data, name, { order: 'look' })
+    const { ready, step, reason, others, server } = await askPeer(data, name, { order: 'look' })
     // Servers are exempt from this check, because every member of a cluster has its own data.
     if (others.length > 0 && !eachHost && server === undefined)
       throw new Refusal('Usage', `${others.map(shortPeer).join(', ')} already has data for ${name}`, {
         fix: 'if each host runs its own instance of the service, add --each-host; otherwise limit the services of that peer with "upstart host set HOST service=NAME", or with --service if you start it by hand'
       })
-    if (ready) return
+    // An interrupted run may have left the object prepared.
+    if (ready || step === 'prepared') return
     if (performance.now() > end)
       throw new Refusal('Usage', `${name} cannot be installed yet: ${reason}`, {
         fix: 'run the command again once that is resolved'
@@ -220,6 +226,7 @@ function planText(
   const steps = [
     `${copy} while the service runs`,
     ...(trial === 'none' ? [] : [tried]),
+    ...(isServer ? [] : [`unpack the files of ${name}`]),
     `run: ${disable}`,
     ...(hold === undefined ? [] : [`make clients wait, and let the service drain for ${formatDuration(hold)}`]),
     `run: ${stop}`,
@@ -359,8 +366,10 @@ async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answe
   if (view.mayBeApplication === true && options.dryRun !== true) await waitUntilInstallable(options.data, name, true)
   const { notes, ...plan } = await readPlan(name, options, view, last)
   notes.push(...(await checkHostNames(view, plan, run.ask)))
-  const hidden = hiddenProcesses(plan.sources.map(({ path }) => path))
-  if (hidden !== undefined) notes.push(hidden)
+  notes.push(...listTrialNotes(name, options.trial, view))
+  const paths = plan.sources.map(({ path }) => path)
+  if (plan.hasNoService !== true) notes.push(...checkVisible(paths, plan.port))
+  notes.push(...surveySources(plan))
   if (plan.port !== null && !(await isPortTaken(plan.port)))
     notes.push(`nothing listens on port ${plan.port}: the service is not running`)
   const { sources, port, commands } = plan
@@ -400,6 +409,9 @@ async function readResumedJournal(
   // The operator has to confirm its contents by passing them as options.
   const missing = [
     ...(options.from === undefined ? journal.sources.map(fromFlag) : []),
+    ...(options.keepSymlink === undefined ? (journal.keptSymlinks ?? []) : []).map(
+      (one) => `--keep-symlink ${quoted(one)}`
+    ),
     ...((options.unit ?? options.stopped) === undefined ? COMMANDS : []).flatMap((one) =>
       options[one] === undefined ? [`--${one} ${quoted(String(journal.commands[one]))}`] : []
     )
@@ -538,7 +550,8 @@ async function matchSources(
   const { data } = view.mayBeApplication === true ? await askPeer(options.data, name, { order: 'describe' }) : view
   if (data === undefined) return { sources: given, notes: [] }
   const whole = given.find((one) => one.name === '')
-  const sources = whole === undefined ? given : pickData(whole.path, data)
+  const named = given.filter((one) => one !== whole)
+  const sources = whole === undefined ? given : [...pickData(whole.path, data, named), ...named]
   checkSeparate(sources)
   if (options.undo === true) return { sources, isApplication: true, notes: [] }
   compareWithData(sources, data)
@@ -558,7 +571,8 @@ async function readPlan(
 ): Promise<Plan & { notes: string[] }> {
   const given =
     options.from === undefined && last !== undefined ? last.sources : readSources(options.data, options.from)
-  const matched = await matchSources(name, options, view, given)
+  const keptSymlinks = options.keepSymlink ?? (options.from === undefined ? last?.keptSymlinks : undefined)
+  const matched = { ...(await matchSources(name, options, view, given)), keptSymlinks }
   const isStillStopped = last?.hasNoService === true && (options.unit ?? options.stop) === undefined
   if (options.stopped === true || isStillStopped) return { ...matched, ...(await planStopped(name, options, view)) }
   const { sources } = matched

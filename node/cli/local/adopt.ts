@@ -8,7 +8,7 @@ import { defineCommand } from '../command.ts'
 import { collect, dataOption, milliseconds, wholeNumber } from '../options.ts'
 import type { AdoptOptions } from './adopt-service.ts'
 
-export const adoptCommand = defineCommand<AdoptOptions>({
+export const adoptCommand = defineCommand<Omit<AdoptOptions, 'data'> & { data?: string }>({
   name: 'adopt',
   summary: 'take over a running service with its data',
   description:
@@ -37,10 +37,15 @@ export const adoptCommand = defineCommand<AdoptOptions>({
   options: (command) =>
     command
       .argument('<service>', 'name of the service in the fleet; the peer must be started with --adopt NAME')
-      .addOption(dataOption().makeOptionMandatory())
+      .addOption(dataOption())
       .option(
         '--from <dir>',
         'data directory of the service, from which an application takes the paths in its "data"; if the data is in several places, repeat the option with PATH=NAME',
+        collect
+      )
+      .option(
+        '--keep-symlink <name>',
+        'copy this symlink in the data as it is, although its target stays behind (repeatable)',
         collect
       )
       .option('--unit <name>', 'systemd unit of the service; replaces --stop, --disable, --enable and --start')
@@ -61,7 +66,7 @@ export const adoptCommand = defineCommand<AdoptOptions>({
       )
       .option(
         '--at-most <duration>',
-        'maximum downtime, such as 30s; nothing is changed if the adoption would take longer',
+        'maximum downtime, such as 30s; nothing is stopped if the final copy and the start of the trial take longer',
         milliseconds
       )
       .option(
@@ -85,9 +90,13 @@ export const adoptCommand = defineCommand<AdoptOptions>({
       .option('--undo', 'return the data to the service, including all later writes, and start the service')
       .option('--discard-future', 'with --undo: discard data that only later versions store')
       .option('--empty', 'start the service without data, because this host has nothing to adopt'),
-  run: async (options, [name], { terminal }) => {
+  run: async (options, [name], { terminal }, command) => {
     // This is loaded on demand so that other commands start faster.
     const { adopt } = await import('./adopt-service.ts')
-    return await adopt(name!, options, terminal)
+    const { findAdoptingPeer } = await import('./adopt-peer.ts')
+    const named = command.getOptionValueSource('data') === 'config' ? undefined : options.data
+    const contextFile = command.optsWithGlobals<{ context?: string }>().context
+    const search = { installed: options.data, contextFile, isUndo: options.undo === true }
+    return await adopt(name!, { ...options, data: named ?? (await findAdoptingPeer(name!, search)) }, terminal)
   }
 })

@@ -36,10 +36,7 @@ const COMMAND_POLL_MS = 1_000
 /** The polling interval for requests when none has arrived within `ACTIVE_MS`. */
 const IDLE_POLL_MS = 250
 const ACTIVE_MS = 60_000
-/**
- * How long a pre-started object process waits for the data to be copied. If it gives up, the installation starts a new process
- * and takes slightly longer.
- */
+/** How long a prepared object waits for a command that was interrupted during the downtime. A later run has to prepare it again. */
 const PREPARED_MS = 600_000
 
 export interface AdoptionRequestsInit {
@@ -72,6 +69,8 @@ export class AdoptionRequests {
   #isBooting = false
   /** When the last request arrived (initially, when polling started), in milliseconds. */
   #askedAt = 0
+  /** When the peer last looked for abandoned preparations. */
+  #checkedAt = 0
   readonly #trials = new Map<string, TrialStart>()
   /** For each class, the unexpected error that currently keeps the peer from responding to its request. */
   readonly #faults = new Map<string, string>()
@@ -149,7 +148,7 @@ export class AdoptionRequests {
     return {
       grade: 'poor',
       cause: `it is waiting for the data of the original service on this host${last}`,
-      ...adopt()
+      ...withFix(advise('proceed', 'run', upstart`adopt ${name} --data ${data} --from DIR --unit UNIT`, ITS_HOST))
     }
   }
 
@@ -174,14 +173,17 @@ export class AdoptionRequests {
   }
 
   /**
-   * Cancels preparations that have timed out. Otherwise a killed command would leave behind an object process that waits for
+   * Cancels preparations whose command has exited. Otherwise a killed command would leave behind an object process that waits for
    * data and blocks other upgrades on this peer.
    */
   #endPreparations(): void {
-    if (performance.now() < this.#askedAt + PREPARED_MS) return
-    for (const [name, { step }] of this.#init.core.adoptions) {
-      if (step !== 'prepared') continue
-      this.#askedAt = performance.now()
+    const { core, data } = this.#init
+    const now = performance.now()
+    if (now < Math.max(this.#askedAt, this.#checkedAt) + COMMAND_POLL_MS) return
+    this.#checkedAt = now
+    for (const [name, { step }] of core.adoptions) {
+      if (step !== 'prepared' || this.#journal!.isCommandRunning(data, name)) continue
+      if (now < this.#askedAt + PREPARED_MS && this.#journal!.isInterrupted(data, name)) continue
       this.#init.loop
         .adopt(name, 'cancel')
         .catch((error: unknown) => this.#init.log.warn({ error }, 'could not cancel an abandoned adoption'))

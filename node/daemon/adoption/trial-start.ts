@@ -35,6 +35,7 @@ export interface TrialInit {
 export class TrialStart implements Trial {
   state: Trial['state'] = 'running'
   failure = ''
+  startMs: number | undefined
   readonly #init: TrialInit
 
   constructor(init: TrialInit) {
@@ -61,8 +62,13 @@ export class TrialStart implements Trial {
     const driver = new AttemptDriver()
     const warmInDirectory = () => warm(directory)
     try {
-      await this.#checkSettings(await driver.warmProcess(warmInDirectory), files)
+      const hosted = await driver.warmProcess(warmInDirectory)
+      // The time covers exactly the steps that the adoption takes after the service has stopped.
+      await hosted.unpack?.()
+      const begun = performance.now()
+      await this.#checkSettings(hosted, files)
       await driver.prove(warmInDirectory)
+      this.startMs = performance.now() - begun
       await this.#checkFiles()
     } finally {
       await driver.end('its trial is over')

@@ -236,8 +236,17 @@ export const DECISION_KINDS = {
           detail: reason
         })),
     text: ({ subject }, { status }) => `${nameIn(status, subject.peer!)}: ${subject.object} is waiting to be adopted`,
-    remedy: ({ subject }, { status }) =>
-      advise('proceed', 'adopt it', upstart`adopt ${subject.object!}`, hostOf(status, subject.peer!)),
+    remedy: ({ subject: { object, peer } }, { status }) => {
+      const host = hostOf(status, peer!)
+      const hasOthers = status.peers.some((one) => one.peer !== peer && (one.objects[object!]?.version ?? 0) > 0)
+      const scope = hasOthers ? ['--each-host'] : []
+      const running = step('adopt it as root', upstart`adopt ${object!} --from DIR --unit UNIT ${scope}`, host)
+      const stopped = step('adopt its files', upstart`adopt ${object!} --from DIR --stopped ${scope}`, host)
+      return [
+        option('proceed', hasOthers ? 'if each host has its own data' : null, running),
+        option('proceed', 'if nothing uses the data any more', stopped)
+      ]
+    },
     example: { subject: { peer: 'PEER', object: 'Cart' }, severity: 'asks', facts: {}, detail: 'waits for its data' }
   }),
 

@@ -5,12 +5,13 @@
  */
 
 import { statSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { dirname, join, relative, resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { errorMessage, onCode } from '../../../src/error-codes.ts'
 import { Refusal } from '../../../src/errors.ts'
 import { option, type RemedyOption, step, upstart } from '../../../src/remedy.ts'
 import { pinnedOf } from '../../config/http-address.ts'
+import { bytePath } from '../../files/byte-paths.ts'
 import { CopiedFiles } from '../../files/copied-files.ts'
 import type { CopyInit, Mirrored } from '../../files/copy-pass.ts'
 import { moveDirectory } from '../../files/directories.ts'
@@ -30,6 +31,7 @@ import { enterStep, type Journal, makeJournalDirectory, type Step } from './jour
 import { describeProbes, type Probe, probeAddresses } from './old-addresses.ts'
 import { checkUntouched } from './old-server.ts'
 import { describeOpenFile, processesOfUnit, runCommand, untilStopped, userOfService } from './old-service.ts'
+import { checkSymlinks, locateInSources } from './outward-symlinks.ts'
 import { askPeer, type Request, type RequestedOrder, type View } from './peer-requests.ts'
 import { checkMounts, checkPort, checkSpace, findExistingAncestor } from './preconditions.ts'
 
@@ -52,6 +54,7 @@ const CORRECT_RELEASE = option(
 export type Plan = Pick<
   Journal,
   | 'sources'
+  | 'keptSymlinks'
   | 'port'
   | 'addresses'
   | 'commands'
@@ -124,6 +127,8 @@ export class ServiceAdoption {
   /** The processes that listened on the port before the stop. A server may close its port first and save its data afterwards. */
   #listeners: number[] = []
   #untouchedSince: number | undefined
+  /** How long the class took to start in its trial, if it has had one. */
+  #startMs: number | undefined
 
   constructor(init: ServiceAdoptionInit) {
     this.#init = init
@@ -140,24 +145,37 @@ export class ServiceAdoption {
    * @throws Refusal
    */
   async adopt(isStopped: boolean): Promise<Outcome> {
-    const { data, name, isServer } = this.#init
+    const { data, name, isServer, atMostMs, say } = this.#init
     asPeer(data, (at) => moveDirectory(withdrawnCopyOf(at, name), copyOf(at, name)))
     if (!isStopped) {
       const { port, unit } = this.#init.plan
       this.#owner = userOfService(this.#paths, port, unit)
       this.#enter('copying')
-      await this.#checkAhead()
+      const obstacle = await this.#checkAhead()
       this.#checkPause(await this.#copyAhead(() => this.#copyToPeer()))
+      if (obstacle !== undefined && atMostMs !== null)
+        throw new Refusal('Usage', `--at-most cannot count the start of ${name} without a trial; nothing was stopped`, {
+          fix: 'make the trial possible, or add --trial none to limit only the final copy'
+        })
+      say(`preparing ${name} for its start`)
+      await this.#prepare().catch((cause: unknown) => {
+        if (!(cause instanceof Refusal)) throw cause
+        throw new Refusal(cause.code, `${cause.problem}; nothing was stopped`, {
+          fix: cause.remedy ?? cause.fix,
+          cause
+        })
+      })
     }
     this.#enter('stopping')
     ignoreInterrupts()
     let begun = performance.now()
     let copied: Mirrored
     try {
-      await this.#prepare()
       await this.#disableService()
       // Copy once more just before the stop, so that as little as possible has to be copied during the downtime.
       if (!isStopped) await this.#copyToPeer()
+      // This returns at once, unless the command or the peer has been restarted since the preparation.
+      await this.#prepare()
       this.#isPortAwaited = (await this.#ask('listen')).trial !== undefined
       begun = performance.now()
       await this.#holdClients()
@@ -178,25 +196,22 @@ export class ServiceAdoption {
     return await this.complete(copied, begun)
   }
 
-  /** Checks for problems that would otherwise appear only after the service has stopped. @throws Refusal */
-  async #checkAhead(): Promise<void> {
-    const { data, name, plan, trial, isServer, say } = this.#init
+  /**
+   * Checks for problems that would otherwise appear only after the service has stopped.
+   * @returns why the requested trial was not possible, if it was not
+   * @throws Refusal
+   */
+  async #checkAhead(): Promise<string | undefined> {
+    const { data, name, plan, trial, isServer } = this.#init
     await checkPort(plan)
     await this.#configureListeners()
     await this.#untilTried()
     // Take the copy back if the peer exited in the middle of a trial.
     asPeer(data, (at) => moveDirectory(trialCopyOf(at, name), copyOf(at, name)))
     await checkSpace(this.#pairsToPeer())
-    if (isServer) return trial === 'none' ? undefined : await this.#try()
-    const { trial: last, isConfined = false } = await this.#ask('look')
-    const obstacle = trialObstacle(trial, last === undefined, isConfined)
-    if (obstacle !== undefined) say(`note: ${name} cannot be started as a trial: ${obstacle}`)
-    if (trial === 'none' || obstacle !== undefined) return
-    if (!isConfined)
-      say(
-        `note: without a sandbox, the trial start of ${name} could modify the live data of the service, if the program accesses that data by an absolute path`
-      )
-    await this.#try()
+    const obstacle = isServer ? undefined : findTrialObstacle(trial, await this.#ask('look'))
+    if (trial !== 'none' && obstacle === undefined) await this.#try()
+    return obstacle
   }
 
   /** Asks the peer to configure its listeners. @throws Refusal if the peer would not listen on every address that the service listens on */
@@ -227,8 +242,11 @@ export class ServiceAdoption {
     let { changedBytes } = await this.#copyAhead(() => this.#copyToPeer())
     say(isServer ? describeServerTrial(name) : `starting ${name} on the copy as a trial`)
     for (let trials = 1; ; trials++) {
+      const begun = performance.now()
       await this.#ask('try', { network: trial === 'network', paths: this.#paths })
-      const failure = await this.#untilTried()
+      const { failure, startMs } = await this.#untilTried()
+      // A peer that reports no time also unpacks the code during the downtime, so the whole trial counts.
+      this.#startMs = startMs ?? performance.now() - begun
       // The trial has written to the copy, so compare all files again.
       this.#copied = undefined
       if (failure === undefined) return
@@ -248,11 +266,11 @@ export class ServiceAdoption {
     }
   }
 
-  /** Waits for a running trial to finish. Returns why it failed, or undefined if it did not fail. */
-  async #untilTried(): Promise<string | undefined> {
+  /** Waits for a running trial to finish. Returns why it failed, or else how long the start took. */
+  async #untilTried(): Promise<{ failure?: string; startMs?: number | undefined }> {
     const { trial } = await this.#askUntil('look', (view) => view.trial?.state !== 'running')
-    if (trial === null) return 'the peer exited during the trial'
-    return trial?.state === 'failed' ? trial.failure : undefined
+    if (trial === null) return { failure: 'the peer exited during the trial' }
+    return trial?.state === 'failed' ? { failure: trial.failure } : { startMs: trial?.startMs }
   }
 
   /** Asks the peer to install the object on the completed copy. If the installation fails, the service is restarted. @throws Refusal */
@@ -458,11 +476,11 @@ export class ServiceAdoption {
   }
 
   /**
-   * Returns the pairs for copying the data back.
+   * Returns the directory from which the data is copied back.
    * @param told the state directory that the peer reported. Only its validated suffix is used, because paths differ in a
    * container, and because the peer's user must not be able to make root copy other files.
    */
-  #pairsToService(told: string): Pair[] {
+  #locateState(told: string): string {
     const { data, name } = this.#init
     const place = told.split(`/objects/${name}/`).at(-1)!
     if (!/^\d+\/files\/[\w.-]+$/.test(place))
@@ -470,7 +488,11 @@ export class ServiceAdoption {
         'Usage',
         `the peer says that the data of ${name} is in ${told}, which is not a valid state directory`
       )
-    const directory = join(data, 'objects', name, place)
+    return join(data, 'objects', name, place)
+  }
+
+  #pairsToService(told: string): Pair[] {
+    const directory = this.#locateState(told)
     return this.#init.plan.sources.flatMap((one) =>
       withCompanions({
         from: placeIn(directory, one),
@@ -493,12 +515,23 @@ export class ServiceAdoption {
     const { data, name, plan } = this.#init
     if (plan.isApplication === true) asPeer(data, (at) => clearAroundSources(copyOf(at, name), plan.sources))
     const moves = plan.sources.map((one) => ({ from: one.path, to: placeIn(this.#place, one) }))
-    return await this.#copy(this.#pairsToPeer(), { moves })
+    const pairs = this.#pairsToPeer()
+    // A source may take the place of a symlink in another source.
+    const separate = new Set(pairs.map(({ to }) => bytePath(resolve(to))))
+    const copied = await this.#copy(pairs, { moves, isLeftAlone: (path) => separate.has(path) })
+    // The service may have made a symlink since the command began.
+    checkSymlinks(copied.links.map(bytePath), plan)
+    return copied
   }
 
   async #copyToService(directory: string): Promise<Mirrored> {
-    const moves = this.#init.plan.sources.map((one) => ({ from: placeIn(directory, one), to: one.path }))
-    return await this.#copy(this.#pairsToService(directory), { moves, keepsPackages: true })
+    const { sources, keptSymlinks = [] } = this.#init.plan
+    const moves = sources.map((one) => ({ from: placeIn(directory, one), to: one.path }))
+    const pairs = this.#pairsToService(directory)
+    // The service keeps its symlinks, whatever has taken their places under the peer.
+    const state = this.#locateState(directory)
+    const spared = locateInSources([...pairs.map(({ from }) => relative(state, from)), ...keptSymlinks], sources)
+    return await this.#copy(pairs, { moves, keepsPackages: true, isLeftAlone: (path) => spared.has(path) })
   }
 
   /** Runs one copy pass. Symlinks that other users could have planted to redirect root are rejected. */
@@ -528,15 +561,24 @@ export class ServiceAdoption {
     return last
   }
 
-  #checkPause({ ms, compared }: Mirrored): void {
+  #checkPause({ ms, compared, unkept }: Mirrored): void {
     const { atMostMs, say } = this.#init
-    const text = `the pause will take about ${formatElapsed(ms)} for the final copy, plus the time needed to stop the service and start its replacement`
+    const text = this.#describePause(ms)
     say(text)
-    for (const reason of compared) say(`note: ${reason}`)
-    if (atMostMs === null || ms <= atMostMs) return
+    for (const reason of [...compared, ...unkept]) say(`note: ${reason}`)
+    if (atMostMs === null || ms + (this.#startMs ?? 0) <= atMostMs) return
     throw new Refusal('Usage', `${text}, which exceeds --at-most ${formatElapsed(atMostMs)}; nothing was stopped`, {
       fix: 'increase --at-most, or try again when there is less load'
     })
+  }
+
+  #describePause(copyMs: number): string {
+    const copy = `the pause will take about ${formatElapsed(copyMs)} for the final copy`
+    const stop = 'plus the time needed to stop the service'
+    if (this.#startMs === undefined) return `${copy}, ${stop} and start its replacement`
+    const tried = formatElapsed(this.#startMs)
+    if (this.#init.isServer) return `${copy} and ${tried} for the check, ${stop} and start its replacement`
+    return `${copy} and ${tried} for the start, ${stop}`
   }
 
   #checkElapsed(begun: number): void {
@@ -548,7 +590,7 @@ export class ServiceAdoption {
     })
   }
 
-  /** Asks the peer to start the object's process, and waits for the process. @throws Refusal if the process does not start */
+  /** Asks the peer to start the object's process and to unpack its files, and waits for both. @throws Refusal if that fails */
   async #prepare(): Promise<void> {
     const { data, name } = this.#init
     await this.#start('prepare', ({ prepared, step }) => prepared || step === 'given')
@@ -563,13 +605,12 @@ export class ServiceAdoption {
 
   async #disableService(): Promise<void> {
     const { commands, unit } = this.#init.plan
-    const failure = await this.#run('disable', commands.disable)
-    if (failure !== undefined && unit !== undefined)
-      throw new Refusal('Usage', `${unit} could not be disabled (${failure})`, {
-        fix: 'run the command as root'
-      })
     // Sync, so that the service stays disabled after a power failure. Otherwise it would run alongside the object.
-    await this.#run('sync', 'sync')
+    const failure = (await this.#run('disable', commands.disable)) ?? (await this.#run('sync', 'sync'))
+    if (failure === undefined) return
+    throw new Refusal('Usage', `${unit ?? 'the service'} could not be disabled (${failure})`, {
+      fix: unit === undefined ? 'correct the --disable command' : 'run the command as root'
+    })
   }
 
   async #holdClients(): Promise<void> {
@@ -659,10 +700,13 @@ export class ServiceAdoption {
     const cause = errorMessage(error)
     const hasService = this.#init.plan.hasNoService !== true
     if (hasService) say(`${cause}; restarting the service`)
+    // From here on, the notes are about the commands that bring the service back.
+    this.#notes.clear()
     await this.cancel()
     const problem = error instanceof Refusal ? error.problem : cause
-    const state = hasService ? 'the service is running again with its data unchanged' : 'the original data is unchanged'
-    throw new Refusal('Usage', `${problem}; ${state}`, { cause: error })
+    const isBack = hasService && this.#notes.size === 0
+    const state = isBack ? 'the service is running again with its data unchanged' : 'the original data is unchanged'
+    throw new Refusal('Usage', [problem, state, ...this.#notes].join('; '), { cause: error })
   }
 
   /**
@@ -715,13 +759,25 @@ export const describeServerTrial = (name: string): string =>
   `checking the files of ${name} on the copy, and running its "check" command if it has one. The server itself is not started, because a second instance must never contact the other members`
 
 /** Returns why a requested trial start is not possible, or undefined if it is possible or was not requested. */
-function trialObstacle(reach: TrialReach, isEarlier: boolean, isConfined: boolean): string | undefined {
+function findTrialObstacle(reach: TrialReach, { trial, isConfined = false }: View): string | undefined {
   if (reach === 'none') return undefined
-  if (isEarlier) return 'the peer runs an earlier release. Restart the peer with this release to enable trials'
+  if (trial === undefined)
+    return 'the peer runs an earlier release. Restart the peer with this release to enable trials'
   // Without a sandbox the trial would have network access, and might bind the service's port.
   return isConfined || reach === 'network'
     ? undefined
-    : 'the peer has no sandbox (see "upstart doctor"). Add --trial network to run the trial anyway'
+    : 'the peer has no sandbox (see "upstart doctor"). Add --trial network to run the trial anyway, but only if the program accesses none of the live data by an absolute path'
+}
+
+/** Returns notes on a trial that will not run, or that will run without a sandbox. */
+export function listTrialNotes(name: string, reach: TrialReach, view: View): string[] {
+  if (reach === 'none' || view.server !== undefined) return []
+  const obstacle = findTrialObstacle(reach, view)
+  if (obstacle !== undefined) return [`${name} cannot be started as a trial: ${obstacle}`]
+  if (view.isConfined === true) return []
+  return [
+    `without a sandbox, the trial start of ${name} could modify the live data of the service, if the program accesses that data by an absolute path`
+  ]
 }
 
 const portOf = (listener: string): number | undefined => {

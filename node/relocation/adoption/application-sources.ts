@@ -23,14 +23,15 @@ function listOutermost(data: readonly string[]): string[] {
 
 /**
  * Picks the data from the directory of an old installation. Its other files would be stray files, and would halt the next release.
+ * @param named the sources that the operator has given in addition
  * @throws Refusal if an entry is missing, or leads out of the directory
  */
-export function pickData(directory: string, data: readonly string[]): Source[] {
+export function pickData(directory: string, data: readonly string[], named: readonly Source[]): Source[] {
   if (data.length === 0)
     throw new Refusal('Usage', 'the service file lists no "data", so there is nothing to adopt', {
       fix: 'add that key and deploy again, or stop the old service and pass --empty'
     })
-  const names = listOutermost(data)
+  const names = listOutermost(data).filter((name) => !named.some((one) => one.name === name))
   const missing = names.filter((name) => !existsSync(join(directory, name)))
   if (missing.length > 0)
     throw new Refusal(
@@ -45,7 +46,7 @@ export function pickData(directory: string, data: readonly string[]): Source[] {
   const outside = sources.find(({ path, name }) => !isWithin(path, directory) || name.split('/').includes('..'))
   if (outside === undefined) return sources
   throw new Refusal('Usage', `${outside.name} leads out of ${directory}`, {
-    fix: `if these are the right paths, pass ${sources.map(fromFlag).join(' ')}`
+    fix: `if these are the right paths, pass ${[...sources, ...named].map(fromFlag).join(' ')}`
   })
 }
 

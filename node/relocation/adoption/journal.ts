@@ -38,10 +38,12 @@ export interface Journal {
   /** When the step began, in ISO 8601 format. */
   since: string
   sources: Source[]
-  /** Whether the adopted version is from a service file. Releases up to 0.7.0 omit this field. */
-  isApplication?: true
+  /** The symlinks whose targets the operator does not want copied, by their names in the copy. Releases up to 0.8.0 omit this field. */
+  keptSymlinks?: readonly string[] | undefined
+  /** Whether the adopted version is from a service file. Releases up to 0.8.0 omit this field and the next. */
+  isApplication?: true | undefined
   /** Whether `--stopped` was passed, so that the commands do nothing. */
-  hasNoService?: true
+  hasNoService?: true | undefined
   /** The port of the service, or null if it has none. */
   port: number | null
   /** The addresses that the service listened on. Earlier releases did not record them. */
@@ -137,7 +139,10 @@ export function enterStep(
     unit,
     owner,
     bytes,
-    untouchedSince
+    untouchedSince,
+    keptSymlinks: plan.keptSymlinks,
+    isApplication: plan.isApplication,
+    hasNoService: plan.hasNoService
   }
   if (records !== directory) writeJson(join(makeJournalDirectory(data, name), FILE), journal)
   const forPeer: Journal | Pointer = records === directory ? journal : { format: 2, records, step }

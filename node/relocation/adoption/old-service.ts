@@ -33,12 +33,24 @@ export async function runCommand(command: string, log: string): Promise<string |
   return `${signal ?? `exit code ${code}`}${said === '' ? '' : `: ${said}`}`
 }
 
-/** Returns why this process cannot see who has files open below these paths, or undefined if it can. */
-export function hiddenProcesses(paths: readonly string[]): string | undefined {
-  if (process.platform !== 'linux') return 'this system does not report which processes have files open'
-  const user = process.getuid?.()
-  if (user === 0 || paths.every((path) => statSync(path).uid === user)) return undefined
-  return 'the data belongs to another user, whose processes only root can inspect'
+/**
+ * Checks that this process can see who has the service's files open. Otherwise it could miss a process that still writes to them
+ * after the last copy.
+ * @returns a note if only the port can show that the service has stopped, and no account could see more
+ * @throws Refusal
+ */
+export function checkVisible(paths: readonly string[], port: number | null): string[] {
+  const byHand = 'stop and disable the service yourself, and pass --stopped'
+  if (process.platform !== 'linux') {
+    const problem = 'this system does not report which processes have files open'
+    if (port === null) throw new Refusal('Usage', problem, { fix: byHand })
+    return [problem]
+  }
+  const user = process.geteuid?.()
+  if (user === 0 || paths.every((path) => statSync(path).uid === user)) return []
+  throw new Refusal('Usage', 'the data belongs to another user, whose processes only root can inspect', {
+    fix: `run the command as root, or ${byHand}`
+  })
 }
 
 export const describeOpenFile = ({ pid, name, file }: OpenFile): string => `process ${pid} (${name}) has ${file} open`

@@ -50,6 +50,8 @@ export interface Request {
 export interface Trial {
   readonly state: 'running' | 'passed' | 'failed'
   readonly failure: string
+  /** How long the class took to install itself on the data and to become healthy. Releases up to 0.8.0 omit this field. */
+  readonly startMs?: number | undefined
 }
 
 /** The additional information that the peer reports for a server. */

@@ -34,7 +34,7 @@ export function findParseError(args: readonly string[], at: keyof typeof PARSERS
 }
 
 /** The values that no status contains. */
-const UNKNOWN = new Set(['ROOTKEY', 'TICKETFILE', 'COMMAND', 'HOST', 'OLDHOST', 'DESTINATION', 'DIR', 'DOMAIN'])
+const UNKNOWN = new Set(['ROOTKEY', 'TICKETFILE', 'COMMAND', 'HOST', 'OLDHOST', 'DESTINATION', 'DIR', 'UNIT', 'DOMAIN'])
 
 /** Asserts that each command of a remedy is complete at its place, and has no blank whose value the status knows. */
 export function assertRunnable(remedy: Remedy): void {

@@ -6,7 +6,7 @@ import { compareAddresses } from '../../../node/os/port-addresses.ts'
 import { freePort } from '../../harness/free-port.ts'
 
 describe('the addresses of the peer compared with those of an adopted server', () => {
-  /** `advised` lists the values of `--ports-address` that the notes suggest. */
+  /** `advised` lists the values of `--ports-address` that the notes or the refusal suggest. */
   const CASES: [service: 'both families' | 'IPv6 only', listed: string[], advised: string[]][] = [
     ['both families', ['::'], []],
     ['both families', ['0.0.0.0', '::'], []],
@@ -21,7 +21,10 @@ describe('the addresses of the peer compared with those of an adopted server', (
       const port = await freePort()
       await using server = createServer().listen({ host: '::', port, ipv6Only: service === 'IPv6 only' })
       await once(server, 'listening')
-      const notes = await compareAddresses(listed, port, addressesOn(port))
+      const compared = compareAddresses(listed, port, addressesOn(port))
+      const isExposed = service === 'IPv6 only' && listed.includes('::')
+      if (isExposed) return await assert.rejects(compared, ({ fix }: { fix: string }) => fix.endsWith(advised[0]!))
+      const notes = await compared
       assert.deepEqual(
         notes.map((note) => note.split(' ').at(-1)),
         advised

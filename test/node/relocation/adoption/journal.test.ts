@@ -26,6 +26,7 @@ import {
   lockAdoption,
   readJournal
 } from '../../../../node/relocation/adoption/journal.ts'
+import { checkVisible } from '../../../../node/relocation/adoption/old-service.ts'
 import { answerRequest, askPeer, type View } from '../../../../node/relocation/adoption/peer-requests.ts'
 import { until } from '../../../harness/fleet.ts'
 
@@ -47,6 +48,12 @@ describe('Z6: the journal of an adoption', () => {
     const journal: Journal = { format: 1, step: 'adopted', since: '2027-01-01T00:00:00.000Z', ...plan }
     writeFileSync(file, JSON.stringify(journal))
     assert.deepEqual(readJournal(data, 'Notes'), { journal, isForeign: false })
+  })
+
+  it('a later run learns from the journal how the data is to be copied', () => {
+    const kinds = { isApplication: true, hasNoService: true, keptSymlinks: ['python'] } as const
+    enterStep(data, 'Notes', { ...plan, ...kinds }, 'stopping')
+    assert.partialDeepStrictEqual(readJournal(data, 'Notes')?.journal, kinds)
   })
 
   it('tells the peer if a command exited while the service was stopped', () => {
@@ -90,6 +97,13 @@ describe('Z6: the journal of an adoption', () => {
     it('a journal that this user can write is not trusted', () => {
       writeFileSync(file, JSON.stringify({ format: 1, step: 'adopted', since: '', ...plan }))
       assert.equal(readJournal(data, 'Notes')?.isForeign, true)
+    })
+
+    it("a user who cannot see the service's processes may not stop it", () => {
+      assert.deepEqual(checkVisible([data], 3000), [])
+      withRightsOf({ uid: USER + 1, gid: USER + 1 }, () =>
+        assert.throws(() => checkVisible([data], 3000), { name: 'Usage', fix: /as root.*--stopped/ })
+      )
     })
 
     it('a user without write access is told who has it', () => {
