@@ -59,6 +59,14 @@ export class CodeSplit {
     return new CodeSplit(directory, record, data ?? readMigration(directory)?.data ?? [])
   }
 
+  /** Like `of`, but also for code without stamps, which has to be read. */
+  static ofInstalled(directory: string): CodeSplit | undefined {
+    const record = readRecord(directory)
+    const migration = readMigration(directory)
+    const isInstalled = record.stamps !== undefined || migration?.archive === record.sha256
+    return isInstalled ? new CodeSplit(directory, record, migration?.data ?? []) : undefined
+  }
+
   private constructor(directory: string, record: InstallationRecord, data: readonly string[]) {
     this.#directory = directory
     this.#owner = lstatSync(directory).uid

@@ -9,6 +9,7 @@ import { dirname, extname, join } from 'node:path'
 import { z } from 'zod'
 import { unlessCode } from '../../src/error-codes.ts'
 import { hashSchema } from '../../src/names.ts'
+import { MIGRATION_RECORD } from '../application/application-record.ts'
 import { makeDirectories, move } from '../files/directories.ts'
 import { removeTree } from '../files/removed-trees.ts'
 import { LENT_CODE, PARKING, readSeal, sealFileOf } from '../host-protocol/code-seals.ts'
@@ -19,6 +20,8 @@ import { RECORD } from '../library/program/installation-record.ts'
 
 const PARKING_MODULE = join(import.meta.dirname, `../application/parked-state${extname(import.meta.filename)}`)
 const PARKING_MS = 600_000
+/** The record of about 500 files has this size. */
+const LARGE_RECORD_BYTES = 48 * 1024
 
 const sealSchema = z.strictObject({
   inode: z.number().min(0),
@@ -76,6 +79,14 @@ export class SpareCode {
   /** Returns the size of the code in the directory of an attempt, or undefined unless that is the code of a large application. */
   measure(attempt: string): number | undefined {
     return readSeal(this.#seals, join(attempt, 'files/object'))?.bytes
+  }
+
+  /** Whether an attempt holds a large application. Code that was merged with adopted data, or by an earlier release, has no seal. */
+  hasLargeCode(attempt: string): boolean {
+    if (this.measure(attempt) !== undefined) return true
+    const sizeOf = (name: string): number =>
+      unlessCode(() => lstatSync(join(attempt, 'files/object', name)).size, 0, 'ENOENT', 'EACCES')
+    return sizeOf(MIGRATION_RECORD) > 0 && sizeOf(RECORD) >= LARGE_RECORD_BYTES
   }
 
   /** Whether the state of an attempt is incomplete until `reclaim` has succeeded. */

@@ -134,7 +134,7 @@ export class Transform {
   /** Looks at the code only once, before the object is paused. What the service writes there later is not data. */
   async #findCode(): Promise<void> {
     const { CodeSplit } = await import('../application/parked-state.ts')
-    const split = CodeSplit.of(filesOf(this.#plan.oldDirectory, OBJECT))
+    const split = CodeSplit.ofInstalled(filesOf(this.#plan.oldDirectory, OBJECT))
     this.#omitted = split && { code: split.code, record: JSON.stringify(split.toRecord()) }
   }
 

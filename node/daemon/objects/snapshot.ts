@@ -17,8 +17,8 @@ const MAX_PASSES = 4
 /** The wait before the second try. It doubles with each further try. */
 const RETRY_MS = 1_000
 
-/** A snapshot has failed for a reason that may pass, such as a busy host. */
-class Missed extends Refusal {}
+/** The copy took longer than the pause may last, which may be due to a busy host. */
+class TooSlow extends Refusal {}
 
 export interface SnapshotInit {
   host: Host
@@ -47,6 +47,8 @@ export interface SnapshotInit {
   log(message: string, fields: Record<string, Value>): void
   /** Called while the object is paused, once for each try. Requests that arrive after this call are not in the snapshot. */
   onInstant?(): void
+  /** Called after each try that will be repeated. The reason is short, and contains no users' data. */
+  onRetry?(reason: string): void
 }
 
 /**
@@ -57,10 +59,14 @@ export async function takeSnapshot(init: SnapshotInit): Promise<{ pauseMs: numbe
   const { to, atMostMs, longestMs, signal } = init
   if (longestMs === undefined) return await trySnapshot(init)
   for (let failed = 0; ; failed++) {
+    const limitMs = pauseLimitAfter(failed, atMostMs, longestMs)
     try {
-      return await trySnapshot({ ...init, atMostMs: pauseLimitAfter(failed, atMostMs, longestMs) })
+      return await trySnapshot({ ...init, atMostMs: limitMs })
     } catch (error) {
-      if (!(error instanceof Missed || error instanceof NotPaused)) throw error
+      if (!(error instanceof TooSlow || error instanceof NotPaused)) throw error
+      init.log('the snapshot is retried', { reason: error.message })
+      const tooSlow = `it needs a pause of more than ${exactDuration(limitMs)}`
+      init.onRetry?.(error instanceof TooSlow ? tooSlow : 'the service could not be kept paused')
     }
     await removeTree(to)
     await delay(RETRY_MS * 2 ** failed, undefined, signal && { signal })
@@ -95,7 +101,7 @@ async function copyInstant(init: SnapshotInit, { copySnapshot }: TransformProces
     throw new Refusal('Usage', `${object} cannot be paused for a snapshot, because its processes cannot be found`)
   // A database that has to be compared in full would take as long in the next try, so only a longer pause can help.
   const tooLong = (reasons: readonly string[]): Refusal =>
-    new (reasons.length === 0 || atMostMs < longestMs ? Missed : Refusal)(
+    new (reasons.length === 0 || atMostMs < longestMs ? TooSlow : Refusal)(
       'Usage',
       [`a snapshot would pause ${object} for more than ${exactDuration(atMostMs)}`, ...reasons].join('. ')
     )
@@ -118,7 +124,7 @@ async function copyInstant(init: SnapshotInit, { copySnapshot }: TransformProces
       const reasons = await copySnapshot(true)
       const isWhole = await pause.isWhole()
       if (pause.isOver()) throw tooLong(reasons)
-      if (!isWhole || pause.isEmpty) throw new Missed('Usage', `${object} did not stay paused during its snapshot`)
+      if (!isWhole || pause.isEmpty) throw new NotPaused('Usage', `${object} did not stay paused during its snapshot`)
       return { pauseMs: performance.now() - begun }
     } finally {
       await pause.end()

@@ -153,7 +153,7 @@ async function describeServing(
   const from = objects.directoryOf(object, running.attempt)
   const hostDirectory = join(data, 'host')
   const spare = new SpareCode(hostDirectory, object)
-  const omitsCode = isRelease && spare.measure(from) !== undefined
+  const omitsCode = isRelease && spare.hasLargeCode(from)
   if (omitsCode) await spare.untilReturned()
   const reclaimCode = (state: string): Promise<void> =>
     spare.reclaim(state, parkIn(host)).catch((error: unknown) => {
@@ -163,9 +163,9 @@ async function describeServing(
     spareCodeIn: omitsCode ? hostDirectory : undefined,
     reclaimCode: omitsCode ? reclaimCode : undefined,
     from: { version: running.version, directory: from, future: futures.filter((one) => !withheld.includes(one)) },
-    snapshot: (to, signal, onInstant) =>
+    snapshot: (to, signal, onInstant, onRetry) =>
       takeSnapshot({
-        ...{ host, data, object, from, to, signal, onInstant, omitsCode },
+        ...{ host, data, object, from, to, signal, onInstant, onRetry, omitsCode },
         process: running.process,
         findWriters: () => writersOf(object).pids(),
         atMostMs: SHORT_PAUSE_MS,

@@ -76,8 +76,12 @@ export interface PeerRehearsalInit extends Pick<Plan, 'spareCodeIn'>, Pick<Rehea
   hasSandbox: boolean
   earlierStarts?: Subject['earlierStarts']
   sample: RequestSample
-  /** Copies the live state. @param onInstant is called at the instant that the copy shows */
-  snapshot(to: string, signal: AbortSignal, onInstant: () => void): Promise<unknown>
+  /**
+   * Copies the live state.
+   * @param onInstant is called at the instant that the copy shows
+   * @param onRetry receives the reason why a try has failed
+   */
+  snapshot(to: string, signal: AbortSignal, onInstant: () => void, onRetry: (reason: string) => void): Promise<unknown>
   /** Takes the spare directory of code back from a state that still has it. It never rejects. */
   reclaimCode?: ((state: string) => Promise<void>) | undefined
   /** Deletes older kept states. Resolves with whether it has deleted any. @param neededBytes the free space to reach, if known */
@@ -105,8 +109,9 @@ class Skipped extends Error {
 }
 
 class OutOfTime extends Skipped {
-  constructor(limitMs: number) {
-    super('time', `the rehearsal did not finish within ${exactDuration(limitMs)}`)
+  constructor(limitMs: number, retrying: string | undefined) {
+    const step = retrying === undefined ? '' : `, and was still ${retrying}`
+    super('time', `the rehearsal did not finish within ${exactDuration(limitMs)}${step}`)
   }
 }
 
@@ -153,6 +158,8 @@ interface Run {
   /** The last report that the process sent while it was running. */
   interim?: RehearsalReport
   hasFilledDisk?: boolean
+  /** The step that is being retried, with the reason. */
+  retrying?: string | undefined
 }
 
 type Compare = (run: Run, signal: AbortSignal) => Promise<Rehearsed>
@@ -223,14 +230,10 @@ async function returnCode({ host: { directory }, reclaimCode }: DatabaseRehearsa
   for (const state of globSync('{snapshot,work/*/state}', { cwd: directory })) await reclaimCode(join(directory, state))
 }
 
-function watchBounds(
-  { host, limitMs }: DatabaseRehearsalInit,
-  { begun }: Run,
-  end: (why: Skipped) => void
-): Disposable {
-  const endsAt = begun + limitMs
+function watchBounds({ host, limitMs }: DatabaseRehearsalInit, run: Run, end: (why: Skipped) => void): Disposable {
+  const endsAt = run.begun + limitMs
   const timer = setInterval(() => {
-    if (performance.now() > endsAt) end(new OutOfTime(limitMs))
+    if (performance.now() > endsAt) end(new OutOfTime(limitMs, run.retrying))
     else if (freemem() < RESERVE_MEMORY_BYTES) end(new Skipped('space', 'the host has too little free memory'))
     else if (!hasSpace(host.directory, neededBytes(0))) end(new OutOfSpace())
   }, WATCH_MS)
@@ -284,7 +287,7 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
   using _ = preventStarvation(child, init.log)
   const [snapshot, work, code] = ['snapshot', 'work', 'rollback'].map((name) => join(host.directory, name)) as Paths
   const versions = await planVersions(init, scope === 'conversions' ? undefined : code)
-  const { reads, writes } = await takeSnapshot(init, snapshot, scope === 'all', signal)
+  const { reads, writes } = await takeSnapshot(init, run, snapshot, scope === 'all', signal)
   if (spareCodeIn !== undefined) await checkSpace(snapshot, true)
   makeDirectories(work)
   signal.throwIfAborted()
@@ -316,7 +319,7 @@ async function startProcess(init: DatabaseRehearsalInit, run: Run, signal: Abort
     run.interim = report
   })
   child.onActivity((activity) => init.onActivity?.(activity))
-  init.onActivity?.('copying the data')
+  init.onActivity?.('verifying the code')
   signal.addEventListener('abort', () => child.kill(), { once: true })
   return child
 }
@@ -347,7 +350,7 @@ async function compareDatabase(
   const [snapshot, work] = ['snapshot', 'work'].map((name) => join(host.directory, name)) as Paths
   const prepare = async (running: PeerRehearsalInit['from']): Promise<Versions> => {
     const { old, next } = await planVersions({ ...init, from: running }, undefined)
-    await takeSnapshot(init, snapshot, false, signal)
+    await takeSnapshot(init, run, snapshot, false, signal)
     return { old, next, snapshot, reads: sample.reads(performance.now()) }
   }
   const versions = typeof from === 'string' ? from : await prepare(from)
@@ -369,7 +372,8 @@ type Plan = RehearsalJob['plan']
  * something that the snapshot does not have.
  */
 async function takeSnapshot(
-  { sample, snapshot }: DatabaseRehearsalInit,
+  { sample, snapshot, onActivity }: DatabaseRehearsalInit,
+  run: Run,
   to: string,
   wantsRequests: boolean,
   signal: AbortSignal
@@ -382,12 +386,19 @@ async function takeSnapshot(
     reads = sample.reads(performance.now())
     writes = stack.use(sample.collectWrites())
   }
-  await snapshot(to, signal, onInstant).catch((error: unknown) => {
+  let tries = 1
+  const onRetry = (reason: string): void => {
+    run.retrying = `copying the data (try ${++tries}, because ${reason})`
+    onActivity?.(run.retrying)
+  }
+  onActivity?.('copying the data')
+  await snapshot(to, signal, onInstant, onRetry).catch((error: unknown) => {
     const isRefused = error instanceof Refusal && error.code === 'Usage'
     throw isRefused
       ? new Skipped('time', 'no snapshot could be taken with only a short pause of the service', { cause: error })
       : error
   })
+  run.retrying = undefined
   if (writes !== undefined && isWritten(sample))
     await Promise.race([writes.isFull, delay(COLLECT_MS, undefined, { signal, ref: false })])
   return { reads, writes: writes?.samples ?? [] }

@@ -64,7 +64,9 @@ describe('a snapshot of a serving object @long', () => {
     const onInstant = (): void => {
       if (++instants === 1) for (const pid of pids) process.kill(pid, 'SIGCONT')
     }
-    await takeSnapshot({ ...init, longestMs: init.atMostMs, onInstant })
+    const reasons: string[] = []
+    await takeSnapshot({ ...init, longestMs: init.atMostMs, onInstant, onRetry: (one) => reasons.push(one) })
+    assert.deepEqual(reasons, ['the service could not be kept paused'])
     assert.deepEqual([instants, await caller(await serve(2))(1, 'get')], [2, 1])
   })
 
@@ -86,7 +88,10 @@ describe('a snapshot of a serving object @long', () => {
       // The first tries accept a pause of one second, and the third try accepts two.
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_001)
     }
-    const { pauseMs } = await takeSnapshot({ ...init, atMostMs: 1_000, longestMs: 20_000, onInstant })
+    const reasons: string[] = []
+    const onRetry = (reason: string): void => void reasons.push(reason)
+    const { pauseMs } = await takeSnapshot({ ...init, atMostMs: 1_000, longestMs: 20_000, onInstant, onRetry })
+    assert.deepEqual(reasons.slice(0, 2), Array(2).fill('it needs a pause of more than 1s'))
     assert.ok(pauseMs > 1_000)
   }).timeout(300_000)
 

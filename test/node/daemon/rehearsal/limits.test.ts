@@ -145,6 +145,21 @@ describe('the limits of a rehearsal on a peer', () => {
     assert.deepEqual(reclaimed.sort(), expected)
   })
 
+  it('says why its snapshot is retried, also when it runs out of time', async () => {
+    const activities: string[] = []
+    const snapshot = async (_to: string, signal: AbortSignal, _onInstant: unknown, onRetry: (why: string) => void) => {
+      onRetry('it is slow')
+      // The time runs out only now, however busy the machine is.
+      mock.method(performance, 'now', () => Number.MAX_SAFE_INTEGER)
+      await once(signal, 'abort')
+      throw signal.reason
+    }
+    const skipped = await skippedBy({ snapshot, limitMs: 60_000, onActivity: (one: string) => activities.push(one) })
+    const retrying = 'copying the data (try 2, because it is slow)'
+    assert.deepEqual(activities, ['verifying the code', 'copying the data', retrying])
+    assert.deepEqual(skipped, [`the rehearsal did not finish within 1m, and was still ${retrying}`])
+  })
+
   it('stops at the time limit, even if a step never finishes', async () => {
     assert.deepEqual(await skippedBy({ limitMs: 1_000 }), ['the rehearsal did not finish within 1s'])
   })
