@@ -68,9 +68,14 @@ export class CodeDirectory {
   readonly #umask = process.umask()
   #bytes = 0
   #wasSealed = false
-  /** The stamps of the files that are known to be the version's. */
+  /** The sealed record's stamps and fingerprints. The stamps are brought up to date for the new record. */
   #stamps: Stamps = new Map()
-  readonly #present = new Map<string, Stats>()
+  #sealedFiles: Readonly<Record<string, string>> = {}
+  /** The modification times of the entries that stay as they are. */
+  readonly #present = new Map<string, number>()
+  /** The files of another version that are overwritten in place, which is several times faster than replacing them. */
+  readonly #outdated = new Set<ListedFile>()
+  #reusedBytes = 0
   /** The files and directories that may not be durable. */
   readonly #unsynced = new Set<string>()
 
@@ -139,7 +144,7 @@ export class CodeDirectory {
     if (sealed === undefined) return false
     this.#wasSealed = true
     this.#stamps = readStamps(sealed)
-    for (const path of this.#stamps.keys()) if (sealed.files[path] !== this.files.get(path)) this.#stamps.delete(path)
+    this.#sealedFiles = sealed.files
     return this.#stamps.size > 0
   }
 
@@ -165,31 +170,46 @@ export class CodeDirectory {
     const file = this.#listed.get(path)
     if (mode === undefined && file === undefined) return false
     const status = lstatSync(this.#at(path))
-    if (file === undefined ? !status.isDirectory() : !this.#isCurrent(file, status)) return false
-    this.#present.set(path, status)
-    if (mode === undefined) return true
+    if (file !== undefined) return this.#keepFile(file, status)
+    if (!status.isDirectory()) return false
+    this.#present.set(path, status.mtimeMs)
     if ((status.mode & 0o7777) !== mode) {
-      chmodSync(this.#at(path), mode)
+      chmodSync(this.#at(path), mode!)
       this.#unsynced.add(path)
     }
     this.#prune(path)
     return true
   }
 
-  #isCurrent({ path, type, mode, bytes }: ListedFile, status: Stats): boolean {
+  #keepFile(file: ListedFile, status: Stats): boolean {
+    const { path, type, mode, bytes } = file
     // The application may have linked the file to its data, or to another file.
     if (status.nlink !== 1) return false
-    const hasStatus = status.isFile() && status.size === bytes && (status.mode & 0o7777) === (mode & ~this.#umask)
-    if (type === 'file' && !hasStatus) return false
-    if (this.#stamps.get(path) === formatStamp(status)) return true
-    this.#unsynced.add(path)
-    return unlessCode(() => fingerprint(this.#at(path)), null, 'EACCES') === this.files.get(path)
+    const hasMode = status.isFile() && (status.mode & 0o7777) === (mode & ~this.#umask)
+    if (type === 'file' && !hasMode) return false
+    const print = this.files.get(path)
+    if (this.#stamps.get(path) !== formatStamp(status)) {
+      if (type === 'file' && status.size !== bytes) return false
+      if (unlessCode(() => fingerprint(this.#at(path)), null, 'EACCES') !== print) return false
+      this.#unsynced.add(path)
+    } else if (this.#sealedFiles[path] !== print) return this.#keepOutdated(file, status)
+    this.#present.set(path, status.mtimeMs)
+    return true
   }
 
-  /** Writes what is missing. */
+  /** The file has its stamp, so nothing of the application is attached to it. The system may refuse a write to an executable. */
+  #keepOutdated(file: ListedFile, { mode, size }: Stats): boolean {
+    if (file.type !== 'file' || (mode & 0o700) !== 0o600) return false
+    this.#outdated.add(file)
+    this.#reusedBytes += Math.min(size, file.bytes)
+    return true
+  }
+
+  /** Writes what is missing or outdated. */
   #complete(): void {
-    const missing = [...this.#listed.values()].filter(({ path }) => !this.#present.has(path))
-    const bytes = missing.reduce((sum, file) => sum + file.bytes, 0)
+    const written = [...this.#listed.values()].filter(({ path }) => !this.#present.has(path))
+    const missing = written.filter((file) => !this.#outdated.has(file))
+    const bytes = written.reduce((sum, file) => sum + file.bytes, 0) - this.#reusedBytes
     if (bytes >= LARGE_BYTES) checkRoom(this.#path, bytes, RESERVE_BYTES)
     for (const [path, mode] of this.#directories) {
       if (this.#present.has(path)) continue
@@ -197,18 +217,18 @@ export class CodeDirectory {
       chmodSync(this.#at(path), mode)
       this.#unsynced.add(path).add(dirname(path))
     }
-    for (const file of missing) {
-      if (file.type === 'symlink') symlinkSync(file.target!, this.#at(file.path))
-      else this.#archive.write(file, this.#at(file.path))
-      this.#unsynced.add(file.path).add(dirname(file.path))
-    }
+    const { file: regular = [], symlink: symlinks = [] } = Object.groupBy(missing, ({ type }) => type)
+    for (const { path, target } of symlinks) symlinkSync(target!, this.#at(path))
+    this.#archive.write(regular, this.#path)
+    this.#archive.write([...this.#outdated], this.#path, 'r+')
+    for (const { path } of written) this.#unsynced.add(path).add(dirname(path))
   }
 
   #setTimes(chooseTime: ChooseTime): void {
     for (const [path, print] of this.files) {
       const mtimeMs = chooseTime(path, print)
-      const status = this.#present.get(path)
-      if (mtimeMs === undefined || (status !== undefined && hasSameTime(status, { mtimeMs }))) continue
+      const foundMs = this.#present.get(path)
+      if (mtimeMs === undefined || (foundMs !== undefined && hasSameTime({ mtimeMs: foundMs }, { mtimeMs }))) continue
       lutimesSync(this.#at(path), Date.now() / 1000, mtimeMs / 1000)
       this.#unsynced.add(path)
     }
@@ -227,7 +247,7 @@ export class CodeDirectory {
   async #sync(): Promise<void> {
     const { dev } = lstatSync(this.#path)
     const paths = [...this.#unsynced].filter((path) => this.#listed.get(path)?.type !== 'symlink')
-    await syncAll(new Map(paths.map((path) => [bytePath(join(this.#path, path)), dev])))
+    await syncAll(new Map(paths.map((path) => [bytePath(this.#at(path)), dev])))
     for (const path of this.#unsynced)
       if (this.files.has(path)) this.#stamps.set(path, stampOf(lstatSync(this.#at(path))) ?? '')
   }

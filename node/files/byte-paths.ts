@@ -5,13 +5,13 @@
  */
 import { isUtf8 } from 'node:buffer'
 
+const NON_ASCII = /[\x80-\uffff]/
+
 /** Converts an ordinary string path to a byte path. */
-export const bytePath = (text: string): string => Buffer.from(text).toString('latin1')
+export const bytePath = (text: string): string => (NON_ASCII.test(text) ? Buffer.from(text).toString('latin1') : text)
 
 /** Converts a byte path to a Buffer for Node's file functions, which would encode a string as UTF-8. */
 export const systemPath = (path: string): Buffer => Buffer.from(path, 'latin1')
-
-const NON_ASCII = /[\x80-\xff]/
 
 /** Converts a byte path to an ordinary string path. Returns undefined if it is not valid UTF-8. */
 export function fromBytePath(path: string): string | undefined {

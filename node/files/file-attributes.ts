@@ -26,7 +26,8 @@ const SETUID = 0o6000
 export const UNFINISHED = 0o1000
 export const isUnfinished = ({ uid, mode }: Stats): boolean => uid === 0 && (mode & 0o1077) === UNFINISHED
 
-export const hasSameTime = (a: Stats, b: Pick<Stats, 'mtimeMs'>): boolean => Math.abs(a.mtimeMs - b.mtimeMs) <= LEAST_MS
+export const hasSameTime = (a: Pick<Stats, 'mtimeMs'>, b: Pick<Stats, 'mtimeMs'>): boolean =>
+  Math.abs(a.mtimeMs - b.mtimeMs) <= LEAST_MS
 
 export interface Wanted {
   status: Stats

@@ -2,7 +2,7 @@
  * Copies and compares file contents in chunks (SPEC H8). Holes in sparse files are neither read nor written, because a database
  * may map a file that is a thousand times larger than its data.
  */
-import { createHash } from 'node:crypto'
+import { createHash, type Hash, hash } from 'node:crypto'
 import {
   constants,
   copyFileSync,
@@ -87,12 +87,34 @@ export function* partsOf(length: number, offset = 0): Iterable<Part> {
   for (let at = offset; at < end; at += CHUNK_BYTES) yield { at, end: Math.min(at + CHUNK_BYTES, end) }
 }
 
+/** Computes the SHA-256 of the parts that `partsOf` yields. Creating a `Hash` takes as long as hashing a small file, so one part gets none. */
+export class PartsHash {
+  readonly #parts: Hash | undefined
+  #whole: string | undefined
+
+  constructor(length: number) {
+    this.#parts = length > 0 && length <= CHUNK_BYTES ? undefined : createHash('sha256')
+  }
+
+  /** Returns its argument. */
+  add(part: Buffer): Buffer {
+    if (this.#parts === undefined) this.#whole = hash('sha256', part)
+    else this.#parts.update(part)
+    return part
+  }
+
+  finish(): string {
+    return this.#whole ?? this.#parts!.digest('hex')
+  }
+}
+
 /** Hashes a file in chunks, because a hosted process has limited memory. */
 export function sha256OfFile(path: string): string {
   using file = new HeldFile(path)
-  const hash = createHash('sha256')
-  for (const part of partsOf(fstatSync(file.descriptor).size)) hash.update(readPart(file.descriptor, part))
-  return hash.digest('hex')
+  const { size } = fstatSync(file.descriptor)
+  const digest = new PartsHash(size)
+  for (const part of partsOf(size)) digest.add(readPart(file.descriptor, part))
+  return digest.finish()
 }
 
 /** Returns whether a block contains only zeros, in which case it need not be written to a sparse file. */

@@ -29,8 +29,10 @@ export async function syncFileSystemOf(path: string | Buffer): Promise<boolean> 
 export async function syncAll(paths: ReadonlyMap<string, number>): Promise<void> {
   const byDevice = Map.groupBy(paths, ([, device]) => device)
   for (const written of byDevice.values()) {
-    const present = written.map(([path]) => path).filter(isThere)
-    if (present.length >= MANY && (await withPlace(present[0]!, syncFileSystemOf))) continue
+    const named = written.map(([path]) => path)
+    const place = named.length >= MANY ? named.find(isThere) : undefined
+    if (place !== undefined && (await withPlace(place, syncFileSystemOf))) continue
+    const present = named.filter(isThere)
     if (present.length <= FEW) for (const path of present) withPlace(path, syncNow)
     else
       for (let at = 0; at < present.length; at += SYNC_WIDTH)

@@ -5,12 +5,12 @@
  * Both name an earlier bundle by its hash, and the list has the hash of each file, so the signature covers every byte.
  */
 import { createHash } from 'node:crypto'
-import { createReadStream, existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { createReadStream, existsSync, ftruncateSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { type Header, extract as tarExtract } from 'tar-stream'
 import { errorMessage, hasCode } from '../../../src/error-codes.ts'
-import { partsOf, readPart } from '../../files/file-contents.ts'
+import { PartsHash, partsOf, readPart } from '../../files/file-contents.ts'
 import { HeldFile } from '../../files/held-directory.ts'
 
 export const listOf = (archive: string): string => `${archive}.list`
@@ -118,6 +118,11 @@ async function scanArchive(path: string): Promise<ListedFile[]> {
   return files
 }
 
+const PAGE_BYTES = 4096
+
+/** Before the system overwrites a part of a page, it reads the rest from the disk. */
+const pad = (chunk: Uint8Array): Buffer => Buffer.concat([chunk], Math.ceil(chunk.length / PAGE_BYTES) * PAGE_BYTES)
+
 export class ArchivedFiles {
   readonly files: readonly ListedFile[]
   /** The absolute path of each archive. */
@@ -129,26 +134,50 @@ export class ArchivedFiles {
   }
 
   /** Yields the contents of a regular file. @throws Error after the last chunk if they do not have the listed hash */
-  *read({ path, bytes, sha256, storedIn, offset }: ListedFile): Generator<Uint8Array> {
-    const archive = this.#archives.get(storedIn!)!
-    const digest = createHash('sha256')
-    try {
-      using source = new HeldFile(archive)
-      for (const part of partsOf(bytes, offset)) {
-        const chunk = readPart(source.descriptor, part, Buffer.allocUnsafe(part.end - part.at))
-        digest.update(chunk)
-        yield chunk
-      }
-    } catch (error) {
-      rethrowDamage(archive, error)
-    }
-    if (digest.digest('hex') !== sha256) throw new DamagedArchive(`the contents of ${path} in ${archive} are damaged`)
+  *read(file: ListedFile): Generator<Uint8Array> {
+    using archive = new OpenArchive(this.#archives.get(file.storedIn!)!)
+    yield* archive.read(file)
   }
 
-  /** Writes a regular file without syncing it. @throws Error if the contents are damaged. The caller must then discard the file. */
-  write(file: ListedFile, path: string): void {
-    using target = new HeldFile(path, 'w', file.mode)
-    for (const chunk of this.read(file)) writeFileSync(target.descriptor, chunk)
+  /**
+   * Writes regular files below a directory without syncing them.
+   * @param flags `r+` overwrites existing files in place
+   * @throws Error if some contents are damaged. The caller must then discard the files.
+   */
+  write(files: readonly ListedFile[], directory: string, flags: 'w' | 'r+' = 'w'): void {
+    for (const [version, stored] of Map.groupBy(files, ({ storedIn }) => storedIn!)) {
+      using archive = new OpenArchive(this.#archives.get(version)!)
+      for (const file of stored) {
+        using target = new HeldFile(`${directory}/${file.path}`, flags, file.mode)
+        for (const chunk of archive.read(file)) writeFileSync(target.descriptor, flags === 'w' ? chunk : pad(chunk))
+        if (flags === 'r+') ftruncateSync(target.descriptor, file.bytes)
+      }
+    }
+  }
+}
+
+class OpenArchive implements Disposable {
+  readonly #path: string
+  #file: HeldFile | undefined
+
+  constructor(path: string) {
+    this.#path = path
+  }
+
+  *read({ path, bytes, sha256, offset }: ListedFile): Generator<Uint8Array> {
+    const digest = new PartsHash(bytes)
+    try {
+      this.#file ??= new HeldFile(this.#path)
+      for (const part of partsOf(bytes, offset))
+        yield digest.add(readPart(this.#file.descriptor, part, Buffer.allocUnsafe(part.end - part.at)))
+    } catch (error) {
+      rethrowDamage(this.#path, error)
+    }
+    if (digest.finish() !== sha256) throw new DamagedArchive(`the contents of ${path} in ${this.#path} are damaged`)
+  }
+
+  [Symbol.dispose](): void {
+    this.#file?.[Symbol.dispose]()
   }
 }
 

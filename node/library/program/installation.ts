@@ -157,8 +157,9 @@ function writeListed(archive: ArchivedFiles, directory: string): void {
     const path = join(directory, file.path)
     if (file.type === 'directory') makeDirectory(path, file.mode | 0o700)
     else if (file.type === 'symlink') symlinkSync(file.target!, path)
-    else archive.write(file, path)
   }
+  const regular = archive.files.filter(({ type }) => type === 'file')
+  archive.write(regular, directory)
 }
 
 /** Creates a directory if it is missing, and sets its permissions regardless of the umask. */

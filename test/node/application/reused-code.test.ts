@@ -23,8 +23,10 @@ import parkState from '../../../node/application/parked-state.ts'
 import { StrayFinder } from '../../../node/application/stray-files.ts'
 import { formatStamp } from '../../../node/files/copied-files.ts'
 import { LOCAL_SYSTEMS } from '../../../node/files/file-sync.ts'
+import { HeldFile } from '../../../node/files/held-directory.ts'
 import { sealHandlers, sealsIn } from '../../../node/host/spare-code.ts'
 import { readRecord, writeRecord } from '../../../node/library/program/installation-record.ts'
+import { Transform } from '../../../node/runtime/transform.ts'
 import { FIRST_INSTALLATION } from '../../../src/http-method.ts'
 import { ApplicationPaths } from '../../../src/upgrade/application/application-paths.ts'
 import { type Files, Site, shell, type Version, writeFiles } from '../library/program/application-fixture.ts'
@@ -84,6 +86,9 @@ async function watchRenames(before: (from: string) => void, work: () => Promise<
     syncBuiltinESMExports()
   })
 }
+
+const storeSeal = (host: string, seal: unknown): void =>
+  void Reflect.apply(sealHandlers(sealsIn(host))['sealed']!, undefined, [[seal]])
 
 const start = ({ Class }: Version, directory: string): Promise<void> =>
   Reflect.get(Class, FIRST_INSTALLATION)({ peer: 'peer', group: null, version: 1, directory, log: () => undefined })
@@ -145,6 +150,51 @@ describe('the reused directories of a large application', function () {
       paths.filter((path) => path.endsWith('ballast')),
       []
     )
+  })
+
+  it('Y43: a changed file is overwritten in place, unless the application has touched or linked it @long', async function () {
+    moveToDisk.call(this)
+    const filler = Object.fromEntries(Array.from({ length: 500 }, (_, at) => [`filler/${at}`, '']))
+    const before = { longer: 'a', shorter: 'a'.repeat(9000), emptied: 'a', same: 'a', touched: 'a', linked: 'a' }
+    const after = { longer: 'b'.repeat(5000), shorter: 'b', emptied: '', same: 'b', touched: 'b', linked: 'b' }
+    const directory = join(site.root, 'reused')
+    const seals = { directory: sealsIn(site.root), report: (seal: unknown) => storeSeal(site.root, seal) }
+    const update = async (version: Version) =>
+      (await CodeDirectory.update(directory, { ...version, seals })).record({ dropped: new Map(), history: [] })
+    const one = await site.version({ ...filler, ...before }, DATA)
+    await update(one)
+    // A file that has just been written gets no stamp.
+    await waitForTick(Object.keys(before).map((path) => lstatSync(join(directory, path))))
+    await update(one)
+    writeFiles(directory, { touched: 'own' })
+    linkSync(join(directory, 'linked'), join(site.root, 'link'))
+    const held = Object.keys(after).map((path) => new HeldFile(join(directory, path)))
+
+    await update(await site.version({ ...filler, ...after }, DATA))
+    const seen = held.map(({ descriptor }) => readFileSync(descriptor, 'utf8'))
+    for (const file of held) file[Symbol.dispose]()
+    assert.deepEqual(readTree(directory), { ...filler, filler: 'not a file', ...after })
+    assert.deepEqual(seen, Object.values({ ...after, touched: 'own', linked: 'a' }))
+  })
+
+  it('Y43: a snapshot omits code that was merged with adopted data, although that code has no seal @long', async () => {
+    const filler = Object.fromEntries(Array.from({ length: 700 }, (_, at) => [`lib/${at}`, '']))
+    const version = await site.version({ ...filler, settings: 'shipped' }, DATA)
+    site.write({ 'db/rows': 'row', settings: 'own' })
+    await site.install(version)
+    const oldDirectory = join(site.live, '../..')
+    assert.deepEqual([site.spare!.measure(oldDirectory), site.spare!.hasLargeCode(oldDirectory)], [undefined, true])
+
+    const newDirectory = join(site.root, 'snapshot')
+    const versions = { from: 0, to: 0, skipped: [], carried: [], futures: [] }
+    const plan = { ...versions, object: 'App', peer: '', group: null, module: null, oldDirectory, newDirectory }
+    const ignore = () => undefined
+    await new Transform({ ...plan, omitsCode: true }, { log: ignore, progress: ignore }, null).copySnapshot(0, true)
+    const copy = join(newDirectory, 'files/object')
+    assert.deepEqual(readTree(copy), { db: 'not a file', 'db/rows': 'row', settings: 'own' })
+    await site.spare!.lendToParked(newDirectory)
+    await start(version, copy)
+    assert.deepEqual(readTree(copy), readTree(site.live))
   })
 
   it('Y43: a migration that overwrites a shipped file leaves the old version intact, and reaches no later one @long', async () => {
