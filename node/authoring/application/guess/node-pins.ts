@@ -4,8 +4,33 @@ import { intersects, validRange } from 'semver'
 import { z } from 'zod'
 import type { Project } from './project.ts'
 
-const enginesSchema = z.object({ engines: z.object({ node: z.string() }) })
+/** A setting of another shape pins nothing, and must not hide the others. */
+const lenient = <Schema extends z.ZodType>(schema: Schema) => schema.optional().catch(undefined)
+/** Of a list, the first entry is the one in use. */
+const firstOf = <Schema extends z.ZodType>(schema: Schema) =>
+  z.preprocess((given) => (Array.isArray(given) ? given[0] : given), schema)
+
+const withNode = z.object({ node: z.string() })
+const runtime = z.object({ name: z.string(), version: z.string().optional() })
+const packageSchema = z.object({
+  engines: lenient(withNode),
+  volta: lenient(withNode),
+  devEngines: lenient(z.object({ runtime: z.union([z.array(runtime), runtime]) }))
+})
+const miseTool = lenient(
+  firstOf(z.union([z.string(), z.object({ version: z.string() }).transform((one) => one.version)]))
+)
+const miseSchema = z.object({ tools: z.object({ node: miseTool, nodejs: miseTool }) })
+
 const PIN_FILES = ['.nvmrc', '.node-version']
+const MISE_FILES = [
+  'mise.toml',
+  '.mise.toml',
+  'mise/config.toml',
+  '.mise/config.toml',
+  '.config/mise.toml',
+  '.config/mise/config.toml'
+]
 /** The code names of the LTS releases go through the alphabet, from Argon (4) in steps of two up to 26. */
 const LTS_LETTERS = 'abcdefghijkl'
 const toMajor = (letter: string): number => 4 + 2 * LTS_LETTERS.indexOf(letter)
@@ -15,17 +40,35 @@ interface Pin {
   range: string
 }
 
-/** Only the major version of such a file counts. An alias such as `lts/*` names no certain version. */
-function readPinFile(project: Project, source: string): Pin[] {
-  const [, major, letter] = /^\s*(?:v?(\d+)|lts\/([a-l]))/.exec(project.readCode(source).toLowerCase()) ?? []
+/** Of the setting of a version manager, only the major version counts. An alias such as `lts/*` names no certain version. */
+function pinMajor(source: string, setting = ''): Pin[] {
+  const [, major, letter] = /^\s*(?:(?:v|prefix:)?(\d+)|lts[/-]([a-l]))/.exec(setting.toLowerCase()) ?? []
   const range = letter === undefined ? major : String(toMajor(letter))
   return range === undefined ? [] : [{ source, range }]
 }
 
+function readPackagePins(project: Project): Pin[] {
+  const { engines, volta, devEngines } = packageSchema.safeParse(project.readJson('package.json')).data ?? {}
+  const runtimes = [devEngines?.runtime ?? []].flat().filter(({ name }) => name === 'node')
+  const ranges = { engines: engines?.node, devEngines: runtimes.map(({ version = '*' }) => version).join(' || ') }
+  return [
+    ...Object.entries(ranges).flatMap(([key, range]) => (range ? [{ source: `"${key}" in package.json`, range }] : [])),
+    ...pinMajor('"volta" in package.json', volta?.node)
+  ]
+}
+
+function readMisePin(project: Project, file: string): Pin[] {
+  const tools = miseSchema.safeParse(project.readToml(file)).data?.tools
+  return pinMajor(file, tools?.node ?? tools?.nodejs)
+}
+
 function listPins(project: Project): Pin[] {
-  const range = enginesSchema.safeParse(project.readJson('package.json')).data?.engines.node
-  const ofPackage = range === undefined ? [] : [{ source: '"engines" in package.json', range }]
-  const pins = [...ofPackage, ...PIN_FILES.flatMap((file) => readPinFile(project, file))]
+  const pins = [
+    ...readPackagePins(project),
+    ...PIN_FILES.flatMap((file) => pinMajor(file, project.readCode(file))),
+    ...pinMajor('.tool-versions', /^[ \t]*node(?:js)?[ \t]+(\S+)/m.exec(project.readCode('.tool-versions'))?.[1]),
+    ...MISE_FILES.flatMap((file) => readMisePin(project, file))
+  ]
   return pins.filter((pin) => validRange(pin.range) !== null)
 }
 

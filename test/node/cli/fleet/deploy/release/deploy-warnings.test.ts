@@ -47,7 +47,20 @@ describe('the warnings about a service file', () => {
       ...ranges,
       { '.nvmrc': '# LTS\nv22.1.0\r\n' },
       { '.nvmrc': 'lts/jod' },
-      { '.node-version': '22' }
+      { '.node-version': '22' },
+      { '.tool-versions': '# nodejs 26\npython 3.12\nnodejs 22.11.0 26.0.0\n' },
+      { 'mise.toml': '[tools]\nnode = "22"' },
+      { '.mise.toml': '[tools]\nnode = [{ version = "lts/jod" }, "26"]' },
+      manifest({ volta: { node: '22.11.0' }, engines: 'any' }),
+      manifest({ devEngines: { runtime: { name: 'node', version: '^22' } } }),
+      manifest({
+        devEngines: {
+          runtime: [
+            { name: 'bun', version: '26' },
+            { name: 'node', version: '22' }
+          ]
+        }
+      })
     ]
     for (const files of pins) {
       const [, line] = /Node\.js 26\.10\.0, .*"(node: \{ version: 22, .*\})"/.exec(warn('', files))!
@@ -62,6 +75,11 @@ describe('the warnings about a service file', () => {
     for (const node of ['>=18', '*', '', 'latest', 22]) assert.equal(warn('', manifest({ engines: { node } })), '')
     for (const pin of ['26.0.0', 'lts/*', 'node', '']) assert.equal(warn('', { '.nvmrc': pin }), '')
     assert.equal(warn('', { 'package.json': '{' }), '')
+    assert.equal(warn('', { '.tool-versions': 'nodejs system\nruby 3', 'mise.toml': 'tools.node = "latest"' }), '')
+    assert.equal(
+      warn('', manifest({ volta: { node: '26.0.0' }, devEngines: { runtime: { name: 'bun', version: '1' } } })),
+      ''
+    )
   })
 
   it('native modules are named if the command and a peer have different major versions', () => {
