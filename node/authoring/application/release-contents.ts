@@ -40,6 +40,10 @@ const MAX_SUBJECT = 200
 
 export const shortCommit = (commit: string): string => commit.slice(0, SHORT_HASH)
 
+/** Whether the description of a version says that it was deployed from a commit. It is signed, and outlives the version's bundle. */
+export const namesCommit = (description: string, commit: string): boolean =>
+  description.split(' ', 1)[0] === shortCommit(commit)
+
 function describe(commit: Commit | undefined, hasUncommitted: boolean, sha256: string): string {
   if (commit === undefined) return `files ${shortCommit(sha256)}, not from a commit`
   const subject = shortenAtWord(commit.subject.replaceAll(/\p{Cc}/gu, ' '), MAX_SUBJECT).toWellFormed()

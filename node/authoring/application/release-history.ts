@@ -23,7 +23,7 @@ import { isPlainService } from '../pack/rollback/rollback-plan.ts'
 import { containsChanges } from './contained-changes.ts'
 import { type Ancestry, isBlob } from './git.ts'
 import { type ReleaseRecord, readRecord } from './packed-release.ts'
-import { type ReleaseContents, shortCommit } from './release-contents.ts'
+import { namesCommit, type ReleaseContents, shortCommit } from './release-contents.ts'
 import { type ReleaseFile, readWhole } from './release-files.ts'
 import { openRemoteBundle } from './remote-bundle.ts'
 
@@ -31,6 +31,8 @@ export interface FleetUpgrades {
   status: Status
   /** Asks the fleet again. @default `status` stays in use */
   readStatus?(): Promise<Status>
+  /** Reads the upgrade log without the gaps of an abridged status. @default that of `status` */
+  readWholeLog?(): Promise<readonly LoggedUpgrade[]>
   /** The upgrades that the next version builds on, starting with version 1. It has the same gaps as an abridged status. */
   chain: readonly RemoteUpgrade[]
   /** The upgrades on the other branches of an unresolved fork. */
@@ -233,7 +235,18 @@ export class ReleaseHistory {
     }
     const isContained = await containsChanges(checkout!, own!.hash, { commit, recent, findShipped })
     if (isContained === true) return 'descends'
-    return isContained === false && ancestry === 'shallow' ? 'not-in-shallow' : ancestry
+    if (ancestry !== 'shallow') return ancestry
+    if (isContained === false) return 'not-in-shallow'
+    return (await this.#wasReleasedBefore(own!.hash, commit)) ? 'older' : ancestry
+  }
+
+  /** The order of the first releases stands in for a history that the clone lacks, because a later release may have been forced. */
+  async #wasReleasedBefore(own: string, running: string): Promise<boolean> {
+    const log = (await this.fleet.readWholeLog?.()) ?? this.fleet.status.log
+    const releases = log.filter(({ classes }) => classes.some(({ object }) => object === this.object))
+    const findFirst = (commit: string): number =>
+      releases.findIndex(({ description }) => namesCommit(description, commit))
+    return findFirst(own) !== -1 && findFirst(own) < findFirst(running)
   }
 
   async #checkDescent(contents: ReleaseContents, running: ServiceVersion, isForced: boolean): Promise<string[]> {

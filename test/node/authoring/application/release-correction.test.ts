@@ -1,5 +1,9 @@
 /** Which versions the next release of a service corrects, in the states that the tests on real peers do not reach. */
 import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import {
   describeCorrection,
   findCorrection,
@@ -21,6 +25,7 @@ interface Shipped {
   restores?: number
   corrects?: number
   irreversible?: number
+  commit?: string
   aborted?: boolean
 }
 
@@ -29,7 +34,8 @@ type Held = [version: number, failed?: number]
 
 const hashOf = (version: number): string => `h${version}`
 
-function toUpgrade({ name = 'Desk', transform, replaces, restores, corrects, irreversible }: Shipped, version: number) {
+function toUpgrade(shipped: Shipped, version: number) {
+  const { name = 'Desk', transform, replaces, restores, corrects, irreversible, commit = null } = shipped
   const own = restores === undefined ? encodeModule(name, { role: 'install' }) : encodeModule(name, { role: 'restore' })
   const upgrade = {
     ...{ from: version === 1 ? null : name, to: name, past: 'subtype', schedule: { constraints: [] } },
@@ -39,7 +45,7 @@ function toUpgrade({ name = 'Desk', transform, replaces, restores, corrects, irr
   }
   const record = {
     contents: '0'.repeat(64),
-    commit: null,
+    commit,
     hasUncommitted: false,
     adapter: null,
     corrects,
@@ -63,6 +69,7 @@ function historyOf(later: Shipped[], held: Held[]): ReleaseHistory {
     ...{ version: at + 1, hash: hashOf(at + 1), replaces: replaces.map(hashOf), rollback: true },
     aborted: aborted || later.some((one) => one.replaces?.includes(at + 1)),
     classes: [{ name, object: name, calls: {} }],
+    description: `${all[at]!.commit?.slice(0, 7) ?? 'files'} Change the page`,
     application: all[at]!.transform === undefined ? 'release' : undefined
   }))
   status.peers = held.map(([version, failure], at) => {
@@ -80,6 +87,45 @@ function historyOf(later: Shipped[], held: Held[]): ReleaseHistory {
     'Desk'
   )
 }
+
+describe('U33 a clone of depth 1', () => {
+  const [A, B, C] = [...'abc'].map((digit) => digit.repeat(40)) as [string, string, string]
+  let clone: string
+  before(() => {
+    clone = mkdtempSync(join(tmpdir(), 'upstart-shallow-'))
+    execFileSync('git', ['init', '--quiet', clone])
+  })
+  after(() => rmSync(clone, { recursive: true }))
+
+  function check(hash: string, later: Shipped[], isForced = false, isAbridged = false): Promise<string[]> {
+    const history = historyOf(later, [[later.length + 1]])
+    const { log } = history.fleet.status
+    if (isAbridged) Object.assign(history.fleet, { readWholeLog: async () => log }).status.log = log.slice(-1)
+    const checkout = { top: clone, compareWith: async () => 'shallow' }
+    return history.checkAncestry({ checkout, commit: { hash }, files: [] } as never, [], isForced)
+  }
+
+  it('is refused if its commit was released before the running one, unless that is forced', async () => {
+    const later = [{ commit: A }, { commit: B }]
+    for (const isAbridged of [false, true])
+      await assert.rejects(check(A, later, false, isAbridged), {
+        name: 'StaleParent',
+        message: /^a{7} is older than b{7}/
+      })
+    assert.match((await check(A, later, true)).join(), /takes back the changes of b{7}/)
+  })
+
+  it('deploys a new commit, one that was undone or forced out, and one that only another service has had', async () => {
+    const histories: [string, Shipped[]][] = [
+      [C, [{ commit: A }, { commit: B }]],
+      [B, [{ commit: A }, { commit: B }, { restores: 2, replaces: [3] }]],
+      [B, [{ commit: A }, { commit: B }, { commit: A }]],
+      [A, [{ name: 'Other', commit: A }, { commit: B }]]
+    ]
+    for (const [own, later] of histories)
+      assert.match((await check(own, later)).join(), /because this clone is shallow/)
+  })
+})
 
 async function correct(later: Shipped[], ...held: Held[]) {
   const found = await findCorrection(historyOf(later, held))

@@ -3,6 +3,7 @@ import type { Trust } from '../../../../../src/trust/trust.ts'
 import { hasNeededAdapter } from '../../../../authoring/application/lost-releases.ts'
 import { type FleetUpgrades, isLost, ReleaseHistory } from '../../../../authoring/application/release-history.ts'
 import type { RemoteUpgrade } from '../../../../bundles/remote-upgrade.ts'
+import type { Status } from '../../../../operator/status/status.ts'
 import { FleetCode } from '../../../authoring/fleet-code.ts'
 import { fetchEntries } from '../../../authoring/fleet-parents.ts'
 import { listDisputed, splitFork } from '../../../authoring/fleet-upgrades.ts'
@@ -59,12 +60,17 @@ export class FleetReader implements AsyncDisposable {
       return {
         status,
         readStatus: () => this.#steps.connected(options.peer, (again) => again.status({ abridged })),
+        readWholeLog: async () => (status.omittedVersions === undefined ? status : await this.#readWholeStatus()).log,
         trust,
         chain,
         rivals: await load(rivals),
         firstFaulty: replacementFor(status, [name], true)?.version
       }
     })
+  }
+
+  #readWholeStatus(): Promise<Status> {
+    return this.#steps.connected(this.#steps.options.peer, (connection) => connection.status({ abridged: false }))
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
