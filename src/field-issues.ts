@@ -3,6 +3,7 @@
  * wrong and what to write instead.
  */
 import type { z } from 'zod'
+import { hideUrlPasswords } from './url-passwords.ts'
 
 /** Names the first character that looks like a space or like nothing, as web pages and word processors insert them. */
 export function nameInvisible(text: string): string | undefined {
@@ -21,7 +22,7 @@ export function remarkInvisible(text: string): string {
 /** Quotes the beginning of a value for an error message. */
 export const show = (value: unknown): string => {
   if (value === undefined) return 'nothing'
-  const text = JSON.stringify(value) ?? String(value)
+  const text = hideUrlPasswords(JSON.stringify(value) ?? String(value))
   return (text.length > 60 ? `${text.slice(0, 57)}…` : text) + remarkInvisible(text)
 }
 

@@ -3,7 +3,9 @@
  * a database URL. Code that wants to reveal a secret can always encode it.
  */
 import { unescape as decodePercents } from 'node:querystring'
-import { LONG_RUN_LENGTH, type Range, RUN_LENGTH, type SecretPart, SecretRuns } from './secret-runs.ts'
+import { hideUrlPasswords } from '../../src/url-passwords.ts'
+import { CONFIDENTIAL_NAME, divideValue, listPasswords } from './secret-parts.ts'
+import { type Range, SecretRuns } from './secret-runs.ts'
 
 export type Mask = (text: string) => string
 type Variable = readonly [name: string, value: string]
@@ -18,32 +20,8 @@ const CUT_LENGTH = 1_000
 /** A secrets file holds settings too. Hiding a word such as "error" would make the output unreadable. */
 const SETTING =
   /^(?:true|false|none|null|production|staging|development|test|trace|debug|info|warn|warning|error|fatal|localhost|127\.0\.0\.1|0\.0\.0\.0|\d{1,5})$/i
-const CONFIDENTIAL_NAME = /PASS|PWD|SECRET|TOKEN|KEY|PIN$/i
-
-/** The password of a URL, which people do not always escape, and those of a query or a connection string. */
-const PASSWORDS = [
-  /^(?:[\w+.:-]+:\/\/)?[^\s:/@]*:(?!\/\/)(.+)@/g,
-  /(?:password|pwd|secret|token|key)=([^\s&;]+)/gi,
-  /[?&;](?:auth|pass)=([^\s&;]{8,})/gi
-]
-const URL_PASSWORD = /(:\/\/[^\s:/@]*:)([^\s/]+)@/g
 
 const HTML_ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' }
-
-/** An "@" after a parameter belongs to that parameter, as in the passwords of JDBC. */
-const URL_PARTS =
-  /^(?<scheme>[\w+.:-]+):\/\/(?:(?<user>(?:(?![;?&]\w+=|:password=).)*)@)?(?<host>(?:[\w.,-]|:\d{1,5}\b)*)(?<path>\/[\w./-]*)?(?<rest>.*)$/s
-/** Matches the name of a parameter, together with its value if that is known to be no secret. */
-const PARAMETER =
-  /(?:^|[?&;\s])(?:(?:host|server|data source|dbname|database(?:name)?|initial catalog|user(?:name| id)?)=[\w.,:/-]*|[a-z_]+=)|@(?:tcp|unix)\(.*?\)\/[\w-]*/i
-const NEXT_URL = /[,;\s]+(?=[\w+.:-]+:\/\/)/
-const CONNECTION_STRING = /@(?:tcp|unix)\(|\b(?:host|server|data source|dbname)=/i
-/** Ordinary output shares runs with a path, and with a list of host names, modules or email addresses. */
-const PATH = /^(?:\/[a-z\d._-]+){2,}\/?$/
-const DOTTED_NAMES = /^[a-z\d.,:@ _-]+\.[a-z_]+(?::\d+)?$/
-
-const listPasswords = (value: string): string[] =>
-  [...PASSWORDS, URL_PASSWORD].flatMap((one) => [...value.matchAll(one)].map((match) => match.at(-1)!))
 
 export const looksConfidential = (name: string, value: string): boolean =>
   CONFIDENTIAL_NAME.test(name) || listPasswords(value).length > 0
@@ -56,33 +34,8 @@ function listParts(value: string): string[] {
   return [value.trim(), ...distinctLines, ...passwords, ...passwords.map((one) => decodePercents(one))]
 }
 
-/** Divides a value into the parts of which no long run may show, and the address that an operator needs to see. */
-function divideValue(name: string, value: string): { parts: SecretPart[]; address?: string } {
-  const toParts = (minLength: number, texts: readonly string[]): SecretPart[] =>
-    [...new Set(texts.flatMap((one) => [one, decodePercents(one)]))].map((text) => ({ name, text, minLength }))
-  const passwords = toParts(RUN_LENGTH, listPasswords(value))
-  const withLongRuns = (texts: readonly string[]): SecretPart[] => {
-    const unusual = texts.filter((one) => !PATH.test(one) && !DOTTED_NAMES.test(one))
-    return [...passwords, ...toParts(LONG_RUN_LENGTH, unusual)]
-  }
-  const { scheme, user = '', host, path = '', rest = '' } = URL_PARTS.exec(value)?.groups ?? {}
-  if (scheme !== undefined) {
-    // Without a password, a token may take the place of the user, and a webhook has one in its path.
-    const hasPassword = user.includes(':')
-    const isWebhook = !hasPassword && /^(?:http|ws)s?$/.test(scheme)
-    const tokens = toParts(LONG_RUN_LENGTH, [hasPassword ? '' : user, isWebhook ? path + rest : ''])
-    return {
-      parts: [...tokens, ...withLongRuns(rest.split(PARAMETER))],
-      address: `${scheme}://${host}${isWebhook ? '' : path}`
-    }
-  }
-  if (CONNECTION_STRING.test(value) || PATH.test(value)) return { parts: withLongRuns(value.split(PARAMETER)) }
-  if (CONFIDENTIAL_NAME.test(name)) return { parts: toParts(RUN_LENGTH, [value]) }
-  return { parts: withLongRuns([value]) }
-}
-
 function indexRuns(variables: readonly Variable[]): SecretRuns {
-  const divided = variables.flatMap(([name, value]) => value.split(NEXT_URL).map((one) => divideValue(name, one)))
+  const divided = variables.flatMap(([name, value]) => divideValue(name, value))
   const addresses = divided.flatMap(({ address }) => address ?? [])
   return new SecretRuns(
     divided.flatMap(({ parts }) => parts),
@@ -154,6 +107,6 @@ export function createMask(variables: Iterable<Variable>): Mask {
       if (text.includes(secret)) for (const range of findWhole(text, secret, name)) ranges.push(range)
       for (const cut of cuts) ranges.push(...findRemains(text, cut, secret, name))
     }
-    return replaceRanges(text, [...ranges, ...runs.find(text)]).replace(URL_PASSWORD, '$1[secret]@')
+    return hideUrlPasswords(replaceRanges(text, [...ranges, ...runs.find(text)]))
   }
 }

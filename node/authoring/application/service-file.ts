@@ -34,6 +34,7 @@ import { filePathSchema, missingPermissions, type Needs, needsSchema } from '../
 import { objectProgramSchema } from '../../../src/upgrade/program.ts'
 import { variableNameSchema } from '../../../src/upgrade/program-fields.ts'
 import { writtenScheduleSchema } from '../../../src/upgrade/written-schedule.ts'
+import { hideUrlPasswords } from '../../../src/url-passwords.ts'
 import { parseYamlFile, readYamlBytes, type YamlFile } from '../../encoding/yaml-file.ts'
 import { unreadable } from '../../os/system-errors.ts'
 import { isFile, SYSTEM } from '../pack/programs/file-trees.ts'
@@ -515,6 +516,15 @@ function listSinglePaths({ document, values, sourceOf }: YamlFile, directory: st
 
 /** @throws Refusal Malformed, with the position of the first mistake and its fix */
 export function parseServiceFile(path: string, bytes: Buffer): ServiceFile {
+  // A message may quote any key or value, and often ends up in the log of a CI job.
+  const service = attempt(() => parseSettings(path, bytes))
+  if (!(service instanceof Refusal)) return { ...service, warnings: service.warnings.map(hideUrlPasswords) }
+  throw new Refusal(service.code, hideUrlPasswords(service.problem), {
+    fix: service.fix && hideUrlPasswords(service.fix)
+  })
+}
+
+function parseSettings(path: string, bytes: Buffer): ServiceFile {
   const format = { flag: '', example: 'name: Shop', isText: (key: string) => TEXT_KEYS.has(key) }
   const read = attempt(() => parseYamlFile(path, bytes, format))
   if (read instanceof Refusal)

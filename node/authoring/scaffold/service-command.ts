@@ -1,6 +1,7 @@
 /** Formats the command of an existing service as a shell command line, replacing passwords in its arguments with variables. */
 
 import { quoted } from '../../../src/shell-words.ts'
+import { findUrlPasswords } from '../../../src/url-passwords.ts'
 
 /** Escapes a string for use inside double quotes. Dollar signs are not escaped. */
 const inQuotes = (text: string): string => text.replace(/[\\"`]/g, String.raw`\$&`)
@@ -14,8 +15,6 @@ export interface Command {
 /** Options whose values are secret. */
 const SECRET_OPTION =
   /^-+([\w-]*(?:password|passwd|passphrase|requirepass|masterauth|secret|token|api-?key|credential)[\w-]*)(?:=(.*))?$/is
-/** Matches the user name and the password in a URL. */
-const LOGIN = /(:\/\/[^\s/:@]*:)([^\s/@]+)(?=@)/
 
 /**
  * Formats a command for the shell.
@@ -32,6 +31,16 @@ export function formatCommand(words: readonly string[], hasVariables = true): Co
   }
   // A value that refers to a variable does not put the secret into the command, so it does not have to be replaced.
   const isHidden = (value: string): boolean => !hasVariables || !value.includes('$')
+  const quote = hasVariables ? withVariables : quoted
+  const formatWord = (word: string): string => {
+    let text = ''
+    let position = 0
+    for (const { start, end } of findUrlPasswords(word).filter(({ start, end }) => isHidden(word.slice(start, end)))) {
+      text += quote(word.slice(position, start)) + hide('LOGIN_PASSWORD', word.slice(start, end))
+      position = end
+    }
+    return position > 0 && position === word.length ? text : text + quote(word.slice(position))
+  }
   let option: string | undefined
   const text = words.map((word) => {
     const [, name, value] = SECRET_OPTION.exec(word) ?? []
@@ -43,12 +52,7 @@ export function formatCommand(words: readonly string[], hasVariables = true): Co
     }
     if (name !== undefined && value !== undefined && isHidden(value))
       return `${word.slice(0, word.indexOf('='))}=${hide(name, value)}`
-    const [login, before = '', password] = LOGIN.exec(word) ?? []
-    if (login === undefined || !isHidden(login)) return hasVariables ? withVariables(word) : quoted(word)
-    const at = word.indexOf(login)
-    const head = word.slice(0, at) + before
-    const tail = word.slice(at + login.length)
-    return `${quoted(head)}${hide('LOGIN_PASSWORD', password!)}${quoted(tail)}`
+    return formatWord(word)
   })
   return { text: text.join(' '), secrets }
 }

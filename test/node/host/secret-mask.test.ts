@@ -17,6 +17,22 @@ const HIDDEN: [what: string, value: string, printed: string, masked: string][] =
   ['the password of a Go DSN', 'shop:hunter2@tcp(db)/shop', 'bad hunter2', 'bad [secret A]'],
   ['the password of a connection string', 'Host=db;Password=hunter2;', 'bad hunter2', 'bad [secret A]'],
   ['the password of any other URL', '', 'redis://:x@cache:6379/0', 'redis://:[secret]@cache:6379/0'],
+  ['a password after an email address', 'smtp://shop@example.org:Kq81vT@mail:587', '"Kq81vT"', '"[secret A]"'],
+  ['the same in any other URL', '', 'smtp://a@b.org:x@y@mail/ (x@y)', 'smtp://a@b.org:[secret]@mail/ (x@y)'],
+  ['an unescaped password in any other URL', '', '"mysql://u:a/b#c@db/x","a@b"', '"mysql://u:[secret]@db/x","a@b"'],
+  [
+    'a token in the query of any other URL',
+    '',
+    'http://a:80/@b?api_token=x&c=d',
+    'http://a:80/@b?api_token=[secret]&c=d'
+  ],
+  ['a short token in a path', 'https://ping.example/x7kTq29fLw', 'bad x7kTq29fLw', 'bad [secret A]'],
+  ['a token in the path after a login', 'https://u:pass@api.example/v1/x7kTq29fLw', '/v1/x7kTq29fLw', '/v1/[secret A]'],
+  ['a token in the path of any scheme', 'discord://4711/x7kTq29fLw0Zp4', 'bad 7kTq29fLw0', 'bad [secret A]'],
+  ['a token before an "@" in a path', 'https://hooks.example/x7kTq29fLw@Tq29/in', 'bad x7kTq29fLw', 'bad [secret A]'],
+  ['a password in JSON', '{"db":{"user":"shop","pass":"tenletters"}}', 'shop: tenletters', 'shop: [secret A]'],
+  ['a password in JSON under any key', '[{"alice":"Kq81vT22xW"}]', 'alice: Kq81vT22xW', 'alice: [secret A]'],
+  ['the password of a URL in JSON', '{"url":"redis:\\/\\/:hunter2@cache"}', 'cache: hunter2', 'cache: [secret A]'],
   ['a part of a password', GENERATED, "bad port 'Kq81vT22xW7', 81vT22xW", "bad port '[secret A]', [secret A]"],
   ['a part in lower case', GENERATED, 'no host kq81vt22xw7', 'no host [secret A]'],
   ['a part of any value', 'x7#k:Tq2@9fLw0-Zp4Rr', 'bad Tq2@9fLw0-Zp', 'bad [secret A]'],
@@ -97,6 +113,7 @@ describe('the mask of secrets', () => {
       'shop:Kq81vT22xW7@tcp(database.example)/shop_production',
       'https://shop:Kq81vT22xW7@database.example/shop_production',
       'sqlserver://database.example:1433;database=shop_production;password=Kq81vT22xW7',
+      'mongodb://shop:Kq81vT22xW7@other:27017,database.example:27017/shop_production',
       'www.database.example',
       '/etc/upstart-peer/shop.pem'
     ])

@@ -13,6 +13,7 @@ import { basename, join, normalize } from 'node:path'
 import type { Metafile } from 'esbuild'
 import { hasCode } from '../../../../src/error-codes.ts'
 import { Refusal } from '../../../../src/errors.ts'
+import { listUrlPasswords } from '../../../../src/url-passwords.ts'
 import { type FoundFile, packageOf } from '../programs/file-trees.ts'
 
 /**
@@ -137,7 +138,8 @@ const DIRECTORIES = /(^|\/)\.(ssh|gnupg|aws|azure|kube|docker|password-store)\//
 /** Configuration files of package managers. They count as secret only if they contain a token. */
 const REGISTRIES = /^(\.npmrc|\.yarnrc(\.yml)?|pip\.conf|auth\.json)$/
 const TOKEN =
-  /(_authToken|_auth|_password|npmAuthToken|npmAuthIdent)["']?\s*[=:]\s*["']?[^\s"'$]|:\/\/[^\s/:@$]*:[^\s/@$]+@|"(http-basic|github-oauth)"/
+  /(_authToken|_auth|_password|npmAuthToken|npmAuthIdent)["']?\s*[=:]\s*["']?[^\s"'$]|"(http-basic|github-oauth)"/
+const hasToken = (text: string): boolean => TOKEN.test(text) || listUrlPasswords(text).some((one) => !one.includes('$'))
 /** Public keys and certificates often have the extension `.key` too. */
 const PUBLIC = /^-----BEGIN (PUBLIC KEY|CERTIFICATE)-----/
 
@@ -148,7 +150,7 @@ function secretByName(path: string, contents: Buffer): string | undefined {
   const name = basename(path)
   if (RECORD.test(contents.toString('latin1', 0, 100))) return 'recorded client requests'
   if (DIRECTORIES.test(path)) return 'a private configuration file'
-  if (REGISTRIES.test(name) && TOKEN.test(contents.toString('latin1', 0, MAX_KEY_BYTES)))
+  if (REGISTRIES.test(name) && hasToken(contents.toString('latin1', 0, MAX_KEY_BYTES)))
     return 'a configuration file with a token'
   if (TEMPLATE.test(name) || PUBLIC.test(contents.toString('latin1', 0, 100))) return undefined
   return BY_NAME.find(([pattern]) => pattern.test(name))?.[1]

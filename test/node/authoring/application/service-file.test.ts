@@ -29,6 +29,23 @@ schedule: { canary: { count: 1, soak: 10m } }
     assert.deepEqual([settings.strict, settings.needs], [true, { network: true }])
   })
 
+  it('Y46: an error shows no password of a URL, wherever that URL was written', () => {
+    const url = `postgres://shop@example.org:hunter2${'x'.repeat(40)}@db/shop`
+    const places = ['database: { postgres: URL }', 'database: { URL }', 'database: { postgres:URL }', 'database: URL']
+    for (const place of [
+      ...places,
+      'URL: 1',
+      'variables: { URL: a }',
+      'port: URL',
+      'data: a URL',
+      'secrets: { file: URL }'
+    ]) {
+      const refusal = attempt(() => parse(MINIMAL + place.replace('URL', url)))
+      assert.ok(refusal instanceof Refusal, place)
+      assert.doesNotMatch(refusal.message, /hunter2/)
+    }
+  })
+
   it('Y60: the paths of volumes are normalized, and an empty mapping sets nothing', () => {
     assert.deepEqual(parse(`${MINIMAL}volumes: { ./files/: /mnt/files/ }`).settings.volumes, { files: '/mnt/files' })
     assert.equal(parse(`${MINIMAL}volumes: {}`).settings.volumes, undefined)

@@ -93,6 +93,7 @@ describe('secrets in bundles', () => {
     for (const path of [...secrets, 'config/master.key', '.bash_history'])
       assert.equal(kindOf(path, 'x'), 'secret', path)
     assert.equal(kindOf('.npmrc', '//npm.example/:_authToken=npm_abc'), 'secret')
+    assert.equal(kindOf('pip.conf', 'index-url = https://a@b.org:hunter2@pypi.example'), 'secret')
     for (const path of ['.env.example', 'prod.env.sample', '.npmrc', 'keys.js', 'env.js', 'secrets.py', 'monkey'])
       assert.equal(kindOf(path, 'save-exact=true'), undefined, path)
     assert.equal(kindOf('.npmrc', '//npm.example/:_authToken=${NPM_TOKEN}'), undefined)
