@@ -2,6 +2,7 @@
 
 import { join } from 'node:path'
 import type { Logger } from 'pino'
+import { memoize } from '../../src/caches.ts'
 import { HTTP_METHOD, isFailureStatus } from '../../src/http-method.ts'
 import { MAX_PREVIOUS_STATES } from '../../src/overlay/protocol/annex.ts'
 import type { ForcedStop } from '../../src/overlay/protocol/annex-reports.ts'
@@ -12,12 +13,13 @@ import { type Calls, createCalls } from '../calls/connections.ts'
 import { Router } from '../calls/router.ts'
 import type { Serve } from '../calls/server.ts'
 import { SpareCode } from '../host/spare-code.ts'
-import type { Outward } from '../host-protocol/host.ts'
+import type { ObjectProcess, Outward } from '../host-protocol/host.ts'
 import { throttled } from '../host-protocol/log-throttle.ts'
 import type { ClassCounters } from '../http/class-counters.ts'
 import { Applications } from './applications/applications.ts'
 import { CallMetrics } from './calls/call-metrics.ts'
 import { CallerSideCalls } from './calls/caller-side-calls.ts'
+import { ErrorWords } from './calls/error-words.ts'
 import { CallerAuthorization, IncomingCalls } from './calls/incoming-calls.ts'
 import { Locality } from './calls/locality.ts'
 import { OperatorCalls } from './calls/operator-calls.ts'
@@ -160,19 +162,18 @@ function createCounting(
   { core, upcalls, post, changes, logs }: Below,
   { serving, onFrontPage }: Pick<ObjectSupervisor, 'serving'> & Required<Pick<ServedCallsInit, 'onFrontPage'>>
 ): { metrics: CallMetrics; served: ServedCalls; isFailure: IsFailure } {
+  const onError = (err: unknown): void =>
+    logs.objects.warn({ err }, 'the words of failing routes and errors stay hidden, because the code cannot be read')
+  const wordsOf = memoize(({ codeDirectory }: ObjectProcess) => new ErrorWords(codeDirectory!, onError))
   const metrics = new CallMetrics({
     post,
     quoteError: (object, attempt, since) => {
       const running = serving(object)
-      return running?.attempt === attempt ? running.process.quoteError?.(since) : undefined
+      const error = running?.attempt === attempt ? running.process.quoteError?.(since) : undefined
+      return error && wordsOf(running!.process).show(error)
     }
   })
-  const routeWords = new RouteWords({
-    post,
-    findWanted: () => findWantedWords(core, serving),
-    onError: (err) =>
-      logs.objects.warn({ err }, 'the names of failing routes stay hidden, because the code cannot be read')
-  })
+  const routeWords = new RouteWords({ post, findWanted: () => findWantedWords(core, serving), onError })
   changes.watch(() => void routeWords.lookUp())
   upcalls.on('watchLoad', (thresholds) => metrics.watchLoad(thresholds))
   upcalls.on('readLoad', (object, report) => report(metrics.readLoad(object)))

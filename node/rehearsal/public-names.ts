@@ -25,7 +25,7 @@ const OWN_WORDS = new Set(
 /** The comparison numbers the cells of tables. A masked number would stand for every column. */
 const POSITION = /((?<=^|\.)t[dh]\[\d{1,3}\]|(?<=^rows\[\]\.|^heading\.)column\d{1,2}$)/
 
-const wordsIn = (text: string): string[] => text.toLowerCase().match(WORD) ?? []
+export const wordsIn = (text: string): string[] => text.toLowerCase().match(WORD) ?? []
 
 function matchesAt(pattern: RegExp, text: string, at: number): boolean {
   pattern.lastIndex = at
@@ -49,7 +49,7 @@ function removeFound(sought: Set<string>, text: string): void {
 }
 
 /** Returns the words that do not occur in the code. The smallest files are searched first, because packages are large. */
-async function findUnknown(words: Iterable<string>, directories: readonly string[]): Promise<Set<string>> {
+export async function findUnknown(words: Iterable<string>, directories: readonly string[]): Promise<Set<string>> {
   const unknown = new Set([...words].filter((word) => !OWN_WORDS.has(word)))
   const files = directories
     .flatMap((directory) => [...listFiles(directory)].map((file) => join(directory, file)))

@@ -19,7 +19,7 @@ type MetricEvent = Extract<Event, { type: 'measured' | 'load' }>
 
 export interface CallMetricsInit {
   post(event: MetricEvent): void
-  /** Returns the latest error that the process of an attempt has printed since a time of `now`. */
+  /** Returns the latest error that the process of an attempt has printed since a time of `now`, in a form that may leave the host. */
   quoteError?(object: string, attempt: number, since: number): string | undefined
   /** A monotonic clock in milliseconds. @default performance.now */
   now?(): number
@@ -44,6 +44,8 @@ interface AttemptCalls {
 const SETTLING_MS = 10_000
 
 const MAX_FAULT_TEXT = 200
+/** An application has printed the error of a request this long after its response. */
+const PRINTED_MS = 100
 
 /** Formats an error as one short line. Errors from hosted code already start with the class, version and method. */
 const faultText = (error: unknown): string => {
@@ -93,6 +95,9 @@ export class CallMetrics {
     const counted = this.#callsOf(object, attempt)
     if (name === 'NotCommitted') counted.settledAt = this.#now() + SETTLING_MS
     if (name === 'Unavailable' && this.#now() < counted.settledAt) return
+    // The words of an error are looked up in the background when it is first quoted, so that has to happen before the window ends.
+    if (failed && counted.error === undefined)
+      setTimeout(() => this.#describeFault(object, attempt, error), PRINTED_MS).unref()
     if (failed) counted.error = error
     counted.window.count(failed, durationMs)
     const { requests } = counted

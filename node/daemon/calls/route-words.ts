@@ -11,8 +11,8 @@ import type { ObjectProcess } from '../../host-protocol/host.ts'
 import { maskSegments } from '../../rehearsal/public-names.ts'
 
 /** Visitors choose the words, so a search is followed by a pause of this many times its duration. */
-const PAUSE_FACTOR = 10
-const FAILED_PAUSE_MS = 60_000
+export const PAUSE_FACTOR = 10
+export const FAILED_PAUSE_MS = 60_000
 
 const MASKED_SECRET = /\[secret[^\]]*\]/g
 
