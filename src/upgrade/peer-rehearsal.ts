@@ -73,6 +73,8 @@ export const rehearsalResultSchema = z.object({
   isIrreversible: z.literal(true).optional(),
   /** For such a release, whether the old code was seen to serve the requests after the rollback. Release 0.5.0 lacks this field. */
   isReversible: z.boolean().optional(),
+  /** Present if the rehearsal of such a release has finished, and the old code has started after the rollback. Releases up to 0.8.0 lack this field. */
+  hasRolledBack: z.literal(true).optional(),
   /** For a release from a service file, which of the old and the new version are known to have started on a copy. */
   started: z.array(versionSchema).max(2).optional(),
   /** What was not compared, and why. */

@@ -76,6 +76,7 @@ export const undoCommand = defineCommand<UndoOptions>({
     classes: '`from` and `to`',
     injected: 'false if signatures are missing',
     'staying?': 'the ids of the peers that keep the undone release, because its `revert` is not safe there',
+    'unrehearsed?': 'the ids of the peers whose data may have been migrated, if no host has rehearsed the rollback',
     'restores?': 'with `--restore-data`: the hosts that give up their writes, each with `since` and `changes`',
     'waiting?': 'with `--restore-data`: the hosts that keep their data and wait, each with a `reason`',
     answer: '',

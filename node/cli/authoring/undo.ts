@@ -48,6 +48,7 @@ import { keptUpgradePath } from '../applications/kept-upgrades.ts'
 import {
   describeDroppedData,
   describeStayingHosts,
+  describeUnrehearsed,
   objectToUnattended,
   offerRestore,
   predictUndo,
@@ -216,18 +217,29 @@ export function lacksSignatures(trust: Trust, entry: Uint8Array): string | undef
 
 /** The status lacks these facts if its peer runs an earlier release, or does not have the bundle. */
 async function withRecord(undone: LoggedUpgrade, upgrade: FetchedUpgrade): Promise<UndoneRelease> {
-  const { corrects, supersedes, irreversible, droppedData } =
-    (undone.fromServiceFile && (await readRecord(upgrade))) ?? {}
-  return { ...undone, corrects, supersedes, irreversible, droppedData }
+  const {
+    corrects,
+    supersedes,
+    irreversible,
+    droppedData,
+    data = []
+  } = (undone.fromServiceFile && (await readRecord(upgrade))) ?? {}
+  return { ...undone, corrects, supersedes, irreversible, droppedData, hasData: data.length > 0 }
 }
 
 /** Returns the warnings other than that of `revert` which an operator has to confirm. */
 function listRisks(status: Status, undone: LoggedUpgrade, manifest: Manifest, outlook: UndoOutlook): string[] {
   const unchecked = manifest.replaces === undefined ? [] : describeUncheckedReplacement(status, manifest.classes)
-  const dropped = describeDroppedData(outlook)
-  if (dropped === undefined) return unchecked
-  const restore = offerRestore(status, { ...undone, version: outlook.first }, 'if it needs them')
-  return [...unchecked, restore.length === 0 ? dropped : `${dropped}; ${formatRemedy(restore)}`]
+  const withRestore = (risk: string | undefined, when: string): string[] => {
+    if (risk === undefined) return []
+    const restore = offerRestore(status, { ...undone, version: outlook.first }, when)
+    return [restore.length === 0 ? risk : `${risk}; ${formatRemedy(restore)}`]
+  }
+  return [
+    ...unchecked,
+    ...withRestore(describeDroppedData(outlook), 'if it needs them'),
+    ...withRestore(describeUnrehearsed(outlook, undone.version), 'if it needs the old data')
+  ]
 }
 
 export async function undo(
@@ -298,7 +310,8 @@ export async function undo(
       throw objection
     }
     const risks = listRisks(status, undone, manifest, outlook)
-    const answer = await send(connection, trust, { path, manifest, undone: undone.version, outlook, risks }, terminal)
+    const prepared = { path, manifest, undone: undone.version, outlook, risks, isUnattended: options.undoOnFailure }
+    const answer = await send(connection, trust, prepared, terminal)
     if (isKeptAside && answer.json.injected) removeFile(path)
     const others = name === undefined ? warnOfOthers(status, undone) : []
     const noted = withNotes(answer, [
@@ -414,14 +427,15 @@ interface PreparedRollback {
   manifest: Manifest
   undone: number
   outlook: UndoOutlook
-  /** The warnings of servers that it stops without their `beforeStop` hook, and of data that the old code lacks. */
+  /** The warnings of servers that it stops without their `beforeStop` hook, and of data that the old code lacks or may not work on. */
   risks: string[]
+  isUnattended: boolean | undefined
 }
 
 async function send(
   connection: Connection,
   trust: Trust,
-  { path, manifest, undone, outlook, risks }: PreparedRollback,
+  { path, manifest, undone, outlook, risks, isUnattended }: PreparedRollback,
   terminal: Terminal
 ): Promise<Answer<UndoResult & { answer: string | null }>> {
   await using file = await openUpgradeFile(path)
@@ -437,7 +451,8 @@ async function send(
     hash,
     replaces: manifest.replaces === undefined ? null : undone,
     classes: classes.map(({ from, to }) => ({ from, to })),
-    ...(outlook.hosts.stays && { staying: outlook.hosts.stays.map(({ peer }) => peer) })
+    ...(outlook.hosts.stays && { staying: outlook.hosts.stays.map(({ peer }) => peer) }),
+    ...(outlook.unrehearsed && { unrehearsed: outlook.unrehearsed.peers.map(({ peer }) => peer) })
   }
   const missing = lacksSignatures(trust, bytes)
   if (mayRevert) printMessage(terminal, describeRevert(classes[0]!.to, first, undone))
@@ -448,7 +463,9 @@ async function send(
     const text = `${path}: version ${version} ${effect}\nnot sent yet: ${missing}`
     return withNextSteps({ json: { ...json, injected: false, answer: null }, text }, remedy)
   }
-  if (mayRevert || risks.length > 0) await confirmLoss(terminal, path)
+  // `--undo-on-failure` has asked for any rollback of an application that drops no data, and must not wait for somebody to agree.
+  const isConfirmed = isUnattended === true && outlook.unrehearsed !== undefined
+  if (!isConfirmed && (mayRevert || risks.length > 0)) await confirmLoss(terminal, path)
   const answer = await connection.injectUpgrade(file, (done, of) =>
     terminal.progress?.(`sending version ${version}`, done / of)
   )

@@ -128,6 +128,8 @@ interface Observed extends Pick<RehearsalDetails, 'failures' | 'skipped' | 'igno
   replacedFiles?: readonly string[] | undefined
   /** Whether the old code has started after the rollback, and its responses were compared. */
   hasServedRollback?: boolean
+  /** Whether it has started, and the rehearsal has left out no step after that. */
+  hasRolledBack?: boolean
   isPartial?: true | undefined
 }
 
@@ -223,6 +225,7 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
     ...(reported.length > 0 && { changes: describeChanges(reported) }),
     ...(isIrreversible && { isIrreversible: true }),
     ...(isRelease === true && { isReversible: observed.hasServedRollback === true && !isIrreversible }),
+    ...(isRelease === true && observed.hasRolledBack === true && { hasRolledBack: true }),
     ...(earlierStarts && { started: listStarted(earlierStarts, observed) }),
     skipped: fitLines(skipped),
     counts
@@ -255,6 +258,7 @@ function observe(report: RehearsalReport): Observed {
     obstacle,
     isAtLimit: obstacle === 'time',
     hasServedRollback: rollback?.failure === null && rollback.requests > 0,
+    hasRolledBack: rollback?.failure === null && rollback.startMs > 0 && obstacle === null && !report.isPartial,
     starts: report.starts,
     isPartial: report.isPartial,
     isDataChanged,

@@ -5,10 +5,15 @@
 import { Refusal } from '../../../../src/errors.ts'
 import { formatSome } from '../../../../src/format.ts'
 import { option, type Remedy, step, upstart } from '../../../../src/remedy.ts'
-import { hasNoMigration, judgeRevert } from '../../../../src/upgrade/application/migration-history.ts'
+import {
+  hasNoMigration,
+  judgeRevert,
+  listChangesAfter,
+  NO_MIGRATIONS
+} from '../../../../src/upgrade/application/migration-history.ts'
 import type { ClassUpgrade } from '../../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
-import { findMembers } from '../../../operator/remedies/server-rollback.ts'
+import { findMembers, showsReversible } from '../../../operator/remedies/server-rollback.ts'
 import { stepToDeploy } from '../../../operator/remedies/version-remedies.ts'
 import { isGone, isPlacedElsewhere, isSwitching, nameOf } from '../../../operator/status/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../../operator/status/status.ts'
@@ -21,6 +26,15 @@ import type { LoggedUpgrade, PeerStatus, Status } from '../../../operator/status
  */
 type HostOutcome = 'safe' | 'reverts' | 'stays' | 'unknown'
 
+/** The hosts on which the old code would start on data that may have changed, although no rehearsal has shown that it can. */
+interface Unrehearsed {
+  peers: PeerStatus[]
+  /** Whether the histories of those hosts show that `migrate` has changed the data. An application may also migrate when it starts. */
+  isMigrated: boolean
+  /** Whether some host has begun a rehearsal of the version that it runs. */
+  wasBegun: boolean
+}
+
 export interface UndoOutlook {
   /** The first version that the rollback takes back. It is older than the undone version if that corrects or supersedes others. */
   first: number
@@ -30,6 +44,7 @@ export interface UndoOutlook {
   mayRevert: boolean
   /** The entries of the restored version's `data` that some host may have dropped. */
   droppedData?: readonly string[] | undefined
+  unrehearsed?: Unrehearsed | undefined
 }
 
 /** Whether a host is known to stay at the version that it reports. */
@@ -52,7 +67,7 @@ function predictHost(status: Status, peer: PeerStatus, object: string, restored:
 }
 
 /** A version with what only the record in its bundle says. */
-export type UndoneRelease = LoggedUpgrade & Pick<UndoOutlook, 'droppedData'>
+export type UndoneRelease = LoggedUpgrade & Pick<UndoOutlook, 'droppedData'> & { hasData?: boolean }
 
 function mayRunLater({ peers, tally }: Status, object: string, restored: number): boolean {
   const mayRun = (peer: PeerStatus): boolean => {
@@ -61,6 +76,31 @@ function mayRunLater({ peers, tally }: Status, object: string, restored: number)
     return record.version > restored || (record.version > 0 && !isSettled(peer, object))
   }
   return tally.by !== 'records' || peers.some(mayRun)
+}
+
+/** @param staying the hosts that will not be rolled back */
+function findUnrehearsed(
+  status: Status,
+  { version, hasData }: UndoneRelease,
+  { object, restored, staying = [] }: { object: string; restored: number; staying?: PeerStatus[] | undefined }
+): Unrehearsed | undefined {
+  const results = status.peers.flatMap(({ rehearsals }) => rehearsals?.[object] ?? [])
+  const runs = (peer: PeerStatus): number => peer.objects[object]!.version
+  const listResults = (peer: PeerStatus) =>
+    results.filter((one) => one.version === runs(peer) || one.version === version)
+  const peers = findMembers(status, object).filter((peer) => {
+    if (runs(peer) <= restored || staying.includes(peer)) return false
+    return !listResults(peer).some((one) => one.hasRolledBack ?? showsReversible(one))
+  })
+  const histories = status.peers.flatMap((one) => (isGone(one) ? [] : (one.migrations?.[object] ?? [])))
+  const migrated = peers.filter((peer) => {
+    const changes = listChangesAfter(peer.migrations?.[object] ?? NO_MIGRATIONS, restored)
+    // A host that has skipped the restored version may only have run the migration of that version.
+    return changes.some(([from]) => from > 0) && !hasNoMigration(histories, restored, runs(peer))
+  })
+  const isMigrated = migrated.length > 0
+  if (!isMigrated && (peers.length === 0 || hasData !== true)) return undefined
+  return { peers: isMigrated ? migrated : peers, isMigrated, wasBegun: peers.flatMap(listResults).length > 0 }
 }
 
 /** @param rollback the first class of the rollback, which is the only one for an application */
@@ -73,7 +113,14 @@ export function predictUndo(status: Status, undone: UndoneRelease, rollback: Cla
   const first = status.log.find((one) => one.version > restored && isOwn(one))!.version
   const { droppedData } = undone
   const lacking = droppedData !== undefined && mayRunLater(status, object, restored) ? { droppedData } : {}
-  if (!runsRevert) return { first, hosts: {}, mayRevert: false, ...lacking }
+  if (!runsRevert)
+    return {
+      first,
+      hosts: {},
+      mayRevert: false,
+      unrehearsed: findUnrehearsed(status, undone, { object, restored }),
+      ...lacking
+    }
   const isHost = (peer: PeerStatus): boolean => {
     const record = peer.objects[object]
     return !isGone(peer) && record !== undefined && !isPlacedElsewhere(record)
@@ -87,6 +134,7 @@ export function predictUndo(status: Status, undone: UndoneRelease, rollback: Cla
     first,
     hosts,
     mayRevert: !isComplete || hosts.reverts !== undefined || hosts.unknown !== undefined,
+    unrehearsed: findUnrehearsed(status, undone, { object, restored, staying: hosts.stays }),
     ...lacking
   }
 }
@@ -115,6 +163,17 @@ export function describeDroppedData({ droppedData, mayRevert }: UndoOutlook): st
   if (droppedData === undefined) return undefined
   const unless = mayRevert ? ', unless "revert" recreates them' : ''
   return `the old code would start without its files in ${formatSome(droppedData)}, which "data" no longer keeps${unless}`
+}
+
+export function describeUnrehearsed({ unrehearsed, first }: UndoOutlook, undone: number): string | undefined {
+  if (unrehearsed === undefined) return undefined
+  const { peers, isMigrated, wasBegun } = unrehearsed
+  const versions = `version ${first}${first < undone ? ' or a later one' : ''}`
+  const migration = `${versions} ${isMigrated ? 'has' : 'may have'} migrated the data on ${formatSome(peers.map(nameOf).sort())}`
+  const rehearsal = wasBegun
+    ? 'no host reports that its rehearsal has completed the rollback'
+    : 'no host reports a rehearsal of the rollback'
+  return `${migration}, and ${rehearsal}, so the old code may not work on that data`
 }
 
 /** Returns a refusal if the rollback needs the decision of an operator, which `deploy --undo-on-failure` cannot ask for. */

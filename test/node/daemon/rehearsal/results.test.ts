@@ -35,6 +35,14 @@ describe('the result of a rehearsal on a peer', () => {
     assert.doesNotMatch(JSON.stringify([result, lists]), /secret/)
   })
 
+  it('Y32: says that the rollback was rehearsed only if the old code has started and the rehearsal has finished', () => {
+    const subject = { ...SUBJECT, isRelease: true }
+    const report = { ...reportOf([]), rollback: { ...emptyLeg(), startMs: 80 } }
+    const changes: Partial<RehearsalReport>[] = [{}, { obstacle: 'time' }, { rollback: emptyLeg() }, { rollback: null }]
+    const results = changes.map((change) => describeReport(subject, { ...report, ...change }, []).result.hasRolledBack)
+    assert.deepEqual(results, [true, undefined, undefined, undefined])
+  })
+
   it('Q40: waits if the old version no longer starts on the copy, unless it never did or is being corrected', () => {
     const rehearse = (hasOldStarted: boolean, isCorrection: boolean, starts: RehearsalReport['starts'] = {}) => {
       const subject = { ...SUBJECT, earlierStarts: { old: 1, next: 2, hasOldStarted, isCorrection } }

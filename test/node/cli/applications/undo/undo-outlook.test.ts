@@ -2,8 +2,10 @@
 import assert from 'node:assert/strict'
 import {
   describeStayingHosts,
+  describeUnrehearsed,
   objectToUnattended,
-  predictUndo
+  predictUndo,
+  type UndoneRelease
 } from '../../../../../node/cli/applications/undo/undo-outlook.ts'
 import { findVersionToUndo } from '../../../../../node/cli/authoring/undo.ts'
 import type { LoggedUpgrade, Status } from '../../../../../node/operator/status/status.ts'
@@ -41,13 +43,18 @@ function statusOf(newest: number, hosts: Host[], logged: Partial<LoggedUpgrade> 
   return { ...status, log, peers: peers as Status['peers'], tally: { ...status.tally, by: 'records' } } as Status
 }
 
-function predict(newest: number, hosts: Host[], role: 'revert' | 'restore' = 'revert', droppedData?: string[]) {
+function predict(
+  newest: number,
+  hosts: Host[],
+  role: 'revert' | 'restore' = 'revert',
+  facts: Partial<UndoneRelease> = {}
+) {
   const status = statusOf(newest, hosts)
   const object = encodeModule(NAME, { role: 'program', repeats: 1 }).slice(2)
   const transform = encodeModule(NAME, { role }).slice(2)
   const schedule: ClassUpgrade['schedule'] = { when: { kind: 'immediately' }, constraints: [] }
   const rollback = { from: NAME, to: NAME, object, transform, past: null, future: null, schedule } as ClassUpgrade
-  const undone = { ...status.log.at(-1)!, droppedData }
+  const undone = { ...status.log.at(-1)!, ...facts }
   const outlook = predictUndo(status, undone, rollback)
   const objection = objectToUnattended(status, undone, outlook)?.message
   return { outlook, objection, warnings: describeStayingHosts(outlook, newest) }
@@ -58,8 +65,35 @@ const UNCHANGED: Host = { runs: 2, history: { unchanged: [[1, 2]] } }
 const NEW: Host = { runs: 2, history: { changed: [[0, 2]] } }
 
 describe('Y32 the outlook of a rollback', () => {
+  it('warns if the old code would start on migrated data, and no rehearsal has shown that it can', () => {
+    const warn = (hosts: Host[], hasData = true) =>
+      describeUnrehearsed(predict(2, hosts, 'restore', { hasData }).outlook, 2)
+    const rehearsed = (result: object): Host => ({
+      ...MIGRATED,
+      rehearsal: { version: 2, isReversible: false, ...result }
+    })
+    assert.match(
+      warn([{ runs: 1 }, MIGRATED])!,
+      /^version 2 has migrated the data on web-2\b.*, and no host reports a rehearsal/
+    )
+    assert.match(warn([rehearsed({})])!, /has migrated .* that its rehearsal has completed the rollback/)
+    assert.match(warn([rehearsed({ version: 1, hasRolledBack: true })])!, /no host reports a rehearsal/)
+    // The application may have migrated when it started.
+    assert.match(warn([UNCHANGED])!, /^version 2 may have migrated the data on web-1/)
+    for (const result of [{ hasRolledBack: true }, { isReversible: true }])
+      assert.equal(warn([MIGRATED, rehearsed(result)]), undefined)
+    assert.equal(warn([{ runs: 1 }]), undefined)
+    assert.equal(warn([UNCHANGED], false), undefined)
+    assert.equal(predict(2, [MIGRATED], 'restore').objection, undefined)
+    assert.deepEqual(
+      predict(2, [NEW, MIGRATED]).outlook.unrehearsed?.peers.map(({ name }) => name),
+      ['web-2']
+    )
+  })
+
   it('needs an operator if a host may have dropped data of the old code', () => {
-    const objectionFor = (host: Host) => predict(2, [{ runs: 1 }, host], 'restore', ['uploads']).objection
+    const objectionFor = (host: Host) =>
+      predict(2, [{ runs: 1 }, host], 'restore', { droppedData: ['uploads'] }).objection
     for (const host of [UNCHANGED, { runs: 1, missed: true }, { runs: 1, phase: 'transforming' }])
       assert.match(objectionFor(host)!, /without its files in uploads.*upstart undo IntSet$/)
     assert.equal(objectionFor({ runs: 1 }), undefined)
