@@ -302,15 +302,13 @@ export class Checkers implements MachineObserver {
       )
   }
 
-  /** Checks that a machine has the bundles that a version refers to, and those of its rollback unless it knows a later version (U36). */
+  /** Checks that a machine has the bundles that hold the files of a version (U36). */
   #checkSharedCode(machine: ObservedMachine, object: string, hash: string): void {
     const world = this.#world
     const entry = world.entryOf(hash)
     const upgrade = entry?.manifest.classes.find(({ to }) => objectOfClass(to) === object)
     if (entry === undefined || upgrade === undefined) return
-    const isLater = (one: Entry): boolean => one.version > entry.version && machine.durable.has(entryKey(one))
-    const isNewest = !world.entries.some(isLater) && !world.rivals.some(isLater)
-    for (const shared of listSharedEntries(upgrade, isNewest)) {
+    for (const shared of listSharedEntries(upgrade, false)) {
       const { version, manifest } = world.entryOf(shared)!
       if (!machine.disk.isUnpacked(manifest.bundle.sha256))
         this.violation('M12', machine, `it has version ${entry.version} without the bundle of version ${version}`)

@@ -23,7 +23,7 @@ import { type ClassUpgrade, type Entry, MIN_PIECE_BYTES } from '../../src/upgrad
 import { encodeModule } from '../../src/upgrade/module-names.ts'
 import type { Acceptance, AcceptanceBody } from '../../src/upgrade/peer-rehearsal.ts'
 import type { Needs } from '../../src/upgrade/permissions.ts'
-import { decodeVersion } from '../../src/upgrade/version-facts.ts'
+import { decodeVersion, type VersionFacts } from '../../src/upgrade/version-facts.ts'
 import { hash53, hash64, hashFraction, objectName, objectOfClass } from '../names.ts'
 import { matches } from '../network/topology.ts'
 import type { Effort, ScheduleCode, ServerVersion, UpgradeAction } from '../scenario.ts'
@@ -68,7 +68,7 @@ export interface EntryRequest extends Omit<UpgradeAction, 'atMs' | 'what' | 'rep
   /** The host that runs the `migrateOnce` of the first lineage. */
   runHost?: RunHost | undefined
   /** Gives the version the manifest that `deploy` would pack, with ways from these entries. Its class keeps its first name. */
-  packed?: { ways: readonly string[] }
+  packed?: { ways: readonly string[]; sharedCode?: Partial<VersionFacts['sharedCode']> }
 }
 
 function transformOf({ server, isRelease, repeats }: EntryRequest, className: string): string | null {
@@ -97,7 +97,7 @@ function asPacked(upgrade: ClassUpgrade, request: EntryRequest): ClassUpgrade {
   if (packed === undefined || to === null) return upgrade
   const transform = transformOf(request, to)
   return {
-    ...common,
+    ...withSharedCode(common, packed.sharedCode ?? {}),
     ...describeFirstRelease(to),
     ...(repeats !== undefined && { object: encodeModule(to, { role: 'program', repeats }).slice('./'.length) }),
     ...(packed.ways.length > 0 && { ways: packed.ways.map((entry) => ({ entry, transform })) }),

@@ -39,6 +39,8 @@ export interface ReleasePlan {
   migrateOnce?: MigrationPlan | undefined
   /** How long its smoke test takes, if it has one. */
   smokeTestMs?: number | undefined
+  /** Whether its download takes a while. A rollback to it then refers to its bundle. */
+  isLarge?: boolean
 }
 
 /**
@@ -167,6 +169,22 @@ class Stories {
         step.fault = random.pick(['route', 'route', 'route', 'flaky'] as const)
     if (random.chance(0.25))
       for (const step of this.steps) if (step.what === 'deploy') step.smokeTestMs ??= random.pick(SMOKE_TESTS_MS)
+    if (random.chance(0.3)) for (const step of this.steps) if (step.what === 'deploy') step.isLarge = random.chance(0.6)
+    if (turn % 7 === 0) this.#skippedLargeRelease()
+  }
+
+  /** A host returns after a large release and its fix, and may restart or be rolled back before it has the large one. */
+  #skippedLargeRelease(): void {
+    this.#needSecondHost()
+    const random = this.#random
+    const host = this.#host()
+    this.#add({ what: 'off', host, isClean: true }, 0)
+    this.#add({ what: 'deploy', schedule: 'immediate', isLarge: true }, LONG_MS, 'cleared')
+    this.#add({ what: 'deploy', schedule: random.pick(['immediate', 'gradual'] as const) }, LONG_MS, 'served')
+    this.#add({ what: 'on', host }, random.below(30_000))
+    if (random.chance(0.4)) this.#night()
+    if (random.chance(0.6)) this.#add({ what: 'undo' })
+    this.#add({ what: 'all-on' }, LONG_MS)
   }
 
   #halt(fault = this.#random.pick(FAULTS)): void {

@@ -53,6 +53,7 @@ export const PREMISES = {
     'law 14: a host follows after a smoke test',
     'law 14: a peer knows of a failed smoke test',
     'law 14: a failed smoke test runs again',
+    'law 15: a host runs a release without the code of its rollback',
     'remedies: the operator follows a remedy'
   ]
 } as const

@@ -7,6 +7,7 @@ import type { RemoteUpgrade } from '../../bundles/remote-upgrade.ts'
 import { adviseOnLostCode } from '../../operator/remedies/lost-code.ts'
 import { listOtherHolders, listOtherReachable } from '../../operator/status/code-holders.ts'
 import { listLoggedAfter } from '../../operator/status/logged-versions.ts'
+import { isGone } from '../../operator/status/peer-status.ts'
 import type { Status } from '../../operator/status/status.ts'
 import { askEach, type Connect, type Connection, type ConnectionOptions } from '../connection.ts'
 import { readRoot } from '../options.ts'
@@ -47,14 +48,17 @@ export class FleetCode implements AsyncDisposable {
     return { envelope, piece, isLost }
   }
 
-  /** Whether a bundle is lost without which no peer installs this version. */
+  /** Whether a bundle is lost that this version needs. A host that has yet to install it may be waiting for the code of its rollback. */
   async #lacksShared({ content: { version, classes } }: Signed): Promise<boolean> {
     const { log } = this.#status
+    const isAwaited = this.#status.peers.some(
+      (peer) => !isGone(peer) && Object.values(peer.objects).some(({ target }) => target === version)
+    )
     for (const upgrade of classes) {
       const isNewest = !listLoggedAfter({ log }, version).some((later) =>
         later.classes.some(({ name }) => name === upgrade.to)
       )
-      for (const hash of listSharedEntries(upgrade, isNewest))
+      for (const hash of listSharedEntries(upgrade, isNewest && isAwaited))
         if (log.some((one) => one.hash === hash) && (await this.isLost(hash))) return true
     }
     return false

@@ -42,7 +42,7 @@ export type RehearsingPeer = Pick<Resources, 'options' | 'host' | 'sandbox' | 'r
 export interface RehearsalOrder
   extends Pick<
     PeerRehearsalInit,
-    'object' | 'scope' | 'settings' | 'limitMs' | 'signal' | 'onActivity' | 'mayEndEarly'
+    'object' | 'scope' | 'settings' | 'limitMs' | 'signal' | 'onActivity' | 'mayEndEarly' | 'lacksRollback'
   > {
   /** The hash of the entry to rehearse. */
   entry: string

@@ -70,6 +70,8 @@ export interface PeerRehearsalInit extends Pick<Plan, 'spareCodeIn'>, Pick<Rehea
   bundlePath: BundlePath
   settings: RehearsalSettings
   scope: RehearsalScope
+  /** Whether the code of the rollback has not arrived yet. */
+  lacksRollback?: true | undefined
   limitMs: number
   /** The options of the live service's host. The rehearsal uses `directory` for its processes and copies, and then deletes it. */
   host: HostOptions
@@ -286,7 +288,7 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
   const child = await startProcess(init, run, signal)
   using _ = preventStarvation(child, init.log)
   const [snapshot, work, code] = ['snapshot', 'work', 'rollback'].map((name) => join(host.directory, name)) as Paths
-  const versions = await planVersions(init, scope === 'conversions' ? undefined : code)
+  const versions = await planVersions(init, scope === 'conversions' || init.lacksRollback ? undefined : code)
   const { reads, writes } = await takeSnapshot(init, run, snapshot, scope === 'all', signal)
   if (spareCodeIn !== undefined) await checkSpace(snapshot, true)
   makeDirectories(work)

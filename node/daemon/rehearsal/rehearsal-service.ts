@@ -32,7 +32,7 @@ const SEARCH_MS = 10_000
 
 type Requested = Extract<Effect, { type: 'rehearsal' }>
 type RunRequest = Extract<Requested['request'], { step: 'run' }>
-type Response = Pick<EventOf<'rehearsal'>, 'wish' | 'result' | 'lists'>
+type Response = Pick<EventOf<'rehearsal'>, 'wish' | 'result' | 'lists' | 'needsRollback'>
 
 /** Runs one rehearsal at a time, and keeps the details of each object's last rehearsal in memory. */
 export class RehearsalService {
@@ -157,7 +157,7 @@ export class RehearsalService {
   }
 
   async #rehearse(effect: Requested, request: RunRequest, signal: AbortSignal): Promise<Response> {
-    const { scope, mustFinish, database } = request
+    const { scope, mustFinish, lacksRollback, database } = request
     const { object, entry } = effect
     const { release, logs } = this.#init
     const checkRelease = (): void => {
@@ -180,15 +180,19 @@ export class RehearsalService {
       limitMs,
       signal,
       onActivity,
+      lacksRollback,
       directory: this.#directory,
       mayEndEarly: mustFinish !== true && database === undefined
     }
     logs.objects.info({ object, scope }, 'rehearsing the upgrade on a copy of the state')
-    const { result, lists, details } = await this.#rehearseParts(order, request).finally(() => {
+    const { result, lists, details, isDataUnchanged } = await this.#rehearseParts(order, request).finally(() => {
       this.#running = undefined
       if (!this.#isClosed) this.#publish()
     })
     if (signal.aborted) return {}
+    // A rehearsal that could not begin, as for the repair of a release that is down, would gain nothing from the rollback.
+    const hasBegun = result.compared !== undefined || result.level !== undefined
+    if (lacksRollback && hasBegun && !isDataUnchanged) return { needsRollback: true }
     const isRelease = settings.release !== undefined || database !== undefined
     if (result.level !== undefined && isRelease) await this.#checkCode(effect, begun, signal)
     if (signal.aborted) return {}

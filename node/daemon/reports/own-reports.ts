@@ -1,11 +1,12 @@
 /** Connects the sources of problems and reports that need the higher layers of the daemon, so that every peer can show them (SPEC C50). */
 
 import { errorMessage } from '../../../src/error-codes.ts'
-import { findUnready, listShared } from '../../../src/overlay/bundles/needed-bundles.ts'
+import { findUnready } from '../../../src/overlay/bundles/needed-bundles.ts'
 import type { LostPeer } from '../../../src/overlay/protocol/annex.ts'
 import { MAX_FAULT_TEXT } from '../../../src/overlay/protocol/annex.ts'
 import { targetOf } from '../../../src/overlay/protocol/lifecycle.ts'
 import { advise } from '../../../src/remedy.ts'
+import { listSharedEntries } from '../../../src/upgrade/application/shared-code.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import type { ServerHost } from '../../host/server-host.ts'
 import { findBackupProblem, readBackupRecord } from '../../operator/local/backup-record.ts'
@@ -235,13 +236,18 @@ function measureSearch(core: Below['core'], object: string, bundle: string): num
 
 export const findLostBundles = (core: Below['core']): OwnProblem[] =>
   [...core.objects].flatMap(([object, view]) => {
-    const version = view.state.phase.name === 'fetching' ? targetOf(view.state.phase) : 0
+    const { phase } = view.state
+    const version = targetOf(phase)
     const target = core.log.schema.at(object, version)
-    const missing = target && findUnready(view, target, core)
+    if (target === undefined) return []
+    const missing =
+      phase.name === 'fetching'
+        ? findUnready(view, target, core)
+        : view.host.rehearsals?.findAwaitedCode(object, target)
     if (missing === undefined) return []
     if (measureSearch(core, object, missing.entry.manifest.bundle.sha256) < shortened(LOST_AFTER_MS)) return []
     // Nobody needs the commit of a version that only holds files of the target. The next release brings all of its own.
-    const isShared = listShared(core.log.schema, object, version, core.log).includes(missing)
+    const isShared = listSharedEntries(target.upgrade, true).includes(missing.entry.hash)
     const facts = { missing: missing.version, ...(isShared && { sharedWith: version }) }
     return [{ kind: 'lost-bundle', subject: { object, version }, severity: 'bad', facts }]
   })

@@ -154,6 +154,8 @@ export class SimulatedDaemon extends RecordedPeer {
       this.#post(10, { ...event, wish: { peers: 'canaries', limitMs: 60_000, hasForm: false } })
     if (request.step !== 'run') return
     const { version } = this.log.chain.find(({ hash }) => hash === entry)!
+    // Every other release changes the data.
+    if (request.lacksRollback && version % 2 === 0) return this.#post(REHEARSAL_MS, { ...event, needsRollback: true })
     const findings = this.#host.losesData(version) ? FINDINGS : []
     if (findings.length > 0) this.#host.machine.onFailed(version)
     const result = {

@@ -27,9 +27,10 @@ import type { BundleTransfer } from './transfer.ts'
 type Logged = Pick<PeerContext, 'log' | 'removed'>
 type NeedingObject = Pick<ObjectView, 'state' | 'pastOf'>
 
-/** The base priorities for the upgrade in progress and for all other bundles. Lower values are fetched first. */
+/** The base priorities for the upgrade in progress, for most other bundles, and for the code of a rollback. Lower values are fetched first. */
 const CURRENT_UPGRADE = 0
 const OTHERS = 1_000_000
+const ROLLBACK = 1_500_000
 const NONE: readonly LineageVersion[] = []
 
 /** Returns the version that an object is upgrading to, or 0 if there is none or the upgrade is already committed. */
@@ -64,11 +65,11 @@ export function listObsolete(logged: Logged): ReadonlySet<string> {
 }
 
 /** Returns the newest entry that has a service which has not been removed, and the entries that it refers to. */
-export function listNewestCode(logged: Logged): Entry[] {
+export function listNewestCode(logged: Logged, withRollback = true): Entry[] {
   const { log } = logged
   const newest = log.chain.findLast((entry) => !isAllRemoved(logged, entry))
   if (newest === undefined) return []
-  const shared = newest.manifest.classes.flatMap((upgrade) => listSharedEntries(upgrade, true))
+  const shared = newest.manifest.classes.flatMap((upgrade) => listSharedEntries(upgrade, withRollback))
   return [newest, ...shared.flatMap((hash) => log.get(hash) ?? [])]
 }
 
@@ -93,8 +94,7 @@ export function listServedCode({ log, annex }: Pick<PeerContext, 'log' | 'annex'
       .slice(-MAX_QUEUED)
       .filter(({ version }) => version > (facts[0]?.[0] ?? 0))
     const queued = later.filter((one, at) => hasRun(one) || hasRun(later[at + 1]))
-    const versions = [...served, ...queued].flatMap((one) => [one, ...listShared(schema, object, one.version, log)])
-    return versions.map(({ entry }) => entry)
+    return [...served, ...queued].flatMap((one) => listWholeCode(log, object, one))
   })
 }
 
@@ -112,7 +112,8 @@ export function neededBundles(
   }
   for (const entry of logged.runCode ?? []) add(entry, CURRENT_UPGRADE)
   // New peers install the newest version, so every peer stores it for them.
-  for (const entry of listNewestCode(logged)) add(entry, OTHERS)
+  for (const entry of listNewestCode(logged, false)) add(entry, OTHERS)
+  for (const entry of listNewestCode(logged)) add(entry, ROLLBACK)
   for (const object of objects) {
     const { current, futures, simulated, handedOver } = object.state
     const lineage = object.state.object
@@ -120,6 +121,7 @@ export function neededBundles(
     if (target !== undefined) for (const one of upgradePath(object, target, log)) add(one.entry, CURRENT_UPGRADE)
     const newest = log.schema.versions(lineage).at(-1)
     if (newest !== undefined) for (const one of upgradePath(object, newest, log)) add(one.entry, OTHERS)
+    if (newest !== undefined) for (const one of listRollbackCode(log, lineage, newest)) add(one.entry, ROLLBACK)
     if (current === null) continue
     add(log.get(current.entry), OTHERS)
     if (newest !== undefined) add(findRollbackSource(log, lineage, newest), OTHERS)
@@ -127,7 +129,7 @@ export function neededBundles(
     if (handedOver !== undefined) add(log.get(handedOver.entry), OTHERS)
     for (const version of futures) add(log.get(simulated?.[version] ?? ''), OTHERS)
     const schema = log.schemaOf(current.entry)
-    for (const one of listShared(schema, lineage, current.version, log)) add(one.entry, OTHERS)
+    for (const one of listShared(schema, lineage, current.version)) add(one.entry, OTHERS)
     const past = bringingPast(schema.versions(lineage), object.pastOf(current.version), hasPastCode)
     for (const one of past) add(one.entry, OTHERS)
     for (const { className, version } of callsOf(schema.at(lineage, current.version))) {
@@ -212,23 +214,32 @@ function findPath(
   const versions = schema.versions(lineage)
   const stops = current === null ? NONE : listStops(schema, lineage, current, target.version)
   const past = bringingPast(versions, served, hasPastCode)
-  const needed = stops.concat(past, listShared(schema, lineage, target.version, log))
-  for (const { version } of stops) needed.push(...listShared(schema, lineage, version, log))
+  const needed = stops.concat(past, listShared(schema, lineage, target.version))
+  for (const { version } of stops) needed.push(...listShared(schema, lineage, version))
   return versions.filter((one) => one.version === target.version || needed.includes(one))
 }
 
-/** Returns the earlier versions whose bundles hold the files of a version, and those of its rollback while that can be used. */
-export function listShared(
-  schema: Schema,
-  lineage: string,
-  version: number,
-  log: UpgradeLog
-): readonly LineageVersion[] {
-  const own = schema.at(lineage, version)
-  if (own === undefined) return NONE
-  const hashes = listSharedEntries(own.upgrade, log.schema.versions(lineage).at(-1)?.entry === own.entry)
-  return hashes.length === 0 ? NONE : schema.versions(lineage).filter(({ entry }) => hashes.includes(entry.hash))
-}
+const selectVersions = (schema: Schema, lineage: string, hashes: readonly string[] = []): readonly LineageVersion[] =>
+  hashes.length === 0 ? NONE : schema.versions(lineage).filter(({ entry }) => hashes.includes(entry.hash))
+
+/** Returns the earlier versions whose bundles hold the files of a version. */
+const listShared = (schema: Schema, lineage: string, version: number): readonly LineageVersion[] =>
+  selectVersions(schema, lineage, decodeVersion(schema.at(lineage, version)?.upgrade)?.sharedCode.files)
+
+/**
+ * Returns the earlier versions whose bundles hold the files of a version's rollback. An installation does not wait for them, because
+ * a small fix would otherwise wait for the large release that it repairs. A rollback that is sent has them as its own files.
+ */
+export const listRollbackCode = (log: UpgradeLog, lineage: string, one: LineageVersion): readonly LineageVersion[] =>
+  log.schema.versions(lineage).at(-1)?.entry === one.entry
+    ? selectVersions(log.schema, lineage, decodeVersion(one.upgrade).sharedCode.rollback)
+    : NONE
+
+/** Returns the entries whose bundles hold a version and its rollback. */
+export const listWholeCode = (log: UpgradeLog, lineage: string, one: LineageVersion): Entry[] =>
+  [one, ...listShared(log.schema, lineage, one.version), ...listRollbackCode(log, lineage, one)].map(
+    ({ entry }) => entry
+  )
 
 /**
  * Returns the upgrades that contain the past simulation objects for these versions. The simulation object for a version is in

@@ -343,6 +343,8 @@ export type Event =
       wish?: RehearsalWish | undefined
       result?: RehearsalResult
       lists?: RehearsalLists
+      /** Replaces the result of a rehearsal that lacked the rollback, and did not find the data unchanged. */
+      needsRollback?: true
     }
   /** The command of a `migrate-once` effect and all of its descendants have exited, or the command could not start. */
   | { type: 'migrated'; run: string; outcome: RunOutcome; reason: string }
@@ -522,8 +524,17 @@ export type Effect =
       number: number
       request:
         | { step: 'read' }
-        /** With `database`, `migrateOnce` is rehearsed on a copy of the shared database, alone or with the peer's own files (L54). */
-        | { step: 'run'; scope: RehearsalScope; mustFinish?: true; database?: 'alone' | 'with files' }
+        /**
+         * With `database`, `migrateOnce` is rehearsed on a copy of the shared database, alone or with the peer's own files (L54). With
+         * `lacksRollback`, the code of the rollback has not arrived (U36).
+         */
+        | {
+            step: 'run'
+            scope: RehearsalScope
+            mustFinish?: true
+            lacksRollback?: true
+            database?: 'alone' | 'with files'
+          }
         | { step: 'cancel' }
     }
   /** Starts or stops the smoke test of the version that an object serves. One `smoke-tested` event follows each start. */

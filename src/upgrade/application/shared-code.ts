@@ -6,12 +6,12 @@ import type { ClassUpgrade } from '../manifest.ts'
 import { decodeVersion, type VersionFacts } from '../version-facts.ts'
 
 /**
- * Returns the hashes of the entries whose bundles a peer needs before it installs a version.
- * @param isNewest only the newest version of a service can be rolled back
+ * Returns the hashes of the entries whose bundles a peer keeps for a version.
+ * @param withRollback only the newest version of a service can be rolled back, and no installation waits for that code
  */
-export function listSharedEntries(upgrade: ClassUpgrade, isNewest: boolean): readonly string[] {
+export function listSharedEntries(upgrade: ClassUpgrade, withRollback: boolean): readonly string[] {
   const { files, rollback } = decodeVersion(upgrade).sharedCode
-  return isNewest && rollback.length > 0 ? [...new Set([...files, ...rollback])] : files
+  return withRollback && rollback.length > 0 ? [...new Set([...files, ...rollback])] : files
 }
 
 export function withSharedCode(upgrade: ClassUpgrade, added: Partial<VersionFacts['sharedCode']>): ClassUpgrade {

@@ -48,6 +48,7 @@ export interface ShippedRelease extends ReleasePlan {
   wasServed?: true
   /** The runs of its smoke test. */
   readonly tests: ObservedTest[]
+  readonly isLarge: boolean
   isMended?: true
   /** For how long some host has served it without showing a fault. */
   soakedMs?: number

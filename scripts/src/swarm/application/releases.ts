@@ -26,6 +26,7 @@ import { independentSchedule } from '../../../../src/upgrade/application/indepen
 import { markFeatures } from '../../../../src/upgrade/application/required-features.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
 import { CANARY_REGION, LINEAGE, OBJECT, WINDOW_EVERY_MINUTES, WINDOW_OPEN_MS } from './chronicle.ts'
+import { hasCode, listReferred } from './code-laws.ts'
 import type { ApplicationSite } from './site.ts'
 import { judgeCorrected, judgeOvertaking, judgeRollback, judgeUndo, mustSupersede } from './start-laws.ts'
 
@@ -34,6 +35,8 @@ const IN_FLIGHT_MS = 1000
 
 /** A command exits only after its peer has stored what it has sent. */
 export const ACCEPTING_MS = 50
+
+const LARGE = { pieces: 16, pieceBytes: 2 ** 20 }
 
 const AT_ONCE: Schedule = { when: immediately(), constraints: [] }
 const guarded = (when: Condition): Schedule => ({ ...independentSchedule(), when })
@@ -59,10 +62,11 @@ class SimulatedHistory extends ReleaseHistory {
   readonly #site: ApplicationSite
 
   constructor(site: ApplicationSite, status: Status, name: string) {
-    const open = ({ hash, manifest }: Entry): RemoteUpgrade => ({
-      envelope: { hash, content: manifest } as RemoteUpgrade['envelope'],
+    const isMissing = (entry: Entry): boolean => !site.running.some((machine) => hasCode(machine, entry))
+    const open = (entry: Entry): RemoteUpgrade => ({
+      envelope: { hash: entry.hash, content: entry.manifest } as RemoteUpgrade['envelope'],
       piece: () => Promise.reject(new Error('a simulated bundle cannot be read')),
-      isLost: async () => !site.running.some(({ disk }) => disk.isUnpacked(manifest.bundle.sha256))
+      isLost: async () => [entry, ...listReferred(site, entry, 'files')].some(isMissing)
     })
     const firstFaulty = replacementFor(status, [name], true)?.version
     super({ status, chain: site.fleet.world.entries.map(open), rivals: [], firstFaulty }, name)
@@ -89,7 +93,8 @@ export class Releases {
     // A host that has met nobody gets version 1 before all others, and cannot know what has become of it.
     if (contacted.knownVersion === 0) site.clearedAtDeploy.clear()
     for (const { manifest, bytes } of site.fleet.world.entries.slice(contacted.knownVersion)) {
-      contacted.storePiece(manifest.bundle.sha256, 0)
+      const { sha256 } = manifest.bundle
+      for (const index of site.fleet.world.bundles.get(sha256)!.pieces.keys()) contacted.storePiece(sha256, index)
       contacted.step({ type: 'inject', request: -1, topic: 'entry', bytes })
       site.wait(ACCEPTING_MS)
       if (contacted.knownVersion < manifest.version) throw new Error(`the peer refuses version ${manifest.version}`)
@@ -113,7 +118,8 @@ export class Releases {
     const entry = this.#sign(lineage, {
       schedule: withFeatures(SCHEDULES[schedule], plan),
       runHost: runHost && { kind: 'migrateOnce', ...runHost },
-      packed: { ways },
+      packed: { ways, sharedCode: { rollback: restored === undefined ? [] : this.#listLargeCode(restored.version) } },
+      ...(plan.isLarge && LARGE),
       ...(replaced.length > 0 && { replaces: replaced.map(({ hash }) => world.entryOf(hash)!) })
     })
     const { version } = entry
@@ -154,8 +160,8 @@ export class Releases {
     const undone = findVersionToUndo(status, OBJECT)
     const { record, rollback } = site.packed.get(undone.version) ?? {}
     const release = site.chronicle.get(undone.version)!
-    const hasCode = site.running.some(({ disk }) => disk.isUnpacked(release.entry.manifest.bundle.sha256))
-    if (rollback === undefined || !hasCode) return site.note(`version ${undone.version} has no rollback at hand`)
+    const isAtHand = site.running.some((machine) => hasCode(machine, release.entry))
+    if (rollback === undefined || !isAtHand) return site.note(`version ${undone.version} has no rollback at hand`)
     const recorded = { ...undone, corrects: record!.corrects, supersedes: record!.supersedes }
     checkOldCode(status, recorded, options.force === true)
     checkRestoredCode(status, recorded, options.force === true)
@@ -166,7 +172,7 @@ export class Releases {
     const entry = this.#sign(LINEAGE, {
       schedule: withFeatures(schedule, site.chronicle.get(rollback.restores)!),
       repeats: rollback.restores,
-      packed: { ways: isNewest ? rollback.ways : [] },
+      packed: { ways: isNewest ? rollback.ways : [], sharedCode: { files: this.#listLargeCode(rollback.restores) } },
       ...(isNewest && { replaces: [release.entry] })
     })
     const { origin } = site.chronicle.get(rollback.restores)!
@@ -174,6 +180,13 @@ export class Releases {
     site.note(`version ${entry.version} undoes version ${undone.version}, and restores version ${origin}`)
     this.#record(entry, { schedule: 'immediate', fault: site.chronicle.faultOf(origin) }, origin)
     this.resend()
+  }
+
+  /** Returns the entry to which a rollback to a version refers, if any. */
+  #listLargeCode(version: number): string[] {
+    const { chronicle } = this.#site
+    const origin = chronicle.get(chronicle.get(version)?.origin ?? 0)
+    return origin?.isLarge ? [origin.entry.hash] : []
   }
 
   #sign(lineage: string, request: Pick<EntryRequest, 'schedule'> & Partial<EntryRequest>): Entry {
@@ -201,7 +214,11 @@ export class Releases {
     if (mustSupersede(site, previous, migrateOnce !== undefined)) previous.supersededBy = version
   }
 
-  #record(entry: Entry, { schedule, fault, migrateOnce, smokeTestMs }: ReleasePlan, origin: number): void {
+  #record(
+    entry: Entry,
+    { schedule, fault, migrateOnce, smokeTestMs, isLarge = false }: ReleasePlan,
+    origin: number
+  ): void {
     const { chronicle, fleet } = this.#site
     const { version, manifest } = entry
     const isGuarded = manifest.classes[0]!.schedule.constraints.some(({ kind }) => kind === 'guard')
@@ -213,6 +230,7 @@ export class Releases {
       fault,
       migrateOnce,
       smokeTestMs,
+      isLarge,
       tests: [],
       isGuarded,
       servedMs: 0,

@@ -2,6 +2,7 @@
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { OBJECT, type ShippedRelease } from './chronicle.ts'
+import { hasCode, judgeRollbackCode, listReferred } from './code-laws.ts'
 import { findCurrent, findPreceding, isBehindDatabase, isSound, type Observations } from './observations.ts'
 
 export const REST_MS = 170_000
@@ -11,6 +12,7 @@ export function judgeRest(seen: Observations): void {
     judgeCatchingUp(seen, machine)
     judgeOutdated(seen, machine)
     judgeWaitingRun(seen, machine)
+    judgeRollbackCode(seen, machine, listReached(seen, machine))
   }
 }
 
@@ -56,7 +58,9 @@ function isFree(seen: Observations, machine: Machine, release: ShippedRelease): 
   if (release.fault !== undefined) return false
   // A host that lacks the code of a rollback has to install the restored release first.
   if ([release, chronicle.get(release.origin)!].some((one) => mayBeGuarded(seen, machine, one))) return false
-  if (!reached.some(({ disk }) => disk.isUnpacked(release.entry.manifest.bundle.sha256))) return false
+  // A rehearsal or a run of `migrateOnce` may need the code of the rollback too.
+  const referred = (['files', 'rollback'] as const).flatMap((part) => listReferred(seen, release.entry, part))
+  if (![release.entry, ...referred].every((entry) => reached.some((one) => hasCode(one, entry)))) return false
   const approvals = chronicle.listOrders('approve', release)
   if (release.schedule === 'manual' && !approvals.some((one) => statements.has(one))) return false
   // A release contains the changes of the earlier ones, so their pauses and aborts hold it back too.

@@ -20,6 +20,7 @@ import type { Entry } from '../../../../src/upgrade/manifest.ts'
 import { type DaemonHost, SimulatedDaemon } from '../daemon.ts'
 import { CANARY_REGION, Chronicle, LINEAGE, OBJECT, type ShippedRelease } from './chronicle.ts'
 import { Clients } from './clients.ts'
+import { judgeFetching, judgeRehearsedCode } from './code-laws.ts'
 import { Knowledge, LOOK_MS } from './knowledge.ts'
 import { findCondemningHalt, isGood } from './observations.ts'
 import { judgeRest, REST_MS } from './rest-laws.ts'
@@ -48,6 +49,8 @@ const SHUTDOWN_MS = 200
 const MOMENT_MS = 100
 /** The search for missed notifications costs as much as several episodes, so only one seed in this many has it. */
 const RECHECKED_EVERY = 20
+/** A large release takes half a minute on these links. */
+const SLOW_LINKS = { where: {}, upBytesPerMs: Number.POSITIVE_INFINITY, downBytesPerMs: 500 }
 
 type Hop = [from: number, to: number]
 
@@ -90,11 +93,12 @@ export class ApplicationSite implements Witness {
   #added = 0
 
   /** @param Daemon lets a test plant a defect */
-  constructor({ seed, hosts }: ApplicationEpisode, Daemon = SimulatedDaemon) {
+  constructor({ seed, hosts, steps }: ApplicationEpisode, Daemon = SimulatedDaemon) {
     const empty = scenario({
       ...{ seed, peers: hosts + SPARE_HOSTS, groupSize: 0, lineages: [LINEAGE], actions: [] },
       ...{ writesPerSecond: 0.1, strict: false, history: 0, remembersHosts: true },
       regions: [CANARY_REGION, ...Array<string>(hosts + SPARE_HOSTS - 1).fill('late')],
+      bandwidth: steps.some((step) => step.what === 'deploy' && step.isLarge) ? [SLOW_LINKS] : [],
       faults: [{ atMs: YEAR_MS, what: 'stop' }]
     })
     if (seed % RECHECKED_EVERY === 0) this.#marks = new ForgottenMarks()
@@ -358,6 +362,7 @@ export class ApplicationSite implements Witness {
 
   #look(): void {
     for (const machine of this.running) this.#watchHealth(machine)
+    for (const machine of this.running) judgeFetching(this, machine)
     for (const knowledge of this.told) knowledge.look(this.fleet.machines, this.now >= this.quietUntilMs)
     this.#countSoaks()
     const restMs = this.now - this.activeAtMs
@@ -437,7 +442,10 @@ export class ApplicationSite implements Witness {
       hasRollback: (version) => this.packed.get(version)?.rollback !== undefined,
       isUnitStopped: () => false,
       doHooksDisagree: () => false,
-      onStep: (...step) => this.#onStep(machine, ...step),
+      onStep: (event, effects, head) => {
+        for (const effect of effects) judgeRehearsedCode(this, machine, effect)
+        this.#onStep(machine, event, effects, head)
+      },
       onCrash: () => undefined,
       onAlarm: (name) => this.journal.note(`${machine.id} raises the alarm ${name}`)
     }

@@ -18,7 +18,7 @@ import type { Entry } from '../../../upgrade/manifest.ts'
 import { declaresDatabase } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
-import { listShared, refusedPermission } from '../../bundles/needed-bundles.ts'
+import { listWholeCode, refusedPermission } from '../../bundles/needed-bundles.ts'
 import type { BundleTransfer } from '../../bundles/transfer.ts'
 import type { View } from '../../gossip/view.ts'
 import type { Membership } from '../../membership/membership.ts'
@@ -314,7 +314,8 @@ export class MigrationRuns {
 
   #listCode({ object, entry }: Pick<Run, 'object' | 'entry'>): Entry[] {
     const { log } = this.#host
-    return [entry, ...listShared(log.schema, object, entry.version, log).map((one) => one.entry)]
+    const version = log.schema.at(object, entry.version)
+    return version?.entry === entry ? listWholeCode(log, object, version) : [entry]
   }
 
   #canRun({ object, entry }: Run): boolean {

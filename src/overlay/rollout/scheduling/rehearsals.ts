@@ -26,6 +26,8 @@ import {
 } from '../../../upgrade/peer-rehearsal.ts'
 import { declaresDatabase, decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import { listRollbackCode } from '../../bundles/needed-bundles.ts'
+import type { BundleTransfer } from '../../bundles/transfer.ts'
 import type { View } from '../../gossip/view.ts'
 import type { Membership } from '../../membership/membership.ts'
 import { type AnnexFields, changedFields, jsonBytes } from '../../protocol/annex.ts'
@@ -53,6 +55,8 @@ const REHEARSING: Reason = { kind: 'rehearsal', sentence: 'the upgrade is being 
 
 type Stored = NonNullable<ObjectState['rehearsal']>
 type Request = Extract<Effect, { type: 'rehearsal' }>['request']
+type RunRequest = Extract<Request, { step: 'run' }>
+type Host = VersionHistory & Pick<RunKnowledge, 'runs'> & { readonly pieces: Pick<BundleTransfer, 'isReady'> }
 
 interface RehearsedObject {
   readonly state: ObjectState
@@ -78,6 +82,8 @@ interface Plan {
   pending?: { readonly number: number; readonly retries: number } | undefined
   /** When this peer began to wait for the rehearsals of other peers. */
   heldSince?: number
+  /** Whether a rehearsal without the rollback has not been enough. */
+  needsRollback?: true
 }
 
 /**
@@ -89,7 +95,7 @@ export class Rehearsals {
   readonly #view: View
   readonly #accepted: Pick<PeerContext, 'statements'> & { acceptances: Acceptances | undefined }
   readonly #membership: Membership
-  readonly #history: VersionHistory & Pick<RunKnowledge, 'runs'>
+  readonly #history: Host
   readonly #plans = new Map<string, Plan>()
   readonly #ofRuns = new Map<string, RunRehearsal>()
   #requests = 0
@@ -103,7 +109,7 @@ export class Rehearsals {
     view: View,
     acceptances: Acceptances | undefined,
     membership: Membership,
-    history: VersionHistory & Pick<RunKnowledge, 'runs'>
+    history: Host
   ) {
     this.#history = history
     this.#membership = membership
@@ -136,7 +142,7 @@ export class Rehearsals {
     if (isDone && state.rehearsal!.result.isPartial) {
       // The findings have been accepted, but the steps after them may still find lost data.
       const scope = state.rehearsal!.result.scope === 'all' ? this.#fullScope(state, target) : 'data'
-      return this.#ask(state.object, plan, { step: 'run', scope, mustFinish: true }, REHEARSING)
+      return this.#run(state.object, plan, target, { step: 'run', scope, mustFinish: true })
     }
     if (held !== undefined || isDone) return held
     // A peer that goes ahead because the canaries are late is the first to run the version, so it rehearses like a canary. So does
@@ -151,7 +157,29 @@ export class Rehearsals {
     // The result of a later version does not show that its peer has passed through this one, so the data is still at risk.
     const isBehind = rehearsed.some((version) => version > target.version)
     const scope = isCovered ? 'conversions' : isBehind ? 'data' : fullScope
-    return this.#ask(state.object, plan, { step: 'run', scope }, REHEARSING)
+    return this.#run(state.object, plan, target, { step: 'run', scope })
+  }
+
+  /** Only the rollback shows whether a migration loses data. A release that leaves the data alone need not wait for that code (U36). */
+  #run(object: string, plan: Plan, target: LineageVersion, request: RunRequest): Delay {
+    const lacking = request.scope === 'conversions' ? undefined : this.#findLackingCode(object, target)
+    if (lacking === undefined) return this.#ask(object, plan, request, REHEARSING)
+    if (plan.needsRollback !== true) return this.#ask(object, plan, { ...request, lacksRollback: true }, REHEARSING)
+    const sentence = `fetches the bundle of version ${lacking.version} to rehearse the rollback, because the release may change the data`
+    return { reason: { kind: 'turn', sentence }, inMs: undefined }
+  }
+
+  #findLackingCode(object: string, target: LineageVersion): LineageVersion | undefined {
+    const { pieces } = this.#history
+    const code = listRollbackCode(this.#context.log, object, target)
+    return code.find(({ entry }) => !pieces.isReady(entry.manifest.bundle.sha256))
+  }
+
+  /** Returns the version whose bundle the rehearsal of a target is waiting for. */
+  findAwaitedCode(object: string, target: LineageVersion): LineageVersion | undefined {
+    const plan = this.#plans.get(object)
+    const isWaiting = plan?.needsRollback === true && !this.#isWaived(plan.entry)
+    return isWaiting ? this.#findLackingCode(object, target) : undefined
   }
 
   /** Whether this peer's files will be rehearsed together with the database. */
@@ -222,7 +250,7 @@ export class Rehearsals {
     if (!isTarget || (plan.pending !== undefined && this.#isWaived(plan.entry))) this.#drop(object)
   }
 
-  onEvent(owner: RehearsedObject, { number, wish, result, lists }: EventOf<'rehearsal'>): void {
+  onEvent(owner: RehearsedObject, { number, wish, result, lists, needsRollback }: EventOf<'rehearsal'>): void {
     const { object, phase } = owner.state
     const ofRun = this.#ofRuns.get(object)
     if (ofRun?.number === number && result !== undefined) {
@@ -234,7 +262,8 @@ export class Rehearsals {
     if (plan?.pending?.number !== number) return
     const { retries } = plan.pending
     plan.pending = undefined
-    if (result === undefined) plan.wish = wish ?? null
+    if (needsRollback) plan.needsRollback = true
+    else if (result === undefined) plan.wish = wish ?? null
     else if (phase.name === 'waiting' && phase.entry === plan.entry)
       this.#record(owner, { entry: plan.entry, retries, result, ...(lists && { lists }) })
   }

@@ -56,13 +56,20 @@ describe('the bundles of releases that share their files', () => {
     assert.deepEqual(listNeeded(holding(4)), [2, 4, 6, 7])
   })
 
-  it('U36: no host begins an upgrade without them, and a new host no installation', () => {
+  it('U36: an upgrade or an installation waits for the files of its release, but not for those of the rollback', () => {
     for (const held of [0, 4])
       for (const lacking of [2, 5, 6]) {
         const pieces = { isReady: (sha256: string) => sha256 !== hashOf(lacking) } as never
         const unready = findUnready(holding(held), log.schema.at(CLASS, NEWEST)!, { log, pieces })
-        assert.equal(unready?.version, lacking === 5 ? undefined : lacking)
+        assert.equal(unready?.version, lacking === 2 ? lacking : undefined)
       }
+  })
+
+  it('U36: the code of the rollback is fetched last, also by a peer that only passes the release on', () => {
+    for (const objects of [[], [holding(4)], [holding(7)]]) {
+      const priorities = neededBundles({ log, removed: new Set() }, objects)
+      assert.equal(Math.max(...priorities.values()), priorities.get(hashOf(6)))
+    }
   })
 
   it('U36: a release that holds files of a current one keeps its keepers', () => {

@@ -4,6 +4,7 @@ import type { Effect } from '../../../../../src/overlay/protocol/events.ts'
 import { type ObjectRecord, recordSchema } from '../../../../../src/overlay/protocol/record.ts'
 import { statusIn } from '../../../../../src/overlay/protocol/version-status.ts'
 import type { Condition, Schedule } from '../../../../../src/schedule/schedule.ts'
+import { withSharedCode } from '../../../../../src/upgrade/application/shared-code.ts'
 import type { Entry } from '../../../../../src/upgrade/manifest.ts'
 import {
   acceptanceTarget,
@@ -117,6 +118,36 @@ describe('a peer that rehearses before it upgrades', () => {
     assert.deepEqual([peer.pending, peer.shown.why?.kind, peer.shown.serving], [['all'], 'rehearsal', true])
     peer.finish()
     assert.deepEqual(peer.pending, ['warm'])
+  })
+
+  it('U36: waits for the code of the rollback only if a rehearsal without it has not found the data unchanged', () => {
+    for (const changesData of [false, true]) {
+      const peer = new RehearsingPeer()
+      const request = { lineages: ['A'], schedule: FREELY, pieces: 1, future: false, past: false, isRelease: true }
+      const skipped = peer.world.makeEntry(request)
+      const fix = peer.world.makeEntry(request)
+      fix.manifest.classes[0] = withSharedCode(fix.manifest.classes[0]!, { rollback: [skipped.hash] })
+      const { sha256 } = skipped.manifest.bundle
+      const { pieces } = peer.peer
+      const isReady = pieces.isReady.bind(pieces)
+      pieces.isReady = (one) => one !== sha256 && isReady(one)
+      for (const { bytes } of [skipped, fix]) peer.submit('entry', bytes)
+      peer.read()
+      assert.deepEqual(peer.asked[0]!.request, { step: 'run', scope: 'all', lacksRollback: true })
+      if (!changesData) {
+        peer.finish()
+        assert.deepEqual(peer.pending, ['warm'])
+        continue
+      }
+      peer.step({ type: 'rehearsal', object: OBJECT, number: peer.asked.shift()!.number, needsRollback: true })
+      assert.deepEqual([peer.pending, peer.shown.serving], [[], true])
+      assert.match(peer.shown.reason, /^fetches the bundle of version 2 to rehearse the rollback/)
+      const { host } = peer.peer.objects.get(OBJECT)!
+      assert.equal(host.rehearsals!.findAwaitedCode(OBJECT, peer.peer.log.schema.at(OBJECT, 3)!)?.version, 2)
+      pieces.isReady = isReady
+      peer.state({ what: 'approve', target: fix.hash })
+      assert.deepEqual(peer.asked[0]!.request, { step: 'run', scope: 'all' })
+    }
   })
 
   it('does not rehearse a version whose bundle does not ask for it, or a server', () => {
