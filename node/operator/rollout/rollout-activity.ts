@@ -8,6 +8,7 @@ import { formatSome } from '../../../src/format.ts'
 import type { ObjectRecord, PhaseName } from '../../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import type { WaitKind } from '../../../src/wait-kinds.ts'
+import { readFetchedVersion } from '../earlier-releases.ts'
 import { findCase } from '../health/fleet-health.ts'
 import { describeLastSeen, isOffAsAllowed } from '../status/absent-hosts.ts'
 import {
@@ -149,7 +150,8 @@ export class Activities {
     if (version >= wanted && serving && hasWorker(peer, object, 'starting'))
       return { state: 'active', text: 'serving, while its workers start' }
     if (version >= wanted) return serving ? { state: 'done', text: 'serving' } : { state: 'active', text: 'starting' }
-    if (phase === 'fetching' && record.why?.kind !== 'allow') return { state: 'active', text: PHASES.fetching }
+    if (phase === 'fetching' && record.why?.kind !== 'allow')
+      return { state: 'active', text: this.#describeDownload(record) }
     if (phase === 'idle' && peer.head.version < wanted) return unaware
     if (record.why?.kind === 'rehearsal') return { state: 'active', text: describeRehearsing(peer, object) }
     if (reason === '') return { state: 'waiting', text: 'waiting' }
@@ -182,6 +184,14 @@ export class Activities {
     if (ofHost.length === 0) return false
     const unreachable = listUnreachable(this.#status, this.#status.fleetProblems ?? [])
     return ofHost.some(({ kind, fields }) => !isEchoOfOutage(kind, fields?.['id'], unreachable))
+  }
+
+  #describeDownload({ target, reason }: ObjectRecord): string {
+    const fetched = readFetchedVersion(reason)
+    const isRollback = this.#status.log.find(({ version }) => version === target)?.application === 'rollback'
+    return isRollback && fetched < target
+      ? `downloading the code of version ${fetched} for the rollback`
+      : PHASES.fetching
   }
 
   #describePhase(object: string, { phase, version, target }: ObjectRecord): string {

@@ -47,6 +47,17 @@ describe('what a peer is doing during a roll-out', () => {
     ])
   })
 
+  it('U36: names the code for which a rollback waits', () => {
+    const fetching = (version: number) =>
+      ({ phase: 'fetching', target: 2, reason: `fetches the bundle of version ${version}: 0 of 9 pieces` }) as const
+    const status = statusOf(fetching(1), fetching(2))
+    status.log[1]!.application = 'rollback'
+    assert.deepEqual(shown(status), [
+      'active | downloading the code of version 1 for the rollback',
+      'active | downloading the new version'
+    ])
+  })
+
   it('tells a canary from the peers that wait for it, and for its soak', () => {
     const step = { text: '', state: 'now' as const, peers: { known: 1, run: 0 }, reason: '', dueAt: null }
     const rollouts = [{ object: 'IntSet', className: 'IntSet', version: 2, steps: [step] }]
