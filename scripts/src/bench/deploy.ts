@@ -1,7 +1,8 @@
 /**
  * `scripts/bench deploy` releases one-line changes of a tiny and of a large application, each on a practice fleet of one peer, in
  * alternating rounds. It prints the medians, and their ratios next to the targets. The applications have no build and no traffic.
- * It then measures how long the clients of a Rails application wait. `--only releases` or `--only rails` runs one of the two parts.
+ * It then measures an application with very many files, and how long the clients of a Rails application wait. `--only` selects one of
+ * the three parts: `releases`, `files` or `rails`.
  */
 import { spawnSync } from 'node:child_process'
 import { mkdtemp } from 'node:fs/promises'
@@ -11,6 +12,7 @@ import { parseArgs } from 'node:util'
 import { aligned } from '../../../sim/runs/statistics.ts'
 import { removeDirectory } from '../../../test/harness/removal.ts'
 import { BenchApplication, type Deployed } from './deploy/application.ts'
+import { measureManyFiles } from './deploy/many-files.ts'
 import { PlainService } from './deploy/plain-service.ts'
 import { measureRailsPause } from './deploy/rails-pause.ts'
 
@@ -20,6 +22,8 @@ const { values } = parseArgs({
     files: { type: 'string', default: '13585' },
     /** A directory, such as a real node_modules, that is shipped instead of generated packages. */
     packages: { type: 'string' },
+    /** The number of files in the part `files`. */
+    many: { type: 'string', default: '50000' },
     rounds: { type: 'string', default: '3' },
     /** The number of releases after which the disk is measured. */
     releases: { type: 'string', default: '10' },
@@ -29,8 +33,9 @@ const { values } = parseArgs({
     keep: { type: 'boolean', default: false }
   }
 })
-if (![undefined, 'releases', 'rails'].includes(values.only)) throw new Error('--only takes "releases" or "rails"')
-if (values.only !== 'rails' && spawnSync('rsync').error !== undefined) throw new Error('install rsync for the baseline')
+const isWanted = (part: string): boolean => (values.only ?? part) === part
+if (!['releases', 'files', 'rails'].some(isWanted)) throw new Error('--only takes "releases", "files" or "rails"')
+if (isWanted('releases') && spawnSync('rsync').error !== undefined) throw new Error('install rsync for the baseline')
 
 const RAILS_TARGET = 1.3
 const MIB = 2 ** 20
@@ -136,8 +141,9 @@ async function measureRails(): Promise<string> {
 
 const directory = await mkdtemp(join(tmpdir(), 'upstart-bench-'))
 try {
-  if (values.only !== 'rails') console.log(await measureReleases(directory))
-  if (values.only !== 'releases') console.log(await measureRails())
+  if (isWanted('releases')) console.log(await measureReleases(directory))
+  if (isWanted('files')) console.log(await measureManyFiles(directory, Number(values.many)))
+  if (isWanted('rails')) console.log(await measureRails())
 } finally {
   removeDirectory(directory)
 }

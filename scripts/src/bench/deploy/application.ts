@@ -17,6 +17,7 @@ export interface Deployed {
 export const UPSTART = join(import.meta.dirname, '../../../../node/bin/upstart.js')
 const IDLE_MS = 120_000
 const SERVICE = 'name: Notes\ncommand: node server.js\ndata: [notes.db]\nhosts: one\n'
+const WITH_PACKAGES = `${SERVICE}include: [node_modules]\n`
 const server = (release: number): string => `const db = new (require('node:sqlite').DatabaseSync)('notes.db')
 db.exec('PRAGMA journal_mode=WAL; CREATE TABLE IF NOT EXISTS notes (text)')
 const fs = require('node:fs')
@@ -79,14 +80,19 @@ export class BenchApplication implements AsyncDisposable {
     const total = weights.reduce((sum, weight) => sum + weight)
     for (const [at, weight] of weights.entries()) {
       const text = randomBytes(Math.ceil((bytes * weight) / total / 2)).toString('hex')
-      this.#app.write({ [`node_modules/package-${Math.floor(at / 20)}/lib/file-${at}.js`]: text })
+      this.writePackages({ [`package-${Math.floor(at / 20)}/lib/file-${at}.js`]: text })
     }
-    this.#settings += 'include: [node_modules]\n'
+  }
+
+  /** @param files the contents by their paths below `node_modules` */
+  writePackages(files: Record<string, string>): void {
+    for (const [path, text] of Object.entries(files)) this.#app.write({ [`node_modules/${path}`]: text })
+    this.#settings = WITH_PACKAGES
   }
 
   async copyPackages(from: string): Promise<void> {
     await run('cp', ['-a', from, this.#app.path('node_modules')])
-    this.#settings += 'include: [node_modules]\n'
+    this.#settings = WITH_PACKAGES
   }
 
   /** Changes one line, and deploys it. */
