@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { isSystemError } from '../../../src/error-codes.ts'
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
-import { partsOf, readFully, readPart } from '../../files/file-contents.ts'
+import { PartsHash, partsOf, readFully, readPart } from '../../files/file-contents.ts'
 import { HeldFile } from '../../files/held-directory.ts'
 import { hasCrlfShebang } from '../../os/program-lookup.ts'
 import { obstacle } from '../../os/system-errors.ts'
@@ -93,18 +93,15 @@ export function* readExamined(
   { bytes, sha256 }: FileFacts,
   onChanged: () => void
 ): Generator<Uint8Array> {
-  const digest = createHash('sha256')
+  const digest = new PartsHash(bytes)
   try {
-    using opened = new HeldFile(join(service.directory, path))
-    for (const part of partsOf(bytes)) {
-      const chunk = readPart(opened.descriptor, part, Buffer.allocUnsafe(part.end - part.at))
-      digest.update(chunk)
-      yield chunk
-    }
+    using opened = new HeldFile(`${service.directory}/${path}`)
+    for (const part of partsOf(bytes))
+      yield digest.add(readPart(opened.descriptor, part, Buffer.allocUnsafe(part.end - part.at)))
   } catch (cause) {
     refuseUnreadable(service, path, cause)
   }
-  if (digest.digest('hex') === sha256) return
+  if (digest.finish() === sha256) return
   onChanged()
   throw refuseChanged(path)
 }

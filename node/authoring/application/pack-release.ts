@@ -105,7 +105,7 @@ async function archiveFiles(release: Release, path: string, mustLoad: boolean) {
   const stored = listOwnFiles(files, shared)
   await writeArchive(stored, path)
   const own = { version: definition.version, archive: name, path }
-  const list = hasList ? encodeList(await listRelease(files, shared, own)) : undefined
+  const list = hasList ? encodeList(listRelease(files, shared, own)) : undefined
   const { size } = await stat(path)
   const archive = mustLoad || size <= MAX_LOADED_BYTES ? await readFile(path) : undefined
   const collected = { files, stored, sha256, archive, list }

@@ -3,16 +3,18 @@
  * to stays on every host, so the release refers only to a few, and only to those of which it uses a good part.
  */
 import { createHash, hash } from 'node:crypto'
-import { createReadStream, createWriteStream } from 'node:fs'
+import { createWriteStream } from 'node:fs'
 import { pipeline } from 'node:stream/promises'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { streamTar, type TarEntry } from '../../bundles/archive.ts'
-import { toEntries } from '../../bundles/archive-stages.ts'
+import { readPart } from '../../files/file-contents.ts'
+import { HeldFile } from '../../files/held-directory.ts'
 import type { FileList, ListedFile } from '../../library/program/archived-files.ts'
 import { namingFullDisk } from '../../os/system-errors.ts'
 import { headerOf } from '../pack/programs/file-trees.ts'
 import type { ReleaseFile } from './release-files.ts'
+import { decodeBlock } from './remote-bundle.ts'
 
 /** Fewer bytes are copied, because that costs less than depending on another bundle. */
 export const LEAST_SHARED_BYTES = 2 ** 20
@@ -75,18 +77,31 @@ function* toTarEntries(files: readonly ReleaseFile[]): Iterable<TarEntry> {
 
 /** @throws Refusal FileChanged */
 export async function writeArchive(files: readonly ReleaseFile[], path: string): Promise<void> {
-  await pipeline(streamTar(toTarEntries(files)), createWriteStream(path, { mode: 0o600 })).catch(namingFullDisk)
+  const target = createWriteStream(path, { mode: 0o600, highWaterMark: 2 ** 20 })
+  await pipeline(streamTar(toTarEntries(files)), target).catch(namingFullDisk)
+}
+
+/** Returns where `writeArchive` has put the contents of each file. Only the headers are read. */
+function findOffsets(files: readonly ReleaseFile[], path: string): Map<string, number> {
+  using archive = new HeldFile(path)
+  const offsets = new Map<string, number>()
+  let at = 0
+  for (const file of files) {
+    const { length, isExtension } = decodeBlock(readPart(archive.descriptor, { at, end: at + BLOCK }))
+    if (isExtension) at += measureArchived([{ bytes: length }])
+    offsets.set(file.path, at + BLOCK)
+    at += measureArchived([file])
+  }
+  return offsets
 }
 
 /** @param own the archive that `writeArchive` has written at `path`, and its name in the bundle of `version` */
-export async function listRelease(
+export function listRelease(
   files: readonly ReleaseFile[],
   shared: SharedFiles,
   own: { version: number; archive: string; path: string }
-): Promise<FileList> {
-  const offsets = new Map<string, number>()
-  for await (const { header } of toEntries(createReadStream(own.path, { highWaterMark: 2 ** 20 })))
-    offsets.set(header.name, header.byteOffset)
+): FileList {
+  const offsets = findOffsets(listOwnFiles(files, shared), own.path)
   const listed = files.map(({ path, type, mode, bytes, target, facts }): ListedFile => {
     if (facts === undefined) return { path, type, mode, bytes, ...(target !== undefined && { target }) }
     const { storedIn, offset } = shared.places.get(facts.sha256) ?? { storedIn: own.version, offset: offsets.get(path) }

@@ -21,6 +21,12 @@ const MAX_KEPT_PIECES = 16
 
 const padded = (length: number): number => Math.ceil(length / BLOCK) * BLOCK
 
+/** Reads a header of a tar archive. The length is NaN in the blocks of zeros that end the archive. */
+export const decodeBlock = (block: Buffer): { length: number; isExtension: boolean } => ({
+  length: Number.parseInt(block.toString('latin1', SIZE_AT, SIZE_AT + SIZE_BYTES), 8),
+  isExtension: block[TYPE_AT] === EXTENSION
+})
+
 export class RemoteBundle {
   readonly #upgrade: RemoteUpgrade
   readonly #ranges: readonly Range[]
@@ -63,13 +69,11 @@ export class RemoteBundle {
   async #readHeaders(): Promise<Map<string, Range>> {
     const files = new Map<string, Range>()
     for (let start = 0, at = 0; ; ) {
-      const block = await this.read({ offset: at, length: BLOCK })
-      const length = Number.parseInt(block.toString('latin1', SIZE_AT, SIZE_AT + SIZE_BYTES), 8)
-      // The archive ends with blocks of zeros.
+      const { length, isExtension } = decodeBlock(await this.read({ offset: at, length: BLOCK }))
       if (!(length >= 0)) return files
       const offset = at + BLOCK
       at = offset + padded(length)
-      if (block[TYPE_AT] === EXTENSION) continue
+      if (isExtension) continue
       for await (const { header } of toEntries([await this.read({ offset: start, length: offset - start })])) {
         files.set(header.name, { offset, length })
         break

@@ -86,6 +86,8 @@ const JAVA_STORE = 0xfeedfeed
 const JAVA_KIND_AT = 12
 const JAVA_KEY = 1
 const DER_SEQUENCE = 0x30
+const DER_INTEGER = 0x02
+const DER_LONG_LENGTH = 0x80
 /** The PKCS#12 object identifiers for a key and for an encrypted key. A file with only certificates contains neither. */
 const KEY_BAGS = ['\x01', '\x02'].map((kind) => `\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x0a\x01${kind}`)
 /** A peer's key is 32 bytes in hex. */
@@ -104,8 +106,12 @@ function privateKeyIn(path: string, contents: Buffer): string | undefined {
     return contents.readUInt32BE(JAVA_KIND_AT) === JAVA_KEY ? 'a private key (Java key store)' : undefined
   if (contents[0] !== DER_SEQUENCE) return SMALL.find(([key]) => key.test(text))?.[1]
   if (KEY_BAGS.some((bag) => text.includes(bag))) return 'a private key (PKCS#12)'
-  return isDerKey(contents) ? 'a private key (DER)' : undefined
+  return mayBeDerKey(contents) && isDerKey(contents) ? 'a private key (DER)' : undefined
 }
+
+/** OpenSSL is slow to refuse a text that begins with a zero. A key's sequence has a long length, or begins with a number or a sequence. */
+const mayBeDerKey = ([, length = 0, first]: Buffer): boolean =>
+  length >= DER_LONG_LENGTH || first === DER_INTEGER || first === DER_SEQUENCE
 
 /** Returns whether the bytes are a DER private key: PKCS#8, encrypted or not, or one of the older RSA and elliptic curve formats. */
 const isDerKey = (key: Buffer): boolean =>

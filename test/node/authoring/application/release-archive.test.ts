@@ -61,7 +61,7 @@ describe('the archive of a release', () => {
     const shared = list === undefined ? NOTHING_SHARED : chooseShared(files, { list, chain: chain as never })
     mkdirSync(bundle)
     await writeArchive(listOwnFiles(files, shared), path)
-    list = await listRelease(files, shared, { version, archive: ARCHIVE, path })
+    list = listRelease(files, shared, { version, archive: ARCHIVE, path })
     writeFileSync(listOf(path), encodeList(list))
     chain.push({ hash: `v${version}`, content: { version, bundle: { sha256, length: statSync(path).size } } })
     return { bundle, sha256, path, refers: shared.entries.toSorted(), bytes: statSync(path).size }
