@@ -30,6 +30,8 @@ export interface RehearsalPlan {
   reads: readonly Sample[]
   /** The writes in the order of their arrival. */
   writes: readonly Sample[]
+  /** Replaces `writes`, if they are still arriving while the first steps run. */
+  collectWrites?(): Promise<readonly Sample[]>
   /** The values of the placeholders in recorded requests. @default none */
   credentials?: Readonly<Record<string, string | undefined>> | undefined
   declared: RehearsalSettings

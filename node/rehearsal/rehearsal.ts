@@ -85,7 +85,7 @@ class Rehearsal {
   readonly #steps: Steps
   readonly #stage: Stage
   readonly #inspector: Inspector
-  readonly #replay: Replay
+  readonly #replay: Promise<Replay>
   readonly #mask: OutcomeMask
   readonly #formFindings: Finding[] = []
   #converted: RehearsalReport['converted'] = null
@@ -114,8 +114,16 @@ class Rehearsal {
     this.#inspector = new Inspector(plan)
     this.#steps = new Steps(plan, SharedCode.of(plan, this.#inspector))
     this.#stage = this.#steps.stage
-    this.#replay = new Replay(plan, this.#steps, () => this.#checkpoint())
+    this.#replay = this.#openReplay()
     this.#mask = new OutcomeMask([...new Set([plan.old, plan.next].map((one) => dirname(currentOf(one).module!)))])
+  }
+
+  async #openReplay(): Promise<Replay> {
+    const plan = this.#plan
+    const begun = performance.now()
+    const writes = (await plan.collectWrites?.()) ?? plan.writes
+    const limitMs = plan.limitMs === undefined ? undefined : plan.limitMs - (performance.now() - begun)
+    return new Replay({ ...plan, writes, limitMs }, this.#steps, () => this.#checkpoint())
   }
 
   async run(): Promise<RehearsalReport> {
@@ -174,12 +182,13 @@ class Rehearsal {
 
   /** @param unserved why no request can be replayed */
   async #compareVersions(upgraded: Migrated, unserved: Why | undefined): Promise<Why | undefined> {
-    const { reads, writes, rollback, declared, spareCodeIn } = this.#plan
-    const hasRequests = unserved === undefined && reads.length + writes.length > 0
+    const { rollback, declared, spareCodeIn } = this.#plan
+    const replay = await this.#replay
+    const hasRequests = unserved === undefined && replay.hasSample
     const listWritten = declared.release !== undefined && hasRequests ? this.#listWritten : undefined
     if (await this.#isDecided()) return DECIDED
     if (listWritten !== undefined) await this.#compareData(upgraded.directory, this.#migrated)
-    const unsent = unserved ?? (await this.#replay.tryUpgrade(upgraded.directory, listWritten))
+    const unsent = unserved ?? (await replay.tryUpgrade(upgraded.directory, listWritten))
     if (hasRequests && (await this.#isDecided())) return DECIDED
     const restored = rollback === undefined ? undefined : await this.#rollBack(upgraded)
     // The next run of the old version needs the space.
@@ -187,7 +196,7 @@ class Rehearsal {
     await this.#confirmLosses()
     if (hasRequests && (await this.#listDecisive()).some((one) => rankOf(one) === 'data')) return DECIDED
     if (listWritten === undefined && spareCodeIn === undefined) await this.#inspector[Symbol.asyncDispose]()
-    await this.#replay.finish(restored)
+    await replay.finish(restored)
     return unsent
   }
 
@@ -203,7 +212,7 @@ class Rehearsal {
     if (suspected.length === 0) return false
     await this.#confirmLosses()
     // The old version has already repeated such a request, and no time or random value explains its failure.
-    if (!suspected.some(isServerError)) await this.#replay.settle()
+    if (!suspected.some(isServerError)) await (await this.#replay).settle()
     return (await this.#listDecisive()).length > 0
   }
 
@@ -405,9 +414,10 @@ class Rehearsal {
 
   /** @param unfinished why the remaining steps were not taken */
   async #report(unfinished: Why | undefined): Promise<RehearsalReport> {
+    const replay = await this.#replay
     const { legs, oldFailure } = this.#steps
     const losses = this.#markUnconfirmed(this.#judgeLosses(), unfinished)
-    const replayed = this.#replay.conclude(unfinished)
+    const replayed = replay.conclude(unfinished)
     const gaps = this.#listUnreached(losses, this.#noData ?? unfinished ?? KILLED)
     const others = { findings: [...this.#formFindings, ...this.#steps.findings], gaps }
     const outcome = await this.#mask.apply(

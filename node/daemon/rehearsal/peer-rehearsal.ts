@@ -290,6 +290,7 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
   const [snapshot, work, code] = ['snapshot', 'work', 'rollback'].map((name) => join(host.directory, name)) as Paths
   const versions = await planVersions(init, scope === 'conversions' || init.lacksRollback ? undefined : code)
   const { reads, writes } = await takeSnapshot(init, run, snapshot, scope === 'all', signal)
+  child.onWantsWrites(() => writes)
   if (spareCodeIn !== undefined) await checkSpace(snapshot, true)
   makeDirectories(work)
   signal.throwIfAborted()
@@ -306,7 +307,7 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
       spareCodeIn,
       ...versions,
       reads,
-      writes,
+      writes: [],
       declared: settings,
       scope,
       limitMs: leftMs
@@ -344,11 +345,7 @@ async function compareDatabase(
   if (!init.hasSandbox) throw new Skipped('error', NO_SANDBOX)
   const child = await startProcess(init, run, signal)
   using _ = preventStarvation(child, init.log)
-  child.onWantsWrites(async () => {
-    using writes = sample.collectWrites()
-    if (isWritten(sample)) await Promise.race([writes.isFull, delay(COLLECT_MS, undefined, { ref: false })])
-    return writes.samples
-  })
+  child.onWantsWrites(() => awaitWrites(sample, sample.collectWrites()))
   const [snapshot, work] = ['snapshot', 'work'].map((name) => join(host.directory, name)) as Paths
   const prepare = async (running: PeerRehearsalInit['from']): Promise<Versions> => {
     const { old, next } = await planVersions({ ...init, from: running }, undefined)
@@ -364,14 +361,20 @@ async function compareDatabase(
   return describeReport(subject, await awaitReport(child, limitMs, signal), [])
 }
 
-const isWritten = ({ writtenAt }: RequestSample): boolean => performance.now() - writtenAt < WRITTEN_MS
+/** Ends the collection. */
+async function awaitWrites({ writtenAt }: RequestSample, collected: CollectedWrites): Promise<Plan['writes']> {
+  using writes = collected
+  const isWritten = performance.now() - writtenAt < WRITTEN_MS
+  if (isWritten) await Promise.race([writes.isFull, delay(COLLECT_MS, undefined, { ref: false })])
+  return writes.samples
+}
 
 type Paths = [snapshot: string, work: string, code: string]
 type Plan = RehearsalJob['plan']
 
 /**
  * Takes the snapshot, and returns the reads from before it and the writes that arrive just after it. A later read may ask for
- * something that the snapshot does not have.
+ * something that the snapshot does not have. The first steps of the rehearsal do not wait for the writes.
  */
 async function takeSnapshot(
   { sample, snapshot, onActivity }: DatabaseRehearsalInit,
@@ -379,14 +382,13 @@ async function takeSnapshot(
   to: string,
   wantsRequests: boolean,
   signal: AbortSignal
-): Promise<Pick<Plan, 'reads' | 'writes'>> {
-  using stack = new DisposableStack()
+): Promise<{ reads: Plan['reads']; writes: Promise<Plan['writes']> }> {
   let reads: Plan['reads'] = []
   let writes: CollectedWrites | undefined
   const onInstant = (): void => {
     if (!wantsRequests) return
     reads = sample.reads(performance.now())
-    writes = stack.use(sample.collectWrites())
+    writes = sample.collectWrites()
   }
   let tries = 1
   const onRetry = (reason: string): void => {
@@ -395,15 +397,14 @@ async function takeSnapshot(
   }
   onActivity?.('copying the data')
   await snapshot(to, signal, onInstant, onRetry).catch((error: unknown) => {
+    writes?.[Symbol.dispose]()
     const isRefused = error instanceof Refusal && error.code === 'Usage'
     throw isRefused
       ? new Skipped('time', 'no snapshot could be taken with only a short pause of the service', { cause: error })
       : error
   })
   run.retrying = undefined
-  if (writes !== undefined && isWritten(sample))
-    await Promise.race([writes.isFull, delay(COLLECT_MS, undefined, { signal, ref: false })])
-  return { reads, writes: writes?.samples ?? [] }
+  return { reads, writes: writes === undefined ? Promise.resolve([]) : awaitWrites(sample, writes) }
 }
 
 /** @param rollbackDirectory where to unpack the rollback, or undefined if the rollback is not rehearsed */

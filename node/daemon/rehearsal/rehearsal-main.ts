@@ -26,7 +26,10 @@ import { NICENESS } from './rehearsal-priority.ts'
 export interface RehearsalJob {
   /** `allowed` has the permissions of the live service. The rehearsal gets only a part of them. */
   host: HostOptions
-  plan: Omit<RehearsalPlan, 'host' | 'isIsolated' | 'signal' | 'step' | 'activity' | 'interim' | 'isDecisive'>
+  plan: Omit<
+    RehearsalPlan,
+    'host' | 'isIsolated' | 'signal' | 'step' | 'activity' | 'interim' | 'isDecisive' | 'collectWrites'
+  >
   /** Whether a decisive finding ends the rehearsal. @default false */
   mayEndEarly?: boolean | undefined
 }
@@ -72,7 +75,7 @@ async function rehearse(
   const interim = (report: RehearsalReport): void => respond({ interim: withExcuses(report) })
   const activity = (text: string): void => respond({ activity: text })
   const isDecisive = (one: Finding): boolean => endsRehearsal(excuseFailure(one), performance.now())
-  const hooks = { signal, interim, activity, ...(mayEndEarly === true && { isDecisive }) }
+  const hooks = { signal, interim, activity, collectWrites, ...(mayEndEarly === true && { isDecisive }) }
   try {
     return withExcuses(await rehearseObject({ ...plan, host, isIsolated: true, addsVolume, ...hooks }))
   } finally {
@@ -98,11 +101,7 @@ async function rehearseShared({ host: options, database }: SharedJob, signal: Ab
     signal,
     interim: (report: RehearsalReport) => respond({ interim: masked(report) }),
     activity: (activity: string) => respond({ activity }),
-    collectWrites: () =>
-      new Promise<readonly Sample[]>((resolve) => {
-        awaitedWrites.push(resolve)
-        respond({ wantsWrites: true })
-      })
+    collectWrites
   }
   try {
     return masked(await rehearseBundledDatabase(database, host, options, hooks))
@@ -110,6 +109,12 @@ async function rehearseShared({ host: options, database }: SharedJob, signal: Ab
     await host.close()
   }
 }
+
+const collectWrites = (): Promise<readonly Sample[]> =>
+  new Promise((resolve) => {
+    awaitedWrites.push(resolve)
+    respond({ wantsWrites: true })
+  })
 
 const awaitedWrites: ((writes: readonly Sample[]) => void)[] = []
 let sessionNiceness = NICENESS

@@ -111,6 +111,10 @@ export class Replay {
     this.#writes = writes.filter((one) => !this.#unsent.has(one))
   }
 
+  get hasSample(): boolean {
+    return this.#plan.reads.length + this.#plan.writes.length > 0
+  }
+
   get #leftMs(): number {
     return this.#endsAt - performance.now()
   }

@@ -18,6 +18,16 @@ require('node:http').createServer((request, response) => {
 }).listen(process.env.PORT)
 `
 
+/** Overwrites a shipped file. It does not start on the mark of another release, and notes if its own mark is overwritten. */
+const marking = (release: number): string => `${server(release)}
+const read = () => fs.readFileSync('lib/mark.txt', 'utf8')
+if (read() !== 'shipped' && !read().startsWith('${release} ')) process.exit(1)
+fs.writeFileSync('lib/code.txt', read())
+const mark = '${release} ' + require('node:crypto').randomUUID().slice(0, 5)
+fs.writeFileSync('lib/mark.txt', mark)
+setInterval(() => read() === mark || fs.appendFileSync('sales.txt', 'overwritten'), 20)
+`
+
 for (const [name, flags] of [
   ['the default sandbox', []],
   ['no sandbox', NO_SANDBOX]
@@ -42,13 +52,14 @@ for (const [name, flags] of [
       assert.ok(expected.includes(code), `${code}: ${error}${out}${till().daemon.stderr.slice(-20).join('\n')}`)
     }
 
-    function commit(release: number, settings: string): void {
+    function commit(release: number, settings: string, files: Record<string, string> = {}): void {
       const data = 'data: [sales.txt, migrated.txt]'
       fleet.commitFiles(release, {
         'upstart-service.yaml': `name: Till\ncommand: node server.cjs\n${data}\nhosts: one\n${settings}\n`,
         'server.cjs': server(release),
         'lib/code.txt': 'shipped',
-        [BALLAST]: 'ballast\n'.repeat(2 ** 20)
+        [BALLAST]: 'ballast\n'.repeat(2 ** 20),
+        ...files
       })
     }
 
@@ -108,5 +119,25 @@ for (const [name, flags] of [
       await sign([0], 'undo', '--restore-data', '--yes')
       // The state that was given up keeps its code, so no directory is spare.
       await check(5, 1)
+    })
+
+    it('Y43: what a step of a rehearsal writes into its code reaches neither another version nor the live service', async () => {
+      const get = async (path: string) => await (await fetch(`http://127.0.0.1:${till().port}/${path}`)).text()
+      const commitMarking = (release: number): void =>
+        commit(release, 'scratch: [/lib/mark.txt, /lib/code.txt]', {
+          'server.cjs': marking(release),
+          'lib/mark.txt': 'shipped'
+        })
+      commitMarking(7)
+      await sign([0, 6], 'deploy', '--for', '1ms')
+      await settle(7)
+      await fleet.sell(till())
+      commitMarking(8)
+      const { code, out, error } = await fleet.sign('deploy')
+      assert.equal(code, 0, error + out)
+      if (!(error + out).includes('sandbox')) assert.match(error + out, /a rehearsal on .* reads?, .*with the rollback/)
+      await settle(8)
+      assert.equal(await get('code'), 'shipped')
+      assert.doesNotMatch(await get('sales'), /overwritten/)
     })
   })

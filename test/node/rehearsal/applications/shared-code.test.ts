@@ -1,15 +1,44 @@
 /** SPEC Y43: the states of a rehearsal share one directory of code. */
 import assert from 'node:assert/strict'
-import { existsSync, renameSync } from 'node:fs'
+import { existsSync, readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import parkState from '../../../../node/application/parked-state.ts'
+import { copyTree } from '../../../../node/files/mirror.ts'
 import { SharedCode } from '../../../../node/rehearsal/applications/shared-code.ts'
 import type { RehearsalPlan } from '../../../../node/rehearsal/plan.ts'
 import type { Run } from '../../../../node/rehearsal/stage.ts'
 import type { Inspector } from '../../../../node/rehearsal/state/inspector.ts'
+import { FIRST_INSTALLATION } from '../../../../src/http-method.ts'
 import { Site, writeFiles } from '../../library/program/application-fixture.ts'
 
 describe('the code that the states of a rehearsal share', () => {
+  it('Y43: even without a sandbox, what one run writes into its code stays in its own state @long', async () => {
+    const site = new Site(true)
+    try {
+      const filler = Object.fromEntries(Array.from({ length: 500 }, (_, at) => [`filler/${at}`, '']))
+      const { Class } = await site.version({ ...filler, 'lib/code': 'shipped' }, { data: ['rows'] })
+      const inspector = { run: (_: string, attempt: string) => parkState(attempt) } as unknown as Inspector
+      const code = SharedCode.of({ spareCodeIn: site.root, object: 'App' } as RehearsalPlan, inspector)!
+      const seen: string[] = []
+      const run = (state: string, written: string): Promise<void> =>
+        code.lendTo({ directory: join(site.root, state) } as Run, async () => {
+          const directory = join(site.root, state, 'files/object')
+          await Reflect.get(Class, FIRST_INSTALLATION)({ version: 1, directory, log: () => undefined })
+          seen.push(`${readFileSync(join(directory, 'lib/code'), 'utf8')} ${existsSync(join(directory, 'lib/added'))}`)
+          if (written !== '') writeFiles(directory, { 'lib/code': written, 'lib/added': '' })
+        })
+      await run('one', '')
+      await copyTree(join(site.root, 'one'), join(site.root, 'two'))
+      await run('one', 'damaged')
+      await run('two', '')
+      await run('one', '')
+      assert.deepEqual(seen, ['shipped false', 'shipped false', 'shipped false', 'damaged true'])
+      assert.equal(readFileSync(join(site.root, 'spare-code/App/filler/0'), 'utf8'), '')
+    } finally {
+      site.remove()
+    }
+  })
+
   it('Y43: no migration reads a state whose parking was interrupted', async () => {
     const site = new Site(true)
     try {
