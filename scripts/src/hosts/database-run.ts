@@ -136,7 +136,7 @@ export class DatabaseRun {
   async #release(): Promise<void> {
     const listApplied = (): Promise<string> => this.#query("SELECT string_agg(name, ' ' ORDER BY name) FROM applied")
     for (const [title, statement, cause] of MISTAKES) {
-      const halts = prints('{ upstart deploy 2>&1; test $? = 5; }', cause)
+      const halts = prints('{ upstart deploy 2>&1; test $? = 3; }', cause)
       await this.#hosts.type(title, [`echo '${statement}' > up/2.sql`, halts])
       const applied = await listApplied()
       this.#checks.note(applied === '1', `${title}: the live database has the migrations ${applied}`)
