@@ -48,9 +48,10 @@ const MAX_ON_SCREEN = 20
 /** If more peers than this make the same change at once, a pipe gets one line for all of them. */
 const MAX_ALIKE = 8
 
-export async function openPeerProgress(terminal: Terminal): Promise<PeerProgress> {
+/** @param lastingMs how long an activity or a note has to last before a pipe gets it. A peer's success or failure is printed at once. */
+export async function openPeerProgress(terminal: Terminal, lastingMs = 0): Promise<PeerProgress> {
   const screen = terminal.screen?.()
-  return screen === undefined ? appendChanges(terminal) : await updateInPlace(screen)
+  return screen === undefined ? appendChanges(terminal, lastingMs) : await updateInPlace(screen)
 }
 
 /** Names and texts come from other peers, so they must not be able to move the cursor or to add lines. */
@@ -104,12 +105,19 @@ function layOut({ title, lines, note }: ProgressFrame, screen: Screen): string[]
 /** A command may follow the peers in several stages, and its clock runs through all of them. */
 const starts = new WeakMap<Terminal, number>()
 
-function appendChanges(terminal: Terminal): PeerProgress {
+function appendChanges(terminal: Terminal, lastingMs: number): PeerProgress {
   const startedAt = starts.get(terminal) ?? performance.now()
   starts.set(terminal, startedAt)
   const printed = new Map<string, string>()
   let lastNote: string | undefined
   const changeOf = ({ label = '', text }: PeerLine): string => `${label}\n${text}`
+  const seen = new Map<string, { text: string; since: number }>()
+  const hasLasted = (name: string, text: string): boolean => {
+    if (seen.get(name)?.text !== text) seen.set(name, { text, since: performance.now() })
+    return performance.now() - seen.get(name)!.since >= lastingMs
+  }
+  const isDue = (line: PeerLine): boolean =>
+    hasLasted(line.name, changeOf(line)) || line.state === 'done' || line.state === 'failed'
   const print = (...cells: string[]): void => {
     const seconds = Math.floor((performance.now() - startedAt) / 1000)
     const elapsed = `${Math.floor(seconds / 60)}:${String(seconds % 60).padStart(2, '0')}`
@@ -120,7 +128,7 @@ function appendChanges(terminal: Terminal): PeerProgress {
       const width = (pick: (line: PeerLine) => string): number => Math.max(...lines.map((line) => pick(line).length))
       const nameWidth = width(({ name }) => name)
       const labelWidth = width(({ label = '' }) => label)
-      const changed = lines.filter((line) => printed.get(line.name) !== changeOf(line))
+      const changed = lines.filter((line) => isDue(line) && printed.get(line.name) !== changeOf(line))
       for (const alike of Map.groupBy(changed, changeOf).values()) {
         const names = alike.map(({ name }) => name)
         for (const line of alike.length > MAX_ALIKE ? [{ ...alike[0]!, name: formatSome(names) }] : alike) {
@@ -129,6 +137,7 @@ function appendChanges(terminal: Terminal): PeerProgress {
         }
       }
       for (const line of changed) printed.set(line.name, changeOf(line))
+      if (!hasLasted('', note ?? '')) return
       if (note !== undefined && note !== lastNote) print(safe(note))
       lastNote = note
     },

@@ -9,10 +9,13 @@ const done = (name: string): PeerLine => ({ name, state: 'done', text: 'serving'
 const many = (count: number): PeerLine[] => Array.from({ length: count }, (_, at) => waiting(`p${at}`))
 
 describe('the progress of peers', () => {
-  async function inPipe() {
+  async function inPipe(lastingMs?: number) {
     const printed: string[] = []
     const error = (text: string) => void printed.push(text.replace(/^ +\d+:\d\d {2}/, '').trimEnd())
-    return { printed, progress: await openPeerProgress({ out: () => assert.fail('stdout is for results'), error }) }
+    return {
+      printed,
+      progress: await openPeerProgress({ out: () => assert.fail('stdout is for results'), error }, lastingMs)
+    }
   }
 
   async function onScreen(columns = 80, rows = 24) {
@@ -28,6 +31,28 @@ describe('the progress of peers', () => {
     progress.show({ title: '', lines: [done('a'), waiting('b', '7s left')], note: 'no response' })
     progress.show({ title: '', lines: [done('a'), waiting('b', '6s left')], note: 'no response' })
     assert.deepEqual(printed, ['a  waiting (9s left)', 'b  waiting (9s left)', 'a  serving', 'no response'])
+  })
+
+  it('C61: a pipe that gets only lasting activities has the same lines, however many short ones the polls see', async () => {
+    const phases = ['downloading', 'preparing', 'migrating', 'starting']
+    const now = mock.method(performance, 'now', () => 0)
+    try {
+      for (const phaseS of [0, 1, 15]) {
+        let seconds = 0
+        now.mock.mockImplementation(() => 1000 * seconds)
+        const { printed, progress } = await inPipe(20_000)
+        const poll = (times: number, line: PeerLine, note?: string) => {
+          for (let time = 0; time < times; time++, seconds++) progress.show({ title: '', lines: [line], note })
+        }
+        poll(60, waiting('a'), 'no response')
+        for (const text of phases) poll(phaseS, { name: 'a', state: 'active', text }, text)
+        poll(1, { name: 'a', state: 'failed', text: 'not serving' })
+        poll(1, done('a'))
+        assert.deepEqual(printed, ['a  waiting', 'no response', 'a  not serving', 'a  serving'])
+      }
+    } finally {
+      now.mock.restore()
+    }
   })
 
   it('the clock in a pipe goes on when a command shows the peers again', async () => {

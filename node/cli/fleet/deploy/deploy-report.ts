@@ -2,9 +2,7 @@
  * Decides what `deploy` prints. A success takes a few lines: what is released, what was checked, what was not, and the result.
  * Each step hands its result to this report, which keeps the details for `--verbose`.
  *
- * A success of one service fits into ten lines. Three lines are fixed, and the remarks of each of three steps share one line:
- * the start, the packing and the injection. A missing listener takes two lines, and `formatEvidence` needs only the other two.
- * The line on the second copy of the code is an eleventh only if all of these are needed.
+ * A success of one service fits into ten lines, unless its warnings need more. Each warning and each note has its own line.
  */
 
 import { Refusal } from '../../../../src/errors.ts'
@@ -51,7 +49,6 @@ import { describeHalt } from './deploy-halt.ts'
 import type { PlanInput } from './deploy-plan.ts'
 import {
   type Evidence,
-  foldLines,
   formatEvidence,
   summarizeChecks,
   summarizeForecast,
@@ -63,6 +60,8 @@ import { TrafficWatch } from './traffic-watch.ts'
 import { summarizeWeakCheck } from './weak-check.ts'
 
 const POLL_MS = 1_000
+/** A pipe gets no line for a shorter activity of a peer, because it is chance whether a poll sees one. */
+const LASTING_MS = 20_000
 const MAX_LINES = 10
 /** The lines that name the fleet, the release and the result. */
 const FIXED_LINES = 3
@@ -87,7 +86,7 @@ export class DeployReport {
   #remarkLines = 0
   /** The waits for tasks, open databases and migrating hosts that have been printed. */
   readonly #toldWaits = new Set<string>()
-  /** The display of the roll-out, while a terminal shows one. */
+  /** The display of the roll-out. All waits share it, so that a pipe gets no line twice. */
   #progress: PeerProgress | undefined
   /** This is decided from the status that ends the wait, because a host may return just afterwards. */
   #acceptsFollowers = false
@@ -121,10 +120,7 @@ export class DeployReport {
 
   /** Prints the remarks of a step. */
   endStep(): void {
-    const { verbose, dryRun } = this.#steps.options
-    const lines = foldLines(this.#remarks.splice(0), verbose === true || dryRun === true ? Number.POSITIVE_INFINITY : 1)
-    this.#remarkLines += lines.length
-    for (const line of lines) this.#steps.say(this.#steps.fit(line))
+    this.interject(this.#remarks.splice(0))
   }
 
   /** Prints lines at once, even during the wait for the roll-out. */
@@ -212,7 +208,8 @@ export class DeployReport {
     const isBrief = options.verbose !== true
     const hasScreen = terminal.screen?.() !== undefined
     const isShown = hasScreen || terminal.isPiped?.() === true
-    const progress = isBrief && isShown ? await openPeerProgress(terminal) : undefined
+    if (isBrief && isShown) this.#progress ??= await openPeerProgress(terminal, LASTING_MS)
+    const progress = this.#progress
     const interrupt = (): void => {
       if (options.undoOnFailure === true) this.#steps.say('warning: the version is no longer rolled back if it fails')
       this.#steps.say(`interrupted: ${describeAccepted(version)}`)
@@ -221,7 +218,6 @@ export class DeployReport {
     this.endStep()
     terminal.progress?.('')
     process.once('SIGINT', interrupt)
-    this.#progress = progress
     const reviewReachable: Review = (forecast, status, isLast) => {
       if (isBrief && !hasScreen) this.#tellWaits(status, version, forecast)
       this.#acceptsFollowers = acceptsFollowers(forecast, status, options.acceptAbsent)
@@ -233,7 +229,6 @@ export class DeployReport {
     } finally {
       process.off('SIGINT', interrupt)
       progress?.erase()
-      this.#progress = undefined
     }
   }
 
@@ -308,12 +303,12 @@ export class DeployReport {
         this.#steps.context?.hosts ?? [],
         listNewServices(manifest, this.#before)
       )
-      return { listeners, lines: foldLines(describeSomeListeners(listeners), 1) }
+      return { listeners, lines: joinLines(describeSomeListeners(listeners)) }
     }
     const { reachServices } = await import('../practice/practice-listeners.ts')
     const { listeners, lines, notes } = await reachServices(this.#steps, manifest, status, this.#earlier)
     this.note(...notes)
-    return { listeners, lines: foldLines(lines, 1) }
+    return { listeners, lines: joinLines(lines) }
   }
 
   async #succeed(answer: Answer, waited: WaitResult, manifest: Manifest, status: Status): Promise<Answer> {
@@ -358,6 +353,8 @@ export class DeployReport {
     this.#remarks.push(...warnings.map((one) => `warning: ${one}`))
   }
 }
+
+const joinLines = (lines: readonly string[]): string[] => (lines.length === 0 ? [] : [lines.join('; ')])
 
 export const describeResending = (version: number, isDryRun: boolean): string =>
   `no reachable peer has the code of version ${version}, so it ${isDryRun ? 'would be' : 'is'} sent again`

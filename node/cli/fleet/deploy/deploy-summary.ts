@@ -24,11 +24,7 @@ export interface Evidence {
 /** Two rows of a terminal. Further items of a list are only counted. */
 const MAX_LIST_LENGTH = 140
 
-/** Puts the lines for which there is no room on the last line, so that none of them is lost. */
-export const foldLines = (lines: readonly string[], room: number): string[] =>
-  lines.length <= room ? [...lines] : [...lines.slice(0, room - 1), lines.slice(room - 1).join('; ')]
-
-/** @param room the number of lines, of which two are always enough. It is infinite if nothing may be left out. */
+/** @param room the number of lines that further notes may fill. It is infinite if nothing may be left out. */
 export function formatEvidence(all: readonly Evidence[], room: number): string[] {
   const collect = (part: keyof Evidence): string[] => [...new Set(all.flatMap((one) => one[part] ?? []))]
   const list = (label: string, items: readonly string[]): string[] => {
@@ -39,12 +35,12 @@ export function formatEvidence(all: readonly Evidence[], room: number): string[]
   }
   const checks = [...list('checked', collect('checked')), ...list('not checked', collect('unchecked'))]
   const notes = collect('notes').map((one) => `note: ${one}`)
-  const urgent = foldLines(collect('urgent'), Math.max(1, room - checks.length - Math.min(1, notes.length)))
+  const urgent = collect('urgent')
   const left = room - checks.length - urgent.length
   const kept = notes.slice(0, Math.max(0, left - 1))
   const count = `note: --verbose shows ${formatCount(notes.length - kept.length, 'more note')}`
   const shown = notes.length <= Math.max(1, left) ? notes : [...kept, count]
-  return shown.length <= left ? [...checks, ...urgent, ...shown] : [...foldLines([...checks, ...shown], 1), ...urgent]
+  return [...checks, ...urgent, ...shown]
 }
 
 /** Summarizes the checks on this machine. They do not run programs and servers, which is not worth a remark. */

@@ -10,7 +10,7 @@ import { formatCommand } from '../../../../../src/remedy.ts'
 import { FakeFleet } from '../../fake-fleet.ts'
 
 describe('the output of deploy', () => {
-  it('C61: a success fits into ten lines and loses no warning, however many there are', async () => {
+  it('C61: a success fits into ten lines, unless its warnings need more, and each of those has its own line', async () => {
     for (const count of [0, 1, 2, 5, 30]) {
       const some = (what: string): string[] => Array.from({ length: count }, (_, at) => `${what} ${at}.`)
       const { status: before } = new FakeFleet()
@@ -51,7 +51,8 @@ describe('the output of deploy', () => {
       const waited = { outcome: 'done', otherConcerns: [{}], forecast: { text: 'it runs' } }
       const { text, next = [] } = await report.conclude({ json: {}, text: '' }, waited as never, manifest)
       const printed = [...lines, text, ...next].join('\n')
-      assert.ok(printed.split('\n').length <= 10, printed)
+      assert.ok(printed.split('\n').length <= 10 + 7 * count, printed)
+      assert.doesNotMatch(printed, /; (note|warning|changed): /)
       const needed = ['no rollback', 'no guard', 'no listener', 'host set', '1 other problem', 'checked: a rehearsal']
       for (const one of [
         ...needed,

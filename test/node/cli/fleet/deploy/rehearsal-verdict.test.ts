@@ -65,7 +65,9 @@ describe('the rehearsals in the verdict of deploy', () => {
       'note: see examples: upstart findings web-0'
     ])
     assert.deepEqual(summary([changing, changing], definitionWith(), 2).slice(1), [
-      'changed: GET /a differs; changed: GET /b differs'
+      'changed: GET /a differs',
+      'changed: GET /b differs',
+      'note: see examples: upstart findings web-0'
     ])
   })
 
