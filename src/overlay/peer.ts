@@ -678,6 +678,7 @@ export class Peer {
         // Summaries are sent only to neighbours, so a sender that is not a neighbour must have missed a `leave`.
         if (!this.#context.isNeighbour(from)) this.neighbours.sendLeave(from)
         this.#gossip.clock.onPeerTime(from, message.time, this.now)
+        this.#gossip.hosts?.onSummary(from, message.statements)
         this.#gossip.antiEntropy.scheduleWithin(this.census.onSummary(from, message, this.now), this.now)
         return this.#gossip.antiEntropy.onSummary(from, message, this.now)
       case 'census':

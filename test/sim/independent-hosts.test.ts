@@ -84,14 +84,27 @@ describe('independent hosts', () => {
     assert.ok(tills.listTries(2)[0]![1] >= RELEASED + SETTLE_MS)
   })
 
-  it('S7: a canary that has just started waits for the commands that it may have missed', () => {
-    const tills = new Tills(3, undefined, { remembersHosts: true })
+  it('S7: a canary that has just started begins once the other host has shown the same commands', () => {
+    const tills = new Tills(2, undefined, { remembersHosts: true })
     const [first] = tills.rank(2)
     tills.advance(RELEASED - 1_000)
     first!.crash()
     first!.boot()
     tills.untilCurrent(2, SOON, [first!])
-    assert.ok(tills.listTries(2)[0]![1] >= RELEASED - 1_000 + SETTLE_MS)
+    assert.ok(tills.listTries(2)[0]![1] < RELEASED + SETTLE_MS / 2)
+  })
+
+  it('S7: a canary that has just started obeys a pause that it has missed', () => {
+    const pause = { what: 'pause', atMs: RELEASED + 10_000, version: null, lastsMs: 10 * MINUTE_MS }
+    const tills = new Tills(2, [{}, pause as never], { remembersHosts: true })
+    const [first] = tills.rank(2)
+    tills.advance(RELEASED)
+    tills.until(RELEASED + 9_000, () => first!.objects['Thingv1']!.phase === 'waiting')
+    first!.crash()
+    tills.advance(RELEASED + 11_000)
+    first!.boot()
+    tills.advance(SOON)
+    assert.deepEqual(tills.listTries(2), [])
   })
 
   it('S7: no canary begins a release whose rival was signed at the same time', () => {

@@ -1,6 +1,7 @@
 /** Remembers the other hosts across restarts, so that the status can name those that are off (SPEC O31). */
 import { SETTLE_MS } from '../../schedule/peer-sample.ts'
 import { shortened } from '../../waiting-times.ts'
+import type { MessageOf } from '../protocol/messages.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import type { PeerRecord } from '../protocol/record.ts'
 import { entriesUnder, HOST_KEYS } from '../protocol/snapshot.ts'
@@ -44,6 +45,8 @@ export class KnownHosts {
   #storeAt = NEVER
   #seenStoredAt = 0
   #startedAt = NEVER
+  /** The hosts whose statements have equalled this peer's since its start. After `SETTLE_MS`, gossip has brought them anyway. */
+  #agreeing: Set<string> | undefined = new Set()
 
   constructor(context: PeerContext, view: View, snapshot: ReadonlyMap<string, unknown>) {
     this.#context = context
@@ -75,17 +78,24 @@ export class KnownHosts {
   /**
    * Whether every host that this peer knows of has signed a record with the head of this peer's upgrade log (SPEC S7). A peer that
    * knows no other host, or lacks a member of its roster, may not have met its fleet yet. One that has just started may have the
-   * records, but not yet a pause that was signed while it was off.
+   * records, but not yet a pause that was signed while it was off, so it must also have compared its statements with each host.
    */
   haveAllAnswered(): boolean {
     if (this.#view.isFull || this.#hosts.size === 0) return false
-    const { self, group, statements, log, time } = this.#context
-    if (time < this.#startedAt + shortened(SETTLE_MS)) return false
-    const hasSeen = (peer: string): boolean => this.#view.get(peer)?.head.hash === log.head.hash
+    const { self, group, statements, log } = this.#context
+    const hasSeen = (peer: string): boolean =>
+      this.#view.get(peer)?.head.hash === log.head.hash && this.#agreeing?.has(peer) !== false
     for (const [peer, { sighting }] of this.#hosts)
       if (!hasSeen(peer) && !isOfRemovedPeer(sighting, this.#context)) return false
     const others = statements.currentRoster(group)?.members.filter((peer) => peer !== self) ?? []
     return others.every((peer) => hasSeen(peer) || statements.excludedAnywhere(peer))
+  }
+
+  /** @param statements the digest of the statements in a neighbour's summary */
+  onSummary(peer: string, statements: MessageOf<'summary'>['statements']): void {
+    if (this.#agreeing?.has(peer) !== false || statements !== this.#context.statements.digest) return
+    this.#agreeing.add(peer)
+    this.#context.report('view')
   }
 
   /** Returns the time of a host's last sign of life, in Unix milliseconds. */
@@ -113,9 +123,24 @@ export class KnownHosts {
     this.#storeAt = Math.min(this.#storeAt, this.#context.time + (this.#view.isFull ? SEEN_MS : delayMs))
   }
 
-  /** Stores what is due in a single write, and returns the time of the next run. */
+  /** Returns the time of the next run. */
   tick(now: number): number {
+    return Math.min(this.#endStart(now), this.#store(now))
+  }
+
+  /** A canary that waits for `haveAllAnswered` decides again when the start is over. */
+  #endStart(now: number): number {
+    if (this.#agreeing === undefined) return NEVER
     this.#startedAt = Math.min(this.#startedAt, now)
+    const endsAt = this.#startedAt + shortened(SETTLE_MS)
+    if (now < endsAt) return endsAt
+    this.#agreeing = undefined
+    this.#context.report('view')
+    return NEVER
+  }
+
+  /** Stores what is due in a single write, and returns when the next one is due. */
+  #store(now: number): number {
     if (now < this.#storeAt) return this.#storeAt
     this.#forgetSurplus()
     const changed = [...this.#hosts].filter(([, host]) => needsStoring(host, now))
@@ -132,7 +157,7 @@ export class KnownHosts {
   flush(now: number): void {
     this.#storeAt = now
     if (this.#hosts.size > 0) this.#seenStoredAt = now - SEEN_MS
-    this.tick(now)
+    this.#store(now)
   }
 
   #forgetSurplus(): void {

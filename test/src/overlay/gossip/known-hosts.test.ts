@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
+import { KnownHosts } from '../../../../src/overlay/gossip/known-hosts.ts'
 import type { PeerInit } from '../../../../src/overlay/protocol/peer-defaults.ts'
 import { isExpendable } from '../../../../src/overlay/protocol/snapshot.ts'
+import { SETTLE_MS } from '../../../../src/schedule/peer-sample.ts'
 import { LonePeer } from '../lone-peer.ts'
 
 const MINUTE_MS = 60_000
@@ -20,6 +22,29 @@ function meet(peers: readonly string[], init: Partial<PeerInit> = {}): LonePeer 
 }
 
 describe('known hosts', () => {
+  it('S7: after a start, a host has answered once its statements are the same, or the start is over', () => {
+    for (const isOver of [false, true]) {
+      const { peer } = meet(['near', 'far'])
+      const { statements, log } = peer
+      const changes: string[] = []
+      const context = {
+        statements,
+        log,
+        time: SETTLE_MS,
+        report: (change: string) => changes.push(change)
+      }
+      const hosts = new KnownHosts(context as never, peer.view, new Map())
+      assert.equal(hosts.tick(0), SETTLE_MS)
+      for (const host of ['near', 'far']) hosts.learn({ signed: peer.view.signed(host)!, annex: undefined }, 0)
+      hosts.onSummary('near', statements.digest)
+      hosts.onSummary('far', 'with a pause')
+      assert.deepEqual([hosts.haveAllAnswered(), changes], [false, ['view']])
+      if (isOver) hosts.tick(SETTLE_MS)
+      else hosts.onSummary('far', statements.digest)
+      assert.deepEqual([hosts.haveAllAnswered(), changes], [true, ['view', 'view']])
+    }
+  })
+
   it('O31: a host is remembered with the time at which it was seen, but stays out of the view', () => {
     const lone = meet(['till'])
     const seenAt = lone.now - MINUTE_MS
