@@ -93,8 +93,8 @@ export class Replay {
   #controls = 0
   #hasFailedControl = false
   #listWritten: ListWritten | undefined
-  /** What the writes have stored in each run of the old version, and in the new version. */
-  readonly #stored: { old: (Written | Why)[]; now?: Written | Why } = { old: [] }
+  /** What the writes have stored in each run of the old version, and in both runs of the new version. */
+  readonly #stored: { old: (Written | Why)[]; now?: Written | Why; again?: Written } = { old: [] }
 
   /** @param checkpoint is called whenever the findings may have changed */
   constructor(plan: RehearsalPlan, steps: Steps, checkpoint: () => Promise<void>) {
@@ -243,10 +243,13 @@ export class Replay {
     const isOpen = responses.some(
       ({ finding, phase, isConfirmed }) => finding.halts && isConfirmed && phase !== 'reads'
     )
-    if (!isOpen || repeated.writes !== undefined) return
+    const storesOtherValues = this.#judgeStored().findings.some(({ halts }) => halts)
+    if (!(isOpen || storesOtherValues) || repeated.writes !== undefined) return
     repeated.writes = new Map()
     const directory = await this.#steps.stage.newDirectory()
-    await this.#try('repeat', { version, from, directory }, this.#sendSample)
+    const failure = await this.#try('repeat', { version, from, directory }, this.#sendSample)
+    const again = failure ?? (storesOtherValues ? await this.#listWritten!(directory) : undefined)
+    if (again !== undefined && !('cause' in again)) this.#stored.again = again
     await this.#steps.stage.remove(directory)
   }
 
@@ -329,14 +332,14 @@ export class Replay {
 
   /** @param unfinished why the new version has not got the writes, if it has not */
   #judgeStored(unfinished?: Why): ReturnType<typeof compareStoredWrites> {
-    const { old, now = unfinished } = this.#stored
+    const { old, now = unfinished, again } = this.#stored
     const skip = (why: Why) => ({ findings: [], gaps: [{ ...STORED_VALUES, ...why }], isOpen: false })
     const [reference] = old
     if (reference === undefined || now === undefined) return { findings: [], gaps: [], isOpen: false }
     if ('cause' in now) return skip(now)
     if ('cause' in reference) return skip(reference)
     const runs = old.flatMap((one) => ('cause' in one ? [] : [one]))
-    const stored = compareStoredWrites(runs, now)
+    const stored = compareStoredWrites(runs, now, again)
     if (!mayLackNeeds(this.#plan)) return stored
     return { ...stored, findings: stored.findings.map((one) => excused(one, LACKS_NEEDS)) }
   }

@@ -57,14 +57,17 @@ function toFinding(differing: readonly { written: WrittenField; example: string 
 /**
  * Almost every table has a timestamp, so a difference counts only after the old version has repeated the writes.
  * @param old what each run of the old version has stored
+ * @param again what the new version has stored in its second run. A background job that the stop has interrupted differs only once.
  * @returns `isOpen` says whether another run of the old version may explain a difference
  */
 export function compareStoredWrites(
   old: readonly Written[],
-  now: Written
+  now: Written,
+  again = now
 ): Pick<Outcome, 'findings' | 'gaps'> & { isOpen: boolean } {
   const [reference, ...controls] = old.map(byName)
   const after = byName(now)
+  const repeated = byName(again)
   const skipped = [...old, now].flatMap(({ gaps }) => gaps)
   const gaps = [...skipped]
   const differing: { written: WrittenField; example: string }[] = []
@@ -73,7 +76,9 @@ export function compareStoredWrites(
     const was = reference!.get(key)
     const example = describeDifference(was, after.get(key))
     if (example === undefined || skipped.some((gap) => isIn(gap, written))) continue
-    const varies = controls.some((run) => describeDifference(was, run.get(key)) !== undefined)
+    const isRepeated =
+      describeDifference(was, repeated.get(key)) !== undefined || again.gaps.some((gap) => isIn(gap, written))
+    const varies = !isRepeated || controls.some((run) => describeDifference(was, run.get(key)) !== undefined)
     isOpen ||= !varies
     if (varies || controls.length === 0) gaps.push(toGap(written, varies ? VARIES : UNCONFIRMED))
     else differing.push({ written, example })

@@ -34,6 +34,8 @@ const REQUIRED = {
 interface Release extends Partial<typeof OLD>, Partial<ReleaseRules> {
   migrate?: string
   revert?: string
+  /** What the first write of the new version does instead of `write`. */
+  firstWrite?: string
   /** What every version does when it starts. */
   everyStart?: string
   /** The rehearsal runs out of time at this start of a version. The old version has the first start. */
@@ -73,6 +75,7 @@ function writeFile(path: string, text: string): void {
 /** Version 2 is the release, and version 3 is its rollback. */
 function createHost(release: Release, stop: () => void) {
   let starts = 0
+  let { firstWrite } = release
   const warm = async ({ links, attemptDirectory: state }: ObjectPlan, { log }: Outward) => {
     const { version } = links[0]!
     const code = version === 2 ? { ...OLD, ...release } : OLD
@@ -84,7 +87,8 @@ function createHost(release: Release, stop: () => void) {
     const respond = (method: string): Encoded => {
       using database = open(state)
       if (method === 'list') return Encoded.of(JSON.parse(JSON.stringify(database.prepare(code.read).all())) as Value)
-      database.exec(code.write)
+      database.exec((version === 2 && firstWrite) || code.write)
+      if (version === 2) firstWrite = undefined
       writeFile(join(objectFiles(state), 'media/upload'), code.upload)
       return Encoded.of(null)
     }
@@ -252,6 +256,12 @@ const CASES: [what: string, release: Release, halts: string[], reported?: number
   ['a failed start', { start: 'wrong' }, ['failure:start:of:versions:2_:1']],
   ['a request that fails', { read: 'wrong' }, ['fails:list']],
   ['a write that stores another value', { write: OLD.write.replace('7', '8') }, ['stored:table:orders:price'], 1],
+  ['a value that differs in only one run', { firstWrite: OLD.write.replace("'L'", "'S'") }, []],
+  [
+    'a write that stores a new wrong value each time',
+    { write: OLD.write.replace("'L'", 'random()') },
+    ['stored:table:orders:details.size']
+  ],
   ['another value inside JSON', { write: OLD.write.replace("'L'", "'S'") }, ['stored:table:orders:details.size']],
   ['a write that changes too many rows', { write: OLD.write.replace(/WHERE.*/, '') }, ['stored:table:stock:count']],
   [
