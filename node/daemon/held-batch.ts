@@ -13,7 +13,15 @@ import { addSamples } from '../../src/overlay/protocol/call-sample.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import { RouteWindow } from '../../src/overlay/protocol/route-window.ts'
 
-const DROPPED: ReadonlySet<Event['type']> = new Set(['message', 'published', 'found', 'head-seen', 'unreached', 'wake'])
+const DROPPED: ReadonlySet<Event['type']> = new Set([
+  'message',
+  'receiving',
+  'published',
+  'found',
+  'head-seen',
+  'unreached',
+  'wake'
+])
 const REPLACED: ReadonlySet<Event['type']> = new Set([
   'called',
   'wanted',

@@ -24,6 +24,8 @@ import {
   type Wire
 } from './wire.ts'
 
+const RECEIVING_MS = 1_000
+
 export interface NetworkInit extends Omit<TransportInit, 'gossip' | 'discover' | 'relays'> {
   /** The fleet's hash, as 64 hex digits. Sessions are established only with peers of the same fleet. */
   fleet: string
@@ -46,6 +48,8 @@ export interface NetworkHandlers {
   disconnected(peer: string, reason: string): void
   /** Called with each valid message. Reading from the sender is paused until the returned promise settles. */
   message(peer: string, message: Message, roundTripMs?: number): void | Promise<void>
+  /** Called at most once a second while parts of pieces arrive from a peer. */
+  receiving?(peer: string): void
   /** Called before an entry or statement is delivered or forwarded. Returning `reject` closes the sender's session. */
   validate(topic: GossipTopic, bytes: Uint8Array, from: string): Verdict
   /** Whether broadcasts are sent to a peer. By default they are sent to every peer. */
@@ -420,6 +424,13 @@ export class Network implements Wires {
       const roundTripMs = comesFromSource(message) ? wire.roundTripMs?.() : undefined
       return this.#handlers?.message(wire.peer, message, roundTripMs)
     }
+    let reportedAt = Number.NEGATIVE_INFINITY
+    const onPart = (): void => {
+      session.outbound.confirmPart()
+      if (performance.now() < reportedAt + RECEIVING_MS) return
+      reportedAt = performance.now()
+      this.#handlers?.receiving?.(wire.peer)
+    }
     new Inbound(wire, {
       receive: (message) =>
         held?.then((isAccepted) => {
@@ -427,7 +438,7 @@ export class Network implements Wires {
           held = undefined
           return receive(message)
         }) ?? receive(message),
-      part: (kind) => (kind === 'part' ? session.outbound.confirmPart() : session.outbound.onReceived()),
+      part: (kind) => (kind === 'part' ? onPart() : session.outbound.onReceived()),
       broken: (reason) => this.disconnect(wire.peer, reason, true)
     })
   }

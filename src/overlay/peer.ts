@@ -74,6 +74,8 @@ type ObjectEvent = EventOf<
   | 'data-use'
 >
 
+type ConnectionEvent = 'connected' | 'disconnected' | 'connect-failed' | 'unreached' | 'receiving'
+
 export class Peer {
   readonly #components: Components
   /** These are shortcuts into `#components`, because every event uses them. */
@@ -396,6 +398,7 @@ export class Peer {
         return
       case 'message':
         return this.#onMessage(event)
+      case 'receiving':
       case 'connected':
       case 'disconnected':
       case 'connect-failed':
@@ -460,9 +463,10 @@ export class Peer {
     }
   }
 
-  #onConnectionEvent({ type, peer }: EventOf<'connected' | 'disconnected' | 'connect-failed' | 'unreached'>): void {
+  #onConnectionEvent({ type, peer }: EventOf<ConnectionEvent>): void {
     if (type === 'connected') this.#onConnected(peer)
     else if (type === 'disconnected') this.#onDisconnected(peer)
+    else if (type === 'receiving') this.pieces.onReceiving(peer, this.now)
     else if (type === 'connect-failed') this.membership.onConnectFailed(peer, this.now)
     else this.membership.onUnreached(peer, this.now)
   }

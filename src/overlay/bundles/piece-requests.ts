@@ -107,6 +107,19 @@ export class PieceRequests {
     request.deadline = Math.min(now + waitMs + graceMs, request.requestedAt + MAX_WAIT_MS)
   }
 
+  /**
+   * Keeps the requests to a neighbour whose bytes are arriving. On a slow link its estimates are stuck behind those bytes, and a
+   * piece that is requested elsewhere would cross the link twice.
+   */
+  onReceiving(from: string, now: number): void {
+    const earliest = now + this.#context.limits.pieceTimeoutMs
+    for (const { requests } of this.#bundles.values())
+      for (const request of requests.values()) {
+        if (request.from !== from || request.deadline >= earliest) continue
+        request.deadline = Math.min(earliest, request.requestedAt + MAX_WAIT_MS)
+      }
+  }
+
   /** Returns whether the piece is new and should be stored. A late piece is accepted, because on a slow link every piece is late. */
   onPiece(from: string, bundle: Bundle, index: number, now: number): boolean {
     if (bundle.storing.get(index) === from) return false

@@ -322,6 +322,10 @@ export class BundleTransfer {
     if (bundle !== undefined) this.#requests.onQueued(from, bundle, message, now)
   }
 
+  onReceiving(from: string, now: number): void {
+    this.#requests.onReceiving(from, now)
+  }
+
   onPiece(from: string, { bundle, index, bytes }: MessageOf<'piece'>, now: number, roundTripMs?: number): void {
     if (roundTripMs !== undefined) this.#requests.onRoundTrip(from, roundTripMs)
     const known = this.#bundles.get(bundle)

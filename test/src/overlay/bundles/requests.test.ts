@@ -123,6 +123,17 @@ describe('requests to neighbours on slow links (SPEC O7)', () => {
     assert.equal(isGivenUp(80_000), true)
   })
 
+  it('a request does not time out while bytes arrive from its neighbour, although no estimate does', () => {
+    const { pieces, ask } = fetching('slow', 'silent')
+    ask(0)
+    const givenUpAt = new Map<string, number>()
+    for (let now = 1_000; now <= 60_000; now += 1_000) {
+      if (now <= 40_000) pieces.onReceiving('slow', now)
+      for (const { to, kind } of ask(now).told) if (kind === 'withdraw' && !givenUpAt.has(to)) givenUpAt.set(to, now)
+    }
+    assert.deepEqual(Object.fromEntries(givenUpAt), { silent: 10_000, slow: 50_000 })
+  })
+
   it('responses that arrived while this peer was not running are read before their requests time out', () => {
     const { ask, arrive } = fetching('busy', 'other')
     const requests = ask(0).told
