@@ -15,10 +15,12 @@ export type ScheduleName = 'default' | 'manual' | 'window' | 'gradual' | 'immedi
  * - `broken`: the release fails its health check on every host, and `fragile` on about half of them.
  * - `errors`: it passes its health check, and fails every request.
  * - `route`: it fails one route, whose requests are too few to move the error rate.
+ * - `refuses`: it refuses every request of one route that writes, with status 403.
  * - `flaky`: it fails every third request.
  * - `late`: it works for two minutes, and then fails every request on every host.
  * - `crashes`: it exits a few seconds after each start, and `leaks` after 90 s.
  * - `loses-data`: its rehearsal has findings.
+ * - `destructive`: its `migrateOnce` loses rows, which only the rehearsal of a declared database finds.
  * - `silent`: its responses are wrong but have status 200, so only a smoke test notices.
  */
 export type ReleaseFault =
@@ -26,11 +28,13 @@ export type ReleaseFault =
   | 'fragile'
   | 'errors'
   | 'route'
+  | 'refuses'
   | 'flaky'
   | 'late'
   | 'crashes'
   | 'leaks'
   | 'loses-data'
+  | 'destructive'
   | 'silent'
 
 export interface ReleasePlan {
@@ -41,6 +45,8 @@ export interface ReleasePlan {
   smokeTestMs?: number | undefined
   /** Whether its download takes a while. A rollback to it then refers to its bundle. */
   isLarge?: boolean
+  /** Whether it declares its database, so that its `migrateOnce` is rehearsed on a copy. */
+  hasDatabase?: boolean | undefined
 }
 
 /**
@@ -50,19 +56,21 @@ export interface ReleasePlan {
  */
 export type RequestTrouble = 'errors' | 'partial' | 'visitor' | 'scanner'
 
-/** The faults that a host, or something that all hosts share, can cause in any release. */
-export type TroubleKind = Extract<ReleaseFault, 'broken' | 'crashes' | 'leaks'> | RequestTrouble
+/** The faults that a host, or something that all hosts share, can cause in any release. A `no-copy` of the database leaves its rehearsal incomplete. */
+export type TroubleKind = Extract<ReleaseFault, 'broken' | 'crashes' | 'leaks'> | RequestTrouble | 'no-copy'
 
 /** The `reporter` is the canary, or the host that last began to try a faulty release. A `bystander` is another host. */
 export type HostChoice = number | 'reporter' | 'bystander'
 
-/** A change in the standing of the newest release. It is `proven` once it is good, and has worked on every running host. */
-export type Moment = 'served' | 'halted' | 'cleared' | 'proven'
+/** A change in the standing of the newest release, or the first rehearsal of its database. It is `proven` once it is good, and has worked on every running host. */
+export type Moment = 'rehearsing' | 'served' | 'halted' | 'cleared' | 'proven'
 
 export type ApplicationDeed =
   | ({ what: 'deploy' } & ReleasePlan)
   /** `back` counts the releases from the newest one. */
   | { what: 'approve' | 'abort' | 'retry' | 'hasten' | 'pause-release'; back: number }
+  /** `skip-rehearsal` is `hasten --skip-database-rehearsal`. */
+  | { what: 'accept' | 'skip-rehearsal' | 'migrate-again'; back: number }
   | { what: 'undo' | 'pause' | 'resume' | 'deploy-side' | 'add' | 'all-on' | 'back-up' }
   /** The cause of all faults so far goes away, as if it had been a dependency. */
   | { what: 'mend' }
@@ -157,7 +165,8 @@ class Stories {
       this.#slowCrashes,
       this.#laterWave,
       this.#overtakenFault,
-      this.#failedSmokeTest
+      this.#failedSmokeTest,
+      this.#rehearsedMigrations
     ]
     // Consecutive seeds take the stories in turn, and disturb them little, so that a small batch meets the premise of every law.
     this.#noise = 0.04
@@ -166,9 +175,10 @@ class Stories {
     if (random.chance(0.6)) random.pick(stories).call(this)
     for (const step of this.steps)
       if (step.what === 'deploy' && step.fault === 'errors' && random.chance(0.4))
-        step.fault = random.pick(['route', 'route', 'route', 'flaky'] as const)
+        step.fault = random.pick(['route', 'route', 'route', 'refuses', 'refuses', 'flaky'] as const)
     if (random.chance(0.25))
       for (const step of this.steps) if (step.what === 'deploy') step.smokeTestMs ??= random.pick(SMOKE_TESTS_MS)
+    if (random.chance(0.3)) for (const step of this.steps) if (step.what === 'deploy') step.hasDatabase = true
     if (random.chance(0.3)) for (const step of this.steps) if (step.what === 'deploy') step.isLarge = random.chance(0.6)
     if (turn % 7 === 0) this.#skippedLargeRelease()
   }
@@ -345,6 +355,70 @@ class Stories {
     this.#add(
       random.pick<ApplicationDeed>([{ what: 'hasten', back: 0 }, { what: 'undo' }, { what: 'deploy', ...plan }])
     )
+  }
+
+  #rehearsedMigrations(): void {
+    const acts = [this.#abandonedMigration, this.#acceptedMigration, this.#repeatedMigration]
+    for (const act of this.#random.shuffle(acts)) act.call(this)
+    // This comes last, because a restart can leave a run unknown, and no later release is rehearsed then.
+    this.#interruptedRehearsal()
+  }
+
+  /** The next release takes the place of one that its rehearsal has halted. */
+  #abandonedMigration(): void {
+    const random = this.#random
+    this.#haltMigration()
+    if (random.chance(0.5)) this.#add({ what: random.pick(['hasten', 'retry'] as const), back: 0 }, 40_000)
+    if (random.chance(0.3)) this.#add(random.pick<ApplicationDeed>([{ what: 'abort', back: 0 }, { what: 'undo' }]))
+    if (random.chance(0.3)) this.#add({ what: 'correct', fixingMs: 0 }, 40_000)
+    else this.#add({ what: 'deploy', ...this.#planRehearsed() }, 60_000)
+    if (random.chance(0.3)) this.#add({ what: random.pick(['accept', 'skip-rehearsal'] as const), back: 1 })
+  }
+
+  #acceptedMigration(): void {
+    const random = this.#random
+    this.#haltMigration()
+    if (random.chance(0.3)) this.#add({ what: 'skip-rehearsal', back: 0 }, 20_000)
+    this.#add({ what: 'accept', back: 0 }, 90_000, 'cleared')
+    if (random.chance(0.3)) this.#add({ what: 'undo' })
+  }
+
+  /** A run that has failed may have changed the schema, so its earlier rehearsal no longer counts. */
+  #repeatedMigration(): void {
+    this.#add({ what: 'deploy', ...this.#planRehearsed(), migrateOnce: { ...MIGRATION, ending: 'fails' } }, 90_000)
+    this.#add({ what: 'migrate-again', back: 0 }, 90_000, 'cleared')
+  }
+
+  #haltMigration(): void {
+    this.#beginRehearsal()
+    this.#add(this.#random.pick<ApplicationDeed>([{ what: 'hasten', back: 0 }, { what: 'all-on' }]), 40_000)
+  }
+
+  /** Ships a release whose rehearsal will find lost rows, or be incomplete. */
+  #beginRehearsal(): void {
+    const random = this.#random
+    const fault = random.chance(0.6) ? 'destructive' : undefined
+    // The first host has the runs, unless the operator has moved them.
+    if (fault === undefined || random.chance(0.2))
+      this.#add({ what: 'trouble', kind: 'no-copy', host: 0, lastsMs: random.pick([60_000, LONG_MS]) }, 0)
+    this.#add({ what: 'deploy', ...this.#planRehearsed(), fault }, 90_000, 'rehearsing')
+  }
+
+  #interruptedRehearsal(): void {
+    const random = this.#random
+    this.#beginRehearsal()
+    if (random.chance(0.4)) this.#add({ what: random.pick(['hasten', 'skip-rehearsal'] as const), back: 0 })
+    const host = random.pick(['reporter', 'reporter', 'bystander'] as const)
+    this.#add({ what: 'off', host, isClean: random.chance(0.7) })
+    this.#add({ what: 'all-on' }, 50_000)
+    if (random.chance(0.2)) this.#night()
+    if (random.chance(0.5)) this.#retry()
+    if (random.chance(0.5)) this.#add({ what: 'accept', back: 0 })
+  }
+
+  #planRehearsed(): ReleasePlan {
+    const schedule = this.#random.pick(['default', 'gradual', 'immediate', 'immediate'] as const)
+    return { schedule, migrateOnce: MIGRATION, hasDatabase: true }
   }
 
   #prove(): void {

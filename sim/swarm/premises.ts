@@ -54,6 +54,10 @@ export const PREMISES = {
     'law 14: a peer knows of a failed smoke test',
     'law 14: a failed smoke test runs again',
     'law 15: a host runs a release without the code of its rollback',
+    'law 16: a run begins after a clean rehearsal',
+    'law 16: a run begins after an acceptance',
+    'law 16: a release is rehearsed again on another schema',
+    'law 16: a release follows one that waits for a decision about its rehearsal',
     'remedies: the operator follows a remedy'
   ]
 } as const

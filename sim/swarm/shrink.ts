@@ -100,7 +100,7 @@ export async function shrinkApplicationEpisode(
         await attempt({ steps: best.steps.toSpliced(from, size) })
     await attempt({ hosts: Math.max(1, best.hosts - 1) })
     for (const index of best.steps.keys())
-      for (const key of ['fault', 'migrateOnce', 'sideAtMs'])
+      for (const key of ['fault', 'migrateOnce', 'hasDatabase', 'sideAtMs'])
         await attempt({ steps: best.steps.with(index, { ...best.steps[index]!, [key]: undefined }) })
   }
   return best

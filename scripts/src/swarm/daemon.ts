@@ -25,6 +25,7 @@ import { type HaltingFinding, haltedBy } from '../../../src/upgrade/peer-rehears
 
 const SILENT = pino({ enabled: false })
 const REHEARSAL_MS = 5000
+const DATABASE_REHEARSAL_MS = 20_000
 
 export const FINDING_IDS = { data: 'Store:lost:prefix:items', values: 'Store:response:get' } as const
 /** A version that loses data also changes a response, so that the operator can accept the one without the other. */
@@ -53,6 +54,8 @@ export interface DaemonHost {
   isUnitStopped(): boolean
   doHooksDisagree(): boolean
   losesData(version: number): boolean
+  /** Copies the shared database, and returns what the migration will show there. @param number that of the core's request */
+  rehearseDatabase?(version: number, number: number): readonly HaltingFinding[]
   hasRollback(version: number): boolean
   onAlarm(name: string): void
   /** Called after each step. @param head the newest version that the peer had before it */
@@ -156,17 +159,22 @@ export class SimulatedDaemon extends RecordedPeer {
     const { version } = this.log.chain.find(({ hash }) => hash === entry)!
     // Every other release changes the data.
     if (request.lacksRollback && version % 2 === 0) return this.#post(REHEARSAL_MS, { ...event, needsRollback: true })
-    const findings = this.#host.losesData(version) ? FINDINGS : []
+    const { database } = request
+    const inDatabase = database === undefined ? [] : this.#host.rehearseDatabase!(version, number)
+    const inFiles = database !== 'alone' && this.#host.losesData(version) ? FINDINGS : []
+    const findings = [...inDatabase, ...inFiles]
     if (findings.length > 0) this.#host.machine.onFailed(version)
     const result = {
       version,
       scope: request.scope,
       compared: 'its data',
+      ...(database && { hasDatabase: true as const }),
       notes: [],
       skipped: [],
       ...haltedBy(findings)
     }
-    this.#post(REHEARSAL_MS, { ...event, result, lists: { findings, notCompared: [] } })
+    const durationMs = database === undefined ? REHEARSAL_MS : DATABASE_REHEARSAL_MS
+    this.#post(durationMs, { ...event, result, lists: { findings, notCompared: [] } })
   }
 
   #post(delayMs: number, event: Event): void {

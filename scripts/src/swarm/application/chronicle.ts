@@ -49,6 +49,14 @@ export interface ShippedRelease extends ReleasePlan {
   /** The runs of its smoke test. */
   readonly tests: ObservedTest[]
   readonly isLarge: boolean
+  /** The rehearsals of its migration on a copy of the database. */
+  readonly rehearsals: ObservedRehearsal[]
+  /** The ids of what the last rehearsal of each host has found, in its files or in the database. */
+  readonly findings: Map<number, readonly string[]>
+  /** The ids that the operator has accepted. */
+  readonly accepted: Set<string>
+  /** The release that was deployed while this one waited for a decision about its rehearsal. */
+  passedBy?: number
   isMended?: true
   /** For how long some host has served it without showing a fault. */
   soakedMs?: number
@@ -96,7 +104,24 @@ export interface ObservedTest {
   retries?: number
 }
 
+export interface ObservedRehearsal {
+  readonly node: number
+  readonly process: number
+  /** The number of the core's request. */
+  readonly number: number
+  /** The schema of the database when it was copied. */
+  readonly schema: number
+  /** How many retries its host had at the beginning. */
+  readonly retries: number
+  readonly ids: readonly string[]
+  /** It is undefined while the rehearsal runs, and after it has been cancelled or has died with its host. */
+  endedMs?: number
+  isCancelled?: true
+}
+
 export class Chronicle {
+  /** Stands for the schema of the shared database. It rises whenever a run begins or exits. */
+  schema = 0
   /** The versions of the application, oldest first. */
   readonly releases: ShippedRelease[] = []
   readonly statements: Statement[] = []
@@ -135,6 +160,12 @@ export class Chronicle {
 
   countRetries(release: ShippedRelease, machine: Machine): number {
     return this.listOrders('retry', release).filter((one) => hasStatement(machine, one)).length
+  }
+
+  /** Whether the last rehearsal of a host had findings, and the operator has accepted them all. */
+  areFindingsAccepted({ findings, accepted }: ShippedRelease, node: number): boolean {
+    const ids = findings.get(node) ?? []
+    return ids.length > 0 && ids.every((id) => accepted.has(id))
   }
 
   /** An abort also stops the later releases that do not take the aborted one back. */

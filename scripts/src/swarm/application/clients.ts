@@ -26,6 +26,7 @@ const HOME = routeOf('GET', '/')
 const COMMENT = routeOf('POST', '/api/v1/items/7/comments')
 const ORDER = routeOf('POST', '/api/v1/items/7/orders')
 const LOGIN_EXPIRED = 401
+const FORBIDDEN = 403
 const FEED = routeOf('GET', '/feed.xml')
 
 const repeat = (route: string, times: number): string[] => Array.from({ length: times }, () => route)
@@ -68,9 +69,11 @@ export class Clients {
         sample = counts as CallSample
       }
     })
+    const refusesOrders = this.#seen.chronicle.faultOf(version) === 'refuses'
     for (const [route, hasFailed] of requests) {
       metrics.onCallEnded(OBJECT, 0, hasFailed ? FAILURE : undefined)
-      metrics.onRouteEnded(OBJECT, 0, route, hasFailed ? 'failed' : 'worked')
+      const response = refusesOrders && route === ORDER ? FORBIDDEN : 'worked'
+      metrics.onRouteEnded(OBJECT, 0, route, hasFailed ? 'failed' : response)
     }
     // One client keeps trying with a login that has expired, which must halt no release.
     metrics.onRouteEnded(OBJECT, 0, ORDER, LOGIN_EXPIRED)

@@ -2,6 +2,7 @@
 
 import { parseArgs } from 'node:util'
 import { orderRun, orderStop } from '../../../../node/cli/applications/migration-orders.ts'
+import { acceptAll } from '../../../../node/cli/rollout/accept.ts'
 import { predictEffect } from '../../../../node/cli/rollout/command-effect.ts'
 import { RestartPlan } from '../../../../node/cli/rollout/restart-plan.ts'
 import type { Content, Making, Settled } from '../../../../node/cli/rollout/statement.ts'
@@ -19,6 +20,7 @@ import {
 } from '../../../../src/statements/statement.ts'
 import { runIdOf } from '../../../../src/upgrade/application/migrate-once.ts'
 import { LINEAGE, SIDE_LINEAGE, SIDE_OBJECT } from './chronicle.ts'
+import { UNREHEARSED } from './database-law.ts'
 import { ACCEPTING_MS, Releases } from './releases.ts'
 import type { ApplicationSite } from './site.ts'
 
@@ -27,7 +29,14 @@ const RESTART_MS = 120_000
 const RESTART_POLL_MS = 5000
 const TEXT = { type: 'string' } as const
 const FLAG = { type: 'boolean' } as const
-const OPTIONS = { host: TEXT, service: TEXT, 'migrate-on': TEXT, append: FLAG, force: FLAG }
+const OPTIONS = {
+  host: TEXT,
+  service: TEXT,
+  'migrate-on': TEXT,
+  append: FLAG,
+  force: FLAG,
+  'skip-database-rehearsal': FLAG
+}
 
 /** Whether an option leads to the rollback that a command was refused. After another service's version, that may take an abort. */
 const rollsBack = ({ action, steps }: RemedyOption, refused: string): boolean =>
@@ -81,8 +90,11 @@ export class ApplicationCommands {
         return this.releases.undo(flags)
       case 'approve':
       case 'abort':
-      case 'hasten':
         return target === undefined ? undefined : this.#sign({ what, target })
+      case 'hasten':
+        return target === undefined ? undefined : this.#hasten(target, flags['skip-database-rehearsal'] === true)
+      case 'accept':
+        return target === undefined ? undefined : this.#accept(target)
       case 'retry':
         return target === undefined ? undefined : this.#sign({ what, target, peer: flags.host ?? null })
       case 'pause':
@@ -104,6 +116,39 @@ export class ApplicationCommands {
       default:
         throw new Error(`the simulated operator does not know the command "${args.join(' ')}"`)
     }
+  }
+
+  /** Returns the version of an entry if the status says that its database is rehearsed. */
+  #findRehearsed(target: string): number | undefined {
+    return this.#site.status().log.find(({ hash, rehearsesDatabase }) => hash === target && rehearsesDatabase)?.version
+  }
+
+  #hasten(target: string, skipsRehearsal: boolean): void {
+    if (skipsRehearsal) {
+      const version = this.#findRehearsed(target)
+      if (version === undefined) throw new Refusal('Usage', 'the version rehearses no database')
+      this.#signAcceptance(version, [UNREHEARSED.id])
+    }
+    this.#sign({ what: 'hasten', target })
+  }
+
+  /** The operator accepts findings only about releases whose database is rehearsed. */
+  #accept(hash: string): void {
+    const site = this.#site
+    const version = this.#findRehearsed(hash)
+    if (version === undefined) return
+    const content = acceptAll({ status: site.status(), hash, version }, this.#making)
+    if ('settled' in content) site.note(`nothing is signed: ${content.settled.text}`)
+    else if (content.what === 'accept') this.#signAcceptance(version, content.ids)
+    else site.journal.report('law 16', `"accept" waives all rehearsals of version ${version}`)
+  }
+
+  #signAcceptance(version: number, ids: readonly string[]): void {
+    const { chronicle, fleet } = this.#site
+    const { entry, accepted } = chronicle.get(version)!
+    for (const id of ids) accepted.add(id)
+    const body = { ...this.#nextHeader(), what: 'accept' as const, target: entry.hash, ids: [...ids] }
+    this.#send('acceptance', fleet.world.makeDocument(body))
   }
 
   /** Follows the product's own plan until it ends, or the operator loses patience. */
@@ -166,7 +211,7 @@ export class ApplicationCommands {
     journal.meet('law 2: a release is retried without its reporter')
   }
 
-  #send(topic: 'statement' | 'directive', bytes: Uint8Array): void {
+  #send(topic: 'statement' | 'directive' | 'acceptance', bytes: Uint8Array): void {
     this.#site.contacted!.step({ type: 'inject', request: -1, topic, bytes })
     this.#site.wait(ACCEPTING_MS)
   }

@@ -39,9 +39,13 @@ export async function correct(site: ApplicationSite, commands: ApplicationComman
       continue
     }
     const { problem, option } = site.random.pick(advice)
-    const { migrateOnce, version = 0 } = site.chronicle.releases.at(-1) ?? {}
+    const { migrateOnce, hasDatabase, version = 0 } = site.chronicle.releases.at(-1) ?? {}
     if (site.chronicle.faultOf(version) !== undefined) site.wait(fixingMs)
-    commands.plan = { schedule: 'default', migrateOnce: migrateOnce && { durationMs: 3000, ending: 'succeeds' } }
+    commands.plan = {
+      schedule: 'default',
+      hasDatabase,
+      migrateOnce: migrateOnce && { durationMs: 3000, ending: 'succeeds' }
+    }
     return await followRemedy(site, commands, problem, option)
   }
 }
@@ -92,17 +96,27 @@ function isWell({ chronicle }: ApplicationSite, node: number): boolean {
 }
 
 /** The status has a problem of its own for each of these, whose remedy the operator has not followed yet. */
-function hasOtherObstacle({ chronicle, running, fleet }: ApplicationSite, correction: ShippedRelease): boolean {
+function hasOtherObstacle(site: ApplicationSite, correction: ShippedRelease): boolean {
+  const { chronicle, running, fleet } = site
   if (correction.schedule === 'manual') return true
   const pauses = chronicle.statements.filter(({ body }) => body.what === 'pause')
   if (pauses.some((one) => chronicle.listResumes(one).length === 0)) return true
   const hasUnfinishedRun = [...chronicle.runs].some(
     ([id, run]) => run.version < correction.version && run.hasSucceeded === undefined && !chronicle.overridden.has(id)
   )
-  if (hasUnfinishedRun) return true
+  if (hasUnfinishedRun || chronicle.releases.some((one) => hasForgottenRun(site, one))) return true
   if (correction.migrateOnce === undefined) return false
   const runHosts = chronicle.releases.flatMap(({ entry }) => decodeVersion(entry.manifest.classes[0]!).runHost ?? [])
   return runHosts.some(({ peer }) => !running.includes(fleet.machines[indexOfPeer(peer)]!))
+}
+
+/** A run that has never begun is unknown too, if its host has restarted and no witness has confirmed the new process (SPEC L43). */
+function hasForgottenRun(site: ApplicationSite, release: ShippedRelease): boolean {
+  const { chronicle, fleet } = site
+  const { runHost } = decodeVersion(release.entry.manifest.classes[0]!)
+  if (runHost === undefined || chronicle.listRuns(release).length > 0 || chronicle.isGivenUp(release)) return false
+  if (fleet.machines[indexOfPeer(runHost.peer)]!.init.annex!.startId === runHost.startId) return false
+  return site.status().log[release.version - 1]?.migrateOnce?.state === 'unknown'
 }
 
 function meetPremises({ journal, chronicle, running }: ApplicationSite, faulty: ShippedRelease): void {

@@ -30,6 +30,7 @@ const RECOVERED_LOOKS = 180
 const DECISIVE_FAILURES = 20
 
 const FAILING_REQUESTS: ReadonlySet<string | undefined> = new Set(['errors', 'flaky', 'late'])
+const ROUTE_FAULTS: ReadonlySet<string | undefined> = new Set(['route', 'refuses'])
 
 export interface ToldHalt {
   readonly version: number
@@ -212,7 +213,7 @@ export class Knowledge {
   /** Only the first release that fails its requests is sure to be worse than what the hosts had before. */
   #failsRequests(peer: Peer, id: string, version: number): boolean {
     const { recent, routeFindings } = trafficAt(peer.annexOf(id), OBJECT, version) ?? {}
-    if (this.#chronicle.get(version)?.fault === 'route') return routeFindings?.broken !== undefined
+    if (ROUTE_FAULTS.has(this.#chronicle.get(version)?.fault)) return routeFindings?.broken !== undefined
     const first = this.#chronicle.releases.find(({ fault, wasTroubled }) => FAILING_REQUESTS.has(fault) || wasTroubled)
     if (first?.version !== version) return false
     return recent !== undefined && recent.failed >= Math.max(DECISIVE_FAILURES, recent.calls)

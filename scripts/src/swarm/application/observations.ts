@@ -5,11 +5,13 @@ import type { Journal } from '../../../../sim/swarm/journal.ts'
 import type { Peer } from '../../../../src/overlay/peer.ts'
 import { type Chronicle, OBJECT, type ShippedRelease } from './chronicle.ts'
 import type { Knowledge, ToldHalt } from './knowledge.ts'
+import type { Troubles } from './troubles.ts'
 
 export interface Observations {
   readonly now: number
   readonly journal: Journal
   readonly chronicle: Chronicle
+  readonly troubles: Pick<Troubles, 'find' | 'strike'>
   readonly running: readonly Machine[]
   readonly told: readonly Knowledge[]
   readonly clearedAtDeploy: ReadonlyMap<number, ReadonlySet<ShippedRelease>>
@@ -53,6 +55,7 @@ export function listHalts({ chronicle, told }: Observations, { index }: Machine,
     if (version !== release.version) return false
     if ((release.recoveredAtMs.get(reporter) ?? -1) >= confirmedAtMs) return false
     if (chronicle.listOrders('retry', release).length > retries) return false
+    if (chronicle.areFindingsAccepted(release, reporter)) return false
     if (!release.wasCleared) return true
     // A cleared release that can work is only guarded, and a guard looks at the hosts that run it.
     const hasMovedOn = (release.leftAtMs.get(reporter) ?? -1) >= confirmedAtMs

@@ -122,7 +122,9 @@ async function perform(site: ApplicationSite, commands: ApplicationCommands, dee
     default: {
       const release = site.chronicle.releases.at(-1 - deed.back)
       const name = deed.what === 'pause-release' ? 'pause' : deed.what
-      if (release !== undefined) await commands.run(name, `${release.version}`)
+      if (release === undefined) return
+      if (name === 'skip-rehearsal') await commands.run('hasten', `${release.version}`, '--skip-database-rehearsal')
+      else await commands.run(name, `${release.version}`)
     }
   }
 }

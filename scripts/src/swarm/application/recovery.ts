@@ -43,9 +43,10 @@ export class Recovery {
     site.switchOn(site.hosts)
     site.wait(this.#findAilment() === undefined ? POLL_MS : REST_MS + POLL_MS)
     commands.releases.resend()
-    const { schedule, migrateOnce, smokeTestMs } = commands.plan
+    const { schedule, migrateOnce, smokeTestMs, hasDatabase } = commands.plan
     commands.plan = {
       smokeTestMs,
+      hasDatabase,
       schedule: KEPT_SCHEDULES.has(schedule) ? schedule : 'default',
       migrateOnce: migrateOnce && { durationMs: 3000, ending: 'succeeds' }
     }

@@ -27,6 +27,7 @@ import { markFeatures } from '../../../../src/upgrade/application/required-featu
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
 import { CANARY_REGION, LINEAGE, OBJECT, WINDOW_EVERY_MINUTES, WINDOW_OPEN_MS } from './chronicle.ts'
 import { hasCode, listReferred } from './code-laws.ts'
+import { judgePassing } from './database-law.ts'
 import type { ApplicationSite } from './site.ts'
 import { judgeCorrected, judgeOvertaking, judgeRollback, judgeUndo, mustSupersede } from './start-laws.ts'
 
@@ -52,10 +53,13 @@ const SCHEDULES: Record<ScheduleName, Schedule> = {
 }
 
 /** A rollback requires the features of the release that it restores. */
-const withFeatures = ({ when, constraints }: Schedule, { smokeTestMs }: ReleasePlan): Schedule => ({
-  when,
-  constraints: [...constraints, ...markFeatures(smokeTestMs === undefined ? [] : [featureOf('smokeTest').name])]
-})
+function withFeatures({ when, constraints }: Schedule, { smokeTestMs, hasDatabase }: ReleasePlan): Schedule {
+  const features = [
+    ...(hasDatabase ? [featureOf('database').name] : []),
+    ...(smokeTestMs === undefined ? [] : [featureOf('smokeTest').name])
+  ]
+  return { when, constraints: [...constraints, ...markFeatures(features)] }
+}
 
 /** A simulated bundle has no bytes, so the records come from the site. */
 class SimulatedHistory extends ReleaseHistory {
@@ -210,13 +214,15 @@ export class Releases {
       release.supersededBy ??= version
     }
     const previous = site.chronicle.releases.at(-1)
-    if (previous === undefined || !site.chronicle.isStanding(previous)) return
+    if (previous === undefined) return
+    judgePassing(site, site.contacted!, previous, version)
+    if (!site.chronicle.isStanding(previous)) return
     if (mustSupersede(site, previous, migrateOnce !== undefined)) previous.supersededBy = version
   }
 
   #record(
     entry: Entry,
-    { schedule, fault, migrateOnce, smokeTestMs, isLarge = false }: ReleasePlan,
+    { schedule, fault, migrateOnce, smokeTestMs, hasDatabase, isLarge = false }: ReleasePlan,
     origin: number
   ): void {
     const { chronicle, fleet } = this.#site
@@ -231,7 +237,11 @@ export class Releases {
       migrateOnce,
       smokeTestMs,
       isLarge,
+      hasDatabase,
       tests: [],
+      rehearsals: [],
+      findings: new Map(),
+      accepted: new Set(),
       isGuarded,
       servedMs: 0,
       triedBy: new Set(),

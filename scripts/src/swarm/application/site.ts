@@ -21,6 +21,7 @@ import { type DaemonHost, SimulatedDaemon } from '../daemon.ts'
 import { CANARY_REGION, Chronicle, LINEAGE, OBJECT, type ShippedRelease } from './chronicle.ts'
 import { Clients } from './clients.ts'
 import { judgeFetching, judgeRehearsedCode } from './code-laws.ts'
+import { beginRehearsal, judgeRehearsedRun, watchRehearsals } from './database-law.ts'
 import { Knowledge, LOOK_MS } from './knowledge.ts'
 import { findCondemningHalt, isGood } from './observations.ts'
 import { judgeRest, REST_MS } from './rest-laws.ts'
@@ -40,7 +41,7 @@ import { meetVerdict } from './verdict-law.ts'
 const YEAR_MS = 365 * 24 * 3_600_000
 /** At this interval, each host gets a burst of requests, and its daemon publishes its problems. */
 const BURST_MS = 15_000
-const LASTING_FAULTS: ReadonlySet<string | undefined> = new Set(['crashes', 'errors', 'route', 'flaky'])
+const LASTING_FAULTS: ReadonlySet<string | undefined> = new Set(['crashes', 'errors', 'route', 'refuses', 'flaky'])
 const CRASH_AFTER_MS = 4000
 const LEAK_MS = 90_000
 const HOUR_MS = 3_600_000
@@ -167,6 +168,7 @@ export class ApplicationSite implements Witness {
   #hasCome(moment: Moment): boolean {
     const release = this.chronicle.releases.at(-1)
     if (release === undefined) return true
+    if (moment === 'rehearsing') return release.rehearsals.length > 0
     if (moment === 'served') return release.wasServed === true
     if (moment === 'cleared') return release.wasCleared === true
     if (moment === 'halted') return this.running.every((one) => findCondemningHalt(this, one, release) !== undefined)
@@ -279,6 +281,7 @@ export class ApplicationSite implements Witness {
   #onStep(machine: Machine, event: Event, effects: readonly Effect[], head: number): void {
     judgeClearing(this, machine)
     judgeSending(this, machine, effects)
+    watchRehearsals(this, machine, event, effects)
     for (const effect of effects) if (effect.type === 'smoke-test') this.#runSmokeTest(machine, effect)
     if (event.type !== 'message' || machine.knownVersion === head) return
     const sender = this.fleet.machines[indexOfPeer(event.from)]!
@@ -323,6 +326,8 @@ export class ApplicationSite implements Witness {
   onRunBegins(node: number, run: string, { version }: Entry): void {
     this.note(`${peerName(node)} begins "migrateOnce" of version ${version}`)
     judgeRun(this, this.fleet.machines[node]!, this.chronicle.get(version)!)
+    judgeRehearsedRun(this, this.fleet.machines[node]!, this.chronicle.get(version)!)
+    this.chronicle.schema += 1
     this.chronicle.runs.set(run, { version, node, process: this.fleet.machines[node]!.process, beganMs: this.now })
     const release = this.chronicle.get(version)!
     if (this.fleet.machines[node]!.knownVersion < (release.supersededBy ?? 0)) release.hasCrossed = true
@@ -331,6 +336,8 @@ export class ApplicationSite implements Witness {
   onRunExits(id: string, hasSucceeded: boolean): void {
     const run = this.chronicle.runs.get(id)!
     run.hasSucceeded = hasSucceeded
+    // An operator who overrides a run vouches that it no longer changes the database.
+    if (!this.chronicle.overridden.has(id)) this.chronicle.schema += 1
     this.note(`"migrateOnce" of version ${run.version} has ${hasSucceeded ? 'succeeded' : 'failed'}`)
   }
 
@@ -438,6 +445,16 @@ export class ApplicationSite implements Witness {
         const hasFindings = this.chronicle.faultOf(version) === 'loses-data'
         if (hasFindings) this.#onTried(machine, this.chronicle.get(version)!)
         return hasFindings
+      },
+      rehearseDatabase: (version, number) => {
+        const release = this.chronicle.get(version)!
+        const findings = beginRehearsal(this, machine, release, number)
+        this.note(
+          `${machine.id} rehearses the database of version ${version}, and will find [${findings.map(({ id }) => id)}]`
+        )
+        this.reporter = node
+        if (findings.length > 0) this.#onTried(machine, release)
+        return findings
       },
       hasRollback: (version) => this.packed.get(version)?.rollback !== undefined,
       isUnitStopped: () => false,

@@ -83,6 +83,7 @@ function overtakesRun(seen: Observations, { index }: Machine, release: ShippedRe
 
 const SEVERITIES: Partial<Record<ReleaseFault, number>> = {
   route: 1,
+  refuses: 1,
   flaky: 2,
   errors: 3,
   late: 3,
@@ -90,16 +91,22 @@ const SEVERITIES: Partial<Record<ReleaseFault, number>> = {
   leaks: 4
 }
 
+/** The troubles that take a host's service down. */
+const OUTAGES = ['errors', 'crashes'] as const
+
 /** A crash is worse than failing requests, and failing all requests is worse than failing those of one route. */
-function isLesserFault(release: ShippedRelease, own: ShippedRelease): boolean {
-  const [lesser, worse] = [release, own].map(({ fault }) => SEVERITIES[fault ?? 'broken'])
+function isLesserFault(fault: ReleaseFault | undefined, own: ReleaseFault | undefined): boolean {
+  const [lesser, worse] = [fault, own].map((one) => SEVERITIES[one ?? 'broken'])
   return lesser !== undefined && worse !== undefined && lesser < worse
 }
 
 /** Failing requests do not keep a host on a replaced release that is worse (S22), unless the current release could repair it now. */
 function isOnlyRepair(seen: Observations, machine: Machine, release: ShippedRelease): boolean {
   const own = seen.chronicle.get(seen.chronicle.installed.get(machine.index) ?? 0)
-  if (own === undefined || !isLesserFault(release, own)) return false
+  if (own === undefined) return false
+  // A host cannot tell whether its service is down because of the code, or because of a trouble of its own.
+  const outages = OUTAGES.filter((kind) => seen.troubles.find(kind, machine) !== undefined)
+  if (![own.fault, ...outages].some((one) => isLesserFault(release.fault, one))) return false
   if (!seen.chronicle.releases.some(({ entry }) => entry.manifest.replaces?.includes(own.entry.hash))) return false
   const current = findCurrent(seen, machine)
   if (current === undefined || current.version < own.version) return true

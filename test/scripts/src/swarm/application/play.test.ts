@@ -10,6 +10,7 @@ import { shrinkApplicationEpisode } from '../../../../../sim/swarm/shrink.ts'
 import type { Authority, Effect, Event } from '../../../../../src/overlay/protocol/events.ts'
 import { HALT_KEYS, STEADY_RELEASES } from '../../../../../src/overlay/protocol/snapshot.ts'
 import { option, step, upstart } from '../../../../../src/remedy.ts'
+import { isAcceptance } from '../../../../../src/upgrade/peer-rehearsal.ts'
 
 /** Each line has an episode that once failed, and the behaviour that it shows. The first one has a halt and a night. */
 const EPISODES: (ApplicationEpisode & { story: string })[] = readFileSync(
@@ -91,6 +92,25 @@ class UntestingDaemon extends SimulatedDaemon {
   }
 }
 
+/** It takes a rehearsal on any schema for one on the present schema. */
+class SchemaIgnoringDaemon extends SimulatedDaemon {
+  constructor(host: DaemonHost, authority: Authority) {
+    super(host, authority)
+    this.runs!.stampSchemaFor = ({ entry }) => entry.hash
+  }
+}
+
+/** It takes `hasten` for an acceptance of all findings. */
+class HastyDaemon extends SimulatedDaemon {
+  constructor(host: DaemonHost, authority: Authority) {
+    super(host, authority)
+    const { statements, log } = this
+    const approved = statements.approved.bind(statements)
+    statements.approved = (target) =>
+      approved(target) || log.chain.some(({ hash }) => statements.hastened(hash) && isAcceptance({ target }, hash))
+  }
+}
+
 class VerdictLosingDaemon extends SimulatedDaemon {
   constructor(host: DaemonHost, authority: Authority) {
     host.machine.disk.delete(STEADY_RELEASES)
@@ -99,6 +119,8 @@ class VerdictLosingDaemon extends SimulatedDaemon {
 }
 
 const TESTED: ApplicationStep = { what: 'deploy', schedule: 'immediate', smokeTestMs: 40_000, thenMs: 100_000 }
+const MIGRATION = { durationMs: 3000, ending: 'succeeds' } as const
+const REHEARSED = { what: 'deploy', schedule: 'immediate', migrateOnce: MIGRATION, hasDatabase: true } as const
 const HALT: ApplicationStep = { what: 'deploy', schedule: 'default', fault: 'errors', thenMs: 120_000 }
 const OUTAGE: ApplicationStep[] = [
   { what: 'deploy', schedule: 'default', thenMs: 400_000, until: 'proven' },
@@ -176,6 +198,26 @@ describe('scripts/swarm --application', function () {
       ],
       VerdictLosingDaemon,
       /law 14/
+    ))
+
+  it('a host that repeats a failed run without a new rehearsal breaks law 16', () =>
+    assertFound(
+      [
+        { ...REHEARSED, migrateOnce: { ...MIGRATION, ending: 'fails' }, thenMs: 40_000 },
+        { what: 'migrate-again', back: 0, thenMs: 40_000 }
+      ],
+      SchemaIgnoringDaemon,
+      /law 16.*earlier schema/
+    ))
+
+  it('a host that lets a plain hasten skip the rehearsal of a database breaks law 16', () =>
+    assertFound(
+      [
+        { ...REHEARSED, fault: 'destructive', thenMs: 5000 },
+        { what: 'hasten', back: 0, thenMs: 40_000 }
+      ],
+      HastyDaemon,
+      /law 16.*without a rehearsal/
     ))
 
   it('a failure is shrunk to the steps and hosts that it needs', async () => {
