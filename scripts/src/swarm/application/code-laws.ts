@@ -40,6 +40,8 @@ export function judgeFetching(seen: Observations, machine: Machine): void {
 
 export function judgeRehearsedCode(seen: Observations, machine: Machine, effect: Effect): void {
   if (effect.type !== 'rehearsal' || effect.request.step !== 'run' || effect.request.lacksRollback) return
+  // The rehearsal of a database alone starts no rollback.
+  if (effect.request.database === 'alone') return
   if (findLacking(seen, machine)?.newest.hash === effect.entry)
     seen.journal.report('law 15', `${machine.id} rehearses a rollback whose code it lacks`)
 }
