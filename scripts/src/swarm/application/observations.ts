@@ -1,17 +1,20 @@
 /** What the laws may look at, and the terms that several of them use. */
 import type { Status } from '../../../../node/operator/status/status.ts'
 import type { Machine } from '../../../../sim/machine/machine.ts'
+import type { TroubleKind } from '../../../../sim/swarm/application-episode.ts'
 import type { Journal } from '../../../../sim/swarm/journal.ts'
 import type { Peer } from '../../../../src/overlay/peer.ts'
 import { type Chronicle, OBJECT, type ShippedRelease } from './chronicle.ts'
 import type { Knowledge, ToldHalt } from './knowledge.ts'
-import type { Troubles } from './troubles.ts'
 
 export interface Observations {
   readonly now: number
   readonly journal: Journal
   readonly chronicle: Chronicle
-  readonly troubles: Pick<Troubles, 'find' | 'strike'>
+  readonly troubles: {
+    find(kind: TroubleKind, machine: Machine): object | undefined
+    strike(kind: TroubleKind, machine: Machine, release: ShippedRelease): boolean
+  }
   readonly running: readonly Machine[]
   readonly told: readonly Knowledge[]
   readonly clearedAtDeploy: ReadonlyMap<number, ReadonlySet<ShippedRelease>>
