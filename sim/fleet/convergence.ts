@@ -4,6 +4,7 @@
  * - The version failed on the peer, or the peer waits for other peers on which a version failed.
  * - The schedule does not apply to the peer, or it waits for a domain that has no peers.
  * - The peer belongs to a cluster that needs an operator, or its schedule waits for a member of such a cluster.
+ * - The peer waits for a host that never returns (`lost-hosts.ts`).
  *
  * A waiting peer is not accepted as blocked while its wait has an end time, or while news may still be on its way to the peer.
  */
@@ -31,6 +32,7 @@ import { storedObject } from '../machine/observer.ts'
 import { indexOfPeer, lineageOfObject } from '../names.ts'
 import { labelsOf, matches } from '../network/topology.ts'
 import type { Fleet } from './fleet.ts'
+import { LostHosts } from './lost-hosts.ts'
 import type { Operator } from './operator.ts'
 import { lastsUntilMs, patienceMs } from './patience.ts'
 
@@ -73,6 +75,7 @@ export class Convergence {
   progressMs = 0
   readonly #fleet: Fleet
   readonly #operator: Operator
+  readonly #lostHosts: LostHosts
   /** The time of the scenario's last action or fault. The fleet cannot converge earlier. */
   readonly #lastMs: number
   /** The peers that the scenario's operator will ask to leave the fleet. */
@@ -96,6 +99,7 @@ export class Convergence {
     const { faults, actions, peers, lineages } = fleet.scenario
     this.#fleet = fleet
     this.#operator = operator
+    this.#lostHosts = new LostHosts(fleet)
     this.#lastMs = [...faults, ...actions].reduce((last, { atMs }) => Math.max(last, atMs), 0)
     this.#endedMs = lastsUntilMs(fleet.scenario)
     this.#patienceMs = patienceMs(fleet.scenario)
@@ -191,18 +195,22 @@ export class Convergence {
    * excludes are not counted, unless the schedule excludes all peers.
    */
   halted(hasUpgraded: boolean): Halt | undefined {
+    let hasLoss = false
     const reasons = this.#fleet.machines.flatMap((machine) => {
       if (!this.#isStaying(machine)) return []
-      const waiting = Object.entries(machine.objects).find(
-        ([name, { phase, target }]) =>
-          phase === 'waiting' &&
-          !this.#isUpgraded(machine, name) &&
-          !(hasUpgraded && this.#isForOthers(machine, name, target))
-      )
+      const waiting = Object.entries(machine.objects).find(([name, object]) => {
+        if (this.#isUpgraded(machine, name)) return false
+        const isHeldByLoss = this.#isHeldByLoss(machine, name, object)
+        hasLoss ||= isHeldByLoss
+        if (object.phase !== 'waiting') return isHeldByLoss
+        return !(hasUpgraded && this.#isForOthers(machine, name, object.target))
+      })
       return waiting === undefined ? [] : [waiting[1].reason]
     })
     const [most] = [...Map.groupBy(reasons, summarizeReason).values()].toSorted((a, b) => b.length - a.length)
-    return most === undefined ? undefined : { atMs: Math.round(this.progressMs), peers: reasons.length, why: most[0]! }
+    if (most === undefined) return undefined
+    const why = hasLoss ? `${most[0]!} (${this.#lostHosts.describe()})` : most[0]!
+    return { atMs: Math.round(this.progressMs), peers: reasons.length, why }
   }
 
   /** Returns whether a machine has neither departed nor been chosen to leave. */
@@ -267,6 +275,7 @@ export class Convergence {
       // For servers, legitimate halts were already handled by `isHalted` above.
       if (servers === undefined ? isSettled || isHeld : isWaiting && this.#isHeldBySchedule(machine, name, object))
         continue
+      if (served === object.version && this.#isHeldByLoss(machine, name, object)) continue
       if (isWaiting && isExcused?.(name, object) === true) continue
       return `${name} is ${object.phase} at version ${object.version} (served ${served}, target ${object.target})${object.reason === '' ? noReason : `: ${object.reason}`}`
     }
@@ -275,6 +284,11 @@ export class Convergence {
 
   #isHeldBySchedule(machine: Machine, name: string, { target }: ObjectRecord): boolean {
     return this.#awaitsEmptyDomain(machine, name) || this.#isForOthers(machine, name, target)
+  }
+
+  #isHeldByLoss(machine: Machine, name: string, object: ObjectRecord): boolean {
+    const schedule = this.findSchedule(name, object.target)
+    return schedule !== undefined && this.#lostHosts.holdsUp(machine, name, object, schedule)
   }
 
   findSchedule(object: string, version: number): Schedule | undefined {

@@ -19,7 +19,7 @@ import type { HostOptions } from '../environment.ts'
 import { type Clock, EventKind } from '../kernel/event-queue.ts'
 import { sum } from '../numbers.ts'
 import { type Curve, quantile } from '../scenario.ts'
-import type { Course, HostClusters } from './cluster-interface.ts'
+import type { HostClusters } from './cluster-interface.ts'
 import type { MachineRule } from './observer.ts'
 import type { PackedVersions } from './packed-versions.ts'
 import { Contents, countVersions, lost, type ServedVersions, versionAt } from './reference-object.ts'
@@ -262,7 +262,7 @@ export class SimulatedHost {
     const failure = cancelled ? 'abandoned' : killed ? 'killed' : fails ? 'failed at random' : course?.reason
     const reason = failure ?? this.#end(hosted, command)
     if (reason !== undefined) this.#undo(hosted, command)
-    this.#done(command, reason, killed && !cancelled, course)
+    this.#done(inFlight, reason)
     this.#objects.share(command.object)
   }
 
@@ -273,12 +273,15 @@ export class SimulatedHost {
     this.#context.onEvent({ type: 'done', ...hook, ...outcome, ok: outcome.reason === '' })
   }
 
-  #done(command: HostCommand, reason: string | undefined, interrupted: boolean, course?: Course): void {
+  #done({ command, cancelled, killed, course }: InFlight, reason: string | undefined): void {
     const { command: name, object } = command
     const attempt = attemptOf(command)
     const version = versionOf(command)
+    const interrupted = killed && !cancelled
+    // A command that the peer has abandoned says nothing about its version.
+    const hasFailed = reason !== undefined && !cancelled
     if (version > 0 && interrupted) this.#context.onInterrupted(version)
-    else if (version > 0 && reason !== undefined) this.#context.onFailed(version)
+    else if (version > 0 && hasFailed) this.#context.onFailed(version)
     const done: Done = {
       type: 'done',
       command: name,

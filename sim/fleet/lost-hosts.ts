@@ -1,0 +1,88 @@
+/**
+ * Decides whether a peer is right to wait for a host that never returns (SPEC M18). The decision rests on the simulator's own
+ * count of the lost hosts, so a peer that blames a lost host without need is still reported as stuck.
+ */
+
+import { formatCount } from '../../src/format.ts'
+import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
+import type { Schedule } from '../../src/schedule/schedule.ts'
+import { propertiesOf } from '../../src/wait-kinds.ts'
+import { otherMembers } from '../inventory.ts'
+import type { Machine } from '../machine/machine.ts'
+import { indexOfPeer } from '../names.ts'
+import type { Fleet } from './fleet.ts'
+
+/** The waits that last for as long as a group lacks members. In a cluster, the leader waits for the members that are behind. */
+const GROUP_WAITS: ReadonlySet<string> = new Set(['permit', 'rolling', 'leader', 'turn'])
+
+export class LostHosts {
+  readonly #fleet: Fleet
+  /** The hosts that the scenario destroys, and that its operator never removes from the fleet or from their roster. */
+  readonly #lost = new Set<number>()
+  /** The last search for a lost bundle, which reads every disk. */
+  #search = { atMs: -1, version: 0, isLost: false }
+
+  constructor(fleet: Fleet) {
+    const { scenario } = fleet
+    this.#fleet = fleet
+    for (const fault of scenario.faults) if (fault.what === 'depart') this.#lost.add(fault.node)
+    for (const action of scenario.actions) {
+      if (action.what === 'exclude') this.#lost.delete(action.node)
+      if (action.what !== 'roster' || !action.members?.length) continue
+      for (const node of otherMembers(scenario, action.members[0]!))
+        if (!action.members.includes(node)) this.#lost.delete(node)
+    }
+  }
+
+  /** Returns whether an object cannot upgrade until an operator deals with a lost host. */
+  holdsUp(machine: Machine, object: string, { phase, why, target }: ObjectRecord, schedule: Schedule): boolean {
+    if (this.#lost.size === 0) return false
+    if (phase === 'fetching') return this.#isBundleLost(target)
+    if (phase !== 'waiting' || why === undefined) return false
+    if (GROUP_WAITS.has(why.kind)) return this.#isGroupBlocked(machine, schedule)
+    if (!propertiesOf(why).awaitsRecords || machine.isWaitTimed(object)) return false
+    return why.peers.some((peer) => {
+      const awaited = this.#fleet.machines[indexOfPeer(peer)]
+      if (awaited === undefined) return false
+      if (this.#isLost(awaited.index)) return true
+      const isBehind = Object.values(awaited.objects).some(({ version }) => version < target)
+      return isBehind && this.#isGroupBlocked(awaited, schedule)
+    })
+  }
+
+  describe(): string {
+    return `${formatCount(this.#lost.size, 'host')} never returned`
+  }
+
+  /** Returns whether a lost host had the version's bundle, and no remaining host has one of its pieces. */
+  #isBundleLost(version: number): boolean {
+    const { kernel, machines, world } = this.#fleet
+    if (this.#search.atMs === kernel.now && this.#search.version === version) return this.#search.isLost
+    const isLost = [...world.bundles].some(([name, bundle]) => {
+      if (bundle.version !== version) return false
+      const hadIt = (node: number): boolean => this.#isLost(node) && machines[node]!.disk.holds(name, 0)
+      const remains = (piece: number): boolean => machines.some((one) => !one.departed && one.disk.holds(name, piece))
+      return [...this.#lost].some(hadIt) && !bundle.pieces.every((_, piece) => remains(piece))
+    })
+    this.#search = { atMs: kernel.now, version, isLost }
+    return isLost
+  }
+
+  #isLost(node: number): boolean {
+    return this.#lost.has(node) && this.#fleet.machines[node]!.departed
+  }
+
+  #isGroupBlocked({ index }: Machine, { constraints }: Schedule): boolean {
+    const others = otherMembers(this.#fleet.scenario, index)
+    const lost = others.filter((node) => this.#isLost(node)).length
+    const left = others.length - lost
+    return constraints.some((one) => {
+      if (one.kind !== 'rolling' || lost === 0) return false
+      const { unavailable, minimumAlive = 0 } = one
+      // A permit needs the grants of more than k/(k + 1) of the members, where k is the limit.
+      const hasQuorum = (left + 1) * (unavailable + 1) > (others.length + 1) * unavailable
+      const mayStopToo = unavailable - 1 - lost
+      return lost >= unavailable || !hasQuorum || left - mayStopToo < minimumAlive
+    })
+  }
+}
