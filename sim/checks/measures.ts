@@ -11,6 +11,9 @@ import { type Point, TimeSeries } from './time-series.ts'
 /** The maximum number of waiting reasons that are counted separately. */
 const MAX_REASONS = 40
 
+/** The time of a peer that never reaches a stage. It is later than any limit, but JSON and spreadsheets still hold it as a number. */
+export const NEVER = Number.MAX_SAFE_INTEGER
+
 export interface Percentiles {
   p50: number
   /** Absent from results that earlier releases wrote. */
@@ -23,6 +26,9 @@ export interface Percentiles {
 /** How many peers reached a stage of the upgrade, and when. If no peer did, all times are 0. */
 export interface Reached extends Percentiles {
   peers: number
+  /** How many peers should have reached the stage but did not, and the time of the last one that did. Absent from results of earlier releases. */
+  missing?: number
+  lastMs?: number
 }
 
 const DOWN_PHASES: readonly PhaseName[] = ['draining', 'transforming', 'proving', 'activating', 'returning']
@@ -136,6 +142,9 @@ export class Measures {
   onBooted(node: number): void {
     this.#bootedSinceInjection[node] = 1
   }
+  hasBootedSinceInjection(node: number): boolean {
+    return this.#bootedSinceInjection[node] === 1
+  }
   onServing(node: number, version: number): void {
     this.#versions.set(node, version)
     this.onChange()
@@ -230,12 +239,19 @@ const sortedElapsed = (times: Float64Array, since: number): Float64Array =>
     .map((time) => Math.max(0, time - since))
     .sort()
 
-/** Returns percentiles of the time elapsed after `since`, in milliseconds. Peers that have no recorded time are ignored. */
-export function percentiles(times: Float64Array, since: number): Reached {
+/**
+ * Returns percentiles of the time elapsed after `since`, in milliseconds.
+ * @param missing how many of the peers without a time count as `NEVER`. The others are ignored.
+ */
+export function percentiles(times: Float64Array, since: number, missing = 0): Reached {
   const passed = sortedElapsed(times, since)
-  const at = (share: number) =>
-    Math.round(passed[Math.min(passed.length - 1, Math.ceil(share * passed.length) - 1)] ?? 0)
-  return { peers: passed.length, p50: at(0.5), p95: at(0.95), p99: at(0.99), p9999: at(0.9999), max: at(1) }
+  const peers = passed.length
+  const at = (share: number): number => {
+    const rank = Math.ceil(share * (peers + missing))
+    return rank > peers ? NEVER : Math.round(passed[rank - 1] ?? 0)
+  }
+  const lastMs = Math.round(passed.at(-1) ?? 0)
+  return { peers, p50: at(0.5), p95: at(0.95), p99: at(0.99), p9999: at(0.9999), max: at(1), missing, lastMs }
 }
 
 /** Returns 201 ascending quantiles of the time elapsed after `since`, in milliseconds, or an empty array if there are no times. */

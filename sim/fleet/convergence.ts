@@ -23,13 +23,14 @@ import {
   type Schedule
 } from '../../src/schedule/schedule.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
+import type { Stage } from '../checks/measures.ts'
 import type { Shape } from '../checks/overlay-metrics.ts'
 import { isForOthers } from '../checks/places.ts'
 import { summarizeReason } from '../checks/reason-summary.ts'
 import { otherMembers } from '../inventory.ts'
 import type { Machine } from '../machine/machine.ts'
 import { storedObject } from '../machine/observer.ts'
-import { indexOfPeer, lineageOfObject } from '../names.ts'
+import { indexOfPeer, lineageOfObject, objectName } from '../names.ts'
 import { labelsOf, matches } from '../network/topology.ts'
 import type { Fleet } from './fleet.ts'
 import { LostHosts } from './lost-hosts.ts'
@@ -211,6 +212,20 @@ export class Convergence {
     if (most === undefined) return undefined
     const why = hasLoss ? `${most[0]!} (${this.#lostHosts.describe()})` : most[0]!
     return { atMs: Math.round(this.progressMs), peers: reasons.length, why }
+  }
+
+  /** Returns the machines that have not reached a stage of the last upgrade, although they stay and the version is meant for them. */
+  listMissing(stage: Stage): Machine[] {
+    const { machines, measures, scenario } = this.#fleet
+    const needs = (machine: Machine, object: string): boolean => {
+      if (this.#isUpgraded(machine, object)) return false
+      return stage === 'informed' || !this.#isForOthers(machine, object, this.#operator.lastVersion)
+    }
+    const hasPassed = ({ index }: Machine): boolean =>
+      [stage, 'upgraded' as const].some((one) => !Number.isNaN(measures[one].at[index]))
+    return machines
+      .filter((machine) => this.#isStaying(machine) && !hasPassed(machine))
+      .filter((machine) => scenario.lineages.some((name) => needs(machine, objectName(name))))
   }
 
   /** Returns whether a machine has neither departed nor been chosen to leave. */

@@ -13,7 +13,7 @@ import type { SignedRecord } from '../../src/overlay/protocol/record.ts'
 import { Generator } from '../../src/prng.ts'
 import { Checkers } from '../checks/checkers.ts'
 import { ForgottenMarks } from '../checks/forgotten-marks.ts'
-import { Measures, percentiles, type Reached } from '../checks/measures.ts'
+import { Measures, percentiles, type Reached, type Stage } from '../checks/measures.ts'
 import { MigrationChecker } from '../checks/migration-checker.ts'
 import { measureOverlay, type Shape } from '../checks/overlay-metrics.ts'
 import type { VersionCount } from '../checks/version-history.ts'
@@ -664,7 +664,8 @@ export class Simulator implements Fleet {
       const machine = machines[this.indexOf(stuck[0]?.peer ?? '') ?? 0]!
       checkers.violation('M18', machine, this.#describeStuck(stuck))
     }
-    const since = this.operator.lastAcceptedMs
+    const reached = (stage: Stage): Reached =>
+      percentiles(measures[stage].at, this.operator.lastAcceptedMs, this.convergence.listMissing(stage).length)
     const { siteTraffic } = this.links
     const halted = converged ? this.convergence.halted(measures.upgraded.count > 0) : undefined
     return {
@@ -678,9 +679,9 @@ export class Simulator implements Fleet {
       ...(isAbandoned ? { gaveUp: this.#gaveUp() } : {}),
       ...(waits === undefined ? {} : { waits }),
       ...(halted === undefined ? {} : { halted }),
-      informed: percentiles(measures.informed.at, since),
-      fetched: percentiles(measures.fetched.at, since),
-      upgraded: percentiles(measures.upgraded.at, since),
+      informed: reached('informed'),
+      fetched: reached('fetched'),
+      upgraded: reached('upgraded'),
       waiting: measures.now().reasons,
       versions: this.#versions(),
       changed: this.checkers.history.changed(),

@@ -131,7 +131,7 @@ export function renderReport(
 ${troubles(runs)}
 ${gallery(leading)}
 ${renderWarnings(runs)}
-<h2>Summary</h2><p class="dim">Times count from the injection of the last upgrade, and cover the peers that got that far.${spread}</p>
+<h2>Summary</h2><p class="dim">Times count from the injection of the last upgrade. "never" means that too few peers got that far.${spread}</p>
 ${summary}
 ${assumed.length === 0 ? '' : `<h2>Assumptions</h2>${renderList(assumed)}`}
 ${section('Comparison', compared)}

@@ -5,7 +5,7 @@ import { countUpgrading, STAGES, type Stage } from '../checks/measures.ts'
 import type { Point } from '../checks/time-series.ts'
 import { formatBytes, formatScaled } from '../format.ts'
 import { sum } from '../numbers.ts'
-import { countDown } from '../runs/earlier-releases.ts'
+import { countDown, readStage } from '../runs/earlier-releases.ts'
 import type { Curves, Run } from '../runs/outcome.ts'
 import { countByName } from '../runs/reason-names.ts'
 import { formatVariant, shortenVariant, spreadOf } from '../runs/statistics.ts'
@@ -31,10 +31,10 @@ const time = (ms: number): string => formatScaled(ms, { d: 86_400_000, h: 3_600_
 /** Returns the median run of each variant. Runs are ranked by the time that 99% of their peers took to upgrade. */
 export function medianRuns(runs: readonly Run[]): Run[] {
   const variants = Map.groupBy(runs, (run) => JSON.stringify(run.outcome.variant))
-  const reached = ({ outcome }: Run) => outcome.upgraded.p99
-  return [...variants.values()].map(
-    (all) => all.toSorted((a, b) => reached(a) - reached(b))[Math.floor((all.length - 1) / 2)]!
-  )
+  const timeOf = ({ outcome }: Run): number => readStage(outcome, 'upgraded').p99
+  const compare = (a: Run, b: Run): number =>
+    timeOf(a) - timeOf(b) || b.outcome.upgraded.peers - a.outcome.upgraded.peers
+  return [...variants.values()].map((all) => all.toSorted(compare)[Math.floor((all.length - 1) / 2)]!)
 }
 
 /** Returns the plots for a single run. */
@@ -63,22 +63,28 @@ export function buildPlots(run: Run): Plot[] {
 /** The time axis is logarithmic, because gossip takes milliseconds while schedules take hours. */
 const since = { label: 'time since the injection (logarithmic)', format: time, time: true, log: true }
 
-/** Plots the fraction of peers that have reached a stage over time. */
-function reachedLine(name: string, { reached }: Curves, step: Stage): Line {
-  const { share, quantilesMs } = reached[step]
+/** The axis always reaches 100%, because a stalled roll-out would otherwise fill the plot as a complete one does. */
+const shareOfPeers: Axis = { label: 'peers', format: formatPercent, ticks: [0, 0.2, 0.4, 0.6, 0.8, 1] }
+
+/** Plots the fraction of peers that have reached a stage over time. If some never do, the line goes on until the run ends. */
+function reachedLine(name: string, { curves, outcome }: Run, step: Stage): Line {
+  const { share, quantilesMs } = curves.reached[step]
   const last = quantilesMs.length - 1
-  return { name, points: quantilesMs.map((ms, index): XY => [Math.max(SHORTEST_MS, ms), (index / last) * share]) }
+  const points = quantilesMs.map((ms, index): XY => [Math.max(SHORTEST_MS, ms), (index / last) * share])
+  if (!readStage(outcome, step).missing) return { name, points }
+  const endMs = Math.max(SHORTEST_MS, curves.points.at(-1)!.atMs - curves.acceptedAtMs)
+  return { name, points: [...(last < 0 ? [[SHORTEST_MS, 0] as const] : points), [endMs, share]] }
 }
 
-function spread({ curves }: Run): Plot {
+function spread(run: Run): Plot {
   return {
     name: 'spread',
     title: 'Informed, fetched, upgraded',
     caption:
       'The percentage of peers that have learned of the last upgrade, downloaded its bundle, and started serving it.',
     x: since,
-    y: { label: 'peers', format: formatPercent },
-    lines: STAGES.map((step) => reachedLine(step, curves, step)),
+    y: shareOfPeers,
+    lines: STAGES.map((step) => reachedLine(step, run, step)),
     steps: true
   }
 }
@@ -328,12 +334,12 @@ export function comparisons(runs: readonly Run[]): Plot[] {
   const fromMs = findStartOfDown(variants.slice(0, MOST_LINES).flatMap(([, all]) => all))
   const plot = (step: Stage | 'down', title: string, caption: string): Plot => {
     const lines = variants.slice(0, MOST_LINES).map(([name, all]): Line => {
-      const draw = ({ curves }: Run): Line =>
-        step === 'down' ? downSinceInjection(name, curves, fromMs) : reachedLine(name, curves, step)
+      const draw = (run: Run): Line =>
+        step === 'down' ? downSinceInjection(name, run.curves, fromMs) : reachedLine(name, run, step)
       const median = draw(medianRuns(all)[0]!)
       return all.length === 1 ? median : { ...median, band: encloseLines(all.map(draw), median) }
     })
-    const y: Axis = step === 'down' ? { label: 'peers' } : { label: 'peers', format: formatPercent }
+    const y: Axis = step === 'down' ? { label: 'peers' } : shareOfPeers
     return { name: `compared-${step}`, title, caption, notes, x: since, y, lines, steps: true }
   }
   return [

@@ -115,13 +115,13 @@ function xScale({ x, lines }: Plot): Scale {
     .range(range)
 }
 
-function yScale({ lines, stacked = false, y: { isTight = false, unit = 1 } }: Plot, top: number): Scale {
+function yScale({ lines, stacked = false, y: { isTight = false, unit = 1, ticks = [] } }: Plot, top: number): Scale {
   const values = lines.flatMap(listExtremes).map(([, y]) => y)
   const most = stacked
     ? Math.max(
         ...(lines[0]?.points ?? []).map((_, index) => lines.reduce((sum, { points }) => sum + points[index]![1], 0))
       )
-    : Math.max(...values)
+    : Math.max(...values, ...ticks)
   const least = isTight ? Math.min(...values) : 0
   const inUnits = scaleLinear()
     .domain([least === most ? 0 : least / unit, most > 0 ? most / unit : 1])

@@ -1,10 +1,12 @@
 /** Plots a measure against a swept field, with one line for each combination of the other fields, and a dot for each run. */
+import { scaleLinear } from 'd3-scale'
 import { formatCount } from '../../src/format.ts'
+import { NEVER } from '../checks/measures.ts'
 import { MAIN_MEASURES, nameMeasure, tabulate } from '../runs/measure-table.ts'
 import type { Outcome } from '../runs/outcome.ts'
 import { describeEnds, formatVariant, isShare, isTime, MEASURES, spreadOf, summarize } from '../runs/statistics.ts'
 import { duration, rate, size, weight } from '../scenario-file/quantities.ts'
-import type { Axis, Line, Plot } from './svg-plot.ts'
+import type { Axis, Line, Plot, XY } from './svg-plot.ts'
 
 /** Swept values that span this factor get a logarithmic axis. */
 const LOGARITHMIC_SPAN = 10
@@ -33,7 +35,7 @@ export function describeSample(outcomes: readonly Outcome[], marks: string): str
   const peers = outcomes.map((one) => one.peers)
   const sample = `${formatRange(peers, 'simulated peer')}, ${formatRange(seeds, 'seed')}.`
   const partial = outcomes.filter((one) => one.upgraded.peers < one.peers)
-  const caveat = `Not all peers upgraded in ${formatCount(partial.length, 'run')} (${describeEnds(partial)}). Times cover the peers that got that far.`
+  const caveat = `Not all peers upgraded in ${formatCount(partial.length, 'run')} (${describeEnds(partial)}).`
   const lost = outcomes.filter(({ lostSource }) => lostSource).length
   const warnings = [...new Set(outcomes.flatMap((one) => one.warnings ?? []))].slice(0, MAX_WARNINGS)
   return [
@@ -70,10 +72,22 @@ function listUnits(measure: string): Record<string, number> {
 }
 
 /** Gives all ticks one unit. Only availability does not start at 0, because it differs in the last percent. */
-function buildMeasureAxis(measure: string, most: number): Axis {
+function buildMeasureAxis(measure: string, values: readonly number[]): Axis {
+  const { most } = spreadOf(values.filter((value) => value !== NEVER))
   const units = Object.entries(listUnits(measure))
   const [label, unit] = units.find(([, one]) => most >= 2 * one) ?? units.at(-1)!
-  return { label, unit, isTight: measure.includes('served') }
+  if (!values.includes(NEVER)) return { label, unit, isTight: measure.includes('served') }
+  // "never" gets a tick of its own above all times.
+  const steps =
+    most === 0
+      ? [0]
+      : scaleLinear([0, most / unit], [0, 1])
+          .nice(4)
+          .ticks(4)
+  const step = steps[1] ?? 1
+  const top = steps.at(-1)! + step
+  const format = (tick: number): string => (tick > top - step / 2 ? 'never' : tick.toLocaleString('en'))
+  return { label, unit, ticks: [...steps, top].map((tick) => tick * unit), format }
 }
 
 /** Returns the plot, or undefined if no field varies between the runs or no run has the measure. */
@@ -87,11 +101,14 @@ export function sweepPlot(outcomes: readonly Outcome[], measure: string): Plot |
   const places = numbers ?? [...values.keys()]
   const nameLine = ({ variant: { [key]: _, ...others } }: Outcome): string =>
     Object.keys(others).length === 0 ? '' : formatVariant(others)
+  const y = buildMeasureAxis(measure, measured.map(read))
+  const toHeight = (value: number): number => (value === NEVER ? y.ticks!.at(-1)! : value)
   const lines = [...Map.groupBy(measured, nameLine)].map(([name, runs]): Line => {
     const groups = [...Map.groupBy(runs, ({ variant }) => places[values.indexOf(variant[key] ?? '')]!)]
     groups.sort(([a], [b]) => a - b)
     const samples = groups.map(([, all]) => all.map(read))
-    return { name, samples, points: groups.map(([place], at) => [place, spreadOf(samples[at]!).median]) }
+    const points = groups.map(([place], at): XY => [place, toHeight(spreadOf(samples[at]!).median)])
+    return { name, samples: samples.map((all) => all.map(toHeight)), points }
   })
   const { least, most } = spreadOf(places)
   const log = least > 0 && most / least >= LOGARITHMIC_SPAN
@@ -114,7 +131,7 @@ export function sweepPlot(outcomes: readonly Outcome[], measure: string): Plot |
       ticks: places.toSorted((a, b) => a - b),
       format: (place) => (isCrowded ? String(place + 1) : values[places.indexOf(place)]!)
     },
-    y: buildMeasureAxis(measure, spreadOf(measured.map(read)).most),
+    y,
     lines
   }
 }

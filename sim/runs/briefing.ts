@@ -1,10 +1,11 @@
 /** Summarises a run in about ten lines for decision makers: what happens, when, and at what risk. */
 
 import { formatCount, formatPercent } from '../../src/format.ts'
+import { NEVER, type Reached } from '../checks/measures.ts'
 import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
 import { UNNAMED } from '../scenario-file/schema.ts'
 import { describeCallers } from './assumptions.ts'
-import { hasPlanningMeasures } from './earlier-releases.ts'
+import { hasPlanningMeasures, readStage } from './earlier-releases.ts'
 import type { Outcome } from './outcome.ts'
 import { numberOf } from './version-numbers.ts'
 
@@ -28,17 +29,15 @@ function nameUpgrade({ versions, services }: Outcome): string {
 /** Returns the summary. It is empty for a run from an earlier release, which lacks the necessary measures. */
 export function formatBriefing(outcome: Outcome): string[] {
   if (!hasPlanningMeasures(outcome)) return []
-  const { peers, sites, callers, upgraded, availability, mostDown, seed } = outcome
+  const { peers, sites, callers, availability, mostDown, seed } = outcome
   const cut =
     mostDown.cutOff === undefined ? '' : `, ${mostDown.cutOff.toLocaleString('en')} of them only cut off by a partition`
   const assumed = callers === undefined ? '' : ` This assumes that ${describeCallers(callers)}.`
   const there = sites === undefined ? '' : ` at ${sites.sites.toLocaleString('en')} sites`
   const { start } = outcome
   const at = (ms: number) => (start === undefined ? '' : ` (${momentOf(start, start.injectedMs + ms)})`)
-  const reached =
-    upgraded.peers === 0
-      ? 'no peer upgrades'
-      : `half of the peers have upgraded after ${formatElapsed(upgraded.p50)}, 95% after ${formatElapsed(upgraded.p95 ?? upgraded.max)}, the last after ${formatElapsed(upgraded.max)}${at(upgraded.max)}`
+  const upgraded = readStage(outcome, 'upgraded')
+  const reached = upgraded.peers === 0 ? 'no peer upgrades' : describeTimes(upgraded, at)
   const { served, longestOutageMs } = availability
   const outage = longestOutageMs === 0 ? 'no outage' : `the longest outage lasts ${formatElapsed(longestOutageMs)}`
   return [
@@ -50,6 +49,17 @@ export function formatBriefing(outcome: Outcome): string[] {
     `Network: ${networkIn(outcome)}`,
     ...describeRisks(outcome)
   ]
+}
+
+/** @param at names the date of a time */
+function describeTimes({ p50, max, p95 = max, peers, missing }: Reached, at: (ms: number) => string): string {
+  const parts: string[] = []
+  if (p50 < NEVER) parts.push(`half of the peers have upgraded after ${formatElapsed(p50)}`)
+  if (p95 < NEVER) parts.push(`95% after ${formatElapsed(p95)}`)
+  if (missing)
+    parts.push(`the upgrade never reaches ${missing.toLocaleString('en')} of ${formatCount(peers + missing, 'peer')}`)
+  else parts.push(`the last after ${formatElapsed(max)}${at(max)}`)
+  return parts.join(', ')
 }
 
 /** Returns those parts of the summary that the tables of the report lack. */
@@ -65,8 +75,10 @@ export function formatOutline(outcome: Outcome): string[] {
   ]
 }
 
-function describeDates({ start, upgraded }: Outcome): string[] {
-  if (start === undefined || upgraded.peers === 0) return []
+function describeDates(outcome: Outcome): string[] {
+  const { start } = outcome
+  const upgraded = readStage(outcome, 'upgraded')
+  if (start === undefined || upgraded.peers === 0 || upgraded.missing) return []
   return [`When: from ${momentOf(start, start.injectedMs)} to ${momentOf(start, start.injectedMs + upgraded.max)}.`]
 }
 

@@ -1,5 +1,6 @@
 /** Names the measures for readers, gives them units, and arranges them in the tables of the terminal and the report. */
 import { formatPercent } from '../../src/format.ts'
+import { NEVER } from '../checks/measures.ts'
 import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
 import { isAdapterShare, type Summary } from './statistics.ts'
 
@@ -118,8 +119,10 @@ function formatSpread({ measures, readsCensus }: Summary, measure: string, forma
   // Peers keep the census current only while a schedule reads it, so its error means nothing otherwise.
   if (spread === undefined || (measure === 'census.rmsError' && !readsCensus)) return undefined
   if (measure === 'availability.served.calls' && measures['availability.calls']?.most === 0) return undefined
-  const [median, least, most] = [spread.median, spread.least, spread.most].map(format)
-  const withoutNoun = `${least} to ${most}`.replaceAll(/ [a-z]{4,}\S*/g, '')
+  const [median, least, most] = [spread.median, spread.least, spread.most].map((value) =>
+    value === NEVER ? 'never' : format(value)
+  )
+  const withoutNoun = `${least} to ${most}`.replaceAll(/ (?!never)[a-z]{4,}\S*/g, '')
   return least === most ? median : `${median} (${withoutNoun})`
 }
 

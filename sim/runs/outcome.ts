@@ -4,7 +4,7 @@
  */
 
 import { type CensusError, censusError } from '../checks/census-error.ts'
-import { type Percentiles, quantilesOf, type Reached, type Stage } from '../checks/measures.ts'
+import { NEVER, type Percentiles, quantilesOf, type Reached, type Stage } from '../checks/measures.ts'
 import type { Point } from '../checks/time-series.ts'
 import { type Result, type RunOptions, Simulator } from '../fleet/simulator.ts'
 import { realVersion } from '../names.ts'
@@ -177,7 +177,9 @@ export function perform(task: Task, watch?: (progress: RunProgress) => void): Ru
   const lostSource = scenario.faults
     .filter((fault) => fault.what === 'crash' || fault.what === 'depart')
     .filter(({ node }) => node === operator.lastSource)
-    .some(({ atMs }) => atMs >= start.injectedMs && atMs < start.injectedMs + result.fetched.p50)
+    .some(
+      ({ atMs }) => atMs >= start.injectedMs && atMs < Math.min(result.endedAtMs, start.injectedMs + result.fetched.p50)
+    )
   const first = firstPeers(scenario)
   const census = censusError(machines, scenario, world.entries[operator.lastVersion - 1])
   const found = { start, ...(first === undefined ? {} : { first }), ...(census === undefined ? {} : { census }) }
@@ -275,8 +277,10 @@ function endOf({ converged, gaveUp, halted, waits }: Result): End {
   return gaveUp.because === 'duration' ? 'time over' : 'stuck'
 }
 
-function stayedUpOf({ measures, operator }: Simulator): NonNullable<Outcome['stayedUp']> {
+function stayedUpOf({ measures, operator, convergence }: Simulator): NonNullable<Outcome['stayedUp']> {
   const elapsed = (stage: Stage): number | null => {
+    const missing = convergence.listMissing(stage)
+    if (missing.some(({ up, index }) => up && !measures.hasBootedSinceInjection(index))) return NEVER
     const { peers, lastAtMs } = measures[stage].stayedUp
     return peers === 0 ? null : Math.round(Math.max(0, lastAtMs - operator.lastAcceptedMs))
   }
@@ -308,7 +312,7 @@ export function roundMsOf(scenario: Scenario): number {
 }
 
 const inRounds = ({ p50, p95 = 0, p99, p9999, max }: Percentiles, roundMs: number): Percentiles => {
-  const rounds = (ms: number) => roundTo(ms / roundMs, 1)
+  const rounds = (ms: number) => (ms === NEVER ? NEVER : roundTo(ms / roundMs, 1))
   return { p50: rounds(p50), p95: rounds(p95), p99: rounds(p99), p9999: rounds(p9999), max: rounds(max) }
 }
 

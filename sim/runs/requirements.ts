@@ -2,6 +2,7 @@
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { Refusal } from '../../src/errors.ts'
 import { parseDuration } from '../../src/schedule/duration.ts'
+import { NEVER } from '../checks/measures.ts'
 import { formatElapsed } from '../format.ts'
 import type { Outcome } from './outcome.ts'
 import { isShare, isTime, MEASURES } from './statistics.ts'
@@ -69,6 +70,7 @@ export function unmetBy(outcome: Outcome, requirements: readonly Requirement[]):
   return requirements.flatMap(({ text, measure, of, holds }) => {
     const value = of(outcome)
     if (holds(value)) return []
+    if (value === NEVER) return [`${text}: too many peers never got that far`]
     const isPercent = ALIASES.has(measure) || isShare(measure)
     const found = Number.isNaN(value)
       ? 'it was not measured'

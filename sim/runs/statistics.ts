@@ -1,6 +1,7 @@
 /** Computes the distribution of each measure over the runs of a variant. `measure-table.ts` presents the results. */
-import type { Reached } from '../checks/measures.ts'
+import { NEVER, type Stage } from '../checks/measures.ts'
 import { peakRate } from '../network/traffic-meter.ts'
+import { readStage } from './earlier-releases.ts'
 import { hasFailed, type Outcome, type Variant } from './outcome.ts'
 
 export interface Spread {
@@ -24,8 +25,21 @@ export interface Summary {
   measures: Record<string, Spread>
 }
 
-/** Returns NaN if no peer reached the stage. The time would otherwise be 0, and the run would look like the best one. */
-const ofSome = ({ peers }: Reached, ms: number | undefined): number => (peers === 0 ? Number.NaN : (ms ?? Number.NaN))
+/** The measure is NaN if the stage is meant for no peer. The time would otherwise be 0, and the run would look like the best one. */
+const timeOf =
+  (stage: Stage, pick: (times: Outcome[Stage]) => number | undefined) =>
+  (outcome: Outcome): number => {
+    const times = readStage(outcome, stage)
+    return times.peers === 0 && !times.missing ? Number.NaN : (pick(times) ?? Number.NaN)
+  }
+
+/** The result of an earlier release does not say whether its missing peers stayed up. */
+const stayedUpTime =
+  (stage: 'informed' | 'upgraded') =>
+  (outcome: Outcome): number =>
+    readStage(outcome, stage).missing === outcome[stage].missing
+      ? (outcome.stayedUp?.[`${stage}Ms`] ?? Number.NaN)
+      : Number.NaN
 
 /** Returns the bad version that the largest number of peers tried. */
 const worstVersion = ({ versions }: Outcome) =>
@@ -33,20 +47,20 @@ const worstVersion = ({ versions }: Outcome) =>
 
 /** The measures that tables show, by name. NaN means that a value was not measured, for example in a run from an earlier release. */
 export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = {
-  'informed.p50': ({ informed }) => ofSome(informed, informed.p50),
-  'informed.p95': ({ informed }) => ofSome(informed, informed.p95),
-  'informed.p99': ({ informed }) => ofSome(informed, informed.p99),
-  'informed.max': ({ informed }) => ofSome(informed, informed.max),
-  'informed.rounds.p9999': ({ informed }) => ofSome(informed, informed.rounds.p9999),
-  'fetched.p50': ({ fetched }) => ofSome(fetched, fetched.p50),
-  'fetched.p95': ({ fetched }) => ofSome(fetched, fetched.p95),
-  'fetched.p99': ({ fetched }) => ofSome(fetched, fetched.p99),
-  'fetched.max': ({ fetched }) => ofSome(fetched, fetched.max),
+  'informed.p50': timeOf('informed', (times) => times.p50),
+  'informed.p95': timeOf('informed', (times) => times.p95),
+  'informed.p99': timeOf('informed', (times) => times.p99),
+  'informed.max': timeOf('informed', (times) => times.max),
+  'informed.rounds.p9999': timeOf('informed', (times) => times.rounds.p9999),
+  'fetched.p50': timeOf('fetched', (times) => times.p50),
+  'fetched.p95': timeOf('fetched', (times) => times.p95),
+  'fetched.p99': timeOf('fetched', (times) => times.p99),
+  'fetched.max': timeOf('fetched', (times) => times.max),
   'upgraded.peers': ({ upgraded }) => upgraded.peers,
-  'upgraded.p50': ({ upgraded }) => ofSome(upgraded, upgraded.p50),
-  'upgraded.p95': ({ upgraded }) => ofSome(upgraded, upgraded.p95),
-  'upgraded.p99': ({ upgraded }) => ofSome(upgraded, upgraded.p99),
-  'upgraded.max': ({ upgraded }) => ofSome(upgraded, upgraded.max),
+  'upgraded.p50': timeOf('upgraded', (times) => times.p50),
+  'upgraded.p95': timeOf('upgraded', (times) => times.p95),
+  'upgraded.p99': timeOf('upgraded', (times) => times.p99),
+  'upgraded.max': timeOf('upgraded', (times) => times.max),
   endedAtMs: (one) => one.endedAtMs,
   'availability.calls': (one) => one.availability.calls,
   'availability.failed': (one) => one.availability.failed,
@@ -82,10 +96,11 @@ export const MEASURES: Readonly<Record<string, (outcome: Outcome) => number>> = 
   'mostDown.cutOff': (one) => (one.partitions?.length ? (one.mostDown.cutOff ?? 0) : Number.NaN),
   'adapters.past': ({ availability }) => (availability.past ?? Number.NaN) / availability.calls,
   'adapters.future': ({ availability }) => (availability.future ?? Number.NaN) / availability.calls,
-  'rollout.bytesPerPeer': ({ upgraded, rollout }) => ofSome(upgraded, rollout?.bytesPerPeer),
+  'rollout.bytesPerPeer': ({ upgraded, rollout }) =>
+    upgraded.peers === 0 ? Number.NaN : (rollout?.bytesPerPeer ?? Number.NaN),
   'stayedUp.peers': ({ stayedUp }) => stayedUp?.peers ?? Number.NaN,
-  'stayedUp.informedMs': ({ stayedUp }) => stayedUp?.informedMs ?? Number.NaN,
-  'stayedUp.upgradedMs': ({ stayedUp }) => stayedUp?.upgradedMs ?? Number.NaN
+  'stayedUp.informedMs': stayedUpTime('informed'),
+  'stayedUp.upgradedMs': stayedUpTime('upgraded')
 }
 
 export const isAdapterShare = (measure: string): boolean => measure.startsWith('adapters.')
@@ -99,7 +114,8 @@ export const isTime = (measure: string): boolean => /Ms$|^(informed|fetched|upgr
 export function spreadOf(values: readonly number[]): Spread {
   const sorted = values.toSorted((a, b) => a - b)
   const at = (share: number) => sorted[Math.max(0, Math.ceil(share * sorted.length) - 1)] ?? 0
-  const median = (at(0.5) + (sorted[Math.floor(sorted.length / 2)] ?? 0)) / 2
+  const upper = sorted[Math.floor(sorted.length / 2)] ?? 0
+  const median = upper === NEVER ? NEVER : (at(0.5) + upper) / 2
   return { p50: at(0.5), p95: at(0.95), least: at(0), most: at(1), median }
 }
 

@@ -2,10 +2,11 @@
 
 import { formatCount, formatPercent } from '../../src/format.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
+import type { Stage } from '../checks/measures.ts'
 import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
 import type { Peak } from '../network/traffic-meter.ts'
 import { describeCallers } from './assumptions.ts'
-import { hasPlanningMeasures } from './earlier-releases.ts'
+import { hasPlanningMeasures, readStage } from './earlier-releases.ts'
 import { isKnownCommit } from './git-commit.ts'
 import { isTimeOver, type Outcome } from './outcome.ts'
 import { countByName } from './reason-names.ts'
@@ -13,16 +14,23 @@ import { numberOf } from './version-numbers.ts'
 
 /** Describes how a run ended, and how long the peers took to upgrade. */
 export function formatResult(outcome: Outcome): string {
-  const { peers, upgraded } = outcome
+  const { peers } = outcome
+  const upgraded = readStage(outcome, 'upgraded')
   const { version } = outcome.versions?.at(-1) ?? {}
   const injected = version === undefined ? 'the upgrade' : `version ${numberOf(outcome.versions, version)}`
-  const went =
+  const times =
     upgraded.peers === 0
       ? ''
       : upgraded.max === 0
         ? ' before the run'
-        : `: half within ${formatElapsed(upgraded.p50)} and all within ${formatElapsed(upgraded.max)} of injecting ${injected}`
-  return `${outcome.summary || `${peers} peers`}; ${describeEnd(outcome)}; ${upgraded.peers} upgraded${went}`
+        : `: ${formatTimes(outcome, 'upgraded')} of injecting ${injected}`
+  return `${outcome.summary || `${peers} peers`}; ${describeEnd(outcome)}; ${upgraded.peers} upgraded${times}`
+}
+
+function formatTimes(outcome: Outcome, stage: Stage): string {
+  const { p50, max, missing, lastMs = max } = readStage(outcome, stage)
+  if (!missing) return `half within ${formatElapsed(p50)} and all within ${formatElapsed(max)}`
+  return `${missing} never did, and the others within ${formatElapsed(lastMs)}`
 }
 
 function describeEnd({ converged, halted, waits, gaveUp, endedAtMs }: Outcome): string {
@@ -98,12 +106,10 @@ export function formatFindings(outcome: Outcome): string[] {
  * Reports when peers finished downloading the bundle. This shows whether bandwidth is sufficient, even if the schedule delays
  * the upgrade itself.
  */
-const describeBundle = ({ fetched }: Outcome): string[] =>
-  fetched.peers === 0
+const describeBundle = (outcome: Outcome): string[] =>
+  outcome.fetched.peers === 0
     ? []
-    : [
-        `  bundle: downloaded by ${fetched.peers} peers, half within ${formatElapsed(fetched.p50)} and all within ${formatElapsed(fetched.max)}`
-      ]
+    : [`  bundle: downloaded by ${outcome.fetched.peers} peers, ${formatTimes(outcome, 'fetched')}`]
 
 const TIMES = ['never', 'once', 'twice']
 

@@ -88,7 +88,7 @@ describe('sim/scenarios', () => {
       /\n {2}20 of 20 peers never served the newest version; reasons: waits for canaries \(18\); /
     )
     const [summary] = summarize([outcome])
-    assert.ok(!('upgraded.max' in summary!.measures), 'nobody upgraded in no time')
+    assert.equal(summary!.measures['upgraded.max']!.least, Number.MAX_SAFE_INTEGER, 'nobody upgraded in no time')
   })
 
   it('partition: the roll-out waits while a group is split, and continues when the partition heals', async () => {

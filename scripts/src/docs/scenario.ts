@@ -142,7 +142,7 @@ export function scenarioPage(schema: Schema = documentSchema): string {
   return [
     INTRODUCTION,
     ...sections,
-    '## Measures\n\nThese are the names for `--plot` and `--require`, and the columns of `runs.csv`, which has times in milliseconds, data in bytes, and shares from 0 to 1. The times of the stages and of `stayedUp` count from the last injection, and cover the peers that reached the stage. `rollout.bytesPerPeer` counts all traffic from that injection until the last peer has upgraded. The other figures cover the whole run. `served`, `answered` and `upgraded` are short for the uptime, the successful calls and the upgraded peers.\n',
+    '## Measures\n\nThese are the names for `--plot` and `--require`, and the columns of `runs.csv`, which has times in milliseconds, data in bytes, and shares from 0 to 1. The times of the stages and of `stayedUp` count from the last injection, and are ["never"](simulator.md#results) if too few peers reached the stage. `rollout.bytesPerPeer` counts all traffic from that injection until the last peer has upgraded. The other figures cover the whole run. `served`, `answered` and `upgraded` are short for the uptime, the successful calls and the upgraded peers.\n',
     table(['measure', 'meaning'], measures)
   ].join('\n')
 }
