@@ -2,6 +2,7 @@
 import { join } from 'node:path'
 import { Command, CommanderError, InvalidArgumentError } from 'commander'
 import { Refusal } from '../../src/errors.ts'
+import { formatCount } from '../../src/format.ts'
 import { formatCommand, upstart } from '../../src/remedy.ts'
 import { quoteWords } from '../../src/shell-words.ts'
 import { describeThousands } from '../../src/yaml-reader.ts'
@@ -10,16 +11,18 @@ import { formatBriefing } from '../runs/briefing.ts'
 import { formatComparison } from '../runs/comparison.ts'
 import { availableMemory, checkResources } from '../runs/estimate.ts'
 import { readCommit } from '../runs/git-commit.ts'
-import { hasFailed, NO_CURVES, type Outcome, type Run } from '../runs/outcome.ts'
-import { performAll } from '../runs/parallel-runs.ts'
+import { identifyStudy } from '../runs/identity.ts'
+import { mergeRuns } from '../runs/merge.ts'
+import { hasFailed, NO_CURVES, type Outcome, type Run, type Task } from '../runs/outcome.ts'
+import { performAll, type Watching } from '../runs/parallel-runs.ts'
 import { correctedByPilot } from '../runs/pilot.ts'
 import { createProgressDisplay, createProgressLog, PILOT } from '../runs/progress.ts'
 import { measureNamed, parseRequirement, type Requirement, unmetBy } from '../runs/requirements.ts'
-import { assignedShard, countMissing, mergeRuns, parseShard, runsOfShard } from '../runs/shards.ts'
+import { SavedRuns } from '../runs/saved-runs.ts'
+import { assignedShard, parseShard, runsOfShard, sharedArguments, WHOLE } from '../runs/shards.ts'
 import { formatVariant, summarize } from '../runs/statistics.ts'
 import { formatSummary } from '../runs/terminal.ts'
 import { builtInScenarios } from '../scenario-file/files.ts'
-import { readText } from '../scenario-file/input-files.ts'
 import { ScenarioText } from '../scenario-file/yaml-parser.ts'
 import { type PlanOptions, planRuns, type RunPlan } from './plan.ts'
 
@@ -34,6 +37,7 @@ export interface Streams {
 interface Options extends PlanOptions {
   json: boolean
   out?: string
+  resume?: string
   brief: boolean
   details: boolean
   require: Requirement[]
@@ -177,6 +181,7 @@ function createProgram(args: readonly string[], streams: Streams, ended: (failed
       '--shard <i/n>',
       'execute only shard i of n (default: detected in a Kubernetes Indexed Job or a Slurm array)'
     )
+    .option('--resume <directory>', 'save each finished run in this directory, and skip the runs that it already has')
     .option(
       '--set <field=value>',
       'override a field of the scenario, such as network.loss=0.01',
@@ -205,24 +210,14 @@ function createProgram(args: readonly string[], streams: Streams, ended: (failed
     .exitOverride()
     .configureOutput({ writeOut: (text) => streams.out(text), writeErr: () => undefined })
   addResultOptions(program)
-  const command = quoteWords(['upstart', 'sim', ...args])
   program.action(async (scenario: string | undefined) =>
-    ended(await runAll(scenario, program.opts<Options>(), command, streams))
+    ended(await runAll(scenario, program.opts<Options>(), args, streams))
   )
   program
     .command('merge')
-    .description('merge the results of shards from their --json output or the runs.jsonl files in --out')
-    .argument('<file...>')
-    .action(async (files: string[]) => {
-      const fix = 'pass the output files of the shards'
-      const runs = mergeRuns(await Promise.all(files.map(async (file) => ({ file, text: await readText(file, fix) }))))
-      const missing = countMissing(runs)
-      if (missing > 0)
-        streams.error(`upstart: ${missing} runs are missing from this sweep; rerun the shards that did not finish\n`)
-      const options = program.opts<Options>()
-      if (options.json) for (const { outcome } of runs) streams.out(`${JSON.stringify(outcome)}\n`)
-      ended(await conclude(runs, options, { description: '', command }, streams))
-    })
+    .description('merge the results of shards from their --resume or --out directories, or their --json output')
+    .argument('<path...>')
+    .action(async (paths: string[]) => ended(await mergeAll(paths, program.opts<Options>(), args, streams)))
   program
     .command('scenarios')
     .description('list the built-in scenarios')
@@ -240,22 +235,60 @@ async function listed(json: boolean): Promise<string> {
   return `${rows.join('\n')}\n`
 }
 
+/** Returns true if a run has failed or is missing. */
+async function mergeAll(
+  paths: string[],
+  options: Options,
+  args: readonly string[],
+  streams: Streams
+): Promise<boolean> {
+  const { runs, doubts, missing } = await mergeRuns(paths)
+  if (options.json) for (const { outcome } of runs) streams.out(`${JSON.stringify(outcome)}\n`)
+  const failed = await conclude(runs, options, { description: '', args }, streams)
+  for (const note of [...doubts, ...missing]) streams.error(`upstart: ${note}\n`)
+  return failed || missing.length > 0
+}
+
+/** Returns this process's share of a plan, and the directory of `--resume`. */
+function takeShare(
+  plan: RunPlan,
+  options: Options,
+  args: readonly string[],
+  environment: NodeJS.ProcessEnv
+): Pick<RunPlan, 'tasks' | 'estimates'> & { saved: SavedRuns | undefined } {
+  const id = identifyStudy(plan.tasks)
+  const saved = options.resume === undefined ? undefined : new SavedRuns(options.resume, id)
+  // A single run cannot be shared, so the tasks of a batch job must have been given different arguments.
+  const assigned = () => (plan.tasks.length === 1 ? WHOLE : assignedShard(environment, saved))
+  const shard = options.shard === undefined ? assigned() : parseShard(options.shard)
+  const study = { id, args: sharedArguments(args), shards: shard.count, firstTask: shard.firstTask }
+  const tasks = runsOfShard(plan.tasks, shard).map((task): Task => ({ ...task, study }))
+  if (tasks.length === 0)
+    throw new Refusal('Usage', 'this shard has no runs, because there are more shards than runs', {
+      fix: 'start fewer shards'
+    })
+  return { tasks, estimates: runsOfShard(plan.estimates, shard), saved }
+}
+
 async function runAll(
   scenario: string | undefined,
   options: Options,
-  command: string,
+  args: readonly string[],
   streams: Streams
 ): Promise<boolean> {
   const plan = await planRuns(scenario, options, readCommit())
-  const shard = options.shard === undefined ? assignedShard(streams.environment) : parseShard(options.shard)
-  const ours = <T>(all: T[]): T[] => (shard === undefined ? all : runsOfShard(all, shard))
-  const tasks = ours(plan.tasks)
+  const { tasks, estimates: planned, saved } = takeShare(plan, options, args, streams.environment)
   for (const measure of options.plot) checkSwept(tasks, measure)
+  const finished = tasks.map((task) => saved?.find(task))
+  const left = <T>(all: T[]): T[] => all.filter((_, index) => finished[index] === undefined)
+  const skipped = tasks.length - left(tasks).length
+  if (skipped > 0)
+    streams.error(`upstart: ${options.resume} already has ${skipped} of ${formatCount(tasks.length, 'run')}\n`)
   const { screen } = streams
   const display = screen.isTTY
     ? createProgressDisplay(screen, tasks.length)
     : createProgressLog((line) => screen.write(sanitize(line)), tasks.length)
-  const estimates = correctedByPilot(tasks, ours(plan.estimates), (progress) => display.progress(PILOT, progress))
+  const estimates = correctedByPilot(left(tasks), left(planned), (progress) => display.progress(PILOT, progress))
   display.ended(PILOT)
   display.done()
   const warning = checkResources(estimates, { jobs: options.jobs, memoryBytes: availableMemory() })
@@ -263,8 +296,9 @@ async function runAll(
   for (const note of plan.notes) streams.error(`upstart: ${note}\n`)
   if (options.out !== undefined) await prepareReport(options.out)
   const runs: Run[] = []
-  await performAll(tasks, options.jobs, {
+  const watching: Watching = {
     progress: display.progress,
+    performed: (run) => saved?.save(run),
     run: (run, index) => {
       display.ended(index)
       // Curves use a lot of memory, and only the HTML report needs them.
@@ -275,13 +309,10 @@ async function runAll(
         streams.out(options.brief ? `${formatBriefing(run.outcome).join('\n')}\n` : formatSummary(run.outcome))
       }
     }
-  })
+  }
+  await performAll(tasks, options.jobs, watching, finished)
   display.done()
-  if (tasks.length === 0)
-    throw new Refusal('Usage', 'this shard has no runs, because there are more shards than runs', {
-      fix: 'start fewer shards'
-    })
-  return conclude(runs, options, { ...plan, command }, streams)
+  return conclude(runs, options, { ...plan, args }, streams)
 }
 
 /** If there are more runs than this, only the failed runs are printed individually. */
@@ -298,11 +329,12 @@ function isPrinted(outcome: Outcome, runs: number, { brief, details }: Options):
 async function conclude(
   runs: Run[],
   { json, out, require, plot, details }: Options,
-  about: Pick<RunPlan, 'description' | 'inputs'> & { command: string },
+  about: Pick<RunPlan, 'description' | 'inputs'> & { args: readonly string[] },
   streams: Streams
 ): Promise<boolean> {
   const outcomes = runs.map(({ outcome }) => outcome)
-  if (out !== undefined) await writeReport(out, runs, about.description, about.command, plot)
+  const command = quoteWords(['upstart', 'sim', ...about.args])
+  if (out !== undefined) await writeReport(out, runs, about.description, command, plot)
   if (outcomes.length > 1) {
     if (json) streams.out(`${JSON.stringify({ runs: outcomes.length, summaries: summarize(outcomes) })}\n`)
     else streams.out(`${formatComparison(outcomes, plot, details)}\n`)

@@ -7,6 +7,11 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   if (error.code !== 'EPIPE') failure ??= error
 })
 process.stderr.on('error', () => undefined)
+// The launcher cannot forward SIGKILL, and an orphan would compete with the task that is run again.
+const launcher = process.ppid
+setInterval(() => {
+  if (process.ppid !== launcher) process.exit(1)
+}, 100).unref()
 const code = await simulate(process.argv.slice(2), {
   out: (text) => process.stdout.write(text),
   error: (text) => process.stderr.write(text),

@@ -8,6 +8,7 @@ import { PEER_LABEL } from '../../src/schedule/peer-label.ts'
 import { combinedCondition, conditionsOf } from '../../src/schedule/schedule.ts'
 import { peerName, realVersion } from '../names.ts'
 import { type Estimate, estimateRun } from '../runs/estimate.ts'
+import { identifyInputs, MAX_RUNS, RANDOM_INPUTS } from '../runs/identity.ts'
 import type { Task, Variant } from '../runs/outcome.ts'
 import { isUpgrade, type Scenario, schedulesOf } from '../scenario.ts'
 import { compile } from '../scenario-file/compile.ts'
@@ -24,8 +25,6 @@ import { labelsNamedIn } from '../scenario-file/inventory-fleet.ts'
 import { arePeerNumbers } from '../scenario-file/outages.ts'
 import { type Override, parseOverride } from '../scenario-file/yaml-parser.ts'
 
-/** A request for more runs than this is assumed to be a typo. */
-const MAX_RUNS = 1_000_000
 /** The maximum number of columns that a warning lists. */
 const MAX_NAMED = 8
 
@@ -267,7 +266,14 @@ export async function planRuns(scenario: string | undefined, options: PlanOption
         'Usage',
         `--faults generates the whole scenario from the seed; remove ${scenario ?? `--${idle}`}`
       )
-    const task = { variant: {}, commit, scenario: 'faults', faults: true as const, peers: options.peers }
+    const task = {
+      variant: {},
+      commit,
+      scenario: 'faults',
+      faults: true as const,
+      peers: options.peers,
+      inputs: RANDOM_INPUTS
+    }
     const tasks = seeds.map((seed, index) => ({ ...task, seed, run: { number: index + 1, of: seeds.length } }))
     return { tasks, estimates: [], description: 'Each scenario is generated at random from its seed.', notes: [] }
   }
@@ -302,11 +308,12 @@ export async function planRuns(scenario: string | undefined, options: PlanOption
     const warnings = [...labelNotes(compiled, columns), ...groupNotes(compiled), ...limits, ...windowNotes(compiled)]
     for (const note of warnings) notes.add(note)
     const estimate = estimateRun(compiled)
+    const identity = identifyInputs(loaded)
     description = document.description
     Object.assign(inputs, loaded.inputs)
     for (const seed of seeds) {
       const run = { number: tasks.length + 1, of: variants.length * seeds.length }
-      tasks.push({ variant, seed, commit, scenario: name, run, document, enclosed, warnings })
+      tasks.push({ variant, seed, commit, scenario: name, run, document, enclosed, warnings, inputs: identity })
       estimates.push(estimate)
     }
   }

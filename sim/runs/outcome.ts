@@ -18,6 +18,7 @@ import { expectedEndMs } from '../scenario-file/expected-duration.ts'
 import type { Document } from '../scenario-file/schema.ts'
 import { type Callers, findCallers, listAssumptions, listMeasuredInputs } from './assumptions.ts'
 import { firstPeers } from './first-peers.ts'
+import type { Inputs, Study } from './identity.ts'
 import { withListedNames } from './listed-names.ts'
 import { optimizeFor } from './optimizing.ts'
 import { withVersionNumbers } from './version-numbers.ts'
@@ -31,15 +32,22 @@ export interface Place {
   of: number
 }
 
+/** What a run was made from, and the study that it is part of. Absent from results that earlier releases wrote. */
+interface Origin {
+  inputs?: Inputs
+  study?: Study
+}
+
 /** The description of a run, which can be sent to a worker thread. */
-export type Task = { variant: Variant; seed: number; commit: string; scenario: string; run?: Place } & (
-  | { document: Document; enclosed: Enclosed; warnings?: string[] }
-  /**
-   * A random scenario that is generated from the seed. If `peers` is undefined, the size is random too. For `rechecks`, see
-   * `RunOptions`.
-   */
-  | { faults: true; peers: number | undefined; rechecks?: number; servers?: boolean }
-)
+export type Task = { variant: Variant; seed: number; commit: string; scenario: string; run?: Place } & Origin &
+  (
+    | { document: Document; enclosed: Enclosed; warnings?: string[] }
+    /**
+     * A random scenario that is generated from the seed. If `peers` is undefined, the size is random too. For `rechecks`, see
+     * `RunOptions`.
+     */
+    | { faults: true; peers: number | undefined; rechecks?: number; servers?: boolean }
+  )
 
 /**
  * How a run ended.
@@ -58,7 +66,8 @@ interface ReachedInRounds extends Reached {
 }
 
 export interface Outcome
-  extends Omit<Result, 'informed' | 'fetched' | 'upgraded' | 'messages' | 'traffic' | 'stuck' | 'served'> {
+  extends Origin,
+    Omit<Result, 'informed' | 'fetched' | 'upgraded' | 'messages' | 'traffic' | 'stuck' | 'served'> {
   scenario: string
   variant: Variant
   run: Place
@@ -192,7 +201,8 @@ export function perform(task: Task, watch?: (progress: RunProgress) => void): Ru
       stayedUp: stayedUpOf(simulator),
       ...(lostSource && { lostSource }),
       ...found,
-      ...warned
+      ...warned,
+      ...(task.study && { inputs: task.inputs, study: task.study })
     },
     curves: curvesOf(simulator)
   }

@@ -8,31 +8,36 @@ import { perform, type Run, type RunProgress, type Task } from './outcome.ts'
 export interface Watching {
   /** Called for each finished run, in the order of the tasks. */
   run(run: Run, index: number): void
+  /** Called as soon as a run has been performed, even if earlier tasks are still running. */
+  performed?(run: Run): void
   progress(index: number, progress: RunProgress): void
 }
 
-export async function performAll(tasks: readonly Task[], jobs: number, watching: Watching): Promise<void> {
-  if (jobs <= 1 || tasks.length <= 1) {
-    for (const [index, task] of tasks.entries()) {
-      watching.run(
-        perform(task, (progress) => watching.progress(index, progress)),
-        index
-      )
+/** @param finished the runs that need not be performed, at the indexes of their tasks */
+export async function performAll(
+  tasks: readonly Task[],
+  jobs: number,
+  watching: Watching,
+  finished: readonly (Run | undefined)[] = []
+): Promise<void> {
+  const inOrder = ordered(watching)
+  for (const [index, run] of finished.entries()) if (run !== undefined) inOrder(run, index)
+  const left = [...tasks.entries()].filter(([index]) => finished[index] === undefined)
+  const queue = left.values()
+  const work = async (worker?: Worker): Promise<void> => {
+    for (const [index, task] of queue) {
+      const watch = (progress: RunProgress): void => watching.progress(index, progress)
+      const run = worker === undefined ? perform(task, watch) : await performIn(worker, task, watch)
+      watching.performed?.(run)
+      inOrder(run, index)
       // Yield to the event loop, so that the process notices events such as a closed output pipe.
       await setImmediate()
     }
-    return
   }
-  let next = 0
-  const inOrder = ordered(watching)
-  const workers = Array.from({ length: Math.min(jobs, tasks.length) }, () => new Worker(workerFile))
+  if (jobs <= 1 || left.length <= 1) return work()
+  const workers = Array.from({ length: Math.min(jobs, left.length) }, () => new Worker(workerFile))
   try {
-    await Promise.all(
-      workers.map(async (worker) => {
-        for (let index = next++; index < tasks.length; index = next++)
-          inOrder(await performIn(worker, tasks[index]!, (progress) => watching.progress(index, progress)), index)
-      })
-    )
+    await Promise.all(workers.map(work))
   } finally {
     await Promise.all(workers.map((worker) => worker.terminate()))
   }

@@ -1,13 +1,16 @@
-/** Splits a sweep across several processes, and merges their results. */
+/** Splits a study across several processes, and finds out which share is this process's. */
 import { Refusal } from '../../src/errors.ts'
-import { malformed, parseJson } from '../scenario-file/input-files.ts'
-import { NO_CURVES, type Outcome, type Run } from './outcome.ts'
+import type { SavedRuns, TaskArray } from './saved-runs.ts'
 
 /** One of `count` shards. `index` is zero-based. */
 export interface Shard {
   index: number
   count: number
+  /** The number of the first task of a Slurm array, if that has been saved. */
+  firstTask?: number
 }
+
+export const WHOLE: Shard = { index: 0, count: 1 }
 
 const wholeIn = (text: string | undefined): number | undefined =>
   text !== undefined && /^\d{1,9}$/.test(text) ? Number(text) : undefined
@@ -21,118 +24,52 @@ export function parseShard(text: string): Shard {
 }
 
 /**
- * Returns the shard that a batch system has assigned to this process, or undefined outside a batch system. A Kubernetes Indexed
- * Job numbers its pods from 0 but does not expose their count, so its manifest has to pass `completions` as JOB_COMPLETIONS. A
- * Slurm array may start at any number.
+ * Returns the shard that a batch system has assigned to this process. A Kubernetes Indexed Job numbers its pods from 0 but does
+ * not expose their count, so its manifest has to pass `completions` as JOB_COMPLETIONS.
+ * @throws Refusal Usage if the share is unclear
  */
-export function assignedShard(environment: NodeJS.ProcessEnv): Shard | undefined {
-  const { JOB_COMPLETION_INDEX, JOB_COMPLETIONS } = environment
-  const { SLURM_ARRAY_TASK_ID, SLURM_ARRAY_TASK_COUNT, SLURM_ARRAY_TASK_MIN } = environment
-  const pod = within(wholeIn(JOB_COMPLETION_INDEX), wholeIn(JOB_COMPLETIONS))
-  if (pod !== undefined) return pod
-  const first = wholeIn(SLURM_ARRAY_TASK_MIN) ?? 0
-  const task = wholeIn(SLURM_ARRAY_TASK_ID)
-  return within(task === undefined ? undefined : task - first, wholeIn(SLURM_ARRAY_TASK_COUNT))
+export function assignedShard(environment: NodeJS.ProcessEnv, saved?: SavedRuns): Shard {
+  const index = wholeIn(environment['JOB_COMPLETION_INDEX'])
+  const count = wholeIn(environment['JOB_COMPLETIONS']) ?? 0
+  if (index === undefined) return slurmShard(environment, saved)
+  if (index < count) return { index, count }
+  throw new Refusal('Usage', `pod ${index} of this Indexed Job cannot tell its share of the runs`, {
+    fix: "set JOB_COMPLETIONS to the Job's completions, or add --shard I/N"
+  })
 }
 
-const within = (index: number | undefined, count: number | undefined): Shard | undefined =>
-  index !== undefined && count !== undefined && index >= 0 && index < count ? { index, count } : undefined
+/**
+ * Slurm describes only the current submission, so `--array=3,7` looks like an array of two tasks. The shares are therefore those
+ * of the array that began the study. If that has not been saved, an array counts as whole only if it counts up from 0 or 1.
+ */
+function slurmShard(environment: NodeJS.ProcessEnv, saved: SavedRuns | undefined): Shard {
+  const read = (name: string): number | undefined => wholeIn(environment[`SLURM_ARRAY_TASK_${name}`])
+  const task = read('ID')
+  if (task === undefined) return WHOLE
+  const submitted: TaskArray = { first: read('MIN') ?? 0, count: read('COUNT') ?? 0 }
+  const last = Math.max(task, read('MAX') ?? 0)
+  const earlier = saved?.findArray()
+  const { first, count } = earlier ?? submitted
+  const fits = submitted.first >= first && last < first + count
+  if (!fits || first > 1) {
+    const why = earlier
+      ? `the study began with the tasks ${first} to ${first + count - 1}`
+      : 'its array may be a part of an earlier one'
+    throw new Refusal('Usage', `Slurm task ${task} cannot tell its share of the runs, because ${why}`, {
+      fix: 'add --shard I/N, such as --shard $SLURM_ARRAY_TASK_ID/10 if the whole array is 1-10'
+    })
+  }
+  if (earlier === undefined) saved?.saveArray(submitted)
+  return { index: task - first, count, ...(saved && { firstTask: first }) }
+}
 
 /** Assigns runs to shards round-robin. Adjacent runs are usually of the same variant and take equally long, so this balances the shards. */
 export const runsOfShard = <T>(all: readonly T[], { index, count }: Shard): T[] =>
   all.filter((_, at) => at % count === index)
 
-/**
- * Merges the runs in the shards' output files, ordered by variant and then by seed, as a single process would have run them.
- * Lines that do not contain a run are skipped.
- * @throws Refusal Malformed if a line is not JSON or is in an older format, if there are no runs, or if a run has two different
- * results
- */
-export function mergeRuns(files: readonly { file: string; text: string }[]): Run[] {
-  const runs = new Map<string, Run>()
-  for (const { file, run } of withSizes(files.flatMap(runsIn))) {
-    const { variant, seed, trace, scenario } = run.outcome
-    const key = JSON.stringify([scenario, variant, seed])
-    const known = runs.get(key)
-    if (known !== undefined && known.outcome.trace !== trace) {
-      const problem = `seed ${seed} has a different result in another file, so the shards used different commits or scenarios`
-      throw malformed(file, problem, 'run the shards again')
-    }
-    runs.set(key, run)
-  }
-  if (runs.size === 0)
-    throw new Refusal('Malformed', `there are no runs in ${files.map(({ file }) => file).join(', ')}`, {
-      fix: 'run the shards with --json or --out'
-    })
-  for (const { outcome } of runs.values()) {
-    const missing = NEEDED.find((name) => outcome[name] === undefined)
-    if (missing !== undefined)
-      throw new Refusal('Malformed', `the result for seed ${outcome.seed} has no "${missing}" field`, {
-        fix: 'run its shard again'
-      })
-  }
-  /** For each variant, the number of its first run. */
-  const order = new Map<string, number>()
-  for (const { outcome } of runs.values()) {
-    const key = JSON.stringify(outcome.variant)
-    order.set(key, Math.min(order.get(key) ?? Number.POSITIVE_INFINITY, outcome.run.number))
-  }
-  const ranked = [...runs.values()].map((run) => ({ run, variant: order.get(JSON.stringify(run.outcome.variant))! }))
-  ranked.sort((a, b) => a.variant - b.variant || a.run.outcome.seed - b.run.outcome.seed)
-  return ranked.map(({ run }) => run)
-}
-
-interface Found {
-  file: string
-  run: Run
-}
-
-const runsIn = ({ file, text }: { file: string; text: string }): Found[] =>
-  text.split('\n').flatMap((line, index) => {
-    const run = line.trim() === '' ? undefined : parseRun(line, `${file}: line ${index + 1}`)
-    return run === undefined ? [] : [{ file, run }]
-  })
-
-/** If the runs have different fleet sizes because of `--peers`, treats them as a sweep over `peers`. */
-function withSizes(all: Found[]): Found[] {
-  // Random scenarios (those with a summary) always differ in size, so they do not count as a sweep.
-  const isSwept = all.some(({ run: { outcome } }) => 'peers' in outcome.variant || outcome.summary !== '')
-  if (isSwept || new Set(all.map(({ run }) => run.outcome.peers)).size <= 1) return all
-  return all.map(({ file, run }) => {
-    const variant = { ...run.outcome.variant, peers: String(run.outcome.peers) }
-    return { file, run: { ...run, outcome: { ...run.outcome, variant } } }
-  })
-}
-
-/** The fields that every release writes. */
-const NEEDED = [
-  'scenario',
-  'variant',
-  'seed',
-  'peers',
-  'informed',
-  'fetched',
-  'upgraded',
-  'availability',
-  'messages',
-  'violations',
-  'stuck'
-] as const
-
-function parseRun(line: string, where: string): Run | undefined {
-  const fix = 'run this shard again'
-  const value = parseJson(where, line, fix) as (Omit<Partial<Run>, 'outcome'> & { outcome?: Outcome | string }) | null
-  // In `runs.jsonl`, the field `outcome` holds the outcome object. In `--json` output, the whole line is the outcome object,
-  // and its field `outcome` is a string.
-  const outcome = typeof value?.outcome === 'object' ? value.outcome : (value as Partial<Outcome> | null)
-  if (typeof outcome?.trace !== 'string') return undefined
-  if (outcome.run === undefined)
-    throw malformed(where, 'this result is from an earlier release and lacks required fields', fix)
-  return { outcome: outcome as Outcome, curves: value?.curves ?? NO_CURVES }
-}
-
-/** Returns how many runs of the sweep appear in none of the shards. The result is 0 if several sweeps were merged. */
-export function countMissing(runs: readonly Run[]): number {
-  const of = Math.max(...runs.map(({ outcome }) => outcome.run.of))
-  return Math.max(0, of - runs.length)
+/** Removes the options that differ between the shards of a study. */
+export function sharedArguments(args: readonly string[]): string[] {
+  const isOwn = (word: string): boolean => /^--(shard|out|json)(=|$)/.test(word)
+  const takesValue = (word: string | undefined): boolean => word === '--shard' || word === '--out'
+  return args.filter((word, at) => !isOwn(word) && !takesValue(args[at - 1]))
 }

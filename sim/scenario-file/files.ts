@@ -12,7 +12,7 @@ import { FieldError, type FieldPath } from '../../src/field-issues.ts'
 import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import { MAX_YAML_BYTES, OVERSIZE } from '../../src/yaml-reader.ts'
 import type { Enclosed, RealRehearsal } from './attachments.ts'
-import { malformed, parseJson, readPrefix } from './input-files.ts'
+import { hashOf, malformed, parseJson, readPrefix } from './input-files.ts'
 import { groupSizes, type PeerList, parseInventory } from './inventory.ts'
 import { labelsNamedIn, withLabels } from './inventory-fleet.ts'
 import { parseOutages } from './outages.ts'
@@ -62,6 +62,10 @@ export interface Loaded {
   enclosed: Enclosed
   /** The scenario file and its tables as they were read, by absolute path. */
   inputs?: Record<string, Uint8Array>
+  /** The fields of the scenario file, without the options. */
+  written: object
+  /** The hash of each file that the scenario refers to, by the name that it uses. */
+  hashes: Map<string, string>
 }
 
 /**
@@ -83,9 +87,13 @@ export async function loadScenario(
   if (Array.isArray((text.plain as { peers?: unknown }).peers)) throw listsPeers(named!)
   const document = text.document()
   const enclosed: Enclosed = { upgrades: {}, rehearsals: {}, ...(code === undefined ? {} : { code: { ...code } }) }
+  const hashes = new Map<string, string>()
   for (const [{ file, transform, schedule }, path] of upgradesWithPaths(document)) {
-    const load = <T>(field: string, read: (path: string) => Promise<T>, name: string): Promise<T> =>
-      attributeToField(text, [...path, field], read(resolve(folder, name)))
+    const load = async <T>(field: string, read: (path: string) => Promise<T>, name: string): Promise<T> => {
+      const contents = await attributeToField(text, [...path, field], read(resolve(folder, name)))
+      hashes.set(name, hashOf(contents))
+      return contents
+    }
     if (file !== undefined) enclosed.upgrades[file] ??= await load('file', readUpgrade, file)
     if (transform !== undefined && 'rehearsal' in transform)
       enclosed.rehearsals[transform.rehearsal] ??= await load('transform', readRehearsal, transform.rehearsal)
@@ -101,6 +109,7 @@ export async function loadScenario(
     const place = resolve(isLocal ? process.cwd() : own, file)
     const read = readTable(place).then((bytes) => {
       if (isLocal || source.own === undefined) inputs[place] = bytes
+      hashes.set(file, hashOf(bytes))
       return parse(file, bytes)
     })
     return attributeToField(text, path, read)
@@ -119,7 +128,7 @@ export async function loadScenario(
     enclosed.outages = await loadTable(['outages', 'file'], outages.file, (file, bytes) =>
       parseOutages(file, bytes, document)
     )
-  return { name, text, document, enclosed, inputs }
+  return { name, text, document, enclosed, inputs, hashes, written: new ScenarioText(name, written).plain as object }
 }
 
 async function readTable(path: string): Promise<Buffer> {

@@ -1,7 +1,12 @@
 /** Reads the files that a user passes to the simulator. A missing or invalid file results in a `Refusal` that names the file. */
+import { hash } from 'node:crypto'
 import { open, readFile } from 'node:fs/promises'
 import { errorCode, errorMessage } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
+
+/** Returns a short hash of bytes, or of plain data. */
+export const hashOf = (contents: unknown): string =>
+  hash('sha256', contents instanceof Uint8Array ? contents : JSON.stringify(contents)).slice(0, 16)
 
 /** Creates the error for a file with invalid contents. @param where the file's name, optionally followed by a position */
 export const malformed = (where: string, problem: string, fix?: string): Refusal =>

@@ -1,5 +1,6 @@
 /** Loads the code of a scenario's custom conditions. The code is sent to worker threads as a string. */
 import { createRequire } from 'node:module'
+import { basename, dirname } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { createContext, runInContext, Script } from 'node:vm'
 import type { BuildFailure, BuildOptions } from 'esbuild'
@@ -19,15 +20,20 @@ export function customModulesIn(plain: unknown): string[] {
   return [...own, ...Object.values(plain).flatMap(customModulesIn)]
 }
 
-/** Bundles a module and its imports into one script. @throws Refusal Malformed if the module is missing or cannot be loaded */
-export const readCode = (path: string): Promise<string> => buildScript(path, { entryPoints: [path] })
+/**
+ * Bundles a module and its imports into one script. Its comments name the files relative to the module, so that its hash is
+ * the same in every directory.
+ * @throws Refusal Malformed if the module is missing or cannot be loaded
+ */
+export const readCode = (path: string): Promise<string> =>
+  buildScript(path, { entryPoints: [path], absWorkingDir: dirname(path) })
 
 /**
  * Converts a module of a bundle, which already contains its imports, into a script.
  * @throws Refusal Malformed if the module cannot be loaded
  */
 export const convertPackedCode = (path: string, contents: string): Promise<string> =>
-  buildScript(path, { stdin: { contents, sourcefile: path } })
+  buildScript(path, { stdin: { contents, sourcefile: basename(path) } })
 
 async function buildScript(path: string, source: BuildOptions): Promise<string> {
   const { build } = await import('esbuild')

@@ -77,7 +77,7 @@ describe('docs/reference/simulator.md: examples', function () {
       const words =
         line!
           .replace(/--seeds \d+/, '--seeds 3')
-          .replace('*', '3')
+          .replace(/--shard \S+/, '--shard 1/1')
           .match(/'[^']*'|\S+/g) ?? []
       const out = await run([...words.map((word) => word.replaceAll("'", '')), '--peers', '3'])
       if (target !== undefined) writeFileSync(target, out)

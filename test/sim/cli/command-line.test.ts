@@ -47,8 +47,8 @@ async function say(args: string[], environment: NodeJS.ProcessEnv = {}): Promise
   return said
 }
 
-/** Removes the fields of an outcome that depend on the speed of this machine. */
-const without = ({ wallMs, eventsPerSecond, rssMb, ...rest }: Outcome): object => rest
+/** Removes the fields of an outcome that depend on the speed of this machine, or on how the runs were split. */
+const without = ({ wallMs, eventsPerSecond, rssMb, study, ...rest }: Outcome): object => rest
 
 describe('sim/cli/command-line', () => {
   let folder: string
@@ -343,7 +343,8 @@ describe('sim/cli/command-line', () => {
     [['--set', 'price=x'], /Malformed: --set price=x: price: .*gigabyte/],
     [['--set', 'calls={overDay: {"25:00": 1}}'], /calls\.overDay\.25:00: .*\{ "08:00": 0\.5/],
     [['--set', 'calls.version=7'], /calls\.version: .*1 to 2/],
-    [['merge', '/dev'], /Usage: \/dev: .*directory/],
+    [['merge', 'sim/scenarios'], /Malformed: there are no runs in sim\/scenarios/],
+    [['--resume', '/dev/null/x'], /\/dev\/null\/x.*is a file.*--resume/],
     [['--compare', 'nonesuch'], /Malformed: --compare nonesuch: .*gradual/],
     [['--sweep', 'network'], /Usage: .*expected field=value/],
     [['--sweep', 'network.loss=1,2'], /Malformed: --sweep network\.loss=2: network\.loss: .*100%/]
@@ -386,13 +387,12 @@ describe('sim/cli/command-line', () => {
   it('a shard is selected by a flag, by Kubernetes or by Slurm, and each run belongs to exactly one shard', () => {
     assert.deepEqual(parseShard('2/8'), { index: 1, count: 8 })
     assert.deepEqual(
-      assignedShard({ SLURM_ARRAY_TASK_ID: '7', SLURM_ARRAY_TASK_MIN: '5', SLURM_ARRAY_TASK_COUNT: '4' }),
+      assignedShard({ SLURM_ARRAY_TASK_ID: '3', SLURM_ARRAY_TASK_MIN: '1', SLURM_ARRAY_TASK_COUNT: '4' }),
       {
         index: 2,
         count: 4
       }
     )
-    assert.equal(assignedShard({ JOB_COMPLETION_INDEX: '3' }), undefined, 'of how many?')
     const all = [...Array(10).keys()]
     assert.deepEqual([0, 1, 2].flatMap((index) => runsOfShard(all, { index, count: 3 })).sort(), all)
   })
