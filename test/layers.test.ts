@@ -192,16 +192,15 @@ describe('layers', () => {
     )
   })
 
-  it('the package does not include the swarm', () => {
+  it('the package includes only the parts of the simulator that its command imports', () => {
     const { include, exclude } = JSON.parse(readFileSync(join(ROOT, 'tsconfig.build.json'), 'utf8'))
     const sources = globSync(`{${include.join(',')}}/**/*.ts`, { cwd: ROOT, exclude })
     // The compiler also builds an excluded file if another one imports it.
     const built = withImported(sources)
     assert.ok(built.includes('sim/cli/main.ts'))
-    assert.deepEqual(
-      built.filter((file) => file.startsWith('sim/swarm/')),
-      []
-    )
+    const used = withImported(['sim/cli/main.ts', 'sim/runs/worker.ts'])
+    const isForTests = (file: string) => /^sim\/(swarm|toy)\//.test(file) || !used.includes(file)
+    assert.deepEqual(built.filter((file) => file.startsWith('sim/')).filter(isForTests), [])
   })
 
   it('each entry point of the package gets its types', () => {

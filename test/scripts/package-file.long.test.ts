@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { cpSync, existsSync, mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -71,6 +71,12 @@ describe('the package, installed as a file', function () {
     )
     assert.ok(packed.size < MOST_BYTES, `${packed.size} bytes packed`)
     assert.ok(packed.unpackedSize < MOST_UNPACKED_BYTES, `${packed.unpackedSize} bytes unpacked`)
+  })
+
+  it('the simulator runs without the tools of the tests, and knows its release', () => {
+    assert.ok(!packed.files.some(({ path }) => /^dist\/sim\/(swarm|toy)\//.test(path)))
+    const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
+    assert.equal(JSON.parse(upstart('sim', '--peers', '2', '--json')).inputs.release, version)
   })
 
   it('every entry point has types and code', () => {
