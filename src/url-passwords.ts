@@ -5,8 +5,8 @@ export interface UrlPassword {
   end: number
 }
 
-/** What follows the scheme of a URL, up to the next URL. */
-const ADDRESS = /(?<=:\/\/)(?:(?!:\/\/)\S)+/g
+/** What follows the scheme of a URL, up to the next URL or the next string of a JSON document. */
+const ADDRESS = /(?<=:\/\/)(?:(?!:\/\/|",")\S)+/g
 const PARAMETER = /(?<=[?&;]\w{0,32}(?:password|passwd|pwd|secret|token)=)(?!\[secret)[^&;"'<>]+/gi
 
 /** Parses a URL without its scheme, which may be one that `URL` rejects, such as `jdbc:postgresql`. */
@@ -21,10 +21,11 @@ function locateLogin(authority: string): UrlPassword | undefined {
 
 function findLogin(address: string): UrlPassword | undefined {
   const upTo = (end: RegExp): string => address.split(end, 1)[0]!
-  const url = parseWithoutScheme(address)
-  if (url !== null) return url.password === '' ? undefined : locateLogin(upTo(/[/?#]/))
-  // The URL may have several hosts, or a password with a delimiter that nobody has escaped.
-  return locateLogin(upTo(/\//)) ?? locateLogin(upTo(/["'<>]/))
+  // `URL` would take the start of an unescaped password for a port or a host, as in "shop:#secret@db" and "shop:p@ss#word@db".
+  const login = locateLogin(upTo(/\/|\?[\w-]+=/))
+  if (login !== undefined || parseWithoutScheme(address) !== null) return login
+  // An unescaped password may also have a slash.
+  return locateLogin(upTo(/["'<>]/))
 }
 
 /** Returns the positions in ascending order. They do not overlap. */
@@ -43,8 +44,12 @@ export function findUrlPasswords(text: string): UrlPassword[] {
 export const listUrlPasswords = (text: string): string[] =>
   findUrlPasswords(text).map(({ start, end }) => text.slice(start, end))
 
-export const hideUrlPasswords = (text: string): string =>
-  findUrlPasswords(text).reduceRight(
-    (rest, { start, end }) => `${rest.slice(0, start)}[secret]${rest.slice(end)}`,
-    text
-  )
+export function hideUrlPasswords(text: string): string {
+  let hidden = ''
+  let position = 0
+  for (const { start, end } of findUrlPasswords(text)) {
+    hidden += `${text.slice(position, start)}[secret]`
+    position = end
+  }
+  return hidden + text.slice(position)
+}

@@ -25,10 +25,16 @@ const PATH = /^(?:\/[a-z\d._-]+){2,}\/?$/
 const DOTTED_NAMES = /^[a-z\d.,:@ _-]+\.[a-z_]+(?::\d+)?$/
 /** A word of a name that a person has chosen, such as that of a database. */
 const CHOSEN_WORD = /^(?:[A-Z]?[a-z]{1,15}(?:[A-Z][a-z]{2,15})*|[A-Z]{1,7})?\d{0,4}$/
+/** The path of such a URL names a database, a queue or a file, however odd that name is. */
+const STORAGE_SCHEME = /sql|postg|maria|mongo|redis|amqp|jdbc|^(?:file|unix|s3)$/
+/** Every value below such a key of a JSON document is a password. */
+const PASSWORD_LIST = /(?:password|secret|token|credential)s$/i
 const MAX_JSON_DEPTH = 16
 
 const looksGenerated = (text: string): boolean =>
   text.length >= RUN_LENGTH && !text.split(/[^A-Za-z\d]/).every((word) => CHOSEN_WORD.test(word))
+
+const isToken = (scheme: string, segment: string): boolean => !STORAGE_SCHEME.test(scheme) && looksGenerated(segment)
 
 function parseUrl(value: string): { scheme: string; url: URL; rest: string } | undefined {
   const { scheme, address = '', parameters = '' } = WITH_SCHEME.exec(value)?.groups ?? {}
@@ -41,26 +47,31 @@ function parseUrl(value: string): { scheme: string; url: URL; rest: string } | u
 
 /** A token may be a segment of the path, or take the place of the user. */
 function listTokens(value: string): string[] {
-  const url = parseUrl(value)?.url
-  if (url === undefined) return []
-  return [url.password === '' ? url.username : '', ...url.pathname.split('/')].filter(looksGenerated)
+  const parsed = parseUrl(value)
+  if (parsed === undefined) return []
+  const { scheme, url } = parsed
+  const inPath = url.pathname.split('/').filter((one) => isToken(scheme, one))
+  return url.password === '' && looksGenerated(url.username) ? [url.username, ...inPath] : inPath
 }
 
-function listInJson(value: unknown, isConfidential: boolean, depth: number): string[] {
+/** @param key that of the value, or of the list that it belongs to */
+function listInJson(value: unknown, key: string, depth: number): string[] {
+  const isNamed = CONFIDENTIAL_NAME.test(key) || PASSWORD_LIST.test(key)
+  // A shorter number is a setting, such as the lifetime of a token.
+  if (typeof value === 'number') return isNamed && String(value).length >= RUN_LENGTH ? [String(value)] : []
   if (typeof value === 'string') {
-    const isPassword = !value.includes('://') && (isConfidential || looksGenerated(value))
+    const isPassword = !value.includes('://') && (isNamed || looksGenerated(value))
     return isPassword ? [value] : listPasswords(value)
   }
   if (typeof value !== 'object' || value === null || depth === MAX_JSON_DEPTH) return []
-  return Object.entries(value).flatMap(([key, inner]) =>
-    listInJson(inner, CONFIDENTIAL_NAME.test(key) || (isConfidential && Array.isArray(value)), depth + 1)
-  )
+  const isList = Array.isArray(value) || PASSWORD_LIST.test(key)
+  return Object.entries(value).flatMap(([own, inner]) => listInJson(inner, isList ? key : own, depth + 1))
 }
 
 /** Lists the passwords and tokens within a value. */
 export function listPasswords(value: string): string[] {
   const matched = PASSWORDS.flatMap((one) => [...value.matchAll(one)].map((match) => match[1]!))
-  const inJson = /^\s*[[{]/.test(value) ? listInJson(tryParseJson(value), false, 0) : []
+  const inJson = /^\s*[[{]/.test(value) ? listInJson(tryParseJson(value), '', 0) : []
   return [...matched, ...listUrlPasswords(value), ...value.split(NEXT_URL).flatMap(listTokens), ...inJson]
 }
 
@@ -86,7 +97,7 @@ function divideOne(name: string, value: string): DividedValue {
     const hasPassword = url.password !== ''
     const isWebhook = !hasPassword && /^(?:http|ws)s?$/.test(scheme)
     const tokens = toParts(LONG_RUN_LENGTH, [hasPassword ? '' : url.username, isWebhook ? url.pathname + rest : ''])
-    const path = isWebhook ? [] : url.pathname.split('/').filter((one) => !looksGenerated(one))
+    const path = isWebhook ? [] : url.pathname.split('/').filter((one) => !isToken(scheme, one))
     return {
       parts: [...tokens, ...withLongRuns(rest.split(PARAMETER))],
       address: `${scheme}://${url.host}${path.join('/')}`

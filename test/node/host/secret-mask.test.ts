@@ -20,6 +20,9 @@ const HIDDEN: [what: string, value: string, printed: string, masked: string][] =
   ['a password after an email address', 'smtp://shop@example.org:Kq81vT@mail:587', '"Kq81vT"', '"[secret A]"'],
   ['the same in any other URL', '', 'smtp://a@b.org:x@y@mail/ (x@y)', 'smtp://a@b.org:[secret]@mail/ (x@y)'],
   ['an unescaped password in any other URL', '', '"mysql://u:a/b#c@db/x","a@b"', '"mysql://u:[secret]@db/x","a@b"'],
+  ['a password that begins like a fragment', '', 'redis://u:#Kq81@cache/0', 'redis://u:[secret]@cache/0'],
+  ['a password that begins like a port', '', 'redis://u:2024?Kq81@cache/0', 'redis://u:[secret]@cache/0'],
+  ['the whole of a password that looks like a host', '', 'redis://u:p@ss#word@cache', 'redis://u:[secret]@cache'],
   [
     'a token in the query of any other URL',
     '',
@@ -32,6 +35,8 @@ const HIDDEN: [what: string, value: string, printed: string, masked: string][] =
   ['a token before an "@" in a path', 'https://hooks.example/x7kTq29fLw@Tq29/in', 'bad x7kTq29fLw', 'bad [secret A]'],
   ['a password in JSON', '{"db":{"user":"shop","pass":"tenletters"}}', 'shop: tenletters', 'shop: [secret A]'],
   ['a password in JSON under any key', '[{"alice":"Kq81vT22xW"}]', 'alice: Kq81vT22xW', 'alice: [secret A]'],
+  ['a password in a JSON object of passwords', '{"passwords":{"al":"tenletters"}}', 'al: tenletters', 'al: [secret A]'],
+  ['a number in JSON', '{"pin":8271635409,"token_ttl":3600}', '8271635409 for 3600', '[secret A] for 3600'],
   ['the password of a URL in JSON', '{"url":"redis:\\/\\/:hunter2@cache"}', 'cache: hunter2', 'cache: [secret A]'],
   ['a part of a password', GENERATED, "bad port 'Kq81vT22xW7', 81vT22xW", "bad port '[secret A]', [secret A]"],
   ['a part in lower case', GENERATED, 'no host kq81vt22xw7', 'no host [secret A]'],
@@ -118,6 +123,17 @@ describe('the mask of secrets', () => {
       '/etc/upstart-peer/shop.pem'
     ])
       assert.equal(createMask([['A', value]])(text), text, value)
+  })
+
+  it('Y46: it does not take the name of a database for a token', () => {
+    for (const name of ['b2b_portal', 'myshopproductiondb', 'shop_20261231'])
+      for (const server of ['postgres://shop:Kq81vT22xW7@db', 'postgres://', 'mysql2://shop@db'])
+        assert.equal(createMask([['A', `${server}/${name}`]])(`"${name}" is missing`), `"${name}" is missing`)
+  })
+
+  it('Y46: it does not take an email address after a URL for a login', () => {
+    for (const text of ['http://localhost:3000?email=a@b.org', '{"url":"https://shop.example","email":"a@b.org"}'])
+      assert.equal(createMask([])(text), text)
   })
 
   it('Y46: it hides a part of a password wherever a connection string has it', () => {

@@ -11,5 +11,6 @@ describe('the command of a running service', () => {
     const { text, secrets } = formatCommand(['smtp://a@b.org:c@d@mail,redis://:e@cache', 'redis://:$PASSWORD@cache'])
     assert.deepEqual(secrets, { LOGIN_PASSWORD: 'c@d', LOGIN_PASSWORD_2: 'e' })
     assert.match(text, /^'?smtp:\/\/a@b\.org:'?"\$\{LOGIN_PASSWORD\}"'?@mail,.*_2\}"'?@cache'? ".*PASSWORD@cache"$/)
+    assert.deepEqual(formatCommand(['redis://shop:#secret@cache']).secrets, { LOGIN_PASSWORD: '#secret' })
   })
 })
