@@ -1,5 +1,6 @@
 /** Merges the results of shards. It refuses runs of different experiments, and finds the runs that are missing. */
-import { glob, stat } from 'node:fs/promises'
+import { globSync } from 'node:fs'
+import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
 import { Refusal } from '../../src/errors.ts'
@@ -85,7 +86,7 @@ async function listFiles(path: string): Promise<string[]> {
   // An unusable path is reported by `readText`.
   const stats = await stat(path).catch(() => undefined)
   if (stats?.isDirectory() !== true) return [path]
-  const names = await Array.fromAsync(glob(['*.jsonl', '*/*.jsonl'], { cwd: path }))
+  const names = globSync(['*.jsonl', '*/*.jsonl'], { cwd: path })
   return names.sort().map((name) => join(path, name))
 }
 
