@@ -31,7 +31,7 @@ import { enterStep, type Journal, makeJournalDirectory, type Step } from './jour
 import { describeProbes, type Probe, probeAddresses } from './old-addresses.ts'
 import { checkUntouched } from './old-server.ts'
 import { describeOpenFile, processesOfUnit, runCommand, untilStopped, userOfService } from './old-service.ts'
-import { checkSymlinks, locateInSources } from './outward-symlinks.ts'
+import { checkSymlinks, listSpared } from './outward-symlinks.ts'
 import { askPeer, type Request, type RequestedOrder, type View } from './peer-requests.ts'
 import { checkMounts, checkPort, checkSpace, findExistingAncestor } from './preconditions.ts'
 
@@ -525,12 +525,12 @@ export class ServiceAdoption {
   }
 
   async #copyToService(directory: string): Promise<Mirrored> {
-    const { sources, keptSymlinks = [] } = this.#init.plan
-    const moves = sources.map((one) => ({ from: placeIn(directory, one), to: one.path }))
+    const { plan } = this.#init
+    const moves = plan.sources.map((one) => ({ from: placeIn(directory, one), to: one.path }))
     const pairs = this.#pairsToService(directory)
-    // The service keeps its symlinks, whatever has taken their places under the peer.
     const state = this.#locateState(directory)
-    const spared = locateInSources([...pairs.map(({ from }) => relative(state, from)), ...keptSymlinks], sources)
+    const returned = pairs.map(({ from }) => relative(state, from))
+    const spared = listSpared(state, returned, plan)
     return await this.#copy(pairs, { moves, keepsPackages: true, isLeftAlone: (path) => spared.has(path) })
   }
 

@@ -110,15 +110,30 @@ export function surveySources(copied: Copied): string[] {
       else if (!entry.isFile()) special.push(shownPath(path))
     }
   checkSymlinks(links, copied)
-  const kept = (copied.keptSymlinks ?? []).map((name) => `${name} stays a symlink, and its target is not copied`)
+  const found = new Set(links.map((link) => findName(shownPath(link), copied.sources)))
+  const kept = (copied.keptSymlinks ?? [])
+    .filter((name) => found.has(name))
+    .map((name) => `${name} stays a symlink, and its target is not copied`)
   return special.length === 0 ? kept : [...kept, `sockets, FIFOs and devices are not copied: ${formatSome(special)}`]
 }
 
-/** Returns the byte paths that names in the copy have inside of the sources that enclose them. */
-export function locateInSources(names: readonly string[], sources: readonly Source[]): Set<string> {
+/**
+ * Returns the byte paths in the service's data that an undo has to leave alone. These are the symlinks whose targets are sources of
+ * their own, and the kept ones, which the peer may have redirected to a volume. A file or a directory that has taken the place of a kept
+ * symlink holds writes, so it is returned.
+ * @param state the directory from which the data is returned
+ * @param returned the names in it that are copied to places of their own
+ */
+export function listSpared(
+  state: string,
+  returned: readonly string[],
+  { sources, keptSymlinks = [] }: Copied
+): Set<string> {
+  const isSymlink = (name: string): boolean => unlessGone(() => readlinkSync(join(state, name))) !== undefined
+  const names = [...returned, ...keptSymlinks.filter(isSymlink)].map((name) => join('/', name))
   const places = sources.flatMap((source) => {
     const outer = join('/', source.name)
-    const inner = names.map((name) => join('/', name)).filter((name) => name !== outer && isWithin(name, outer))
+    const inner = names.filter((name) => name !== outer && isWithin(name, outer))
     return inner.map((name) => bytePath(join(source.path, relative(outer, name))))
   })
   return new Set(places)

@@ -126,7 +126,15 @@ describe('the import of a running application (real peers)', function () {
   it('the printed command for a stopped service works', async () => {
     await run(STOP)
     await until('the port is free', () => fetchText(port, '/').then(() => false, Boolean), 60_000)
-    await run(`${printed[1]!.replace('DIR', '../old')} ${uploads()} --trial none`)
+    symlinkSync(at('peer.yaml'), at('old/storage/settings'))
+    await run(`${printed[1]!.replace('DIR', '../old')} ${uploads()} --keep-symlink storage/settings --trial none`)
     assert.equal(await fetchText(port, '/'), 'cat,dog')
+  })
+
+  it('Z18: a file that has replaced a kept symlink is returned', async () => {
+    await run('cd .upstart/desk-1/objects/Desk/*/files/object/storage && echo written > new && mv new settings')
+    await run('upstart adopt Desk --undo')
+    assert.equal(readFileSync(at('old/storage/settings'), 'utf8'), 'written\n')
+    assert.match(readFileSync(at('peer.yaml'), 'utf8'), /^data: /)
   })
 })

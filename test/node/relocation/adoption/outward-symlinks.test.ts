@@ -4,11 +4,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdtempSync, realpathSync, rmSync, symlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import {
-  locateInSources,
-  replacesSymlink,
-  surveySources
-} from '../../../../node/relocation/adoption/outward-symlinks.ts'
+import { listSpared, replacesSymlink, surveySources } from '../../../../node/relocation/adoption/outward-symlinks.ts'
 import { writeFiles } from '../../library/program/application-fixture.ts'
 
 describe('Z18: symlinks in the data of a service', () => {
@@ -77,6 +73,15 @@ describe('Z18: symlinks in the data of a service', () => {
     assert.equal(replaces('disk/uploads', 'storage/a'), false)
     assert.equal(replaces('old/media', 'storage/uploads'), false)
     const sources = [outer, source('disk/uploads', 'storage/uploads')]
-    assert.deepEqual([...locateInSources(['storage', 'storage/uploads'], sources)], [join(outer.path, 'uploads')])
+    assert.deepEqual([...listSpared(root, ['storage', 'storage/uploads'], { sources })], [join(outer.path, 'uploads')])
+  })
+
+  it('--keep-symlink neither announces nor withholds from an undo what is no symlink', () => {
+    assert.deepEqual(survey([], ['storage/a']), [])
+    writeFiles(root, { 'state/storage/a/b': 'written', 'state/storage/replaced': 'written' })
+    symlinkSync('/volume', join(root, 'state/storage/redirected'))
+    const keptSymlinks = ['storage/a', 'storage/replaced', 'storage/redirected']
+    const copied = { sources: [source('old/storage', 'storage')], keptSymlinks }
+    assert.deepEqual([...listSpared(join(root, 'state'), ['storage'], copied)], [join(root, 'old/storage/redirected')])
   })
 })
