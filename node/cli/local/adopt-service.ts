@@ -14,7 +14,7 @@ import { removeTreeSync } from '../../files/removed-trees.ts'
 import { addressesOf, addressesOn, isPortTaken } from '../../os/listening-ports.ts'
 import { sayBytes } from '../../os/text-layout.ts'
 import {
-  listTrialNotes,
+  checkTrial,
   type Outcome,
   type Plan,
   ServiceAdoption,
@@ -366,7 +366,7 @@ async function beginAdoption(run: Run, last: Journal | undefined): Promise<Answe
   if (view.mayBeApplication === true && options.dryRun !== true) await waitUntilInstallable(options.data, name, true)
   const { notes, ...plan } = await readPlan(name, options, view, last)
   notes.push(...(await checkHostNames(view, plan, run.ask)))
-  notes.push(...listTrialNotes(name, options.trial, view))
+  notes.push(...checkTrial(name, options.trial, options.atMost !== undefined, view))
   const paths = plan.sources.map(({ path }) => path)
   if (plan.hasNoService !== true) notes.push(...checkVisible(paths, plan.port))
   notes.push(...surveySources(plan))

@@ -145,18 +145,14 @@ export class ServiceAdoption {
    * @throws Refusal
    */
   async adopt(isStopped: boolean): Promise<Outcome> {
-    const { data, name, isServer, atMostMs, say } = this.#init
+    const { data, name, isServer, say } = this.#init
     asPeer(data, (at) => moveDirectory(withdrawnCopyOf(at, name), copyOf(at, name)))
     if (!isStopped) {
       const { port, unit } = this.#init.plan
       this.#owner = userOfService(this.#paths, port, unit)
       this.#enter('copying')
-      const obstacle = await this.#checkAhead()
+      await this.#checkAhead()
       this.#checkPause(await this.#copyAhead(() => this.#copyToPeer()))
-      if (obstacle !== undefined && atMostMs !== null)
-        throw new Refusal('Usage', `--at-most cannot count the start of ${name} without a trial; nothing was stopped`, {
-          fix: 'make the trial possible, or add --trial none to limit only the final copy'
-        })
       say(`preparing ${name} for its start`)
       await this.#prepare().catch((cause: unknown) => {
         if (!(cause instanceof Refusal)) throw cause
@@ -196,12 +192,8 @@ export class ServiceAdoption {
     return await this.complete(copied, begun)
   }
 
-  /**
-   * Checks for problems that would otherwise appear only after the service has stopped.
-   * @returns why the requested trial was not possible, if it was not
-   * @throws Refusal
-   */
-  async #checkAhead(): Promise<string | undefined> {
+  /** Checks for problems that would otherwise appear only after the service has stopped. @throws Refusal */
+  async #checkAhead(): Promise<void> {
     const { data, name, plan, trial, isServer } = this.#init
     await checkPort(plan)
     await this.#configureListeners()
@@ -211,7 +203,6 @@ export class ServiceAdoption {
     await checkSpace(this.#pairsToPeer())
     const obstacle = isServer ? undefined : findTrialObstacle(trial, await this.#ask('look'))
     if (trial !== 'none' && obstacle === undefined) await this.#try()
-    return obstacle
   }
 
   /** Asks the peer to configure its listeners. @throws Refusal if the peer would not listen on every address that the service listens on */
@@ -769,10 +760,18 @@ function findTrialObstacle(reach: TrialReach, { trial, isConfined = false }: Vie
     : 'the peer has no sandbox (see "upstart doctor"). Add --trial network to run the trial anyway, but only if the program accesses none of the live data by an absolute path'
 }
 
-/** Returns notes on a trial that will not run, or that will run without a sandbox. */
-export function listTrialNotes(name: string, reach: TrialReach, view: View): string[] {
+/**
+ * Returns notes on a trial that will not run, or that will run without a sandbox.
+ * @param hasLimit whether `--at-most` was passed
+ * @throws Refusal if that limit depends on a trial that cannot run
+ */
+export function checkTrial(name: string, reach: TrialReach, hasLimit: boolean, view: View): string[] {
   if (reach === 'none' || view.server !== undefined) return []
   const obstacle = findTrialObstacle(reach, view)
+  if (obstacle !== undefined && hasLimit)
+    throw new Refusal('Usage', `--at-most cannot count the start of ${name} without a trial, but ${obstacle}`, {
+      fix: 'to limit only the final copy, add --trial none'
+    })
   if (obstacle !== undefined) return [`${name} cannot be started as a trial: ${obstacle}`]
   if (view.isConfined === true) return []
   return [

@@ -79,7 +79,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
       await host.checkRefused(/has not been adopted/, '--undo')
       const { state, sources } = await host.adopt(...flags, '--dry-run')
       assert.deepEqual([state, sources], ['planned', [{ path: host.service.data, name: '' }]])
-      await host.checkRefused(/exceeds --at-most/, ...flags, '--at-most', '1ms')
+      await host.checkRefused(/exceeds --at-most/, ...flags, '--trial', 'none', '--at-most', '1ms')
       assert.equal(host.step, 'copying')
     })
 
