@@ -3,6 +3,7 @@
 import { constants } from 'node:fs'
 import { access, mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join, relative, resolve } from 'node:path'
+import { stringify } from 'csv-stringify/sync'
 import { hasCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import type { Outcome, Run } from '../runs/outcome.ts'
@@ -92,13 +93,9 @@ export async function writeSweepPlot(
 
 // ---- CSV
 
-const cell = (value: string | number): string => {
-  const text = Number.isNaN(value) ? '' : String(value)
-  return /[",\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text
-}
-
-export const formatCsv = (rows: readonly (readonly (string | number)[])[]): string =>
-  `${rows.map((row) => row.map(cell).join(',')).join('\n')}\n`
+/** A string that a spreadsheet would run as a formula gets a leading apostrophe. NaN becomes an empty cell. */
+export const formatCsv = (rows: (string | number)[][]): string =>
+  stringify(rows, { escape_formulas: true, cast: { number: (value) => (Number.isNaN(value) ? '' : String(value)) } })
 
 const COUNTS = ['informed', 'fetched', 'upgraded', 'bytes', 'calls', 'failed', 'down', 'asked'] as const
 /** These columns come last, so that the released ones keep their places. */

@@ -7,7 +7,7 @@ import { malformed } from './input-files.ts'
 import type { PeerList } from './inventory.ts'
 import type { Document } from './schema.ts'
 import type { TableRow } from './table.ts'
-import { cellOf, isBlank, MAX_TITLE_ROWS, parseTimedRows, splitUnit, TimedTable } from './timed-table.ts'
+import { cellOf, isBlank, MAX_TITLE_ROWS, parseTimedRows, splitUnit, TimedTable, to24Hours } from './timed-table.ts'
 import { parseLocalTime } from './times-of-day.ts'
 
 /** The times count from the start of the run. `upMs` is Infinity if the host never returns. */
@@ -32,6 +32,8 @@ const FORM = 'write one row for each outage, under the header "host,down,up" or 
 /** No run lasts ten years, so a later time is a Unix time. */
 const FIRST_DATE_MS = 10 * 365 * 86_400_000
 const LAST_DATE_MS = Date.UTC(2201, 0)
+/** As a replacement pattern, this leaves a date unchanged. */
+const UNKNOWN_ORDER = '$&'
 const OUTAGES_STREAM = 97
 
 function findColumns(file: string, { cells, number }: TableRow): Record<keyof typeof COLUMNS, number> {
@@ -53,11 +55,15 @@ function findColumns(file: string, { cells, number }: TableRow): Record<keyof ty
 function findDateOrder(rows: readonly TableRow[]): string {
   const has = (pattern: RegExp): boolean => rows.some(({ cells }) => cells.some((cell) => pattern.test(cell)))
   if (has(/^(1[3-9]|[23]\d)\/\d\d?\/\d{4}/)) return '$3-$2-$1'
-  return has(/^\d\d?\/(1[3-9]|[23]\d)\/\d{4}/) ? '$3-$1-$2' : '$&'
+  return has(/^\d\d?\/(1[3-9]|[23]\d)\/\d{4}/) ? '$3-$1-$2' : UNKNOWN_ORDER
 }
 
 function parseDate(text: string, zone: string, order: string): number | undefined {
-  const iso = text
+  // Most cells without a year are durations, and a trace has millions of cells.
+  if (!/\d{4}\D|\D\d{4}/.test(text)) return undefined
+  const iso = to24Hours(text)
+    .replace(/(?<=\d{4}),? (at )?/, ' ')
+    .replace(/^([a-z]{3,})\.? (\d\d?),? /i, '$2 $1 ')
     .replace(/[ -]([a-z]{3})[a-z]*[ -]/i, (_, month: string) => `.${MONTHS.indexOf(month.toLowerCase()) + 1}.`)
     .replace(/^(\d\d?)\.(\d\d?)\.(\d{4})/, '$3-$2-$1')
     .replace(/^(\d\d?)\/(\d\d?)\/(\d{4})/, order)
@@ -68,6 +74,12 @@ function parseDate(text: string, zone: string, order: string): number | undefine
   const [fraction = ''] = /(?<=:\d\d:\d\d)\.\d+/.exec(iso) ?? []
   const ms = parseLocalTime(iso.replace(fraction, ''), zone)
   return ms === undefined ? undefined : ms + Number(fraction) * 1000
+}
+
+function explainTime(text: string, order: string): [problem: string, fix: string] {
+  if (order === UNKNOWN_ORDER && /^\d\d?\/\d\d?\/\d{4}/.test(text))
+    return ['may begin with the day or with the month', 'write the dates like 2026-03-14']
+  return ['is not an unambiguous time', 'write it like 90s, 1h30m or 2026-03-14 08:00:30']
 }
 
 function readOutages(file: string, rows: readonly TableRow[], zone: string): OutageTrace {
@@ -84,8 +96,7 @@ function readOutages(file: string, rows: readonly TableRow[], zone: string): Out
   const readTime = (row: TableRow, column: number): number => {
     const own = IN_UTC.test(cellOf(rows[head]!, column)) ? 'UTC' : zone
     const ms = parseDate(cellOf(row, column), own, order) ?? table.readMs(row, column)
-    if (ms === undefined)
-      throw table.refusal(row, column, 'is not an unambiguous time', 'write it like 90s, 1h30m or 2026-03-14 08:00:30')
+    if (ms === undefined) throw table.refusal(row, column, ...explainTime(cellOf(row, column), order))
     if (ms > LAST_DATE_MS) throw table.refusal(row, column, 'is after the year 2200', 'check its unit')
     hasDates ??= ms >= FIRST_DATE_MS
     if (ms >= FIRST_DATE_MS === (hasDates && column !== duration)) return ms

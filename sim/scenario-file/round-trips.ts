@@ -1,4 +1,4 @@
-/** Parses a matrix of round trips, whose header and one of whose columns name the regions. */
+/** Parses round trips from a list of pairs, or from a matrix whose header and one of whose columns name the regions. */
 import { show } from '../../src/field-issues.ts'
 import { malformed } from './input-files.ts'
 import { simple } from './inventory-cells.ts'
@@ -9,7 +9,13 @@ import { cellOf, isBlank, MAX_TITLE_ROWS, parseTimedRows, splitUnit, TimedTable 
 export type Latencies = Record<string, Record<string, number>>
 
 const MAX_ROUND_TRIP_MS = 60_000
-const FORM = 'write a matrix with the same regions in its first row and its first column'
+const FORM =
+  'write a matrix with the same regions in its first row and its first column, or a list under the header "from,to,rtt"'
+const LIST_COLUMNS = [
+  /^(from|source|src|origin)(region)?$/,
+  /^(to|target|destination|dest|dst)(region)?$/,
+  /^(avg|mean|median)?(rtt|roundtrip(time)?|ping|latency)(avg|mean|median)?$/
+] as const
 
 /** Only a unit in brackets is dropped, because a name such as "eu_w" merely looks as if it had one. */
 const splitName: typeof splitUnit = (name) => (/[)\]）]$/.test(name) ? splitUnit(name) : { title: simple(name) })
@@ -29,9 +35,67 @@ function findCorner(file: string, rows: readonly TableRow[]): { head: number; co
   return best
 }
 
+/** Returns half of a round trip, or undefined if it was not measured. A 0 within one region means that too. */
+function readDelay(
+  table: TimedTable,
+  row: TableRow,
+  column: number,
+  unitMs: number,
+  isLocal: boolean
+): number | undefined {
+  if (isBlank(cellOf(row, column))) return undefined
+  const ms = table.readMs(row, column, unitMs)
+  if (ms === undefined || ms > MAX_ROUND_TRIP_MS)
+    throw table.refusal(row, column, 'is not a round trip', 'write a time of at most 60s, such as 85.5ms')
+  return ms === 0 && isLocal ? undefined : ms / 2
+}
+
+/** In "rtt_min", the last word is not a unit. */
+function splitShortUnit(header: string): ReturnType<typeof splitUnit> {
+  const { title, unitMs = 1 } = splitUnit(header)
+  return { title, unitMs: unitMs > 1000 ? 1 : unitMs }
+}
+
+/** Returns the columns of a list that this row names, or -1 for those that it lacks. */
+function findListColumns({ cells }: TableRow): number[] {
+  const titles = cells.map((cell) => splitShortUnit(cell).title)
+  return LIST_COLUMNS.map((pattern) => titles.findIndex((title) => pattern.test(title)))
+}
+
+function readList(file: string, rows: readonly TableRow[]): Latencies {
+  const [from, to, rtt] = findListColumns(rows[0]!) as [number, number, number]
+  const times = rows[0]!.cells.filter((cell) => LIST_COLUMNS[2].test(splitShortUnit(cell).title))
+  if (times.length > 1)
+    throw malformed(file, `${show(times[0])} and ${show(times[1])} both mean "rtt"`, 'rename one of them')
+  const table = new TimedTable(file, rows, [rtt], splitShortUnit)
+  const regions = new Map<string, { name: string; delays: Map<string, number> }>()
+  const regionAt = (row: TableRow, column: number) => {
+    const name = cellOf(row, column)
+    if (name === '') throw table.refusal(row, column, 'is not a region', FORM)
+    const key = keyOf(name)
+    if (!regions.has(key)) regions.set(key, { name, delays: new Map() })
+    return regions.get(key)!
+  }
+  for (const row of table.body) {
+    const source = regionAt(row, from)
+    const target = regionAt(row, to)
+    if (source.delays.has(target.name))
+      throw table.refusal(row, to, `already has a round trip from ${show(source.name)}`, 'keep one row for each pair')
+    const delayMs = readDelay(table, row, rtt, 1, source === target)
+    if (delayMs !== undefined) source.delays.set(target.name, delayMs)
+  }
+  if (regions.size === 0) throw malformed(file, 'it lists no round trips', FORM)
+  return Object.fromEntries([...regions.values()].map(({ name, delays }) => [name, Object.fromEntries(delays)]))
+}
+
 /** @throws Refusal Malformed, with the row, the column, the cause and a fix */
 export function parseRoundTrips(file: string, bytes: Uint8Array): Latencies {
   const rows = parseTimedRows(file, bytes)
+  const head = rows.slice(0, MAX_TITLE_ROWS).findIndex((row) => !findListColumns(row).includes(-1))
+  return head < 0 ? readMatrix(file, rows) : readList(file, rows.slice(head))
+}
+
+function readMatrix(file: string, rows: readonly TableRow[]): Latencies {
   const { head, column: names } = findCorner(file, rows)
   const header = rows[head]!
   const keys = header.cells.map((cell, at) => (at === names ? undefined : keyOf(cell)))
@@ -49,17 +113,11 @@ export function parseRoundTrips(file: string, bytes: Uint8Array): Latencies {
     (at) => !regions.has(at) && table.body.some((row) => /^[\d.,\s]+m?s?$/.test(cellOf(row, at)))
   )
   if (lone !== undefined) throw malformed(file, `the column ${show(cellOf(header, lone))} has no row of its own`, FORM)
-  const { unitMs: cornerMs = 1 } = splitUnit(cellOf(header, names))
-  // In "rtt_min", the last word is not a unit.
-  const unitMs = cornerMs > 1000 ? 1 : cornerMs
+  const { unitMs = 1 } = splitShortUnit(cellOf(header, names))
   const readRow = (row: TableRow): [string, number][] =>
     [...regions].flatMap(([column, name]) => {
-      if (isBlank(cellOf(row, column))) return []
-      const ms = table.readMs(row, column, unitMs)
-      if (ms === undefined || ms > MAX_ROUND_TRIP_MS)
-        throw table.refusal(row, column, 'is not a round trip', 'write a time of at most 60s, such as 85.5ms')
-      // A 0 on the diagonal means that nobody has measured it.
-      return ms === 0 && name === cellOf(row, names) ? [] : [[name, ms / 2]]
+      const delayMs = readDelay(table, row, column, unitMs, name === cellOf(row, names))
+      return delayMs === undefined ? [] : [[name, delayMs]]
     })
   return Object.fromEntries(table.body.map((row) => [cellOf(row, names), Object.fromEntries(readRow(row))]))
 }

@@ -1,4 +1,5 @@
 /** Parses CSV-like tables, and detects their separator, encoding and line endings. */
+import { CsvError, parse } from 'csv-parse/sync'
 import { decodeText } from '../../src/text-decoding.ts'
 import { malformed } from './input-files.ts'
 
@@ -16,76 +17,52 @@ export interface TableRow {
 export const normalText = (name: string, bytes: Uint8Array): string => decodeText(name, bytes).normalize('NFC')
 
 const SEPARATORS = [';', '\t', ',', '|']
+/** The separator is chosen from this many rows, within this many characters. */
+const SAMPLE = { rows: 100, length: 1_000_000 }
+/** Short rows take much more memory than their bytes, so the limit on a file's size is not enough. */
+const MAX_ROWS = 2_000_000
 
-/** Returns the non-empty rows, with their cells trimmed. @throws Refusal Malformed if a quoted cell is not closed */
+const CSV_OPTIONS = {
+  record_delimiter: ['\r\n', '\n', '\r'],
+  relax_column_count: true,
+  relax_quotes: true,
+  skip_empty_lines: true,
+  trim: true
+}
+
+/** Returns the non-empty rows, with their cells trimmed. @throws Refusal Malformed if a quote is wrong, or there are too many rows */
 export function parseTable(name: string, written: string): TableRow[] {
   // Some spreadsheets declare the separator on the first line.
-  const named = /^sep=(.)\r?\n/i.exec(written)
-  if (named !== null) return parseRows(name, written.slice(named[0].length), named[1]!, 2)
-  const [best] = SEPARATORS.map((separator) => ({ separator, ...regularity(written, separator) })).sort(
-    (a, b) => b.rows - a.rows || b.cells - a.cells
-  )
-  return parseRows(name, written, best!.separator, 1)
-}
-
-/**
- * Scores a separator by the most common number of cells per row in the first 100 rows, and by how many rows have that number of
- * cells. Rows with a single cell are ignored.
- */
-function regularity(text: string, separator: string): { rows: number; cells: number } {
-  const counts = new Map<number, number>()
-  for (const { cells } of parseRows(undefined, text, separator, 1, 100))
-    if (cells.length > 1) counts.set(cells.length, (counts.get(cells.length) ?? 0) + 1)
-  const [most] = [...counts].sort(([, a], [, b]) => b - a)
-  return { rows: most?.[1] ?? 0, cells: most?.[0] ?? 0 }
-}
-
-/** @param name the file name for errors, or undefined to tolerate unclosed quotes */
-function parseRows(
-  name: string | undefined,
-  text: string,
-  separator: string,
-  first: number,
-  most = Infinity
-): TableRow[] {
+  const [declaration = '', declared] = /^sep=(.)(?=\r?\n)/i.exec(written) ?? []
+  const text = written.slice(declaration.length)
+  const candidates = (declared === undefined ? SEPARATORS : [declared]).map((one) => measureRegularity(text, one))
+  const { separator, width } = candidates.sort((a, b) => b.rows - a.rows || b.width - a.width)[0]!
+  // The library is ten times slower for rows whose width differs from that of the first row, which may be a title.
+  const firstRow = `${separator.repeat(Math.max(1, width - 1))}\n`
   const rows: TableRow[] = []
-  let at = 0
-  let number = first
-  for (; at < text.length && rows.length < most; number++) {
-    const cells: string[] = []
-    for (let ended = false; !ended; ) {
-      const found = cellAt(text, at, separator)
-      if (found.isOpen && name !== undefined)
-        throw malformed(name, `row ${number}: a quoted cell is not closed`, 'add the closing quote')
-      cells.push(found.text)
-      at = found.end
-      ended = text[at] !== separator
-      if (!ended) at += 1
-    }
-    at += text.startsWith('\r\n', at) ? 2 : 1
-    if (cells.some((cell) => cell !== '')) rows.push({ number, cells, separator })
+  const add = (record: string[], { records, empty_lines }: { records: number; empty_lines: number }): null => {
+    const cells = record.map((cell) => cell.trim())
+    if (cells.some((cell) => cell !== '')) rows.push({ number: records + empty_lines - 1, cells, separator })
+    if (rows.length > MAX_ROWS)
+      throw malformed(name, `it has more than ${MAX_ROWS.toLocaleString('en')} rows`, 'use a part of it')
+    return null
+  }
+  try {
+    parse(firstRow + text, { ...CSV_OPTIONS, delimiter: separator, on_record: add })
+  } catch (error) {
+    if (!(error instanceof CsvError)) throw error
+    const row = `row ${Number(error['records']) + Number(error['empty_lines'])}`
+    if (error.code === 'CSV_QUOTE_NOT_CLOSED')
+      throw malformed(name, `${row}: a quoted cell is not closed`, 'add the closing quote')
+    throw malformed(name, `${row}: a cell goes on after its closing quote`, 'write each quote within a cell twice')
   }
   return rows
 }
 
-/**
- * Reads one cell, and returns the position of the separator or line ending that follows it. Inside quotes, separators and line
- * endings are ordinary characters, and "" stands for one quote character.
- */
-function cellAt(text: string, from: number, separator: string): { text: string; end: number; isOpen: boolean } {
-  let begin = from
-  while (text[begin] === ' ') begin += 1
-  let quoted = ''
-  let end = begin
-  if (text[begin] === '"') {
-    for (end = begin + 1; text[end] !== '"' || text[end + 1] === '"'; end++) {
-      if (end >= text.length) return { text: quoted, end: text.length, isOpen: true }
-      if (text[end] === '"') end += 1
-      quoted += text[end]
-    }
-    begin = end + 1
-  }
-  end = begin
-  while (end < text.length && text[end] !== separator && text[end] !== '\n' && text[end] !== '\r') end += 1
-  return { text: (quoted + text.slice(begin, end)).trim(), end, isOpen: false }
+/** Scores a separator by the most common number of cells per row, and by how many rows have it. Single cells are ignored. */
+function measureRegularity(text: string, separator: string): { separator: string; rows: number; width: number } {
+  const options = { ...CSV_OPTIONS, delimiter: separator, to: SAMPLE.rows, skip_records_with_error: true }
+  const wide = parse(text.slice(0, SAMPLE.length), options).filter((cells) => cells.length > 1 && cells.some(Boolean))
+  const [most = []] = [...Map.groupBy(wide, ({ length }) => length).values()].sort((a, b) => b.length - a.length)
+  return { separator, rows: most.length, width: most[0]?.length ?? 0 }
 }

@@ -33,6 +33,14 @@ export function splitUnit(header: string): { title: string; unitMs?: number } {
   return unitMs === undefined ? { title: simple(text) } : { title: simple(title), unitMs }
 }
 
+/** Rewrites a time such as 8:30 PM as 20:30:00. An impossible time stays as it is, so that it is refused. */
+export const to24Hours = (text: string): string =>
+  text.replace(
+    /(?<![\d:.])(1[0-2]|0?[1-9])(:\d\d)?(:\d\d(?:\.\d+)?)?\s*([ap])\.?m\b\.?/i,
+    (_, hours: string, minutes = ':00', seconds = ':00', half: string) =>
+      `${(Number(hours) % 12) + (half.toLowerCase() === 'p' ? 12 : 0)}${minutes}${seconds}`
+  )
+
 /** Returns the rows of a file, without Markdown fences and totals. */
 export function parseTimedRows(file: string, bytes: Uint8Array): TableRow[] {
   const isRemark = ({ cells }: TableRow): boolean => /^(```|(grand )?totals?:?$)/i.test(cells[0]!)
@@ -66,7 +74,7 @@ export class TimedTable {
 
   /** Returns a duration in milliseconds, or undefined if the cell has something else. @param usualMs the unit if none is given */
   readMs(row: TableRow, column: number, usualMs?: number): number | undefined {
-    const text = cellOf(row, column).normalize('NFKC')
+    const text = to24Hours(cellOf(row, column).normalize('NFKC'))
     const clock = /^(\d+):([0-5]\d):([0-5]\d(?:\.\d+)?)$/.exec(text)
     if (clock !== null) return clock.slice(1).reduce((total, part) => total * 60 + Number(part), 0) * 1000
     const [, digits, unit = ''] = /^(\d[\d.,'\s]*(?:e[+-]?\d+ ?)?)(\p{L}*)$/iu.exec(text) ?? []

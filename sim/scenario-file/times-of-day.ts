@@ -71,6 +71,22 @@ function offsetAt(atMs: number, timeZone: string): number {
   )
 }
 
+const HOUR_MS = 3_600_000
+/** The offset of each time zone and hour that has been asked for, or NaN if it changes within that hour. */
+const OFFSETS = new Map<string, number>()
+
+/** Returns the same as `offsetAt`, which would take most of the time of reading a trace. */
+function findOffset(atMs: number, timeZone: string): number {
+  const hour = Math.floor(atMs / HOUR_MS)
+  const key = `${hour} ${timeZone}`
+  if (!OFFSETS.has(key)) {
+    const first = offsetAt(hour * HOUR_MS, timeZone)
+    OFFSETS.set(key, first === offsetAt((hour + 1) * HOUR_MS - 1, timeZone) ? first : Number.NaN)
+  }
+  const offset = OFFSETS.get(key)!
+  return Number.isNaN(offset) ? offsetAt(atMs, timeZone) : offset
+}
+
 /** Parses a local time such as 2026-12-21 20:00 into Unix milliseconds. A string with its own UTC offset is passed to `parseTime`. */
 export function parseLocalTime(text: string, timeZone: string): number | undefined {
   const written = text.trim()
@@ -79,7 +95,7 @@ export function parseLocalTime(text: string, timeZone: string): number | undefin
   const asUtc = parseTime(time === undefined ? written : `${written}Z`)
   if (asUtc === undefined || timeZone === 'UTC') return asUtc
   // Look up the offset twice, because daylight saving time may start or end between the first guess and the actual time.
-  return asUtc - offsetAt(asUtc - offsetAt(asUtc, timeZone), timeZone)
+  return asUtc - findOffset(asUtc - findOffset(asUtc, timeZone), timeZone)
 }
 
 /** Wraps one of the parsers above in a schema. */

@@ -282,6 +282,13 @@ describe('sim/report', () => {
     assert.deepEqual(countByName({ 'waits for …, …': 1, 'waits for …, …, …': 2 }), { 'waits for other peers': 3 })
   })
 
+  it('names stay text in a spreadsheet, and numbers stay numbers', () => {
+    assert.equal(
+      formatCsv([['=1+1', '@a', '-x', '+1,2', 'a\rb', -1, Number.NaN]]),
+      `'=1+1,'@a,'-x,"'+1,2","a\rb",-1,\n`
+    )
+  })
+
   it('CSV cells are quoted where necessary', () => {
     assert.equal(formatCsv([['a,b', 'say "x"', 3]]), '"a,b","say ""x""",3\n')
   })

@@ -27,6 +27,8 @@ describe('a matrix of round trips', () => {
     'other columns, in another order': 'us,note,eu,region\n88.5 ms,new,10ms,eu\n16,,90,us',
     'a unit in the corner': 'rtt (s),eu,us\neu,0.01,0.0885\nus,0.09,0.016',
     'a minimum in the corner': 'rtt_min,eu,us\neu,10,88.5\nus,90,16',
+    'the form of a list': 'from,to,rtt\neu,eu,10\neu,us,88.5\nus,EU,90\nus,us,16',
+    'a list with a title and a unit': 'Pings\nRTT (s);Source;Target\n0,01;eu;eu\n0,0885;eu;us\n0,09;us;eu\n0,016;us;us',
     'a row of units': ',eu (ms),us\n,,s\neu,10,0.0885\nus,90,0.016'
   }
   for (const [form, text] of Object.entries(forms))
@@ -50,7 +52,10 @@ describe('a matrix of round trips', () => {
     [',eu\neu,1,5', /more cells/],
     [';eu\neu;1.200', /fraction or thousands/],
     [',eu\neu,"1,200"', /fraction or thousands/],
-    ['from,to,rtt\neu,us,90\nus,eu,90', /write a matrix/]
+    ['from,to,rtt\neu,us,90\n\neu,us,91', /row 4, column "to": "us" already has a round trip from "eu"/],
+    ['from,to,km\neu,us,90', /from,to,rtt/],
+    ['from,to,rtt_min,rtt_avg\neu,us,80,90', /both mean "rtt"/],
+    ['sep=,\n,eu\n\neu,"1" 2', /row 4: a cell goes on after its closing quote/]
   ] as const)
     it(`is refused with ${message.source}`, () => assert.throws(() => matrix(text), { name: 'Malformed', message }))
 
@@ -72,6 +77,7 @@ describe('a trace of outages', () => {
     'a comment as its header': '# host,down_time,up_time\n#none, so far\na,00:00:30,0:01:30',
     'a zone in its header': 'host,down (UTC),up (UTC)\na,3/14/2026 7:00:30,14 Mar 2026 07:01:30',
     'the day first': 'host,down,duration\na,14/03/2026 08:00:30,1m',
+    'AM and PM': 'host,down,up\na,3/14/2026 8:00:30 AM,"Mar 14, 2026, 8:01:30\u202fa.m."',
     'Unix times': 'host,down (s),up (ms)\na,1773471630,1773471690000',
     'overlaps in any order': 'host,down,up\na,60s,90s\na,30s,60s\na,40s,50s',
     'outages before the run': 'host,down,duration\na,2026-03-13,1h\na,2026-03-14 08:00:30,1m'
@@ -83,12 +89,25 @@ describe('a trace of outages', () => {
     ['host,down,up\na,30,90', /row 2, column "down": "30" has no known unit/],
     ['host,up,down\na,30s,90s', /before the host goes down/],
     ['host,start,end\na,30s,90s', /host,down,up/],
-    ['host,down,up\na,03/04/2026 08:00,', /unambiguous time/],
+    ['host,down,up\na,03/04/2026 08:00,', /the day or with the month/],
+    ['host,down,up\na,2026-03-14 13:00 PM,', /unambiguous time/],
     ['host,down,up\na,1s,n/a\na,5s,6s', /without an end/],
     ['host,down,up\na,30s,2026-03-14', /mixes dates/],
     ['host,down,up\n', /no hosts/]
   ] as const)
     it(`is refused with ${message.source}`, () => assert.throws(() => trace(text), { name: 'Malformed', message }))
+
+  it('tells noon from midnight, and follows a change of the clocks', () => {
+    const days = '2026-03-15 12:00 AM,2026-03-15 12 PM\na,2026-03-29 1:30 AM,2026-03-29 3:30 am'
+    const hours = trace(`host,down,up\na,${days}`)
+      .get('a')!
+      .flatMap(Object.values)
+      .map((ms) => ms / 3_600_000)
+    assert.deepEqual(hours, [16, 28, 353.5, 354.5])
+  })
+
+  it('is refused if it has too many rows @long', () =>
+    assert.throws(() => trace(`host,down,up\n${'a,,\n'.repeat(2_000_000)}`), /more than 2,000,000 rows/))
 
   for (const start of ['formed', '1s'])
     it(`keeps a peer down for just that time, with "start: ${start}" and another crash`, () => {
