@@ -23,6 +23,7 @@ import { assignedShard, parseShard, runsOfShard, sharedArguments, WHOLE } from '
 import { formatVariant, summarize } from '../runs/statistics.ts'
 import { formatSummary } from '../runs/terminal.ts'
 import { builtInScenarios } from '../scenario-file/files.ts'
+import { TableReader } from '../scenario-file/table-reader.ts'
 import { ScenarioText } from '../scenario-file/yaml-parser.ts'
 import { type PlanOptions, planRuns, type RunPlan } from './plan.ts'
 
@@ -276,7 +277,8 @@ async function runAll(
   args: readonly string[],
   streams: Streams
 ): Promise<boolean> {
-  const plan = await planRuns(scenario, options, readCommit())
+  const tables = new TableReader((text) => streams.error(`upstart: ${text}\n`))
+  const plan = await planRuns(scenario, options, readCommit(), tables)
   const { tasks, estimates: planned, saved } = takeShare(plan, options, args, streams.environment)
   for (const measure of options.plot) checkSwept(tasks, measure)
   const finished = tasks.map((task) => saved?.find(task))

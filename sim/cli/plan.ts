@@ -23,6 +23,7 @@ import type { PeerList } from '../scenario-file/inventory.ts'
 import { simple } from '../scenario-file/inventory-cells.ts'
 import { labelsNamedIn } from '../scenario-file/inventory-fleet.ts'
 import { arePeerNumbers } from '../scenario-file/outages.ts'
+import { TableReader } from '../scenario-file/table-reader.ts'
 import { type Override, parseOverride } from '../scenario-file/yaml-parser.ts'
 
 /** The maximum number of columns that a warning lists. */
@@ -80,16 +81,18 @@ const around = (ms: number) => [`${ms * 0.75}ms`, `${ms * 1.25}ms`]
 async function chooseRelease(
   scenario: string | undefined,
   options: PlanOptions,
-  compared: readonly ComparedSchedule[]
+  compared: readonly ComparedSchedule[],
+  tables: TableReader
 ): Promise<string | undefined> {
   const release = compared.find(({ file }) => file !== undefined)?.file
   if (release === undefined) return undefined
-  const { classes, servers, upgrades } = (await loadScenario(scenario, collectOverrides(options))).document
+  const { classes, servers, upgrades } = (await loadScenario(scenario, collectOverrides(options), undefined, tables))
+    .document
   const hasService = [classes, servers, ...upgrades.map(({ file }) => file)].some((one) => one !== undefined)
   return hasService ? undefined : release
 }
 
-async function loadAxes(scenario: string | undefined, options: PlanOptions): Promise<Axis[]> {
+async function loadAxes(scenario: string | undefined, options: PlanOptions, tables: TableReader): Promise<Axis[]> {
   const { sweep, compare } = options
   const axes: Axis[] = sweep.map(([key, values]) => ({
     key,
@@ -98,7 +101,7 @@ async function loadAxes(scenario: string | undefined, options: PlanOptions): Pro
   if (compare !== undefined) {
     const path = 'upgrades.last.schedule'
     const compared = await Promise.all(compare.map(loadSchedule))
-    const release = await chooseRelease(scenario, options, compared)
+    const release = await chooseRelease(scenario, options, compared, tables)
     const values = compare.map((label, at) => {
       const { schedule, code, warnings } = compared[at]!
       const option = `--compare ${label}`
@@ -254,7 +257,12 @@ function experimentNotes(
 }
 
 /** Loads and validates all inputs before the first run begins. @throws Refusal */
-export async function planRuns(scenario: string | undefined, options: PlanOptions, commit: string): Promise<RunPlan> {
+export async function planRuns(
+  scenario: string | undefined,
+  options: PlanOptions,
+  commit: string,
+  tables = new TableReader()
+): Promise<RunPlan> {
   const seeds = Array.from({ length: options.seeds }, (_, index) => options.seed + index)
   if (options.faults) {
     const flags = ['groups', 'idle', 'duration', 'schedule', 'upgrade', 'rehearsal', 'transformMs', 'compare'] as const
@@ -277,7 +285,7 @@ export async function planRuns(scenario: string | undefined, options: PlanOption
     const tasks = seeds.map((seed, index) => ({ ...task, seed, run: { number: index + 1, of: seeds.length } }))
     return { tasks, estimates: [], description: 'Each scenario is generated at random from its seed.', notes: [] }
   }
-  const variants = combinations(await loadAxes(scenario, options))
+  const variants = combinations(await loadAxes(scenario, options, tables))
   if (variants.length * seeds.length > MAX_RUNS)
     throw new Refusal(
       'Usage',
@@ -292,7 +300,7 @@ export async function planRuns(scenario: string | undefined, options: PlanOption
   let description = ''
   for (const { variant, overrides } of variants) {
     const code = overrides.find((one) => one.code !== undefined)?.code
-    const loaded: Loaded = await loadScenario(scenario, [...flags, ...overrides], code)
+    const loaded: Loaded = await loadScenario(scenario, [...flags, ...overrides], code, tables)
     const { name, document, enclosed } = loaded
     const compiled = withFieldPositions(loaded, () => compile(document, enclosed, options.seed))
     const columns = enclosed.inventory?.labels ?? []

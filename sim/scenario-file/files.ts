@@ -21,11 +21,11 @@ import { parseRoundTrips } from './round-trips.ts'
 import { customModulesIn, readCode } from './schedule-code.ts'
 import { type Document, UNNAMED, upgradesWithPaths } from './schema.ts'
 import { normalText } from './table.ts'
+import { type ParseTable, TableReader } from './table-reader.ts'
 import { readUpgrade } from './upgrade-file.ts'
 import { type Override, parseOverride, ScenarioText } from './yaml-parser.ts'
 
 const MAX_REHEARSAL_BYTES = 4 * 1024 * 1024
-const MAX_TABLE_BYTES = 256 * 1024 * 1024
 
 /** The two possible locations of the built-in scenarios: in the source tree, and as seen from a build. */
 const BUILT_IN = ['../scenarios/', '../../../sim/scenarios/'].map((path) => new URL(path, import.meta.url))
@@ -75,7 +75,8 @@ export interface Loaded {
 export async function loadScenario(
   named: string | undefined,
   overrides: readonly Override[],
-  code?: Enclosed['code']
+  code?: Enclosed['code'],
+  tables = new TableReader()
 ): Promise<Loaded> {
   if (named?.endsWith('.upgrade'))
     throw new Refusal('Usage', `${named} is an upgrade file, not a scenario`, { fix: `use --upgrade ${named}` })
@@ -104,13 +105,13 @@ export async function loadScenario(
       enclosed.code[module] ??= await load('schedule', readCode, isLocal ? resolve(module) : module)
     }
   }
-  const loadTable = <T>(path: FieldPath, file: string, parse: (file: string, bytes: Uint8Array) => T): Promise<T> => {
+  const loadTable = <T>(path: FieldPath, file: string, parse: ParseTable<T>): Promise<T> => {
     const isLocal = text.isSetByOption(path) || text.isSetByOption(path.slice(0, 1))
     const place = resolve(isLocal ? process.cwd() : own, file)
-    const read = readTable(place).then((bytes) => {
+    const read = tables.read(place, file, parse, document).then(({ bytes, value }) => {
       if (isLocal || source.own === undefined) inputs[place] = bytes
       hashes.set(file, hashOf(bytes))
-      return parse(file, bytes)
+      return value
     })
     return attributeToField(text, path, read)
   }
@@ -124,17 +125,8 @@ export async function loadScenario(
     )
   const matrix = typeof topology === 'object' && topology.kind === 'regions' ? topology.roundTrips : undefined
   if (matrix !== undefined) enclosed.latencies = await loadTable(['topology', 'roundTrips'], matrix, parseRoundTrips)
-  if (outages !== undefined)
-    enclosed.outages = await loadTable(['outages', 'file'], outages.file, (file, bytes) =>
-      parseOutages(file, bytes, document)
-    )
+  if (outages !== undefined) enclosed.outages = await loadTable(['outages', 'file'], outages.file, parseOutages)
   return { name, text, document, enclosed, inputs, hashes, written: new ScenarioText(name, written).plain as object }
-}
-
-async function readTable(path: string): Promise<Buffer> {
-  const bytes = await readPrefix(path, MAX_TABLE_BYTES + 1, 'specify a CSV file')
-  if (bytes.length > MAX_TABLE_BYTES) throw malformed(path, 'it is larger than 256 MiB', 'use a part of it')
-  return bytes
 }
 
 /** Takes the number of peers and the group size from the inventory, unless the scenario sets them. */

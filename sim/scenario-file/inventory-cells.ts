@@ -25,11 +25,13 @@ const NUMBER = /^(\d[\d.,]*)(?:e([+-]?\d{1,2}))?$/i
 
 /** Parses a number. Returns undefined if the string is not a number, and NaN if it is ambiguous. */
 export function parseNumber(text: string, sign: DecimalSign): number | undefined {
-  const [, digits, exponent = '0'] = NUMBER.exec(text.replaceAll(/['\s]/g, '')) ?? []
+  const [, digits, exponent] = NUMBER.exec(text.replaceAll(/['\s]/g, '')) ?? []
   if (digits === undefined) return undefined
-  const decimal = isAmbiguous(digits) ? sign : (decimalSignOf([digits]) ?? '.')
+  // A number with an exponent has no thousands separator.
+  const assumed = exponent === undefined ? sign : (/[.,]/.exec(digits)?.[0] as DecimalSign)
+  const decimal = isAmbiguous(digits) ? assumed : (decimalSignOf([digits]) ?? '.')
   if (decimal === undefined) return Number.NaN
-  const number = Number(`${digits.replaceAll(decimal === '.' ? ',' : '.', '').replace(',', '.')}e${exponent}`)
+  const number = Number(`${digits.replaceAll(decimal === '.' ? ',' : '.', '').replace(',', '.')}e${exponent ?? 0}`)
   return Number.isFinite(number) ? number : undefined
 }
 

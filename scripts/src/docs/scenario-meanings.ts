@@ -61,7 +61,7 @@ export const MEANINGS: Readonly<Record<string, Record<string, string>>> = {
     'topology.kind': 'Both kinds give each peer the label `region`. Clusters are named `cluster-0` and so on.',
     'topology.shares':
       "The share of the peers in each region. The default is the inventory's column `region`, or else equal shares of the regions in `roundTrips`.",
-    'topology.roundTrips': 'A [CSV matrix of round trips](simulator.md#measured-round-trips-and-outages).',
+    'topology.roundTrips': 'A [CSV file of round trips](simulator.md#measured-round-trips-and-outages).',
     'topology.latency':
       '**One-way** delays, as in `{ eu: { eu: 5ms, us: 45ms }, us: { us: 8ms } }`. They override `roundTrips`.',
     'topology.count': 'The number of clusters.',

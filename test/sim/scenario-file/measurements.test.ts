@@ -26,6 +26,7 @@ describe('a matrix of round trips', () => {
     'three decimal places, as from ping': ',eu,us\neu,10.000,88.500\nus,90.000,16.000',
     'other columns, in another order': 'us,note,eu,region\n88.5 ms,new,10ms,eu\n16,,90,us',
     'a unit in the corner': 'rtt (s),eu,us\neu,0.01,0.0885\nus,0.09,0.016',
+    exponents: ';eu;us\neu;1,000E+01;8,850E+01\nus;9,000E+01;1,600E+01',
     'a minimum in the corner': 'rtt_min,eu,us\neu,10,88.5\nus,90,16',
     'the form of a list': 'from,to,rtt\neu,eu,10\neu,us,88.5\nus,EU,90\nus,us,16',
     'a list with a title and a unit': 'Pings\nRTT (s);Source;Target\n0,01;eu;eu\n0,0885;eu;us\n0,09;us;eu\n0,016;us;us',
