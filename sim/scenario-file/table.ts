@@ -37,7 +37,7 @@ export function parseTable(name: string, written: string): TableRow[] {
   const text = written.slice(declaration.length)
   const candidates = (declared === undefined ? SEPARATORS : [declared]).map((one) => measureRegularity(text, one))
   const { separator, width } = candidates.sort((a, b) => b.rows - a.rows || b.width - a.width)[0]!
-  // The library is ten times slower for rows whose width differs from that of the first row, which may be a title.
+  // The library builds an error object for each row whose width differs from that of the first row, which may be a title.
   const firstRow = `${separator.repeat(Math.max(1, width - 1))}\n`
   const rows: TableRow[] = []
   const add = (record: string[], { records, empty_lines }: { records: number; empty_lines: number }): null => {
