@@ -4,6 +4,7 @@
  */
 
 import { existsSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
 import { errorMessage } from '../../src/error-codes.ts'
 import { FIRST_INSTALLATION, START_EARLY, UNPACK_EARLY } from '../../src/http-method.ts'
 import { ApplicationPaths } from '../../src/upgrade/application/application-paths.ts'
@@ -16,7 +17,8 @@ import { removeTreeSync } from '../files/removed-trees.ts'
 import { PACKAGES } from '../files/state-files.ts'
 import type { Seals } from '../host-protocol/code-seals.ts'
 import { installWithoutCache, type PackedFiles } from '../library/program/installation.ts'
-import { isMissing, RECORD, readRecord, writeRecord } from '../library/program/installation-record.ts'
+import { describeInstallation, noChanges } from '../library/program/installation-plan.ts'
+import { fingerprint, isMissing, RECORD, readRecord, writeRecord } from '../library/program/installation-record.ts'
 import { checkNodeVersion } from '../library/program/named-node.ts'
 import { objectOf, type Supervision } from '../library/program/object.ts'
 import { type ApplicationCommands, NOT_RUN, runDataCommand } from './application-commands.ts'
@@ -58,7 +60,7 @@ export function applicationOf(
       unpacked = await CodeDirectory.update(directory + PACKAGES, code)
     }
     static [FIRST_INSTALLATION] = async (context: InstallationContext) => {
-      if (unpacked !== undefined) await joinAdopted(unpacked, code, context.directory)
+      if (unpacked !== undefined) await joinAdopted(unpacked, code, context)
       unpacked = undefined
       await installIfMissing(code, context)
       installedIn = context.directory
@@ -92,12 +94,19 @@ export async function installCode(code: ApplicationCode, directory: string) {
  * Moves the code that was unpacked in advance to the adopted data (SPEC Z17). Only the outermost entries are renamed. The data does
  * not move and the record is written last, so after a crash `placeCode` finds all of the data, and adds the code that is missing.
  */
-async function joinAdopted(unpacked: CodeDirectory, { packed }: ApplicationCode, directory: string): Promise<void> {
+async function joinAdopted(
+  unpacked: CodeDirectory,
+  { packed }: ApplicationCode,
+  { directory, log }: InstallationContext
+): Promise<void> {
   const draft = directory + PACKAGES
   // A record shows that an earlier attempt has installed code here, which `placeCode` has to compare with this version.
-  if (isMissing(directory, RECORD)) {
-    await addMissing(draft, directory)
+  const occupied = isMissing(directory, RECORD) ? await addMissing(draft, directory) : undefined
+  // `placeCode` also decides about anything that is in the place of a shipped directory.
+  if (occupied?.every((path) => unpacked.files.has(path))) {
     unpacked.record({ dropped: new Map(), history: [packed.sha256] }, directory)
+    const kept = occupied.filter((path) => fingerprint(join(directory, path)) !== unpacked.files.get(path))
+    for (const message of describeInstallation({ ...noChanges(), kept })) log(message)
   }
   removeTreeSync(draft)
 }

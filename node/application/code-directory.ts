@@ -75,7 +75,6 @@ export class CodeDirectory {
   readonly #present = new Map<string, number>()
   /** The files of another version that are overwritten in place, which is several times faster than replacing them. */
   readonly #outdated = new Set<ListedFile>()
-  #reusedBytes = 0
   /** The files and directories that may not be durable. */
   readonly #unsynced = new Set<string>()
 
@@ -198,10 +197,9 @@ export class CodeDirectory {
   }
 
   /** The file has its stamp, so nothing of the application is attached to it. The system may refuse a write to an executable. */
-  #keepOutdated(file: ListedFile, { mode, size }: Stats): boolean {
+  #keepOutdated(file: ListedFile, { mode }: Stats): boolean {
     if (file.type !== 'file' || (mode & 0o700) !== 0o600) return false
     this.#outdated.add(file)
-    this.#reusedBytes += Math.min(size, file.bytes)
     return true
   }
 
@@ -209,7 +207,7 @@ export class CodeDirectory {
   #complete(): void {
     const written = [...this.#listed.values()].filter(({ path }) => !this.#present.has(path))
     const missing = written.filter((file) => !this.#outdated.has(file))
-    const bytes = written.reduce((sum, file) => sum + file.bytes, 0) - this.#reusedBytes
+    const bytes = written.reduce((sum, file) => sum + file.bytes, 0)
     if (bytes >= LARGE_BYTES) checkRoom(this.#path, bytes, RESERVE_BYTES)
     for (const [path, mode] of this.#directories) {
       if (this.#present.has(path)) continue

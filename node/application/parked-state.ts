@@ -239,8 +239,12 @@ export async function unparkInPlace(directory: string, code: ShippedCode, record
   installed.record(readInstalled(directory, record), directory)
 }
 
-/** Durably moves the entries that a directory lacks into it. It follows no symlink, and replaces nothing. */
-export async function addMissing(from: string, to: string, isWanted?: (path: string) => boolean): Promise<void> {
+/**
+ * Durably moves the entries that a directory lacks into it. It follows no symlink, and replaces nothing.
+ * @returns the paths at which the directory already had something else
+ */
+export async function addMissing(from: string, to: string, isWanted?: (path: string) => boolean): Promise<string[]> {
+  const occupied: string[] = []
   const visited = new Map<string, number>()
   const visit = (prefix: string): void => {
     const source = `${bytePath(from)}/${prefix}`
@@ -255,11 +259,13 @@ export async function addMissing(from: string, to: string, isWanted?: (path: str
       const present = statusOf(systemPath(target + bytes))
       if (present === undefined) moveEntry(source + bytes, target + bytes)
       else if (present.isDirectory() && lstatSync(systemPath(source + bytes)).isDirectory()) visit(`${prefix}${bytes}/`)
+      else occupied.push(shownPath(prefix + bytes))
     }
     if (isLocked) chmodSync(systemPath(target), mode)
   }
   visit('')
   await syncAll(visited)
+  return occupied
 }
 
 const isRealDirectory = (root: string, path: string): boolean =>

@@ -40,6 +40,20 @@ describe('Z17: the code of an adopted service', function () {
     assert.deepEqual(site.read(), { 'a.js': '4', ...DATA, db: ADOPTED.db })
   })
 
+  it('names a shipped file that the adopted data hides', async () => {
+    await unpack(version.Class)
+    site.write({ ...DATA, 'var/c.js': 'older', 'a.js': '1' })
+    await site.install(version)
+    assert.deepEqual(site.read(), { ...ADOPTED, 'var/c.js': 'older' })
+    assert.match(site.said.join('\n'), /the service has its own files there: var\/c\.js$/m)
+  })
+
+  it('refuses an adopted file in the place of a shipped directory', async () => {
+    await unpack(version.Class)
+    site.write({ ...DATA, lib: 'a file' })
+    await assert.rejects(site.install(version), /lib is a directory in the new version/)
+  })
+
   it('a program is installed without its archive', async () => {
     const installer = installerOf(version.packed, version.bundle)
     await unpack(objectOf(version.program, version.bundle, installer))
