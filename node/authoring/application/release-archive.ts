@@ -2,8 +2,9 @@
  * Writes the archive of a release, and leaves out the files that earlier bundles have (SPEC U36). A bundle that a release refers
  * to stays on every host, so the release refers only to a few, and only to those of which it uses a good part.
  */
+import assert from 'node:assert/strict'
 import { createHash, hash } from 'node:crypto'
-import { createWriteStream } from 'node:fs'
+import { createWriteStream, fstatSync } from 'node:fs'
 import { pipeline } from 'node:stream/promises'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
@@ -92,6 +93,8 @@ function findOffsets(files: readonly ReleaseFile[], path: string): Map<string, n
     offsets.set(file.path, at + BLOCK)
     at += measureArchived([file])
   }
+  // A wrong offset would be signed, and every host would then take the release for damaged.
+  assert.equal(at + 2 * BLOCK, fstatSync(archive.descriptor).size, 'the archive has an unexpected layout')
   return offsets
 }
 
