@@ -89,7 +89,7 @@ describe('a correction', function () {
     await deploy(release('fixed', { columns: 'id due' }), '--for 1s')
     assert.match(
       fleet.said,
-      /rollback restores version 1.*corrects versions 2.*3.*version 2 on a \S+ c \S+; note: without a sandbox/s
+      /rollback restores version 1.*corrects versions 2.*3.*version 2 on a \S+ c \S+\nnote: without a sandbox/s
     )
     await fleet.upstart('unhold b')
     await untilRuns(4, 'a', 'b')
