@@ -82,7 +82,10 @@ export class DatabaseRun {
     const leave = new AbortController()
     const [visits] = await Promise.all([this.#visit(leave.signal), this.#release().finally(() => leave.abort())])
     const failed = visits.filter((one) => !one.endsWith(' 200'))
-    this.#checks.note(failed.length === 0, `${failed.length} of ${visits.length} requests failed ${failed.join()}`)
+    this.#checks.note(
+      failed.length === 0,
+      `${failed.length} of ${visits.length} requests failed ${failed.join()}`.trimEnd()
+    )
     const sent = visits.filter((one) => one === 'POST 200').length
     const stored = Number(await this.#query('SELECT count(*) FROM orders'))
     this.#checks.note(stored === sent, `The client has sent ${sent} orders, and the database has ${stored}`)

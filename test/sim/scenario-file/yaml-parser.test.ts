@@ -14,7 +14,9 @@ const NOTHING: Enclosed = { upgrades: {}, rehearsals: {} }
 function scenarioOf(yaml: string, enclosed = NOTHING, seed = 1): Scenario {
   const text = new ScenarioText('x.yaml', yaml)
   const document = text.document()
-  return withFieldPositions({ name: 'x', text, document, enclosed }, () => compile(document, enclosed, seed))
+  return withFieldPositions({ name: 'x', text, document, enclosed, written: {}, hashes: new Map() }, () =>
+    compile(document, enclosed, seed)
+  )
 }
 
 const upgradesOf = ({ actions }: Scenario) =>
