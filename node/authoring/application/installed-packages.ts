@@ -77,11 +77,12 @@ export class InstalledPackages {
 
   /**
    * Whether a file was evidently published with its package, and not copied there. Only a wheel lists its files. In other packages,
-   * the file must be one for tests, or the package's code must mention it.
+   * the file must be documentation or one for tests, or the package's code must mention it.
    */
   isPublished({ path }: PackageFile, owner: InstalledPackage): boolean {
     if (!owner.isFromRegistry) return false
     if (this.#wheels.has(path) || isCode(path) || isForTests(path, owner)) return true
+    if (path.endsWith('.md')) return true
     const code = [...this.#files.values()].filter((one) => one.path.startsWith(`${owner.root}/`) && isCode(one.path))
     return code.some((one) => this.#readText(one.path).includes(basename(path)))
   }

@@ -62,6 +62,6 @@ export function screenSecrets<File extends ReleaseFile>(
     if (decision === 'omit') left.set(file.path, secret.what)
   }
   if (refused.size > 0) refuseKeys(refused)
-  const note = `these installed packages contain private keys, probably for tests, which every peer gets: ${[...withKeys].join(', ')}`
+  const note = `these installed packages contain private keys, probably for tests or examples, which every peer gets: ${[...withKeys].join(', ')}`
   return { files: found.filter(({ path }) => !left.has(path)), notes: withKeys.size === 0 ? [] : [note] }
 }
