@@ -74,13 +74,12 @@ async function readCommands(options: AdoptOptions, last?: Journal, isUnderWay = 
   const isKnown = named === undefined || (isUnderWay && named.unit === last?.unit)
   const { commands, notes = [], unit } = isKnown ? { ...last, notes: named?.notes } : named
   const all: Partial<Commands> = { ...commands }
-  for (const name of COMMANDS) {
-    all[name] = options[name] ?? all[name]
-    if (all[name] === undefined)
-      throw new Refusal('Usage', `--${name} COMMAND is missing`, {
-        fix: 'pass that option, or pass --unit NAME for a systemd service, or --stopped if no service runs on this host'
-      })
-  }
+  for (const name of COMMANDS) all[name] = options[name] ?? all[name]
+  const missing = COMMANDS.filter((name) => all[name] === undefined).map((name) => `--${name} COMMAND`)
+  if (missing.length > 0)
+    throw new Refusal('Usage', 'it is not known how to stop the service, and how to start it again after a failure', {
+      fix: `pass --unit NAME for a systemd service, or --stopped if no service runs on this host. Otherwise add ${missing.join(' ')}, with "true" for a step that the service does not need`
+    })
   // Earlier builds ran `systemctl disable`, which removes the symlinks that start the unit, so they have to be recreated.
   if (named !== undefined && last?.commands.disable === `systemctl disable ${options.unit}`)
     all.enable = `systemctl enable ${named.unit} && ${all.enable}`
@@ -530,7 +529,7 @@ async function planStopped(name: string, { port: given }: AdoptOptions, view: Vi
   const isOfService = port !== null && view.step === 'awaited'
   if (isOfService && (await isPortTaken(port)))
     throw new Refusal('Usage', `--stopped: something still listens on port ${port}`, {
-      fix: 'stop and disable that service, or pass --unit NAME instead'
+      fix: 'stop and disable that service, or replace --stopped with --unit NAME, or with --stop, --disable, --enable and --start'
     })
   return {
     hasNoService: true,

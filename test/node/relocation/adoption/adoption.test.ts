@@ -71,7 +71,8 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
     it('a wrong command line, a dry run, and a pause that would be too long change nothing', async () => {
       const { flags } = host.service
       await host.checkRefused(/--from DIR is missing/)
-      await host.checkRefused(/--stop COMMAND is missing/, '--from', host.service.data)
+      const others = /add --disable COMMAND --enable COMMAND --start COMMAND, with "true"/
+      await host.checkRefused(others, '--from', host.service.data, '--stop', 'true')
       await host.checkRefused(/no listener for port 9/, ...flags, '--port', '9')
       await host.checkRefused(/overlaps the peer's data directory/, ...flags.with(1, host.fleet.directory))
       const twice = ['a', 'b'].flatMap((name) => ['--from', `${host.service.data}=${name}`])
