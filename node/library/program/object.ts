@@ -303,9 +303,18 @@ class ProgramObject implements HostedObject {
     return `; the program can use port ${listen} only in a sandbox with its own network, so make it listen on the port in PORT, or install bubblewrap`
   }
 
+  /** More time does not help a program that has started on another port. */
+  #adviseOnTimeout(program: ProgramProcess): string | undefined {
+    const { slowStartFix } = this.#supervision
+    const ports = program.listPorts()
+    if (!('port' in this.#address) || ports.length === 0) return slowStartFix
+    if (ports.includes(this.#address.port)) return slowStartFix
+    return `it listens on port ${ports.join(' and ')}; make it listen on $PORT`
+  }
+
   /** @throws Error if the program exits or does not become healthy in time. If it exited, the message includes its last output. */
   async #waitUntilHealthy(program: ProgramProcess): Promise<void> {
-    const { startMs, slowStartFix } = this.#supervision
+    const { startMs } = this.#supervision
     const began = performance.now()
     const end = began + startMs
     for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_PAUSE_MS)) {
@@ -320,9 +329,10 @@ class ProgramObject implements HostedObject {
           throw new Error(isTaken ? `${reason}${this.#portHint()}` : reason)
         }
         if (performance.now() > end) {
+          const advice = this.#adviseOnTimeout(program)
           await program.stop(0)
           // The fix comes before the cause, because a peer publishes only the beginning of a long reason.
-          const fix = slowStartFix === undefined ? '' : ` (${slowStartFix})`
+          const fix = advice === undefined ? '' : ` (${advice})`
           const text = `the program did not become healthy within ${startMs / 1000} s${fix}: ${(cause as Error).message}${this.#portHint()}`
           throw cause instanceof NotStarted ? new NotStarted(text) : new Error(text, { cause })
         }

@@ -11,6 +11,8 @@ import { Refusal } from '../../../src/errors.ts'
 import { removeTree } from '../../files/removed-trees.ts'
 import { NotStarted } from '../../host-protocol/host.ts'
 import { classifyFailedStart, type Exit, isHostFault } from '../../os/exit.ts'
+import { addressesOf } from '../../os/listening-ports.ts'
+import { familyOf } from '../../os/processes.ts'
 import { lacksSpace } from '../../os/system-errors.ts'
 import { Command, type CommandInit } from './command.ts'
 import { untilIdle } from './idle.ts'
@@ -148,6 +150,11 @@ export class ProgramProcess {
   async finishWrites(lateMs: number, boundMs: number): Promise<boolean> {
     if (lateMs > 0) await Promise.race([this.ended, delay(lateMs)])
     return this.isOver || (await untilIdle(this.#command.pid, boundMs))
+  }
+
+  /** Returns the TCP ports on which the program and its descendants listen. */
+  listPorts(): number[] {
+    return [...new Set(addressesOf(familyOf(this.#command.pid)).map(({ port }) => port))]
   }
 
   /** Sends the signal, and kills the program and the processes that it leaves behind if they are still running after `graceMs`. */
