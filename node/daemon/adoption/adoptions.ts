@@ -323,7 +323,8 @@ export class AdoptionRequests {
       module: join(await loop.bundles.codeOf(entry.manifest.bundle.sha256), upgrade.object),
       granted: upgrade.needs?.files ?? []
     })
-    this.#trials.set(name, new TrialStart({ data, name, paths, warm, describeServer }))
+    const applicationData = await this.#readData(name)
+    this.#trials.set(name, new TrialStart({ data, name, paths, applicationData, warm, describeServer }))
   }
 
   /**

@@ -19,6 +19,7 @@ import { copyOf, trialCopyOf, trialOf } from '../../relocation/adoption/adoption
 import type { Trial } from '../../relocation/adoption/peer-requests.ts'
 import { ServerProcess } from '../../server/server-process.ts'
 import { findOldPath } from './old-path-search.ts'
+import { keepTriedCode, reuseTriedCode } from './tried-code.ts'
 
 export interface TrialInit {
   /** The data directory of the peer. */
@@ -26,6 +27,8 @@ export interface TrialInit {
   name: string
   /** The paths of the service's data. */
   paths: readonly string[]
+  /** The entries of `data`, if the class is an application. */
+  applicationData?: readonly string[] | undefined
   /** Returns the module of a server and the host paths that it needs. */
   describeServer?(): Promise<{ module: string; granted: readonly string[] }>
   /** Starts a process of the class with its state in this directory. */
@@ -52,7 +55,7 @@ export class TrialStart implements Trial {
   }
 
   async #run(): Promise<void> {
-    const { data, name, warm } = this.#init
+    const { data, name, applicationData, warm } = this.#init
     const copy = copyOf(data, name)
     const files = trialCopyOf(data, name)
     const directory = trialOf(data, name)
@@ -63,6 +66,7 @@ export class TrialStart implements Trial {
     const warmInDirectory = () => warm(directory)
     try {
       const hosted = await driver.warmProcess(warmInDirectory)
+      reuseTriedCode(copy, files)
       // The time covers exactly the steps that the adoption takes after the service has stopped.
       await hosted.unpack?.()
       const begun = performance.now()
@@ -72,7 +76,7 @@ export class TrialStart implements Trial {
       await this.#checkFiles()
     } finally {
       await driver.end('its trial is over')
-      moveDirectory(files, copy)
+      if (moveDirectory(files, copy) && applicationData !== undefined) await keepTriedCode(copy, applicationData)
       await removeTree(directory)
       await removeTree(locateDisposable(directory))
     }

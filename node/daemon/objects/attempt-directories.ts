@@ -72,6 +72,12 @@ export class AttemptDirectories {
     throw new Error(`${copy} is missing; ${formatRemedy(remedy)}`)
   }
 
+  /** Gives the code of an adoption's trial to the attempt that is about to unpack it (SPEC Z17). */
+  async reuseTriedCode(object: string, attempt: number): Promise<void> {
+    const { reuseTriedCode } = await import('../adoption/tried-code.ts')
+    reuseTriedCode(await this.#findAdopted(object), this.filesOf(object, attempt))
+  }
+
   /** Moves the adopted data back, so that the next attempt can use it. */
   async returnAdopted(object: string, attempt: number): Promise<void> {
     moveDirectory(this.filesOf(object, attempt), await this.#findAdopted(object))

@@ -505,7 +505,10 @@ export class ObjectSupervisor {
     await extension?.beforeWarm(upgrade, hosted.service.running)
     const catchUp = () => attempt.warm(hosted.service.running, versions, future)
     let leftMs = await catchUp()
-    if (command.adopted === true && !hosted.abandoned.has(attempt.number)) await attempt.process?.unpack?.()
+    if (command.adopted === true && !hosted.abandoned.has(attempt.number)) {
+      await this.#directories.reuseTriedCode(hosted.name, attempt.number)
+      await attempt.process?.unpack?.()
+    }
     const overlaps = await extension?.mayOverlap(upgrade, hosted.service.running)
     // If the state is in use, the core goes back to waiting when this command is done.
     const isInUse = await extension?.isStateInUse(hosted.name)

@@ -89,6 +89,13 @@ describe('the import of a running application (real peers)', function () {
     assert.equal(readPid(), pid)
   })
 
+  it('Z17: the preparation reuses the files of the last trial', async () => {
+    const tried = await run(LIST_CODE.replace('objects', 'adoptions'))
+    assert.match(tried, /^a\.js .*\nb\.js /)
+    await run(adopt(`${uploads()} --trial none`, { disable: `${LIST_CODE} > ../prepared.txt; false` }), 2)
+    assert.equal(readFileSync(at('prepared.txt'), 'utf8').trim(), tried.trim())
+  })
+
   it('Z5: a service that could not be disabled is not stopped', async () => {
     const pid = readPid()
     assert.match(await run(adopt(`${uploads()} --trial none`, { disable: 'false' }), 2), /could not be disabled/)

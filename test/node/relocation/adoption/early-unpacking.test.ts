@@ -1,13 +1,14 @@
 /** SPEC Z17: the code of an adopted service is unpacked before its data arrives. */
 import assert from 'node:assert/strict'
-import { existsSync, renameSync, rmSync } from 'node:fs'
+import { existsSync, readdirSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { applicationOf } from '../../../../node/application/application.ts'
+import { keepTriedCode, reuseTriedCode } from '../../../../node/daemon/adoption/tried-code.ts'
 import { PACKAGES } from '../../../../node/files/state-files.ts'
 import { installerOf } from '../../../../node/library/program/installation.ts'
 import { objectOf } from '../../../../node/library/program/object.ts'
 import { UNPACK_EARLY } from '../../../../src/http-method.ts'
-import { Site, shell, type Version } from '../../library/program/application-fixture.ts'
+import { Site, shell, type Version, writeFiles } from '../../library/program/application-fixture.ts'
 
 describe('Z17: the code of an adopted service', function () {
   this.timeout(30_000)
@@ -52,6 +53,27 @@ describe('Z17: the code of an adopted service', function () {
     await unpack(version.Class)
     site.write({ ...DATA, lib: 'a file' })
     await assert.rejects(site.install(version), /lib is a directory in the new version/)
+  })
+
+  it('the files of a trial are reused, but not what the trial has written', async () => {
+    const copy = join(site.root, 'adoption/data')
+    writeFiles(copy, { ...CODE, ...DATA, 'db-wal': '', 'a.js': '9', 'lib/cache': 'of the trial' })
+    const { ino, birthtimeMs } = statSync(join(copy, 'lib/b.js'))
+    await keepTriedCode(copy, FIELDS.data)
+    assert.deepEqual(readdirSync(copy).sort(), ['db', 'db-wal', 'var'])
+    reuseTriedCode(copy, site.live)
+    await unpack(version.Class)
+    site.write(DATA)
+    await site.install(version)
+    assert.deepEqual(site.read(), ADOPTED)
+    assert.partialDeepStrictEqual({ ...statSync(join(site.live, 'lib/b.js')) }, { ino, birthtimeMs })
+  })
+
+  it('nothing is moved if a trial has replaced its directory with a symlink', async () => {
+    writeFiles(join(site.root, 'other'), { key: '' })
+    symlinkSync('other', join(site.root, 'data'))
+    await keepTriedCode(join(site.root, 'data'), FIELDS.data)
+    assert.deepEqual(readdirSync(join(site.root, 'other')), ['key'])
   })
 
   it('a program is installed without its archive', async () => {
