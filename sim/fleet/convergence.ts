@@ -185,7 +185,9 @@ export class Convergence {
     if (!this.#isStaying(machine)) return false
     const mayLearn = this.#fleet.kernel.now < this.changedMs + this.#informedMs
     for (const [name, object] of Object.entries(machine.objects)) {
-      if (object.phase !== 'waiting' || this.#isUpgraded(machine, name)) continue
+      if (this.#isUpgraded(machine, name)) continue
+      // The last messages of a lost host may still be on their way.
+      if (object.phase !== 'waiting' && !this.#isHeldByLoss(machine, name, object)) continue
       if (mayLearn || endsByItself(object, machine.isWaitTimed(name))) return true
     }
     return false
@@ -206,7 +208,9 @@ export class Convergence {
         if (object.phase !== 'waiting') return isHeldByLoss
         return !(hasUpgraded && this.#isForOthers(machine, name, object.target))
       })
-      return waiting === undefined ? [] : [waiting[1].reason]
+      if (waiting === undefined) return []
+      const [, { phase, version, reason }] = waiting
+      return [phase === 'idle' ? `has never heard of version ${version + 1}` : reason]
     })
     const [most] = [...Map.groupBy(reasons, summarizeReason).values()].toSorted((a, b) => b.length - a.length)
     if (most === undefined) return undefined
@@ -302,8 +306,7 @@ export class Convergence {
   }
 
   #isHeldByLoss(machine: Machine, name: string, object: ObjectRecord): boolean {
-    const schedule = this.findSchedule(name, object.target)
-    return schedule !== undefined && this.#lostHosts.holdsUp(machine, name, object, schedule)
+    return this.#lostHosts.holdsUp(machine, name, object, this.findSchedule(name, object.target))
   }
 
   findSchedule(object: string, version: number): Schedule | undefined {

@@ -1,6 +1,6 @@
 /**
  * Decides whether a peer is right to wait for a host that never returns (SPEC M18). The decision rests on the simulator's own
- * count of the lost hosts, so a peer that blames a lost host without need is still reported as stuck.
+ * count of the lost hosts, so a group that could spare its lost members is still reported as stuck.
  */
 
 import { formatCount } from '../../src/format.ts'
@@ -9,6 +9,7 @@ import type { Schedule } from '../../src/schedule/schedule.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import { otherMembers } from '../inventory.ts'
 import type { Machine } from '../machine/machine.ts'
+import { hasStored } from '../machine/observer.ts'
 import { indexOfPeer } from '../names.ts'
 import type { Fleet } from './fleet.ts'
 
@@ -19,8 +20,8 @@ export class LostHosts {
   readonly #fleet: Fleet
   /** The hosts that the scenario destroys, and that its operator never removes from the fleet or from their roster. */
   readonly #lost = new Set<number>()
-  /** The last search for a lost bundle, which reads every disk. */
-  #search = { atMs: -1, version: 0, isLost: false }
+  /** The results of the searches at one instant, each of which may read every disk. */
+  #searches = { atMs: -1, results: new Map<string, boolean>() }
 
   constructor(fleet: Fleet) {
     const { scenario } = fleet
@@ -35,10 +36,16 @@ export class LostHosts {
   }
 
   /** Returns whether an object cannot upgrade until an operator deals with a lost host. */
-  holdsUp(machine: Machine, object: string, { phase, why, target }: ObjectRecord, schedule: Schedule): boolean {
+  holdsUp(
+    machine: Machine,
+    object: string,
+    { phase, why, version, target }: ObjectRecord,
+    schedule?: Schedule
+  ): boolean {
     if (this.#lost.size === 0) return false
-    if (phase === 'fetching') return this.#isBundleLost(target)
-    if (phase !== 'waiting' || why === undefined) return false
+    if (phase === 'idle') return this.#search(`entry ${version + 1}`, () => this.#isEntryLost(version + 1))
+    if (phase === 'fetching') return this.#search(`bundle ${target}`, () => this.#isBundleLost(target))
+    if (phase !== 'waiting' || why === undefined || schedule === undefined) return false
     if (GROUP_WAITS.has(why.kind)) return this.#isGroupBlocked(machine, schedule)
     if (!propertiesOf(why).awaitsRecords || machine.isWaitTimed(object)) return false
     return why.peers.some((peer) => {
@@ -54,18 +61,31 @@ export class LostHosts {
     return `${formatCount(this.#lost.size, 'host')} never returned`
   }
 
+  #search(subject: string, isLost: () => boolean): boolean {
+    const { now } = this.#fleet.kernel
+    if (this.#searches.atMs !== now) this.#searches = { atMs: now, results: new Map() }
+    const { results } = this.#searches
+    if (!results.has(subject)) results.set(subject, isLost())
+    return results.get(subject)!
+  }
+
+  /** Returns whether only lost hosts have heard of a version. */
+  #isEntryLost(version: number): boolean {
+    const { machines, world } = this.#fleet
+    const entry = world.entries[version - 1]
+    if (entry === undefined || machines.some((one) => !one.departed && hasStored(one, entry))) return false
+    return [...this.#lost].some((node) => hasStored(machines[node]!, entry))
+  }
+
   /** Returns whether a lost host had the version's bundle, and no remaining host has one of its pieces. */
   #isBundleLost(version: number): boolean {
-    const { kernel, machines, world } = this.#fleet
-    if (this.#search.atMs === kernel.now && this.#search.version === version) return this.#search.isLost
-    const isLost = [...world.bundles].some(([name, bundle]) => {
+    const { machines, world } = this.#fleet
+    return [...world.bundles].some(([name, bundle]) => {
       if (bundle.version !== version) return false
       const hadIt = (node: number): boolean => this.#isLost(node) && machines[node]!.disk.holds(name, 0)
       const remains = (piece: number): boolean => machines.some((one) => !one.departed && one.disk.holds(name, piece))
       return [...this.#lost].some(hadIt) && !bundle.pieces.every((_, piece) => remains(piece))
     })
-    this.#search = { atMs: kernel.now, version, isLost }
-    return isLost
   }
 
   #isLost(node: number): boolean {

@@ -46,6 +46,19 @@ describe('sim/fleet: outages', () => {
     assert.match(result.halted!.why, /fetches the bundle.*1 host never returned/)
   })
 
+  it('M18: a version that is lost with its only source halts the others, unless the news is still on its way', () => {
+    const fields = { peers: 3, groups: { size: 0 }, network: { delay: '1500ms' } }
+    const pilot = prepare(fields)
+    pilot.advance(11_000)
+    const nodes = [pilot.operator.lastSource]
+    const departure = { what: 'depart', at: '10.5s', nodes }
+    const lost = prepare({ ...fields, faults: [{ what: 'partition', at: '9s', for: '3s', nodes }, departure] }).run()
+    assert.deepEqual([rulesOf(lost), lost.halted?.peers, lost.informed.missing], [[], 2, 2])
+    assert.equal(lost.halted!.why, 'has never heard of version 2 (1 host never returned)')
+    const sent = prepare({ ...fields, faults: [departure] }).run()
+    assert.deepEqual([rulesOf(sent), sent.informed.missing], [[], 0])
+  })
+
   const deafTo = (isDropped: (event: { type: string }) => boolean) => ({
     hears: <T extends { type: string }>(event: T) => (isDropped(event) ? undefined : event)
   })
