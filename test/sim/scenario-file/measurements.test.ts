@@ -56,9 +56,14 @@ describe('a matrix of round trips', () => {
     ['from,to,rtt\neu,us,90\n\neu,us,91', /row 4, column "to": "us" already has a round trip from "eu"/],
     ['from,to,km\neu,us,90', /from,to,rtt/],
     ['from,to,rtt_min,rtt_avg\neu,us,80,90', /both mean "rtt"/],
-    ['sep=,\n,eu\n\neu,"1" 2', /row 4: a cell goes on after its closing quote/]
+    ['sep=,\n,eu\n\neu,"1"" 2', /row 4: a quoted cell is not closed/]
   ] as const)
     it(`is refused with ${message.source}`, () => assert.throws(() => matrix(text), { name: 'Malformed', message }))
+
+  it('may have text after a closing quote, which release 0.8.0 read', () => {
+    const latencies = matrix('"Ping" of March\n,"eu" west,"us,"1\n"eu west","2" ms,4\n"us,1",4,"0"')
+    assert.deepEqual(latencies, { 'eu west': { 'eu west': 1, 'us,1': 2 }, 'us,1': { 'eu west': 2 } })
+  })
 
   it('may be a triangle, of which a scenario uses a part', () => {
     const latencies = matrix(',eu,us,asia\neu,-,80,200\nus,,20,\nasia,,,')
