@@ -25,14 +25,16 @@ export function parseShard(text: string): Shard {
 
 /**
  * Returns the shard that a batch system has assigned to this process. A Kubernetes Indexed Job numbers its pods from 0 but does
- * not expose their count, so its manifest has to pass `completions` as JOB_COMPLETIONS.
+ * not expose their count, so its manifest has to pass `completions` as JOB_COMPLETIONS. Without that and without `--resume`,
+ * each pod runs a study of its own, for example with other seeds.
  * @throws Refusal Usage if the share is unclear
  */
 export function assignedShard(environment: NodeJS.ProcessEnv, saved?: SavedRuns): Shard {
   const index = wholeIn(environment['JOB_COMPLETION_INDEX'])
-  const count = wholeIn(environment['JOB_COMPLETIONS']) ?? 0
+  const count = wholeIn(environment['JOB_COMPLETIONS'])
   if (index === undefined) return slurmShard(environment, saved)
-  if (index < count) return { index, count }
+  if (count === undefined && saved === undefined) return WHOLE
+  if (count !== undefined && index < count) return { index, count }
   throw new Refusal('Usage', `pod ${index} of this Indexed Job cannot tell its share of the runs`, {
     fix: "set JOB_COMPLETIONS to the Job's completions, or add --shard I/N"
   })

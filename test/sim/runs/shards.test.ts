@@ -145,6 +145,14 @@ describe('sim/runs: shards of a study', () => {
       assert.match(error, /cannot tell its share .*--shard I\/N/)
     }
     assert.equal((await sim([...study(8), '--shard', '3/8'], slurm(3, [3]))).code, 0)
-    assert.equal((await sim(study(1), { JOB_COMPLETION_INDEX: '3' })).code, 0)
+    assert.equal((await sim(resumable(1), { JOB_COMPLETION_INDEX: '3' })).code, 0)
+  })
+
+  it('a pod without JOB_COMPLETIONS runs all of its seeds, as with release 0.8.0', async () => {
+    const { out } = await sim([...study(2), '--seed', '30', '--json'], { JOB_COMPLETION_INDEX: '3' })
+    assert.deepEqual(
+      outcomesIn(out).map(({ seed }) => seed),
+      [30, 31]
+    )
   })
 })
