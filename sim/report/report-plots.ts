@@ -1,7 +1,7 @@
 /** Defines the plots in a report. */
 
 import { formatPercent } from '../../src/format.ts'
-import { countUpgrading, STAGES, type Stage } from '../checks/measures.ts'
+import { countUpgrading, NEVER, STAGES, type Stage } from '../checks/measures.ts'
 import type { Point } from '../checks/time-series.ts'
 import { formatBytes, formatScaled } from '../format.ts'
 import { sum } from '../numbers.ts'
@@ -34,7 +34,12 @@ export function medianRuns(runs: readonly Run[]): Run[] {
   const timeOf = ({ outcome }: Run): number => readStage(outcome, 'upgraded').p99
   const compare = (a: Run, b: Run): number =>
     timeOf(a) - timeOf(b) || b.outcome.upgraded.peers - a.outcome.upgraded.peers
-  return [...variants.values()].map((all) => all.toSorted(compare)[Math.floor((all.length - 1) / 2)]!)
+  return [...variants.values()].map((all) => {
+    const sorted = all.toSorted(compare)
+    // If half of the runs stall, the median of the tables is "never", and the plots must not show a better run.
+    const upper = sorted[Math.floor(all.length / 2)]!
+    return timeOf(upper) === NEVER ? upper : sorted[Math.floor((all.length - 1) / 2)]!
+  })
 }
 
 /** Returns the plots for a single run. */

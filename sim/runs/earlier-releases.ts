@@ -15,8 +15,9 @@ export function readStage(outcome: Outcome, stage: Stage): Outcome[Stage] {
   const reached = outcome[stage]
   if (reached.missing !== undefined) return reached
   const { halted, waits, stuck, versions, peers } = outcome
-  const unfinished = ((halted ?? waits)?.peers ?? stuck.peers) + (versions?.at(-1)?.failed ?? 0)
-  const missing = Math.min(unfinished, peers - reached.peers)
+  // A peer that waits for the version or has tried it knows of it.
+  const held = stage === 'informed' ? 0 : ((halted ?? waits)?.peers ?? 0) + (versions?.at(-1)?.failed ?? 0)
+  const missing = Math.min(stuck.peers + held, peers - reached.peers)
   if (missing <= 0) return reached
   const at = (share: number): number => (share * (reached.peers + missing) > reached.peers ? NEVER : Number.NaN)
   const times: Percentiles = { p50: at(0.5), p95: at(0.95), p99: at(0.99), p9999: at(0.9999), max: NEVER }

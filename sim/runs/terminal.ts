@@ -24,13 +24,14 @@ export function formatResult(outcome: Outcome): string {
       : upgraded.max === 0
         ? ' before the run'
         : `: ${formatTimes(outcome, 'upgraded')} of injecting ${injected}`
-  return `${outcome.summary || `${peers} peers`}; ${describeEnd(outcome)}; ${upgraded.peers} upgraded${times}`
+  const never = upgraded.peers > 0 && upgraded.missing ? ` and ${upgraded.missing} never did` : ''
+  return `${outcome.summary || `${peers} peers`}; ${describeEnd(outcome)}; ${upgraded.peers} upgraded${never}${times}`
 }
 
 function formatTimes(outcome: Outcome, stage: Stage): string {
   const { p50, max, missing, lastMs = max } = readStage(outcome, stage)
   if (!missing) return `half within ${formatElapsed(p50)} and all within ${formatElapsed(max)}`
-  return `${missing} never did, and the others within ${formatElapsed(lastMs)}`
+  return `the last within ${formatElapsed(lastMs)}`
 }
 
 function describeEnd({ converged, halted, waits, gaveUp, endedAtMs }: Outcome): string {
@@ -106,10 +107,11 @@ export function formatFindings(outcome: Outcome): string[] {
  * Reports when peers finished downloading the bundle. This shows whether bandwidth is sufficient, even if the schedule delays
  * the upgrade itself.
  */
-const describeBundle = (outcome: Outcome): string[] =>
-  outcome.fetched.peers === 0
-    ? []
-    : [`  bundle: downloaded by ${outcome.fetched.peers} peers, ${formatTimes(outcome, 'fetched')}`]
+function describeBundle(outcome: Outcome): string[] {
+  const { peers, missing } = readStage(outcome, 'fetched')
+  const never = missing ? `; ${missing} never got it` : ''
+  return peers === 0 ? [] : [`  bundle: downloaded by ${peers} peers, ${formatTimes(outcome, 'fetched')}${never}`]
+}
 
 const TIMES = ['never', 'once', 'twice']
 

@@ -52,6 +52,9 @@ describe('sim/runs: a stalled run', () => {
     const upgraded = { peers, p50: ms, p95: ms, p99: ms, p9999: ms, max: ms, rounds }
     const outcome = { ...stalled.outcome, upgraded, stayedUp: { peers, informedMs: 1, upgradedMs: ms } }
     assert.equal(unmet({ outcome }, ...limits).length, 3)
+    const { missing: _, ...informed } = outcome.informed
+    const withDeparted = { ...outcome, informed, peers: outcome.peers + 1 }
+    assert.deepEqual(unmet({ outcome: withDeparted }, 'informed.max <= 4h'), [])
   })
 
   it('does not count peers that are gone, or that the schedule leaves out', () => {
@@ -64,14 +67,15 @@ describe('sim/runs: a stalled run', () => {
   })
 
   it('does not look fast in summaries or among other seeds', () => {
-    assert.match(formatSummary(stalled.outcome), /upgraded: \d never did, and the others within/)
+    assert.match(formatSummary(stalled.outcome), /\d upgraded and \d never did: the last within/)
     assert.match(formatBriefing(stalled.outcome).join('\n'), /When: .*the upgrade never reaches \d of 4 peers\./)
     const seeds = [whole, stalled].map((run) => ({ ...run, outcome: { ...run.outcome, variant: {} } }))
     const outcomes = seeds.map(({ outcome }) => outcome)
     const { least, median, most } = JSON.parse(JSON.stringify(summarize(outcomes)))[0].measures['upgraded.max']
     assert.deepEqual([least, median, most], [whole.outcome.upgraded.max, NEVER, NEVER])
     assert.match(formatComparison(outcomes, [], false), /the last had upgraded +never \([\d.]+s to never\)/)
-    assert.equal(medianRuns([seeds[1]!, seeds[0]!, seeds[0]!, seeds[1]!])[0], seeds[0])
+    assert.equal(medianRuns([seeds[1]!, seeds[0]!, seeds[0]!, seeds[1]!])[0], seeds[1])
+    assert.equal(medianRuns([seeds[1]!, seeds[0]!, seeds[0]!])[0], seeds[0])
   })
 
   it('M84: does not look fast in plots', () => {
