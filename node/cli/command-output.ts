@@ -102,6 +102,12 @@ export const printable = (terminal: Terminal, text: string): string =>
 /** Prints a line for the user on stderr, where it does not mix with the result of the command. */
 export const printMessage = (terminal: Terminal, text: string): void => terminal.error(printable(terminal, `${text}\n`))
 
+/** Asks a question whose default is no. Returns undefined if the terminal is not interactive. */
+export async function askYesOrNo(terminal: Terminal, question: string): Promise<boolean | undefined> {
+  const answer = await terminal.ask?.(`${question} Type "yes" or "no"`, 'no')
+  return answer === undefined ? undefined : ['yes', 'y'].includes(answer.toLowerCase())
+}
+
 export const noteLines = (notes: readonly string[]): string[] => notes.map((note) => `note: ${note}`)
 
 /** Prefixes each distinct text with the names of the hosts or services to which it applies. */

@@ -13,7 +13,7 @@ import { findMembers } from '../../operator/remedies/server-rollback.ts'
 import { listAbsentMembers, listRostersOf, predatesRollbackTurns } from '../../operator/rollout/rollback-turns.ts'
 import { namesIn } from '../../operator/status/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status/status.ts'
-import { printMessage, type Terminal } from '../command-output.ts'
+import { askYesOrNo, printMessage, type Terminal } from '../command-output.ts'
 import { expiry } from '../options.ts'
 import { STATEMENT_DEFAULTS, sequenceAt } from '../rollout/statement.ts'
 
@@ -90,8 +90,7 @@ export async function announceTurns(
   printMessage(terminal, text)
   for (const warning of warnings) printMessage(terminal, `warning: ${warning}`)
   if (warnings.length === 0 || undoOnFailure === true) return
-  const answer = (await terminal.ask?.('Roll back in turns anyway? Type "yes" or "no"', 'no'))?.toLowerCase() ?? 'yes'
-  if (answer === 'yes' || answer === 'y') return
+  if ((await askYesOrNo(terminal, 'Roll back in turns anyway?')) !== false) return
   const words = [name ?? [], append === true ? '--append' : []].flat()
   throw new UsageRefusal('NotConfirmed', 'the rollback was not signed', {
     fix: advise('roll-back', 'to let all peers go at once, run', upstart`undo ${[...words, '--no-turns']}`)

@@ -57,7 +57,7 @@ import {
 } from '../applications/undo/undo-outlook.ts'
 import { checkOldCode, describeKeptSchema } from '../applications/undo/undo-schema.ts'
 import { checkRestoredCode } from '../applications/undo/undo-target.ts'
-import { type Answer, printMessage, type Terminal, withNotes } from '../command-output.ts'
+import { type Answer, askYesOrNo, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, refuseLapsed, withConnection } from '../connection.ts'
 import { conflict, readSigners, type SigningOptions } from '../options.ts'
 import { type FetchedUpgrade, streamBundle } from '../rollout/inject.ts'
@@ -415,8 +415,7 @@ const describeRevert = (name: string, first: number, undone: number): string =>
 
 /** A script cannot be asked, and has asked for the rollback. @throws Refusal if the operator does not agree */
 async function confirmLoss(terminal: Terminal, path: string): Promise<void> {
-  const answer = (await terminal.ask?.('Roll back anyway? Type "yes" or "no"', 'no'))?.toLowerCase() ?? 'yes'
-  if (answer === 'yes' || answer === 'y') return
+  if ((await askYesOrNo(terminal, 'Roll back anyway?')) !== false) return
   throw new UsageRefusal('NotConfirmed', 'the rollback was not sent', {
     fix: advise('roll-back', 'to send it later, run', upstart`inject ${path}`)
   })

@@ -6,7 +6,7 @@ import { isMeantFor } from '../../../src/schedule/selected-peers.ts'
 import { isAtLeast } from '../../authoring/application/release-hosts.ts'
 import { isGone, isPlacedElsewhere, namesIn } from '../../operator/status/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../operator/status/status.ts'
-import { printMessage, type Terminal } from '../command-output.ts'
+import { askYesOrNo, printMessage, type Terminal } from '../command-output.ts'
 
 const UPDATE = advise('repair', 'update upstart-peer there first', upstart`host update`, ITS_HOST)
 
@@ -38,7 +38,6 @@ export async function confirmHasten(status: Status, target: string, terminal: Te
   })
   if (warnings.length === 0) return
   for (const text of warnings) printMessage(terminal, `warning: ${text}; ${formatRemedy(UPDATE)}`)
-  const answer = (await terminal.ask?.('Hasten the version all the same? Type "yes" or "no"', 'no'))?.toLowerCase()
-  if (answer === undefined || answer === 'yes' || answer === 'y') return
+  if ((await askYesOrNo(terminal, 'Hasten the version all the same?')) !== false) return
   throw new Refusal('NotConfirmed', 'nothing was signed, because the empty copies were not confirmed', { fix: UPDATE })
 }

@@ -20,7 +20,7 @@ import { runsServer } from '../../operator/remedies/repairs.ts'
 import { findMembers } from '../../operator/remedies/server-rollback.ts'
 import { nameIn, nameOf } from '../../operator/status/peer-status.ts'
 import type { PeerStatus, Status } from '../../operator/status/status.ts'
-import { type Answer, EXIT_CODES, printMessage, type Terminal } from '../command-output.ts'
+import { type Answer, askYesOrNo, EXIT_CODES, printMessage, type Terminal } from '../command-output.ts'
 import {
   askDirectly,
   type Connect,
@@ -135,8 +135,7 @@ function refuseWithoutVolume(object: string, members: readonly PeerStatus[]): vo
 async function confirmRepair(terminal: Terminal, [warning]: readonly string[]): Promise<void> {
   if (warning === undefined) return
   printMessage(terminal, `warning: ${warning}. If only the "ready" hook is wrong, correct that hook instead`)
-  const answer = (await terminal.ask?.('Restart anyway? Type "yes" or "no"', 'no'))?.toLowerCase() ?? 'yes'
-  if (answer === 'yes' || answer === 'y') return
+  if ((await askYesOrNo(terminal, 'Restart anyway?')) !== false) return
   throw new UsageRefusal('NotConfirmed', 'nothing was stopped', {
     fix: advise('inspect', 'see why the members are not ready', upstart`status`)
   })

@@ -23,7 +23,7 @@ import { unwritable } from '../../../os/system-errors.ts'
 import { FleetCode } from '../../authoring/fleet-code.ts'
 import { withNextSteps } from '../../authoring/next-steps.ts'
 import { expiresAt, lacksSignatures, type UndoOptions } from '../../authoring/undo.ts'
-import { type Answer, printMessage, type Terminal, withNotes } from '../../command-output.ts'
+import { type Answer, askYesOrNo, printMessage, type Terminal, withNotes } from '../../command-output.ts'
 import { type Connect, type Connection, checkDocument, connected } from '../../connection.ts'
 import { conflict, readRoot, readSigners } from '../../options.ts'
 import { checkTakes } from '../../rollout/command-effect.ts'
@@ -138,8 +138,7 @@ function adviseWithoutData(status: Status, { hosts, object, manifest, source }: 
 
 /** A script cannot be asked, so it has to pass the flag. @throws Refusal NotConfirmed */
 async function confirm(terminal: Terminal, name: string | undefined, { append }: UndoOptions): Promise<void> {
-  const answer = (await terminal.ask?.('Give up these writes? Type "yes" or "no"', 'no'))?.toLowerCase()
-  if (answer === 'yes' || answer === 'y') return
+  if ((await askYesOrNo(terminal, 'Give up these writes?')) === true) return
   const words = [...(name === undefined ? [] : [name]), ...(append === true ? ['--append'] : [])]
   throw new Refusal('NotConfirmed', 'nothing was sent, because giving up these writes was not confirmed', {
     fix: advise('roll-back', 'to give them up, run', upstart`undo ${words} --restore-data --yes`)

@@ -4,6 +4,7 @@ import { type FleetUpgrades, ReleaseHistory } from '../../../../authoring/applic
 import type { ServiceFile } from '../../../../authoring/application/service-file.ts'
 import { withProblems } from '../../../../operator/problems/earlier-releases.ts'
 import { findObstructing } from '../../../../operator/remedies/version-remedies.ts'
+import { askYesOrNo } from '../../../command-output.ts'
 import type { Steps } from '../../steps.ts'
 import type { ReleaseOutput } from './release-output.ts'
 
@@ -28,10 +29,9 @@ export async function offerCorrection<Fleet extends FleetUpgrades>(
   if (firstFaulty <= version) return fleet
   const fact = `version ${version} ${CONSEQUENCES[found.because]}`
   terminal.progress?.('')
-  const question = `${fact}.\nMake this release a correction of version ${version}? Type "yes" or "no"`
-  const answer = (await terminal.ask?.(question, 'no'))?.toLowerCase()
-  if (answer === 'yes' || answer === 'y') return { ...fleet, firstFaulty: version }
-  if (answer === undefined)
+  const isAgreed = await askYesOrNo(terminal, `${fact}.\nMake this release a correction of version ${version}?`)
+  if (isAgreed === true) return { ...fleet, firstFaulty: version }
+  if (isAgreed === undefined)
     output.warn(`${fact}. To correct that version, run "${formatCommand(upstart`abort ${version}`)}", and deploy again`)
   return fleet
 }
