@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { findDescribedProgram } from '../../../src/upgrade/application/application-description.ts'
 import { isInWritable } from '../../../src/upgrade/application/volumes.ts'
-import { grantedNeeds, listNeeds, missingPermissions } from '../../../src/upgrade/permissions.ts'
+import { grantedNeeds } from '../../../src/upgrade/permissions.ts'
 import { readDescription } from '../../bundles/description-file.ts'
 import { makeDirectories } from '../../files/directories.ts'
 import type { HostOptions } from '../../host/options.ts'
@@ -17,7 +17,7 @@ import { readVolumes } from '../../rehearsal/applications/volume-gaps.ts'
 import type { RehearsalPlan } from '../../rehearsal/plan.ts'
 import { rehearseDatabase } from '../../rehearsal/postgres/database-rehearsal.ts'
 import type { Code, DatabasePlan, RehearsedCode, StartedMigration, Traffic } from '../../rehearsal/postgres/plan.ts'
-import { EMPTY_VOLUME, LACKS_NEEDS } from '../../rehearsal/replay/evidence.ts'
+import { EMPTY_VOLUME, LACKS_NEEDS, mayLackNeeds } from '../../rehearsal/replay/evidence.ts'
 import type { Target } from '../../rehearsal/replay/player.ts'
 import type { RehearsalReport } from '../../rehearsal/report.ts'
 import { Stage } from '../../rehearsal/stage.ts'
@@ -106,7 +106,7 @@ class BundledCode implements RehearsedCode, AsyncDisposable {
 
 /** The old code shows what fails without the other services, but not what fails without something that only the new code needs. */
 function findExcuse({ old, next }: Versions): string | undefined {
-  if (missingPermissions(next.needs ?? {}, listNeeds(old.needs)).length > 0) return LACKS_NEEDS
+  if (mayLackNeeds({ old, next, isIsolated: true })) return LACKS_NEEDS
   const known = readVolumes(old)
   return Object.keys(readVolumes(next)).some((path) => !(path in known)) ? EMPTY_VOLUME : undefined
 }

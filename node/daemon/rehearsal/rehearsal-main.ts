@@ -42,21 +42,25 @@ export interface SharedJob extends Pick<RehearsalJob, 'host'> {
 export type ToRehearsal = RehearsalJob | SharedJob | { writes: readonly Sample[] } | 'stop' | 'starved'
 /** `error` may contain users' data. */
 export type Outcome = { report: RehearsalReport } | { error: string }
-/** `interim` keeps the findings so far from being lost if the process is killed. The daemon answers `wantsWrites` with `writes`. */
+/** `interim` keeps the findings so far from being lost if the process is killed. The daemon responds to `wantsWrites` with `writes`. */
 export type FromRehearsal = Outcome | { interim: RehearsalReport } | { activity: string } | { wantsWrites: true }
 
 const WITHHELD = 'a rehearsal has no network and no sockets of the host, which may be the cause'
+
+function isolate(options: HostOptions, needs: Parameters<typeof prepareIsolation>[0], module: string) {
+  const isolation = prepareIsolation(needs, options.allowed ?? [], join(options.directory, 'needs'))
+  const host = new IsolatedHost({ ...options, sessionNiceness: () => sessionNiceness }, isolation)
+  // The host masks what the code prints, but an example quotes a response, which may be a debug page.
+  const described = readDescription(module)?.program?.environment?.file
+  return { isolation, host, mask: openMask({ files: needs.flatMap((one) => one?.files ?? []) }, described) }
+}
 
 async function rehearse(
   { host: options, plan, mayEndEarly }: RehearsalJob,
   signal: AbortSignal
 ): Promise<RehearsalReport> {
   const needs = [plan.old.needs, plan.next.needs, plan.rollback?.needs]
-  const isolation = prepareIsolation(needs, options.allowed ?? [], join(options.directory, 'needs'))
-  const host = new IsolatedHost({ ...options, sessionNiceness: () => sessionNiceness }, isolation)
-  // The host masks what the code prints, but an example quotes a response, which may be a debug page.
-  const described = readDescription(currentOf(plan.next).module!)?.program?.environment?.file
-  const mask = openMask({ files: needs.flatMap((one) => one?.files ?? []) }, described)
+  const { isolation, host, mask } = isolate(options, needs, currentOf(plan.next).module!)
   const maskExamples = (one: Finding): Finding => ({ ...one, examples: one.examples.map(mask) })
   const volumes = readVolumes(plan.next)
   const addsVolume = listAddedVolumes(volumes, readVolumes(plan.old)).length > 0
@@ -87,10 +91,7 @@ async function rehearseShared({ host: options, database }: SharedJob, signal: Ab
   const { rehearseBundledDatabase } = await import('./database-code.ts')
   const { command, versions } = database
   const needs = [command.needs, typeof versions === 'string' ? undefined : versions.old.needs]
-  const isolation = prepareIsolation(needs, options.allowed ?? [], join(options.directory, 'needs'))
-  const host = new IsolatedHost({ ...options, sessionNiceness: () => sessionNiceness }, isolation)
-  const described = readDescription(command.module)?.program?.environment?.file
-  const mask = openMask({ files: needs.flatMap((one) => one?.files ?? []) }, described)
+  const { host, mask } = isolate(options, needs, command.module)
   const masked = ({ findings, upgrade, firstFailure, ...report }: RehearsalReport): RehearsalReport => ({
     ...report,
     findings: findings.map((one) => ({ ...one, examples: one.examples.map(mask) })),

@@ -46,7 +46,7 @@ const UNANSWERED: Why = {
 }
 
 /** Whether the new version needs something that the old version does not need, and that isolation may withhold. */
-export const mayLackNeeds = ({ old, next, isIsolated }: EvidencePlan): boolean =>
+export const mayLackNeeds = ({ old, next, isIsolated }: Pick<EvidencePlan, 'old' | 'next' | 'isIsolated'>): boolean =>
   isIsolated && missingPermissions(next.needs ?? {}, listNeeds(old.needs)).length > 0
 
 const noiseIn = (old: readonly Round[], isLegacy: boolean): Noise =>
