@@ -2,7 +2,7 @@
 import { z } from 'zod'
 
 export const MAX_VERSION = 1_000_000
-export const MAX_PATH_LENGTH = 200
+const MAX_PATH_LENGTH = 200
 export const MAX_GROUP_MEMBERS = 64
 export const MAX_LABELS = 16
 

@@ -40,7 +40,7 @@ export function checkHostRemoval(status: Status, object: string, peer: string, i
     })
 }
 
-export function readHostRemoval(status: Status, object: string, peer: string): Reading {
+function readHostRemoval(status: Status, object: string, peer: string): Reading {
   const host = status.peers.find((one) => one.peer === peer)
   const name = nameIn(status, peer)
   const hasEnded = host !== undefined && !runs(host, object) && host.removing?.includes(object) !== true

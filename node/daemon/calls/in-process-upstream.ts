@@ -4,7 +4,7 @@ import { type Connection, connectionPair } from '../../http1/connection.ts'
 import { RequestConnection } from '../../http1/request-connection.ts'
 import type { Answer } from '../../http1/tunnel.ts'
 
-/** Returns an upstream for a single request, which this process answers itself. */
+/** Returns an upstream for a single request, to which this process responds itself. */
 export function serveInProcess(answer: Answer): Upstream {
   const connect = async (): Promise<Connection> => {
     const [near, far] = connectionPair()

@@ -206,7 +206,7 @@ function judgeRequest(
   if (isFault(error)) return 'failed'
   if (error !== undefined || status === undefined) return undefined
   if (!isTurnedAway(status)) return 'worked'
-  // An author who lists the failures has said that other statuses are none.
+  // If the author lists the failure statuses, no other status counts as a failure.
   if (failureStatuses !== undefined || READING_METHODS.has(method)) return undefined
   return status >= 500 || HARMLESS_REFUSALS.has(status) ? undefined : status
 }

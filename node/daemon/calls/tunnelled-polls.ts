@@ -26,7 +26,7 @@ export async function sendPollCall(
   const uncancellable = Promise.withResolvers<never>()
   const cut = (): void => {
     if (interruption !== undefined) return
-    // The rest of a large body arrives in other calls, which cannot be repeated.
+    // The rest of a large body arrives in other calls, which cannot be sent again.
     interruption = watch.isMovable && more === false ? MOVED : CUT
     watch.onInterrupted(performance.now())
     const args = Encoded.of([{ step: 'cancel', id: String(id) }])

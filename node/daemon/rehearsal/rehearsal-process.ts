@@ -73,7 +73,7 @@ export class RehearsalProcess {
     })
   }
 
-  /** Answers the process's requests for writes, one after the other. */
+  /** Responds to the process's requests for writes, one after the other. */
   onWantsWrites(collect: () => Promise<readonly Sample[]>): void {
     let answered = Promise.resolve()
     this.#child.on('message', (message: FromRehearsal) => {

@@ -54,7 +54,7 @@ function splitAt(text: string, separator: string): [string, string | undefined] 
   return at < 0 ? [text, undefined] : [text.slice(0, at), text.slice(at + 1)]
 }
 
-/** Returns undefined if the text is not a URL. */
+/** Returns undefined if the string is not a URL. */
 export function parseAddress(text: string): Address | undefined {
   const match = FORMS.map((form) => form.exec(text.trim())).find((one) => one !== null)
   if (match === undefined) return undefined

@@ -26,7 +26,7 @@ export interface RehearsedCode {
 
 export interface Traffic {
   reads: readonly Sample[]
-  /** Is called once the copy exists, and resolves with the writes that the live service gets in the next seconds. */
+  /** It is called once the copy exists, and resolves with the writes that the live service gets in the next seconds. */
   collectWrites(): Promise<readonly Sample[]>
   /** Why a failure of the new code may be due to the rehearsal. @default no reason is known */
   excuse?: string | undefined

@@ -18,7 +18,7 @@ const MIGRATED = 'upstart_migrated'
 const MAX_LINES = 2_000
 /** The share of the remaining time after which the first run leaves out the other requests. Two more runs may follow. */
 const TIME_SHARE = 1 / 5
-/** Output takes another way than a response, so it may arrive during the next requests. */
+/** Output and responses use separate channels, so output may arrive during the next requests. */
 const LATE_REQUESTS = 2
 const UNMARKED_LINES = 3
 

@@ -32,7 +32,7 @@ export interface Refusals {
 /** Replaces a path segment or a key with "*" if it looks like an id. */
 export const withoutId = (name: string): string => (name === '' || NAME.test(name) ? name : ANY_ID)
 
-/** Returns a route such as `GET /orders/*`. A visitor's name can look like any other word, so a route never leaves its host. */
+/** Returns a route such as `GET /orders/*`. A visitor's name can look like any other word, so a route leaves its host only masked. */
 export function routeOf(method: string, target: string): string {
   const [path, query] = target.slice(0, MAX_TARGET_LENGTH).split('?', 2)
   const action = query !== undefined && SCRIPT.test(path!) ? ACTION.exec(query)?.[1] : undefined
