@@ -20,13 +20,16 @@ export interface RouteCalls extends CallCounts {
   readonly route: string
   /** The successes before the first failure of the window. */
   readonly leading: number
-  /** The writes that got a 4xx status, with the latest such status. They are not among the calls. */
+  /** The writes that got a 4xx status. They are not among the calls. */
   readonly refused?: Refusals | undefined
 }
 
 export interface Refusals {
   readonly count: number
+  /** The most frequent status. */
   readonly status: number
+  /** The count of each status. It is left out if all refusals had the same one. */
+  readonly byStatus?: Readonly<Record<number, number>> | undefined
 }
 
 /** Replaces a path segment or a key with "*" if it looks like an id. */
@@ -43,8 +46,22 @@ export function routeOf(method: string, target: string): string {
   return action === undefined ? route : `${route}?${action}`
 }
 
-export const addRefusals = (earlier: Refusals | undefined, later: Refusals | undefined): Refusals | undefined =>
-  earlier && later ? { count: earlier.count + later.count, status: later.status } : (earlier ?? later)
+export const countByStatus = ({ count, status, byStatus }: Refusals): Readonly<Record<number, number>> =>
+  byStatus ?? { [status]: count }
+
+export function addRefusals(earlier: Refusals | undefined, later: Refusals | undefined): Refusals | undefined {
+  if (earlier === undefined || later === undefined) return earlier ?? later
+  const count = earlier.count + later.count
+  const byStatus: Record<number, number> = { ...countByStatus(earlier) }
+  let { status } = earlier
+  for (const [key, added] of Object.entries(countByStatus(later))) {
+    const one = Number(key)
+    const sum = (byStatus[one] ?? 0) + added
+    if (sum > byStatus[status]!) status = one
+    byStatus[one] = sum
+  }
+  return byStatus[status] === count ? { count, status } : { count, status, byStatus }
+}
 
 function findRoom({ failed, refused }: RouteCalls): number {
   if (failed > 0) return 1

@@ -5,6 +5,7 @@
  */
 import type { Worse } from '../../../schedule/schedule.ts'
 import { type CallCounts, failsMore } from '../../../schedule/traffic-comparison.ts'
+import { countByStatus, type Refusals } from '../../protocol/route-window.ts'
 import { MAX_LISTED_ROUTES, type RouteFindings } from '../../protocol/traffic-report.ts'
 import type { RouteIds } from './route-names.ts'
 import {
@@ -46,9 +47,16 @@ export function listAccepted({ routes }: RouteTable, newer: readonly RouteFindin
     .slice(0, MAX_LISTED_ROUTES)
 }
 
+function describeRefusals(refusals: Refusals): string {
+  const { count, status } = refusals
+  const alike = countByStatus(refusals)[status]!
+  if (alike === count) return `refused with status ${status}`
+  return `${alike} refused with status ${status} and ${count - alike} with another 4xx status`
+}
+
 /** @param at the Unix time in milliseconds */
 export function toStreak({ refused }: CountedRoute, at: number): Streak {
-  const { count, status } = refused!
-  const fault = `refused with status ${status}, although the old version still accepts them`
+  const { count } = refused!
+  const fault = `${describeRefusals(refused!)}, although the old version still accepts them`
   return { calls: count, failed: count, after: 0, firstAt: at, lastAt: at, fault, isRefusal: true }
 }

@@ -161,7 +161,7 @@ function countOnce(requests: RouteCalls, page: CountedRoute | undefined, route: 
   const counted = { route, calls: calls - failed + pages, failed: pages, leading }
   return refused === undefined || page?.refused !== undefined
     ? counted
-    : { ...counted, refused: { ...refused, count: 1 } }
+    : { ...counted, refused: { count: 1, status: refused.status } }
 }
 
 export const lacksOwnBaseline = (before: CallCounts): boolean =>

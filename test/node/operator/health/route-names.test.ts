@@ -91,6 +91,11 @@ describe('a route that writes, and that the canary refuses', function () {
     assert.deepEqual(shop.serve(2 * MINUTE, orders(403), orders(200)).versions('Shop'), [2, 2])
   })
 
+  it('S65: the halt names the prevailing status, and counts the others apart', () => {
+    const shop = onTrial().serve(1, orders(403, 12)).serve(1, orders(401, 1)).serve(4, PAGES, orders(200))
+    assert.match(haltsIn(shop)[0]!, /13 of 13 .*: 12 refused with status 403 and 1 with another 4xx status, although/)
+  })
+
   it('S65: the halt ends when the route accepts writes again', () => {
     const shop = onTrial().serve(4, orders(422), orders(200))
     assert.deepEqual([haltsIn(shop).length, haltsIn(shop.serve(6, orders(200))).length], [1, 0])
