@@ -129,7 +129,12 @@ export class RolloutProgress {
     const phases = versions.find((one) => one.version === newest?.version)?.phases ?? {}
     // The past rate predicts nothing if the upgrade has failed, or is waiting for canaries, a set time or an operator.
     const isHeld = waits.some(({ isSteady }) => isSteady !== true)
+    // It says nothing about a download either, which depends on the size of the code and on the host's bandwidth.
+    const isDownloading = hosting.some(
+      ({ peer: id, objects }) => objects[object]!.phase === 'fetching' && !this.#isUnreachable(id)
+    )
     const isMoving = pace.isGrowing(now) || unfinished.length > 0 || MOVING.some((phase) => (phases[phase] ?? 0) > 0)
+    const isPredictable = isMoving && !isHeld && !isDownloading
     const readyTimesMs = unfinished
       .filter(isStayingReady)
       .map((one) => Math.max(0, (waitOf(one, object).until ?? 0) - peer.timeAt(now)))
@@ -139,7 +144,7 @@ export class RolloutProgress {
       peers,
       versions,
       perMinute,
-      leftMs: perMinute === null || isHeld || !isMoving ? null : estimateMs(left, perMinute, readyTimesMs)
+      leftMs: perMinute === null || !isPredictable ? null : estimateMs(left, perMinute, readyTimesMs)
     }
   }
 }

@@ -20,7 +20,7 @@ export interface ObjectTally {
   versions: VersionTally[]
   /** The number of peers per minute that reach the newest version, as seen by this peer, or null if none do. */
   perMinute: number | null
-  /** The estimated milliseconds until all peers run the newest version. Peers that rolled back are ignored. It is null after an abort. */
+  /** The estimated milliseconds until all peers run the newest version. Peers that rolled back are ignored. It is null after an abort, and during a download. */
   leftMs: number | null
 }
 

@@ -16,11 +16,11 @@ describe('the progress of a roll-out', () => {
     let isAborted = false
     const statements = { digest: '', mayHave: () => isAborted, abort: () => (isAborted ? {} : undefined) }
     /** Returns the tally of six peers, of which `run` run version 2 and `failed` have rolled back from it. The others run version 1. */
-    const after = (now: number, run: number, failed: number, waitsFor?: string) => {
+    const after = (now: number, run: number, failed: number, waitsFor?: string, phase = 'waiting') => {
       const records = Array.from({ length: 6 }, (_, at) => {
         const version = at < run ? 2 : 1
         const failures = at >= run && at < run + failed ? [{ version: 2, reason: 'no' }] : []
-        const waits = waitsFor === undefined || version === 2 ? {} : { phase: 'waiting', why: { kind: waitsFor } }
+        const waits = waitsFor === undefined || version === 2 ? {} : { phase, why: { kind: waitsFor } }
         return { objects: { Av1: { version, highest: version, phase: 'idle', target: 0, failed: failures, ...waits } } }
       }) as unknown as PeerRecord[]
       const view = { isFull: false }
@@ -48,6 +48,7 @@ describe('the progress of a roll-out', () => {
     assert.equal(after(460_000, 5, 0, 'canary').leftMs, null, 'a soak or a pause ends at no pace')
     after(1_000_000, 4, 0, 'permit')
     assert.equal(after(1_002_000, 5, 0, 'permit').leftMs, 2_000, 'the soak is not part of the pace')
+    assert.equal(after(1_002_000, 5, 0, 'bundle', 'fetching').leftMs, null, 'a download may take any time')
     isAborted = true
     assert.equal(after(1_002_000, 5, 0).leftMs, null)
   })
