@@ -250,10 +250,12 @@ export const MIGRATION_KINDS = {
         : `"migrateOnce" of ${object} ${version} waits until version ${preceding} has reached ${namesIn(status, peers)}, because older code may still use what the migration drops`,
     remedy: ({ subject: { version }, facts: { preceding, isFaulty } }, { status }) => [
       option('wait', null, step(`see what holds version ${preceding} back`, upstart`wait ${preceding}`)),
-      isFaulty === true
-        ? signAsCorrection(status, findLogged(status, version!)!, IF_OLD_CODE_WORKS)
-        : goOnAtOnce(IF_OLD_CODE_WORKS, version!),
-      ...correctObstructing(status, findLogged(status, version!)!, `if version ${preceding} is at fault`)
+      ...(isFaulty === true
+        ? [signAsCorrection(status, findLogged(status, version!)!, IF_OLD_CODE_WORKS)]
+        : [
+            goOnAtOnce(IF_OLD_CODE_WORKS, version!),
+            ...correctObstructing(status, findLogged(status, version!)!, `if version ${preceding} is at fault`)
+          ])
     ],
     example: { subject: { object: 'Cart', version: 3 }, severity: 'asks', facts: { preceding: 2 }, peers: ['PEER'] }
   }),

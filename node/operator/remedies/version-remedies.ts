@@ -3,6 +3,7 @@
  * that the status shows. `init` and `deploy` find the directory of the service themselves.
  */
 
+import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
 import { readKind } from '../applications/logged-kind.ts'
 import { findBrokenPredecessor } from '../applications/migration-runs.ts'
@@ -14,6 +15,7 @@ import { findLogged } from '../status/logged-versions.ts'
 import { findFailure, isGone, isSwitching } from '../status/peer-status.ts'
 import { listHalting } from '../status/rehearsal-status.ts'
 import type { LoggedUpgrade, Status } from '../status/status.ts'
+import { originOf } from '../status/status-evidence.ts'
 import { findMembers, forbidRollback, isFinishing, listRefusingGroups } from './server-rollback.ts'
 
 type Known = Pick<Status, 'at' | 'log' | 'fork' | 'peers' | 'health' | 'halts' | 'tally' | 'migrationRuns'>
@@ -174,22 +176,46 @@ const hasHostsBehind = (status: Known, { version, classes }: LoggedUpgrade): boo
     return !missed && held > 0 && held < version
   })
 
-/** A good release is followed by ordinary ones. It has to be aborted if the next one is to correct it. */
+/** A release that is not faulty is followed by ordinary ones. It has to be aborted if the next one is to correct it. */
 export interface Obstructing {
   release: LoggedUpgrade
-  /** `guard` means that its guard holds back hosts that the next migration would wait for. */
+  /** `guard` means that its halt holds back hosts that the next migration would wait for. */
   because: 'suspect' | 'guard'
 }
 
-/** @param migrates whether the next release has `migrateOnce` @default whether the newest one has */
+/** Lists the releases, oldest first, that a host may have to install before the next migration, and that `deploy` does not correct. */
+function listAwaited(status: Known, own: readonly LoggedUpgrade[]): LoggedUpgrade[] {
+  const kept = own.filter(({ standing }) => standing === 'good' || standing === 'on trial')
+  const good = kept.findLast(({ standing }) => standing === 'good')
+  const served = kept.findLast((one) => one === good || isServed(one))
+  const awaited = kept.filter((one) => one === good || one.version >= (served?.version ?? 0))
+  // A host that is behind can reach a rollback only through the release that it restores.
+  const versions = new Set(awaited.flatMap(({ version }) => [version, originOf(status, version)]))
+  return kept.filter(({ version }) => versions.has(version))
+}
+
+/**
+ * A release on trial can hold hosts back without being faulty. A damaged report halts it (S58). And once its first hosts have left it,
+ * nothing shows that it works, so its guard counts their crashes on the later releases (L48).
+ */
+function holdsHostsBack(status: Known, release: LoggedUpgrade): boolean {
+  if (!hasHostsBehind(status, release)) return false
+  if (hasHalt(status, release)) return true
+  const reached = listRecords(status, release).filter(({ version }) => version >= release.version)
+  const isUnproven = release.standing === 'on trial' && reached.every(({ version }) => version > release.version)
+  return isUnproven && reached.some((record) => crashesOf(record) !== undefined)
+}
+
+/** @param migrates whether the next release has `migrateOnce` @default whether the newest one has, even if it was rolled back */
 export function findObstructing(status: Known, object: string, migrates?: boolean): Obstructing | undefined {
-  const release = status.log.findLast(({ classes, standing }) => standing === 'good' && classes[0]?.object === object)
-  if (release === undefined || !isCorrectedByDeploy(status, release)) return undefined
-  const newest = findNewestOf(status, object)!
-  const isAwaited = (migrates ?? newest.migrateOnce !== undefined) && hasHostsBehind(status, release)
-  if (isAwaited && hasHalt(status, release)) return { release, because: 'guard' }
-  const isSuspect = release === newest && suspectOf(status, release.version) === 'version'
-  return isSuspect ? { release, because: 'suspect' } : undefined
+  const own = status.log.filter(({ classes }) => classes[0]?.object === object)
+  const lastDeployed = own.findLast(({ application }) => application !== 'rollback')
+  const awaited = (migrates ?? lastDeployed?.migrateOnce !== undefined) ? listAwaited(status, own) : []
+  const halted = awaited.find((one) => holdsHostsBack(status, one))
+  if (halted !== undefined && isCorrectedByDeploy(status, halted)) return { release: halted, because: 'guard' }
+  const release = findNewestOf(status, object)
+  if (release?.standing !== 'good' || !isCorrectedByDeploy(status, release)) return undefined
+  return suspectOf(status, release.version) === 'version' ? { release, because: 'suspect' } : undefined
 }
 
 /** `deploy` corrects a faulty release by itself. Any other one that the correction would have to wait for is aborted first. */
@@ -201,7 +227,7 @@ function listStepsToCorrect(status: Known, upgrade: LoggedUpgrade): RemedyStep[]
   return stopped === undefined ? [deploy] : [stepToAbort(stopped), deploy]
 }
 
-/** Returns the option that gets past a good release of this service, if that is in the way of the next one. */
+/** Returns the option that gets past a release of this service that is not faulty, if that is in the way of the next one. */
 export function correctObstructing(status: Known, upgrade: LoggedUpgrade | undefined, when: string | null): Remedy {
   const found = upgrade && findObstructing(status, upgrade.classes[0]!.object)
   return found ? [option('replace', when, ...listStepsToCorrect(status, found.release))] : []
@@ -304,8 +330,19 @@ export const goOnAtOnce = (when: string, version: number): RemedyOption =>
   option('force', when, step('go on, which also skips the schedule of the release', upstart`hasten ${version}`))
 
 /** A release that waits for a faulty one may already contain the fix, so its contents need not change. */
-export const signAsCorrection = (status: Known, waiting: LoggedUpgrade, when: string | null): RemedyOption =>
-  option('replace', when, stepToDeploy(status, waiting, 'deploy again, which signs the release as a correction'))
+export function signAsCorrection(status: Known, waiting: LoggedUpgrade, when: string | null): RemedyOption {
+  const stopped = findObstructing(status, waiting.classes[0]!.object)?.release
+  const deploy = stepToDeploy(status, waiting, 'deploy again, which signs the release as a correction')
+  return option('replace', when, ...(stopped === undefined ? [] : [stepToAbort(stopped)]), deploy)
+}
+
+/** Whether the run of a release waits until hosts have the code of a version, directly or through the runs before it (L50). */
+function isWaitingFor(status: Known, { release }: LoggedUpgrade, version: number): boolean {
+  const preceding = release?.lagging && findLogged(status, release.lagging.preceding)
+  if (preceding === undefined) return false
+  const needed = [preceding.version, originOf(status, preceding.version)]
+  return needed.includes(version) || isWaitingFor(status, preceding, version)
+}
 
 /** Returns the ways on from a faulty version: its successor if that is on its way, or else a rollback where that is possible, and a correction. */
 export function leaveVersion(status: Known, version: number, when: string | null): Remedy {
@@ -315,10 +352,10 @@ export function leaveVersion(status: Known, version: number, when: string | null
   // Peers skip a release for any later one.
   const last = isRelease ? findNewestOf(status, faulty.classes[0]!.object)! : findLastReplacement(status, faulty)
   if (last !== faulty) {
-    const isAwaited = last.release?.lagging?.preceding === version
     if (findAwaitedFaulty(status, last) !== undefined) return [signAsCorrection(status, last, when)]
     if (isStopped(status, last)) return leaveVersion(status, last.version, when)
-    if (isAwaited) return [...correctObstructing(status, faulty, when), goOnAtOnce(IF_OLD_CODE_WORKS, last.version)]
+    if (isWaitingFor(status, last, version))
+      return [...correctObstructing(status, faulty, when), goOnAtOnce(IF_OLD_CODE_WORKS, last.version)]
     // A rollback to this version has the same code, so it repairs nothing.
     if (last.restores === version) return [replaceVersion(status, last.version, when)]
     return advise('wait', `wait for version ${last.version}, which replaces it`, upstart`wait ${last.version}`)

@@ -111,7 +111,8 @@ export function listTakenBack(own: readonly LoggedUpgrade[]): Set<LoggedUpgrade>
   return found
 }
 
-function originOf(status: Observed, version: number): number {
+/** Follows a rollback to the release whose code it has. */
+export function originOf(status: Observed, version: number): number {
   const restores = findLogged(status, version)?.restores ?? version
   return restores < version ? originOf(status, restores) : version
 }

@@ -139,6 +139,11 @@ export class Chronicle {
     return this.releases.find((one) => one.version === version)
   }
 
+  /** The newest version that `deploy` has signed. A rollback does not change the service file from which the next one comes. */
+  get lastDeployed(): ShippedRelease | undefined {
+    return this.releases.findLast(({ origin, version }) => origin === version)
+  }
+
   /** Returns the fault that the code of a version has now. */
   faultOf(version: number): ReleasePlan['fault'] {
     const release = this.get(version)

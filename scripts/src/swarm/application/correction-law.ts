@@ -39,7 +39,8 @@ export async function correct(site: ApplicationSite, commands: ApplicationComman
       continue
     }
     const { problem, option } = site.random.pick(advice)
-    const { migrateOnce, hasDatabase, version = 0 } = site.chronicle.releases.at(-1) ?? {}
+    const { migrateOnce, hasDatabase } = site.chronicle.lastDeployed ?? {}
+    const { version = 0 } = site.chronicle.releases.at(-1) ?? {}
     if (site.chronicle.faultOf(version) !== undefined) site.wait(fixingMs)
     commands.plan = {
       schedule: 'default',
@@ -104,7 +105,10 @@ function hasOtherObstacle(site: ApplicationSite, correction: ShippedRelease): bo
   const hasUnfinishedRun = [...chronicle.runs].some(
     ([id, run]) => run.version < correction.version && run.hasSucceeded === undefined && !chronicle.overridden.has(id)
   )
-  if (hasUnfinishedRun || chronicle.releases.some((one) => hasForgottenRun(site, one))) return true
+  if (hasUnfinishedRun) return true
+  // A release without a run of its own waits for no run of a release that is withdrawn.
+  const awaited = chronicle.releases.filter((one) => correction.migrateOnce !== undefined || chronicle.isStanding(one))
+  if (awaited.some((one) => hasForgottenRun(site, one))) return true
   if (correction.migrateOnce === undefined) return false
   const runHosts = chronicle.releases.flatMap(({ entry }) => decodeVersion(entry.manifest.classes[0]!).runHost ?? [])
   return runHosts.some(({ peer }) => !running.includes(fleet.machines[indexOfPeer(peer)]!))

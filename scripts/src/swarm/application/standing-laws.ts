@@ -161,7 +161,7 @@ export function judgeReceipt(seen: Observations, machine: Machine, sender: Machi
 function mayAbort({ chronicle, running }: Observations, { health = [] }: Status, release: ShippedRelease): boolean {
   if (!release.wasTroubled) return false
   const hasHostsBehind = [...chronicle.installed.values()].some((version) => version < release.version)
-  if (hasHostsBehind && chronicle.releases.at(-1)!.migrateOnce !== undefined) return true
+  if (hasHostsBehind && chronicle.lastDeployed!.migrateOnce !== undefined) return true
   const hasWorkedOn = ({ index }: Machine): boolean => (release.requests.get(index)?.successes ?? 0) > 0
   // An outage of what has worked on every host is no reason to suspect the code.
   if (!release.hasUnclearTrouble && !hasHostsBehind && running.every(hasWorkedOn)) return false

@@ -1,4 +1,4 @@
-/** Tells the operator of `deploy` that a good release is in the way, and offers to sign the new one as its correction (SPEC U34). */
+/** Tells the operator of `deploy` that a release that is not faulty is in the way, and offers to sign the new one as its correction (SPEC U34). */
 import { formatCommand, upstart } from '../../../../../src/remedy.ts'
 import { type FleetUpgrades, ReleaseHistory } from '../../../../authoring/application/release-history.ts'
 import type { ServiceFile } from '../../../../authoring/application/service-file.ts'

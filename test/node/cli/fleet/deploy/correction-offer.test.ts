@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict'
 import { offerCorrection } from '../../../../../node/cli/fleet/deploy/release/correction-offer.ts'
 import { withProblems } from '../../../../../node/operator/problems/earlier-releases.ts'
-import type { Status } from '../../../../../node/operator/status/status.ts'
+import { leaveVersion } from '../../../../../node/operator/remedies/version-remedies.ts'
+import type { LoggedUpgrade, Status } from '../../../../../node/operator/status/status.ts'
+import { formatRemedy } from '../../../../../src/remedy.ts'
 import { FakeFleet } from '../../fake-fleet.ts'
 
 const WELL = { calls: 500, failed: 0 }
@@ -57,5 +59,19 @@ describe('a good release that fails', () => {
     assert.deepEqual(await deploy(status, 'migrate', 'yes'), [2, ''])
     const advice = adviceOf(halted({ isOutage: true, migrates: true }))
     assert.match(advice, /^check what its hosts share.*upstart abort 2; then correct it/)
+  })
+
+  it('C61: is in the way of the next migration behind a rollback too, and so is a halted release on trial', async () => {
+    for (const standing of ['good', 'on trial'] as const) {
+      const status = halted({ isOutage: true, migrates: true })
+      const [first, release] = status.log as [LoggedUpgrade, LoggedUpgrade]
+      const later = (version: number) => ({ ...first, version, hash: `${version}`.repeat(64) })
+      const undone = { ...later(3), migrateOnce: release.migrateOnce, standing: 'withdrawn' } as const
+      const rollback = { ...later(4), application: 'rollback', restores: 2, standing: 'on trial' } as const
+      const log = [first, { ...release, standing }, undone, rollback]
+      assert.match(formatRemedy(leaveVersion({ ...status, log }, 2, null)), /upstart abort 2; then correct it/)
+      assert.deepEqual(await deploy({ ...status, log }, 'migrate', 'yes'), [2, ''])
+      assert.deepEqual(await deploy({ ...status, log }, undefined, 'yes'), [undefined, ''])
+    }
   })
 })
