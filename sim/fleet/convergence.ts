@@ -171,7 +171,8 @@ export class Convergence {
   #hasConverged(): boolean {
     const { kernel, machines } = this.#fleet
     const isLastCheck = kernel.now + CHECK_MS > this.givenUpAtMs
-    if (kernel.now < this.#lastMs || !this.#operator.finished) return false
+    if (kernel.now < this.#lastMs) return false
+    if (!this.#operator.finished && !this.#lostHosts.blocksOperator) return false
     for (let checked = 0; checked < machines.length; checked++) {
       const machine = machines[this.#nextToCheck]!
       if (this.whyNot(machine) !== undefined || (!isLastCheck && this.#mayContinue(machine))) return false

@@ -57,6 +57,13 @@ export class LostHosts {
     })
   }
 
+  /** Whether no peer can accept a further upgrade, because its parent is lost. After a `stop`, the operator injects that again. */
+  get blocksOperator(): boolean {
+    const { scenario, world } = this.#fleet
+    if (this.#lost.size === 0 || !world.entries.some(({ version }) => this.#isEntryLost(version))) return false
+    return !scenario.faults.some(({ what }) => what === 'stop')
+  }
+
   describe(): string {
     return `${formatCount(this.#lost.size, 'host')} never returned`
   }

@@ -52,9 +52,12 @@ describe('sim/fleet: outages', () => {
     pilot.advance(11_000)
     const nodes = [pilot.operator.lastSource]
     const departure = { what: 'depart', at: '10.5s', nodes }
-    const lost = prepare({ ...fields, faults: [{ what: 'partition', at: '9s', for: '3s', nodes }, departure] }).run()
-    assert.deepEqual([rulesOf(lost), lost.halted?.peers, lost.informed.missing], [[], 2, 2])
-    assert.equal(lost.halted!.why, 'has never heard of version 2 (1 host never returned)')
+    const faults = [{ what: 'partition', at: '9s', for: '3s', nodes }, departure]
+    for (const times of [['10s'], ['10s', '1m']]) {
+      const lost = prepare({ ...fields, faults, upgrades: times.map((at) => ({ at, schedule: 'immediately' })) }).run()
+      assert.deepEqual([rulesOf(lost), lost.halted?.peers, lost.upgraded.missing], [[], 2, 2])
+      assert.equal(lost.halted!.why, 'has never heard of version 2 (1 host never returned)')
+    }
     const sent = prepare({ ...fields, faults: [departure] }).run()
     assert.deepEqual([rulesOf(sent), sent.informed.missing], [[], 0])
   })
