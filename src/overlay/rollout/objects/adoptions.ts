@@ -83,7 +83,7 @@ export class AdoptedClasses {
     if (adoption.step === 'returned')
       return `its data is being returned to the original service: upstart adopt ${object} --undo`
     const failure = adoption.failure === undefined ? '' : ` (${PHRASES.adoptionFailed}: ${adoption.failure})`
-    return `waits for the data of the service that runs on this host: upstart adopt ${object}${failure}`
+    return `waits for the data of the service that runs on this host, which "upstart adopt" copies${failure}`
   }
 
   /** Returns the field that tells the host that an attempt of this object holds the data of a service. */
