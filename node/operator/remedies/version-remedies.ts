@@ -206,11 +206,18 @@ function holdsHostsBack(status: Known, release: LoggedUpgrade): boolean {
   return isUnproven && reached.some((record) => crashesOf(record) !== undefined)
 }
 
-/** @param migrates whether the next release has `migrateOnce` @default whether the newest one has, even if it was rolled back */
+/** Whether the newest release has `migrateOnce`, even if it was rolled back, so that the next one will probably have it too. */
+function usesMigrateOnce({ log }: Known, object: string): boolean {
+  const deployed = log.findLast(
+    ({ classes, application }) => classes[0]?.object === object && application !== 'rollback'
+  )
+  return deployed?.migrateOnce !== undefined
+}
+
+/** @param migrates whether the next release has `migrateOnce` @default whether the newest one has */
 export function findObstructing(status: Known, object: string, migrates?: boolean): Obstructing | undefined {
   const own = status.log.filter(({ classes }) => classes[0]?.object === object)
-  const lastDeployed = own.findLast(({ application }) => application !== 'rollback')
-  const awaited = (migrates ?? lastDeployed?.migrateOnce !== undefined) ? listAwaited(status, own) : []
+  const awaited = (migrates ?? usesMigrateOnce(status, object)) ? listAwaited(status, own) : []
   const halted = awaited.find((one) => holdsHostsBack(status, one))
   if (halted !== undefined && isCorrectedByDeploy(status, halted)) return { release: halted, because: 'guard' }
   const release = findNewestOf(status, object)
@@ -267,12 +274,31 @@ export function mayStay(status: Known, version: number): boolean {
   return findOpenAbort(status, upgrade) === undefined && !needsReplacement(status, upgrade)
 }
 
+export const LEAVE_OUT_MIGRATION = step(
+  'leave "migrateOnce" and any change of the schema out of one release, because it would wait for the hosts that have failed'
+)
+
+/**
+ * Whether the next migration would wait for a host that has failed to install the newest release (L50). That is no reason to abort a
+ * good release (C61), and the host can skip it for a release without a migration.
+ */
+function blocksNextMigration(status: Known, good: LoggedUpgrade): boolean {
+  const { object } = good.classes[0]!
+  if (findNewestOf(status, object) !== good || !usesMigrateOnce(status, object)) return false
+  return findMembers(status, object).some(({ missed, objects }) => {
+    const record = objects[object]!
+    if (missed || record.version === 0 || findFailure(record, good.version) === undefined) return false
+    return originOf(status, record.version) !== originOf(status, good.version)
+  })
+}
+
 /** Even the fault of a host may need other code, which then ships as an ordinary version. */
 function shipNext(status: Known, good: LoggedUpgrade): RemedyOption {
   const [correction] = correctObstructing(status, good, 'if the code has to change')
   if (correction !== undefined) return correction
+  const preparation = blocksNextMigration(status, good) ? [LEAVE_OUT_MIGRATION] : []
   const steps = isCorrectedByDeploy(status, good)
-    ? [stepToDeploy(status, good, 'deploy the next release')]
+    ? [...preparation, stepToDeploy(status, good, 'deploy the next release')]
     : [stepToGenerateNext(status, good), stepToDeploy(status, good, 'deploy it')]
   return option('repair', 'if the code has to change', ...steps)
 }

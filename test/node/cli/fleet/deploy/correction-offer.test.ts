@@ -61,6 +61,19 @@ describe('a good release that fails', () => {
     assert.match(advice, /^check what its hosts share.*upstart abort 2; then correct it/)
   })
 
+  it('C61: is followed by a release without a migration if that would wait for a host that cannot install it', () => {
+    const advise = (migrates: boolean, missed: boolean): string => {
+      const { peers, ...status } = halted({ migrates })
+      const [first, second] = peers.map((one) => ({ ...one, traffic: {} }))
+      const record = { ...second!.objects['IntSet']!, failed: [{ version: 2, reason: 'no such column' }] }
+      const failing = { ...second!, missed, objects: { IntSet: record } }
+      return formatRemedy(leaveVersion({ ...status, halts: [], health: [], peers: [first!, failing] }, 2, null))
+    }
+    assert.match(advise(true, false), /^if the code has to change, leave "migrateOnce" .* out .*: upstart deploy$/)
+    for (const advice of [advise(false, false), advise(true, true)])
+      assert.equal(advice, 'if the code has to change, deploy the next release: upstart deploy')
+  })
+
   it('C61: is in the way of the next migration behind a rollback too, and so is a halted release on trial', async () => {
     for (const standing of ['good', 'on trial'] as const) {
       const status = halted({ isOutage: true, migrates: true })
