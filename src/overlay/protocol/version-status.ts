@@ -11,6 +11,9 @@ import { crashesOf, reportsTrouble } from './recorded-kill.ts'
 
 type Shows = Pick<PeerRecord, 'head' | 'objects'>
 
+/** These waits quote the faults of other hosts. If one were given as a host's own fault, two hosts would quote each other without end. */
+const QUOTING_WAITS: ReadonlySet<string | undefined> = new Set(['guard', 'canary', 'waves'])
+
 /**
  * A peer that is still starting, or is down for its next upgrade, does not count as unhealthy.
  * @param isUnproven whether the entry is a release that is not cleared, so that the faults of later releases may be its own
@@ -31,12 +34,13 @@ export function statusIn(
   const hasMovedOn = found.version > entry.version && !isUnproven
   if (hasMovedOn && decodeVersion(entry.manifest.classes[0])?.installsCode === true)
     return { state: 'runs', reason: '' }
+  const cause = QUOTING_WAITS.has(found.why?.kind) ? '' : found.reason
   if (crashesOf(found) !== undefined)
-    return { state: 'sick', reason: `crashed ${found.crashes} times in a row${found.reason && `: ${found.reason}`}` }
+    return { state: 'sick', reason: `crashed ${found.crashes} times in a row${cause && `: ${cause}`}` }
   const goesOn = BEGUN.has(found.phase) && found.target > found.version
   if (found.serving || goesOn) return { state: 'runs', reason: '' }
   const isStarting = !reportsTrouble(found) || found.why?.kind === 'ready' || awaitsNextRelease(found, entry)
-  return { state: isStarting ? heard : 'sick', reason: found.reason }
+  return isStarting ? { state: heard, reason: found.reason } : { state: 'sick', reason: cause || 'does not serve' }
 }
 
 /** The reason of such a host is about the next release, even during a boot. Only its crashes show a fault of the present one. */
