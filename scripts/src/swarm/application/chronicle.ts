@@ -82,6 +82,8 @@ export interface ShippedRelease extends ReleasePlan {
   readonly leftAtMs: Map<number, number>
   /** When each host last served it without an injected fault. A host that moves on has not recovered. */
   readonly recoveredAtMs: Map<number, number>
+  /** When each host last served it without crashes, whatever became of its requests. */
+  readonly stayedUpAtMs: Map<number, number>
   /** A `retry` that was signed after all hosts that had tried it were lost. A new fault resets it. */
   forgivenBy?: Statement | undefined
 }

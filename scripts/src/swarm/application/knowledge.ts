@@ -35,6 +35,8 @@ const ROUTE_FAULTS: ReadonlySet<string | undefined> = new Set(['route', 'refuses
 export interface ToldHalt {
   readonly version: number
   readonly reporter: number
+  /** A report of crashes ends when the process stays up, even if the release has another fault that nobody has reported. */
+  readonly isOfCrashes: boolean
   /** The process of the told peer that first had the report. */
   readonly process: number
   /** When the report was last known to be true, and how many retries its reporter had by then. Both are 0 for an old record. */
@@ -89,7 +91,7 @@ export class Knowledge {
 
   /** Adds a halt that the peer has read, or that another peer had to pass on. */
   inherit(halt: ToldHalt): void {
-    const key = `${halt.reporter} ${halt.version}`
+    const key = `${halt.reporter} ${halt.version} ${halt.isOfCrashes}`
     const known = this.halts.get(key)
     if (known !== undefined && known.confirmedAtMs >= halt.confirmedAtMs) return
     this.halts.set(key, { ...halt, process: known?.process ?? this.#machine.process })
@@ -181,6 +183,7 @@ export class Knowledge {
     this.inherit({
       version: release.version,
       reporter: index,
+      isOfCrashes: true,
       process: this.#machine.process,
       confirmedAtMs: crash.atMs,
       retries: 0
@@ -193,7 +196,8 @@ export class Knowledge {
     const record = objects[OBJECT]
     if (record === undefined) return
     const reported = record.failed.map(({ version }) => version).filter((version) => version > record.version)
-    if (record.crashes !== undefined || this.#failsRequests(peer, id, record.version)) reported.push(record.version)
+    const failsRequests = this.#failsRequests(peer, id, record.version)
+    if (record.crashes !== undefined || failsRequests) reported.push(record.version)
     for (const version of reported) {
       const key = `${id} halts ${version}`
       if (version > this.head || this.#count(key) < 2) continue
@@ -206,7 +210,8 @@ export class Knowledge {
       const isFresh = reporter.up && reporter.record === signed
       const isConfirmed = isFresh && this.#count(`${key} ${reporter.process} ${retries}`) > 2
       const age = isConfirmed ? { confirmedAtMs: reporter.kernel.now, retries } : { confirmedAtMs: 0, retries: 0 }
-      this.inherit({ version, reporter: reporter.index, process: this.#machine.process, ...age })
+      const isOfCrashes = version === record.version && !failsRequests
+      this.inherit({ version, reporter: reporter.index, isOfCrashes, process: this.#machine.process, ...age })
     }
   }
 

@@ -54,14 +54,17 @@ export const isGood = ({ chronicle, told }: Observations, { index }: Machine, re
 /** Lists the halts of a release that a peer has been told, and that nothing can have ended. */
 export function listHalts({ chronicle, told }: Observations, { index }: Machine, release: ShippedRelease): ToldHalt[] {
   if (!release.isGuarded) return []
-  return [...told[index]!.halts.values()].filter(({ version, reporter, confirmedAtMs, retries }) => {
+  return [...told[index]!.halts.values()].filter(({ version, reporter, isOfCrashes, confirmedAtMs, retries }) => {
     if (version !== release.version) return false
-    if ((release.recoveredAtMs.get(reporter) ?? -1) >= confirmedAtMs) return false
+    const recoveries = isOfCrashes ? release.stayedUpAtMs : release.recoveredAtMs
+    if ((recoveries.get(reporter) ?? -1) >= confirmedAtMs) return false
     if (chronicle.listOrders('retry', release).length > retries) return false
     if (chronicle.areFindingsAccepted(release, reporter)) return false
     if (!release.wasCleared) return true
     // A cleared release that can work is only guarded, and a guard looks at the hosts that run it.
-    const hasMovedOn = (release.leftAtMs.get(reporter) ?? -1) >= confirmedAtMs
+    const hasLeftSince = (release.leftAtMs.get(reporter) ?? -1) >= confirmedAtMs
+    // A host's record still confirms the report for a moment after its switch.
+    const hasMovedOn = hasLeftSince || (chronicle.installed.get(reporter) ?? 0) > version
     return !chronicle.isRemoved(reporter) && (!hasMovedOn || cannotWork(release))
   })
 }

@@ -249,7 +249,8 @@ export class Releases {
       requests: new Map(),
       crashes: new Map(),
       leftAtMs: new Map(),
-      recoveredAtMs: new Map()
+      recoveredAtMs: new Map(),
+      stayedUpAtMs: new Map()
     })
     if (fault === 'broken') fleet.world.broken.set(version, 1)
     if (fault === 'fragile') fleet.world.broken.set(version, 0.5)

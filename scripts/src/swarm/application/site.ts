@@ -41,7 +41,7 @@ import { meetVerdict } from './verdict-law.ts'
 const YEAR_MS = 365 * 24 * 3_600_000
 /** At this interval, each host gets a burst of requests, and its daemon publishes its problems. */
 const BURST_MS = 15_000
-const LASTING_FAULTS: ReadonlySet<string | undefined> = new Set(['crashes', 'errors', 'route', 'refuses', 'flaky'])
+const REQUEST_FAULTS: ReadonlySet<string | undefined> = new Set(['errors', 'route', 'refuses', 'flaky'])
 const CRASH_AFTER_MS = 4000
 const LEAK_MS = 90_000
 const HOUR_MS = 3_600_000
@@ -385,10 +385,12 @@ export class ApplicationSite implements Witness {
     const upMs = now - chronicle.upSinceMs.get(machine.index)!
     if (upMs >= LEAK_MS && (fault === 'leaks' || troubles.strike('leaks', machine, release)))
       return this.#crash(machine, release)
-    if (LASTING_FAULTS.has(fault) || chronicle.failsAllRequests(release) || troubles.failsRequests(machine)) return
     const neededMs = release.wasCleared ? 0 : 2 * (release.crashes.get(machine.index)?.ranMs ?? 0)
     // The peer may see the recovery before the next look does.
-    if (upMs + 2 * LOOK_MS >= neededMs) release.recoveredAtMs.set(machine.index, now)
+    if (fault === 'crashes' || upMs + 2 * LOOK_MS < neededMs) return
+    release.stayedUpAtMs.set(machine.index, now)
+    if (REQUEST_FAULTS.has(fault) || chronicle.failsAllRequests(release) || troubles.failsRequests(machine)) return
+    release.recoveredAtMs.set(machine.index, now)
   }
 
   #compare(): void {

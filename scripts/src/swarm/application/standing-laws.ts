@@ -10,7 +10,7 @@ import type { Peer } from '../../../../src/overlay/peer.ts'
 import type { Effect } from '../../../../src/overlay/protocol/events.ts'
 import { showsCleared } from '../../../../src/overlay/protocol/release-facts.ts'
 import type { Standing } from '../../../../src/upgrade/standing/standing.ts'
-import { OBJECT, type ShippedRelease, soakMsOf } from './chronicle.ts'
+import { type Chronicle, OBJECT, type ShippedRelease, soakMsOf } from './chronicle.ts'
 import { findCondemningHalt, isGood, listHalts, type Observations } from './observations.ts'
 import { findFailedTest, judgeTestedClearing } from './smoke-law.ts'
 import { judgeVerdict } from './verdict-law.ts'
@@ -19,6 +19,8 @@ import { judgeVerdict } from './verdict-law.ts'
 export const COMPARE_MS = 5000
 /** Peers forget what has become of older releases. */
 const JUDGED_RELEASES = 3
+/** Peers repeat their verdicts on this many releases (SPEC L52). */
+const REPEATED_VERDICTS = 4
 
 interface Expectation {
   readonly law: number
@@ -147,10 +149,16 @@ export function judgeSending(seen: Observations, machine: Machine, effects: read
   }
 }
 
+/** Evidence is bounded. No host starts a release that is older than the current one, so the verdicts on later ones may displace it. */
+function isDisplaced(chronicle: Chronicle, { version }: ShippedRelease): boolean {
+  const later = chronicle.releases.filter((one) => one.version > version && one.wasServed && chronicle.isStanding(one))
+  return later.length >= REPEATED_VERDICTS && later.some(({ wasCleared }) => wasCleared)
+}
+
 /** Judges a peer right after the step in which another one has sent it a release, because the next message may never arrive. */
 export function judgeReceipt(seen: Observations, machine: Machine, sender: Machine, release: ShippedRelease): void {
   const halt = findCondemningHalt(seen, sender, release)
-  if (halt === undefined || !seen.chronicle.isStanding(release)) return
+  if (halt === undefined || !seen.chronicle.isStanding(release) || isDisplaced(seen.chronicle, release)) return
   seen.journal.meet('law 2: a peer receives a halted release')
   seen.told[machine.index]!.inherit(halt)
   if (!HALTED.includes(askStanding(machine, release)))
