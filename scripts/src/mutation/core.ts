@@ -56,8 +56,8 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
   ['the wrong state directory is kept', 'keep: this.state.current!.attempt', 'keep: this.state.current!.attempt - 1'],
   [
     'code runs before its bundle is here',
-    '.find(({ entry }) => !pieces.isReady(entry.manifest.bundle.sha256))',
-    '.find(() => false)'
+    'log).find(({ entry }) => !pieces.isReady(entry.manifest.bundle.sha256))',
+    'log).find(() => false)'
   ],
   ['a wrong piece counts as held', "if (event.outcome === 'wrong') {", "if (event.outcome === 'failed') {"],
   [
