@@ -9,9 +9,9 @@ import { removeDirectory } from '../harness/removal.ts'
 import { testFleet } from '../src/upgrade/fleet.ts'
 import { copyLibraries, copySources, FLAGS, manifestOf, ROOT, UNREACHED } from './package-sources.ts'
 
-/** The bounds keep tests, sources and libraries that are already bundled out of the package. The two prebuilt programs take 5.4 MB. */
-const MOST_BYTES = 5_800_000
-const MOST_UNPACKED_BYTES = 20_400_000
+/** The bounds keep tests, sources and libraries that are already bundled out of the package. */
+const MOST_BYTES = 6_050_000
+const MOST_UNPACKED_BYTES = 21_200_000
 
 interface Packed {
   filename: string
