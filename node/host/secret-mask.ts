@@ -4,7 +4,7 @@
  */
 import { unescape as decodePercents } from 'node:querystring'
 import { hideUrlPasswords } from '../../src/url-passwords.ts'
-import { CONFIDENTIAL_NAME, divideValue, listPasswords } from './secret-parts.ts'
+import { divideValue, isNamedPassword, listPasswords } from './secret-parts.ts'
 import { type Range, SecretRuns } from './secret-runs.ts'
 
 export type Mask = (text: string) => string
@@ -24,7 +24,7 @@ const SETTING =
 const HTML_ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' }
 
 export const looksConfidential = (name: string, value: string): boolean =>
-  CONFIDENTIAL_NAME.test(name) || listPasswords(value).length > 0
+  isNamedPassword(name, value) || listPasswords(value).length > 0
 
 /** Returns a value, and the parts of it that a program may print alone. Output is masked line by line. */
 function listParts(value: string): string[] {
@@ -91,7 +91,7 @@ function replaceRanges(text: string, ranges: readonly Range[]): string {
 
 /** Returns a function that replaces each value with `[secret NAME]`, and the password of any other URL with `[secret]`. */
 export function createMask(variables: Iterable<Variable>): Mask {
-  const secrets = [...variables].filter(([name, value]) => !SETTING.test(value) || CONFIDENTIAL_NAME.test(name))
+  const secrets = [...variables].filter(([name, value]) => !SETTING.test(value) || isNamedPassword(name, value))
   const runs = indexRuns(secrets)
   const names = new Map<string, string>()
   for (const [name, value] of secrets) {

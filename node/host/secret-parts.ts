@@ -4,7 +4,12 @@ import { tryParseJson } from '../../src/text-decoding.ts'
 import { listUrlPasswords, parseWithoutScheme } from '../../src/url-passwords.ts'
 import { LONG_RUN_LENGTH, RUN_LENGTH, type SecretPart } from './secret-runs.ts'
 
-export const CONFIDENTIAL_NAME = /PASS|PWD|SECRET|TOKEN|KEY|PIN$/i
+const CONFIDENTIAL_NAME = /PASS|PWD|SECRET|TOKEN|KEY|PIN$/i
+/** Under such a name, a short value is the name of a method, such as "basic". */
+const LOGIN_NAME = /(?:AUTH|AUTHORIZATION|CREDENTIAL)$/i
+
+export const isNamedPassword = (name: string, value: string): boolean =>
+  CONFIDENTIAL_NAME.test(name) || (LOGIN_NAME.test(name) && value.length >= RUN_LENGTH)
 
 /** The widest reading of a login, which people do not always escape, and the passwords of a query or a connection string. */
 const PASSWORDS = [
@@ -56,12 +61,14 @@ function listTokens(value: string): string[] {
 
 /** @param key that of the value, or of the list that it belongs to */
 function listInJson(value: unknown, key: string, depth: number): string[] {
-  const isNamed = CONFIDENTIAL_NAME.test(key) || PASSWORD_LIST.test(key)
+  const isNamed = (text: string): boolean => isNamedPassword(key, text) || PASSWORD_LIST.test(key)
   // A shorter number is a setting, such as the lifetime of a token.
-  if (typeof value === 'number') return isNamed && String(value).length >= RUN_LENGTH ? [String(value)] : []
+  if (typeof value === 'number') return [String(value)].filter((one) => one.length >= RUN_LENGTH && isNamed(one))
   if (typeof value === 'string') {
-    const isPassword = !value.includes('://') && (isNamed || looksGenerated(value))
-    return isPassword ? [value] : listPasswords(value)
+    const isPassword = !value.includes('://') && (isNamed(value) || looksGenerated(value))
+    // A login may begin with a user or a method, as in "shop:PASSWORD" and "Bearer TOKEN".
+    const ends = LOGIN_NAME.test(key) ? [value.replace(/^[^\s:]*[\s:]/, '')] : []
+    return isPassword ? [value, ...ends] : listPasswords(value)
   }
   if (typeof value !== 'object' || value === null || depth === MAX_JSON_DEPTH) return []
   const isList = Array.isArray(value) || PASSWORD_LIST.test(key)
@@ -104,7 +111,7 @@ function divideOne(name: string, value: string): DividedValue {
     }
   }
   if (CONNECTION_STRING.test(value) || PATH.test(value)) return { parts: withLongRuns(value.split(PARAMETER)) }
-  if (CONFIDENTIAL_NAME.test(name)) return { parts: toParts(RUN_LENGTH, [value]) }
+  if (isNamedPassword(name, value)) return { parts: toParts(RUN_LENGTH, [value]) }
   return { parts: withLongRuns([value]) }
 }
 

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { maskLine, openMask } from '../../../node/host/process-secrets.ts'
-import { createMask } from '../../../node/host/secret-mask.ts'
+import { createMask, looksConfidential } from '../../../node/host/secret-mask.ts'
 
 const URL = 'postgres://shop:p%40ss-word@db.example/shop'
 const GENERATED = 'postgres://shop:Kq81vT22xW7/w==@database.example/shop_production'
@@ -34,6 +34,9 @@ const HIDDEN: [what: string, value: string, printed: string, masked: string][] =
   ['a token in the path of any scheme', 'discord://4711/x7kTq29fLw0Zp4', 'bad 7kTq29fLw0', 'bad [secret A]'],
   ['a token before an "@" in a path', 'https://hooks.example/x7kTq29fLw@Tq29/in', 'bad x7kTq29fLw', 'bad [secret A]'],
   ['a password in JSON', '{"db":{"user":"shop","pass":"tenletters"}}', 'shop: tenletters', 'shop: [secret A]'],
+  ['a login in JSON', '{"auth":"tenletters","redisAuth":"ninechars"}', 'tenletters ninechars', '[secret A] [secret A]'],
+  ['the end of a login in JSON', '{"Authorization":"Bearer tenletters"}', '(tenletters)', '([secret A])'],
+  ['the same after a user', '{"credential":"shop:tenletters"}', 'shop: tenletters', 'shop: [secret A]'],
   ['a password in JSON under any key', '[{"alice":"Kq81vT22xW"}]', 'alice: Kq81vT22xW', 'alice: [secret A]'],
   ['a password in a JSON object of passwords', '{"passwords":{"al":"tenletters"}}', 'al: tenletters', 'al: [secret A]'],
   ['a number in JSON', '{"pin":8271635409,"token_ttl":3600}', '8271635409 for 3600', '[secret A] for 3600'],
@@ -129,6 +132,15 @@ describe('the mask of secrets', () => {
     for (const name of ['b2b_portal', 'myshopproductiondb', 'shop_20261231'])
       for (const server of ['postgres://shop:Kq81vT22xW7@db', 'postgres://', 'mysql2://shop@db'])
         assert.equal(createMask([['A', `${server}/${name}`]])(`"${name}" is missing`), `"${name}" is missing`)
+  })
+
+  it('Y46: it takes a long value under the name "auth" for a password, but neither a method nor an author', () => {
+    assert.equal(createMask([['A', '{"auth":"basic","author":"tenletters"}']])('basic tenletters'), 'basic tenletters')
+    const variables = Object.entries({ REDIS_AUTH: 'tenletters', SMTP_AUTH: 'login', AUTHOR: 'tenletters' })
+    assert.deepEqual(
+      variables.filter(([name, value]) => looksConfidential(name, value)),
+      [['REDIS_AUTH', 'tenletters']]
+    )
   })
 
   it('Y46: it does not take an email address after a URL for a login', () => {
