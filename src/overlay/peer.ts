@@ -682,7 +682,7 @@ export class Peer {
         // Summaries are sent only to neighbours, so a sender that is not a neighbour must have missed a `leave`.
         if (!this.#context.isNeighbour(from)) this.neighbours.sendLeave(from)
         this.#gossip.clock.onPeerTime(from, message.time, this.now)
-        this.#gossip.hosts?.onSummary(from, message.statements)
+        this.#gossip.hosts?.onSummary(from, message)
         this.#gossip.antiEntropy.scheduleWithin(this.census.onSummary(from, message, this.now), this.now)
         return this.#gossip.antiEntropy.onSummary(from, message, this.now)
       case 'census':
@@ -736,6 +736,7 @@ export class Peer {
   /** Sends a new neighbour a summary and the list of pieces that this peer has. */
   #greet(peer: string): void {
     this.#host.halts?.remind(peer)
+    this.#gossip.hosts?.onNeighbour(peer)
     // A group member may have missed records that were pushed before it became a neighbour.
     if (this.membership.isGroupMember(peer))
       for (const signed of this.view.forGroup()) this.#gossip.antiEntropy.push([peer], signed)

@@ -1,7 +1,10 @@
 /** Releases from a service file on simulated hosts that are switched off and on (SPEC S53 to S55). All times are virtual. */
 
 import assert from 'node:assert/strict'
+import { mock } from 'node:test'
 import { calmHost } from '../../sim/environment.ts'
+import { Machine } from '../../sim/machine/machine.ts'
+import type { Event } from '../../src/overlay/protocol/events.ts'
 import { Generator } from '../../src/prng.ts'
 import { all, canary, defaultSchedule, domains, immediately, where } from '../../src/schedule/dsl.ts'
 import { SETTLE_MS } from '../../src/schedule/peer-sample.ts'
@@ -105,6 +108,32 @@ describe('independent hosts', () => {
     first!.boot()
     tills.advance(SOON)
     assert.deepEqual(tills.listTries(2), [])
+  })
+
+  it('S7: a canary that returns from a partition learns of the failure of its replacement before it begins', () => {
+    // With a guard, the wait for a turn (S55) would outlast the exchange of records.
+    const schedule = { ...independentSchedule(), constraints: [] }
+    const tills = new Tills(3, [{ broken: 1, schedule }], { remembersHosts: true })
+    const [first, second] = tills.rank(2)
+    // The canary hears from all hosts while it unpacks the release, which ends only just before the partition does.
+    const unpacking = mock.method(first!, 'onCompletion', (process: number, event: Event) => {
+      if (event.type !== 'unpacked') Machine.prototype.onCompletion.call(first, process, event)
+    })
+    tills.advance(RELEASED + 8_000)
+    tills.simulator.network.partition(Int32Array.from(tills.hosts, (host) => Number(host === first)))
+    tills.until(SOON, () => second!.objects['Thingv1']!.failed.length > 0)
+    tills.advance(tills.now + 3_000)
+    second!.crash()
+    unpacking.mock.restore()
+    first!.onCompletion(...unpacking.mock.calls.find((one) => one.arguments[1].type === 'unpacked')!.arguments)
+    // On a fast link, the first exchange ends before the new version is warm.
+    tills.simulator.network.slow(first!.index, 500)
+    tills.simulator.network.partition(undefined)
+    tills.advance(SOON)
+    assert.deepEqual(
+      tills.listTries(2).map(([host]) => host.id),
+      [second!.id]
+    )
   })
 
   it('S7: no canary begins a release whose rival was signed at the same time', () => {

@@ -196,7 +196,7 @@ export class AntiEntropy {
       return this.#exchangeUpdates(from, summary, isFirst)
 
     this.#ownRecord.seal()
-    if (agreesOnLog && this.#agreesOnView(summary)) {
+    if (agreesOnLog && this.#view.agreesWith(summary)) {
       if (isFirst && !fleet.comparesSamples) this.#exchanges.set(from, 'met')
       return
     }
@@ -204,14 +204,6 @@ export class AntiEntropy {
     if (this.#countRepetition(from, summary) >= MAX_REPEATED * this.#slices) return
     const scope: Scope = { statements: agreesOnStatements ? 'none' : 'all', records: isTooEarly ? 'known' : 'all' }
     this.#sendDigest(from, scope, { answer: true })
-  }
-
-  /**
-   * Ignores annexes if the summary has none. The sender either does not support annexes, or will fetch them in a round that it
-   * starts itself.
-   */
-  #agreesOnView({ records, annexes }: Summary): boolean {
-    return (annexes === undefined || annexes === this.#view.annexes.digest) && records === this.#view.digest
   }
 
   /** Records a difference, and returns how many rounds in a row have found the same difference before. */
@@ -399,7 +391,7 @@ export class AntiEntropy {
     const theirs = summary.fresh ?? NONE
     // Most rounds of a large fleet stop here, before the comparison of the views, which is the most expensive part.
     if (!isFirst && theirs.length === 0 && this.#updates === undefined) return
-    if (this.#agreesOnView(summary)) return
+    if (this.#view.agreesWith(summary)) return
     if (isFirst) this.#exchanges.set(from, 'met')
     const records = this.#view.olderThan(theirs)
     if (records.length > 0) this.#context.outbox.sendMessage(from, { kind: 'request', records })

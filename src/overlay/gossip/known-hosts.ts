@@ -45,7 +45,10 @@ export class KnownHosts {
   #storeAt = NEVER
   #seenStoredAt = 0
   #startedAt = NEVER
-  /** The hosts whose statements have equalled this peer's since its start. After `SETTLE_MS`, gossip has brought them anyway. */
+  /**
+   * The hosts whose statements and view have equalled this peer's since its start, or since it last gained a neighbour. After
+   * `SETTLE_MS`, gossip has brought them anyway.
+   */
   #agreeing: Set<string> | undefined = new Set()
 
   constructor(context: PeerContext, view: View, snapshot: ReadonlyMap<string, unknown>) {
@@ -77,8 +80,8 @@ export class KnownHosts {
 
   /**
    * Whether every host that this peer knows of has signed a record with the head of this peer's upgrade log (SPEC S7). A peer that
-   * knows no other host, or lacks a member of its roster, may not have met its fleet yet. One that has just started may have the
-   * records, but not yet a pause that was signed while it was off, so it must also have compared its statements with each host.
+   * knows no other host, or lacks a member of its roster, may not have met its fleet yet. One that has just started, or has returned
+   * from a partition, may have those records, but not yet a pause or a fault. It must also have found that each host knows no more.
    */
   haveAllAnswered(): boolean {
     if (this.#view.isFull || this.#hosts.size === 0) return false
@@ -91,9 +94,17 @@ export class KnownHosts {
     return others.every((peer) => hasSeen(peer) || statements.excludedAnywhere(peer))
   }
 
-  /** @param statements the digest of the statements in a neighbour's summary */
-  onSummary(peer: string, statements: MessageOf<'summary'>['statements']): void {
-    if (this.#agreeing?.has(peer) !== false || statements !== this.#context.statements.digest) return
+  /** A new neighbour may know what happened on the other side of a partition. */
+  onNeighbour(peer: string): void {
+    this.#agreeing ??= new Set()
+    this.#agreeing.delete(peer)
+    this.#startedAt = NEVER
+    this.#context.report('view')
+  }
+
+  onSummary(peer: string, summary: Pick<MessageOf<'summary'>, 'statements' | 'records' | 'annexes'>): void {
+    if (this.#agreeing?.has(peer) !== false) return
+    if (summary.statements !== this.#context.statements.digest || !this.#view.agreesWith(summary)) return
     this.#agreeing.add(peer)
     this.#context.report('view')
   }

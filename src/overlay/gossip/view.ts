@@ -103,6 +103,14 @@ export class View {
     return this.#annexes
   }
 
+  /**
+   * Compares the digests in a summary, and ignores annexes if it has none. The sender either does not support annexes, or will fetch
+   * them in a round that it starts itself.
+   */
+  agreesWith({ records, annexes }: { records: string; annexes?: string | undefined }): boolean {
+    return (annexes === undefined || annexes === this.#annexes.digest) && records === this.digest
+  }
+
   /** The other members of this peer's group: first those in the newest roster, then the peers whose records name the group. */
   get groupMembers(): ReadonlySet<string> {
     const { group, statements } = this.#context

@@ -22,7 +22,7 @@ function meet(peers: readonly string[], init: Partial<PeerInit> = {}): LonePeer 
 }
 
 describe('known hosts', () => {
-  it('S7: after a start, a host has answered once its statements are the same, or the start is over', () => {
+  it('S7: after a start, a host has answered once it knows the same, or the start is over', () => {
     for (const isOver of [false, true]) {
       const { peer } = meet(['near', 'far'])
       const { statements, log } = peer
@@ -36,12 +36,17 @@ describe('known hosts', () => {
       const hosts = new KnownHosts(context as never, peer.view, new Map())
       assert.equal(hosts.tick(0), SETTLE_MS)
       for (const host of ['near', 'far']) hosts.learn({ signed: peer.view.signed(host)!, annex: undefined }, 0)
-      hosts.onSummary('near', statements.digest)
-      hosts.onSummary('far', 'with a pause')
+      const same = { statements: statements.digest, records: peer.view.digest }
+      hosts.onSummary('near', same)
+      hosts.onSummary('far', { ...same, statements: 'with a pause' })
+      hosts.onSummary('far', { ...same, records: 'with a failure' })
+      hosts.onSummary('far', { ...same, annexes: 'with a crash' })
       assert.deepEqual([hosts.haveAllAnswered(), changes], [false, ['view']])
       if (isOver) hosts.tick(SETTLE_MS)
-      else hosts.onSummary('far', statements.digest)
+      else hosts.onSummary('far', same)
       assert.deepEqual([hosts.haveAllAnswered(), changes], [true, ['view', 'view']])
+      hosts.onNeighbour('far')
+      assert.equal(hosts.haveAllAnswered(), false)
     }
   })
 
