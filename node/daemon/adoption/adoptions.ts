@@ -127,17 +127,17 @@ export class AdoptionRequests {
     }
   }
 
-  #findProblem(
-    name: string,
-    { step, failure }: Adoption
-  ): Pick<Problem, 'grade' | 'cause' | 'fix' | 'remedy'> | undefined {
+  #findProblem(name: string, { step, failure }: Adoption): Omit<Problem, 'source' | 'value'> | undefined {
     const { core, data } = this.#init
     const first = core.log.schema.lineageOf(name) ?? name
     if (first !== name)
       return { grade: 'bad', cause: `the service is named ${first} in version 1`, fix: `change it to ${first}` }
     if (step === 'given') return undefined
-    const adopt = (...flags: string[]) =>
-      withFix(advise('proceed', 'run', upstart`adopt ${name} --data ${data} ${flags}`, ITS_HOST))
+    const fault = { kind: 'unadopted', fields: { object: name } }
+    const adopt = (...flags: string[]) => ({
+      fault,
+      ...withFix(advise('proceed', 'run', upstart`adopt ${name} --data ${data} ${flags}`, ITS_HOST))
+    })
     if (step === 'returned')
       return { grade: 'bad', cause: 'the data is being returned to the original service', ...adopt('--undo') }
     if (this.#journal?.isInterrupted(data, name) === true) {
@@ -148,6 +148,7 @@ export class AdoptionRequests {
     return {
       grade: 'poor',
       cause: `it is waiting for the data of the original service on this host${last}`,
+      fault,
       ...withFix(advise('proceed', 'run', upstart`adopt ${name} --data ${data} --from DIR --unit UNIT`, ITS_HOST))
     }
   }

@@ -197,6 +197,12 @@ export const HOST_KINDS = {
           ],
     example: { subject: { name: '--group db' }, severity: 'bad', facts: {}, quote: '--group db', detail: 'no roster' }
   }),
+  unadopted: reportedKind({
+    title: 'the peer is waiting for "upstart adopt"',
+    concern: 'setting',
+    remedy: () => ASK_DOCTOR,
+    example: { subject: { object: 'Cart', name: '--adopt Cart' }, severity: 'poor', facts: {} }
+  }),
   bootstrap: reportedKind({
     title: 'a bootstrap address does not work',
     concern: 'setting',

@@ -69,6 +69,10 @@ export async function awaitListeners(setup: HostSetup, host: FleetHost): Promise
 export const isOfRemoved = (status: Status, listener: string): boolean =>
   findRemovedName(status, [pinnedOf(listener)!.class]) !== undefined
 
+/** Until an adoption, the port belongs to the original service. */
+export const awaitsAdoption = ({ problems = [] }: Status, listener: string): boolean =>
+  problems.some(({ source, value }) => source === '--adopt' && value === pinnedOf(listener)!.class)
+
 /** Returns an obstacle unless the peer that has sent the status reports all of these listeners. */
 export function findUnopened(host: string, status: Status, wanted: readonly string[]): string | undefined {
   const { listeners, reportsAll } = status.peers.find(({ self }) => self)!
@@ -98,6 +102,9 @@ export function judgeListeners(host: string, status: Status | string, wanted: re
   const closed = wanted
     .filter((text) => isOfRemoved(status, text))
     .map((text) => `${host}: the listener ${text} stays closed, because its service has been removed`)
+  const unadopted = wanted
+    .filter((text) => awaitsAdoption(status, text))
+    .map((text) => `${host}: the listener ${text} stays closed until "upstart adopt" has copied the data`)
   // Before the first deployment, it goes without saying that listeners wait.
   const early = status.log.length === 0 ? [] : wanted.filter((text) => isEarly(status, text))
   const faulty = (status.problems ?? [])
@@ -112,5 +119,5 @@ export function judgeListeners(host: string, status: Status | string, wanted: re
         )
       return `${host}: the listener ${value}: ${cause}`
     })
-  return [...closed, ...early.map((text) => `${host}: ${describeEarly(status, text)}`), ...faulty]
+  return [...closed, ...unadopted, ...early.map((text) => `${host}: ${describeEarly(status, text)}`), ...faulty]
 }

@@ -2,6 +2,7 @@
 
 import { Refusal } from '../../../../src/errors.ts'
 import { advise, upstart } from '../../../../src/remedy.ts'
+import { pinnedOf } from '../../../config/http-address.ts'
 import { addressOf } from '../../../daemon/reports/listener-use.ts'
 import { type FleetHost, peerOfHost } from '../../../fleet/context-file.ts'
 import type { HostState } from '../../../fleet/remote-host.ts'
@@ -78,7 +79,8 @@ export async function changeSettings(setup: HostSetup, names: readonly string[])
 function describeNewUrls({ settings }: HostSetup, hosts: readonly FleetHost[]): string[] {
   const locate = (text: string) =>
     hosts.flatMap((host) => locateListener(host, text.split('=')[0]!, addressOf(text)) ?? [])
-  return describeSomeListeners((settings.given.proxy ?? []).flatMap(locate))
+  const { proxy = [], adopt = [] } = settings.given
+  return describeSomeListeners(proxy.filter((text) => !adopt.includes(pinnedOf(text)!.class)).flatMap(locate))
 }
 
 /**

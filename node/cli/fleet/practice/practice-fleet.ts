@@ -25,7 +25,7 @@ import { probePort } from '../../../os/listening-ports.ts'
 import { ownDirectory } from '../../../store/data-directory.ts'
 import { admit } from '../../members/membership.ts'
 import { awaitLabels } from '../host/host-labels.ts'
-import { findUnopened, isOfRemoved, judgeListeners } from '../host/host-listeners.ts'
+import { awaitsAdoption, findUnopened, isOfRemoved, judgeListeners } from '../host/host-listeners.ts'
 import type { OpenListener } from '../service-urls.ts'
 import type { Steps } from '../steps.ts'
 
@@ -227,8 +227,8 @@ export class PracticeFleet {
     this.notes.push(...judgeListeners(name, status, wanted))
     const closed = ((status as Status).problems ?? []).map(({ value }) => value)
     return wanted.flatMap((text) => {
-      const url =
-        closed.includes(text) || isOfRemoved(status as Status, text) ? undefined : urlOf(pinnedOf(text)!.place)
+      const staysClosed = isOfRemoved(status as Status, text) || awaitsAdoption(status as Status, text)
+      const url = closed.includes(text) || staysClosed ? undefined : urlOf(pinnedOf(text)!.place)
       return url === undefined ? [] : [{ host: name, service: text.split('=')[0]!, url }]
     })
   }

@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { LocalPeer } from '../../../../../node/fleet/local-peer.ts'
 import { PORT_STEP } from '../../../../../node/fleet/practice-settings.ts'
+import { until } from '../../../../harness/fleet.ts'
 import { freePracticePort } from '../../../../harness/practice-port.ts'
 import { removeDirectory } from '../../../../harness/removal.ts'
 import { inProcess } from '../../in-process.ts'
@@ -55,6 +56,22 @@ describe('a practice fleet', function () {
     assert.equal(await readText(url), 'desk')
     assert.doesNotMatch(out, /no listener|other problem/)
     assert.deepEqual((await upstart('deploy')).listeners, [{ host: 'practice-1', service: 'Desk', url }])
+  })
+
+  it('C62: while an adoption is awaited, there is no URL, and the history blames no setting', async () => {
+    const own = await mkdtemp(join(tmpdir(), 'upstart-practice-'))
+    const runThere = async (line: string) => (await inProcess(own, line.split(' '), 'upstart')).out
+    try {
+      const listener = `Shop=127.0.0.1:${await freePracticePort()}`
+      const out = await runThere(`fleet new --local 1 --set adopt=Shop --set proxy=${listener}`)
+      assert.ok(out.includes(`the listener ${listener} stays closed until "upstart adopt" has copied the data`), out)
+      assert.doesNotMatch(out, /Shop is at/)
+      await until('the history has a warning', async () => (await runThere('history')).includes('warning'), 120_000)
+      assert.match(await runThere('history'), /warning: Shop on .*: the peer is waiting for "upstart adopt"/)
+    } finally {
+      await runThere('fleet stop')
+      removeDirectory(own)
+    }
   })
 
   it('C62: "host set" opens a gateway on each peer without a restart, and can be repeated', async () => {
