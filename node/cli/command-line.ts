@@ -22,6 +22,7 @@ import {
 } from './command-output.ts'
 import type { Connect } from './connection.ts'
 import { CONTEXT_FILE, contextOption, FleetSelection } from './fleet-selection.ts'
+import { withHeartbeat } from './heartbeat.ts'
 import { addHelp, HELP } from './help-screens.ts'
 import { HostDefaults } from './host-defaults.ts'
 import { conflict, hasOption, rootOption } from './options.ts'
@@ -67,10 +68,13 @@ function createProgram(init: ProgramInit, terminal: Terminal, words: readonly st
   for (const definition of Object.values(CHAPTERS).flat()) {
     const command = addCommand(program, definition)
     command.action(async () => {
-      const invocation = { terminal, connect, context: selection.context, release, words }
+      const invocation = { connect, context: selection.context, release, words }
+      const act = (shown: Terminal) =>
+        definition.run(command.optsWithGlobals<never>(), command.args, { ...invocation, terminal: shown }, command)
+      const isJson = program.getOptionValue('json') === true
+      const hasHeartbeat = definition.heartbeat === 'always' || (definition.heartbeat === 'without JSON' && !isJson)
       try {
-        const answer = await definition.run(command.optsWithGlobals<never>(), command.args, invocation, command)
-        writeAnswer(terminal, program.getOptionValue('json') === true, answer)
+        writeAnswer(terminal, isJson, await (hasHeartbeat ? withHeartbeat(terminal, act) : act(terminal)))
       } catch (error) {
         throw selection.explainRefusal(error)
       }

@@ -45,6 +45,8 @@ export interface CommandDefinition<Options = never> {
   changesFleet?: true
   /** Whether any one peer will do, so that the command asks the peer on this host unless another one is specified. */
   asksAnyPeer?: true
+  /** When a pipe gets a sign of life from a long command. A script may read the JSON of a quiet command together with stderr. */
+  heartbeat?: 'always' | 'without JSON'
   /** Adds the arguments and the options. */
   options(command: Command): Command
   /** An action that needs large modules imports them itself, so that the other commands start quickly. */

@@ -125,6 +125,9 @@ function appendChanges(terminal: Terminal, lastingMs: number): PeerProgress {
   }
   return {
     show({ lines, note }) {
+      const busy = lines.find(({ state }) => state === 'active') ?? lines.find(({ state }) => state === 'waiting')
+      // A pipe shows this only in a heartbeat.
+      if (terminal.isPiped?.() === true) terminal.progress?.(note ?? (busy ? `${busy.name}: ${textOf(busy)}` : ''))
       const width = (pick: (line: PeerLine) => string): number => Math.max(...lines.map((line) => pick(line).length))
       const nameWidth = width(({ name }) => name)
       const labelWidth = width(({ label = '' }) => label)

@@ -59,6 +59,7 @@ const withServiceOptions = (command: Command): Command =>
 
 export const undoCommand = defineCommand<UndoOptions>({
   name: 'undo',
+  heartbeat: 'without JSON',
   summary: 'roll back the newest version',
   description:
     'roll back the newest version: inject a new version with the previous code and the reverse migration that was packed with the upgrade',

@@ -137,6 +137,7 @@ export const renewCommand = defineCommand<RenewOptions>({
 
 export const deployCommand = defineCommand<DeployOptions>({
   name: 'deploy',
+  heartbeat: 'always',
   formerFlags: { '--class': '--service' },
   summary: 'release the next version of a service',
   description:

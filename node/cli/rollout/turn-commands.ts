@@ -6,6 +6,7 @@ import type { RestartOptions } from './restart.ts'
 
 export const restartCommand = defineCommand<RestartOptions>({
   name: 'restart',
+  heartbeat: 'without JSON',
   formerFlags: { '--node': '--host' },
   summary: 'restart or reload a service, one member at a time',
   description:

@@ -276,6 +276,7 @@ export const explainCommand = defineCommand<ConnectionOptions>({
 
 export const waitCommand = defineCommand<WaitOptions & { peers?: number; acceptAbsent?: boolean }>({
   name: 'wait',
+  heartbeat: 'without JSON',
   summary: 'wait for the outcome of an upgrade',
   description:
     'wait for the outcome of an upgrade. Exit codes: 0 every peer runs it, 3 rolled back, 4 aborted, 5 waits for you, 6 time is over',
