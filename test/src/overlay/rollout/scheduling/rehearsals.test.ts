@@ -128,10 +128,8 @@ describe('a peer that rehearses before it upgrades', () => {
       const fix = peer.world.makeEntry(request)
       fix.manifest.classes[0] = withSharedCode(fix.manifest.classes[0]!, { rollback: [skipped.hash] })
       const { sha256 } = skipped.manifest.bundle
-      const { pieces } = peer.peer
-      const isReady = pieces.isReady.bind(pieces)
-      pieces.isReady = (one) => one !== sha256 && isReady(one)
-      for (const { bytes } of [skipped, fix]) peer.submit('entry', bytes)
+      peer.step({ type: 'published', from: 'peer-b', topic: 'entry', bytes: skipped.bytes })
+      peer.submit('entry', fix.bytes)
       peer.read()
       assert.deepEqual(peer.asked[0]!.request, { step: 'run', scope: 'all', lacksRollback: true })
       if (!changesData) {
@@ -144,8 +142,7 @@ describe('a peer that rehearses before it upgrades', () => {
       assert.match(peer.shown.reason, /^fetches the bundle of version 2 to rehearse the rollback/)
       const { host } = peer.peer.objects.get(OBJECT)!
       assert.equal(host.rehearsals!.findAwaitedCode(OBJECT, peer.peer.log.schema.at(OBJECT, 3)!)?.version, 2)
-      pieces.isReady = isReady
-      peer.state({ what: 'approve', target: fix.hash })
+      peer.step({ type: 'piece-stored', bundle: sha256, index: 0, from: 'peer-b', outcome: 'stored' })
       assert.deepEqual(peer.asked[0]!.request, { step: 'run', scope: 'all' })
     }
   })
