@@ -36,6 +36,8 @@ const { values } = parseArgs({
 const isWanted = (part: string): boolean => (values.only ?? part) === part
 if (!['releases', 'files', 'rails'].some(isWanted)) throw new Error('--only takes "releases", "files" or "rails"')
 if (isWanted('releases') && spawnSync('rsync').error !== undefined) throw new Error('install rsync for the baseline')
+// The benchmark waits for the spare directory, which a peer keeps only for 500 files or 8 MiB.
+if (Number(values.files) < 500 && Number(values.mb) < 8) throw new Error('pass at least --files 500 or --mb 8')
 
 const RAILS_TARGET = 1.3
 const MIB = 2 ** 20
