@@ -5,29 +5,41 @@
  * stamp or its contents show that it is the version's. No process may be using the directory. The record is removed first and is
  * written last, so after an interruption every file is read and synced again.
  */
-import { chmodSync, lstatSync, lutimesSync, mkdirSync, readdirSync, type Stats, symlinkSync } from 'node:fs'
+import {
+  chmodSync,
+  constants,
+  fstatSync,
+  futimesSync,
+  lstatSync,
+  lutimesSync,
+  mkdirSync,
+  readdirSync,
+  type Stats,
+  symlinkSync
+} from 'node:fs'
 import { dirname, join } from 'node:path'
 import { unlessCode } from '../../src/error-codes.ts'
 import { bytePath, fromBytePath, systemPath } from '../files/byte-paths.ts'
-import { formatStamp, stampOf } from '../files/copied-files.ts'
+import { formatStamp, type Stamped, stampOf } from '../files/copied-files.ts'
 import { makeDirectories, move } from '../files/directories.ts'
 import { hasSameTime } from '../files/file-attributes.ts'
 import { syncAll } from '../files/file-sync.ts'
 import { removeTreeSync } from '../files/removed-trees.ts'
 import { checkRoom } from '../files/state-files.ts'
 import { writeAtomically } from '../files/whole-file.ts'
-import { LENT_CODE, type Seals } from '../host-protocol/code-seals.ts'
+import { LENT_CODE, readSeal, type Seals } from '../host-protocol/code-seals.ts'
 import { type ArchivedFiles, type ListedFile, openArchive } from '../library/program/archived-files.ts'
 import type { PackedFiles } from '../library/program/installation.ts'
 import {
   fingerprint,
+  type InstallationRecord,
   type Installed,
   parentsOf,
   RECORD,
   statusOf,
   toRecord
 } from '../library/program/installation-record.ts'
-import { readSealedRecord, readStamps, type Stamps, sealRecord, withStamps } from './file-stamps.ts'
+import { findStampedBoot, hasValidStamps, readSealedRecord, sealRecord } from './file-stamps.ts'
 
 /** Below both of these limits, writing all files takes less time than keeping a directory for the next version. */
 const LARGE_BYTES = 8 * 2 ** 20
@@ -56,6 +68,21 @@ export function fingerprintOf({ type, mode, sha256, target }: ListedFile): strin
   return (mode & 0o100) === 0 ? sha256! : `executable ${sha256}`
 }
 
+/** A file or a symlink of the version, and what is known about its place in the directory. */
+interface Entry {
+  readonly file: ListedFile
+  readonly print: string
+  /** An outdated file is one of another version. It is overwritten in place, which is several times faster than replacing it. */
+  found: 'missing' | 'outdated' | 'present'
+  /** What the sealed record says about the path. */
+  sealedPrint: string | undefined
+  stamp: string
+  mode: number
+  mtimeMs: number
+  /** It is set if the entry has been read or changed, and so needs a sync and a new stamp. */
+  changed: Stamped | undefined
+}
+
 /** A directory that has been brought to a version. */
 export class CodeDirectory {
   /** The fingerprints of the version's files and symlinks. */
@@ -64,29 +91,27 @@ export class CodeDirectory {
   readonly #path: string
   readonly #code: ShippedCode
   readonly #archive: ArchivedFiles
-  readonly #listed = new Map<string, ListedFile>()
+  readonly #entries = new Map<string, Entry>()
   readonly #umask = process.umask()
   #bytes = 0
   #wasSealed = false
-  /** The sealed record's stamps and fingerprints. The stamps are brought up to date for the new record. */
-  #stamps: Stamps = new Map()
-  #sealedFiles: Readonly<Record<string, string>> = {}
-  /** The modification times of the entries that stay as they are. */
-  readonly #present = new Map<string, number>()
-  /** The files of another version that are overwritten in place, which is several times faster than replacing them. */
-  readonly #outdated = new Set<ListedFile>()
-  /** The files and directories that may not be durable. */
-  readonly #unsynced = new Set<string>()
+  /** Whether everything that has its stamp is durable. */
+  #wasSynced = false
+  readonly #presentDirectories = new Set<string>()
+  readonly #unsyncedDirectories = new Set<string>()
 
-  /** The files are durable when this resolves. @throws Refusal NoSpace, or Error if the archive is damaged */
+  /**
+   * The files are durable when this resolves, except in a rehearsal, whose states are discarded after a crash.
+   * @throws Refusal NoSpace, or Error if the archive is damaged
+   */
   static async update(path: string, code: ShippedCode, chooseTime?: ChooseTime): Promise<CodeDirectory> {
     const directory = new CodeDirectory(path, code, await openArchive(code.bundle, code.packed))
-    const hasStamps = directory.#open()
-    directory.#prune('.')
-    directory.#complete()
-    if (chooseTime !== undefined) directory.#setTimes(chooseTime)
-    directory.#touchDirectories(hasStamps)
-    await directory.#sync()
+    const checked = directory.#open()
+    if (checked === undefined) directory.#prune('.')
+    else directory.#pruneChecked(checked)
+    directory.#complete(chooseTime)
+    directory.#touchDirectories()
+    if (code.seals?.isRehearsal !== true) await directory.#sync()
     return directory
   }
 
@@ -98,12 +123,24 @@ export class CodeDirectory {
       this.#addParentsOf(file.path)
       // The owner must be able to write to every directory, because later versions replace the files in it.
       if (file.type === 'directory') this.#directories.set(file.path, file.mode | 0o700)
-      else {
-        this.files.set(file.path, fingerprintOf(file))
-        this.#listed.set(file.path, file)
-        this.#bytes += file.bytes
-      }
+      else this.#addEntry(file)
     }
+  }
+
+  #addEntry(file: ListedFile): void {
+    const print = fingerprintOf(file)
+    this.files.set(file.path, print)
+    this.#bytes += file.bytes
+    this.#entries.set(file.path, {
+      file,
+      print,
+      found: 'missing',
+      sealedPrint: undefined,
+      stamp: '',
+      mode: 0,
+      mtimeMs: Number.NaN,
+      changed: undefined
+    })
   }
 
   /** An archive need not have an entry for each directory. */
@@ -122,29 +159,50 @@ export class CodeDirectory {
   record({ dropped, history }: Pick<Installed, 'dropped' | 'history'>, path = this.#path): void {
     const { packed, seals } = this.#code
     const installed = { dropped, history, archive: packed.sha256, files: this.files, directories: this.#directories }
-    const text = JSON.stringify(withStamps(toRecord(installed), path, this.#stamps))
-    writeAtomically(join(path, RECORD), text)
-    if (seals !== undefined && this.#isReused) sealRecord(path, text, this.#bytes, seals)
+    const record = toRecord(installed)
+    const bytes = Buffer.from(JSON.stringify({ ...record, stamps: this.#listStamps(Object.keys(record.files), path) }))
+    writeAtomically(join(path, RECORD), bytes, { isDurable: seals?.isRehearsal !== true })
+    if (seals !== undefined && this.#isReused) sealRecord(path, bytes, this.#bytes, seals)
     else seals?.report(null)
+  }
+
+  #listStamps(paths: readonly string[], directory: string): InstallationRecord['stamps'] {
+    const boot = findStampedBoot(directory)
+    if (boot === undefined) return { boot: '', files: [] }
+    const entries = paths.map((path) => this.#entries.get(path)!)
+    const files = entries.map(({ changed, stamp }) => (changed === undefined ? stamp : (stampOf(changed) ?? '')))
+    if (this.#code.seals?.isRehearsal !== true) return { boot, files }
+    const rehearsed = { modes: entries.map(({ mode }) => mode), times: entries.map(({ mtimeMs }) => mtimeMs) }
+    return { boot, files, rehearsed }
   }
 
   #at(path: string): string {
     return `${this.#path}/${path}`
   }
 
-  /** Creates the directory, or takes the stamps from its record. Returns whether there were any. */
-  #open(): boolean {
+  /** Creates the directory, or takes the stamps from its record. Returns that record if the directory is known to match it. */
+  #open(): InstallationRecord | undefined {
     if (statusOf(this.#path)?.isDirectory() === false) removeTreeSync(this.#path)
     makeDirectories(this.#path)
     chmodSync(this.#path, 0o777 & ~this.#umask)
     const { seals } = this.#code
-    const sealed = seals && readSealedRecord(this.#path, seals)
+    const seal = seals && readSeal(seals.directory, this.#path)
+    const sealed = seal && readSealedRecord(this.#path, seal.sha256)
     removeTreeSync(this.#at(RECORD))
-    if (sealed === undefined) return false
-    this.#wasSealed = true
-    this.#stamps = readStamps(sealed)
-    this.#sealedFiles = sealed.files
-    return this.#stamps.size > 0
+    this.#wasSealed = sealed !== undefined
+    if (sealed === undefined || !hasValidStamps(sealed)) return undefined
+    const { files: stamps, rehearsed } = sealed.stamps!
+    this.#wasSynced = rehearsed === undefined
+    for (const [at, path] of Object.keys(sealed.files).entries()) {
+      const entry = this.#entries.get(path)
+      if (entry === undefined) continue
+      entry.sealedPrint = sealed.files[path]
+      entry.stamp = stamps[at] ?? ''
+      entry.mode = rehearsed?.modes[at] ?? 0
+      entry.mtimeMs = rehearsed?.times[at] ?? Number.NaN
+    }
+    // A directory that is going to serve clients is always looked at.
+    return seals!.isRehearsal === true && seal!.isChecked === true && rehearsed !== undefined ? sealed : undefined
   }
 
   /** Removes everything below a directory that is not the version's. It follows no symlink. */
@@ -159,94 +217,129 @@ export class CodeDirectory {
         move(systemPath(bytePath(this.#at(prefix)) + bytes), removed)
         removeTreeSync(removed)
       }
-      this.#unsynced.add(directory)
+      this.#unsyncedDirectories.add(directory)
     }
+  }
+
+  /** Like `#prune`, for a directory that the previous step of a rehearsal has found to be as its record says. */
+  #pruneChecked({ files, directories }: InstallationRecord): void {
+    for (const path of Object.keys(files)) {
+      const entry = this.#entries.get(path)
+      const isKept = entry?.stamp === '' ? this.#keep(path) : entry !== undefined && this.#keepStamped(entry)
+      if (!isKept) removeTreeSync(this.#at(path))
+    }
+    for (const [path, mode] of Object.entries(directories!))
+      if (!this.#keepDirectory(path, mode!)) removeTreeSync(this.#at(path))
   }
 
   /** Returns false if the entry has to go. */
   #keep(path: string): boolean {
-    const mode = this.#directories.get(path)
-    const file = this.#listed.get(path)
-    if (mode === undefined && file === undefined) return false
+    const entry = this.#entries.get(path)
+    if (entry === undefined && !this.#directories.has(path)) return false
     const status = lstatSync(this.#at(path))
-    if (file !== undefined) return this.#keepFile(file, status)
+    if (entry !== undefined) return this.#keepFile(entry, status)
     if (!status.isDirectory()) return false
-    this.#present.set(path, status.mtimeMs)
-    if ((status.mode & 0o7777) !== mode) {
-      chmodSync(this.#at(path), mode!)
-      this.#unsynced.add(path)
-    }
+    this.#keepDirectory(path, status.mode & 0o7777)
     this.#prune(path)
     return true
   }
 
-  #keepFile(file: ListedFile, status: Stats): boolean {
-    const { path, type, mode, bytes } = file
+  #keepDirectory(path: string, foundMode: number): boolean {
+    const mode = this.#directories.get(path)
+    if (mode === undefined) return false
+    this.#presentDirectories.add(path)
+    if (foundMode === mode) return true
+    chmodSync(this.#at(path), mode)
+    this.#unsyncedDirectories.add(path)
+    return true
+  }
+
+  #keepFile(entry: Entry, status: Stats): boolean {
+    const { path, type, bytes } = entry.file
     // The application may have linked the file to its data, or to another file.
     if (status.nlink !== 1) return false
-    const hasMode = status.isFile() && (status.mode & 0o7777) === (mode & ~this.#umask)
-    if (type === 'file' && !hasMode) return false
-    const print = this.files.get(path)
-    if (this.#stamps.get(path) !== formatStamp(status)) {
-      if (type === 'file' && status.size !== bytes) return false
-      if (unlessCode(() => fingerprint(this.#at(path)), null, 'EACCES') !== print) return false
-      this.#unsynced.add(path)
-    } else if (this.#sealedFiles[path] !== print) return this.#keepOutdated(file, status)
-    this.#present.set(path, status.mtimeMs)
+    entry.mode = status.mode
+    entry.mtimeMs = status.mtimeMs
+    if (entry.stamp === formatStamp(status)) return this.#keepStamped(entry)
+    if (type === 'file' && !(this.#hasMode(entry) && status.size === bytes)) return false
+    if (unlessCode(() => fingerprint(this.#at(path)), null, 'EACCES') !== entry.print) return false
+    noteChange(entry, status)
     return true
   }
 
-  /** The file has its stamp, so nothing of the application is attached to it. The system may refuse a write to an executable. */
-  #keepOutdated(file: ListedFile, { mode }: Stats): boolean {
-    if (file.type !== 'file' || (mode & 0o700) !== 0o600) return false
-    this.#outdated.add(file)
-    return true
+  /** The file has its stamp, so nothing of the application is attached to it. */
+  #keepStamped(entry: Entry): boolean {
+    const isFile = entry.file.type === 'file'
+    if (isFile && !this.#hasMode(entry)) return false
+    if (entry.sealedPrint === entry.print) entry.found = 'present'
+    // The system may refuse a write to an executable.
+    else if (isFile && (entry.mode & 0o700) === 0o600) entry.found = 'outdated'
+    return entry.found !== 'missing'
   }
 
-  /** Writes what is missing or outdated. */
-  #complete(): void {
-    const written = [...this.#listed.values()].filter(({ path }) => !this.#present.has(path))
-    const missing = written.filter((file) => !this.#outdated.has(file))
-    const bytes = written.reduce((sum, file) => sum + file.bytes, 0)
+  #hasMode({ file, mode }: Entry): boolean {
+    return mode === (constants.S_IFREG | (file.mode & ~this.#umask))
+  }
+
+  /** Writes what is missing or outdated, and gives each file its time. */
+  #complete(chooseTime: ChooseTime | undefined): void {
+    const { missing = [], outdated = [], present = [] } = Object.groupBy(this.#entries.values(), ({ found }) => found)
+    const bytes = [...missing, ...outdated].reduce((sum, { file }) => sum + file.bytes, 0)
     if (bytes >= LARGE_BYTES) checkRoom(this.#path, bytes, RESERVE_BYTES)
     for (const [path, mode] of this.#directories) {
-      if (this.#present.has(path)) continue
+      if (this.#presentDirectories.has(path)) continue
       mkdirSync(this.#at(path))
       chmodSync(this.#at(path), mode)
-      this.#unsynced.add(path).add(dirname(path))
+      this.#unsyncedDirectories.add(path).add(dirname(path))
     }
-    const { file: regular = [], symlink: symlinks = [] } = Object.groupBy(missing, ({ type }) => type)
-    for (const { path, target } of symlinks) symlinkSync(target!, this.#at(path))
-    this.#archive.write(regular, this.#path)
-    this.#archive.write([...this.#outdated], this.#path, 'r+')
-    for (const { path } of written) this.#unsynced.add(path).add(dirname(path))
+    for (const { file } of missing) this.#unsyncedDirectories.add(dirname(file.path))
+    const { file: regular = [], symlink: symlinks = [] } = Object.groupBy(missing, ({ file }) => file.type)
+    for (const entry of symlinks) {
+      symlinkSync(entry.file.target!, this.#at(entry.file.path))
+      noteChange(entry, lstatSync(this.#at(entry.file.path)))
+    }
+    const onWritten = ({ path }: ListedFile, descriptor: number): void => {
+      const entry = this.#entries.get(path)!
+      const mtimeMs = chooseTime?.(path, entry.print)
+      if (mtimeMs !== undefined) futimesSync(descriptor, Date.now() / 1000, mtimeMs / 1000)
+      noteChange(entry, fstatSync(descriptor))
+    }
+    this.#archive.write(regular.map(fileOf), this.#path, 'w', onWritten)
+    this.#archive.write(outdated.map(fileOf), this.#path, 'r+', onWritten)
+    for (const entry of [...present, ...symlinks]) this.#setTime(entry, chooseTime?.(entry.file.path, entry.print))
   }
 
-  #setTimes(chooseTime: ChooseTime): void {
-    for (const [path, print] of this.files) {
-      const mtimeMs = chooseTime(path, print)
-      const foundMs = this.#present.get(path)
-      if (mtimeMs === undefined || (foundMs !== undefined && hasSameTime({ mtimeMs: foundMs }, { mtimeMs }))) continue
-      lutimesSync(this.#at(path), Date.now() / 1000, mtimeMs / 1000)
-      this.#unsynced.add(path)
-    }
+  #setTime(entry: Entry, mtimeMs: number | undefined): void {
+    if (mtimeMs === undefined || hasSameTime(entry, { mtimeMs })) return
+    const path = this.#at(entry.file.path)
+    lutimesSync(path, Date.now() / 1000, mtimeMs / 1000)
+    noteChange(entry, lstatSync(path))
   }
 
   /** Some caches notice a new file by the time of its directory, and a directory that is reused has the time of an older version. */
-  #touchDirectories(areDurable: boolean): void {
+  #touchDirectories(): void {
     const now = Date.now() / 1000
     for (const path of ['.', ...this.#directories.keys()]) {
       lutimesSync(this.#at(path), now, now)
-      if (!areDurable) this.#unsynced.add(path)
+      if (!this.#wasSynced) this.#unsyncedDirectories.add(path)
     }
   }
 
-  /** Syncs what may not be durable, and then stamps those files. */
   async #sync(): Promise<void> {
     const { dev } = lstatSync(this.#path)
-    const paths = [...this.#unsynced].filter((path) => this.#listed.get(path)?.type !== 'symlink')
+    const paths = [...this.#unsyncedDirectories]
+    for (const { file, changed } of this.#entries.values())
+      if (file.type === 'file' && (changed !== undefined || !this.#wasSynced)) paths.push(file.path)
     await syncAll(new Map(paths.map((path) => [bytePath(this.#at(path)), dev])))
-    for (const path of this.#unsynced)
-      if (this.files.has(path)) this.#stamps.set(path, stampOf(lstatSync(this.#at(path))) ?? '')
   }
+}
+
+const fileOf = ({ file }: Entry): ListedFile => file
+
+/** Only a part of the status is kept, because the statuses of all files would take tens of megabytes. */
+function noteChange(entry: Entry, { ino, size, ctimeMs, mode, mtimeMs }: Stats): void {
+  entry.found = 'present'
+  entry.mode = mode
+  entry.mtimeMs = mtimeMs
+  entry.changed = { ino, size, ctimeMs }
 }

@@ -21,7 +21,6 @@ import {
   fingerprint,
   type InstallationRecord,
   isMissing,
-  listParked,
   parentsOf,
   RECORD,
   readInstalled,
@@ -31,7 +30,7 @@ import {
 } from '../library/program/installation-record.ts'
 import { readMigration } from './application-record.ts'
 import { CodeDirectory, findLentCode, type ShippedCode } from './code-directory.ts'
-import { readStamps, type Stamps } from './file-stamps.ts'
+import { readSealedRecord, readStamps, type Stamps } from './file-stamps.ts'
 
 /** The subdirectory of an attempt in which the parked state is put together. */
 const PARKED = '.parked'
@@ -51,10 +50,12 @@ export class CodeSplit {
   readonly #paths: ApplicationPaths
   /** The modification times of the files that are code. */
   readonly #times = new Map<string, number>()
+  /** The numbers of shipped directories that were found, and of files that had lost their stamps. */
+  #foundDirectories = 0
+  #touchedFiles = 0
 
   /** Returns undefined if `CodeDirectory` has not installed the code, or if the state is parked. */
-  static of(directory: string, data?: readonly string[]): CodeSplit | undefined {
-    const record = readRecord(directory)
+  static of(directory: string, data?: readonly string[], record = readRecord(directory)): CodeSplit | undefined {
     if (record.stamps === undefined) return undefined
     return new CodeSplit(directory, record, data ?? readMigration(directory)?.data ?? [])
   }
@@ -104,30 +105,40 @@ export class CodeSplit {
     }
     const mode = status.mode & 0o7777
     if (this.#record.directories?.[path] !== mode) return 'rest'
+    this.#foundDirectories += 1
     if (this.#visit(`${path}/`)) return 'code'
     this.mixed.set(path, mode)
     return 'mixed'
   }
 
   #isIntact(path: string, status: Stats): boolean {
-    if (this.#stamps.get(path) === formatStamp(status)) return true
+    const stamp = this.#stamps.get(path)
+    if (stamp === formatStamp(status)) return true
     if (!Object.hasOwn(this.#record.files, path) || status.nlink !== 1) return false
+    if (stamp !== '') this.#touchedFiles += 1
     const found = unlessCode(() => fingerprint(`${this.#directory}/${path}`), null, 'ENOENT', 'EACCES')
     return found === this.#record.files[path]
+  }
+
+  /** Whether the code is complete, and each of its files that had a stamp still has it. */
+  get isAsRecorded(): boolean {
+    const hasDirectories = this.#foundDirectories === Object.keys(this.#record.directories ?? {}).length
+    return hasDirectories && this.#touchedFiles === 0 && this.#times.size === this.#stamps.size
   }
 
   /** Returns the record of the state without its code. */
   toRecord(): InstallationRecord {
     const { sha256, files, directories = {}, dropped = {}, history = [] } = this.#record
-    const others = Object.entries(files).filter(([path]) => !this.#times.has(path))
+    const others = Object.keys(files).filter((path) => !this.#times.has(path))
     const parents = new Set([...this.#times.keys()].map(dirname))
-    const unseen = [...others.map(([path]) => path), ...Object.keys(directories).filter((path) => !parents.has(path))]
+    const unseen = [...others, ...Object.keys(directories).filter((path) => !parents.has(path))]
     const parked = {
       sha256,
       files: [...this.#times].map(([path, mtimeMs]): [string, string, number] => [path, files[path]!, mtimeMs]),
       deleted: unseen.filter((path) => isMissing(this.#directory, path))
     }
-    return { sha256: '', files: Object.fromEntries(others), directories: {}, dropped, history, parked }
+    const kept = Object.fromEntries(others.map((path) => [path, files[path]!]))
+    return { sha256: '', files: kept, directories: {}, dropped, history, parked }
   }
 }
 
@@ -150,17 +161,22 @@ function moveEntry(from: string, to: string): void {
 /**
  * Parks the state of an attempt whose processes have exited, and leaves its code in `LENT_CODE`. Everything that needs space is
  * written before the state is touched. From then on `PARKING` exists, and a further call completes the work.
+ * @param sealed the hash of the record that the host has sealed
+ * @returns whether the code is exactly what that record lists
  * @throws Error if an entry cannot be moved, such as a directory of another account. The state is then whole again.
  */
-export default async function parkState(attempt: string): Promise<null> {
+export default async function parkState(attempt: string, sealed?: string): Promise<boolean> {
   const directory = join(attempt, 'files/object')
   const parking = join(attempt, PARKING)
   const parked = join(attempt, PARKED)
   const isResumed = statusOf(parking) !== undefined
   let split: CodeSplit | undefined
+  let isChecked = false
   if (!isResumed) {
-    split = CodeSplit.of(directory)
-    if (split === undefined) return null
+    const record = sealed === undefined ? undefined : readSealedRecord(directory, sealed)
+    split = CodeSplit.of(directory, undefined, record)
+    if (split === undefined) return false
+    isChecked = record !== undefined && split.isAsRecorded
     await prepareParked(parked, directory, split)
     moveDurably(directory, parking)
   }
@@ -180,7 +196,7 @@ export default async function parkState(attempt: string): Promise<null> {
     moveDurably(parked, directory)
   }
   moveDurably(parking, join(attempt, LENT_CODE))
-  return null
+  return isChecked
 }
 
 async function prepareParked(parked: string, directory: string, split: CodeSplit): Promise<void> {
@@ -208,9 +224,9 @@ function syncDirectories(roots: readonly string[], paths: readonly string[]): Pr
  */
 export async function unparkState(directory: string, code: ShippedCode, record: InstallationRecord): Promise<void> {
   const lent = findLentCode(directory)
-  const parked = listParked(record)
-  const installed = await CodeDirectory.update(lent, code, (path) => parked.get(path)?.mtimeMs)
-  const deleted = record.parked!.deleted
+  const { files, deleted } = record.parked!
+  const times = new Map(files.map(([path, , mtimeMs]) => [path, mtimeMs]))
+  const installed = await CodeDirectory.update(lent, code, (path) => times.get(path))
   for (const path of deleted) removeTreeSync(join(lent, path))
   const merged = mergeInto(bytePath(directory), bytePath(lent))
   // The service may have replaced the parent of a deleted file with a file or a symlink.

@@ -24,7 +24,6 @@ import { listPaths } from '../library/program/installation-plan.ts'
 import {
   fingerprint,
   type Installed,
-  listParked,
   parentsOf,
   RECORD,
   readInstalled,
@@ -107,7 +106,7 @@ export class StrayFinder {
     const record = readRecord(directory)
     this.installed = readInstalled(directory, record)
     this.#stamps = readStamps(record)
-    for (const [path, { print, mtimeMs }] of listParked(record)) {
+    for (const [path, print, mtimeMs] of record.parked?.files ?? []) {
       this.installed.files.set(path, print)
       this.#parked.set(path, mtimeMs)
     }

@@ -11,16 +11,18 @@ const TICK_MS = 20
  * resolution is inferred from the ctime itself rather than from the file system type, because ext4 with 128-byte inodes stores
  * only whole seconds.
  */
-const ambiguousUntil = ({ ctimeMs }: Stats): number => ctimeMs + TICK_MS + (hasWholeSeconds(ctimeMs) ? 1000 : 0)
+const ambiguousUntil = ({ ctimeMs }: Stamped): number => ctimeMs + TICK_MS + (hasWholeSeconds(ctimeMs) ? 1000 : 0)
 export const hasWholeSeconds = (timeMs: number): boolean => timeMs % 1000 === 0
 
-export const formatStamp = ({ ino, size, ctimeMs }: Stats): string => `${ino} ${size} ${ctimeMs}`
+export type Stamped = Pick<Stats, 'ino' | 'size' | 'ctimeMs'>
+
+export const formatStamp = ({ ino, size, ctimeMs }: Stamped): string => `${ino} ${size} ${ctimeMs}`
 
 /**
  * Returns a stamp that is guaranteed to change whenever the file changes, or undefined if the file changed too recently to
  * guarantee that.
  */
-export const stampOf = (status: Stats): string | undefined =>
+export const stampOf = (status: Stamped): string | undefined =>
   Date.now() > ambiguousUntil(status) ? formatStamp(status) : undefined
 
 /**

@@ -22,11 +22,15 @@ export interface Seal {
   sha256: string
   /** The size of the shipped files. */
   bytes: number
+  /** Whether the directory had exactly the recorded files when it was last taken back. Only the host sets this. @default false */
+  isChecked?: boolean
 }
 
 /** A hosted process's access to the seals. */
 export interface Seals {
   directory: string
+  /** Whether the process belongs to a rehearsal. @default false */
+  isRehearsal?: boolean | undefined
   /** The host accepts only the first report of a process. A process that has nothing to seal reports null. */
   report(seal: Seal | null): void
 }

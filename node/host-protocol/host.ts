@@ -20,6 +20,7 @@ import type { Count } from '../../src/versions/class-metrics.ts'
 import type { InPlaceContext, InPlaceOutcome, MigrateTrial } from '../../src/versions/in-place-transform.ts'
 import type { Call, CallSignal, CallWait, Target } from '../encoding/call.ts'
 import type { Encoded } from '../encoding/encoded-value.ts'
+import type { Seals } from './code-seals.ts'
 import type { AttachedCommand, Attachment, CommandPlan, HostedCommand } from './command.ts'
 import type { DatabaseCopy } from './database-copy.ts'
 
@@ -62,8 +63,8 @@ export interface ApplicationSetting {
   program?: ApplicationProgram | undefined
   /** Whether the sandbox has the mounts of `stable-paths.ts`. */
   hasStablePaths?: boolean
-  /** The directory of the host's seals (`code-seals.ts`). */
-  sealDirectory?: string
+  /** Where the host keeps its seals (`code-seals.ts`). */
+  seals?: Omit<Seals, 'report'>
   /** Where this process finds each volume. A migration has none. */
   volumeTargets?: Volumes | undefined
   /** It is present only in the rehearsal of a database. */

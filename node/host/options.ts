@@ -56,8 +56,8 @@ export interface HostOptions extends Partial<typeof HOST_DEFAULTS> {
    * @default 'hosted' in `NODE_COMPILE_CACHE` if that is set, otherwise 'compiled' in `directory`
    */
   compiledDirectory?: string
-  /** The seals of the directories of large applications, which sandboxed processes can only read. @default 'seals' in `directory` */
-  sealDirectory?: string
+  /** The host of a rehearsal uses these seals of the peer (`code-seals.ts`). @default the host keeps seals in `directory` */
+  borrowedSeals?: string
   /** The loopback port for the Node inspector, when a single object is hosted. For development only. @default none */
   inspector?: number
   /** The niceness for the session of each process (see `setSessionNiceness`). @default the normal priority */

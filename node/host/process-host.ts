@@ -249,14 +249,15 @@ export class ProcessHost implements ServerHost {
     const written = module == null ? undefined : readDescription(module)
     const application = written && withDefaults(written)
     if (application !== undefined) checkFeatures(application)
-    const { sandbox, directory, allowed } = this.#settings
+    const { sandbox, directory, allowed, borrowedSeals } = this.#settings
     const isConfined = (await resolveSandbox(sandbox)).bwrap !== null
     // The mount would hide whatever the host itself keeps at that path.
     const isTaken = [directory, PACKAGE_DIRECTORY, process.execPath, ...allowed].some((path) =>
       isWithin(path, STABLE_ATTEMPT)
     )
     const program = written && findDescribedProgram(written)
-    return { application, program, hasStablePaths: isConfined && !isTaken, sealDirectory: this.#sealDirectory }
+    const seals = { directory: this.#sealDirectory, isRehearsal: borrowedSeals !== undefined }
+    return { application, program, hasStablePaths: isConfined && !isTaken, seals }
   }
 
   /** @throws NotStarted if a volume cannot be used now */
@@ -276,7 +277,7 @@ export class ProcessHost implements ServerHost {
   }
 
   get #sealDirectory(): string {
-    return this.#settings.sealDirectory ?? sealsIn(this.#settings.directory)
+    return this.#settings.borrowedSeals ?? sealsIn(this.#settings.directory)
   }
 
   /** Only a process that runs the peer's own code for applications may seal a directory. */

@@ -12,7 +12,7 @@ import { hashSchema } from '../../src/names.ts'
 import { MIGRATION_RECORD } from '../application/application-record.ts'
 import { makeDirectories, move } from '../files/directories.ts'
 import { removeTree } from '../files/removed-trees.ts'
-import { LENT_CODE, PARKING, readSeal, sealFileOf } from '../host-protocol/code-seals.ts'
+import { LENT_CODE, PARKING, readSeal, type Seal, sealFileOf } from '../host-protocol/code-seals.ts'
 import { within } from '../host-protocol/deadlines.ts'
 import type { Host } from '../host-protocol/host.ts'
 import type { Handlers } from '../host-protocol/ipc.ts'
@@ -33,26 +33,29 @@ const sealSchema = z.strictObject({
 /** Returns the directory of the seals. @param host the private directory of a host */
 export const sealsIn = (host: string): string => join(host, 'seals')
 
-/** Returns the handler for the reports of one process. Only its first report comes before any command of the application. */
-export function sealHandlers(seals: string): Handlers {
-  let isOpen = true
-  const store = (reported: unknown): void => {
-    const seal = sealSchema.parse(reported)
+/** Without its seal, a directory is only slower to reuse. A write that fails leaves no valid seal. */
+function storeSeal(seals: string, seal: Seal): void {
+  const write = (): void => {
     makeDirectories(seals)
     writeFileSync(sealFileOf(seals, seal.inode), JSON.stringify(seal))
   }
+  unlessCode(write, undefined, 'ENOSPC', 'EDQUOT')
+}
+
+/** Returns the handler for the reports of one process. Only its first report comes before any command of the application. */
+export function sealHandlers(seals: string): Handlers {
+  let isOpen = true
   return {
     sealed: ([reported]) => {
       const isSeal = isOpen && reported !== null
       isOpen = false
-      // Without its seal, a directory is only slower to reuse.
-      if (isSeal) unlessCode(() => store(reported), undefined, 'ENOSPC', 'EDQUOT')
+      if (isSeal) storeSeal(seals, sealSchema.parse(reported))
     }
   }
 }
 
 /** Runs `parkState` in a sandboxed process. */
-type Park = (attempt: string) => Promise<unknown>
+type Park = (attempt: string, sealed?: string) => Promise<unknown>
 
 const isDirectory = (path: string): boolean => lstatSync(path, { throwIfNoEntry: false })?.isDirectory() === true
 
@@ -124,12 +127,16 @@ export class SpareCode {
   async #reclaim(attempt: string, park: Park): Promise<void> {
     if (!isDirectory(attempt)) return
     await this.#takeBack(join(attempt, LENT_CODE))
-    if (!this.isHalfParked(attempt) && this.measure(attempt) === undefined) return
-    await park(attempt)
-    await this.#takeBack(join(attempt, LENT_CODE))
+    const seal = readSeal(this.#seals, join(attempt, 'files/object'))
+    if (!this.isHalfParked(attempt) && seal === undefined) return
+    const isChecked = (await park(attempt, seal?.sha256)) === true
+    await this.#takeBack(join(attempt, LENT_CODE), isChecked)
   }
 
-  async #takeBack(lent: string): Promise<void> {
+  /** Even a directory that its borrower has not used was within the reach of the application. */
+  async #takeBack(lent: string, isChecked = false): Promise<void> {
+    const seal = readSeal(this.#seals, lent)
+    if (seal !== undefined) storeSeal(this.#seals, { ...seal, isChecked })
     // An update that has failed leaves no record. Its directory may fill the disk, or make every later update fail too.
     if (isDirectory(lent) && existsSync(join(lent, RECORD))) {
       makeDirectories(dirname(this.#path))

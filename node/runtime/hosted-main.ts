@@ -236,7 +236,7 @@ async function offerRuntime({
   mark,
   volumeTargets,
   databaseCopy,
-  sealDirectory: directory
+  seals
 }: ApplicationSetting): Promise<void> {
   if (application === undefined) return
   if (databaseCopy !== undefined) await (await import('./database-relay.ts')).offerCopy(databaseCopy)
@@ -248,13 +248,7 @@ async function offerRuntime({
   }
   const report = (seal: unknown): void => conversation.notify('sealed', seal)
   const hooks = { onKilled, findOrphans: () => findOrphans(mark) }
-  runtime.offerRuntime(
-    application,
-    program,
-    hooks,
-    directory === undefined ? undefined : { directory, report },
-    volumeTargets
-  )
+  runtime.offerRuntime(application, program, hooks, seals && { ...seals, report }, volumeTargets)
 }
 
 /** Logs an error from hosted code with its stack trace. The module that formats errors is loaded when the first error occurs. */

@@ -133,7 +133,7 @@ function describePeer(peer: RehearsingPeer, { entry: hash, directory, ...order }
       allowed: hosted.host.context.allowed ?? [],
       codeDirectories: [join(data, 'bundles')],
       compiledDirectory: compiledIn(hostDirectory),
-      sealDirectory: sealsIn(hostDirectory),
+      borrowedSeals: sealsIn(hostDirectory),
       maxResidentBytes: options.memoryLimitMib * MIB,
       maxProcessors: options.cpuLimit ?? Number.POSITIVE_INFINITY
     },

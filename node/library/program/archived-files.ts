@@ -10,7 +10,7 @@ import { dirname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { type Header, extract as tarExtract } from 'tar-stream'
 import { errorMessage, hasCode } from '../../../src/error-codes.ts'
-import { PartsHash, partsOf, readPart } from '../../files/file-contents.ts'
+import { type Part, PartsHash, partsOf, readPart } from '../../files/file-contents.ts'
 import { HeldFile } from '../../files/held-directory.ts'
 
 export const listOf = (archive: string): string => `${archive}.list`
@@ -119,6 +119,8 @@ async function scanArchive(path: string): Promise<ListedFile[]> {
 }
 
 const PAGE_BYTES = 4096
+/** Most files are small, and follow each other in their archive. */
+const READ_AHEAD_BYTES = 128 * 1024
 
 /** Before the system overwrites a part of a page, it reads the rest from the disk. */
 const pad = (chunk: Uint8Array): Buffer => Buffer.concat([chunk], Math.ceil(chunk.length / PAGE_BYTES) * PAGE_BYTES)
@@ -144,13 +146,19 @@ export class ArchivedFiles {
    * @param flags `r+` overwrites existing files in place
    * @throws Error if some contents are damaged. The caller must then discard the files.
    */
-  write(files: readonly ListedFile[], directory: string, flags: 'w' | 'r+' = 'w'): void {
+  write(
+    files: readonly ListedFile[],
+    directory: string,
+    flags: 'w' | 'r+' = 'w',
+    onWritten?: (file: ListedFile, descriptor: number) => void
+  ): void {
     for (const [version, stored] of Map.groupBy(files, ({ storedIn }) => storedIn!)) {
-      using archive = new OpenArchive(this.#archives.get(version)!)
+      using archive = new OpenArchive(this.#archives.get(version)!, READ_AHEAD_BYTES)
       for (const file of stored) {
         using target = new HeldFile(`${directory}/${file.path}`, flags, file.mode)
         for (const chunk of archive.read(file)) writeFileSync(target.descriptor, flags === 'w' ? chunk : pad(chunk))
         if (flags === 'r+') ftruncateSync(target.descriptor, file.bytes)
+        onWritten?.(file, target.descriptor)
       }
     }
   }
@@ -158,18 +166,29 @@ export class ArchivedFiles {
 
 class OpenArchive implements Disposable {
   readonly #path: string
+  readonly #readAheadBytes: number
   #file: HeldFile | undefined
+  /** The bytes that were read last. */
+  #window: { at: number; bytes: Buffer } = { at: 0, bytes: Buffer.alloc(0) }
 
-  constructor(path: string) {
+  constructor(path: string, readAheadBytes = 0) {
     this.#path = path
+    this.#readAheadBytes = readAheadBytes
+  }
+
+  #readPart({ at, end }: Part): Buffer {
+    if (at < this.#window.at || end > this.#window.at + this.#window.bytes.length) {
+      const into = Buffer.allocUnsafe(Math.max(end - at, this.#readAheadBytes))
+      this.#window = { at, bytes: readPart(this.#file!.descriptor, { at, end: at + into.length }, into) }
+    }
+    return this.#window.bytes.subarray(at - this.#window.at, end - this.#window.at)
   }
 
   *read({ path, bytes, sha256, offset }: ListedFile): Generator<Uint8Array> {
     const digest = new PartsHash(bytes)
     try {
       this.#file ??= new HeldFile(this.#path)
-      for (const part of partsOf(bytes, offset))
-        yield digest.add(readPart(this.#file.descriptor, part, Buffer.allocUnsafe(part.end - part.at)))
+      for (const part of partsOf(bytes, offset)) yield digest.add(this.#readPart(part))
     } catch (error) {
       rethrowDamage(this.#path, error)
     }

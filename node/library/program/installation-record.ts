@@ -37,7 +37,12 @@ export interface InstallationRecord {
   /** During an installation, the directories that are being removed because they are no longer shipped. */
   emptying?: string[]
   /** For an application, the stamps of the files in the order of `files`, and the boot during which they were taken. */
-  stamps?: { boot: string; files: string[] }
+  stamps?: {
+    boot: string
+    files: string[]
+    /** A rehearsal syncs no file. It adds the modes and modification times, which its next step would have to look up. */
+    rehearsed?: { modes: number[]; times: number[] }
+  }
   /** For the parked state of an application, what the other fields omit. */
   parked?: {
     sha256: string
@@ -46,10 +51,6 @@ export interface InstallationRecord {
     deleted: string[]
   }
 }
-
-/** Lists the shipped files that a parked state lacks. */
-export const listParked = ({ parked }: InstallationRecord): Map<string, { print: string; mtimeMs: number }> =>
-  new Map(parked?.files.map(([path, print, mtimeMs]) => [path, { print, mtimeMs }]))
 
 /** What was shipped to a directory, taking an interrupted installation into account. */
 export interface Installed {

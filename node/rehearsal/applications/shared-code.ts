@@ -61,6 +61,6 @@ export class SharedCode implements CodeLender {
 
   async #reclaim(directory: string): Promise<void> {
     if (!this.#whole.has(directory))
-      await this.#spare.reclaim(directory, (one) => this.#inspector.run('parkState', one))
+      await this.#spare.reclaim(directory, (...given) => this.#inspector.run('parkState', ...given))
   }
 }
