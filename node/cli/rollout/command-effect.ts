@@ -14,7 +14,7 @@ import type { RestoreOrder } from '../../../src/upgrade/application/restore.ts'
 import { type AcceptanceBody, isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import { isRunHalted } from '../../operator/applications/migration-runs.ts'
 import { findNewestOf, replaceVersion } from '../../operator/remedies/version-remedies.ts'
-import { endOf } from '../../operator/rollout/upgrade-end.ts'
+import { endOf, findStoppedRollback } from '../../operator/rollout/upgrade-end.ts'
 import { findEnd } from '../../operator/rollout/version-obstacles.ts'
 import { isGone, nameIn, nameOf } from '../../operator/status/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
@@ -138,6 +138,12 @@ function upgradeEffect(command: UpgradeCommand, status: Status): CommandEffect {
   // A version can be aborted even if an earlier aborted version already blocks it, because its own abort stays in effect after
   // the earlier version is replaced.
   if (end !== undefined && !(what === 'abort' && end.by === 'abort')) return effectUnlessEnded(status, upgrade)
+  const rollback = what === 'abort' ? findStoppedRollback(status, upgrade) : undefined
+  if (rollback !== undefined)
+    return {
+      none: `version ${upgrade.version} has been undone by version ${rollback.version}, and an abort would stop that rollback`,
+      remedy: advise('inspect', 'see which versions still stand', upstart`history`)
+    }
   const supersededBy = upgrade.release?.supersededBy
   const advances = what === 'approve' || what === 'hasten'
   if (supersededBy !== undefined && advances) {

@@ -48,6 +48,12 @@ function stops(status: Pick<Status, 'log'>, aborted: LoggedUpgrade, upgrade: Log
 export const listAbortsOf = (status: Pick<Status, 'log'>, upgrade: LoggedUpgrade): LoggedUpgrade[] =>
   listAborted(status).filter((aborted) => stops(status, aborted, upgrade))
 
+/** Returns the rollback that has taken a release back without replacing it, if an abort of that release would stop the rollback (U40). */
+export const findStoppedRollback = (status: Pick<Status, 'log'>, release: LoggedUpgrade): LoggedUpgrade | undefined =>
+  listLoggedAfter(status, release.version)
+    .filter(({ restores = release.version }) => restores < release.version)
+    .find((rollback) => stops(status, release, rollback))
+
 /** Returns the first aborted version that would stop a next version, unless that version replaces it. */
 export const findOpenAbort = (status: Pick<Status, 'log'>, next: AbortScope): LoggedUpgrade | undefined =>
   listAborted(status).find((aborted) => doesAbortReach(aborted, [...listLoggedAfter(status, aborted.version), next]))

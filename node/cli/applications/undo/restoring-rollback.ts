@@ -16,7 +16,7 @@ import type { Terminal } from '../../command-output.ts'
 import type { Connection } from '../../connection.ts'
 import { type FetchedUpgrade, streamBundle } from '../../rollout/inject.ts'
 import { checkOldCode } from './undo-schema.ts'
-import { checkRestoredCode } from './undo-target.ts'
+import { checkEarlierAborts, checkRestoredCode } from './undo-target.ts'
 
 export interface RestoringRollback {
   object: string
@@ -71,6 +71,7 @@ export async function findRestoringRollback(
   if (restored !== undefined) return build(content, restored, { hash: logged.hash })
   if (content.classes.length > 1 || !isFromServiceFile(kind)) throw refuseOtherKind(status, logged)
   if (kind === 'rollback') {
+    checkEarlierAborts(status, logged)
     const manifest = withRestore(repeatRollback(status, logged, upgrade), repeats!)
     return { ...build(manifest, repeats!, { bundle }), plainRollback: logged.version }
   }

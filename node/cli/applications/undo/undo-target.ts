@@ -4,6 +4,7 @@ import { UsageRefusal } from '../../../../src/errors.ts'
 import { option, type RemedyOption, step, upstart } from '../../../../src/remedy.ts'
 import { findRestoredBy, hasNeverRun } from '../../../operator/applications/served-releases.ts'
 import { replaceVersion } from '../../../operator/remedies/version-remedies.ts'
+import { findOpenAbort } from '../../../operator/rollout/upgrade-end.ts'
 import { findWrongRollback } from '../../../operator/status/logged-standing.ts'
 import type { LoggedUpgrade, Status } from '../../../operator/status/status.ts'
 
@@ -18,8 +19,25 @@ function findLastRun(status: Status, unserved: LoggedUpgrade): LoggedUpgrade {
   return earlier.aborted || hasNeverRun(status, earlier) ? findLastRun(status, earlier) : earlier
 }
 
+/**
+ * A rollback replaces only the version that it undoes, so the abort of an earlier one stops it for good (L11). A class is exempt,
+ * because `init` builds the replacement of the aborted version from such a rollback.
+ * @throws Refusal NoRollback
+ */
+export function checkEarlierAborts(status: Status, undone: LoggedUpgrade): void {
+  if (undone.application === undefined) return
+  const aborted = findOpenAbort(status, { classes: undone.classes, application: 'rollback' })
+  if (aborted === undefined || aborted.version >= undone.version) return
+  const earlier = findLastRun(status, aborted)
+  const problem = `nothing was sent, because the abort of version ${aborted.version} would stop the rollback of version ${undone.version} too`
+  throw new UsageRefusal('NoRollback', problem, {
+    fix: [replaceVersion(status, undone.version, null), ...(earlier === aborted ? [] : [deployAgain(earlier)])]
+  })
+}
+
 /** @throws Refusal NoRollback */
 export function checkRestoredCode(status: Status, undone: LoggedUpgrade, isForced: boolean): void {
+  checkEarlierAborts(status, undone)
   const wrong = findWrongRollback(status, undone)
   if (wrong === undefined) return
   const { restored } = wrong

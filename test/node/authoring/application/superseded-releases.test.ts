@@ -92,6 +92,38 @@ describe('superseded releases', () => {
     assert.doesNotThrow(() => undo(status))
   })
 
+  it('U41: undo refuses a rollback that the abort of an earlier release would stop, even with --force', () => {
+    const status = statusWith('superseded', 'served')
+    Object.assign(status.log[2]!, { supersedes: 2, aborted: true })
+    assert.doesNotThrow(() => undo(status))
+    status.log[1]!.aborted = true
+    for (const isForced of [false, true])
+      assert.throws(() => undo(status, isForced), {
+        message: /the abort of version 2 would stop the rollback of version 3/,
+        fix: /commit of version 1 .*upstart deploy --force/
+      })
+  })
+
+  it('U41: undo passes an abort that a correction has replaced, or whose reach another service has ended', () => {
+    const corrected = statusWith('served', 'served')
+    Object.assign(corrected.log[2]!, { corrects: 2, replaces: [corrected.log[1]!.hash] })
+    const passed = statusWith('superseded', 'other', 'served')
+    passed.log[3]!.supersedes = 2
+    for (const status of [corrected, passed]) {
+      status.log[1]!.aborted = true
+      assert.doesNotThrow(() => undo(status))
+    }
+  })
+
+  it('U41: the abort of a superseded release is not sent if it would stop the rollback that has undone it', () => {
+    const abortAfterUndo = (status: Status) => {
+      Object.assign(status.log.at(-1)!, { application: 'rollback', restores: 1, replaces: [status.log.at(-2)!.hash] })
+      return predictEffect({ what: 'abort', target: status.log[1]!.hash }, status)
+    }
+    assert.match(abortAfterUndo(statusWith('superseded', 'served', 'served')).none!, /undone by version 4/)
+    assert.deepEqual(abortAfterUndo(statusWith('superseded', 'other', 'served', 'served')), {})
+  })
+
   it('U41: undo does not conclude from a gap in the memory that a release never ran', () => {
     for (const from of [0, 2]) assert.doesNotThrow(() => undo(withHop(statusWith('superseded', 'current'), from, 3)))
   })
