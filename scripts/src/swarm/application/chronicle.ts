@@ -218,9 +218,12 @@ export class Chronicle {
     return this.stopped.has(id) && last?.hasSucceeded === false
   }
 
-  /** Whether a release has been neither undone, corrected nor superseded. */
-  isStanding({ withdrawnBy, supersededBy }: ShippedRelease): boolean {
-    return withdrawnBy === undefined && supersededBy === undefined
+  /**
+   * Whether a release has been neither undone, corrected nor superseded.
+   * @param head the newest version that counts. The later ones may have been lost with all the disks that had them.
+   */
+  isStanding({ withdrawnBy, supersededBy }: ShippedRelease, head = Number.POSITIVE_INFINITY): boolean {
+    return [withdrawnBy, supersededBy].every((version) => version === undefined || version > head)
   }
 
   /** Whether some host has had the right to call a release cleared, which the others then learn sooner or later. */

@@ -22,8 +22,8 @@ export interface Observations {
 }
 
 /**
- * Returns the newest release that a peer must know to be cleared, and that still stands. The peer has seen that itself, or has a later
- * release whose `deploy` could see it, or has a neighbour that serves the release and has seen it.
+ * Returns the newest release that a peer must know to be cleared, and that stands in its upgrade log. The peer has seen that itself, or has a
+ * later release whose `deploy` could see it, or has a neighbour that serves the release and has seen it.
  */
 export function findCurrent(
   { chronicle, told, running, clearedAtDeploy }: Observations,
@@ -37,7 +37,7 @@ export function findCurrent(
     const serving = neighbours.filter(({ host }) => host.servedVersion(OBJECT) === release.version)
     return serving.some(({ index }) => told[index]!.cleared.has(release))
   }
-  return known.findLast((one) => chronicle.isStanding(one) && isCleared(one))
+  return known.findLast((one) => chronicle.isStanding(one, machine.knownVersion) && isCleared(one))
 }
 
 /** Returns the newest earlier release that is neither faulty nor superseded. */

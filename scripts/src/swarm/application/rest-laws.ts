@@ -30,7 +30,8 @@ function judgeCatchingUp(seen: Observations, machine: Machine): void {
   if (own === 0 && isBehindDatabase(chronicle, listReached(seen, machine), current)) return
   // The host may know that a later release is cleared. A halt or a pause of that one makes no older release current.
   const later = chronicle.releases.filter(({ version }) => current.version < version && version <= machine.knownVersion)
-  const possible = [current, ...later.filter((one) => chronicle.isStanding(one) && chronicle.mayBeCleared(one))]
+  const standing = later.filter((one) => chronicle.isStanding(one, machine.knownVersion))
+  const possible = [current, ...standing.filter((one) => chronicle.mayBeCleared(one))]
   if (!possible.every((one) => isFree(seen, machine, one))) return
   // A rollback makes the release that it restores current again, and a host that lacks this release takes it by its own schedule.
   const hasWindow = possible.some(({ origin }) => chronicle.get(origin)!.schedule === 'window')
