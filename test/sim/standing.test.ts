@@ -160,6 +160,16 @@ describe('the verdict on a release that has halted on its canary', () => {
     return { shop, first, standings: () => shop.hosts.map(standingOn) }
   }
 
+  it('L52: a host that was offline learns the fault, although five later releases have worked since', () => {
+    const { shop, first } = onTrial(...[0, 2, 4, 6, 8].map((at) => plain(NEXT + at * MINUTE_MS)))
+    const absent = shop.hosts.find((host) => host !== first)!
+    absent.crash()
+    crash(first)
+    shop.at(NEXT + 10 * MINUTE_MS)
+    absent.boot()
+    assert.deepEqual([shop.pass(2 * MINUTE_MS).versions, standingOn(absent)], [[7, 7, 7], 'faulty'])
+  })
+
   for (const [fault, strike] of Object.entries({
     crashes: crash,
     'failed requests': (host: Machine) => request(host, 'GET /', 40, 40)

@@ -347,6 +347,8 @@ export const reportFields = {
   workerLabels: lenient(byObjectSchema(workerLabelsSchema)),
   /** The verdicts on the newest versions (SPEC L52). Releases up to 0.7.0 lack this field. */
   proven: lenient(publishedVerdictsSchema),
+  /** The other stored verdicts that have a fault. They would exceed the limit that release 0.8.0 enforces on `proven`. */
+  earlierFaults: lenient(publishedVerdictsSchema),
   smokeFailures: lenient(byObjectSchema(smokeFailureSchema)),
   forcedStops: lenient(byObjectSchema(forcedStopSchema)),
   workerKills: lenient(byObjectSchema(workerKillSchema)),

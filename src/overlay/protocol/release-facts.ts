@@ -29,7 +29,8 @@ export const showsCleared = (
 
 /** Release 0.8.0 ignores a longer list. */
 export const MAX_PUBLISHED_VERDICTS = 4
-export const MAX_STORED_VERDICTS = 8
+/** As many as the two lists of an annex can repeat. */
+export const MAX_STORED_VERDICTS = 2 * MAX_PUBLISHED_VERDICTS
 export const MAX_LEFT_FAULTS = 4
 
 /** The fault with which a host has left a version or has failed its smoke test, and the number of retries that it knew then. */

@@ -19,8 +19,8 @@ import { judgeVerdict } from './verdict-law.ts'
 export const COMPARE_MS = 5000
 /** Peers forget what has become of older releases. */
 const JUDGED_RELEASES = 3
-/** Peers repeat their verdicts on this many releases (SPEC L52). */
-const REPEATED_VERDICTS = 4
+/** Peers repeat the faults of this many releases (SPEC L52). */
+const REPEATED_VERDICTS = 8
 
 interface Expectation {
   readonly law: number

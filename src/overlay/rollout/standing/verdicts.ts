@@ -22,6 +22,8 @@ type Finding = Partial<Omit<Verdict, 'version' | 'hash'>>
 const isBefore = (since: string, { release = since }: AnnexFields): boolean =>
   release.localeCompare(since, 'en', { numeric: true }) < 0
 
+const hasFault = ({ faults }: Verdict): boolean => faults !== undefined
+
 /** Keeps each host's latest fault. Those that followed a retry come first, and the ids make all peers choose alike. */
 function mergeFaults(faults: readonly LeftFault[]): LeftFault[] {
   const nameOf = ({ peer, cause }: LeftFault): string => `${peer} ${cause}`
@@ -90,7 +92,7 @@ export class Verdicts {
   read(record: PeerRecord | undefined, annex: AnnexFields): void {
     // A former member cannot halt anything new.
     if (record === undefined || isWrittenOff(record, this.#context.statements)) return
-    for (const [object, verdicts] of Object.entries(annex.proven ?? {}))
+    for (const [object, verdicts] of [annex.proven, annex.earlierFaults].flatMap((one) => Object.entries(one ?? {})))
       for (const one of verdicts) this.learn(object, this.#findVersion(object, one.version, one.hash), one)
     if (!isBefore('0.9', annex)) return
     for (const [object, traffic] of Object.entries(annex.traffic ?? {})) {
@@ -125,18 +127,27 @@ export class Verdicts {
     return [...new Set([...cleared.slice(0, 2), ...standing])].slice(0, MAX_STORED_VERDICTS)
   }
 
-  /** An annex is small, and no rollback of a class or a server is chosen by its standing, so only their newest version is repeated. */
+  /**
+   * An annex is small, and no rollback of a class or a server is chosen by its standing, so only their newest version is repeated.
+   * Every fault is repeated, because a peer that lacks one would take its version for one on trial.
+   */
   publish(): void {
     if (this.#isPublished) return
     this.#isPublished = true
     const applications = listApplications(this.#context.log.schema)
-    const select = (object: string, verdicts: Verdict[]): Verdict[] =>
-      verdicts
-        .filter((one, at) => at === 0 || one.faults !== undefined || applications.includes(object))
-        .slice(0, MAX_PUBLISHED_VERDICTS)
-    const present = Object.entries(this.#all).filter(([object]) => !this.#context.removed.has(object))
-    const entries = present.map(([object, verdicts]) => [object, select(object, verdicts)])
-    if (entries.length > 0)
-      this.#context.annex = changedFields(this.#context.annex, { proven: Object.fromEntries(entries) })
+    const proven: [string, Verdict[]][] = []
+    const earlier: [string, Verdict[]][] = []
+    for (const [object, verdicts] of Object.entries(this.#all)) {
+      if (this.#context.removed.has(object)) continue
+      const repeated = verdicts.filter((one, at) => at === 0 || hasFault(one) || applications.includes(object))
+      proven.push([object, repeated.slice(0, MAX_PUBLISHED_VERDICTS)])
+      const faulty = repeated.slice(MAX_PUBLISHED_VERDICTS).filter(hasFault)
+      if (faulty.length > 0) earlier.push([object, faulty])
+    }
+    if (proven.length === 0) return
+    this.#context.annex = changedFields(this.#context.annex, {
+      proven: Object.fromEntries(proven),
+      earlierFaults: earlier.length === 0 ? undefined : Object.fromEntries(earlier)
+    })
   }
 }
