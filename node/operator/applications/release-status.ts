@@ -59,6 +59,8 @@ function isRemembered(service: ServiceEvidence, version: number): boolean {
   const one = findVersion(service, version)
   if (one === undefined) return false
   if (one.isTakenBack) return true
+  // A stored fault outlasts the fact that its release was served.
+  if (one.leftFaults.length > 0) return true
   if (service.served.includes(version)) return true
   if (version < (service.versions.at(-RECENT)?.version ?? 0)) return false
   if (one.isOfApplication && service.served.length > 0) return !one.mayBeServed

@@ -14,7 +14,7 @@ import type { Machine } from '../../../../sim/machine/machine.ts'
 import type { Action } from '../../../../sim/scenario.ts'
 import type { Peer } from '../../../../src/overlay/peer.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
-import { guard, immediately } from '../../../../src/schedule/dsl.ts'
+import { canary, guard, immediately } from '../../../../src/schedule/dsl.ts'
 import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { MANUAL, MINUTE_MS, RELEASED, release, Shop } from '../../../sim/shop.ts'
 import { ServiceHosts, statusOfCore } from '../../../src/overlay/rollout/service-hosts.ts'
@@ -126,6 +126,16 @@ describe('the standing in the commands', () => {
       keys: []
     }))
     assert.partialDeepStrictEqual(withStandings(items, status), [{ standing: 'good' }, { fault: { cause: 'crashes' } }])
+  })
+
+  it('U34: the status still shows the fault of a release after four later ones have been served', () => {
+    const plain = (atMs: number, when = immediately()) =>
+      release(atMs, {}, { migrateOnce: undefined, schedule: { when, constraints: [GUARD] } })
+    const later = [5, 7, 9, 11].map((at) => plain(at * MINUTE_MS))
+    const shop = new Shop(plain(RELEASED, canary({ count: 1, soak: '1h' })), ...later).at(3 * MINUTE_MS)
+    crash(shop.hosts[shop.versions.indexOf(2)]!)
+    assert.deepEqual(shop.at(13 * MINUTE_MS).versions, [6, 6, 6])
+    assert.equal(statusOf(shop).log[1]!.standing, 'faulty')
   })
 
   it('U41: undo needs --force if its target has become faulty', () => {
