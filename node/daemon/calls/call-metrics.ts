@@ -4,7 +4,7 @@
  */
 
 import { CallError } from '../../../src/errors.ts'
-import { CallWindow, WINDOW_MS } from '../../../src/overlay/protocol/call-sample.ts'
+import { CallWindow, ENOUGH_CALLS, WINDOW_MS } from '../../../src/overlay/protocol/call-sample.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
 import { type RouteCalls, RouteWindow } from '../../../src/overlay/protocol/route-window.ts'
 import { staysQuiet } from '../../../src/overlay/rollout/scheduling/load-thresholds.ts'
@@ -38,7 +38,12 @@ interface AttemptCalls {
   timer: NodeJS.Timeout | undefined
   /** Until this time, `Unavailable` errors do not count as failures, because the replica is still catching up. */
   settledAt: number
+  /** The calls that `deploy` waits for, until they have been reported or one call has failed. */
+  first: { since: number; calls: number } | undefined
 }
+
+/** Under heavy traffic, the first calls would otherwise show only the first milliseconds of a process. */
+const LEAST_WATCHED_MS = 2_000
 
 /** How long a replica may need to process its backlog after it last refused a vote, in milliseconds. */
 const SETTLING_MS = 10_000
@@ -106,6 +111,21 @@ export class CallMetrics {
     if (kind === 'probe') requests.probes = (requests.probes ?? 0) + 1
     else if (kind !== undefined) requests.rejected = (requests.rejected ?? 0) + Number(kind === 'rejected')
     counted.timer ??= setTimeout(() => this.#flush(object, counted), WINDOW_MS).unref()
+    if (failed) counted.first = undefined
+    else if (kind !== 'probe') this.#countFirstCall(object, counted)
+  }
+
+  /** Ends a window early once the first calls of an attempt have all succeeded, so that `deploy` does not wait for the timer. */
+  #countFirstCall(object: string, counted: AttemptCalls): void {
+    const { first } = counted
+    if (first === undefined) return
+    if (first.calls++ === 0) first.since = this.#now()
+    if (first.calls < ENOUGH_CALLS || this.#now() - first.since < LEAST_WATCHED_MS) return
+    counted.first = undefined
+    // The route of this call has yet to be counted.
+    clearTimeout(counted.timer)
+    const shortMs = Math.min(WINDOW_MS, this.#now() - first.since)
+    counted.timer = setTimeout(() => this.#flush(object, counted, shortMs)).unref()
   }
 
   onRouteEnded(object: string, attempt: number, route: string, outcome: RouteOutcome, maskSecrets?: Mask): void {
@@ -125,7 +145,7 @@ export class CallMetrics {
     this.#objects.delete(object)
   }
 
-  #flush(object: string, counted: AttemptCalls): void {
+  #flush(object: string, counted: AttemptCalls, shortMs?: number): void {
     const { attempt, window, requests, routes, error, timer } = counted
     clearTimeout(timer)
     counted.routes = undefined
@@ -140,6 +160,7 @@ export class CallMetrics {
       failed,
       durations,
       ...requests,
+      ...(shortMs !== undefined && { shortMs }),
       ...(routes && { routes: withoutSecrets(routes, counted.maskSecrets) }),
       ...(failed === 0 ? {} : { fault: this.#describeFault(object, attempt, error) })
     })
@@ -197,7 +218,8 @@ export class CallMetrics {
     let counted = this.#objects.get(object)
     if (counted?.attempt !== attempt) {
       if (counted !== undefined) this.#flush(object, counted)
-      counted = { attempt, window: new CallWindow(), requests: {}, error: undefined, timer: undefined, settledAt: 0 }
+      const empty = { window: new CallWindow(), requests: {}, error: undefined, timer: undefined }
+      counted = { attempt, ...empty, settledAt: 0, first: { since: 0, calls: 0 } }
       this.#objects.set(object, counted)
     }
     return counted
