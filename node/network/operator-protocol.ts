@@ -1,11 +1,11 @@
 /**
  * The control protocol, which carries operators' requests. The operator's machine does not have to be a peer.
- * Requests on a wire are handled in order. There are limits on the number of wires, on the size of a request, and on the time
- * that a client may take to send a request.
+ * Requests on a wire are handled in order, except that consecutive pieces are stored together.
+ * There are limits on the number of wires, on the size of a request, and on the time that a client may take to send a request.
  */
 
 import { z } from 'zod'
-import { decodeError, encodeError, Refusal, toRefusal } from '../../src/errors.ts'
+import { attempt, decodeError, encodeError, Refusal, toRefusal } from '../../src/errors.ts'
 import { hashSchema, nameSchema, versionSchema } from '../../src/names.ts'
 import { MAX_ROOTS_TOLD, pieceIndex } from '../../src/overlay/protocol/messages.ts'
 import { MAX_LOCK_MS, MAX_LOCK_NAME, MAX_LOCK_REASON } from '../../src/overlay/rollout/scheduling/upgrade-locks.ts'
@@ -203,18 +203,26 @@ export async function serveControl(wires: Wires, handlers: ControlHandlers, limi
       return
     }
     const client: ControlClient = { peer: wire.peer }
+    let handling = 0
     const respond = async (payload: Uint8Array): Promise<Uint8Array> => {
       timer.stop()
+      handling += 1
       const answer = await handleRequest(payload, handlers, client)
       // Start the timer before sending the response, so that a client that does not read the response cannot keep its slot.
-      timer.start()
+      if (--handling === 0) timer.start()
       return answer
     }
-    void serveRequests(wire, MAX_REQUEST_BYTES, respond, () => timer.onData()).finally(() => {
+    void serveRequests(wire, MAX_REQUEST_BYTES, respond, () => timer.onData(), isPiece).finally(() => {
       timer.stop()
       slots.release(timer)
     })
   })
+}
+
+/** The next piece is received and hashed while the disk syncs the previous one. */
+function isPiece(payload: Uint8Array): boolean {
+  const request = attempt(() => decodeControlRequest(payload))
+  return !(request instanceof Refusal) && request.op === 'inject-piece'
 }
 
 /** Aborts a wire whose client takes too long to send a request, so that the client cannot hold a slot indefinitely. */
@@ -479,7 +487,7 @@ export class Control extends RequestWire<Reply> {
   }
 
   async #request(request: ControlRequest): Promise<Reply> {
-    const reply = await this.request(request)
+    const reply = await (request.op === 'inject-piece' ? this.requestWithBytes(request) : this.request(request))
     if (reply.answer === 'refused') throw decodeError({ family: 'refusal', name: reply.name, message: reply.text })
     return reply
   }

@@ -3,7 +3,7 @@ import type { z } from 'zod'
 import { Refusal } from '../../src/errors.ts'
 import { exactDuration } from '../../src/schedule/duration.ts'
 import { decode } from '../encoding/cbor.ts'
-import { FrameReader, frameOf } from '../encoding/frames.ts'
+import { FrameReader, frameAround, frameOf } from '../encoding/frames.ts'
 import { type SlotHolder, SlotPool } from './slot-pool.ts'
 import type { Wire } from './wire.ts'
 
@@ -42,10 +42,18 @@ export class RequestWire<Reply> {
   }
 
   async request(request: unknown): Promise<Reply> {
-    const frame = frameOf(request, this.#protocol.maxRequestBytes)
+    return await this.#send([frameOf(request, this.#protocol.maxRequestBytes)])
+  }
+
+  /** Like `request`, but does not copy the field `bytes`. */
+  protected async requestWithBytes(request: { bytes: Uint8Array }): Promise<Reply> {
+    return await this.#send(frameAround(request, this.#protocol.maxRequestBytes))
+  }
+
+  async #send(parts: readonly Uint8Array[]): Promise<Reply> {
     if (!this.open) throw this.unanswered(this.#ended ?? 'closed')
     const reply = Promise.withResolvers<Reply>()
-    this.#wire.send(frame)
+    for (const part of parts) this.#wire.send(part)
     if (this.#pending.push(reply) === 1) this.#restartTimer()
     return await reply.promise
   }
@@ -85,17 +93,22 @@ export class RequestWire<Reply> {
   }
 }
 
+/** This many requests of one wire may be handled at the same time. */
+const MAX_OVERLAPPING = 4
+
 /**
  * The serving end. It handles one request at a time, with backpressure in both directions, and resolves when the wire has
  * closed. A malformed request, or an error thrown by `respond`, aborts only this wire.
+ * @param mayOverlap whether a request may be handled together with its neighbours of that kind. The responses keep their order.
  */
 export async function serveRequests(
   wire: Wire,
   maxRequestBytes: number,
   respond: (payload: Uint8Array) => Promise<Uint8Array>,
-  onData?: () => void
+  onData?: () => void,
+  mayOverlap?: (payload: Uint8Array) => boolean
 ): Promise<void> {
-  const reader = new FrameReader(maxRequestBytes)
+  const reader = new FrameReader(maxRequestBytes, (chunk) => wire.release?.(chunk))
   const chunks: Uint8Array[] = []
   let isClosed = false
   let readable = Promise.withResolvers<void>()
@@ -113,6 +126,13 @@ export async function serveRequests(
       writable.resolve()
     }
   })
+  const answer = async (payload: Uint8Array, earlier: Promise<void> | undefined): Promise<void> => {
+    const [response] = await Promise.all([respond(payload), earlier])
+    if (!wire.open) throw new Error('the wire was closed before the response was sent')
+    writable = Promise.withResolvers()
+    if (!wire.send(response)) await writable.promise
+  }
+  const answers: Promise<void>[] = []
   try {
     while (chunks.length > 0 || !isClosed) {
       const chunk = chunks.shift()
@@ -124,12 +144,15 @@ export async function serveRequests(
       }
       onData?.()
       for (const payload of reader.read(chunk)) {
-        const response = await respond(payload)
-        if (!wire.open) throw new Error('the wire was closed before the response was sent')
-        writable = Promise.withResolvers()
-        if (!wire.send(response)) await writable.promise
+        const most = mayOverlap?.(payload) ? MAX_OVERLAPPING : 1
+        while (answers.length >= most) await answers.shift()
+        answers.push(answer(payload, answers.at(-1)))
+        // The loop may be waiting for data when an overlapping request fails.
+        if (most > 1) answers.at(-1)!.catch((error: Error) => wire.abort(error.message))
+        else await answers.pop()
       }
     }
+    await answers.at(-1)
     await wire.close()
   } catch (error) {
     wire.abort((error as Error).message)

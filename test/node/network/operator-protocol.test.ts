@@ -89,6 +89,30 @@ for (const [name, create] of forms) {
       networks = []
     })
 
+    it('consecutive pieces are stored together, and the responses and the next request wait for all of them', async () => {
+      const { injectPiece } = handlers
+      const isLastBegun = Promise.withResolvers<void>()
+      handlers.injectPiece = async (bundle, index, bytes, client) => {
+        if (index === 2) setTimeout(isLastBegun.resolve, 20)
+        if (index === 0) await isLastBegun.promise
+        await injectPiece(bundle, index, bytes, client)
+      }
+      try {
+        const [server, client] = await make()
+        const control = await openControl(client, server.peer, server.addresses())
+        const bytes = new Uint8Array(5)
+        const results = await Promise.all([
+          control.injectPiece(BUNDLE, 0, bytes),
+          control.injectPiece('c'.repeat(64), 1, bytes).catch(({ name }) => name),
+          control.injectPiece(BUNDLE, 2, bytes),
+          control.injectEntry(bytes)
+        ])
+        assert.deepEqual(results, [undefined, 'WrongBundle', undefined, { need: [1] }])
+      } finally {
+        handlers.injectPiece = injectPiece
+      }
+    })
+
     it('an operator sends requests and pieces, several at once, and receives refusals by name', async () => {
       const [server, client] = await make()
       const control = await openControl(client, server.peer, server.addresses())
