@@ -4,14 +4,12 @@
  * nothing but the hash in the signed entry.
  */
 
+import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { mkdir, open, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { Readable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
 import { pipe } from 'it-pipe'
-import { type Header, pack as tarPack } from 'tar-stream'
 import { isSystemError, onCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { pathSchema } from '../../src/names.ts'
@@ -21,20 +19,13 @@ import { syncOne } from '../files/file-sync.ts'
 import { removeTree } from '../files/removed-trees.ts'
 import { PARTIAL } from '../files/whole-file.ts'
 import { type ArchiveEntry, type Chunks, toEntries } from './archive-stages.ts'
+import { END_OF_TAR, encodeHeader, paddingFor, type TarHeader } from './tar-blocks.ts'
 
 /** This limit is far above what real bundles need. It bounds the work that a malicious bundle can cause. */
 export const MAX_FILES = 4096
 
 /** The metadata of every file in a bundle or an upgrade file. */
-export const FIXED_HEADER = {
-  mode: 0o644,
-  uid: 0,
-  gid: 0,
-  uname: '',
-  gname: '',
-  mtime: new Date(0),
-  type: 'file'
-} as const
+export const FIXED_HEADER = { mode: 0o644, type: 'file' } as const
 
 /**
  * Validates the file names of an archive. It rejects unsafe paths, names that differ only in case, and names used for both a
@@ -72,13 +63,10 @@ function parents(path: string): string[] {
 }
 
 export interface TarEntry {
-  header: Partial<Header> & { name: string; size: number }
+  header: TarHeader
   /** It is read only when the archive gets there. */
   contents?: Chunks | undefined
 }
-
-/** A smaller entry is added in one piece, which is several times faster than a stream. */
-const STREAMED_BYTES = 2 ** 20
 
 async function concatenate(chunks: Chunks): Promise<Buffer> {
   const all: Uint8Array[] = []
@@ -86,22 +74,19 @@ async function concatenate(chunks: Chunks): Promise<Buffer> {
   return Buffer.concat(all)
 }
 
-/** Yields a tar archive. An error of the contents reaches the consumer unchanged. */
+/** Yields a tar archive. */
 export async function* streamTar(entries: Iterable<TarEntry>): AsyncGenerator<Uint8Array> {
-  const archive = tarPack()
-  const add = async ({ header, contents = [] }: TarEntry): Promise<void> => {
-    if (header.size > STREAMED_BYTES) return await pipeline(Readable.from(contents), archive.entry(header))
-    const bytes = await concatenate(contents)
-    await new Promise((done, fail) => {
-      archive.entry(header, bytes, (error) => (error ? fail(error) : done(null))).on('error', fail)
-    })
+  for (const { header, contents = [] } of entries) {
+    yield encodeHeader(header)
+    let size = 0
+    for await (const chunk of contents) {
+      size += chunk.length
+      yield chunk
+    }
+    assert.equal(size, header.size, `the size of ${header.name} has changed`)
+    yield paddingFor(size)
   }
-  const feed = async (): Promise<void> => {
-    for (const entry of entries) await add(entry)
-    archive.finalize()
-  }
-  feed().catch((error: Error) => archive.destroy(error))
-  yield* archive as AsyncIterable<Uint8Array>
+  yield END_OF_TAR
 }
 
 /** A file of a bundle that is too large to be held in memory. */
@@ -110,14 +95,37 @@ export interface FileOnDisk {
   length: number
 }
 
-/** Yields the archive of these files. The same files always produce the same bytes. */
-export function streamArchive(files: ReadonlyMap<string, Uint8Array | FileOnDisk>): AsyncGenerator<Uint8Array> {
+type BundleFiles = ReadonlyMap<string, Uint8Array | FileOnDisk>
+
+const CHUNK_BYTES = 2 ** 20
+
+/** All chunks share one buffer, because new buffers would cause full garbage collections. */
+async function* readChunks(path: string): AsyncGenerator<Uint8Array> {
+  await using handle = await open(path)
+  const buffer = Buffer.allocUnsafe(CHUNK_BYTES)
+  for (let read = await handle.read(buffer); read.bytesRead > 0; read = await handle.read(buffer))
+    yield buffer.subarray(0, read.bytesRead)
+}
+
+/** Returns the length of the archive of these files. */
+export function measureArchive(files: BundleFiles): number {
+  let total = END_OF_TAR.length
+  for (const [name, { length: size }] of files)
+    total += encodeHeader({ ...FIXED_HEADER, name, size }).length + size + paddingFor(size).length
+  return total
+}
+
+/**
+ * Yields the archive of these files. The same files always produce the same bytes. A chunk of a file on disk is valid only until
+ * the next one is requested.
+ */
+export function streamArchive(files: BundleFiles): AsyncGenerator<Uint8Array> {
   const names = new Names()
   function* list(): Iterable<TarEntry> {
     for (const name of [...files.keys()].sort()) {
       names.add(name)
       const file = files.get(name)!
-      const contents = 'path' in file ? createReadStream(file.path, { highWaterMark: STREAMED_BYTES }) : [file]
+      const contents = 'path' in file ? readChunks(file.path) : [file]
       yield { header: { ...FIXED_HEADER, name, size: file.length }, contents }
     }
   }
@@ -135,8 +143,10 @@ async function writeEntry(entry: AsyncIterable<Uint8Array>, path: string): Promi
   const digest = createHash('sha256')
   await using handle = await open(path, 'wx', 0o644)
   for await (const chunk of entry) {
+    // Another thread writes the chunk while this one hashes it.
+    const writing = handle.writeFile(chunk)
     digest.update(chunk)
-    await handle.writeFile(chunk)
+    await writing
   }
   await handle.sync()
   return digest.digest('hex')

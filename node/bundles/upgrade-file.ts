@@ -7,9 +7,7 @@
  */
 
 import { type FileHandle, open, readFile } from 'node:fs/promises'
-import { Readable } from 'node:stream'
 import { buffer as readToBuffer } from 'node:stream/consumers'
-import { pipeline } from 'node:stream/promises'
 import { mistakenFor } from '../../src/canonical-json.ts'
 import { isSystemError } from '../../src/error-codes.ts'
 import { PlacedRefusal, Refusal, UsageRefusal } from '../../src/errors.ts'
@@ -60,19 +58,21 @@ const inMemory = (bytes: Uint8Array): Source => ({
   close: async () => undefined
 })
 
-async function* chunks(handle: Source, offset: number, length: number): AsyncGenerator<Uint8Array> {
+async function readRange(handle: Source, offset: number, length: number): Promise<Uint8Array> {
+  const bytes = new Uint8Array(Buffer.allocUnsafeSlow(length).buffer)
   for (let at = 0; at < length; ) {
-    const buffer = new Uint8Array(Math.min(CHUNK_BYTES, length - at))
-    const { bytesRead } = await handle.read(buffer, 0, buffer.length, offset + at)
+    const { bytesRead } = await handle.read(bytes, at, length - at, offset + at)
     if (bytesRead === 0)
       throw new Refusal('Malformed', 'upgrade file: unexpected end of file', { fix: 'pack or copy the file again' })
-    yield buffer.subarray(0, bytesRead)
     at += bytesRead
   }
+  return bytes
 }
 
-const readAll = async (source: AsyncIterable<Uint8Array>): Promise<Uint8Array> =>
-  new Uint8Array(await readToBuffer(source))
+async function* chunks(handle: Source, offset: number, length: number): AsyncGenerator<Uint8Array> {
+  for (let at = 0; at < length; at += CHUNK_BYTES)
+    yield await readRange(handle, offset + at, Math.min(CHUNK_BYTES, length - at))
+}
 
 interface Layout {
   entry: Uint8Array
@@ -91,7 +91,7 @@ async function layout(handle: Source, fileLength: number): Promise<Layout> {
     if (entry !== null) return { entry, bundleLength: size }
     if (size > MAX_ENTRY_BYTES)
       throw new PlacedRefusal('Oversize', 'entry', `it is ${size} bytes long, but the limit is ${MAX_ENTRY_BYTES}`)
-    entry = await readAll(part.contents)
+    entry = new Uint8Array(await readToBuffer(part.contents))
   }
   throw new Refusal('Malformed', 'upgrade file: it must contain entry.json followed by bundle.tar', {
     fix: advise('repair', 'create the file', upstart`pack DIR`)
@@ -166,7 +166,7 @@ export async function openUpgradeFile(file: string | Uint8Array): Promise<Upgrad
       bundle: () => chunks(handle, offset, bundleLength),
       async piece(index) {
         const range = pieceRange(table, index)
-        return await readAll(chunks(handle, offset + range.offset, range.length))
+        return await readRange(handle, offset + range.offset, range.length)
       },
       async verify() {
         const { lengths, pieceLength: most } = table
@@ -209,17 +209,14 @@ export async function writeUpgradeFile(
   bundle: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   bundleLength: number
 ): Promise<void> {
-  const { pack: tarPack } = await import('tar-stream')
-  const { FIXED_HEADER } = await import('./archive.ts')
+  const { FIXED_HEADER, streamTar } = await import('./archive.ts')
+  const archive = streamTar([
+    { header: { ...FIXED_HEADER, name: 'entry.json', size: entry.length }, contents: [entry] },
+    { header: { ...FIXED_HEADER, name: 'bundle.tar', size: bundleLength }, contents: bundle }
+  ])
   try {
     using draft = new Draft(path)
-    const archive = tarPack()
-    const writing = pipeline(archive, async (source: AsyncIterable<Uint8Array>) => {
-      for await (const chunk of source) draft.write(chunk)
-    })
-    archive.entry({ ...FIXED_HEADER, name: 'entry.json', size: entry.length }, Buffer.from(entry))
-    const sink = archive.entry({ ...FIXED_HEADER, name: 'bundle.tar', size: bundleLength }, () => archive.finalize())
-    await Promise.all([writing, pipeline(Readable.from(bundle), sink)])
+    for await (const chunk of archive) draft.write(chunk)
     await draft.sync()
     draft.publish()
   } catch (error) {

@@ -3,7 +3,7 @@
  * individually. Piece boundaries are content-defined, so content that two versions have in common mostly yields the same
  * pieces, even if it has moved within the bundle.
  */
-import { createHash, hash } from 'node:crypto'
+import { createHash, hash, subtle } from 'node:crypto'
 import { Refusal } from '../errors.ts'
 import { type BundleTable, MAX_BUNDLE_BYTES, MAX_PIECE_BYTES, MAX_PIECES, MIN_PIECE_BYTES } from './manifest.ts'
 
@@ -202,17 +202,24 @@ export function pieceTable(bundle: Uint8Array, earlier?: BundleTable): BundleTab
   return { length, sha256, pieceLength: most, pieces, lengths }
 }
 
+/** This many pieces of a stream may wait for their hashes. */
+const HASHED_AT_ONCE = 4
+
+/** Hashes a copy of the bytes on another thread. */
+const hashInBackground = async (bytes: Uint8Array<ArrayBuffer>): Promise<string> =>
+  Buffer.from(await subtle.digest('SHA-256', bytes)).toString('hex')
+
 async function cutStream(chunks: AsyncIterable<Uint8Array>, least: number): Promise<BundleTable> {
   const most = Math.min(4 * least, MAX_PIECE_BYTES)
   const whole = createHash('sha256')
   const window = new Uint8Array(most)
-  const pieces: string[] = []
+  const pieces: Promise<string>[] = []
   const lengths: number[] = []
   let length = 0
   let filled = 0
   const cutPiece = (): void => {
     const end = findEnd(window.subarray(0, filled), 0, least, most)
-    pieces.push(hashOf(window.subarray(0, end)))
+    pieces.push(hashInBackground(window.subarray(0, end)))
     lengths.push(end)
     window.copyWithin(0, end, filled)
     filled -= end
@@ -226,19 +233,19 @@ async function cutStream(chunks: AsyncIterable<Uint8Array>, least: number): Prom
       filled += part.length
       at += part.length
       if (filled === most) cutPiece()
+      await pieces.at(-HASHED_AT_ONCE)
     }
   }
   while (filled > 0) cutPiece()
-  return { length, sha256: whole.digest('hex'), pieceLength: most, pieces, lengths }
+  return { length, sha256: whole.digest('hex'), pieceLength: most, pieces: await Promise.all(pieces), lengths }
 }
 
-/** Like `pieceTable`, for a bundle of more than 256 KiB that is not in memory. @param read yields the same bytes each time */
+/** Like `pieceTable`, for a bundle of more than 256 KiB that is not in memory. @param read yields the same `length` bytes each time */
 export async function streamPieceTable(
   read: () => AsyncIterable<Uint8Array>,
+  length: number,
   earlier?: BundleTable
 ): Promise<BundleTable> {
-  let length = 0
-  for await (const chunk of read()) length += chunk.length
   const table = await cutStream(read(), chooseLeast(length, earlier))
   return table.pieces.length <= MAX_PIECES ? table : await cutStream(read(), leastFor(length))
 }

@@ -103,8 +103,8 @@ async function archiveFiles(release: Release, path: string, mustLoad: boolean) {
   const hasList = mayShare(release) && measureArchived(files) >= LEAST_SHARED_BYTES
   const shared = hasList ? await findShared(release) : NOTHING_SHARED
   const stored = listOwnFiles(files, shared)
-  await writeArchive(stored, path)
-  const own = { version: definition.version, archive: name, path }
+  const offsets = await writeArchive(stored, path)
+  const own = { version: definition.version, archive: name, offsets }
   const list = hasList ? encodeList(listRelease(files, shared, own)) : undefined
   const { size } = await stat(path)
   const archive = mustLoad || size <= MAX_LOADED_BYTES ? await readFile(path) : undefined

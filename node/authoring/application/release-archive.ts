@@ -4,23 +4,22 @@
  */
 import assert from 'node:assert/strict'
 import { createHash, hash } from 'node:crypto'
-import { createWriteStream, fstatSync } from 'node:fs'
-import { pipeline } from 'node:stream/promises'
+import { writeFile } from 'node:fs/promises'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
-import { streamTar, type TarEntry } from '../../bundles/archive.ts'
-import { readPart } from '../../files/file-contents.ts'
-import { HeldFile } from '../../files/held-directory.ts'
+import { END_OF_TAR, encodeHeader, paddingFor } from '../../bundles/tar-blocks.ts'
 import type { FileList, ListedFile } from '../../library/program/archived-files.ts'
 import { namingFullDisk } from '../../os/system-errors.ts'
-import { headerOf } from '../pack/programs/file-trees.ts'
 import type { ReleaseFile } from './release-files.ts'
-import { decodeBlock } from './remote-bundle.ts'
 
 /** Fewer bytes are copied, because that costs less than depending on another bundle. */
 export const LEAST_SHARED_BYTES = 2 ** 20
 const MAX_SHARED_BUNDLES = 4
 const BLOCK = 512
+const CHUNK_BYTES = 2 ** 20
+
+/** The positions of the contents in an archive, by path. */
+type Offsets = ReadonlyMap<string, number>
 
 /** The list of an earlier release, and the entries that its version numbers refer to. */
 export interface EarlierFiles {
@@ -71,40 +70,46 @@ export function chooseShared(files: readonly ReleaseFile[], { list, chain }: Ear
 export const listOwnFiles = (files: readonly ReleaseFile[], { places }: SharedFiles): readonly ReleaseFile[] =>
   places.size === 0 ? files : files.filter(({ facts }) => facts !== undefined && !places.has(facts.sha256))
 
-function* toTarEntries(files: readonly ReleaseFile[]): Iterable<TarEntry> {
-  for (const file of files)
-    yield { header: { ...headerOf(file, file.path), size: file.bytes }, contents: file.read?.() }
+/** Yields the archive in large chunks. @param offsets receives the position of the contents of each file */
+function* encodeArchive(files: readonly ReleaseFile[], offsets = new Map<string, number>()): Iterable<Uint8Array> {
+  const parts: Uint8Array[] = []
+  let length = 0
+  let yielded = 0
+  const add = (part: Uint8Array): void => {
+    parts.push(part)
+    length += part.length
+  }
+  for (const { path, type, mode, bytes, target, read } of files) {
+    add(encodeHeader({ name: path, type, mode, size: bytes, linkname: target }))
+    offsets.set(path, length)
+    const end = length + bytes
+    for (const part of read?.() ?? []) {
+      add(part)
+      if (length - yielded < CHUNK_BYTES) continue
+      yield Buffer.concat(parts.splice(0))
+      yielded = length
+    }
+    // A wrong size would be signed, and every host would then take the release for damaged.
+    assert.equal(length, end, 'a file of the archive has an unexpected size')
+    add(paddingFor(bytes))
+  }
+  yield Buffer.concat([...parts, END_OF_TAR])
 }
 
 /** @throws Refusal FileChanged */
-export async function writeArchive(files: readonly ReleaseFile[], path: string): Promise<void> {
-  const target = createWriteStream(path, { mode: 0o600, highWaterMark: 2 ** 20 })
-  await pipeline(streamTar(toTarEntries(files)), target).catch(namingFullDisk)
-}
-
-/** Returns where `writeArchive` has put the contents of each file. Only the headers are read. */
-function findOffsets(files: readonly ReleaseFile[], path: string): Map<string, number> {
-  using archive = new HeldFile(path)
+export async function writeArchive(files: readonly ReleaseFile[], path: string): Promise<Offsets> {
   const offsets = new Map<string, number>()
-  let at = 0
-  for (const file of files) {
-    const { length, isExtension } = decodeBlock(readPart(archive.descriptor, { at, end: at + BLOCK }))
-    if (isExtension) at += measureArchived([{ bytes: length }])
-    offsets.set(file.path, at + BLOCK)
-    at += measureArchived([file])
-  }
-  // A wrong offset would be signed, and every host would then take the release for damaged.
-  assert.equal(at + 2 * BLOCK, fstatSync(archive.descriptor).size, 'the archive has an unexpected layout')
+  await writeFile(path, encodeArchive(files, offsets), { mode: 0o600 }).catch(namingFullDisk)
   return offsets
 }
 
-/** @param own the archive that `writeArchive` has written at `path`, and its name in the bundle of `version` */
+/** @param own the name of the release's own archive in the bundle of `version`, and the result of `writeArchive` */
 export function listRelease(
   files: readonly ReleaseFile[],
   shared: SharedFiles,
-  own: { version: number; archive: string; path: string }
+  own: { version: number; archive: string; offsets: Offsets }
 ): FileList {
-  const offsets = findOffsets(listOwnFiles(files, shared), own.path)
+  const { offsets } = own
   const listed = files.map(({ path, type, mode, bytes, target, facts }): ListedFile => {
     if (facts === undefined) return { path, type, mode, bytes, ...(target !== undefined && { target }) }
     const { storedIn, offset } = shared.places.get(facts.sha256) ?? { storedIn: own.version, offset: offsets.get(path) }
@@ -123,6 +128,6 @@ export const hashFiles = (files: readonly ReleaseFile[]): string =>
 /** Returns the hash by which upstart-peer 0.5.0 identified the same files. */
 export async function hashAsArchive(files: readonly ReleaseFile[]): Promise<string> {
   const digest = createHash('sha256')
-  for await (const chunk of streamTar(toTarEntries(files))) digest.update(chunk)
+  for (const chunk of encodeArchive(files)) digest.update(chunk)
   return digest.digest('hex')
 }

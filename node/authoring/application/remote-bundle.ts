@@ -22,7 +22,7 @@ const MAX_KEPT_PIECES = 16
 const padded = (length: number): number => Math.ceil(length / BLOCK) * BLOCK
 
 /** Reads a header of a tar archive. The length is NaN in the blocks of zeros that end the archive. */
-export const decodeBlock = (block: Buffer): { length: number; isExtension: boolean } => ({
+const decodeBlock = (block: Buffer): { length: number; isExtension: boolean } => ({
   length: Number.parseInt(block.toString('latin1', SIZE_AT, SIZE_AT + SIZE_BYTES), 8),
   isExtension: block[TYPE_AT] === EXTENSION
 })

@@ -25,7 +25,7 @@ import { checkReplacement } from '../../../src/upgrade/replacement.ts'
 import { checkSchedules } from '../../../src/upgrade/schedule-checks.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import { asCalled, hasFormMethods, withoutFormMethods } from '../../../src/versions/form-methods.ts'
-import { createArchive, type FileOnDisk, streamArchive } from '../../bundles/archive.ts'
+import { createArchive, type FileOnDisk, measureArchive, streamArchive } from '../../bundles/archive.ts'
 import { ROLLBACK_MANIFEST, THIS_UPGRADE } from '../../bundles/rollback.ts'
 import { writeUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { withUnfinishedFile } from '../../files/temporary-directories.ts'
@@ -429,8 +429,9 @@ async function createBundle(
     const bytes = await createArchive(files)
     return { table: pieceTable(bytes, earlier), bytes, read: () => [bytes] }
   }
-  const read = () => streamArchive(new Map<string, Uint8Array | FileOnDisk>([...files, ...onDisk]))
-  return { table: await streamPieceTable(read, earlier), read }
+  const all = new Map<string, Uint8Array | FileOnDisk>([...files, ...onDisk])
+  const read = () => streamArchive(all)
+  return { table: await streamPieceTable(read, measureArchive(all), earlier), read }
 }
 
 const writeWith = (path: string, entry: Uint8Array, { read, table }: Bundle): Promise<void> =>

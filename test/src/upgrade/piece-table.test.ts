@@ -31,7 +31,7 @@ describe('piece tables', () => {
       async function* read(): AsyncGenerator<Uint8Array> {
         for (let at = 0; at < bundle.length; at += chunkBytes) yield bundle.subarray(at, at + chunkBytes)
       }
-      assert.deepEqual(await streamPieceTable(read), pieceTable(bundle))
+      assert.deepEqual(await streamPieceTable(read, bundle.length), pieceTable(bundle))
     }
   })
 

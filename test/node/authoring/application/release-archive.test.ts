@@ -60,8 +60,8 @@ describe('the archive of a release', () => {
     const path = join(top, sha256, ARCHIVE)
     const shared = list === undefined ? NOTHING_SHARED : chooseShared(files, { list, chain: chain as never })
     mkdirSync(bundle)
-    await writeArchive(listOwnFiles(files, shared), path)
-    list = listRelease(files, shared, { version, archive: ARCHIVE, path })
+    const offsets = await writeArchive(listOwnFiles(files, shared), path)
+    list = listRelease(files, shared, { version, archive: ARCHIVE, offsets })
     writeFileSync(listOf(path), encodeList(list))
     chain.push({ hash: `v${version}`, content: { version, bundle: { sha256, length: statSync(path).size } } })
     return { bundle, sha256, path, refers: shared.entries.toSorted(), bytes: statSync(path).size }
