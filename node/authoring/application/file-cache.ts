@@ -13,7 +13,7 @@ import { removeFile } from '../../files/removed-trees.ts'
 import { writeAtomically } from '../../files/whole-file.ts'
 import { RELEASE } from '../../startup/package.ts'
 import { type FoundFile, isInside } from '../pack/programs/file-trees.ts'
-import { examineFile, readExamined } from './file-examination.ts'
+import { examineFile, isUnchanged, readExamined } from './file-examination.ts'
 import type { FileFacts, ReleaseFile } from './release-files.ts'
 import type { ServiceFile } from './service-file.ts'
 
@@ -23,6 +23,9 @@ type Entry = [stamp: string, facts: FileFacts]
 const LEAST_CACHED_BYTES = 2 ** 20
 /** CI may check every commit out into another directory, and each directory has a cache. */
 const MAX_CACHES = 16
+/** Opening and hashing a small file again would take most of the time of the packing, so such files are kept in memory until then. */
+const MAX_KEPT_FILE_BYTES = 64 * 1024
+const MAX_KEPT_BYTES = 128 * 2 ** 20
 
 /** Another release of upstart may conclude other facts from the same contents. */
 const checksumOf = (text: string): string => hash('sha256', `${RELEASE}\n${text}`)
@@ -79,6 +82,7 @@ export class FileCache {
   readonly #earlier: ReadonlyMap<string, Entry>
   readonly #entries = new Map<string, Entry>()
   #hasNews = false
+  #keptBytes = 0
 
   constructor(service: ServiceFile, files: readonly FoundFile[]) {
     this.#service = service
@@ -94,10 +98,21 @@ export class FileCache {
     const [known, remembered] = this.#earlier.get(path) ?? []
     const lacksBlob = committedId !== undefined && remembered?.blob?.length !== committedId.length
     const isKnown = stamp !== undefined && stamp === known && !lacksBlob
-    const facts = isKnown ? remembered! : examineFile(this.#service, file, committedId)
+    let kept: Buffer | undefined
+    const keep = (contents: Buffer): void => {
+      if (contents.length > MAX_KEPT_FILE_BYTES || this.#keptBytes > MAX_KEPT_BYTES) return
+      this.#keptBytes += contents.length
+      kept = Buffer.from(contents)
+    }
+    const facts = isKnown ? remembered! : examineFile(this.#service, file, committedId, keep)
     if (stamp !== undefined) this.#entries.set(path, [stamp, facts])
     this.#hasNews ||= !isKnown
-    const read = () => readExamined(this.#service, path, facts, () => this.#forget(path))
+    const read = (): Iterable<Uint8Array> => {
+      // A file that is still being written is refused, although the examined bytes could be shipped.
+      const parts = kept && isUnchanged(this.#service, file) ? [kept] : undefined
+      kept = undefined
+      return parts ?? readExamined(this.#service, path, facts, () => this.#forget(path))
+    }
     return { ...file, bytes: facts.bytes, facts, read }
   }
 

@@ -1,10 +1,9 @@
 /**
- * Examines the files of a release without keeping them in memory (SPEC U31). Every later read is compared with the hash from the
- * examination, so the bytes that were checked are the bytes that are signed.
+ * Examines the files of a release (SPEC U31). Every later read of a file is compared with the hash from the examination, so the
+ * bytes that were checked are the bytes that are signed.
  */
 import { createHash } from 'node:crypto'
-import { fstatSync } from 'node:fs'
-import { join } from 'node:path'
+import { fstatSync, statSync } from 'node:fs'
 import { isSystemError } from '../../../src/error-codes.ts'
 import { Refusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
@@ -14,6 +13,7 @@ import { hasCrlfShebang } from '../../os/program-lookup.ts'
 import { obstacle } from '../../os/system-errors.ts'
 import { KEY_CONTEXT_BYTES, keyIn, secretIn } from '../pack/checks/secrets.ts'
 import type { FoundFile } from '../pack/programs/file-trees.ts'
+import { stampFile } from './file-selection.ts'
 import { beginBlob } from './git.ts'
 import { readLfsPointer } from './lfs-pointers.ts'
 import { platformOf } from './native-code.ts'
@@ -59,12 +59,21 @@ const refuseChanged = (path: string): Refusal =>
 
 let window: Buffer | undefined
 
-/** Reads a file once. @param committedId the id of its contents in the commit, if it is committed */
-export function examineFile(service: Place, file: Named, committedId: string | undefined): FileFacts {
+/**
+ * Reads a file once.
+ * @param committedId the id of its contents in the commit, if it is committed
+ * @param keep is shown the contents of a file that fits into one window, which are valid only during the call
+ */
+export function examineFile(
+  service: Place,
+  file: Named,
+  committedId: string | undefined,
+  keep?: (contents: Buffer) => void
+): FileFacts {
   try {
-    using opened = new HeldFile(join(service.directory, file.path))
+    using opened = new HeldFile(`${service.directory}/${file.path}`)
     const { size } = fstatSync(opened.descriptor)
-    const digest = createHash('sha256')
+    const digest = new PartsHash(size)
     const blob = committedId && beginBlob(size, committedId)
     window ??= Buffer.allocUnsafe(WINDOW_BYTES)
     let facts = undefined as ReturnType<typeof examineHead> | undefined
@@ -72,7 +81,8 @@ export function examineFile(service: Place, file: Named, committedId: string | u
       const fresh = window.subarray(kept, Math.min(WINDOW_BYTES, kept + size - at))
       if (readFully(opened.descriptor, fresh, at) < fresh.length) throw refuseChanged(file.path)
       at += fresh.length
-      digest.update(fresh)
+      digest.add(fresh)
+      if (fresh.length === size) keep?.(fresh)
       if (blob) blob.update(fresh)
       const seen = window.subarray(0, kept + fresh.length)
       if (facts === undefined) facts = examineHead(file, seen)
@@ -80,9 +90,18 @@ export function examineFile(service: Place, file: Named, committedId: string | u
       // A key may lie across the end of the window.
       if (at < size) kept = seen.copy(window, 0, seen.length - KEY_CONTEXT_BYTES)
     }
-    return { ...facts, bytes: size, sha256: digest.digest('hex'), blob: blob ? blob.digest('hex') : undefined }
+    return { ...facts, bytes: size, sha256: digest.finish(), blob: blob ? blob.digest('hex') : undefined }
   } catch (cause) {
     refuseUnreadable(service, file.path, cause)
+  }
+}
+
+/** Whether a file still has the stamp with which it was found. */
+export function isUnchanged(service: Place, { path, stamp }: FoundFile): boolean {
+  try {
+    return stamp !== undefined && stamp === stampFile(statSync(`${service.directory}/${path}`))
+  } catch (cause) {
+    refuseUnreadable(service, path, cause)
   }
 }
 

@@ -58,7 +58,7 @@ const holdsPackages = (path: string, names: readonly string[]): boolean =>
   names.some((name) => name === PYTHON_ENVIRONMENT || name.endsWith('.dist-info'))
 
 /** Some file systems have no change time, and report the time of the creation instead. */
-function stampFile(status: Stats): string | undefined {
+export function stampFile(status: Stats): string | undefined {
   const stamp = stampOf(status)
   return stamp && `${stamp} ${status.mtimeMs}`
 }
@@ -281,7 +281,7 @@ export class Selection {
     if (status.isFile()) {
       const isTracked = this.listing.unignored.get(path) === true
       const isInstalled = tree !== null && position.isWhole && !isTracked
-      const isOfRun = tree === null && this.paths.isScratch(path) && !isTracked && !isIncluded
+      const isOfRun = tree === null && !isTracked && !isIncluded && this.paths.isScratch(path)
       const mode = (status.mode & 0o100) === 0 ? PLAIN : EXECUTABLE
       if (isEnvironmentFile(path) || (outside !== undefined && isEnvironmentFile(outside))) {
         if (!isInstalled) this.environments.push(path)

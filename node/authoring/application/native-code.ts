@@ -88,6 +88,7 @@ function isDispensable(path: string, owner: InstalledPackage, packages: Installe
  * @throws Refusal that lists all native files of the packages and programs that have no build for one of the architectures
  */
 export function checkNativeCode(files: readonly PackageFile[], architectures: readonly string[]): void {
+  if (files.every(({ facts }) => facts?.platform === undefined)) return
   const packages = new InstalledPackages(files)
   const native = files.flatMap((file) => {
     const platform = file.facts?.platform

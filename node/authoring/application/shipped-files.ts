@@ -65,6 +65,7 @@ async function examineFiles(selection: Selection, cache: FileCache, left: Map<st
 
 /** Lists the symlinks that work on this machine, but whose targets the hosts will not have. */
 function listBrokenSymlinks({ directory }: ServiceFile, selection: Selection, files: readonly FoundFile[]): string[] {
+  if (selection.symlinks.length === 0) return []
   const types = new Map(files.map(({ path, type }) => [path, type]))
   const { paths } = selection
   const isOnHosts = (path: string): boolean =>

@@ -45,12 +45,13 @@ export function screenSecrets<File extends ReleaseFile>(
   found: readonly File[],
   left: Map<string, string>
 ): { files: File[]; notes: string[] } {
-  const packages = new InstalledPackages(found)
+  let packages: InstalledPackages | undefined
   const refused = new Map<ReleaseFile, string>()
   const withKeys = new Set<string>()
   for (const file of found) {
     const secret = file.facts?.secret
     if (secret === undefined) continue
+    packages ??= new InstalledPackages(found)
     const owner = packages.ownerOf(file)
     if (secret.kind === 'secret' && owner?.isFromRegistry === true) continue
     if (owner !== undefined && packages.isPublished(file, owner)) {

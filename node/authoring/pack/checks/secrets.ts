@@ -76,10 +76,10 @@ function hasJwk(contents: Buffer): boolean {
   return false
 }
 
-/** Keys that make up a whole file, or that are a setting in a small file. */
-const SMALL: readonly [key: RegExp, what: string][] = [
-  [/^PuTTY-User-Key-File-\d+: /, 'a PuTTY private key'],
-  [/^\s*PrivateKey\s*=\s*[A-Za-z0-9+/]{43}=\s*$/m, 'a WireGuard private key']
+/** Keys that make up a whole file, or that are a setting in a small file. Searching for the text is far faster than the pattern. */
+const SMALL: readonly [text: string, key: RegExp, what: string][] = [
+  ['PuTTY', /^PuTTY-User-Key-File-\d+: /, 'a PuTTY private key'],
+  ['PrivateKey', /^\s*PrivateKey\s*=\s*[A-Za-z0-9+/]{43}=\s*$/m, 'a WireGuard private key']
 ]
 /** The magic number of a Java key store. It is followed by the version, the number of entries, and the type of the first entry. */
 const JAVA_STORE = 0xfeedfeed
@@ -104,7 +104,7 @@ function privateKeyIn(path: string, contents: Buffer): string | undefined {
   if (basename(path) === 'peer.key' && PEER_KEY.test(text)) return "a peer's private key"
   if (contents.length >= JAVA_KIND_AT + 4 && contents.readUInt32BE(0) === JAVA_STORE)
     return contents.readUInt32BE(JAVA_KIND_AT) === JAVA_KEY ? 'a private key (Java key store)' : undefined
-  if (contents[0] !== DER_SEQUENCE) return SMALL.find(([key]) => key.test(text))?.[1]
+  if (contents[0] !== DER_SEQUENCE) return SMALL.find(([marker, key]) => text.includes(marker) && key.test(text))?.[2]
   if (KEY_BAGS.some((bag) => text.includes(bag))) return 'a private key (PKCS#12)'
   return mayBeDerKey(contents) && isDerKey(contents) ? 'a private key (DER)' : undefined
 }

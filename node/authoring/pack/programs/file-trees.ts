@@ -169,7 +169,7 @@ export const isFile = (path: string): boolean => existsSync(path) && statSync(pa
 
 /** Returns the name of the innermost package that contains the file. */
 export const packageOf = (path: string): string | undefined =>
-  /.*(?:node_modules|site-packages)\/((?:@[^/]+\/)?[^/]+)\//.exec(path)?.[1]
+  /^.*(?:node_modules|site-packages)\/((?:@[^/]+\/)?[^/]+)\//m.exec(path)?.[1]
 
 /** The error for an oversized bundle lists at most `SHOWN` paths, and omits any path whose share of the total size is less than `LEAST`. */
 const SHOWN = 5

@@ -67,6 +67,12 @@ const isSource = (file: string): boolean => /\.[cm]?ts$/.test(file) && !/\.d\.[c
 const bundledFile = (file: string): string =>
   (isSource(file) ? file.replace(/\.[cm]?ts$/, '.js') : file).replace(/^\.\//, '')
 
+/** Several programs may have the same file. */
+function listOnce(found: ReadonlyMap<string, FoundFile[]>): FoundFile[] {
+  const lists = [...found.values()]
+  return lists.length === 1 ? lists[0]! : [...new Map(lists.flat().map((one) => [one.path, one])).values()]
+}
+
 /** Finds the files and directories that programs name, checks their size, and then reads them. */
 export async function packPrograms(directory: string, programs: Programs): Promise<PackedPrograms> {
   const found = new Map<string, FoundFile[]>()
@@ -74,7 +80,7 @@ export async function packPrograms(directory: string, programs: Programs): Promi
   const commandNotes: string[] = []
   for (const [module, program] of Object.entries(programs))
     found.set(module, program.collected?.files ?? (await filesFor(directory, program)))
-  checkSizes([...new Map([...found.values()].flat().map((one) => [one.path, one])).values()])
+  checkSizes(listOnce(found))
   for (const [module, files] of found) {
     const paths = (names: readonly string[]) => new Set(names.map((file) => join(file)))
     const named = { listed: paths(programs[module]!.files), run: paths(filesOf(programs[module]!)) }
@@ -85,13 +91,13 @@ export async function packPrograms(directory: string, programs: Programs): Promi
       commandNotes.push(...checkCommands(directory, program, found.get(module)!))
     commandNotes.push(...checkLineEnds(directory, program, found.get(module)!))
   }
-  const all = new Map([...found.values()].flat().map((one) => [one.path, one]))
+  const all = listOnce(found)
   const isPlain = (one: FoundFile): boolean =>
     one.type === 'file' && one.tree === null && pathSchema.safeParse(one.path).success
-  const areMany = [...all.values()].filter(isPlain).length > MAX_PLAIN_FILES
+  const areMany = all.values().filter(isPlain).drop(MAX_PLAIN_FILES).next().done !== true
 
   const hostCode = [...found].flatMap(([module, files]) => hostCodeNotes(module, programs[module]!, files))
-  const warnings = [...hostCode, ...new Set(commandNotes), ...secretNotes(left), ...outwardLinks([...all.values()])]
+  const warnings = [...hostCode, ...new Set(commandNotes), ...secretNotes(left), ...outwardLinks(all)]
   const shipped: PackedPrograms = {
     ...{ programs: {}, sources: [], linked: [], files: new Map(), packages: new Map() },
     warnings

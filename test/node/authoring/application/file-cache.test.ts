@@ -130,6 +130,17 @@ describe('the cache of the files of a release', () => {
     assert.equal((await build()).hasReadLarge, true)
   })
 
+  it('U31: a small file is packed from the bytes that were checked, without a second read', async () => {
+    app.write({ large: '', a: Buffer.alloc(60_000, 'a'), b: Buffer.alloc(60_000, 'b') })
+    const { files } = await build()
+    const before = countRead()
+    await writeArchive(files, join(top, 'first.tar'))
+    assert.ok(countRead() - before < 60_000)
+    await writeArchive(files, join(top, 'second.tar'))
+    assert.ok(countRead() - before > 120_000, 'the memory is released after the first use')
+    assert.ok(readFileSync(join(top, 'first.tar')).equals(readFileSync(join(top, 'second.tar'))))
+  })
+
   it('U31: a file that changes after its check is never packed', async () => {
     for (const name of ['server.js', 'large']) {
       const { files } = await build()
