@@ -35,7 +35,7 @@ export interface UpgradeFile extends AsyncDisposable {
   readonly bundleLength: number
   /** The bytes of the bundle in chunks of at most 1 MiB. */
   bundle(): AsyncGenerator<Uint8Array>
-  /** Reads one piece, as defined by the entry's piece table, without verifying it. */
+  /** Reads one piece, as defined by the entry's piece table, without verifying it. A piece past the end is empty. */
   piece(index: number): Promise<Uint8Array>
   /** Reads the bundle once and compares it with the entry. @throws Refusal WrongBundle */
   verify(): Promise<void>
@@ -165,6 +165,7 @@ export async function openUpgradeFile(file: string | Uint8Array): Promise<Upgrad
       bundleLength,
       bundle: () => chunks(handle, offset, bundleLength),
       async piece(index) {
+        if (index >= table.pieces.length) return new Uint8Array()
         const range = pieceRange(table, index)
         return await readRange(handle, offset + range.offset, range.length)
       },
