@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict'
 import { createHash, hash } from 'node:crypto'
 import { writeFile } from 'node:fs/promises'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { END_OF_TAR, encodeHeader, paddingFor } from '../../bundles/tar-blocks.ts'
@@ -128,6 +129,10 @@ export const hashFiles = (files: readonly ReleaseFile[]): string =>
 /** Returns the hash by which upstart-peer 0.5.0 identified the same files. */
 export async function hashAsArchive(files: readonly ReleaseFile[]): Promise<string> {
   const digest = createHash('sha256')
-  for (const chunk of encodeArchive(files)) digest.update(chunk)
+  for (const chunk of encodeArchive(files)) {
+    digest.update(chunk)
+    // The command's connections have to respond meanwhile.
+    await nextTurn()
+  }
   return digest.digest('hex')
 }
