@@ -125,7 +125,8 @@ describe('independent hosts', () => {
     tills.advance(tills.now + 3_000)
     second!.crash()
     unpacking.mock.restore()
-    first!.onCompletion(...unpacking.mock.calls.find((one) => one.arguments[1].type === 'unpacked')!.arguments)
+    const [process, unpacked] = unpacking.mock.calls.find((one) => one.arguments[1]!.type === 'unpacked')!.arguments
+    first!.onCompletion(process!, unpacked!)
     // On a fast link, the first exchange ends before the new version is warm.
     tills.simulator.network.slow(first!.index, 500)
     tills.simulator.network.partition(undefined)

@@ -37,7 +37,7 @@ describe('the heartbeat of a long command', () => {
   })
 
   it('C61: a terminal keeps its own display', async () => {
-    const terminal = { out: assert.fail, error: assert.fail, isPiped: () => false }
+    const terminal = { out: () => assert.fail(), error: () => assert.fail(), isPiped: () => false }
     assert.equal(await withHeartbeat(terminal, async (given) => given), terminal)
   })
 })

@@ -94,7 +94,8 @@ export async function packPrograms(directory: string, programs: Programs): Promi
   const all = listOnce(found)
   const isPlain = (one: FoundFile): boolean =>
     one.type === 'file' && one.tree === null && pathSchema.safeParse(one.path).success
-  const areMany = all.values().filter(isPlain).drop(MAX_PLAIN_FILES).next().done !== true
+  let plainFiles = 0
+  const areMany = all.some((one) => isPlain(one) && ++plainFiles > MAX_PLAIN_FILES)
 
   const hostCode = [...found].flatMap(([module, files]) => hostCodeNotes(module, programs[module]!, files))
   const warnings = [...hostCode, ...new Set(commandNotes), ...secretNotes(left), ...outwardLinks(all)]
