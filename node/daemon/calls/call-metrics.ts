@@ -39,7 +39,7 @@ interface AttemptCalls {
   /** Until this time, `Unavailable` errors do not count as failures, because the replica is still catching up. */
   settledAt: number
   /** The calls that `deploy` waits for, until they have been reported or one call has failed. */
-  first: { since: number; calls: number } | undefined
+  first: { since?: number; calls: number } | undefined
 }
 
 /** Under heavy traffic, the first calls would otherwise show only the first milliseconds of a process. */
@@ -112,14 +112,16 @@ export class CallMetrics {
     else if (kind !== undefined) requests.rejected = (requests.rejected ?? 0) + Number(kind === 'rejected')
     counted.timer ??= setTimeout(() => this.#flush(object, counted), WINDOW_MS).unref()
     if (failed) counted.first = undefined
-    else if (kind !== 'probe') this.#countFirstCall(object, counted)
+    else if (kind !== 'probe') this.#countFirstCall(object, counted, kind)
   }
 
-  /** Ends a window early once the first calls of an attempt have all succeeded, so that `deploy` does not wait for the timer. */
-  #countFirstCall(object: string, counted: AttemptCalls): void {
+  /** Ends a window early once an attempt has had enough successes and no failure, so that `deploy` does not wait for the timer. */
+  #countFirstCall(object: string, counted: AttemptCalls, kind: RequestKind | undefined): void {
     const { first } = counted
     if (first === undefined) return
-    if (first.calls++ === 0) first.since = this.#now()
+    first.since ??= this.#now()
+    // A 4xx response is no success, and a jump in their share may take a whole window to show.
+    if (kind !== 'rejected') first.calls += 1
     if (first.calls < ENOUGH_CALLS || this.#now() - first.since < LEAST_WATCHED_MS) return
     counted.first = undefined
     // The route of this call has yet to be counted.
@@ -219,7 +221,7 @@ export class CallMetrics {
     if (counted?.attempt !== attempt) {
       if (counted !== undefined) this.#flush(object, counted)
       const empty = { window: new CallWindow(), requests: {}, error: undefined, timer: undefined }
-      counted = { attempt, ...empty, settledAt: 0, first: { since: 0, calls: 0 } }
+      counted = { attempt, ...empty, settledAt: 0, first: { calls: 0 } }
       this.#objects.set(object, counted)
     }
     return counted

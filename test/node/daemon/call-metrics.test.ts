@@ -55,6 +55,22 @@ describe('call metrics', () => {
     assert.deepEqual(results, [[[36, 2_000]], [], [], []])
   })
 
+  it('S52: 4xx responses do not end a window early, because a jump in their share takes more calls to show', async () => {
+    const { told, clock, measures, calls } = measuring()
+    for (let call = 0; call < 9; call++) measures.onCallEnded('A', 1, undefined, 1, 'rejected')
+    clock.now = 2_000
+    calls(15)
+    await delay(2)
+    assert.equal(told.length, 0)
+    calls(1)
+    await delay(2)
+    measures.close()
+    assert.deepEqual(
+      told.map((one) => one.type === 'measured' && [one.calls, one.shortMs]),
+      [[25, 2_000]]
+    )
+  })
+
   it('faults of the object count; refusals, faults of callers and cancelled calls do not', () => {
     const { told, measures, calls } = measuring()
     for (const name of ['ApplicationError', 'OutcomeUnknown', 'Unavailable', 'DeadlineExceeded'] as const)
