@@ -4,7 +4,7 @@
  */
 
 import { CallError } from '../../../src/errors.ts'
-import { CallWindow, ENOUGH_CALLS, WINDOW_MS } from '../../../src/overlay/protocol/call-sample.ts'
+import { CallWindow, WINDOW_MS } from '../../../src/overlay/protocol/call-sample.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
 import { type RouteCalls, RouteWindow } from '../../../src/overlay/protocol/route-window.ts'
 import { staysQuiet } from '../../../src/overlay/rollout/scheduling/load-thresholds.ts'
@@ -38,12 +38,7 @@ interface AttemptCalls {
   timer: NodeJS.Timeout | undefined
   /** Until this time, `Unavailable` errors do not count as failures, because the replica is still catching up. */
   settledAt: number
-  /** The calls that `deploy` waits for, until they have been reported or one call has failed. */
-  first: { since?: number; calls: number } | undefined
 }
-
-/** Under heavy traffic, the first calls would otherwise show only the first milliseconds of a process. */
-const LEAST_WATCHED_MS = 2_000
 
 /** How long a replica may need to process its backlog after it last refused a vote, in milliseconds. */
 const SETTLING_MS = 10_000
@@ -111,23 +106,6 @@ export class CallMetrics {
     if (kind === 'probe') requests.probes = (requests.probes ?? 0) + 1
     else if (kind !== undefined) requests.rejected = (requests.rejected ?? 0) + Number(kind === 'rejected')
     counted.timer ??= setTimeout(() => this.#flush(object, counted), WINDOW_MS).unref()
-    if (failed) counted.first = undefined
-    else if (kind !== 'probe') this.#countFirstCall(object, counted, kind)
-  }
-
-  /** Ends a window early once an attempt has had enough successes and no failure, so that `deploy` does not wait for the timer. */
-  #countFirstCall(object: string, counted: AttemptCalls, kind: RequestKind | undefined): void {
-    const { first } = counted
-    if (first === undefined) return
-    first.since ??= this.#now()
-    // A 4xx response is no success, and a jump in their share may take a whole window to show.
-    if (kind !== 'rejected') first.calls += 1
-    if (first.calls < ENOUGH_CALLS || this.#now() - first.since < LEAST_WATCHED_MS) return
-    counted.first = undefined
-    // The route of this call has yet to be counted.
-    clearTimeout(counted.timer)
-    const shortMs = Math.min(WINDOW_MS, this.#now() - first.since)
-    counted.timer = setTimeout(() => this.#flush(object, counted, shortMs)).unref()
   }
 
   onRouteEnded(object: string, attempt: number, route: string, outcome: RouteOutcome, maskSecrets?: Mask): void {
@@ -147,7 +125,7 @@ export class CallMetrics {
     this.#objects.delete(object)
   }
 
-  #flush(object: string, counted: AttemptCalls, shortMs?: number): void {
+  #flush(object: string, counted: AttemptCalls): void {
     const { attempt, window, requests, routes, error, timer } = counted
     clearTimeout(timer)
     counted.routes = undefined
@@ -162,7 +140,6 @@ export class CallMetrics {
       failed,
       durations,
       ...requests,
-      ...(shortMs !== undefined && { shortMs }),
       ...(routes && { routes: withoutSecrets(routes, counted.maskSecrets) }),
       ...(failed === 0 ? {} : { fault: this.#describeFault(object, attempt, error) })
     })
@@ -220,8 +197,7 @@ export class CallMetrics {
     let counted = this.#objects.get(object)
     if (counted?.attempt !== attempt) {
       if (counted !== undefined) this.#flush(object, counted)
-      const empty = { window: new CallWindow(), requests: {}, error: undefined, timer: undefined }
-      counted = { attempt, ...empty, settledAt: 0, first: { calls: 0 } }
+      counted = { attempt, window: new CallWindow(), requests: {}, error: undefined, timer: undefined, settledAt: 0 }
       this.#objects.set(object, counted)
     }
     return counted

@@ -7,12 +7,6 @@ import type { CallCounts, Figures } from '../../schedule/traffic-comparison.ts'
 /** A window is reported this long after its first call, so an idle object needs no timer and causes no events. */
 export const WINDOW_MS = 5_000
 
-/**
- * `deploy` watches a new version until it has had this many real calls. It is more than `DECISIVE_FAILURES`, and a peer publishes its
- * count when it reaches this number.
- */
-export const ENOUGH_CALLS = 16
-
 /** Bucket n holds the durations up to FIRST_BOUND_MS × 2^(n/4), so a quantile is known to within 9%. The last bound is 110 s. */
 const FIRST_BOUND_MS = 0.125
 const PER_DOUBLING = 4

@@ -436,8 +436,6 @@ export type Event =
       abandoned?: number
       /** The requests of an application, by route. */
       routes?: readonly RouteCalls[]
-      /** It is set if the window was ended early to report the first calls of an attempt, and says for how long those have come. */
-      shortMs?: number
     }
   /** The driver has looked up the `uncheckedWords` of an object's traffic in its code, and says how each may be shown. */
   | { type: 'route-words'; object: string; words: readonly (readonly [word: string, shown: string])[] }

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { CallMetrics } from '../../../node/daemon/calls/call-metrics.ts'
 import { CallError } from '../../../src/errors.ts'
 import { type FailureStatus, isFailureStatus } from '../../../src/http-method.ts'
@@ -31,44 +30,6 @@ describe('call metrics', () => {
     assert.equal(measures.readLoad('A'), 2)
     clock.now += 5000
     assert.equal(measures.readLoad('A'), 0)
-  })
-
-  it('S52: one window ends early, after 16 real calls and two seconds, unless a call has failed', async () => {
-    async function report(steps: [now: number, count: number, error?: Error][]) {
-      const { told, clock, measures, calls } = measuring()
-      for (let probe = 0; probe < 20; probe++) measures.onCallEnded('A', 1, undefined, 1, 'probe')
-      for (const [now, count, error] of steps) {
-        clock.now = now
-        calls(count, error)
-        await delay(2)
-      }
-      measures.close()
-      return told.map((one) => one.type === 'measured' && [one.calls, one.shortMs])
-    }
-    // biome-ignore format: each call is one case
-    const results = await Promise.all([
-      report([[0, 15], [2_000, 1], [4_500, 100]]),
-      report([[0, 100], [1_999, 1]]),
-      report([[0, 14], [3_000, 1]]),
-      report([[0, 1, new Error('broken')], [0, 20], [3_000, 20]])
-    ])
-    assert.deepEqual(results, [[[36, 2_000]], [], [], []])
-  })
-
-  it('S52: 4xx responses do not end a window early, because a jump in their share takes more calls to show', async () => {
-    const { told, clock, measures, calls } = measuring()
-    for (let call = 0; call < 9; call++) measures.onCallEnded('A', 1, undefined, 1, 'rejected')
-    clock.now = 2_000
-    calls(15)
-    await delay(2)
-    assert.equal(told.length, 0)
-    calls(1)
-    await delay(2)
-    measures.close()
-    assert.deepEqual(
-      told.map((one) => one.type === 'measured' && [one.calls, one.shortMs]),
-      [[25, 2_000]]
-    )
   })
 
   it('faults of the object count; refusals, faults of callers and cancelled calls do not', () => {

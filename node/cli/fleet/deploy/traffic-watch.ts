@@ -4,7 +4,6 @@
  */
 
 import { formatCount } from '../../../../src/format.ts'
-import { ENOUGH_CALLS } from '../../../../src/overlay/protocol/call-sample.ts'
 import { formatDuration } from '../../../../src/schedule/duration.ts'
 import { conditionsOf } from '../../../../src/schedule/schedule.ts'
 import { DEFAULT_WORSE, exceedsLimits } from '../../../../src/schedule/traffic-comparison.ts'
@@ -20,6 +19,8 @@ import type { Evidence } from './deploy-summary.ts'
 
 /** The limit if the schedule has no soak time. */
 const DEFAULT_LIMIT_MS = 60_000
+/** It is more than `DECISIVE_FAILURES`, and a peer publishes its count when it reaches this number. */
+const ENOUGH_CALLS = 16
 /** The requests have stopped once this many are overdue, and none has been counted for this long. */
 const OVERDUE_CALLS = 4
 const LEAST_SILENCE_MS = 15_000

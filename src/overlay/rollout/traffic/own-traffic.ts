@@ -112,20 +112,16 @@ class Budget {
 
 /** The request rate over the last seven windows, which is half a minute for an object with steady traffic. */
 class RequestRate {
-  #windows: { at: number; calls: number; ms: number }[] = []
+  #windows: { at: number; calls: number }[] = []
 
   /** Adds a window, and returns the duration that it represents. */
-  add(calls: number, now: number, shortMs?: number): number {
+  add(calls: number, now: number): number {
     const gapMs = now - (this.#windows.at(-1)?.at ?? Number.NEGATIVE_INFINITY)
     // A burst after an idle period says nothing about the rate during that period, so the measurement starts afresh. Isolated
     // calls do not restart it, because they reflect the real rate of a quiet service.
     const isFresh = gapMs > STORE_MS || (now >= this.idleAt && calls > 2)
-    const ms = isFresh ? (shortMs ?? WINDOW_MS) : Math.max(1, gapMs)
-    // A short window may have a single call, so it only extends the previous one.
-    const extended = isFresh || shortMs === undefined ? undefined : this.#windows.pop()
-    const window = { at: now, calls: calls + (extended?.calls ?? 0), ms: ms + (extended?.ms ?? 0) }
-    this.#windows = [...(isFresh ? [] : this.#windows.slice(-6)), window]
-    return ms
+    this.#windows = [...(isFresh ? [] : this.#windows.slice(-6)), { at: now, calls }]
+    return isFresh ? WINDOW_MS : Math.max(1, gapMs)
   }
 
   /** The object counts as idle once ten calls are overdue. */
@@ -140,7 +136,7 @@ class RequestRate {
 
   get #perSecond(): number {
     const [first, ...later] = this.#windows
-    if (later.length === 0) return (1000 * first!.calls) / first!.ms
+    if (later.length === 0) return (1000 * first!.calls) / WINDOW_MS
     const calls = later.reduce((sum, one) => sum + one.calls, 0)
     return (1000 * calls) / Math.max(WINDOW_MS, later.at(-1)!.at - first!.at)
   }
@@ -244,7 +240,7 @@ export class ObjectTraffic {
     const measured = this.#withoutWaived(event)
     const { calls, probes = 0, durations = [] } = measured
     if (calls === 0 || now < this.#countsFrom) return
-    const ms = this.#rate.add(calls, now, event.shortMs)
+    const ms = this.#rate.add(calls, now)
     const { failed, fault } = this.#countClientErrors(measured, ms)
     const { object, current } = this.#owner.state
     const isOldCode = this.#runs !== undefined && this.#runs.ledger.findNewestBegun(object) > current!.version

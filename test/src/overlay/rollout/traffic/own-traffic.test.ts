@@ -53,25 +53,6 @@ class Served extends LonePeer {
 }
 
 describe('the stored history of an object', () => {
-  it('S52: a window that ends early does not distort the request rate', () => {
-    function rateAfter(...windows: { ms: number; calls: number; shortMs?: number }[]) {
-      const host = new Served()
-      for (const { ms, ...counts } of windows) {
-        host.passes(ms)
-        host.step({
-          type: 'measured',
-          object: OBJECT,
-          attempt: host.object.state.current!.attempt,
-          failed: 0,
-          ...counts
-        })
-      }
-      return host.report.perSecond
-    }
-    assert.equal(rateAfter({ ms: 2_000, calls: 20, shortMs: 2_000 }), 10)
-    assert.equal(rateAfter({ ms: WINDOW_MS, calls: 15 }, { ms: 333, calls: 1, shortMs: WINDOW_MS }), 3)
-  })
-
   it('its empty fault does not become the reason of the record after a restart', () => {
     const peer = new Served()
     peer.answers(16, 25, 25)
