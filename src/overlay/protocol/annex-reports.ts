@@ -347,8 +347,6 @@ export const reportFields = {
   workerLabels: lenient(byObjectSchema(workerLabelsSchema)),
   /** The verdicts on the newest versions (SPEC L52). Releases up to 0.7.0 lack this field. */
   proven: lenient(publishedVerdictsSchema),
-  /** The other stored verdicts that have a fault. They would exceed the limit that release 0.8.0 enforces on `proven`. */
-  earlierFaults: lenient(publishedVerdictsSchema),
   smokeFailures: lenient(byObjectSchema(smokeFailureSchema)),
   forcedStops: lenient(byObjectSchema(forcedStopSchema)),
   workerKills: lenient(byObjectSchema(workerKillSchema)),
@@ -356,6 +354,8 @@ export const reportFields = {
   /** When the last good backup was made, in seconds since 1970. */
   backupAt: lenient(count.max(Date.UTC(9999, 0) / 1000)),
   listeners: lenient(z.array(listenerSchema).max(MAX_LISTENERS)),
+  /** The stored verdicts with a fault that `proven` omits. They would exceed the limit that release 0.8.0 enforces there. */
+  earlierFaults: lenient(publishedVerdictsSchema),
   previousStates: lenient(z.array(previousStateSchema).max(MAX_PREVIOUS_STATES)),
   /** The states that a return to kept data has given up, and that no operator has deleted yet. */
   givenUpStates: lenient(z.array(previousStateSchema.omit({ until: true })).max(MAX_PREVIOUS_STATES)),
