@@ -153,7 +153,8 @@ export class Knowledge {
     this.#watchSuccess(other, release)
     this.#watchCrashes(other, release)
     if (!this.#chronicle.isTested(release)) return
-    const looks = this.#count(`${other.index} may clear ${release.version}`)
+    // A restart may lose the progress of the soak (SPEC S3), also if it falls between two looks.
+    const looks = this.#count(`${other.index} ${other.process} may clear ${release.version}`)
     const soaks = soakMsOf(release) > 0
     if (looks !== (soaks ? soakMsOf(release) / LOOK_MS + SETTLING_LOOKS : ACQUAINTED_LOOKS)) return
     if (soaks && this.#chronicle.buildsOnAborted(release)) return
