@@ -62,7 +62,7 @@ describe('adoption of a running service (SPEC Z; real peers)', function () {
         timeoutMs: 2_000
       }
       // On a busy machine the last attempt may time out, but the error still includes the answer to the previous attempt.
-      await assert.rejects(host.client.call(list), { message: /upstart adopt Notes/ })
+      await assert.rejects(host.client.call(list), { message: /^Notes .* which "upstart adopt" copies/ })
       const problem = (await host.client.status()).problems?.[0]
       assert.equal(problem?.source, '--adopt')
       assert.match(problem?.fix ?? '', /^on its host, run: upstart adopt Notes --data /)
