@@ -75,7 +75,8 @@ export async function followRemedy(
   if (hasOtherObstacle(site, correction)) return
   meetPremises(site, faulty)
   const spared = site.running.filter((one) => !faulty.triedBy.has(one))
-  const untilMs = site.now + STARTING_MS + (awaitsWindow(site, correction) ? WINDOW_WAIT_MS : 0)
+  const windowMs = awaitsWindow(site, correction) ? WINDOW_WAIT_MS : 0
+  const untilMs = site.now + STARTING_MS + windowMs + measureAwaitedTests(site, correction)
   while (correction.triedBy.size === 0 && site.now < untilMs) site.wait(STEP_MS)
   if (correction.triedBy.size === 0) return report(`no host begins with version ${correction.version}`)
   const isAwaited = faulty.withdrawnBy === undefined && correction.migrateOnce !== undefined
@@ -94,6 +95,14 @@ function awaitsWindow({ chronicle, running }: ApplicationSite, { migrateOnce }: 
     running.some(({ index }) => (chronicle.installed.get(index) ?? 0) < version)
   const windowed = chronicle.releases.filter((one) => one.schedule === 'window' && chronicle.isStanding(one))
   return migrateOnce !== undefined && windowed.some(isLacked)
+}
+
+/** A run waits for the earlier releases that still stand (SPEC L50), and each of them waits for its own smoke test (L53). */
+function measureAwaitedTests({ chronicle }: ApplicationSite, correction: ShippedRelease): number {
+  if (correction.migrateOnce === undefined) return 0
+  return chronicle.releases
+    .filter((one) => one !== correction && chronicle.isStanding(one) && !one.wasCleared && !chronicle.isTested(one))
+    .reduce((sum, { smokeTestMs = 0 }) => sum + smokeTestMs, 0)
 }
 
 function isWell({ chronicle }: ApplicationSite, node: number): boolean {
