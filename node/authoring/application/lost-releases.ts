@@ -4,21 +4,35 @@
  */
 import { Refusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
-import { MAX_WAYS } from '../../../src/upgrade/manifest.ts'
+import { MAX_REPLACED, MAX_WAYS } from '../../../src/upgrade/manifest.ts'
 import { START_HOLDER } from '../../operator/remedies/lost-code.ts'
 import { findLogged } from '../../operator/status/logged-versions.ts'
-import { isLost, type ReleaseHistory, type ServiceVersion } from './release-history.ts'
+import { hasAdapter, isHandWritten, isLost, type ReleaseHistory, type ServiceVersion } from './release-history.ts'
 
-/** Returns the oldest of the newest versions that are lost, or undefined if the newest version is at hand. */
-export async function findFirstLost({ versions, replaced }: ReleaseHistory): Promise<ServiceVersion | undefined> {
+/**
+ * Returns the version that has to stay good if the code of all versions is lost, or 0. A release replaces only a limited number of
+ * versions, and passing an adapter or a hand-written migration would need a decision from its author.
+ */
+function findKept(history: ReleaseHistory): number {
+  const { versions } = history
+  const isPassable = (one: ServiceVersion, at: number): boolean =>
+    at >= versions.length - MAX_REPLACED && !hasAdapter(one) && !isHandWritten(one)
+  const last = versions.findLastIndex((one, at) => !isPassable(one, at))
+  if (last < 0) return 0
+  return versions.slice(last).find((one) => !history.isTakenBack(one))?.version ?? history.nextVersion
+}
+
+/** Returns the first version that the next release supersedes for its lost code, or undefined if the newest version is at hand. */
+export async function findFirstLost(history: ReleaseHistory): Promise<ServiceVersion | undefined> {
   const lost: ServiceVersion[] = []
-  for (const one of versions.slice(-MAX_WAYS).toReversed()) {
-    if (replaced.has(one.entry.hash)) continue
+  for (const one of history.versions.slice(-MAX_WAYS).toReversed()) {
+    if (history.replaced.has(one.entry.hash)) continue
     if (!(await isLost(one))) return lost.at(-1)
     lost.push(one)
   }
-  // No rollback is possible anyway, and the peers may have deleted the older releases on purpose.
-  return lost[0]
+  // If an earlier release became the current one, a new host would wait forever for its code (L47).
+  const kept = findKept(history)
+  return lost.findLast(({ version }) => version > kept) ?? lost[0]
 }
 
 /** Whether every later version needs the bundle, because it has the adapter for clients that are still served. */

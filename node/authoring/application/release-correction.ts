@@ -16,7 +16,7 @@ import { findLogged } from '../../operator/status/logged-versions.ts'
 import { hostsService, isGone, nameOf, waitOf } from '../../operator/status/peer-status.ts'
 import { findRestored } from '../pack/rollback/restored-class.ts'
 import { findFirstLost } from './lost-releases.ts'
-import type { ReleaseHistory, ServiceVersion } from './release-history.ts'
+import { isHandWritten, type ReleaseHistory, type ServiceVersion } from './release-history.ts'
 
 export interface Correction {
   /** The last good version, or undefined if the service has never had one. */
@@ -28,9 +28,6 @@ export interface Correction {
   /** The entries other than the newest from which a peer may have to reach the replacement (SPEC R2). */
   ways: readonly string[]
 }
-
-/** Only the application's own tool converts the data of any earlier version, so no other migration may be skipped. */
-const isHandWritten = ({ upgrade }: ServiceVersion): boolean => decodeVersion(upgrade).migration === 'hand-written'
 
 /** Returns the oldest version that holds up the service. A fault in a version that the fleet has moved beyond holds up nothing. */
 function findStopped(history: ReleaseHistory): ServiceVersion | undefined {

@@ -51,6 +51,10 @@ export interface ServiceVersion {
 
 export const hasAdapter = ({ upgrade }: ServiceVersion): boolean => decodeVersion(upgrade).isTranslating
 
+/** Only the application's own tool converts the data of any earlier version, so no other migration may be skipped. */
+export const isHandWritten = ({ upgrade }: ServiceVersion): boolean =>
+  decodeVersion(upgrade).migration === 'hand-written'
+
 export const isLost = async ({ remote }: ServiceVersion): Promise<boolean> => (await remote.isLost?.()) === true
 
 function listVersions(upgrades: readonly RemoteUpgrade[], name: string): ServiceVersion[] {

@@ -13,7 +13,7 @@ import { ReleaseHistory } from '../../../../node/authoring/application/release-h
 import { createArchive } from '../../../../node/bundles/archive.ts'
 import { RECORD_FILE } from '../../../../node/bundles/release-record.ts'
 import { replacementFor } from '../../../../node/cli/authoring/init-history.ts'
-import { MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
+import { MAX_REPLACED, MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
 import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { FakeFleet } from '../../cli/fake-fleet.ts'
 
@@ -27,6 +27,7 @@ interface Shipped {
   irreversible?: number
   commit?: string
   aborted?: boolean
+  hasAdapter?: boolean
 }
 
 /** The version that a peer runs, and the version that has failed there. */
@@ -38,7 +39,8 @@ function toUpgrade(shipped: Shipped, version: number) {
   const { name = 'Desk', transform, replaces, restores, corrects, irreversible, commit = null } = shipped
   const own = restores === undefined ? encodeModule(name, { role: 'install' }) : encodeModule(name, { role: 'restore' })
   const upgrade = {
-    ...{ from: version === 1 ? null : name, to: name, past: 'subtype', schedule: { constraints: [] } },
+    ...{ from: version === 1 ? null : name, to: name, schedule: { constraints: [] } },
+    past: shipped.hasAdapter ? { module: `${name}.past.js` } : 'subtype',
     object: `${name}${restores === undefined ? '' : `.as-${restores}`}.object.js`,
     transform: version === 1 ? null : (transform ?? own.slice(2)),
     interface: { methods: { http: {} } }
@@ -243,5 +245,39 @@ describe('the correction of a release', () => {
     assert.match(notes.join(), /version 2 cannot be rolled back, so neither can this release/)
     const corrected = historyOf([{}, { replaces: [2], corrects: 2, irreversible: 2 }], [[3]])
     assert.equal(await findIrreversibleRelease(corrected), 2)
+  })
+})
+
+describe('B12 a service that has lost the code of all of its versions', () => {
+  const plain = (count: number): Shipped[] => Array.from({ length: count }, () => ({}))
+  const numbers = (from: number, to: number) => Array.from({ length: to - from + 1 }, (_, at) => from + at)
+
+  async function supersede(later: Shipped[]) {
+    const history = historyOf(later, [[0]])
+    for (const { remote } of history.versions) Object.assign(remote, { isLost: async () => true })
+    const { good, faulty } = (await findCorrection(history))!
+    return { good: good?.version, faulty: faulty.map(({ version }) => version) }
+  }
+
+  it('has them all superseded by the next release', async () =>
+    assert.deepEqual(await supersede(plain(2)), { good: undefined, faulty: [1, 2, 3] }))
+
+  it('keeps the versions that one release cannot replace', async () =>
+    assert.deepEqual(await supersede(plain(39)), { good: 40 - MAX_REPLACED, faulty: numbers(41 - MAX_REPLACED, 40) }))
+
+  it('keeps an earlier version with an adapter or a hand-written migration', async () => {
+    for (const special of [{ hasAdapter: true }, { transform: 'Desk.transform.js' }])
+      assert.deepEqual(await supersede([special, {}, {}]), { good: 2, faulty: [3, 4] })
+  })
+
+  it('keeps the correction of a version with an adapter', async () =>
+    assert.deepEqual(await supersede([{ hasAdapter: true }, { replaces: [2] }, {}]), { good: 3, faulty: [4] }))
+
+  it('has only the newest version superseded if that version has an adapter', async () =>
+    assert.deepEqual(await supersede([{}, { hasAdapter: true }]), { good: 2, faulty: [3] }))
+
+  it('gets a release after a second loss too', async () => {
+    const later = [...plain(15), { replaces: numbers(1, 16) }, ...plain(15)]
+    assert.deepEqual(await supersede(later), { good: 17, faulty: numbers(18, 32) })
   })
 })

@@ -3,6 +3,7 @@
  * code on, so no test depends on a race. Each test depends on those before it.
  */
 import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { until } from '../../../../../harness/fleet.ts'
 import { type Host, ReleaseFleet } from '../../../../../harness/release-fleet.ts'
@@ -166,5 +167,41 @@ export default defineUpgrade({ version: ${version}, description: 'counter', clas
       await startReceiver()
       await untilRuns(receiver, 'Counter', first + 4)
     })
+  })
+})
+
+describe('a service whose only host has died with the code of all releases', function () {
+  this.timeout(900_000)
+  let fleet: ReleaseFleet
+  before(async () => {
+    fleet = await ReleaseFleet.start({ UPSTART_TEST_SPEED: '10' })
+  })
+  after(() => fleet.close())
+
+  it('B12: a new host starts the next release, and the returning host goes forward on its data', async () => {
+    const deploy = (...args: string[]) =>
+      fleet.upstart(['deploy', ...args, '--for', '1ms', '--sign', fleet.path('me')], fleet.app.directory, CONTINUES)
+    const isMissed = (peer: string, missed: boolean) => async () =>
+      (await fleet.status()).peers.some((one) => one.peer === peer && one.missed === missed)
+    // Upload hours do not apply to a new host, so the holder gets a rate at which it needs ten minutes for a release.
+    const holder = await fleet.startHost('holder', { keep: '1h', flags: ['--upload-limit', '1'] })
+    fleet.app.commit('Add a large file', { 'noise.txt': randomBytes(600_000).toString('base64') })
+    await until('the holder is known', isMissed(holder.peer, false), BOUND_MS)
+    for (const release of [1, 2]) {
+      fleet.commit(release, true)
+      await deploy('--peer', holder.addresses[0]!)
+      await fleet.untilServes(holder, release)
+    }
+    await fleet.live.processes.stop(holder)
+    await until('the holder is missed', isMissed(holder.peer, true), BOUND_MS)
+
+    // An immediate schedule would let the new host choose this release anyway.
+    fleet.settings = fleet.settings.replace('when: immediately', 'when: { gradual: { over: 10s } }')
+    fleet.commit(3, true)
+    assert.equal((await deploy()).version, 3)
+    await fleet.untilServes(fleet.first, 3)
+    const returned = await fleet.startHost('holder', { keep: '1h' })
+    await fleet.untilServes(returned, 3)
+    assert.deepEqual([await fleet.ask(fleet.first), await fleet.ask(returned)], ['3:3', '3:1,2,3'])
   })
 })
