@@ -7,6 +7,7 @@
 import type { Effect, Event, EventOf, HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import { isOnHost, OUTAGE, type StoredOutage } from '../../src/overlay/rollout/outages/outage-record.ts'
+import type { PermitState } from '../../src/overlay/rollout/permits/permits.ts'
 import { finishTarget } from '../../src/statements/statement.ts'
 import { decodeVersion } from '../../src/upgrade/version-facts.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
@@ -14,12 +15,14 @@ import type { ServerChecks } from '../checks/checkers.ts'
 import type { Machine } from '../machine/machine.ts'
 import { hasStatement, type ObservedMachine, storedObject } from '../machine/observer.ts'
 import { indexOfPeer } from '../names.ts'
-import type { Scenario } from '../scenario.ts'
+import type { Scenario, ServerVersion } from '../scenario.ts'
 import type { Clusters } from './clusters.ts'
 import type { Fleet } from './fleet.ts'
 
 /** A member that has been the leader for this long has had enough time to find out that it is the leader. */
 const STABLE_MS = 5000
+/** The commands that precede the stop for an upgrade. */
+const PREPARING = ['warm', 'leader', 'hand-over']
 
 /** What the checker knows about one object on one machine. */
 interface Member {
@@ -60,6 +63,8 @@ function isUndisturbed({ faults, actions, servers, network, host, lateShare, pow
 }
 
 const outageOf = ({ durable }: ObservedMachine) => (durable.get(OUTAGE) as StoredOutage | undefined)?.held
+const holdsPermit = ({ durable }: ObservedMachine): boolean =>
+  (durable.get('permit') as PermitState | undefined)?.holding === true
 
 export class ServerChecker implements ServerChecks {
   readonly #fleet: Fleet
@@ -88,12 +93,17 @@ export class ServerChecker implements ServerChecks {
       this.#memberOf(machine, event.object).runsIn = event.ok ? machine.process : 0
     if (event?.type === 'died') Object.assign(this.#memberOf(machine, event.object), { readyIn: 0, runsIn: 0 })
     for (const effect of effects) if (effect.type === 'persist') this.#onPersist(machine, effect.put)
-    if (event?.type !== 'done' || !['warm', 'leader', 'hand-over'].includes(event.command)) return
-    const puts = effects.flatMap((effect) => (effect.type === 'persist' ? effect.put : []))
-    const state = puts.findLast(([key]) => key === `object/${event.object}`)?.[1] as ObjectState | undefined
-    if (state?.current == null || (state.phase.name !== 'draining' && state.phase.name !== 'transforming')) return
-    const member = this.#memberOf(machine, event.object)
-    const isServer = this.#clusters.recipeOf(state.current.version) !== undefined
+    const puts = new Map(effects.flatMap((effect) => (effect.type === 'persist' ? effect.put : [])))
+    for (const [key, state] of puts) if (key.startsWith('object/')) this.#onState(machine, event, state as ObjectState)
+  }
+
+  /** A stop usually follows the last preparing command, but custom code that is asked again can put it off to a later step. */
+  #onState(machine: ObservedMachine, event: Event | undefined, { object, current, phase }: ObjectState): void {
+    if (current === null || (phase.name !== 'draining' && phase.name !== 'transforming')) return
+    const isPrepared = event?.type === 'done' && event.object === object && PREPARING.includes(event.command)
+    if (!isPrepared && storedObject(machine, object)?.phase.name !== 'warming') return
+    const member = this.#memberOf(machine, object)
+    const isServer = this.#clusters.recipeOf(current.version) !== undefined
     member.wasStopped = member.runsIn !== machine.process && (isServer || outageOf(machine) !== undefined)
     member.readyIn = 0
   }
@@ -313,10 +323,25 @@ export class ServerChecker implements ServerChecks {
     if (current == null || phase === undefined) return false
     const recipe = this.#clusters.recipeOf(current.version)
     if (recipe?.fault !== undefined && isLive(current.entry)) return true
+    if (this.#needsForce(machine, object)) return true
     const kind = machine.objects[object]?.why?.kind
     if (kind === 'unfinished') return !this.#isFinishStated(current.entry)
     const older = kind === 'downgrade' && 'entry' in phase ? this.#downgradeOf(phase.entry) : undefined
     return older !== undefined && this.#mayRefuse(machine, object, older)
+  }
+
+  /**
+   * Returns whether repaired members hold all permits, and cannot become ready because the faulty servers of the others leave no
+   * quorum. Those servers still have their processes, so only `restart --force` repairs them (X23).
+   */
+  #needsForce(machine: Machine, object: string): boolean {
+    const members = this.#clusterMembers(machine).filter(({ departed }) => !departed)
+    const withFault = (fault: ServerVersion['fault']): Machine[] =>
+      members.filter((one) => this.#clusters.recipeOf(one.host.servedVersion(object))?.fault === fault)
+    const repaired = withFault(undefined).filter((one) => one.host.servedVersion(object) > 0 && holdsPermit(one))
+    if (repaired.length < this.#fleet.scenario.unavailable) return false
+    const majority = Math.floor(members.length / 2) + 1
+    return members.length - withFault('unready').length < majority || withFault('quorum').length >= majority
   }
 
   /**

@@ -19,6 +19,12 @@ describe('sim: clusters of servers, many seeds', function () {
       assert.deepEqual(run(drawServerScenario(seed, peers).scenario).violations, [])
     })
 
+  for (const [seed, story] of [
+    [63_000_127, 'M18: a cluster in which no repaired member can become ready alone may wait for an operator'],
+    [63_000_213, 'M15: a server without a process needs no permit, also if custom code is asked before its upgrade']
+  ] as const)
+    it(story, () => assert.deepEqual(run(drawServerScenario(seed).scenario).violations, []))
+
   for (const [what, rule] of [
     ['a server counts as ready once it runs', 'M15'],
     ['the cleanup deletes the data that a server keeps in place', 'M78']
