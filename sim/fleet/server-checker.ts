@@ -30,6 +30,8 @@ interface Member {
   readyIn: number
   /** The peer process that has started the server, or 0 if it has since been told that the server has no process. */
   runsIn: number
+  /** Whether the peer had been told that the server is ready when it last prepared a stop. Only then could the others go first. */
+  wasReadyWhenWarm?: boolean
   /** Whether the member was allowed to stop without a permit the last time it stopped. */
   wasStopped: boolean
   /** The versions that have affected the member's data: all committed versions, except any that a downgrade has undone. */
@@ -91,10 +93,16 @@ export class ServerChecker implements ServerChecks {
       this.#memberOf(machine, event.object).drainedBy = undefined
     if (event?.type === 'done' && (event.command === 'start' || event.command === 'serve'))
       this.#memberOf(machine, event.object).runsIn = event.ok ? machine.process : 0
+    if (event?.type === 'done' && event.command === 'warm') this.#onWarm(machine, event.object)
     if (event?.type === 'died') Object.assign(this.#memberOf(machine, event.object), { readyIn: 0, runsIn: 0 })
     for (const effect of effects) if (effect.type === 'persist') this.#onPersist(machine, effect.put)
     const puts = new Map(effects.flatMap((effect) => (effect.type === 'persist' ? effect.put : [])))
     for (const [key, state] of puts) if (key.startsWith('object/')) this.#onState(machine, event, state as ObjectState)
+  }
+
+  #onWarm(machine: ObservedMachine, object: string): void {
+    const member = this.#memberOf(machine, object)
+    member.wasReadyWhenWarm = member.readyIn === machine.process
   }
 
   /** A stop usually follows the last preparing command, but custom code that is asked again can put it off to a later step. */
@@ -256,6 +264,7 @@ export class ServerChecker implements ServerChecks {
     const isReplaced = world.entries.some((entry) => entry.manifest.replaces?.includes(phase.entry))
     if (this.#clusters.recipeOf(version)?.leader !== true || !isPlain || isReplaced) return
     if (!this.#clusters.isReady(machine, object) || this.#downgradeOf(phase.entry) !== undefined) return
+    if (this.#memberOf(machine, object).wasReadyWhenWarm === false) return
     const later = this.#clusterMembers(machine).find((one) => {
       const { current, failures = [] } = storedObject(one, object) ?? {}
       return one !== machine && current != null && current.version < version && failures.length === 0

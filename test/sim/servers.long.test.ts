@@ -21,7 +21,8 @@ describe('sim: clusters of servers, many seeds', function () {
 
   for (const [seed, story] of [
     [63_000_127, 'M18: a cluster in which no repaired member can become ready alone may wait for an operator'],
-    [63_000_213, 'M15: a server without a process needs no permit, also if custom code is asked before its upgrade']
+    [63_000_213, 'M15: a server without a process needs no permit, also if custom code is asked before its upgrade'],
+    [799_970_211, 'M80: a leader that becomes ready only after it has begun to stop may go first']
   ] as const)
     it(story, () => assert.deepEqual(run(drawServerScenario(seed).scenario).violations, []))
 
