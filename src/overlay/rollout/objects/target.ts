@@ -75,12 +75,16 @@ export function forbidden(knowledge: Knowledge, entry: string): string | undefin
   return abort === undefined ? undefined : `aborted by statement ${abort.hash.slice(0, 12)}`
 }
 
-/** Returns why a first installation must not continue. Its host may have been off for weeks since it began (L47). */
-export function findOvertaking(
-  context: Pick<ScheduleContext, 'log' | 'standings' | 'adopted'>,
-  { object, current, phase }: ObjectState
+/** Returns why a first installation must not continue. Since it began, its host may have been off for weeks, or got other labels (L47, S66). */
+export function findReasonToAbandon(
+  context: Pick<ScheduleContext, 'log' | 'statements' | 'facts' | 'standings' | 'adopted'>,
+  state: ObjectState
 ): string | undefined {
+  const { object, current, phase } = state
   if (current !== null || context.adopted.all.has(object)) return undefined
+  const target = context.log.schema.at(object, targetOf(phase))
+  const exclusion = target && findExclusion(target, state, context)
+  if (exclusion !== undefined) return exclusion.sentence
   if (!listApplications(context.log.schema).includes(object)) return undefined
   const version = context.standings.findCurrent(object) ?? 0
   return version > targetOf(phase) ? `version ${version} has become the current release` : undefined

@@ -17,7 +17,7 @@ import {
 import { OverlapSwitch } from '../applications/overlap.ts'
 import { type CurrentObject, NO_VERSIONS } from '../objects/current-object.ts'
 import type { FutureSimulationObjects, FutureSosOwner } from '../objects/future-sos.ts'
-import { chooseTarget, countRetries, findOvertaking, forbidden } from '../objects/target.ts'
+import { chooseTarget, countRetries, findReasonToAbandon, forbidden } from '../objects/target.ts'
 import type { Claim, ImmediateWork, OutageObject, Work } from '../outages/outage-work.ts'
 import { type Decision, hasCode } from '../scheduling/decision.ts'
 import type { Approach } from '../scheduling/live-situation.ts'
@@ -265,7 +265,7 @@ export class Upgrade implements SwitchControls {
 
   #findAbort(): string | undefined {
     const { host, state } = this.#owner
-    return forbidden(host, attemptOf(state).entry) ?? findOvertaking(host, state)
+    return forbidden(host, attemptOf(state).entry) ?? findReasonToAbandon(host, state)
   }
 
   /** Abandons the attempt if a call needs a future simulation object, which cannot start during the minutes that `warming` may take (L8). */

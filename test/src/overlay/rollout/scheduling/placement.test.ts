@@ -22,6 +22,7 @@ import {
   where
 } from '../../../../../src/schedule/dsl.ts'
 import { placementFor, withPlacement } from '../../../../../src/schedule/placement.ts'
+import { LonePeer } from '../../lone-peer.ts'
 import { HOSTS, ServiceHosts } from '../service-hosts.ts'
 
 const ON_A = where({ role: 'peer-a' })
@@ -329,4 +330,20 @@ describe('a host on which a class does not belong (SPEC S66, S67)', () => {
     for (const answer of [undefined, 'yes']) assert.match(await hasten('0.8.0', answer), /Shelf .*peer-b.* empty copy/)
     await assert.rejects(hasten('0.8.0', 'no'), { code: 'NotConfirmed' })
   })
+})
+
+describe('a first installation that a restart interrupts (SPEC S66)', () => {
+  /** Returns the version that the peer has in the end. */
+  function install(steps: readonly ('warm' | 'transform')[], role: string): number {
+    const lone = new LonePeer({ labels: { role: 'store' } })
+    lone.inject(withPlacement({ when: immediately(), constraints: [] }, placementFor('role=store')))
+    lone.answerAll(...steps)
+    lone.restart({ labels: { role } })
+    for (let answered = 0; answered < 20; answered++) lone.answerNext()
+    return Object.values(lone.peer.versionVector)[0]!.version
+  }
+
+  for (const steps of [[], ['warm'], ['warm', 'transform']] as const)
+    it(`S66: continues after ${steps.length} steps only if the version still selects the labels of the host`, () =>
+      assert.deepEqual([install(steps, 'store'), install(steps, 'web')], [1, 0]))
 })
