@@ -77,7 +77,11 @@ export async function followRemedy(
   const spared = site.running.filter((one) => !faulty.triedBy.has(one))
   const windowMs = awaitsWindow(site, correction) ? WINDOW_WAIT_MS : 0
   const untilMs = site.now + STARTING_MS + windowMs + measureAwaitedTests(site, correction)
+  const queued = listAwaited(site, correction).filter((one) => one.triedBy.size === 0)
   while (correction.triedBy.size === 0 && site.now < untilMs) site.wait(STEP_MS)
+  // Nobody could know of the fault of a queued release when the correction was signed, so that fault needs a remedy of its own.
+  const hasNewFault = queued.some((one) => one.fault !== undefined && one.triedBy.size > 0)
+  if (correction.triedBy.size === 0 && hasNewFault) return
   if (correction.triedBy.size === 0) return report(`no host begins with version ${correction.version}`)
   const isAwaited = faulty.withdrawnBy === undefined && correction.migrateOnce !== undefined
   if (isAwaited && faulty.fault !== undefined && spared.some((one) => faulty.triedBy.has(one)))
@@ -97,13 +101,17 @@ function awaitsWindow({ chronicle, running }: ApplicationSite, { migrateOnce }: 
   return migrateOnce !== undefined && windowed.some(isLacked)
 }
 
-/** A run waits for the earlier releases that still stand (SPEC L50), and each of them waits for its own smoke test (L53). */
-function measureAwaitedTests({ chronicle }: ApplicationSite, correction: ShippedRelease): number {
-  if (correction.migrateOnce === undefined) return 0
-  return chronicle.releases
-    .filter((one) => one !== correction && chronicle.isStanding(one) && !one.wasCleared && !chronicle.isTested(one))
-    .reduce((sum, { smokeTestMs = 0 }) => sum + smokeTestMs, 0)
+/** Lists the earlier releases for which the run of a correction waits (SPEC L50). */
+function listAwaited({ chronicle }: ApplicationSite, correction: ShippedRelease): ShippedRelease[] {
+  if (correction.migrateOnce === undefined) return []
+  return chronicle.releases.filter((one) => one !== correction && chronicle.isStanding(one))
 }
+
+/** Each of those releases waits for its own smoke test (SPEC L53). */
+const measureAwaitedTests = (site: ApplicationSite, correction: ShippedRelease): number =>
+  listAwaited(site, correction)
+    .filter((one) => !one.wasCleared && !site.chronicle.isTested(one))
+    .reduce((sum, { smokeTestMs = 0 }) => sum + smokeTestMs, 0)
 
 function isWell({ chronicle }: ApplicationSite, node: number): boolean {
   const own = chronicle.get(chronicle.installed.get(node)!)!
