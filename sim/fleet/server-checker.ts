@@ -30,7 +30,9 @@ interface Member {
   readyIn: number
   /** The peer process that has started the server, or 0 if it has since been told that the server has no process. */
   runsIn: number
-  /** Whether the peer had been told that the server is ready when it last prepared a stop. Only then could the others go first. */
+  /** Whether the last state that the peer has written is `warming`. The disk may still have an earlier state. */
+  isWarming?: boolean
+  /** Whether the peer had been told that the server is ready when `warm` last completed. Only then could the others go first. */
   wasReadyWhenWarm?: boolean
   /** Whether the member was allowed to stop without a permit the last time it stopped. */
   wasStopped: boolean
@@ -107,10 +109,12 @@ export class ServerChecker implements ServerChecks {
 
   /** A stop usually follows the last preparing command, but custom code that is asked again can put it off to a later step. */
   #onState(machine: ObservedMachine, event: Event | undefined, { object, current, phase }: ObjectState): void {
+    const member = this.#memberOf(machine, object)
+    const wasWarming = member.isWarming === true
+    member.isWarming = phase.name === 'warming'
     if (current === null || (phase.name !== 'draining' && phase.name !== 'transforming')) return
     const isPrepared = event?.type === 'done' && event.object === object && PREPARING.includes(event.command)
-    if (!isPrepared && storedObject(machine, object)?.phase.name !== 'warming') return
-    const member = this.#memberOf(machine, object)
+    if (!isPrepared && !wasWarming) return
     const isServer = this.#clusters.recipeOf(current.version) !== undefined
     member.wasStopped = member.runsIn !== machine.process && (isServer || outageOf(machine) !== undefined)
     member.readyIn = 0
