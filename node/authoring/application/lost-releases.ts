@@ -7,7 +7,9 @@ import { option, step, upstart } from '../../../src/remedy.ts'
 import { MAX_REPLACED, MAX_WAYS } from '../../../src/upgrade/manifest.ts'
 import { START_HOLDER } from '../../operator/remedies/lost-code.ts'
 import { findLogged } from '../../operator/status/logged-versions.ts'
-import { hasAdapter, isHandWritten, isLost, type ReleaseHistory, type ServiceVersion } from './release-history.ts'
+import { isHandWritten, isLost, type ReleaseHistory, type ServiceVersion } from './release-history.ts'
+
+const hasPastCode = ({ upgrade: { past } }: ServiceVersion): boolean => past !== null && past !== 'subtype'
 
 /**
  * Returns the version that has to stay good if the code of all versions is lost, or 0. A release replaces only a limited number of
@@ -16,7 +18,7 @@ import { hasAdapter, isHandWritten, isLost, type ReleaseHistory, type ServiceVer
 function findKept(history: ReleaseHistory): number {
   const { versions } = history
   const isPassable = (one: ServiceVersion, at: number): boolean =>
-    at >= versions.length - MAX_REPLACED && !hasAdapter(one) && !isHandWritten(one)
+    at >= versions.length - MAX_REPLACED && !hasPastCode(one) && !isHandWritten(one)
   const last = versions.findLastIndex((one, at) => !isPassable(one, at))
   if (last < 0) return 0
   return versions.slice(last).find((one) => !history.isTakenBack(one))?.version ?? history.nextVersion
@@ -37,7 +39,7 @@ export async function findFirstLost(history: ReleaseHistory): Promise<ServiceVer
 
 /** Whether every later version needs the bundle, because it has the adapter for clients that are still served. */
 export function hasNeededAdapter({ versions, fleet }: ReleaseHistory, one: ServiceVersion): boolean {
-  if (one.upgrade.past === null || one.upgrade.past === 'subtype') return false
+  if (!hasPastCode(one)) return false
   const served = versions.findLast(({ version }) => version < one.version)?.version ?? 0
   return !versions.some(({ version }) => version >= served && findLogged(fleet.status, version)?.retired === true)
 }

@@ -75,7 +75,7 @@ export function forbidden(knowledge: Knowledge, entry: string): string | undefin
   return abort === undefined ? undefined : `aborted by statement ${abort.hash.slice(0, 12)}`
 }
 
-/** Returns why a first installation must not continue. Since it began, its host may have been off for weeks, or got other labels (L47, S66). */
+/** Returns why a first installation must not continue. The host may since have been offline for weeks, or have got other labels (L47, S66). */
 export function findReasonToAbandon(
   context: Pick<ScheduleContext, 'log' | 'statements' | 'facts' | 'standings' | 'adopted'>,
   state: ObjectState

@@ -27,7 +27,8 @@ interface Shipped {
   irreversible?: number
   commit?: string
   aborted?: boolean
-  hasAdapter?: boolean
+  /** The name of its past adapter's module, without the service and the extension. */
+  past?: string
 }
 
 /** The version that a peer runs, and the version that has failed there. */
@@ -40,7 +41,7 @@ function toUpgrade(shipped: Shipped, version: number) {
   const own = restores === undefined ? encodeModule(name, { role: 'install' }) : encodeModule(name, { role: 'restore' })
   const upgrade = {
     ...{ from: version === 1 ? null : name, to: name, schedule: { constraints: [] } },
-    past: shipped.hasAdapter ? { module: `${name}.past.js` } : 'subtype',
+    past: shipped.past === undefined ? 'subtype' : { module: `${name}.${shipped.past}.js` },
     object: `${name}${restores === undefined ? '' : `.as-${restores}`}.object.js`,
     transform: version === 1 ? null : (transform ?? own.slice(2)),
     interface: { methods: { http: {} } }
@@ -266,15 +267,15 @@ describe('B12 a service that has lost the code of all of its versions', () => {
     assert.deepEqual(await supersede(plain(39)), { good: 40 - MAX_REPLACED, faulty: numbers(41 - MAX_REPLACED, 40) }))
 
   it('keeps an earlier version with an adapter or a hand-written migration', async () => {
-    for (const special of [{ hasAdapter: true }, { transform: 'Desk.transform.js' }])
+    for (const special of [{ past: 'past' }, { past: 'superseding-passing' }, { transform: 'Desk.transform.js' }])
       assert.deepEqual(await supersede([special, {}, {}]), { good: 2, faulty: [3, 4] })
   })
 
   it('keeps the correction of a version with an adapter', async () =>
-    assert.deepEqual(await supersede([{ hasAdapter: true }, { replaces: [2] }, {}]), { good: 3, faulty: [4] }))
+    assert.deepEqual(await supersede([{ past: 'past' }, { replaces: [2] }, {}]), { good: 3, faulty: [4] }))
 
   it('has only the newest version superseded if that version has an adapter', async () =>
-    assert.deepEqual(await supersede([{}, { hasAdapter: true }]), { good: 2, faulty: [3] }))
+    assert.deepEqual(await supersede([{}, { past: 'past' }]), { good: 2, faulty: [3] }))
 
   it('gets a release after a second loss too', async () => {
     const later = [...plain(15), { replaces: numbers(1, 16) }, ...plain(15)]
