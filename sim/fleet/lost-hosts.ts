@@ -5,6 +5,7 @@
 
 import { formatCount } from '../../src/format.ts'
 import type { ObjectRecord } from '../../src/overlay/protocol/record.ts'
+import type { PermitState } from '../../src/overlay/rollout/permits/permits.ts'
 import type { Schedule } from '../../src/schedule/schedule.ts'
 import { propertiesOf } from '../../src/wait-kinds.ts'
 import { otherMembers } from '../inventory.ts'
@@ -42,6 +43,7 @@ export class LostHosts {
     { phase, why, version, target }: ObjectRecord,
     schedule?: Schedule
   ): boolean {
+    if (why?.kind === 'permit' && this.#hasRestoredGrant(machine)) return true
     if (this.#lost.size === 0) return false
     if (phase === 'idle') return this.#search(`entry ${version + 1}`, () => this.#isEntryLost(version + 1))
     if (phase === 'fetching') return this.#search(`bundle ${target}`, () => this.#isBundleLost(target))
@@ -65,6 +67,7 @@ export class LostHosts {
   }
 
   describe(): string {
+    if (this.#lost.size === 0) return 'a backup has brought back a grant to a member that has left'
     return `${formatCount(this.#lost.size, 'host')} never returned`
   }
 
@@ -93,6 +96,17 @@ export class LostHosts {
       const remains = (piece: number): boolean => machines.some((one) => !one.departed && one.disk.holds(name, piece))
       return [...this.#lost].some(hadIt) && !bundle.pieces.every((_, piece) => remains(piece))
     })
+  }
+
+  /** A backup can bring back a grant whose holder has since released it and left. Only an exclusion ends that grant (O12). */
+  #hasRestoredGrant({ index }: Machine): boolean {
+    const { scenario, machines, world } = this.#fleet
+    const members = [index, ...otherMembers(scenario, index)].filter((node) => !machines[node]!.departed)
+    const holders = scenario.faults
+      .flatMap((one) => (one.what === 'restore' && members.includes(one.node) ? [machines[one.node]!] : []))
+      .flatMap(({ durable }) => (durable.get('permit') as PermitState | undefined)?.grants ?? [])
+      .map(({ holder }) => holder)
+    return holders.some((one) => machines[indexOfPeer(one)]!.departed && world.made.about('exclude', one).length === 0)
   }
 
   #isLost(node: number): boolean {

@@ -51,6 +51,12 @@ describe('sim/fleet/simulator, in long runs', () => {
     }
   }).timeout(480_000)
 
+  it('M18: a member may wait for an exclusion if its backup has a grant to a member that has left since', () => {
+    const { violations, halted } = run(drawScenario(799_970_242).scenario)
+    assert.deepEqual(violations, [])
+    assert.match(halted!.why, /a backup has brought back a grant/)
+  }).timeout(300_000)
+
   it('M81, M82: seeds with migrateOnce, and with a fork, an abort or a restore, keep its laws', () => {
     for (const seed of [799_638_014, 799_638_027, 799_638_031]) {
       const drawn = drawScenario(seed)
