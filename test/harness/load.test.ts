@@ -1,6 +1,10 @@
 import assert from 'node:assert/strict'
+import type { Client } from '../../node/client.ts'
 import { attributeSet } from '../../scripts/src/chaos/upgrade-loop.ts'
-import { Ledger } from './load.ts'
+import { store } from '../../scripts/src/demo/clients.ts'
+import { Generator } from '../../src/prng.ts'
+import type { CallRequest } from '../../src/versions/author-api.ts'
+import { Ledger, Load } from './load.ts'
 
 const done = async () => true
 const unknown = async () => false
@@ -42,5 +46,27 @@ describe('the ledger of a load (test harness)', () => {
     await ledger.alone('k', () => ledger.write('k', 1, 'x', unknown))
     await use('fourth')
     assert.deepEqual(used, ['first', 'third'])
+  })
+})
+
+describe('a load (test harness)', () => {
+  it('reports a key that changes between the read and the write of one operation, and continues', async () => {
+    const call = async ({ method, args }: CallRequest) => (method === 'get' ? null : { ok: args[1] !== 'lost' })
+    const load = new Load({
+      client: { call } as unknown as Client,
+      subject: store,
+      keys: ['lost', 'intact'].map((name) => ({ name, to: 'any' })),
+      random: new Generator(1),
+      workers: 1,
+      pauseMs: 0,
+      timeoutMs: 1_000,
+      patienceMs: 0
+    })
+    await load.fill(2)
+    assert.deepEqual(
+      [...load.ledger.wrong],
+      [['lost', 'lost changed between a read and a write, although only one client uses it']]
+    )
+    assert.equal(load.ledger.acknowledged, 1)
   })
 })

@@ -27,12 +27,15 @@ export interface Subject<State> extends Model<State> {
 }
 type Call = (method: string, ...args: Value[]) => Promise<Value>
 
+/** A subject throws this if a response proves that its key has a wrong value. The load records the key, and continues. */
+export class WrongValue extends Error {}
+
 /** Tracks the possible states of each key. Only one operation uses a key at a time, so a read must return one of these states. */
 export class Ledger<State> {
   readonly #model: Model<State>
   readonly #possible = new Map<string, readonly State[]>()
   readonly #used = new Set<string>()
-  /** A description for each key that a read found in an unexpected state. */
+  /** A description for each key that was found in an unexpected state. */
   readonly wrong = new Map<string, string>()
   acknowledged = 0
   /** The number of writes whose outcome is unknown. Their keys are not written again, because the write may still take effect. */
@@ -223,9 +226,9 @@ export class Load<State> {
     return true
   }
 
-  /** Returns undefined if the call failed or its outcome is unknown. */
+  /** Returns undefined if the call failed, its outcome is unknown, or the subject has found a wrong value. */
   async #attempt<Result>(
-    { to }: Key,
+    { name, to }: Key,
     version: number,
     use: (call: Call) => Promise<Result>
   ): Promise<{ result: Result } | undefined> {
@@ -237,6 +240,10 @@ export class Load<State> {
       const request = { class: subject.className(version), version, to, timeoutMs }
       return { result: await use((method, ...args) => this.#call({ ...request, method, args })) }
     } catch (error) {
+      if (error instanceof WrongValue) {
+        this.ledger.wrong.set(name, error.message)
+        return undefined
+      }
       if (!(error instanceof CallError)) throw error
       outcome = error.name
       count(this.failures, `${error.name}: ${error.message}`)

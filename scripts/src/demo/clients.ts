@@ -1,7 +1,7 @@
 /** The clients of the demo and of `scripts/hosts`, run by a `Worker`: they use the example's store at both of its versions. */
 import { type Client, type Credentials, createClient } from '../../../node/client.ts'
 import { Generator } from '../../../src/prng.ts'
-import { type Key, Load, type Subject, type Waits } from '../../../test/harness/load.ts'
+import { type Key, Load, type Subject, type Waits, WrongValue } from '../../../test/harness/load.ts'
 
 export type Version = 1 | 2
 
@@ -63,7 +63,7 @@ export const store: Subject<string | null> = {
     const outcome = await call('compareAndSet', namespaceOf(key), key, found?.version ?? null, value)
     // One operation at a time uses a key.
     if (!(outcome as { ok: boolean }).ok)
-      throw new Error(`${key} changed between a read and a write, although only one client uses it`)
+      throw new WrongValue(`${key} changed between a read and a write, although only one client uses it`)
   }
 }
 
