@@ -65,20 +65,28 @@ export class TaskConnection {
     if (request.pingMs !== undefined) this.#expectPings(request.pingMs)
     const channel = this.#channel
     const closed = this.#closed.signal
+    // Output can overtake the report of the start, but the caller must first take over its terminal and its signals.
+    const announced = Promise.withResolvers<void>()
     const task = await this.#users.tasks.start(request, {
       closed,
       onWaiting: (reason) => channel.notify('waiting', reason),
-      output: (name, bytes) =>
-        channel.request('output', name, bytes).then(
+      output: async (name, bytes) => {
+        await announced.promise
+        return await channel.request('output', name, bytes).then(
           (isWritten) => isWritten === true,
           () => false
         )
+      }
     })
     const hangUp = (): void => void task.end('its connection has closed', 'SIGHUP')
     if (closed.aborted) hangUp()
     else closed.addEventListener('abort', hangUp)
-    this.#command = await task.started
-    channel.notify('started')
+    try {
+      this.#command = await task.started
+      channel.notify('started')
+    } finally {
+      announced.resolve()
+    }
     return await task.result
   }
 
