@@ -27,7 +27,7 @@ export interface Subject<State> extends Model<State> {
 }
 type Call = (method: string, ...args: Value[]) => Promise<Value>
 
-/** A subject throws this if a response proves that its key has a wrong value. The load records the key, and continues. */
+/** A subject throws this if a response proves that a key has a wrong value. The load records that key, and continues. */
 export class WrongValue extends Error {}
 
 /** Tracks the possible states of each key. Only one operation uses a key at a time, so a read must return one of these states. */

@@ -22,7 +22,7 @@ export interface LoadReport {
   waits: Record<Version, Waits>
   /** Keys with an acknowledged write. */
   acknowledged: number
-  /** One sentence for each key that was read wrong. */
+  /** One sentence for each key that was found with a wrong value. */
   lost: string[]
   /** Errors of failed calls. */
   failures: string[]

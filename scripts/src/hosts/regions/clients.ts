@@ -26,7 +26,7 @@ export interface ClientsReport {
   retries: number
   acknowledged: number
   longestWaitMs: number
-  /** One sentence for each kind of failed call, and for each key that was read with a wrong value. */
+  /** One sentence for each kind of failed call, and for each key that was found with a wrong value. */
   failures: string[]
   lost: string[]
 }
