@@ -8,7 +8,6 @@ import { hasSmokeTest } from '../../../upgrade/application/smoke-test.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
-import { shortened } from '../../../waiting-times.ts'
 import { placeOf } from '../../gossip/places.ts'
 import type { View } from '../../gossip/view.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
@@ -19,7 +18,10 @@ import type { KnownHost } from '../standing/host-reports.ts'
 import { describeFailedTest, type Standings } from '../standing/standings.ts'
 import type { Verdicts } from '../standing/verdicts.ts'
 
-/** A claim to go first gets this long to spread, and as long again for each peer that takes precedence. */
+/**
+ * A claim to go first gets this long to spread, and as long again for each peer that takes precedence. Tests do not shorten this
+ * time, because it has to cover several rounds of gossip, and those take just as long in a test.
+ */
 const CLAIM_MS = 5_000
 /** The peers that take precedence may all be waiting for something else, so only this many of them prolong the wait. */
 const MAX_RANK = 11
@@ -123,7 +125,7 @@ export class SmokeGate {
       .filter((record) => standings.hosts.isReachable(record) && selectsPeer(when, record))
     if (rivals.length === 0) return undefined
     const rank = Math.min(MAX_RANK, rivals.filter(({ peer }) => precedes(peer)).length)
-    const inMs = shortened(CLAIM_MS) * (1 + rank) - claimedMs
+    const inMs = CLAIM_MS * (1 + rank) - claimedMs
     const sentence = `goes first and runs the smoke test of version ${version}, unless another host does`
     return inMs > 0 ? { reason: { kind: 'smokeTest', sentence }, inMs } : undefined
   }

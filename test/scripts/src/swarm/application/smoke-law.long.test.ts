@@ -6,6 +6,7 @@ import { OBJECT } from '../../../../../scripts/src/swarm/application/chronicle.t
 import { ApplicationCommands } from '../../../../../scripts/src/swarm/application/commands.ts'
 import { ApplicationSite } from '../../../../../scripts/src/swarm/application/site.ts'
 import type { ReleasePlan } from '../../../../../sim/swarm/application-episode.ts'
+import { shortenWaitingTimes } from '../../../../../src/waiting-times.ts'
 
 const TESTED = { schedule: 'immediate', smokeTestMs: 30_000 } as const
 const BROKEN = { ...TESTED, fault: 'silent' } as const
@@ -35,6 +36,7 @@ describe('L53: the smoke test of a release', function () {
   const tester = (version: number) => site.fleet.machines[site.chronicle.get(version)!.tests[0]!.node]!
   const read = (version: number) => readOutcome(site.status(), `${version}`)
 
+  afterEach(() => shortenWaitingTimes(1))
   afterEach(() => assert.deepEqual(site.journal.breaches, []))
 
   it('one host runs it for a first release, which is on trial until then', async () => {
@@ -78,6 +80,23 @@ describe('L53: the smoke test of a release', function () {
     await deploy(TESTED, 60_000)
     assert.deepEqual([served(), logged(2).standing], [[1, 1, 2], 'good'])
   })
+
+  for (const speed of [1, 5])
+    it(`only one of two hosts goes first over a slow link, whenever the second one gets ready (speed ${speed})`, async () => {
+      shortenWaitingTimes(speed)
+      // The hosts come closest to going together if one gets ready just as the wait of the other one runs out.
+      for (const lateMs of [2000, 10_000].flatMap((ms) => [ms - 200, ms - 100, ms, ms + 100]))
+        for (const late of [0, 1]) {
+          site = new ApplicationSite({ seed: lateMs, hosts: 2, steps: [] })
+          commands = new ApplicationCommands(site)
+          site.wait(5000)
+          site.fleet.network.slow(0, 600)
+          await run(2000, 'hold', site.hosts[late]!.id)
+          await deploy(TESTED, lateMs)
+          await run(60_000, 'resume')
+          assert.deepEqual([served(), outcomes(1), site.journal.breaches], [[1, 1], ['passed'], []], `${lateMs} ms`)
+        }
+    })
 
   it('a single host is not done during the test, and its failure is blamed on the release', async () => {
     await start(1)
