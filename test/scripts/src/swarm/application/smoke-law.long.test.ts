@@ -82,7 +82,7 @@ describe('L53: the smoke test of a release', function () {
   })
 
   for (const speed of [1, 5])
-    it(`only one of two hosts goes first over a slow link, whenever the second one gets ready (speed ${speed})`, async () => {
+    it(`only one of two hosts goes first over a slow link, even if the second one gets ready late (speed ${speed})`, async () => {
       shortenWaitingTimes(speed)
       // The hosts come closest to going together if one gets ready just as the wait of the other one runs out.
       for (const lateMs of [2000, 10_000].flatMap((ms) => [ms - 200, ms - 100, ms, ms + 100]))
