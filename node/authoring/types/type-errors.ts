@@ -4,8 +4,9 @@ import { once } from 'node:events'
 import { existsSync, readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
-import { dirname, join, relative, resolve } from 'node:path'
+import { basename, dirname, join, relative, resolve } from 'node:path'
 import { withProcesses, withScratchDirectory } from '../../files/temporary-directories.ts'
+import { classifyExit } from '../../os/exit.ts'
 import { ENTRY_FILES, PACKAGE_ROOT } from './own-package.ts'
 
 export interface TypeReport {
@@ -17,6 +18,12 @@ export interface TypeReport {
 
 /** The time limit for the compiler. Even a large project normally takes only seconds. */
 const LIMIT = { timeout: 120_000, killSignal: 'SIGKILL' } as const
+
+/**
+ * A module with a type error, which shows whether the compiler has checked the types. It stops before that step if it cannot parse a
+ * dependency, and the errors of dependencies are not reported.
+ */
+const CONTROL = { name: 'upstart-control.ts', text: "export const control: number = ''\n" } as const
 
 /** The compiler options for a project without a tsconfig.json. They match "Types in an editor" in docs/tasks/classes.md. */
 const OPTIONS = {
@@ -80,6 +87,9 @@ function configurationFor(directory: string, modules: readonly string[]): object
 const isForeign = (path: string): boolean =>
   path.includes('/node_modules/') || ['src', 'node'].some((own) => path.startsWith(join(PACKAGE_ROOT, own, '/')))
 
+/** The exit codes of a compiler that has printed all of its errors. */
+const REPORTED_ERRORS: readonly number[] = [1, 2]
+
 const ERROR = /^(.+)\((\d+),\d+\): error TS\d+: (.*)$/
 
 /** Type-checks the given modules. @param directory the directory that contains `upgrade.ts` @param modules paths relative to `directory` */
@@ -94,7 +104,9 @@ export async function typeErrors(directory: string, modules: readonly string[]):
     }
   return await withScratchDirectory('types', async (work) => {
     const configuration = join(work, 'tsconfig.json')
-    await writeFile(configuration, JSON.stringify(configurationFor(directory, typed)))
+    const control = join(work, CONTROL.name)
+    await writeFile(control, CONTROL.text)
+    await writeFile(configuration, JSON.stringify(configurationFor(directory, [...typed, control])))
     const args = [compiler, '--project', configuration, '--pretty', 'false']
     const child = spawn(process.execPath, args, { ...LIMIT, cwd: directory, stdio: ['ignore', 'pipe', 'pipe'] })
     const said: string[] = []
@@ -103,13 +115,18 @@ export async function typeErrors(directory: string, modules: readonly string[]):
       () => child.kill('SIGKILL'),
       () => once(child, 'close')
     )
-    const lines = said.join('').split('\n')
+    const all = said.join('').split('\n')
+    const lines = all.filter((line) => basename(ERROR.exec(line)?.[1] ?? '') !== CONTROL.name)
     const errors = lines.flatMap((line) => {
       const [, file, at, text] = ERROR.exec(line) ?? []
       if (file === undefined || isForeign(resolve(directory, file))) return []
       return [`${relative('', resolve(directory, file))}:${at}: ${text}`]
     })
-    if (lines.some((line) => ERROR.test(line)) || code === 0) return { errors, unchecked: undefined }
-    return { errors, unchecked: `the TypeScript compiler exited (${signal ?? code}): ${lines[0]}` }
+    const hasResult = lines.length < all.length || errors.length > 0
+    if (hasResult && REPORTED_ERRORS.includes(code)) return { errors, unchecked: undefined }
+    const how = child.killed ? `did not finish within ${LIMIT.timeout / 1000} s` : classifyExit(code, signal).how
+    const cause = lines.find((line) => line.trim() !== '')
+    const problem = `the TypeScript compiler ${how}, and its check is incomplete`
+    return { errors, unchecked: cause === undefined ? problem : `${problem}: ${cause}` }
   })
 }

@@ -58,4 +58,22 @@ describe('type errors', function () {
     const { errors, unchecked } = await typeErrors(join(directory, 'v1'), ['./hall.ts'])
     assert.match([...errors, unchecked].join('\n'), /nothing/)
   })
+
+  it('are not checked if the compiler stops at the syntax of a dependency', async () => {
+    await writeSources(join(directory, 'node_modules/newer'), { 'index.d.ts': 'export declare const = ;\n' })
+    await writeSources(directory, { 'tsconfig.json': '{}', 'user.ts': "import 'newer'\nexport const a: string = 1\n" })
+    const { errors, unchecked } = await typeErrors(directory, ['./user.ts'])
+    assert.deepEqual(errors, [])
+    assert.match(unchecked ?? '', /newer\/index\.d\.ts/)
+  })
+
+  it('are not checked if the compiler is killed after it has printed the error of a dependency', async () => {
+    const project = join(directory, 'killed')
+    await writeSources(join(project, 'node_modules/typescript'), { 'package.json': '{}' })
+    await writeSources(join(project, 'node_modules/typescript/bin'), {
+      tsc: `console.log('node_modules/other/index.ts(1,1): error TS2322: wrong')
+process.kill(process.pid, 'SIGKILL')`
+    })
+    assert.match((await typeErrors(project, ['./hall.ts'])).unchecked ?? '', /was killed by SIGKILL/)
+  })
 })
