@@ -68,6 +68,7 @@ export async function packWithRollback(options: PackOptions): Promise<Packed> {
   const found = options.given === undefined ? await findWrittenRollback(options.source) : undefined
   if (found === undefined) return await packWithDerived(options)
   const { source, lack } = found
+  const untried: string[] = []
   const written = async (init: PackOptions): Promise<Packed> => {
     try {
       const packed = await pack({ ...init, source })
@@ -79,7 +80,8 @@ export async function packWithRollback(options: PackOptions): Promise<Packed> {
           [...classesInForce(parents)].filter(([, one]) => decodeVersion(one.upgrade).server === undefined)
         )
         const classes = packed.manifest.classes.filter((one) => decodeVersion(one).server === undefined)
-        await tryRollback({ path: packed.path, manifest: { ...packed.manifest, classes }, before, files })
+        const manifest = { ...packed.manifest, classes }
+        untried.push(...(await tryRollback({ path: packed.path, manifest, before, files })))
       }
       return packed
     } catch (error) {
@@ -94,7 +96,10 @@ export async function packWithRollback(options: PackOptions): Promise<Packed> {
       const packIt = (init: PackOptions) => written({ ...init, retired: options.retired })
       return await packRollback(packIt, upgrade, built, { ...options, files: [...(options.files ?? []), own] }, source)
     })
-  if (lack === undefined) return await pack({ ...options, beside, readsDraft: true })
+  if (lack === undefined) {
+    const packed = await pack({ ...options, beside, readsDraft: true })
+    return { ...packed, warnings: [...packed.warnings, ...untried] }
+  }
   const packed = await pack(options)
   return { ...packed, lack, warnings: [...packed.warnings, lack] }
 }

@@ -31,9 +31,10 @@ export interface TrialInit {
 
 /**
  * Starts each object of the rollback on an empty state.
+ * @returns a note for each object that could not be tried, because its original version does not start there either
  * @throws Refusal CheckFailed if an object fails to start but its original version starts successfully
  */
-export async function tryRollback({ path, manifest, before, files }: TrialInit): Promise<void> {
+export async function tryRollback({ path, manifest, before, files }: TrialInit): Promise<string[]> {
   for (const upgrade of manifest.classes) {
     const former = before.get(upgrade.to)
     if (former === undefined) continue
@@ -44,7 +45,8 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
         `version ${former.entry.content.version} needs ${missing.join(', ')}, but the rollback does not declare the same permissions in "needs"`
       )
   }
-  await withScratchDirectory('undo', async (work) => {
+  return await withScratchDirectory('undo', async (work) => {
+    const notes: string[] = []
     await unpackUpgrade(path, join(work, 'back'))
     // Programs are only started in a sandbox. Without a sandbox, a second copy of the author's service could have side effects,
     // such as sending mail.
@@ -57,9 +59,13 @@ export async function tryRollback({ path, manifest, before, files }: TrialInit):
       const code = join(work, `${upgrade.to}.former`)
       await writeModules(code, await formerCode(former, files))
       // The object may simply be unable to start without data. If so, the original version will fail too.
-      const isAlike = (await tryStart(former.upgrade, code, join(work, `${upgrade.to}.before`))) !== undefined
-      if (!isAlike) throw cannotStart(upgrade.to, failure)
+      const formerFailure = await tryStart(former.upgrade, code, join(work, `${upgrade.to}.before`))
+      if (formerFailure === undefined) throw cannotStart(upgrade.to, failure)
+      notes.push(
+        `the rollback of ${upgrade.to} could not be tried, because neither it (${failure}) nor version ${former.entry.content.version} (${formerFailure}) starts on an empty state; try it on a backup with "upstart rehearse"`
+      )
     }
+    return notes
   })
 }
 

@@ -75,6 +75,20 @@ export default class IntSet extends Former { start() { throw new Error('a stale 
     assert.match(error, /^upstart: CheckFailed: .*v2\/undo: IntSet cannot start: .*a stale copy.*; remove upgrade\.ts/)
   })
 
+  it('U12: pack says that it could not try a rollback if the previous code does not start either @long', async () => {
+    const needy = `import Former from '../v1/int-set.ts'
+export default class IntSet extends Former { start() { throw new Error('no data') } }`
+    const project = join(directory, 'needy')
+    for (const name of ['models.ts', 'package.json', 'v1', 'v2'])
+      await cp(join(directory, name), join(project, name), { recursive: true })
+    await cp(join(project, 'v1'), join(project, 'first'), { recursive: true })
+    await writeFile(join(project, 'first/int-set.ts'), needy)
+    await upstart('pack needy/first --no-check -o needy1.upgrade')
+    await writeFile(join(project, 'v2/undo/int-set.ts'), needy.replace('../', '../../').replace('no data', 'stale'))
+    const said = await upstart('pack needy/v2 --parent needy1.upgrade --no-check -o needy2.upgrade')
+    assert.match(said, /rollback of IntSet could not be tried.*stale.*no data/s)
+  })
+
   it('C37: a version without a rollback is refused before anything is signed', async () => {
     const first = await run('undo --sign nobody')
     assert.match(first.error, /Usage: version 1 .*generate the next version: upstart init/)
