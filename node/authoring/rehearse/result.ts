@@ -19,8 +19,9 @@ export interface Rehearsal {
   object: string
   from: number
   to: number
+  /** Whether the rehearsal has passed. If it is false without a `failure`, an obstacle has kept data from being compared. */
   ok: boolean
-  /** The step that failed, or null on success. `said` holds the last lines that the code printed or logged. */
+  /** The step that failed, or null if none did. `said` holds the last lines that the code printed or logged. */
   failure: { step: string; reason: string; said: readonly string[] } | null
   /** The duration of the transform function, including copying the state. The object does not serve calls during this time. */
   transformMs: number
@@ -111,5 +112,5 @@ export function fillIn(
     const reason = `none of the recorded requests was sent, because they need credentials that are missing: ${lacking.join(', ')}`
     result.failure ??= { step: `requests after the ${after}`, reason, said: [] }
   }
-  result.ok = result.failure === null
+  result.ok = result.failure === null && report.obstacle === null
 }

@@ -136,7 +136,8 @@ function describeVerdict(
   if (failure !== null) return 'the rollback showed no further fault, but the upgrade failed (see above)'
   if (server !== undefined)
     return 'no step failed; the server was not started, so this does not show that it can open the data or join its cluster'
-  if (evidence?.obstacle != null) return 'no step failed, but some of the stored data could not be compared'
+  if (evidence?.obstacle != null)
+    return 'INCOMPLETE: no step failed, but some of the stored data could not be compared. Remove the cause that "skipped" names, or pass that table, key prefix or file to --accept'
   const untried = converted?.rules.filter(({ entries }) => entries === 0).length ?? 0
   if (untried > 0)
     return `no step failed, but ${untried} of the form's ${converted!.rules.length} rules had no matching entry to test`

@@ -56,7 +56,9 @@ async function rehearseUpgrade(upgrade: string, options: RehearseOptions, termin
   if (options.record === true) {
     hash = ok ? await record(upgrade, results) : null
     lines.push(
-      hash === null ? 'nothing was recorded, because the rehearsal failed' : `recorded in ${upgrade}; entry ${hash}`
+      hash === null
+        ? 'nothing was recorded, because the rehearsal did not pass'
+        : `recorded in ${upgrade}; entry ${hash}`
     )
   }
   return { json: { ok, objects: results, recorded: hash }, text: lines.join('\n'), failed: !ok }
@@ -128,7 +130,7 @@ export const rehearseCommand = defineCommand<RehearseOptions>({
       'also replay the client requests that a peer captured with --record-requests'
   },
   answer: {
-    ok: 'whether every service upgraded',
+    ok: 'whether every service upgraded, and no error kept its stored data from being compared',
     objects:
       'for each service: times in ms, disk space and memory in bytes, `failure`, and the same fields for the `rollback`',
     recorded: 'new hash with `--record`, or null'

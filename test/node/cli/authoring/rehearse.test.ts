@@ -146,6 +146,19 @@ describe('upstart rehearse', function () {
     }
   })
 
+  it('Q20: neither passes nor blames the upgrade if an error keeps data from being compared', async () => {
+    const [attempt] = (await readdir(join(data, 'objects/PermFS'))).sort()
+    const copy = join(fleet.directory, 'unreadable')
+    await cp(join(data, 'objects/PermFS', attempt!), copy, { recursive: true })
+    await writeFile(join(copy, 'files/object/tree/index.db'), 'SQLite format 3\0'.padEnd(4096, 'x'))
+    const { code, out } = await rehearse(v2, copy, '--parent', v1.path)
+    assert.equal(code, 1, out)
+    assert.match(out, /skipped +tree\/, because reading failed.*INCOMPLETE: .*--accept/s)
+    assert.doesNotMatch(out, /FAILED/)
+    const accepted = await rehearse(v2, copy, '--parent', v1.path, '--accept', 'tree/')
+    assert.equal(accepted.code, 0, accepted.out)
+  })
+
   it('refuses an unrelated directory, a state of another version, and a wrong option', async () => {
     const neither = await rehearse(v2, ROOT)
     assert.equal(neither.code, 2)
