@@ -41,7 +41,7 @@ describe('the --set option of the host commands', () => {
 
   it('a listener without a version is refused for a release that would not start with it', async () => {
     const settings = await RequestedSettings.parse(['proxy+=Desk=0.0.0.0:8080'])
-    settings.checkRelease('shop-1', '0.5.0')
+    for (const release of ['0.5.0', '0.10.0']) settings.checkRelease('shop-1', release)
     assert.throws(() => settings.checkRelease('shop-1', '0.4.0'), { name: 'Usage' })
   })
 
@@ -61,6 +61,7 @@ describe('the --set option of the host commands', () => {
       assert.equal(await restarts(text), true, text)
     assert.equal(await restarts('allow+=/a', '0.1.0'), true)
     assert.deepEqual([await restarts('label+=a=b', '0.6.0'), await restarts('label+=a=b', '0.7.0')], [true, false])
+    for (const text of ['allow+=/a', 'label+=a=b']) assert.equal(await restarts(text, '0.10.0'), false, text)
   })
 
   it('an edit keeps comments and other settings, and repeating it changes nothing', async () => {

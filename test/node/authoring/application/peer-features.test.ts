@@ -65,7 +65,7 @@ describe('the features of the hosts of a release', () => {
   })
 
   it('U35: the notes name only the hosts that lack something', () => {
-    assert.deepEqual(describeLackingProtections(hosts(peer('new', '0.9.0'))), [])
+    assert.deepEqual(describeLackingProtections(hosts(peer('new', '0.9.0'), peer('newer', '0.10.0'))), [])
     const [earlier, forgetful, previous, unconfined] = describeLackingProtections(
       hosts(...mixed.peers, peer('open', '0.7.0', { isUnconfined: true }))
     )

@@ -326,7 +326,7 @@ describe('a host on which a class does not belong (SPEC S66, S67)', () => {
       await confirmHasten(status, hash, { out: error, error, ask: async () => answer })
       return printed
     }
-    assert.equal(await hasten('0.9.0', 'no'), '')
+    for (const release of ['0.9.0', '0.10.0']) assert.equal(await hasten(release, 'no'), '')
     for (const answer of [undefined, 'yes']) assert.match(await hasten('0.8.0', answer), /Shelf .*peer-b.* empty copy/)
     await assert.rejects(hasten('0.8.0', 'no'), { code: 'NotConfirmed' })
   })
