@@ -55,6 +55,11 @@ export class ApplicationHosts<Host extends string, Service extends string> {
     return upstart(this.place, ...args)
   }
 
+  /** Runs the command of another release. @param release its directory */
+  runWith(release: string, ...args: string[]): Promise<any> {
+    return upstart({ ...this.place, release }, ...args)
+  }
+
   runAt(name: Host, ...args: string[]): Promise<any> {
     return this.run(...args, '--peer', this.#hosts.get(name)!.daemon.addresses[0]!)
   }

@@ -13,6 +13,7 @@ import { hasCode } from '../../../src/error-codes.ts'
 import type { Daemon } from '../../../test/harness/daemons.ts'
 import { LiveFleet } from '../../../test/harness/fleet.ts'
 import { ROLLBACK } from '../../../test/node/cli/authoring/sets-rollback.ts'
+import { storeBakery } from './bakery.ts'
 import { storeCluster } from './cluster.ts'
 import { storeDesk } from './desk.ts'
 import { storeJournal } from './journal.ts'
@@ -240,5 +241,6 @@ export async function store(place: Place, sources: string): Promise<void> {
   await storeStudio(place, join(sources, 'programs/studio'))
   await storeKiosk(place, join(sources, 'programs/kiosk'))
   await storeMarket(place, join(sources, 'programs/market'))
+  await storeBakery(place, join(sources, 'programs/bakery'))
   await storeVerdicts(place)
 }
