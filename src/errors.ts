@@ -131,6 +131,23 @@ const MAY_HAVE_WAITED: ReadonlySet<string> = new Set<CallErrorName>(['DeadlineEx
 /** Why the object's process died during a call: it used too much memory, or it stopped for some other reason. */
 export type Crash = 'out-of-memory' | 'other'
 
+/** The adapter from which an `ApplicationError` has come. It is known only on the peer that runs the adapter. */
+export interface FailedAdapter {
+  readonly role: 'past' | 'future'
+  /** The version whose bundle contains the adapter. */
+  readonly shippedBy: number
+  /** False if the adapter has only passed on the error of a call to another object. */
+  readonly isAtFault: boolean
+}
+
+interface CallErrorOptions extends ErrorOptions {
+  retryAfterMs?: number
+  serves?: ServedRange
+  executed?: Executed
+  crash?: Crash
+  adapter?: FailedAdapter | undefined
+}
+
 /**
  * A failed call. Only `Unavailable` has `retryAfterMs`, only `Misplaced` has `serves`, and only `OutcomeUnknown` has `crash`.
  * If `executed` or `crash` is not given, for example because the error came from another process, it is inferred from the
@@ -142,11 +159,8 @@ export class CallError extends Error {
   readonly crash: Crash | undefined
   readonly retryAfterMs: number | undefined
   readonly serves: ServedRange | undefined
-  constructor(
-    name: CallErrorName,
-    message: string,
-    options: { retryAfterMs?: number; serves?: ServedRange; executed?: Executed; crash?: Crash; cause?: unknown } = {}
-  ) {
+  declare readonly adapter?: FailedAdapter
+  constructor(name: CallErrorName, message: string, options: CallErrorOptions = {}) {
     super(message, options)
     this.name = name
     if (MAY_HAVE_WAITED.has(name)) this.executed = options.executed ?? executedIn(message)
@@ -154,6 +168,7 @@ export class CallError extends Error {
     this.crash = name === 'OutcomeUnknown' ? (options.crash ?? crashIn(message)) : undefined
     this.retryAfterMs = options.retryAfterMs
     this.serves = options.serves
+    if (options.adapter !== undefined) this.adapter = options.adapter
   }
 }
 
@@ -590,6 +605,7 @@ export interface ErrorFields {
   /** The suggested retry delay. It is never negative, but may be fractional or infinite. */
   retryAfterMs?: number
   serves?: ServedRange
+  adapter?: FailedAdapter
 }
 
 /** The fields of a received error. Their types are unknown, because hosted code may have sent them. */
@@ -636,11 +652,21 @@ function truncateStrings(
 }
 
 /** Returns the hints that are valid and drops the rest, since hosted code can attach any value to an error. */
-function validHints({ retryAfterMs, serves }: ReceivedFields): Pick<ErrorFields, 'retryAfterMs' | 'serves'> {
+function validHints({
+  retryAfterMs,
+  serves,
+  adapter
+}: ReceivedFields): Pick<ErrorFields, 'retryAfterMs' | 'serves' | 'adapter'> {
   return {
     ...(typeof retryAfterMs === 'number' && retryAfterMs >= 0 ? { retryAfterMs } : {}),
-    ...(isRange(serves) ? { serves } : {})
+    ...(isRange(serves) ? { serves } : {}),
+    ...(isFailedAdapter(adapter) ? { adapter } : {})
   }
+}
+
+function isFailedAdapter(value: unknown): value is FailedAdapter {
+  const { role, shippedBy, isAtFault } = Object(value) as Partial<FailedAdapter>
+  return (role === 'past' || role === 'future') && Number.isInteger(shippedBy) && typeof isAtFault === 'boolean'
 }
 
 const isRange = (value: unknown): value is ServedRange =>

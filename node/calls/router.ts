@@ -182,8 +182,8 @@ export class Router {
   }
 
   /** Routes a call made by hosted code, whose process has already encoded the arguments. Rejects with CallError. */
-  route(call: Call, to: Target): Promise<Encoded> {
-    return this.#route({ ...call, callId: shortId(call.callId) }, to, false)
+  route(call: Call, to: Target, onAttempt?: RoutedRequest['onAttempt']): Promise<Encoded> {
+    return this.#route({ ...call, callId: shortId(call.callId) }, to, false, onAttempt)
   }
 
   /** Returns the number of calls since startup, by class, version, method and outcome. */

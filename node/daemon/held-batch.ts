@@ -20,6 +20,7 @@ const DROPPED: ReadonlySet<Event['type']> = new Set([
   'found',
   'head-seen',
   'unreached',
+  'attributed',
   'wake'
 ])
 const REPLACED: ReadonlySet<Event['type']> = new Set([

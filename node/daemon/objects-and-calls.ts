@@ -3,6 +3,7 @@
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { memoize } from '../../src/caches.ts'
+import { shortPeer } from '../../src/format.ts'
 import { HTTP_METHOD, isFailureStatus } from '../../src/http-method.ts'
 import { MAX_PREVIOUS_STATES } from '../../src/overlay/protocol/annex.ts'
 import type { ForcedStop } from '../../src/overlay/protocol/annex-reports.ts'
@@ -17,12 +18,14 @@ import type { ObjectProcess, Outward } from '../host-protocol/host.ts'
 import { throttled } from '../host-protocol/log-throttle.ts'
 import type { ClassCounters } from '../http/class-counters.ts'
 import { Applications } from './applications/applications.ts'
+import { AttributedCalls } from './calls/attributed-calls.ts'
 import { CallMetrics } from './calls/call-metrics.ts'
 import { CallerSideCalls } from './calls/caller-side-calls.ts'
 import { ErrorWords } from './calls/error-words.ts'
 import { CallerAuthorization, IncomingCalls } from './calls/incoming-calls.ts'
 import { Locality } from './calls/locality.ts'
 import { OperatorCalls } from './calls/operator-calls.ts'
+import { outgoingCallsOf } from './calls/outgoing-calls.ts'
 import { RouteWords, type WantedWords } from './calls/route-words.ts'
 import { type IsFailure, ServedCalls, type ServedCallsInit } from './calls/served-calls.ts'
 import {
@@ -84,6 +87,8 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     onFrontPage: (...response) => applications.frontPages.onServed(...response)
   })
 
+  const attributed = new AttributedCalls({ post, isObject: (name) => core.log.schema.lineages.has(name) })
+  const nameOf = (peer: string): string => core.annexOf(peer).name ?? shortPeer(peer)
   const progress = new Map<string, number>()
   const counters = new LazyClassCounters(logs.objects)
   const locality = createLocality(below, (object) => objects.hasDied(object))
@@ -91,12 +96,15 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     restores: () => applications,
     outward: (object) => ({
       // This is the only dependency cycle: objects make calls through the router, and the router calls objects.
-      call: ({ to, ...call }) => router.route({ ...call, by: object }, to),
+      call: outgoingCallsOf(object, { route: (...call) => router.route(...call), attributed, nameOf }),
       members: () => core.members(),
       watchMembers: (changed) => changes.watch(changed),
       // The fields are nested, so that hosted code cannot forge the daemon's log lines.
       log: (message, fields) => logs.objects[message === CHANGED_VALUE ? 'warn' : 'info']({ object, fields }, message),
-      faulty: (version, reason) => post({ type: 'quarantined', object, version, reason }),
+      faulty: (version, reason) => {
+        attributed.onQuarantined(object, version, reason)
+        post({ type: 'quarantined', object, version, reason })
+      },
       counted: (...counted) => counters.add(object, ...counted)
     })
   })
@@ -125,7 +133,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
 
   const authorization = new CallerAuthorization(core)
   const called = reportCalls(below)
-  const incomingCalls = new IncomingCalls({ peer: core, authorization, objects, changes, called, post })
+  const incomingCalls = new IncomingCalls({ peer: core, authorization, objects, changes, called, post, attributed })
   const operatorCalls = new OperatorCalls({ core, authorization, log: below.options.log })
   const serve: Serve = (call) => {
     const { refusal } = conflict
@@ -133,7 +141,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     return refusal === undefined ? incomingCalls.call(call) : Promise.reject(refusal)
   }
   const calls = createPeerCalls(below, objects, authorization)
-  const callerSideCalls = createCallerSideCalls(below, calls, objects)
+  const callerSideCalls = createCallerSideCalls(below, calls, objects, attributed)
   const router: Router = createRouter(below, calls, callerSideCalls, locality, serve, isFailure)
 
   let stopped: Promise<unknown> | undefined
@@ -150,6 +158,7 @@ export function createObjectsAndCalls(below: Below): ObjectsAndCalls {
     serveCalls: () => calls.serve(serve, (peer, ticket) => authorization.refusal(peer, ticket)),
     stopObjects: () => {
       operatorCalls.close()
+      attributed.close()
       const stop = () =>
         Promise.all([rehearsals.close(), applications.close(objects.close(STOP_MS)), callerSideCalls.close()])
       stopped ??= applications.finishCommands(STOP_MS)?.then(stop) ?? stop()
@@ -348,12 +357,14 @@ function createPeerCalls(
 function createCallerSideCalls(
   { host, release, core, loop, logs }: Below,
   calls: Calls,
-  objects: ObjectSupervisor
+  objects: ObjectSupervisor,
+  attributed: AttributedCalls
 ): CallerSideCalls {
   return new CallerSideCalls({
     peer: core.id,
     host: release.guarded(host),
     calls,
+    attributed,
     versions: (className, version) => versionsOf(core, className, version),
     isReady: (sha256) => core.pieces.isReady(sha256),
     bundlePath: (sha256) => loop.bundles.codeOf(sha256),

@@ -66,6 +66,8 @@ export interface ReceivedCall extends Omit<Call, 'signal'> {
   ticket?: string | undefined
   signal: CallSignal
   wait?: CallWait | undefined
+  /** Names the caller in the log of a failed call. */
+  caller?: string | undefined
 }
 
 /** Follows whether a call has waited for a change in its object's process (SPEC N32). All copies of a call share it. */

@@ -138,6 +138,8 @@ export type HostCall = Pick<
   signal?: CallSignal | undefined
   /** The calling peer or client. An object's capacity is shared fairly among its callers. */
   from?: string
+  /** Names the caller in the log of a failed call. */
+  caller?: string | undefined
   /**
    * Whether the call continues a raw HTTP request that is already in progress. A continuing call is accepted even while the
    * object is stopping.
@@ -179,7 +181,7 @@ export interface CallerSideProcess {
 /** The daemon's services that hosted code can use. */
 export interface Outward {
   /** Calls another object. The call's signal is aborted when the calling process exits. */
-  call(call: Call & { to: Target }): Promise<Encoded>
+  call(call: Call & { to: Target; shippedBy?: number | undefined }): Promise<Encoded>
   members(): { peer: string; self: boolean; reachable: boolean }[]
   /**
    * Calls `changed` whenever `members()` may have changed, and returns a function that unsubscribes. Omitted if the members

@@ -325,11 +325,11 @@ export class IpcChannel {
     this.#answer(id, kind, handler, message.slice(2), CALLS.has(kind) ? bytes + CALL_BYTES : 0)
   }
 
-  #errorOf({ kind }: PendingRequest, [family, name, sent, retryAfterMs, serves]: unknown[]): Error {
+  #errorOf({ kind }: PendingRequest, [family, name, sent, retryAfterMs, serves, adapter]: unknown[]): Error {
     const { mask } = this.#init
     const isResponse = CALLS.has(kind) && name !== 'ApplicationError'
     const message = mask === undefined || isResponse ? sent : mask(String(sent).slice(0, MAX_ERROR_LENGTH))
-    return decodeError({ family, name, message, retryAfterMs, serves }, MAX_ERROR_LENGTH)
+    return decodeError({ family, name, message, retryAfterMs, serves, adapter }, MAX_ERROR_LENGTH)
   }
 
   #answer(id: number, kind: string, handler: Handlers[string], args: unknown[], cost: number): void {
@@ -376,8 +376,8 @@ function tooMany(): CallError {
 }
 
 function failure(id: number, error: unknown): unknown[] {
-  const { family, name, message, retryAfterMs, serves } = encodeError(error, MAX_ERROR_LENGTH)
-  return [id, 'fail', family, name, message, retryAfterMs, serves]
+  const { family, name, message, retryAfterMs, serves, adapter } = encodeError(error, MAX_ERROR_LENGTH)
+  return [id, 'fail', family, name, message, retryAfterMs, serves, adapter]
 }
 
 /**

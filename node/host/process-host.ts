@@ -90,7 +90,8 @@ const outwardCallSchema = z.strictObject({
   timeoutMs: z.number().min(0).max(3_600_000),
   observersOnly: z.boolean(),
   position: z.string().optional(),
-  simulates: versionSchema.optional()
+  simulates: versionSchema.optional(),
+  shippedBy: versionSchema.optional()
 })
 
 const followedSchema = z.strictObject({ count: z.int(), left: z.int() })
@@ -526,7 +527,7 @@ export class ProcessHost implements ServerHost {
     })
     if (this.#settings.outputDirectory === undefined) return Object.assign(limited, { mask })
     const store: Log = (text, fields) => {
-      const line: OutputLine = { at: new Date().toISOString(), by, text }
+      const line: OutputLine = { at: new Date().toISOString(), by: findAuthor(by, fields), text }
       if (Object.keys(fields).length > 0) line.fields = fields
       const masked = maskLine(mask, { text, fields })
       if (masked !== undefined) line.masked = masked
@@ -716,6 +717,12 @@ export function compiledIn(directory: string): string {
 }
 
 const titleOf = (link: LinkPlan | undefined): string => `${link?.className}@${link?.version}`
+
+/** A future adapter belongs to its own version, although it runs in the process of an older one. */
+function findAuthor(process: string, { link }: Parameters<Log>[1]): string {
+  const versionOf = (title: string): number => Number(/^[\w.-]{1,64}@(\d{1,9})$/.exec(title)?.[1])
+  return typeof link === 'string' && versionOf(link) > versionOf(process) ? link : process
+}
 
 const maskOf = ({ needs }: Pick<Places, 'needs'>, { program }: ApplicationSetting): Mask =>
   openMask(needs, program?.environment?.file)

@@ -76,6 +76,8 @@ export class CallerSideObjects {
       const { failure = error, sent } = run
       const { name } = failure as Error
       if (name === 'NotStateless') this.#refuted.add(claim)
+      // Only the daemon counts the failures of adapters (SPEC S68), so it gets the next calls, until it places the adapter again.
+      if (failure instanceof CallError && failure.adapter?.isAtFault === true) this.#placed.delete(key)
       // These errors mean that the call was not executed: the callee now serves other versions, or the code is not stateless.
       // The call is then retried through the daemon.
       const isRefused = name === 'Misplaced' || name === 'Retired' || (name === 'NotStateless' && !sent)

@@ -588,6 +588,7 @@ type CallArguments = [
   continues: boolean,
   position: string | null,
   mayWait: boolean,
+  caller: string | null,
   args: Encoded
 ]
 
@@ -595,6 +596,7 @@ type CallArguments = [
 export interface FailedCall {
   callId: string
   args: readonly Value[]
+  caller?: string | undefined
 }
 
 export interface CallWatch extends CallProgress {
@@ -607,7 +609,8 @@ export function callHandlers(runtime: () => ObjectRuntime, { threw, ...progress 
   const tickets = new Tickets(progress)
   return {
     call: (fields: CallArguments, id) => {
-      const [version, method, callId, held, timeoutMs, simulated, continues, nested, mayWait, encodedArgs] = fields
+      const [version, method, callId, held, timeoutMs, simulated, continues, nested, mayWait, caller, encodedArgs] =
+        fields
       const ticket = new Ticket(tickets, id, encodedArgs.bytes.byteLength, mayWait)
       const leftMs = countdown(timeoutMs)
       const simulates = simulated ?? undefined
@@ -618,7 +621,7 @@ export function callHandlers(runtime: () => ObjectRuntime, { threw, ...progress 
       if (!(answer instanceof Promise)) return encoded(answer, method)
       tickets.add(ticket)
       const failed = (error: unknown): never => {
-        threw?.(`${method}@${version} threw`, error, { callId, args })
+        threw?.(`${method}@${version} threw`, error, { callId, args, caller: caller ?? undefined })
         throw error
       }
       return answer.then((value) => encoded(value, method), failed).finally(() => tickets.delete(ticket))

@@ -9,6 +9,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url'
 import { inspect, types } from 'node:util'
 import { CALL_ERROR_NAMES, CallError } from '../../src/errors.ts'
 import type { Value } from '../../src/versions/author-api.ts'
+import { LinkFailure } from '../../src/versions/execution.ts'
 import { type Log, RateLimit } from '../host-protocol/log-throttle.ts'
 import type { FailedCall } from './object-runtime.ts'
 
@@ -58,13 +59,14 @@ export class ThrownErrors {
     if (thrown === undefined || !this.#limit.allows()) return
     const { refused } = this.#limit
     if (refused > 0) this.#log('some errors were not logged because of the rate limit', { count: refused })
-    this.#log(what, { ...this.#fieldsOf(call), stack: formatStack(thrown, this.#modules()) })
+    const adapter = error instanceof LinkFailure && error.adapter !== undefined ? { link: error.link } : undefined
+    this.#log(what, { ...adapter, ...this.#fieldsOf(call), stack: formatStack(thrown, this.#modules()) })
   }
 
   #fieldsOf(call: FailedCall | undefined): Record<string, Value> {
     if (call === undefined) return {}
     const shown = call.args.map((one) => (this.#showsValues ? inspect(one, ON_ONE_LINE) : describeArgument(one)))
-    return { call: call.callId, arguments: `(${shown.join(', ')})` }
+    return { ...(call.caller && { caller: call.caller }), call: call.callId, arguments: `(${shown.join(', ')})` }
   }
 }
 

@@ -74,6 +74,7 @@ type ObjectEvent = EventOf<
   | 'data-use'
 >
 
+type HostEvent = 'attributed' | 'clock' | 'schedule-answer' | 'migrated' | 'corrected' | 'stopping' | 'adopt'
 type ConnectionEvent = 'connected' | 'disconnected' | 'connect-failed' | 'unreached' | 'receiving'
 
 export class Peer {
@@ -435,14 +436,14 @@ export class Peer {
       case 'smoke-tested':
       case 'data-use':
         return this.#onObjectEvent(event)
+      case 'attributed':
+      case 'clock':
       case 'schedule-answer':
       case 'migrated':
       case 'corrected':
       case 'stopping':
       case 'adopt':
         return this.#onHostEvent(event)
-      case 'clock':
-        return this.#onClock(event)
       case 'turn':
       case 'forced-restart':
       case 'pass-offline':
@@ -513,7 +514,9 @@ export class Peer {
     }
   }
 
-  #onHostEvent(event: EventOf<'schedule-answer' | 'migrated' | 'corrected' | 'stopping' | 'adopt'>): void {
+  #onHostEvent(event: EventOf<HostEvent>): void {
+    if (event.type === 'attributed') return this.#host.onAttributed(event)
+    if (event.type === 'clock') return this.#onClock(event)
     this.#context.report('objectEvent')
     if (event.type === 'schedule-answer') this.#host.customSchedules.onAnswer(event, this.now)
     else if (event.type === 'migrated') this.#host.runs?.onEnded(event)

@@ -55,6 +55,15 @@ export interface Evidence {
   readonly repairs?: Repaired | undefined
   /** Some of the peers that failed or are unhealthy. */
   readonly culprits: readonly Culprit[]
+  readonly codeFaults?: readonly (CodeFault & { readonly peer: string })[]
+}
+
+/** The failures of a version's code that a peer has counted apart from its traffic (S68). */
+export interface CodeFault {
+  readonly failed: number
+  /** The calls through the failing adapter, and the earlier calls of the same callers. It is absent if a called method is missing. */
+  readonly adapter?: { readonly calls: number; readonly before: CallCounts } | undefined
+  readonly error: string
 }
 
 export interface ComparedCalls {
@@ -94,6 +103,7 @@ export interface Culprit {
 /**
  * `shared-…` means that peers on the old version are affected too. `no-baseline` means that most calls fail, but there are no
  * earlier calls to compare with. `route` means that one route of an application fails, which any visitor may have caused.
+ * `code` means that an adapter of the version fails, or that the version calls a method that does not exist.
  */
 export type HaltCause =
   | 'rolled-back'
@@ -104,6 +114,7 @@ export type HaltCause =
   | 'shared-latency'
   | 'no-baseline'
   | 'route'
+  | 'code'
 
 export interface Halt {
   readonly cause: HaltCause
@@ -128,6 +139,7 @@ export function findHalt(guard: Guard, evidence: readonly Evidence[]): Halt | un
     const halts = [
       tooManyFailed(one, guard.failedPerMillion),
       tooManyUnhealthy(one, guard.unhealthyPerMillion),
+      guard.worse && codeFails(one),
       guard.worse && tooManyErrors(one, guard.worse),
       guard.slower && tooSlow(one, guard.slower),
       guard.worse && routeFails(one)
@@ -296,6 +308,20 @@ function routeFails({ upgraded = [] }: Evidence): Halt | undefined {
     peers: hosts.slice(0, MAX_PEERS).map(({ peer }) => peer),
     spares: ({ isHealthy, recent }) => !isHealthy || (recent !== undefined && manyFail(recent))
   }
+}
+
+/** The peer that has run the code has already applied the guard's limits (S68). */
+function codeFails({ codeFaults = [] }: Evidence): Halt | undefined {
+  const [first] = codeFaults
+  if (first === undefined) return undefined
+  const { peer, failed, adapter, error } = first
+  const host = peersInReason(peer)
+  const finding =
+    adapter === undefined
+      ? `the version has made ${failed} calls on ${host} to a method that does not exist`
+      : `an adapter of the version has failed ${failed} of ${adapter.calls} calls on ${host}, compared with ${adapter.before.failed} of ${adapter.before.calls} before`
+  const peers = [...new Set(codeFaults.map((one) => one.peer))].slice(0, MAX_PEERS)
+  return { cause: 'code', sentence: `${finding}: ${error}`, peers, spares: ({ isHealthy }) => !isHealthy }
 }
 
 // ---- latency

@@ -20,6 +20,8 @@ export interface OutwardCall {
   simulates?: number
   /** The place in the order of calls (`call-order.ts`). A call that background work makes has none. */
   position?: string | undefined
+  /** The version that has shipped the calling code. */
+  shippedBy?: number | undefined
 }
 
 export interface ChainComponents {

@@ -664,6 +664,7 @@ export class Chain {
       held: frame?.held ?? false,
       position: operation && nestedPosition(this.#ensurePosition(operation), operation.outward),
       timeoutMs,
+      shippedBy: link.shippedBy,
       observersOnly: this.#phase === 'new' || this.#phase === 'proving'
     })
     return signal === undefined ? answer : abortable(answer, signal)

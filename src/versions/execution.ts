@@ -214,9 +214,35 @@ export function asCallError(error: unknown, link: Link, method: string): CallErr
   const name = nameOf(error)
   const passed = PASSED_ON.has(name) || (name === 'Disallowed' && link.role !== 'current')
   if (passed) return error instanceof CallError ? error : new CallError(name as CallErrorName, errorMessage(error))
-  if (error instanceof CallError && name === 'ApplicationError') return error
+  if (error instanceof LinkFailure) return error
+  if (error instanceof CallError && name === 'ApplicationError')
+    return new LinkFailure(error.message, error.cause, link, false)
   const label = name === '' || name === 'Error' ? '' : `${name}: `
-  return new CallError('ApplicationError', `${link.title}.${method}: ${label}${errorMessage(error)}`, { cause: error })
+  return new LinkFailure(`${link.title}.${method}: ${label}${errorMessage(error)}`, error, link, !OF_CALLEE.has(name))
+}
+
+/** The errors that say that another object could not serve a call. Code that throws one of them only passes that on. */
+const OF_CALLEE: ReadonlySet<string> = new Set<CallErrorName>([
+  'Unavailable',
+  'DeadlineExceeded',
+  'Cancelled',
+  'Retired',
+  'Forbidden',
+  'Misplaced'
+])
+
+/** An error together with the first link that it has left. The links that pass it on do not change it (SPEC S68). */
+export class LinkFailure extends CallError {
+  /** The class and the version that the link serves. */
+  readonly link: string
+
+  constructor(message: string, cause: unknown, { role, shippedBy, title }: Link, isAtFault: boolean) {
+    super('ApplicationError', message, {
+      cause,
+      adapter: role === 'current' ? undefined : { role, shippedBy, isAtFault }
+    })
+    this.link = title
+  }
 }
 
 function nameOf(error: unknown): string {

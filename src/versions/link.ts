@@ -93,6 +93,11 @@ export class Link {
     return called >= this.version ? this.version : this.earlier.findLast((one) => one <= called)!
   }
 
+  /** The version whose bundle contains this link's code. A past adapter is part of the upgrade to the next version. */
+  get shippedBy(): number {
+    return this.role === 'past' ? this.delegate!.oldest : this.version
+  }
+
   get title(): string {
     return `${this.className}@${this.version}`
   }

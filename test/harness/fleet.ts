@@ -273,8 +273,8 @@ export class LiveFleet {
   }
 
   /** Packs and signs an example as the next upgrade. */
-  async pack(example: string, source = join(EXAMPLES, example)): Promise<UpgradeFile> {
-    const file = await this.packBeside(source, this.entries)
+  async pack(example: string, source = join(EXAMPLES, example), packer = pack): Promise<UpgradeFile> {
+    const file = await this.packBeside(source, this.entries, [], packer)
     this.entries.push(file.envelope)
     return file
   }
@@ -283,7 +283,8 @@ export class LiveFleet {
   async packBeside(
     source: string,
     parents: readonly Envelope<Manifest>[],
-    rivals: readonly Envelope<Manifest>[] = []
+    rivals: readonly Envelope<Manifest>[] = [],
+    packer = pack
   ): Promise<UpgradeFile> {
     const { fleet } = this.keys.trust
     const out = join(this.directory, `${this.#files.length + 1}.upgrade`)
@@ -293,7 +294,7 @@ export class LiveFleet {
     const isShared = PACKED !== undefined && !source.startsWith(this.directory)
     const known = join(PACKED ?? '', hash('sha256', key))
     if (isShared && existsSync(known)) await copyFile(known, out)
-    else await pack({ source, fleet, parents, rivals, files: this.#paths, expiresMs: FAR, out, signers })
+    else await packer({ source, fleet, parents, rivals, files: this.#paths, expiresMs: FAR, out, signers })
     if (isShared && !existsSync(known)) {
       // Publish the file atomically, because other processes look for it.
       await copyFile(out, `${known}.${process.pid}`)

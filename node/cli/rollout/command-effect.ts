@@ -16,7 +16,7 @@ import { isRunHalted } from '../../operator/applications/migration-runs.ts'
 import { findNewestOf, replaceVersion } from '../../operator/remedies/version-remedies.ts'
 import { endOf, findStoppedRollback } from '../../operator/rollout/upgrade-end.ts'
 import { findEnd } from '../../operator/rollout/version-obstacles.ts'
-import { isGone, nameIn, nameOf } from '../../operator/status/peer-status.ts'
+import { isAcceptable, isGone, nameIn, nameOf } from '../../operator/status/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
 import type { Answer } from '../command-output.ts'
 
@@ -205,7 +205,7 @@ function retryEffect({ peer }: Command<'retry'>, upgrade: LoggedUpgrade, status:
   const isRemembered = status.halts?.some((one) => {
     if (one.version !== version) return false
     if (one.unconfirmed?.some((reporter) => (peer ?? reporter) === reporter)) return true
-    const isRetriable = one.cause === 'rolled-back' || one.cause === 'route'
+    const isRetriable = one.cause === 'rolled-back' || isAcceptable(one)
     return isRetriable && (peer === null || one.peers.includes(peer))
   })
   if (hasFailed || isCounted || isRemembered === true || (peer !== null && known.length === 0)) return ACTS

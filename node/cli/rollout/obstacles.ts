@@ -30,7 +30,7 @@ import {
 import { predatesRollbackTurns, skipTurns } from '../../operator/rollout/rollback-turns.ts'
 import { findNewestInUse } from '../../operator/rollout/upgrade-end.ts'
 import { findEnd, findVersionObstacles, schedulesOf } from '../../operator/rollout/version-obstacles.ts'
-import { isGone, isSwitching, namesIn } from '../../operator/status/peer-status.ts'
+import { isAcceptable, isGone, isSwitching, namesIn } from '../../operator/status/peer-status.ts'
 import type { Forecast, LoggedUpgrade, Status } from '../../operator/status/status.ts'
 import type { Answer } from '../command-output.ts'
 import type { Connection } from '../connection.ts'
@@ -253,7 +253,7 @@ async function findAfterDecision(
     if (command.discardFuture === true) return findUnreachable(status, addressed, NOT_RECEIVED)
     const retried = selectUpgrades(status, target)[0]?.version
     const halts = status.halts?.filter(({ version }) => version === retried) ?? []
-    const dismissed = halts.flatMap(({ cause, peers, unconfirmed = [] }) => (cause === 'route' ? peers : unconfirmed))
+    const dismissed = halts.flatMap((halt) => (isAcceptable(halt) ? halt.peers : (halt.unconfirmed ?? [])))
     const isCleared = ({ kind, version, peers }: Obstacle): boolean => {
       if (version !== retried || peers.some((peer) => (command.peer ?? peer) !== peer)) return false
       return RETRIED.has(kind) || (peers.length > 0 && peers.every((peer) => dismissed.includes(peer)))

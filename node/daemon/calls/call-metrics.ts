@@ -13,7 +13,7 @@ import { Abandonment } from '../../calls/call-counter.ts'
 import type { Mask } from '../../host/secret-mask.ts'
 import { CallRate } from './call-rate.ts'
 import { hideSecrets } from './route-words.ts'
-import { isFault, type RequestKind, type RouteOutcome } from './served-calls.ts'
+import { isFault, isOfLaterVersion, type RequestKind, type RouteOutcome } from './served-calls.ts'
 
 type MetricEvent = Extract<Event, { type: 'measured' | 'load' }>
 
@@ -48,7 +48,7 @@ const MAX_FAULT_TEXT = 200
 const PRINTED_MS = 100
 
 /** Formats an error as one short line. Errors from hosted code already start with the class, version and method. */
-const faultText = (error: unknown): string => {
+export const faultText = (error: unknown): string => {
   const text = error instanceof Error ? `${error.name}: ${error.message}` : String(error)
   return text
     .slice(0, 2 * MAX_FAULT_TEXT)
@@ -89,8 +89,8 @@ export class CallMetrics {
     if (this.#seconds.length > 0) this.#seconds[this.#seconds.length - 1]! += 1
     if (kind !== 'probe') this.#rateOf(object).count(this.#now())
     const name = error instanceof CallError ? error.name : undefined
-    // A cancelled call is neither a success nor a failure.
-    if (name === 'Cancelled') return
+    // Such a call is neither a success nor a failure of the running version.
+    if (name === 'Cancelled' || isOfLaterVersion(error)) return
     const failed = isFault(error)
     const counted = this.#callsOf(object, attempt)
     if (name === 'NotCommitted') counted.settledAt = this.#now() + SETTLING_MS

@@ -17,6 +17,7 @@ import type { Encoded } from '../../encoding/encoded-value.ts'
 import type { BundlePath } from '../../host/chain-plan.ts'
 import type { CallerSidePlan, Host, PassedDelegateCall } from '../../host-protocol/host.ts'
 import type { CallerSideCount } from '../../operator/status/status.ts'
+import { type AttributedCalls, explainAdapter } from './attributed-calls.ts'
 import { type CallerPlacement, CallerSideProcesses, type ProcessLease } from './caller-side-processes.ts'
 
 /** How many times one call may be placed in total. It is placed again whenever the callee changes the versions that it serves. */
@@ -47,6 +48,8 @@ export interface CallerSideCallsInit {
   /** Moves these SOs into the process of the calling object, if that is allowed. @default SOs are never moved */
   place?(object: string, plan: CallerSidePlan, needs: readonly (Needs | undefined)[]): Promise<void>
   log: Logger
+  /** @default no call is attributed to a version */
+  attributed?: Pick<AttributedCalls, 'count'>
   /** A process is stopped after it has been idle for this many milliseconds. @default 60000 */
   idleMs?: number
 }
@@ -113,8 +116,18 @@ export class CallerSideCalls {
       known !== undefined &&
       mayBePlaced(known.versions, call) &&
       !this.#notStateless.has(statelessKey(known.versions, call))
-    if (!isPlaceable) return this.#init.calls.call(candidate.peer, candidate.addresses, call)
+    if (!isPlaceable) return this.#send(candidate, call, known?.object)
     return this.#callPlaced({ call, candidate, deadline: performance.now() + call.timeoutMs, ...known })
+  }
+
+  /** The outcomes of these calls are the baseline for the adapters of later versions on this peer. */
+  #send({ peer, addresses }: Candidate, call: Call, object: string | undefined): Promise<Encoded> {
+    const { calls, attributed } = this.#init
+    const response = calls.call(peer, addresses, call)
+    if (object === undefined || attributed === undefined) return response
+    const count = (error?: unknown): void => attributed.count(object, call, call.version, true, error)
+    response.then(() => count(), count)
+    return response
   }
 
   /** Forwards a delegate call from SOs that run in the calling object's process. That process handles refusals itself. */
@@ -130,6 +143,7 @@ export class CallerSideCalls {
     const { object } = known
     const value = await this.#init.calls.call(candidate.peer, candidate.addresses, { ...call, object })
     this.#count(object, simulated.className, simulates, version)
+    this.#init.attributed?.count(object, { ...call, version: simulates }, version, true)
     return value
   }
 
@@ -146,7 +160,7 @@ export class CallerSideCalls {
         if (placement.where === 'nowhere' && attempt > 0) throw notServed(placeable, serves!, placement.reason)
         this.#servedInstead.delete(key)
         const timeoutMs = leftMs(placeable)
-        return await this.#init.calls.call(candidate.peer, candidate.addresses, { ...call, object, timeoutMs })
+        return await this.#send(candidate, { ...call, object, timeoutMs }, object)
       } catch (error) {
         if (!(error instanceof CallError) || error.name !== 'Misplaced') throw error
         serves = error.serves
@@ -174,9 +188,12 @@ export class CallerSideCalls {
       if (run.failure !== undefined) throw run.failure
       this.#countRun(run)
       this.#moveToCaller(run)
+      this.#init.attributed?.count(object, call, placement.delegate.version, true)
       return value
     } catch (error) {
-      throw this.#toCallerError(run, error)
+      const failure = this.#toCallerError(run, error)
+      this.#init.attributed?.count(object, call, placement.delegate.version, true, failure)
+      throw explainAdapter(failure, call)
     } finally {
       this.#runs.delete(number)
       run.ended.abort()

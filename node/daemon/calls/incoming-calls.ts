@@ -3,6 +3,7 @@
  * access. If the caller uses a newer version, it starts the future simulation object (SO) for that version.
  */
 import { attempt, CallError, notExecuted, Refusal } from '../../../src/errors.ts'
+import { shortPeer } from '../../../src/format.ts'
 import type { Peer } from '../../../src/overlay/peer.ts'
 import type { Event } from '../../../src/overlay/protocol/events.ts'
 import type { Resolved } from '../../../src/overlay/rollout/hosted-objects.ts'
@@ -16,6 +17,7 @@ import type { Encoded } from '../../encoding/encoded-value.ts'
 import type { AnsweredCount } from '../../operator/status/status.ts'
 import type { ObjectSupervisor } from '../objects/object-supervisor.ts'
 import type { PeerChanges } from '../peer-changes.ts'
+import { type AttributedCalls, explainAdapter } from './attributed-calls.ts'
 import { maxWaitMs } from './object-service.ts'
 import { absenceOf, isRemoved, knownClasses } from './service-directory.ts'
 
@@ -37,6 +39,8 @@ export interface IncomingCallsInit {
   authorization: CallerAuthorization
   objects: Pick<ObjectSupervisor, 'call'>
   changes: PeerChanges
+  /** @default no call is attributed to a version */
+  attributed?: Pick<AttributedCalls, 'count' | 'countRefusal'>
   /** Reports that a version is in use. */
   called(object: string, version: number): void
   post(event: Event): void
@@ -72,16 +76,34 @@ export class IncomingCalls {
     this.checkAccess(resolved, call)
     this.#checkAdoption(resolved.object)
     if (served === undefined) await this.#awaitSimulationObject(resolved.object, call, deadline)
-    const { peer, objects } = this.#init
+    const { peer, objects, attributed } = this.#init
     const { object } = resolved
     const { from, by } = call
     const callerVersion = peer.view.get(from)?.objects[object]?.version ?? null
     const timely = served === undefined ? { ...call, timeoutMs: Math.max(1, deadline - performance.now()) } : call
     // Report the use before making the call, because a client depends on the version even if its calls fail.
     this.reportCalled(object, call)
-    const value = await objects.call(object, timely, from === peer.id ? by : undefined, from)
-    if (from !== peer.id) this.#count(object, call.version, callerVersion)
-    return value
+    timely.caller = this.#describeCaller(call)
+    try {
+      const value = await objects.call(object, timely, from === peer.id ? by : undefined, from)
+      const running = this.#runningVersion(object)
+      attributed?.count(object, call, running, false)
+      if (from !== peer.id) this.#count(object, call.version, running, callerVersion)
+      return value
+    } catch (error) {
+      attributed?.count(object, call, this.#runningVersion(object), false, error)
+      throw explainAdapter(error, call)
+    }
+  }
+
+  #describeCaller({ from, by }: ReceivedCall): string {
+    const name = this.#init.peer.annexOf(from).name ?? shortPeer(from)
+    return by === undefined ? name : `${by} on ${name}`
+  }
+
+  /** This is read after a call has returned, because a call that waited for an upgrade must be counted for the new version. */
+  #runningVersion(object: string): number {
+    return this.#init.peer.objects.get(object)?.state.current?.version ?? 0
   }
 
   /** Only peers make nested calls, so a client cannot get its call served during a drain (SPEC V19). */
@@ -126,12 +148,7 @@ export class IncomingCalls {
     }
   }
 
-  /**
-   * Counts a call. This is done after the call has returned, because a call that waited for an upgrade must be counted for the
-   * new version.
-   */
-  #count(object: string, version: number, caller: number | null): void {
-    const running = this.#init.peer.objects.get(object)?.state.current?.version ?? 0
+  #count(object: string, version: number, running: number, caller: number | null): void {
     const key = `${object} ${version} ${running} ${caller}`
     const known = this.#answered.get(key)
     if (known === undefined) this.#answered.set(key, { object, version, running, caller, count: 1 })
@@ -186,7 +203,8 @@ export class IncomingCalls {
     if (call.object === object) this.#checkMisplaced(object, version)
     this.#checkRetired(object, version)
     if (isReached() !== undefined) return
-    const { current } = hosted.state
+    const { current, withheld } = hosted.state
+    this.#init.attributed?.countRefusal(object, call, current?.version ?? 0, withheld)
     const why = hosted.reason === '' ? '' : ` (${hosted.reason})`
     const state =
       current === null

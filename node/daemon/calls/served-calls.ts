@@ -131,7 +131,8 @@ export class ServedCalls {
         if (error === ABANDONED_CONNECTION) totals.abandoned = (totals.abandoned ?? 0) + 1
         if (isCancellation(error)) return
         process?.rareChecks?.onClientRequest(hasHung(error) ? undefined : http?.status)
-        if (latest.attempt === attempt) latest.streak.count(isFault(error), totals.lastCallMs)
+        if (latest.attempt === attempt && !isOfLaterVersion(error))
+          latest.streak.count(isFault(error), totals.lastCallMs)
         if (latest.attempt === attempt && http !== undefined) this.#countRoute(object, served, http, error)
         totals.calls += 1
         if (kind === 'probe') totals.probes = (totals.probes ?? 0) + 1
@@ -216,6 +217,10 @@ function isDiverted(route: string, status: number): boolean {
   if (status < 300 || status === 304) return false
   return status === 404 || route.startsWith('GET ')
 }
+
+/** Whether a call has failed in a future adapter, whose code is not part of the running version (SPEC S68). */
+export const isOfLaterVersion = (error: unknown): boolean =>
+  error instanceof CallError && error.adapter?.role === 'future'
 
 export const isFault = (error: unknown): boolean =>
   error instanceof CallError ? FAULTS.has(error.name) : error !== undefined

@@ -34,6 +34,7 @@ import {
   findFrontPageFault,
   findKills,
   isAboutCalls,
+  isAcceptable,
   isGone,
   nameIn,
   namesIn
@@ -157,7 +158,7 @@ const listAbsent = (status: Known, peers: readonly string[]): string[] =>
 
 /** Whether another problem reports the cause of a halt. The crashes of a host that is off, or was restored, show in no other problem. */
 function isExplained(status: Known, halt: HaltStatus, cases: number, failed: number): boolean {
-  if (halt.cause === 'route') return false
+  if (isAcceptable(halt)) return false
   if (halt.cause === 'unhealthy' && findLogged(status, halt.version)?.smokeTest?.state === 'failed') return true
   if (halt.unconfirmed !== undefined && cases + failed === 0) return false
   if (cases > 0 && isAboutCalls(halt)) return !ONLY_GUARD_KNOWS.has(groundOf(status, halt))
@@ -265,7 +266,7 @@ export const VERSION_KINDS = {
       }),
     text: ({ subject, facts }) => `the roll-out of ${facts.className} ${subject.version} is halted`,
     remedy: (problem, { status, peers }) => {
-      if (haltOf(status, versionIn(problem))?.cause === 'route') return remedyForRoute(status, versionIn(problem))
+      if (isAcceptable(haltOf(status, versionIn(problem)))) return acceptOrLeave(status, versionIn(problem))
       const [absent] = listAbsent(status, peers)
       const isStored = haltOf(status, versionIn(problem))?.unconfirmed !== undefined
       if (absent === undefined && (isStored || isFailureLost(status, versionIn(problem))))
@@ -457,7 +458,7 @@ function repairOrLeave(status: Known, version: number, repairs: Remedy): Remedy 
   return mayStay(status, version) ? [...repairs, ...leave] : [...leave, ...repairs]
 }
 
-const remedyForRoute = (status: Known, { version }: OfVersion): Remedy =>
+const acceptOrLeave = (status: Known, { version }: OfVersion): Remedy =>
   repairOrLeave(status, version, [
     option('retry', 'if those failures are acceptable', step('let the roll-out go on', upstart`retry ${version}`))
   ])

@@ -187,6 +187,9 @@ export function findMiscountedService(peer: PeerStatus, member: PeerStatus): str
 /** Returns true if failed or slow calls caused a halt. The other causes already show up in the records of the affected peers. */
 export const isAboutCalls = ({ cause }: HaltStatus): boolean => cause !== 'rolled-back' && cause !== 'unhealthy'
 
+/** Whether `upstart retry` accepts the failures behind a halt, so that the roll-out goes on although they continue. */
+export const isAcceptable = (halt: HaltStatus | undefined): boolean => halt?.cause === 'route' || halt?.cause === 'code'
+
 export const ROOM_FIX = 'free up disk space: an upgrade needs room for a second copy of the state and for its bundle'
 export const CLOCK_FIX = 'synchronize the clock (chrony, systemd-timesyncd)'
 

@@ -12,6 +12,7 @@ import { startIdSchema } from '../../schedule/markers.ts'
 import { directiveKindSchema, MAX_DIRECTIVE_BYTES, MAX_DIRECTIVES } from '../../statements/statement.ts'
 import { FINDING_LEVELS, MAX_ACCEPTANCE_BYTES, MAX_ACCEPTANCES } from '../../upgrade/peer-rehearsal.ts'
 import { patchReportSchema, reportFields } from './annex-reports.ts'
+import { codeFaultsSchema } from './code-faults.ts'
 import { addressesSchema, byObjectSchema, lenient } from './record.ts'
 import { releaseFactsSchema } from './release-facts.ts'
 import { claimSchema, MAX_SUCCESSORS, runFactsSchema, successorSchema } from './run-facts.ts'
@@ -74,6 +75,8 @@ const safetyFields = {
   releases: lenient(releaseFactsSchema),
   /** For each object whose release has a smoke test, how that test stands on this host (SPEC L53). */
   smokeTests: lenient(byObjectSchema(smokeTestSchema)),
+  /** The failures of a version's adapters and outgoing calls on this peer (SPEC S68). Releases up to 0.9.0 lack this field. */
+  codeFaults: lenient(codeFaultsSchema),
   /** What the peer knows about the runs of `migrateOnce` (SPEC L41). */
   runs: lenient(runFactsSchema),
   /** The claim with which a restarted peer keeps its runs, and the claims of other peers that it has witnessed (SPEC L43). */

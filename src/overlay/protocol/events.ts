@@ -29,6 +29,7 @@ import type {
 import type { AlarmName, AlarmSubject } from './alarms.ts'
 import type { Annex, DriverFields, SignedAnnex } from './annex.ts'
 import type { CrashCause } from './annex-reports.ts'
+import type { AdaptedCalls, MissingCalls } from './code-faults.ts'
 import type { CrashingWorkers } from './lifecycle.ts'
 import type { Message } from './messages.ts'
 import type { PeerRecord, SignedRecord } from './record.ts'
@@ -437,6 +438,8 @@ export type Event =
       /** The requests of an application, by route. */
       routes?: readonly RouteCalls[]
     }
+  /** The recent calls, by the versions whose code has taken part in them (SPEC S68). */
+  | { type: 'attributed'; adapted: readonly AdaptedCalls[]; missing: readonly MissingCalls[] }
   /** The driver has looked up the `uncheckedWords` of an object's traffic in its code, and says how each may be shown. */
   | { type: 'route-words'; object: string; words: readonly (readonly [word: string, shown: string])[] }
   /** A write to a bundle does not fit. The core responds with an `answer`, which is a refusal unless it has removed another bundle. */

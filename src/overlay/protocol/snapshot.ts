@@ -38,8 +38,11 @@ export function discardDamaged(
 }
 
 export const TRAFFIC_KEYS = 'traffic/'
+/** The faults that this peer has found in the code of versions, and the calls with which it compares that code (SPEC S68). */
+export const CODE_FAULTS = 'code-faults'
+export const CALL_BASELINES = 'call-baselines'
 /** Whether a peer with a full disk may skip writing a key. That is the case if no effect depends on the key's value being durable. */
-export const isExpendable = (key: string): boolean => key.startsWith(TRAFFIC_KEYS) || key.startsWith(HOST_KEYS)
+export const isExpendable = (key: string): boolean => isUnder([TRAFFIC_KEYS, HOST_KEYS, CALL_BASELINES], key)
 const padded = (version: number): string => String(version).padStart(7, '0')
 
 /** The key-value pairs that earlier steps persisted. An implementation can provide `under` to avoid a scan of all keys. */

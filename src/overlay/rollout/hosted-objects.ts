@@ -121,6 +121,7 @@ export class HostedObjects {
     const steadyAt = this.#host.ownVerdicts?.tick(this.all, now) ?? next
     // The soak was judged before the objects published their new figures, which may halt the release.
     if (this.#context.annex.traffic !== traffic && this.#host.releaseMemory?.isSoaking === true) next = now
+    this.#host.codeFaults?.tick()
     return Math.min(next, soakedAt, steadyAt, runs?.advance(now) ?? next)
   }
 

@@ -20,10 +20,11 @@ import type { PeerHistory } from '../gossip/peer-history.ts'
 import { placeOf } from '../gossip/places.ts'
 import type { Membership } from '../membership/membership.ts'
 import { type AnnexFields, changedFields, type FinishStep, NO_FIELDS } from '../protocol/annex.ts'
+import type { EventOf } from '../protocol/events.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isWrittenOff, MAX_AWAITED, type PeerRecord, type SignedRecord } from '../protocol/record.ts'
-import { RELEASE_FACTS, STEADY_RELEASES } from '../protocol/snapshot.ts'
+import { CALL_BASELINES, CODE_FAULTS, RELEASE_FACTS, STEADY_RELEASES } from '../protocol/snapshot.ts'
 import { explainsAbsence, hasBegun } from '../protocol/turn.ts'
 import type { OtherHost } from './applications/asset-wait.ts'
 import { MigrationRuns } from './applications/migration-runs.ts'
@@ -51,6 +52,7 @@ import { OwnVerdicts } from './standing/own-verdicts.ts'
 import { Standings } from './standing/standings.ts'
 import { awaitForgotten } from './standing/stored-halts.ts'
 import { Verdicts } from './standing/verdicts.ts'
+import { CodeFaults } from './traffic/code-faults.ts'
 import { ObjectTraffic, type TrafficOwner } from './traffic/own-traffic.ts'
 import { type StoredHistory, storedHistories } from './traffic/stored-history.ts'
 
@@ -94,6 +96,8 @@ export class ObjectHost {
   deletedFiles: DeletedFiles | undefined
   /** This is undefined until another host reports a fault. */
   halts: HaltReports | undefined
+  /** This is undefined until an object has made or served a call. */
+  codeFaults: CodeFaults | undefined
   /** The newest version that was on disk at the boot, and the end of the wait for its reports. The first exchange clears it. */
   #unchecked: { readonly version: number; readonly until: number } | undefined
   #customSchedules: CustomSchedules | undefined
@@ -135,6 +139,7 @@ export class ObjectHost {
     if (snapshot.has(STEADY_RELEASES) || context.annex.publishesWaits === true)
       this.#openVerdicts(snapshot.get(STEADY_RELEASES))
     this.#histories = storedHistories(snapshot)
+    if (snapshot.has(CALL_BASELINES) || snapshot.has(CODE_FAULTS)) this.codeFaults = new CodeFaults(this, snapshot)
     const remembered = snapshot.get(RELEASE_FACTS) as StoredMemory | undefined
     this.#releaseMemory = remembered && new ReleaseMemory(this, view, remembered)
   }
@@ -266,6 +271,14 @@ export class ObjectHost {
   /** A version on a disputed branch of a fork has no standing. */
   isCleared(object: string, one: LineageVersion): boolean {
     return this.log.schema.at(object, one.version)?.entry === one.entry && this.standings.at(object, one).isCleared
+  }
+
+  onAttributed({ adapted, missing }: EventOf<'attributed'>): void {
+    const { annex } = this.context
+    this.codeFaults ??= new CodeFaults(this)
+    for (const calls of adapted) this.codeFaults.onAdapted(calls)
+    for (const calls of missing) this.codeFaults.onMissing(calls)
+    if (this.context.annex !== annex) this.context.report('objectEvent')
   }
 
   createTraffic(owner: TrafficOwner): ObjectTraffic {

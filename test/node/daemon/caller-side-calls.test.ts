@@ -138,6 +138,31 @@ describe('calls whose SOs run at the caller (SPEC G)', () => {
     assert.deepEqual(callerSide.counts(), [{ object: 'Sets', class: 'ColorSet', version: 2, delegate: 1, count: 1 }])
   })
 
+  it('S68: direct calls and the runs of an SO are counted, and an error that the SO passes on is not its fault', async () => {
+    const callee = new Played(1, 1)
+    const counted: unknown[] = []
+    const count = (
+      _: string,
+      { version }: Pick<Call, 'version'>,
+      executed: number,
+      _isSent: boolean,
+      error?: unknown
+    ): void => {
+      const { name = 'ok', adapter } = (error ?? {}) as Partial<CallError>
+      if (name !== 'Misplaced') counted.push([version, executed, name, adapter?.isAtFault && adapter.shippedBy])
+    }
+    make(callee, { attributed: { count } })
+    await call(1, 'contains', 7)
+    await call(2, 'getColor', 7)
+    callee.answer = () => Promise.reject(new CallError('ApplicationError', 'the object threw'))
+    await assert.rejects(call(2, 'getColor', 7), { name: 'ApplicationError' })
+    assert.deepEqual(counted, [
+      [1, 1, 'ok', undefined],
+      [2, 1, 'ok', undefined],
+      [2, 1, 'ApplicationError', false]
+    ])
+  })
+
   it('the served versions of a callee are stored, and the next call uses the SO at once', async () => {
     const callee = new Played(1, 1)
     make(callee)

@@ -6,6 +6,7 @@ import type { RehearsalDetails } from '../../../daemon/rehearsal/results.ts'
 import { peerOfHost } from '../../../fleet/context-file.ts'
 import type { OutputLine } from '../../../host/output-log.ts'
 import { peerArgument } from '../../../operator/remedies/peer-remedies.ts'
+import { isAcceptable } from '../../../operator/status/peer-status.ts'
 import { listHalting } from '../../../operator/status/rehearsal-status.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import { excerptCause, hasError, toMessageKey } from '../../../os/cause-lines.ts'
@@ -109,7 +110,7 @@ const splitLine = (line: string, width: number): string[] =>
   line.length <= width || width < 1 ? [line] : [line.slice(0, width), ...splitLine(line.slice(width), width)]
 
 const isExplainedByOutput = ({ fleetProblems = [] }: Status, { forecast, halt }: WaitResult): boolean =>
-  halt?.cause === 'route' ||
+  isAcceptable(halt ?? undefined) ||
   fleetProblems.some(({ key, kind }) => ['unhealthy', 'migration-failed'].includes(kind) && forecast.keys.includes(key))
 
 /** The output of a rehearsal may contain users' data, so a peer shows it only to a holder of the operator key. */

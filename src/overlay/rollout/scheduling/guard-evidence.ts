@@ -23,6 +23,7 @@ import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { Census } from '../../gossip/census.ts'
 import type { Gossip } from '../../gossip/gossip-components.ts'
 import type { View } from '../../gossip/view.ts'
+import { listOpenFaults } from '../../protocol/code-faults.ts'
 import { BEGUN } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isWrittenOff, type ObjectRecord, type PeerRecord } from '../../protocol/record.ts'
@@ -154,8 +155,18 @@ export class Guards {
     return evidence
   }
 
+  /** This peer's own findings count too, because the failing adapter may have run nowhere else. */
+  #withCodeFaults(known: Evidence, entry: Entry, object: string): Evidence {
+    const { self, annex, statements } = this.#context
+    if (annex.codeFaults === undefined && this.#host.halts === undefined) return known
+    const own = listOpenFaults(annex, object, entry).map((one) => ({ ...one, peer: self }))
+    const all = [...own, ...(this.#host.halts?.listCodeFaults(entry, object) ?? [])]
+    return { ...known, codeFaults: all.filter(({ peer, retries }) => retries >= statements.retries(entry.hash, peer)) }
+  }
+
   /** Adds the census estimate for the whole fleet. The census does not identify peers, so the known failed peers are used as examples. */
-  #withCensus(known: Evidence, entry: Entry, object: string): readonly Evidence[] {
+  #withCensus(counted: Evidence, entry: Entry, object: string): readonly Evidence[] {
+    const known = this.#withCodeFaults(counted, entry, object)
     const { fleet, time } = this.#context
     const reading = fleet.estimatesByCensus ? this.#census.read(entry, object, time) : undefined
     if (reading === undefined) return [known]

@@ -4,6 +4,7 @@ import type { Entry } from '../../../upgrade/manifest.ts'
 import type { Gossip } from '../../gossip/gossip-components.ts'
 import { encodeSighting, findSighting, isLaterSighting, type Sighting } from '../../gossip/sighting.ts'
 import { changedFields } from '../../protocol/annex.ts'
+import { listOpenFaults, type PublishedFault } from '../../protocol/code-faults.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isNewer, isWrittenOff, type ObjectRecord, type PeerRecord } from '../../protocol/record.ts'
 import type { TrafficReport } from '../../protocol/traffic-report.ts'
@@ -265,6 +266,16 @@ export class HaltReports {
     return this.#store.all.filter((report) => report.object === object && this.#isInForce(report))
   }
 
+  /** Lists the faults in a version's code that have not ended, including those that an operator has accepted. */
+  listCodeFaults(entry: Entry, object: string): (PublishedFault & { peer: string })[] {
+    const reports = this.#store.all.filter((one) => one.kind === 'code' && !one.hasEnded)
+    return reports
+      .filter((one) => one.object === object && one.release.entry === entry)
+      .flatMap(({ peer, sighting }) =>
+        listOpenFaults(sighting.annex?.annex, object, entry).map((one) => ({ ...one, peer }))
+      )
+  }
+
   /** Returns the figures with which this peer has halted a version, if a neighbour has returned that report. */
   findOwnTraffic(object: string, entry: string): TrafficReport | undefined {
     const own = this.#store.listOf(this.#context.self).filter((one) => one.kind === 'calls' && this.#isInForce(one))
@@ -284,7 +295,9 @@ export class HaltReports {
   /** Returns the hosts that have reported a fault of a version, each as it has to be judged now. */
   listReported(entry: Entry, object: string): Map<string, ReportedHost> {
     const open = this.#store.all.filter(({ release, hasEnded }) => release.entry === entry && !hasEnded)
-    const judged = open.filter((report) => report.object === object && report.kind !== 'killed')
+    const judged = open.filter(
+      (report) => report.object === object && report.kind !== 'killed' && report.kind !== 'code'
+    )
     const hosts = new Map<string, ReportedHost>()
     for (const [peer, reports] of Map.groupBy(judged, (report) => report.peer)) {
       const host = combine(reports.filter((report) => this.#isInForce(report)))
@@ -313,7 +326,8 @@ export class HaltReports {
     if (peer === this.#context.self) return record
     return this.#store.listOf(peer).reduce((amended, report) => {
       const own = amended.objects[report.object]
-      if (own === undefined || report.hasEnded || this.#isInForce(report)) return amended
+      if (own === undefined || report.kind === 'code') return amended
+      if (report.hasEnded || this.#isInForce(report)) return amended
       if (isNewer([peer, incarnation, counter], report.sighting.signed.stamp)) return amended
       if (isFailure(report)) return withObject(amended, report.object, withoutFailure(own, report))
       if (own.version !== report.release.version || this.#context.isConnected(peer)) return amended

@@ -8,6 +8,7 @@ import type { UpgradeLog } from '../../../upgrade/log.ts'
 import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import type { Sighting } from '../../gossip/sighting.ts'
+import { listCodeFaults, listOpenFaults } from '../../protocol/code-faults.ts'
 import { hasBadRequests } from '../../protocol/host-evidence.ts'
 import { hasLeft, type PeerRecord, type SignedRecord } from '../../protocol/record.ts'
 import { crashesOf, findKill, reportsTrouble } from '../../protocol/recorded-kill.ts'
@@ -16,12 +17,12 @@ import { callsGotWorse, paceStageOf, statusIn } from '../../protocol/version-sta
 
 /**
  * `failed` is a failed installation or a rehearsal's finding, `killed` a server that did not stop in time, `sick` a service or a worker
- * that crashes, and `calls` bad traffic figures.
+ * that crashes, `calls` bad traffic figures, and `code` a failing adapter or calls to a missing method.
  */
 const FAULT_KINDS = ['failed', 'killed', 'sick', 'calls'] as const
 
 export interface HostFault {
-  readonly kind: (typeof FAULT_KINDS)[number]
+  readonly kind: (typeof FAULT_KINDS)[number] | 'code'
   readonly object: string
   readonly release: LineageVersion
 }
@@ -38,7 +39,7 @@ export function heedsFaults({ upgrade }: LineageVersion): boolean {
 
 /** Rules out nearly all records without allocating anything, because every record that arrives is tested. */
 export function mayHaveFault({ record, hasFailed }: SignedRecord, annex: Sighting['annex']): boolean {
-  if (hasFailed || annex?.annex.traffic !== undefined) return true
+  if (hasFailed || (annex?.annex.traffic ?? annex?.annex.codeFaults) !== undefined) return true
   for (const object in record.objects) {
     const own = record.objects[object]!
     if (own.version === 0) continue
@@ -56,6 +57,11 @@ export function listFaults(sighting: Sighting, { schema }: UpgradeLog): HostFaul
       if (release?.version !== version || !heedsFaults(release)) continue
       faults.push(...FAULT_KINDS.map((kind) => ({ kind, object, release })))
     }
+  // The reporter of such a fault may run an older version, or may only call the object.
+  for (const { object, version } of sighting.annex?.annex.codeFaults ?? []) {
+    const release = schema.at(object, version)
+    if (release !== undefined) faults.push({ kind: 'code', object, release })
+  }
   return faults.filter((fault) => isEvidenceOf(sighting, fault))
 }
 
@@ -63,7 +69,9 @@ export function isEvidenceOf(sighting: Sighting, fault: HostFault): boolean {
   const { kind, object, release } = fault
   const { record } = sighting.signed
   const own = record.objects[object]
-  if (own === undefined || own.version > release.version) return false
+  if ((own?.version ?? 0) > release.version) return false
+  if (kind === 'code') return listOpenFaults(sighting.annex?.annex, object, release.entry).length > 0
+  if (own === undefined) return false
   if (kind === 'calls')
     return hasStarted(record, fault) && (areCallsBad(sighting, fault) || hasBrokenRoute(sighting, fault))
   if (kind === 'killed') return findKill(own)?.version === release.version
@@ -101,8 +109,10 @@ function areCallsBad(sighting: Sighting, fault: HostFault): boolean {
 export function tellsAbout(later: Sighting, fault: HostFault, reported?: Sighting): boolean {
   const { record } = later.signed
   const own = record.objects[fault.object]
-  if (own === undefined || hasLeft(record)) return false
-  if (own.version > fault.release.version) return true
+  if (hasLeft(record)) return false
+  if ((own?.version ?? 0) > fault.release.version) return true
+  if (fault.kind === 'code') return listCodeFaults(later.annex?.annex, fault.object, fault.release.entry).length > 0
+  if (own === undefined) return false
   if (fault.kind === 'calls') return hasStarted(record, fault) && tellsAboutCalls(later, fault, reported)
   if (isEvidenceOf(later, fault)) return true
   // A host that stops its processes for the next version has not recovered.

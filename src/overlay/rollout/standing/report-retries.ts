@@ -4,6 +4,7 @@ import { isAccepted } from '../../../upgrade/peer-rehearsal.ts'
 import { EARLIEST } from '../../gossip/clock-skew.ts'
 import type { PeerHistory } from '../../gossip/peer-history.ts'
 import { type AnnexFields, changedFields } from '../../protocol/annex.ts'
+import { listOpenFaults } from '../../protocol/code-faults.ts'
 import { targetOf } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isFailure } from './host-faults.ts'
@@ -31,6 +32,10 @@ export function isDismissed(report: HaltReport, commands: KnownCommands): boolea
 export function countEarlierRetries(report: HaltReport): number | undefined {
   const { lastFailures, retries } = report.sighting.annex?.annex ?? {}
   const { version } = report.release
+  if (report.kind === 'code') {
+    const faults = listOpenFaults(report.sighting.annex?.annex, report.object, report.release.entry)
+    return Math.max(0, ...faults.map((one) => one.retries))
+  }
   if (!isFailure(report)) return retries && (retries.find((one) => one.version === version)?.count ?? 0)
   const failure = lastFailures?.[report.object]
   return failure?.version === version ? failure.retries : undefined

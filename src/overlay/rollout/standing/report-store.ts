@@ -106,7 +106,8 @@ export class ReportStore {
   /** After a downgrade, upstart-peer 0.7.0 must find only the reports that it knows how to end. */
   #keyOf(report: HaltReport): string {
     const isOfRelease = isApplication(decodeVersion(report.release.upgrade).kind)
-    return (isOfRelease && report.peer !== this.#context.self ? HALT_KEYS : FAULT_KEYS) + nameOfReport(report)
+    const isKnown = isOfRelease && report.kind !== 'code'
+    return (isKnown && report.peer !== this.#context.self ? HALT_KEYS : FAULT_KEYS) + nameOfReport(report)
   }
 }
 

@@ -21,7 +21,8 @@ const FINDINGS: Readonly<Record<HostFault['kind'], string>> = {
   failed: 'that it failed to install the version',
   killed: 'that its server was killed when it was stopped for the version',
   sick: 'that the version is unhealthy',
-  calls: 'that calls fail or are slow'
+  calls: 'that calls fail or are slow',
+  code: 'that the code of the version fails calls between peers'
 }
 
 const describeReport = ({ peer, kind }: DatedFault): string => `${peersInReason(peer)} has reported ${FINDINGS[kind]}`

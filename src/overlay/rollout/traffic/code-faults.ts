@@ -1,0 +1,236 @@
+/**
+ * Counts a failure against the version that has shipped the failing code (SPEC S68). The traffic of a canary shows neither the calls that
+ * it makes, nor its adapters on other peers. Only the peer that runs such code has the counts, so it applies the guard's limits itself.
+ */
+import { setAsNewest } from '../../../caches.ts'
+import { shortHash } from '../../../names.ts'
+import type { CodeFault } from '../../../schedule/guard.ts'
+import type { Worse } from '../../../schedule/schedule.ts'
+import {
+  type CallCounts,
+  DECISIVE_FAILURES,
+  exceedsLimits,
+  failsMore,
+  MOST_WEIGHT,
+  mostlyFails
+} from '../../../schedule/traffic-comparison.ts'
+import { decodeVersion } from '../../../upgrade/version-facts.ts'
+import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import { changedFields } from '../../protocol/annex.ts'
+import {
+  type AdaptedCalls,
+  MAX_CODE_FAULTS,
+  MAX_SOURCE_LENGTH,
+  type MissingCalls,
+  type PublishedFault
+} from '../../protocol/code-faults.ts'
+import type { PeerContext } from '../../protocol/peer-context.ts'
+import { CALL_BASELINES, CODE_FAULTS } from '../../protocol/snapshot.ts'
+import type { HaltReports } from '../standing/halt-reports.ts'
+import type { Standings } from '../standing/standings.ts'
+import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
+
+/** The limit of each table. Clients may choose the names of missing methods, if an object passes their calls on. */
+const MAX_ROWS = 256
+const STORE_MS = 15 * 60_000
+/** A fault ends after so many calls without a failure that this number of failures would have been expected. */
+const EXPECTED_FAILURES = 100
+const NO_CALLS: CallCounts = { calls: 0, failed: 0 }
+
+interface FaultOwner extends VersionHistory {
+  readonly context: PeerContext
+  readonly standings: Standings
+  readonly halts: Pick<HaltReports, 'listCodeFaults'> | undefined
+}
+
+/** The code of one version, as it is used by one source of calls. */
+interface Suspect {
+  readonly object: string
+  readonly release: LineageVersion
+  readonly source: string
+}
+
+interface StoredBaselines {
+  readonly callers: [key: string, counts: CallCounts][]
+  readonly missing: [key: string, entry: string][]
+}
+
+const keyOf = ({ object, release, source }: Suspect): string => `${object} ${release.entry.hash} ${source}`
+
+/** Older calls lose their weight, so that a late change still shows. */
+function add(known: CallCounts, calls: number, failed: number): CallCounts {
+  const weight = Math.min(1, MOST_WEIGHT / (known.calls + calls))
+  return { calls: weight * (known.calls + calls), failed: weight * (known.failed + failed) }
+}
+
+const round = ({ calls, failed }: CallCounts): CallCounts => ({ calls: Math.round(calls), failed: Math.round(failed) })
+
+function isWorse(now: CallCounts, before: CallCounts, limits: Worse): boolean {
+  if (now.failed < DECISIVE_FAILURES) return false
+  if (before.calls < DECISIVE_FAILURES) return mostlyFails(now)
+  const areEnough = now.calls >= limits.calls || mostlyFails(now)
+  return areEnough && failsMore(now, before, limits)
+}
+
+/** Returns undefined if failed calls do not halt the version. */
+function findLimits({ upgrade }: LineageVersion): Worse | undefined {
+  const { kind, schedule } = decodeVersion(upgrade)
+  if (kind === 'rollback') return undefined
+  return schedule.constraints.flatMap((one) => (one.kind === 'guard' && one.worse) || [])[0]
+}
+
+/** A fault is stored in the step that publishes it. The counts that lead to a fault begin again after a restart. */
+export class CodeFaults {
+  readonly #owner: FaultOwner
+  readonly #context: PeerContext
+  /** For each object and caller, the calls in which no adapter of a version that is being rolled out took part. */
+  readonly #baselines: Map<string, CallCounts>
+  /** For each object and missing method, the entry of the first version that has called the method. */
+  readonly #firstCallers: Map<string, string>
+  readonly #counts = new Map<string, CallCounts>()
+  #faults: ReadonlyMap<string, PublishedFault>
+  #storedAt: number
+
+  constructor(owner: FaultOwner, snapshot?: ReadonlyMap<string, unknown>) {
+    const stored = snapshot?.get(CALL_BASELINES) as StoredBaselines | undefined
+    this.#owner = owner
+    this.#context = owner.context
+    this.#baselines = new Map(stored?.callers)
+    this.#firstCallers = new Map(stored?.missing)
+    this.#faults = new Map(snapshot?.get(CODE_FAULTS) as [string, PublishedFault][] | undefined)
+    this.#storedAt = owner.context.time
+    if (this.#faults.size > 0) this.#publish()
+  }
+
+  onMissing({ object, version, method, calls, error }: MissingCalls): void {
+    const { log } = this.#context
+    const release = log.schema.at(object, version)
+    if (release === undefined) return
+    const key = `${object} ${method}`
+    const first = this.#firstCallers.get(key)
+    const firstVersion =
+      first === undefined || isTakenBack(this.#owner, object, first) ? undefined : log.get(first)?.version
+    if (firstVersion === undefined || version < firstVersion) {
+      setAsNewest(this.#firstCallers, key, release.entry.hash, MAX_ROWS)
+      this.#storeBaselines()
+    } else if (firstVersion < version) return
+    const suspect = { object, release, source: method.slice(0, MAX_SOURCE_LENGTH) }
+    const { failed } = this.#count(suspect, calls, calls)
+    if (failed >= DECISIVE_FAILURES && this.#isGuarded(object, release)) this.#raise(suspect, { failed, error })
+  }
+
+  onAdapted(window: AdaptedCalls): void {
+    const { object, caller, isSent, called, executed } = window
+    const source = `${isSent ? 'sent' : 'served'} ${caller}`
+    // Older past adapters have had their trial while their own versions were running.
+    const lowest = called < executed ? executed : executed + 1
+    const suspects = this.#context.log.schema
+      .versions(object)
+      .filter(({ version }) => lowest <= version && version <= Math.max(called, executed))
+      .filter((release) => this.#isGuarded(object, release))
+    for (const release of suspects) this.#judge({ object, release, source }, window)
+    if (suspects.length > 0) return
+    // The failures of a replaced adapter must not excuse those of its correction.
+    const blamed = this.#context.log.at(window.culprit ?? 0)
+    if (blamed !== undefined && isTakenBack(this.#owner, object, blamed.hash)) return
+    const key = `${object} ${source}`
+    const known = this.#baselines.get(key) ?? NO_CALLS
+    const sum = add(known, window.calls, window.failed)
+    setAsNewest(this.#baselines, key, sum, MAX_ROWS)
+    const hasDoubled = Math.clz32(sum.calls) < Math.clz32(known.calls) && 2 * known.calls < MOST_WEIGHT
+    if (hasDoubled || this.#context.time - this.#storedAt >= STORE_MS) this.#storeBaselines()
+  }
+
+  #judge(suspect: Suspect, { calls, failed, culprit, error = '' }: AdaptedCalls): void {
+    const { object, release, source } = suspect
+    const isGuilty = culprit === release.version
+    const open = this.#faults.get(keyOf(suspect))
+    if (open !== undefined && !open.hasEnded) return this.#awaitRecovery(suspect, open, calls - failed, isGuilty)
+    const now = round(this.#count(suspect, calls, isGuilty ? failed : 0))
+    const before = round(this.#baselines.get(`${object} ${source}`) ?? NO_CALLS)
+    const limits = findLimits(release)!
+    if (!isGuilty || !isWorse(now, before, limits)) return
+    // If the running version fails as often, the two may lack something that they share, such as a database.
+    const running = this.#context.objects.get(object)?.publishedTraffic?.recent ?? NO_CALLS
+    if (exceedsLimits(now, running, limits))
+      this.#raise(suspect, { failed: now.failed, adapter: { calls: now.calls, before }, error })
+  }
+
+  #awaitRecovery(suspect: Suspect, fault: PublishedFault, successes: number, hasFailed: boolean): void {
+    if (hasFailed) return void this.#counts.delete(keyOf(suspect))
+    const needed = Math.min(MOST_WEIGHT - 1, (EXPECTED_FAILURES * fault.adapter!.calls) / fault.failed)
+    if (this.#count(suspect, successes, 0).calls >= needed) this.#record(suspect, { ...fault, hasEnded: true })
+  }
+
+  #count(suspect: Suspect, calls: number, failed: number): CallCounts {
+    const sum = add(this.#counts.get(keyOf(suspect)) ?? NO_CALLS, calls, failed)
+    setAsNewest(this.#counts, keyOf(suspect), sum, MAX_ROWS)
+    return sum
+  }
+
+  /** Whether a fault would keep the version from a host that has an older one. */
+  #isGuarded(object: string, release: LineageVersion): boolean {
+    if (findLimits(release) === undefined || this.#isObsolete(object, release.entry.hash, release.version)) return false
+    const held = this.#owner.standings.hosts.list(object).map(({ objects }) => objects[object]!.version)
+    return held.some((version) => version > 0 && version < release.version)
+  }
+
+  #isObsolete(object: string, entry: string, version: number): boolean {
+    const { objects, removed } = this.#context
+    if (removed.has(object) || isTakenBack(this.#owner, object, entry)) return true
+    return (objects.get(object)?.state.current?.version ?? 0) > version
+  }
+
+  #raise(suspect: Suspect, fault: CodeFault): void {
+    const { object, release, source } = suspect
+    const { statements, self } = this.#context
+    const known = this.#faults.get(keyOf(suspect))
+    if (known !== undefined && !known.hasEnded) return
+    // An operator who has accepted a fault on one host need not do so again for every other host.
+    const reported = this.#owner.halts?.listCodeFaults(release.entry, object) ?? []
+    const retries = statements.retries(release.entry.hash, self)
+    if (reported.some((one) => one.source === source && one.retries < retries)) return
+    const entry = shortHash(release.entry.hash)
+    this.#record(suspect, { ...fault, object, version: release.version, entry, source, retries })
+  }
+
+  #record(suspect: Suspect, fault: PublishedFault): void {
+    const others = [...this.#faults].filter(([key]) => key !== keyOf(suspect))
+    this.#counts.delete(keyOf(suspect))
+    this.#keep([...others, [keyOf(suspect), fault] as const].slice(-MAX_ROWS))
+  }
+
+  /** Drops the faults that can no longer hold a host back. */
+  tick(): void {
+    if (this.#faults.size === 0) return
+    const { log } = this.#context
+    const needed = [...this.#faults].filter(([, { object, version, entry }]) => {
+      const hash = log.at(version)?.hash
+      return hash?.startsWith(entry) !== true || !this.#isObsolete(object, hash, version)
+    })
+    if (needed.length < this.#faults.size) this.#keep(needed)
+  }
+
+  #keep(faults: readonly (readonly [string, PublishedFault])[]): void {
+    this.#faults = new Map(faults)
+    this.#context.outbox.persist(CODE_FAULTS, faults)
+    this.#publish()
+  }
+
+  /** Other peers store what they have heard, so the annex needs room only for the newest faults. One for each version comes first. */
+  #publish(): void {
+    const newest = [...this.#faults.values()].reverse().sort((a, b) => Number(!b.hasEnded) - Number(!a.hasEnded))
+    const groups = [...Map.groupBy(newest, ({ object, entry }) => `${object} ${entry}`).values()]
+    const listed = [...groups.map((some) => some[0]!), ...groups.flatMap((some) => some.slice(1))].slice(
+      0,
+      MAX_CODE_FAULTS
+    )
+    this.#context.annex = changedFields(this.#context.annex, { codeFaults: listed.length === 0 ? undefined : listed })
+  }
+
+  #storeBaselines(): void {
+    this.#storedAt = this.#context.time
+    const stored: StoredBaselines = { callers: [...this.#baselines], missing: [...this.#firstCallers] }
+    this.#context.outbox.persist(CALL_BASELINES, stored)
+  }
+}
