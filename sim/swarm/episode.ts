@@ -22,6 +22,8 @@ export interface Code extends VersionQuirks {
   losesData?: true
   /** It fails its health check. */
   isBroken?: true
+  /** Its future adapter fails every call, or it calls a method that does not exist. */
+  failsPeers?: 'adapter' | 'missing method'
   /** It was written after the faults had stopped, so its hooks work on the hosts as they are now. */
   isCorrected?: true
   /** It has the program of the version before it, with that version's defect. This is ignored if no host would notice. */
@@ -97,6 +99,8 @@ export interface Episode {
   assessing?: number[]
   /** A second service that only these hosts run. The operator aborts the first version of an `aborted application` at once. */
   side?: { hosts: number[]; kind: 'class' | 'application' | 'aborted application' }
+  /** Whether the members of a class call each other. @default false */
+  callsPeers?: boolean
   first: Code
   steps: Step[]
   /**
@@ -230,7 +234,35 @@ export function drawEpisode(seed: number): Episode {
   drawReceiverKills(new Generator(seed, 71), steps)
   const removal = drawRemoval(random, setting)
   const side = removal.removal === undefined ? drawSide(seed, countHosts(setting)) : {}
-  return { seed, ...setting, assessing, ...side, first, steps: withHalt(seed, setting, steps), ...removal }
+  return withPeerCalls({
+    seed,
+    ...setting,
+    assessing,
+    ...side,
+    first,
+    steps: withHalt(seed, setting, steps),
+    ...removal
+  })
+}
+
+/** Most classes call their peers. They open with a version that fails those calls, and some peers restart during its soak. */
+function withPeerCalls(episode: Episode): Episode {
+  const { seed, service, members, first, steps } = episode
+  if (service !== 'class' || members === 1 || Object.keys(first).length > 0) return episode
+  const random = new Generator(seed, 67)
+  const code: Code = { failsPeers: random.pick(['adapter', 'missing method'] as const) }
+  const nodes = Array.from({ length: members }, (_, node) => node).filter(() => random.chance(0.7))
+  const kills = nodes.map((node): Step => {
+    const what = random.pick(['kill-peer', 'cut-power'] as const)
+    return { atMs: 90_000 + random.below(120_000), what, node, downMs: random.pick([500, 15_000]) }
+  })
+  const opening: Step[] = [
+    { atMs: 60_000, what: 'deploy', code, replaces: false, isInterrupted: false },
+    ...kills.sort((a, b) => a.atMs - b.atMs),
+    { atMs: 360_000, what: 'deploy', code: {}, replaces: true, isInterrupted: false }
+  ]
+  const later = steps.map((step) => ({ ...step, atMs: step.atMs + 480_000 }))
+  return { ...episode, callsPeers: true, steps: [...opening, ...later] }
 }
 
 /** Some episodes open with a halt, during which all peers restart. One of them returns long before the others. */

@@ -13,7 +13,8 @@ export const PREMISES = {
     'C51: a roll-out has a forecast',
     'L30: the service is removed',
     'S58: a peer has restarted since it knew of the halt of a class',
-    'S58: a peer has restarted since it knew of the halt of a server'
+    'S58: a peer has restarted since it knew of the halt of a server',
+    'S68: a version fails calls between peers'
   ],
   application: [
     'law 1: a peer has restarted since it knew of a halt, whose reporter is down',

@@ -7,8 +7,10 @@ import { Journal } from '../../../sim/swarm/journal.ts'
 import { MINUTE_MS, ToyCluster } from '../../../sim/swarm/toy-cluster.ts'
 import { ToyHosts } from '../../../sim/swarm/toy-hosts.ts'
 import { LINEAGE, OBJECT, ToyRunner } from '../../../sim/swarm/toy-runner.ts'
+import { WINDOW_MS } from '../../../src/overlay/protocol/call-sample.ts'
 import { type DaemonHost, SimulatedDaemon } from './daemon.ts'
 import { HaltLaw } from './halt-law.ts'
+import { PeerCalls } from './peer-calls.ts'
 import { saysNothingIsWrong } from './reassurance.ts'
 import { SideService } from './side-service.ts'
 
@@ -63,6 +65,8 @@ export class Site {
       this.hosts.tick()
       halts.look()
     })
+    const calls = new PeerCalls(this)
+    if (episode.callsPeers === true) this.repeat(WINDOW_MS, () => calls.tick())
     this.repeat(REPORT_MS, () => {
       for (const { peer } of this.fleet.machines) (peer as SimulatedDaemon | undefined)?.publishReports()
       if (this.cluster.isRemoved) return
