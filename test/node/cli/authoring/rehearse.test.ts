@@ -146,7 +146,7 @@ describe('upstart rehearse', function () {
     }
   })
 
-  it('Q20: neither passes nor blames the upgrade if an error keeps data from being compared', async () => {
+  it('Q20: neither passes nor blames the upgrade if an error keeps data from being compared @long', async () => {
     const [attempt] = (await readdir(join(data, 'objects/PermFS'))).sort()
     const copy = join(fleet.directory, 'unreadable')
     await cp(join(data, 'objects/PermFS', attempt!), copy, { recursive: true })
