@@ -33,7 +33,7 @@ export function announce(peer: Components, now: number): void {
   // In a large fleet, other peers wait only for failures, new addresses, and the records that schedules depend on.
   const isAwaited = change.forAll || (change.isMinor !== true && view.judged.isAwaited(context.self))
   if (isAwaited || fleet.awaitsEveryChange) antiEntropy.wake(now, isAwaited ? [context.self] : [])
-  peer.host.halts?.onOwnChange()
+  peer.host.releases.halts?.onOwnChange()
 }
 
 /** Independent hosts take turns with their neighbours (SPEC S55), and a scheduling function must see even a short preparation (S61). */

@@ -39,7 +39,8 @@ export class Components {
 
   /** Returns why a peer that was told to leave the fleet must stay for now, or undefined if it may leave (SPEC O12). */
   obstacleToLeaving(): string | undefined {
-    const { outage, runs } = this.host
+    const { outage } = this.host
+    const { runs } = this.host.releases
     if (runs?.obstacle !== undefined) return runs.obstacle
     const busy = this.objects.all.find((object) => object.busy)
     if (outage.keepsPermit && busy === undefined) {

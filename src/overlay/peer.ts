@@ -9,15 +9,12 @@
 
 import { Refusal } from '../errors.ts'
 import { formatCommand, upstart } from '../remedy.ts'
-import { chooseHalt, type Halt } from '../schedule/guard.ts'
 import type { SmallMap } from '../small-map.ts'
 import type { Directive } from '../statements/statement.ts'
 import type { StatementSet } from '../statements/statement-set.ts'
 import type { UpgradeLog } from '../upgrade/log.ts'
 import type { Entry } from '../upgrade/manifest.ts'
 import type { Acceptance } from '../upgrade/peer-rehearsal.ts'
-import { findWaiver } from '../upgrade/standing/choice.ts'
-import { decodeVersion } from '../upgrade/version-facts.ts'
 import type { LineageVersion, Schema } from '../upgrade/version-schema.ts'
 import type { BundleTransfer } from './bundles/transfer.ts'
 import { Components } from './components.ts'
@@ -39,7 +36,7 @@ import { MAX_DELTA_ENTRIES } from './protocol/messages.ts'
 import type { PeerContext } from './protocol/peer-context.ts'
 import type { PeerInit, PeerLimits } from './protocol/peer-defaults.ts'
 import { hasLeft, isWrittenOff, type PeerRecord, type VersionVector } from './protocol/record.ts'
-import { entriesUnder, hostedStates, keptBytes, keptObjects, REPORT_KEYS } from './protocol/snapshot.ts'
+import { entriesUnder, hostedStates, keptBytes, keptObjects } from './protocol/snapshot.ts'
 import type { LocalTurnState, OrderMark } from './protocol/turn.ts'
 import { type ComponentName, Reconciler } from './reconcile.ts'
 import type { RunLedger } from './rollout/applications/run-ledger.ts'
@@ -51,11 +48,10 @@ import type { HostedObject } from './rollout/objects/hosted-object.ts'
 import { DeletedFiles } from './rollout/outages/deleted-files.ts'
 import type { OutageRecord } from './rollout/outages/outage-record.ts'
 import type { PermitState } from './rollout/permits/permits.ts'
+import type { Releases, ShownHalt } from './rollout/releases.ts'
 import type { ObjectHost } from './rollout/rollout-components.ts'
 import type { Lock } from './rollout/scheduling/upgrade-locks.ts'
 import type { Standings } from './rollout/standing/standings.ts'
-import { findStoredHalt } from './rollout/standing/stored-halts.ts'
-import { isTakenBack } from './rollout/standing/taken-back.ts'
 import { acceptSubmission, checkSubmittedEntry } from './submissions.ts'
 
 type ObjectEvent = EventOf<
@@ -106,6 +102,9 @@ export class Peer {
   get #host(): ObjectHost {
     return this.#components.host
   }
+  get #releases(): Releases {
+    return this.#components.host.releases
+  }
 
   get id(): string {
     return this.#context.self
@@ -134,22 +133,21 @@ export class Peer {
   }
   /** What this peer knows about the runs of `migrateOnce`, or undefined if its driver cannot run that command. */
   get runs(): RunLedger | undefined {
-    return this.#host.runs?.ledger
+    return this.#releases.runs?.ledger
   }
   get standings(): Standings {
-    return this.#host.standings
+    return this.#releases.standings
   }
   get smokeGate(): SmokeGate {
-    return this.#host.smokeGate
+    return this.#releases.smokeGate
   }
   /** Whether a later release has corrected one that it could not replace (L46). */
   isCorrected(object: string, version: number): boolean {
-    const release = this.log.schema.at(object, version)
-    return release !== undefined && this.#host.releaseMemory?.ledger.isCorrected(object, release) === true
+    return this.#releases.isCorrected(object, version)
   }
   /** @param entry the hash of the version's entry */
   isTakenBack(object: string, entry: string): boolean {
-    return isTakenBack(this.#host, object, entry)
+    return this.#releases.isTakenBack(object, entry)
   }
   /** The objects that an operator has removed. Each change creates a new set. */
   get removed(): ReadonlySet<string> {
@@ -252,10 +250,7 @@ export class Peer {
   }
   /** Like `records`, but with the hosts that this peer only remembers (O31). The result is for operators, and is no sign of life. */
   knownRecords(): PeerRecord[] {
-    const { halts } = this.#host
-    const records = [...this.records(), ...(this.#gossip.hosts?.listRemembered() ?? [])]
-    if (halts === undefined) return records
-    return records.map((one) => (this.neighbours.isConnected(one.peer) ? one : halts.withoutDismissed(one)))
+    return this.#releases.listKnownRecords()
   }
   /** Whether this peer knows a host only from earlier, so that its view has no record of it. */
   isRemembered(peer: string): boolean {
@@ -285,27 +280,8 @@ export class Peer {
     one: LineageVersion,
     object: string,
     isAbsent = (peer: string): boolean => this.neighbours.isUnreachable(peer)
-  ): (Halt & { waiting: number; unconfirmed: string[] }) | undefined {
-    const { guards, standings, halts } = this.#host
-    const reports = halts?.listUnconfirmed(one.entry, object, isAbsent) ?? []
-    const halt =
-      chooseHalt([
-        guards.findHalt(one.entry, object, decodeVersion(one.upgrade)),
-        standings.findHalt(object, one, 0)
-      ]) ?? findStoredHalt(this.#host, object, one, reports)
-    if (halt === undefined) return undefined
-    const sparesNewHosts = findWaiver(standings.of(object), standings.at(object, one), 0) === 'timing and guard'
-    const left = standings.at(object, one).leftFaults.flatMap(({ peers }) => peers)
-    const guarded = this.knownRecords()
-      .filter(({ objects }) => !sparesNewHosts || objects[object]?.version !== 0)
-      // The other hosts may follow the one that has left the version.
-      .filter(({ objects }) => left.length === 0 || (objects[object]?.target ?? 0) <= one.version)
-    const waiting = guards.countHeld(halt, one, object, guarded)
-    const reporters = reports.map(({ peer }) => peer)
-    const unconfirmed = [...new Set([...reporters, ...left, ...(halts?.listDamagedPeers(one.version) ?? [])])]
-    const hasFailedTest = this.smokeGate.listFailed(object, one).length > 0
-    const isShown = waiting > 0 || hasFailedTest || (halt.cause === 'route' && standings.isFaultUnseen(object, one))
-    return isShown ? { ...halt, waiting, unconfirmed } : undefined
+  ): ShownHalt | undefined {
+    return this.#releases.findShownHalt(object, one, isAbsent)
   }
   /** The addresses of other live processes with this peer's identity, or undefined if none is known. */
   get duplicates(): readonly string[] | undefined {
@@ -493,7 +469,7 @@ export class Peer {
       case 'repaired':
         return object?.onRepaired(this.now)
       case 'workers': {
-        const changed = object && withWorkerCrashes(object.state, event, this.#host)
+        const changed = object && withWorkerCrashes(object.state, event, this.#releases)
         return changed && object.persistState(changed)
       }
       case 'copy-lost':
@@ -508,25 +484,25 @@ export class Peer {
       case 'rehearsal':
         return object?.host.rehearsals?.onEvent(object, event)
       case 'smoke-tested':
-        return object && this.#host.smokeRuns?.onEnded(object, event, this.now)
+        return object && this.#releases.onSmokeTested(object, event, this.now)
       default:
         event satisfies never
     }
   }
 
   #onHostEvent(event: EventOf<HostEvent>): void {
-    if (event.type === 'attributed') return this.#host.onAttributed(event)
+    if (event.type === 'attributed') return this.#releases.onAttributed(event)
     if (event.type === 'clock') return this.#onClock(event)
     this.#context.report('objectEvent')
     if (event.type === 'schedule-answer') this.#host.customSchedules.onAnswer(event, this.now)
-    else if (event.type === 'migrated') this.#host.runs?.onEnded(event)
-    else if (event.type === 'corrected') this.#host.releaseMemory?.onCorrected(event)
+    else if (event.type === 'migrated') this.#releases.runs?.onEnded(event)
+    else if (event.type === 'corrected') this.#releases.releaseMemory?.onCorrected(event)
     else if (event.type === 'adopt') this.#onAdopt(event)
     else this.#onStopping()
   }
 
   #onStopping(): void {
-    this.#host.runs?.onStopping()
+    this.#releases.runs?.onStopping()
     this.#gossip.hosts?.flush(this.now)
   }
 
@@ -645,7 +621,7 @@ export class Peer {
     this.#hasBooted = true
     this.#host.departure.join()
     this.#host.adopted.boot()
-    this.#host.expectReports(this.now)
+    this.#releases.boot(this.now)
     // Take the incarnation from the clock, so that it also exceeds the incarnations of any earlier runs that this disk has no
     // record of (P12).
     this.#gossip.ownRecord.startIncarnation(Math.floor(this.#context.unixTime() / 1000) - 1)
@@ -677,7 +653,7 @@ export class Peer {
     if (message.kind === 'neighbour' && message.record !== undefined)
       this.admission.onIntroduction(from, message.record)
     if (!this.admission.mayReceive(from, message.kind)) return
-    if (message.kind === 'summary' || message.kind === 'digest') this.#host.onExchange()
+    if (message.kind === 'summary' || message.kind === 'digest') this.#releases.onExchange()
     switch (message.kind) {
       case 'ticket':
         return this.admission.onTicket(from, message.ticket, message.root)
@@ -738,7 +714,7 @@ export class Peer {
 
   /** Sends a new neighbour a summary and the list of pieces that this peer has. */
   #greet(peer: string): void {
-    this.#host.halts?.remind(peer)
+    this.#releases.halts?.remind(peer)
     this.#gossip.hosts?.onNeighbour(peer)
     // A group member may have missed records that were pushed before it became a neighbour.
     if (this.membership.isGroupMember(peer))
@@ -748,7 +724,7 @@ export class Peer {
   }
 
   #onDigest(from: string, digest: MessageOf<'digest'>): void {
-    const { halts } = this.#host
+    const { halts } = this.#releases
     if (halts !== undefined && digest.tips.every(({ version }) => version < this.log.head.version)) halts.warn(from)
     this.#gossip.antiEntropy.onDigest(from, digest, this.now)
   }
@@ -756,16 +732,16 @@ export class Peer {
   #onHalt(from: string, message: MessageOf<'halt'>): void {
     const learned = this.#gossip.ingest.receiveSighting(from, message)
     if (this.#isAcceptable(from, learned) && learned.sighting !== undefined)
-      this.#host.openHalts().onOffered(from, learned.sighting, message.ageMs)
+      this.#releases.onReportOffered(from, learned.sighting, message.ageMs)
   }
 
   /** Called when the view has stored a record or an annex. */
   #onHeard(peer: string): void {
     if (peer === this.id) return
-    this.#host.verdicts?.read(this.view.get(peer), this.annexOf(peer))
+    this.#releases.readVerdicts(peer)
     this.#gossip.hosts?.onHeard(peer)
     const signed = this.view.signed(peer)
-    if (signed !== undefined) this.#host.readFaults(signed)
+    if (signed !== undefined) this.#releases.readFaults(signed)
   }
 
   #onDelta(from: string, delta: Extract<Message, { kind: 'delta' }>): void {
@@ -902,13 +878,8 @@ export class Peer {
       this.#components.objects.add(state)
       this.#states.delete(state.object)
     }
-    // A record may arrive before the release that it reports on.
-    this.#host.halts?.onLogChange()
-    for (const signed of this.view.all()) this.#host.readFaults(signed)
+    this.#releases.onLogChange()
     this.#components.retention.register()
-    const { verdicts } = this.#host
-    if (verdicts !== undefined)
-      for (const { record } of this.view.all()) verdicts.read(record, this.annexOf(record.peer))
     this.#gossip.antiEntropy.wakeAfterBroadcast(this.now)
   }
 
@@ -919,8 +890,7 @@ export class Peer {
     this.#gossip.ingest.restore(keptBytes(snapshot, 'entry/'), entriesUnder(snapshot, 'statement/'))
     this.#host.acceptances?.restore(snapshot)
     this.#host.directives?.restore(snapshot)
-    if (REPORT_KEYS.some((prefix) => entriesUnder(snapshot, prefix).length > 0))
-      this.#host.openHalts().restore(snapshot)
+    this.#releases.restore(snapshot)
     // Discard the resulting writes, because the restored data is already durable.
     this.#context.outbox.drain()
   }

@@ -23,13 +23,11 @@ interface Component {
   readonly tick: (peer: Components, now: number) => number | undefined
 }
 
-const collectsFacts = ({ host }: Components): boolean =>
-  host.runs?.ledger.isEmpty === false || host.releaseMemory?.isListening === true
 const readsOthers = (peer: Components): boolean =>
-  peer.context.group !== null || peer.host.observesPeers || collectsFacts(peer)
+  peer.context.group !== null || peer.host.observesPeers || peer.host.releases.isListening
 const takesAcceptances = ({ host }: Components): boolean => host.acceptances !== undefined
 const takesDirectives = ({ host }: Components): boolean => host.directives !== undefined
-const hasHaltReports = ({ host }: Components): boolean => host.halts !== undefined
+const hasHaltReports = ({ host }: Components): boolean => host.releases.halts !== undefined
 
 /**
  * The components, and the changes that wake each of them. `protocol/changes.ts` describes the changes. A component mostly
@@ -61,7 +59,7 @@ const BY_NAME = {
   halts: {
     wokenBy: ['signed', 'root'],
     wokenIf: { view: hasHaltReports, contacts: hasHaltReports, objectStates: hasHaltReports },
-    tick: ({ host }) => void host.halts?.tick()
+    tick: ({ host }) => void host.releases.halts?.tick()
   },
   knownHosts: {
     wokenBy: [],

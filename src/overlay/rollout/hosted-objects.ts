@@ -83,10 +83,8 @@ export class HostedObjects {
    */
   tick(now: number): number {
     this.#context.report('objectStates')
-    const { census, statements, self, outage, runs } = this.#host
-    runs?.listen()
-    const soakedAt = this.#host.releaseMemory?.tick(now) ?? Number.POSITIVE_INFINITY
-    const { traffic } = this.#context.annex
+    const { census, statements, self, outage, releases } = this.#host
+    const soakedAt = releases.tickBeforeObjects(now)
     if (statements.mayHave('retry') && statements.restartOrders(self).length > 0) this.openTurns()
     let next = now
     let reads = census.reads
@@ -117,12 +115,7 @@ export class HostedObjects {
     }
     this.readsCensus = census.reads > reads || this.all.some((object) => object.waitProperties.readsCensus)
     this.#publish(now)
-    next = Math.min(next, this.#host.smokeRuns?.tick(this.all, now) ?? next)
-    const steadyAt = this.#host.ownVerdicts?.tick(this.all, now) ?? next
-    // The soak was judged before the objects published their new figures, which may halt the release.
-    if (this.#context.annex.traffic !== traffic && this.#host.releaseMemory?.isSoaking === true) next = now
-    this.#host.codeFaults?.tick()
-    return Math.min(next, soakedAt, steadyAt, runs?.advance(now) ?? next)
+    return Math.min(next, soakedAt, releases.tickAfterObjects(this.all, now))
   }
 
   /** A repair asks first, because it can get a permit that other work cannot. Returns whether the permit has changed. */

@@ -1,13 +1,11 @@
 /**
  * The facade through which hosted objects and their schedules use the rest of the peer (SPEC L, S). It also owns the components
- * that all objects share, such as the permit and the guards.
+ * that all objects share, such as the permit and the releases.
  */
 
 import type { ConstraintFacts } from '../../schedule/constraints.ts'
-import { SETTLE_MS } from '../../schedule/peer-sample.ts'
-import type { Delay, Reason } from '../../schedule/verdict.ts'
+import type { Reason } from '../../schedule/verdict.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
-import { listApplications } from '../../upgrade/application/standing-releases.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
@@ -20,17 +18,11 @@ import type { PeerHistory } from '../gossip/peer-history.ts'
 import { placeOf } from '../gossip/places.ts'
 import type { Membership } from '../membership/membership.ts'
 import { type AnnexFields, changedFields, type FinishStep, NO_FIELDS } from '../protocol/annex.ts'
-import type { EventOf } from '../protocol/events.ts'
 import type { Outbox } from '../protocol/outbox.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
-import { isWrittenOff, MAX_AWAITED, type PeerRecord, type SignedRecord } from '../protocol/record.ts'
-import { CALL_BASELINES, CODE_FAULTS, RELEASE_FACTS, STEADY_RELEASES } from '../protocol/snapshot.ts'
+import { isWrittenOff, MAX_AWAITED, type PeerRecord } from '../protocol/record.ts'
 import { explainsAbsence, hasBegun } from '../protocol/turn.ts'
 import type { OtherHost } from './applications/asset-wait.ts'
-import { MigrationRuns } from './applications/migration-runs.ts'
-import { ReleaseMemory, type StoredMemory } from './applications/release-memory.ts'
-import { SmokeGate } from './applications/smoke-gate.ts'
-import { SmokeRuns } from './applications/smoke-runs.ts'
 import { Acceptances } from './documents/acceptances.ts'
 import { Directives } from './documents/directives.ts'
 import { AdoptedClasses } from './objects/adoptions.ts'
@@ -40,19 +32,12 @@ import { OUTAGE } from './outages/outage-record.ts'
 import type { Work } from './outages/outage-work.ts'
 import { Departure } from './permits/departure.ts'
 import { OwnPermit } from './permits/own-permit.ts'
+import { Releases } from './releases.ts'
 import { Callees } from './scheduling/callees.ts'
 import { CustomSchedules } from './scheduling/custom-schedules.ts'
-import { Guards, type Kill } from './scheduling/guard-evidence.ts'
 import { LocalConditions } from './scheduling/local-conditions.ts'
 import { Rehearsals } from './scheduling/rehearsals.ts'
-import { HaltReports } from './standing/halt-reports.ts'
-import { heedsFaults, listFaults, mayHaveFault } from './standing/host-faults.ts'
-import { HostReports } from './standing/host-reports.ts'
-import { OwnVerdicts } from './standing/own-verdicts.ts'
-import { Standings } from './standing/standings.ts'
-import { awaitForgotten } from './standing/stored-halts.ts'
-import { Verdicts } from './standing/verdicts.ts'
-import { CodeFaults } from './traffic/code-faults.ts'
+import type { Kill } from './standing/guard-evidence.ts'
 import { ObjectTraffic, type TrafficOwner } from './traffic/own-traffic.ts'
 import { type StoredHistory, storedHistories } from './traffic/stored-history.ts'
 
@@ -70,7 +55,7 @@ export interface OtherMember {
 
 export class ObjectHost {
   readonly context: PeerContext
-  readonly guards: Guards
+  readonly releases: Releases
   readonly #callees: Callees
   readonly conditions: LocalConditions
   readonly departure: Departure
@@ -80,7 +65,6 @@ export class ObjectHost {
   readonly acceptances: Acceptances | undefined
   readonly directives: Directives | undefined
   readonly rehearsals: Rehearsals | undefined
-  readonly runs: MigrationRuns | undefined
   readonly pieces: BundleTransfer
   readonly history: PeerHistory
   readonly #gossip: Gossip
@@ -94,18 +78,7 @@ export class ObjectHost {
   forced: Work['request']
   /** This is undefined until the driver reports a deleted file. */
   deletedFiles: DeletedFiles | undefined
-  /** This is undefined until another host reports a fault. */
-  halts: HaltReports | undefined
-  /** This is undefined until an object has made or served a call. */
-  codeFaults: CodeFaults | undefined
-  /** The newest version that was on disk at the boot, and the end of the wait for its reports. The first exchange clears it. */
-  #unchecked: { readonly version: number; readonly until: number } | undefined
   #customSchedules: CustomSchedules | undefined
-  #releaseMemory: ReleaseMemory | undefined
-  #standings: Standings | undefined
-  #smokeGate: SmokeGate | undefined
-  #smokeRuns: SmokeRuns | undefined
-  #verdicts: { stored: Verdicts; own: OwnVerdicts } | undefined
   readonly #histories: ReadonlyMap<string, StoredHistory> | undefined
 
   /** @param snapshot the key-value pairs that earlier steps persisted */
@@ -122,7 +95,6 @@ export class ObjectHost {
     this.pieces = pieces
     this.history = history
     this.#membership = membership
-    this.guards = new Guards(context, gossip, this)
     this.#callees = new Callees(context, view, census, (entry, object) => this.facts(entry, object))
     this.conditions = new LocalConditions(context, clock, snapshot.get('locks'))
     this.departure = new Departure(context, view, ownRecord, snapshot)
@@ -131,17 +103,11 @@ export class ObjectHost {
     this.adopted = new AdoptedClasses(context.outbox, context.log, context.init.adopt, snapshot)
     this.acceptances = context.annex.takesAcceptances === true ? new Acceptances(context, gossip) : undefined
     this.directives =
-      context.annex.obeys === undefined ? undefined : new Directives(context, gossip, () => this.runs?.ledger)
+      context.annex.obeys === undefined ? undefined : new Directives(context, gossip, () => this.releases.runs?.ledger)
     this.rehearsals =
       context.init.rehearses === true ? new Rehearsals(context, view, this.acceptances, membership, this) : undefined
-    this.runs = context.annex.startId === undefined ? undefined : new MigrationRuns(this, view, membership, snapshot)
-    // An annex for each of a million simulated peers would cost too much memory.
-    if (snapshot.has(STEADY_RELEASES) || context.annex.publishesWaits === true)
-      this.#openVerdicts(snapshot.get(STEADY_RELEASES))
+    this.releases = new Releases(this, gossip, membership, snapshot)
     this.#histories = storedHistories(snapshot)
-    if (snapshot.has(CALL_BASELINES) || snapshot.has(CODE_FAULTS)) this.codeFaults = new CodeFaults(this, snapshot)
-    const remembered = snapshot.get(RELEASE_FACTS) as StoredMemory | undefined
-    this.#releaseMemory = remembered && new ReleaseMemory(this, view, remembered)
   }
 
   get census(): Census {
@@ -173,117 +139,10 @@ export class ObjectHost {
     this.#customSchedules ??= new CustomSchedules(this.context, this.#gossip, this.pieces)
     return this.#customSchedules
   }
-  /** This is undefined until the upgrade log has an application. */
-  get releaseMemory(): ReleaseMemory | undefined {
-    if (this.#releaseMemory === undefined && listApplications(this.log.schema).length > 0)
-      this.#releaseMemory = new ReleaseMemory(this, this.#gossip.view, undefined)
-    return this.#releaseMemory
-  }
-  /** This is created on demand, because a peer needs no standing to take the versions of a class in order. */
-  get standings(): Standings {
-    this.#standings ??= new Standings(this, new HostReports(this, this.#gossip, this.#membership))
-    return this.#standings
-  }
-
-  /** On a simulated peer without an annex, this is undefined until the upgrade log has an application. */
-  get verdicts(): Verdicts | undefined {
-    if (this.#verdicts === undefined && this.releaseMemory !== undefined) this.#openVerdicts(undefined)
-    return this.#verdicts?.stored
-  }
-  get ownVerdicts(): OwnVerdicts | undefined {
-    return this.verdicts && this.#verdicts!.own
-  }
-
-  get smokeGate(): SmokeGate {
-    this.#smokeGate ??= new SmokeGate(this, this.#gossip.view)
-    return this.#smokeGate
-  }
-  /** This is undefined until the upgrade log has an application. */
-  get smokeRuns(): SmokeRuns | undefined {
-    if (this.releaseMemory !== undefined)
-      this.#smokeRuns ??= new SmokeRuns(this.context, this.smokeGate, this.verdicts!)
-    return this.#smokeRuns
-  }
-
-  /** Returns why a release stays on its first hosts, or undefined if this host may install it (L53). */
-  awaitSmokeTest(object: string, target: LineageVersion, claimedMs: number): Delay | undefined {
-    return this.#observing().smokeGate.awaited(object, target, claimedMs)
-  }
-
-  #openVerdicts(persisted: unknown): void {
-    const stored = new Verdicts(this.context, this.standings, persisted)
-    this.#verdicts = { stored, own: new OwnVerdicts(this.context, this.standings, stored) }
-  }
-
-  /** Returns why a faulty release is not for a host at version `held`, or undefined if it may be installed (L52). */
-  awaitStanding(object: string, target: LineageVersion, held: number): Reason | undefined {
-    const forgotten = this.halts && awaitForgotten(this.#observing(), object, target, held)
-    if (forgotten !== undefined) return forgotten
-    const wasLeft = (this.verdicts?.listLeftFaults(object, target).length ?? 0) > 0
-    if (!wasLeft && !listApplications(this.log.schema).includes(object)) return undefined
-    const halt = this.#observing().standings.findHalt(object, target, held)
-    return halt && { kind: 'guard', sentence: `halted: ${halt.sentence}`, peers: halt.peers }
-  }
-
-  /** Returns a wait if a neighbour has versions that this peer has not received yet (L47). */
-  awaitLog(now: number): Delay | undefined {
-    return this.#observing().releaseMemory?.awaitLog(now)
-  }
-
-  /** A peer cannot tell whether its disk was restored from a backup that has a version, but not its own fault on it (S58). */
-  expectReports(now: number): void {
-    const { version } = this.log.head
-    if (version > 1) this.#unchecked = { version, until: now + shortened(SETTLE_MS) }
-  }
-
-  /** A neighbour returns this peer's reports before its first summary or digest. */
-  onExchange(): void {
-    if (this.#unchecked === undefined) return
-    this.#unchecked = undefined
-    this.context.report('view')
-  }
-
-  /** Returns a wait if this peer has just started, and no neighbour has yet had the chance to tell it of a halt. */
-  awaitReports(target: LineageVersion, now: number): Delay | undefined {
-    if (this.#unchecked === undefined) return undefined
-    const { version, until } = this.#unchecked
-    if (target.version > version || now >= until) return undefined
-    if (!heedsFaults(target) || this.#observing().#membership.isAlone) return undefined
-    const sentence = 'has just started, and waits to hear from another peer whether the version is halted'
-    return { reason: { kind: 'turn', sentence }, inMs: until - now }
-  }
-
-  openHalts(): HaltReports {
-    this.halts ??= new HaltReports(this, this.#gossip)
-    return this.halts
-  }
-
-  /** Stores what a record in the view and its annex say about the faults of versions (S58). */
-  readFaults(signed: SignedRecord): void {
-    const { peer } = signed.record
-    if (peer === this.self) return
-    const annex = this.#gossip.view.annexes.get(peer)
-    const hasFault = mayHaveFault(signed, annex) && listFaults({ signed, annex }, this.log).length > 0
-    if (hasFault || annex?.annex.lostReports !== undefined) this.openHalts()
-    this.halts?.onHeard({ signed, annex })
-  }
-
-  /** A version on a disputed branch of a fork has no standing. */
-  isCleared(object: string, one: LineageVersion): boolean {
-    return this.log.schema.at(object, one.version)?.entry === one.entry && this.standings.at(object, one).isCleared
-  }
-
-  onAttributed({ adapted, missing }: EventOf<'attributed'>): void {
-    const { annex } = this.context
-    this.codeFaults ??= new CodeFaults(this)
-    for (const calls of adapted) this.codeFaults.onAdapted(calls)
-    for (const calls of missing) this.codeFaults.onMissing(calls)
-    if (this.context.annex !== annex) this.context.report('objectEvent')
-  }
 
   createTraffic(owner: TrafficOwner): ObjectTraffic {
     const stored = this.#histories?.get(owner.state.object)
-    return new ObjectTraffic(owner, this.context, this.#gossip.view, stored, this.runs)
+    return new ObjectTraffic(owner, this.context, this.#gossip.view, stored, this.releases.runs)
   }
   /** Returns undefined if earlier processes have stored nothing about the object's calls. */
   restoreTraffic(owner: TrafficOwner): ObjectTraffic | undefined {
@@ -405,7 +264,7 @@ export class ObjectHost {
 
   /** Returns the kills on other peers that halt the roll-out of a server. */
   kills(object: string): readonly Kill[] {
-    return this.#observing().guards.kills(object)
+    return this.#observing().releases.guards.kills(object)
   }
 
   /** Returns why an object must wait for another class to upgrade first, or undefined if it need not wait (S49). */
@@ -444,12 +303,12 @@ export class ObjectHost {
           object,
           time,
           this.#membership,
-          this.halts?.listReported(entry, object),
+          this.releases.halts?.listReported(entry, object),
           this.#gossip.hosts
         ),
-      served: (peer) => this.guards.served(peer, entry, object),
-      probes: (peer) => this.guards.probes(peer, object),
-      evidence: () => this.#observing().guards.evidence(entry, object),
+      served: (peer) => this.releases.guards.served(peer, entry, object),
+      probes: (peer) => this.releases.guards.probes(peer, object),
+      evidence: () => this.#observing().releases.guards.evidence(entry, object),
       groupMembers: () => this.#observing().permit.otherMembers(object)
     }
   }

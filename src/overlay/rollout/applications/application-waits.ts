@@ -44,7 +44,7 @@ export class ApplicationWaits {
   reviewTimers(target: LineageVersion): void {
     const { state } = this.#object
     if (decodeVersion(target.upgrade).runHost === undefined || MIGRATED in state.progress) return
-    if (awaitRun(this.#object.host, state.object, target) !== undefined) return
+    if (awaitRun(this.#object.host.releases, state.object, target) !== undefined) return
     const progress = {
       ...restartSpreadingTimers(decodeVersion(target.upgrade).schedule.when, state.progress),
       [MIGRATED]: 1
@@ -53,7 +53,7 @@ export class ApplicationWaits {
   }
 
   awaitLog({ upgrade }: LineageVersion, now: number): Delay | undefined {
-    return isApplication(decodeVersion(upgrade).kind) ? this.#object.host.awaitLog(now) : undefined
+    return isApplication(decodeVersion(upgrade).kind) ? this.#object.host.releases.awaitLog(now) : undefined
   }
 
   awaitRestoreOrder(target: LineageVersion): Reason | undefined {
@@ -80,7 +80,7 @@ export class ApplicationWaits {
     if (!hasSmokeTest(target.upgrade)) return undefined
     const { host, state } = this.#object
     this.#readySince ??= now
-    const awaited = host.awaitSmokeTest(state.object, target, now - this.#readySince)
+    const awaited = host.releases.awaitSmokeTest(state.object, target, now - this.#readySince)
     // If the awaited host goes offline, all others must not take its place at once.
     if (awaited?.reason.peers !== undefined) this.#readySince = undefined
     return awaited

@@ -32,7 +32,6 @@ import type { Directives } from '../documents/directives.ts'
 import { findPause, forbidden } from '../objects/target.ts'
 import type { Rehearsals } from '../scheduling/rehearsals.ts'
 import type { Standings } from '../standing/standings.ts'
-import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
 import { OLD_CODE_VERDICTS } from './old-code-requests.ts'
 import { OldCodeSuspects } from './old-code-suspects.ts'
 import { compareRuns, isUnbegun, type Run, RunLedger } from './run-ledger.ts'
@@ -49,10 +48,10 @@ const MAX_DIALLED = 2
 const HEARING_MS = 10_000
 
 /** The parts of the peer that its runs depend on. */
-interface RunsHost extends VersionHistory, Pick<PeerContext, 'self' | 'log' | 'statements' | 'removed' | 'outbox'> {
+export interface RunsHost extends Pick<PeerContext, 'self' | 'log' | 'statements' | 'removed' | 'outbox'> {
   readonly context: PeerContext
   readonly pieces: BundleTransfer
-  readonly standings: Standings
+  readonly releases: { readonly standings: Standings; isTakenBack(object: string, entry: string): boolean }
   readonly directives: Directives | undefined
   readonly rehearsals: Pick<Rehearsals, 'clearsRun' | 'keepRuns'> | undefined
   readonly departure: { readonly isRequested: boolean }
@@ -206,7 +205,7 @@ export class MigrationRuns {
 
   /** Returns `now` if all reachable hosts run the preceding release (L50), and otherwise when to check whether they are still online. */
   #awaitLagging({ object, entry }: Run, now: number): number {
-    const lagging = this.#host.standings.findLagging(object, entry)
+    const lagging = this.#host.releases.standings.findLagging(object, entry)
     if (lagging === undefined) return now
     const checkedAt = lagging.peers.map((peer) => this.#membership.checkOn(peer, shortened(ALIVE_MS), now))
     return Math.min(...checkedAt, this.#askForRecords(object, lagging.peers, now))
@@ -256,7 +255,7 @@ export class MigrationRuns {
     const { statements, removed } = this.#host
     const { hash } = run.entry
     if (!ledger.isOnChain(run) || statements.abort(hash) !== undefined) return true
-    if (isTakenBack(this.#host, run.object, hash)) return true
+    if (this.#host.releases.isTakenBack(run.object, hash)) return true
     if (removed.has(run.object) || ledger.isStopOrdered(run) || ledger.runsOf(hash).at(-1) !== run) return true
     const asks = (other: Run): boolean => ledger.stateOf(other) === 'asked' && ledger.isOnChain(other)
     const asking = ledger.open.filter((other) => other.object === run.object && asks(other))
@@ -289,12 +288,12 @@ export class MigrationRuns {
 
   /** A pause or the next release may have reached this peer before it has changed the record of the host. */
   #isReady(record: PeerRecord, run: Run, now: number): boolean {
-    const { log, statements, self, standings } = this.#host
+    const { log, statements, self, releases } = this.#host
     const { peer, labels, head, objects } = record
     const target = this.#findWaitingTarget(objects[run.object], run)
     if (peer === self || target === undefined) return false
     if (log.at(head.version)?.hash !== head.hash || isWrittenOff(record, statements)) return false
-    if (head.version < (standings.findSuperseding(run.object, target) ?? 0)) return false
+    if (head.version < (releases.standings.findSuperseding(run.object, target) ?? 0)) return false
     const fleetTime = (at: number): number => this.#host.fleetTime(at)
     return findPause(target, { statements, self: peer, labels, fleetTime }, now) === undefined
   }

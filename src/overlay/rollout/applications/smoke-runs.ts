@@ -17,7 +17,7 @@ const RERUN_MS = 10_000
 /** In the other phases, the object has not finished a switch, or has begun the next one. */
 const SETTLED: ReadonlySet<PhaseName> = new Set(['idle', 'fetching', 'waiting'])
 
-interface TestedObject {
+export interface TestedObject {
   readonly state: ObjectState
   readonly isServing: boolean
   persistState(state: ObjectState): void

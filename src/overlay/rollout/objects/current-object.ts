@@ -96,7 +96,7 @@ export class CurrentObject {
   /** Whether the version is a release that is known to stay up, and all hosts have it. No guard then depends on its crashes. */
   get isSettled(): boolean {
     const { state, host } = this.#owner
-    const service = host.standings.of(state.object)
+    const service = host.releases.standings.of(state.object)
     const release = findVersion(service, state.current?.version ?? 0)
     if (release?.isOfApplication !== true) return false
     const isProven = release.isCleared && release.hasBeenSteady
@@ -105,7 +105,7 @@ export class CurrentObject {
   /** Whether the version is not cleared, or the hosts run different versions, so that a halt may still protect one. */
   get isRollingOut(): boolean {
     const { state, host } = this.#owner
-    const service = host.standings.of(state.object)
+    const service = host.releases.standings.of(state.object)
     const held = findVersion(service, state.current?.version ?? 0)
     if (held === undefined) return false
     return !held.isCleared || service.installed.some(({ version }) => version !== held.version)

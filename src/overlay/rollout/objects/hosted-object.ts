@@ -15,7 +15,6 @@ import type { ObjectHost } from '../rollout-components.ts'
 import { Decision, type DecisionOwner } from '../scheduling/decision.ts'
 import { storedKill, withKill } from '../servers/server-kill.ts'
 import { ServerMember } from '../servers/server-member.ts'
-import { isTakenBack } from '../standing/taken-back.ts'
 import { Upgrade, type UpgradeOwner } from '../switching/upgrade.ts'
 import { type ObjectTraffic, storedBaseline } from '../traffic/own-traffic.ts'
 import type { AdoptedObject } from './adoptions.ts'
@@ -94,7 +93,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
     return this.state.current === null && this.waitProperties.member === 'exempt'
   }
   get isReplaced(): boolean {
-    return this.state.current !== null && isTakenBack(this.host, this.state.object, this.state.current.entry)
+    return this.state.current !== null && this.host.releases.isTakenBack(this.state.object, this.state.current.entry)
   }
   get publishedTraffic(): TrafficReport | undefined {
     return this.traffic?.published

@@ -51,15 +51,19 @@ interface Knowledge extends Accepted {
   readonly removed: ReadonlySet<string>
 }
 
-interface ScheduleContext extends Knowledge, RunKnowledge {
+interface KnownReleases extends RunKnowledge, Pick<Knowledge, 'log' | 'statements' | 'removed'> {
+  /** Returns a wait if a neighbour has versions that this peer has not received yet. */
+  awaitLog(now: number): Delay | undefined
+}
+
+interface ScheduleContext extends Knowledge {
+  readonly releases: KnownReleases
   readonly labels: Readonly<Record<string, string>>
   readonly adopted: Pick<AdoptedClasses, 'all'>
   readonly context: { readonly allowed: readonly string[] | undefined; readonly takenOff: ReadonlySet<string> }
   readonly pieces: { isReady(bundle: string): boolean }
   /** Returns the wall-clock time, or the neighbours' time if this peer's clock is far ahead of theirs (S27). */
   fleetTime(now: number): number
-  /** Returns a wait if a neighbour has versions that this peer has not received yet. */
-  awaitLog(now: number): Delay | undefined
   /** Returns the inputs of an upgrade's schedule. */
   facts(entry: Entry, object: string): ConstraintFacts
 }
@@ -77,7 +81,7 @@ export function forbidden(knowledge: Knowledge, entry: string): string | undefin
 
 /** Returns why a first installation must not continue. The host may since have been offline for weeks, or have got other labels (L47, S66). */
 export function findReasonToAbandon(
-  context: Pick<ScheduleContext, 'log' | 'statements' | 'facts' | 'standings' | 'adopted'>,
+  context: Pick<ScheduleContext, 'log' | 'statements' | 'facts' | 'releases' | 'adopted'>,
   state: ObjectState
 ): string | undefined {
   const { object, current, phase } = state
@@ -86,7 +90,7 @@ export function findReasonToAbandon(
   const exclusion = target && findExclusion(target, state, context)
   if (exclusion !== undefined) return exclusion.sentence
   if (!listApplications(context.log.schema).includes(object)) return undefined
-  const version = context.standings.findCurrent(object) ?? 0
+  const version = context.releases.standings.findCurrent(object) ?? 0
   return version > targetOf(phase) ? `version ${version} has become the current release` : undefined
 }
 
@@ -128,7 +132,7 @@ function isFarBehind({ object, current }: ObjectState, { log: { schema } }: Know
 export function chooseTarget(state: ObjectState, knowledge: ScheduleContext, now: number): Choice {
   const isEnding = knowledge.removed.has(state.object) || knowledge.context.takenOff.has(state.object)
   if (isEnding) return { target: undefined, reason: 'it is being removed' }
-  const incomplete = isFarBehind(state, knowledge) ? knowledge.awaitLog(now) : undefined
+  const incomplete = isFarBehind(state, knowledge) ? knowledge.releases.awaitLog(now) : undefined
   if (incomplete !== undefined)
     return { target: undefined, reason: incomplete.reason.sentence, inMs: incomplete.inMs ?? LEAST_FIRST_WAIT_MS }
   if (state.current !== null) return nextTarget(state, state.current, knowledge, now)
@@ -151,20 +155,20 @@ function firstTarget(state: ObjectState, knowledge: ScheduleContext, now: number
   const { schema } = knowledge.log
   const host = describeHost(state, knowledge, now)
   if (listApplications(schema).includes(state.object))
-    return toChoice(chooseVersion(knowledge.standings.of(state.object), host), state, knowledge)
+    return toChoice(chooseVersion(knowledge.releases.standings.of(state.object), host), state, knowledge)
   const candidates = schema.versions(state.object).filter(({ entry }) => !schema.replaced.has(entry.hash))
   return toChoice(chooseFirst(candidates.reverse(), host), state, knowledge)
 }
 
 function describeHost(state: ObjectState, knowledge: ScheduleContext, now: number): ChoosingHost {
-  const { self: peer, labels, pieces, context, log } = knowledge
+  const { self: peer, labels, pieces, context, log, releases } = knowledge
   const { object, current } = state
   const at = (version: number): LineageVersion => log.schema.at(object, version)!
   const hasFailed = ({ entry }: LineageVersion): boolean => failureOf(knowledge, state, entry.hash) !== undefined
   return {
     held: current?.version ?? 0,
     stepTo: (goal) =>
-      listNextStops(knowledge, object, current!, { peer, labels }, knowledge.fleetTime(now), hasFailed, goal)[0]
+      listNextStops(releases, object, current!, { peer, labels }, knowledge.fleetTime(now), hasFailed, goal)[0]
         ?.version,
     isBarred: (version) => obstacleTo(at(version), state, knowledge) !== undefined,
     isPermitted: (version) => refusedPermission(at(version), context.allowed) === undefined,
@@ -228,10 +232,10 @@ export function awaitPause(target: LineageVersion, context: PausedPeer, now: num
 export function scheduleFor(
   target: LineageVersion,
   { object, current }: ObjectState,
-  context: Pick<ScheduleContext, 'standings' | 'log' | 'statements' | 'removed' | 'self' | 'labels'>
+  context: Pick<ScheduleContext, 'releases' | 'log' | 'statements' | 'removed' | 'self' | 'labels'>
 ): RealSchedule {
   const { schedule, installsCode } = decodeVersion(target.upgrade)
-  if (installsCode) return context.standings.scheduleFor(object, target, current?.version ?? 0)
+  if (installsCode) return context.releases.standings.scheduleFor(object, target, current?.version ?? 0)
   const { placement, timing } = splitPlacement(schedule.when)
   const host = { peer: context.self, labels: context.labels }
   if (current === null || placement === undefined || selectsPeer(placement, host)) return schedule
@@ -240,8 +244,8 @@ export function scheduleFor(
 }
 
 /** Whether an operator has let the run of a release go ahead, so that it begins as soon as a host waits for it. */
-function isRunHastened(one: LineageVersion, object: string, { standings }: ScheduleContext): boolean {
-  const { run, isHastened } = standings.at(object, one)
+function isRunHastened(one: LineageVersion, object: string, { releases }: ScheduleContext): boolean {
+  const { run, isHastened } = releases.standings.at(object, one)
   return run === 'pending' && isHastened
 }
 
@@ -257,7 +261,7 @@ function delayOf(
   // The timers of an object that runs a version count, and it draws no random delay.
   const running = current === null ? undefined : state
   const startsRun = running !== undefined && isRunHastened(one, object, context)
-  if (!startsRun && awaitRun(context, object, one) !== undefined) return Number.POSITIVE_INFINITY
+  if (!startsRun && awaitRun(context.releases, object, one) !== undefined) return Number.POSITIVE_INFINITY
   const isHastened = skipsCondition(one, object, context)
   if (isHastened && findExclusion(one, state, context) !== undefined) return Number.POSITIVE_INFINITY
   const schedule = scheduleFor(one, state, context)
@@ -289,7 +293,7 @@ export function skipsCondition(
  * @param goal the highest version to consider. @default the newest that is neither aborted nor withdrawn
  */
 export function listNextStops(
-  knowledge: Pick<ScheduleContext, 'log' | 'statements' | 'removed' | 'standings'>,
+  knowledge: Pick<KnownReleases, 'log' | 'statements' | 'removed' | 'standings'>,
   object: string,
   held: HeldVersion,
   peer: Omit<PauseSubject, 'classes'>,
@@ -340,7 +344,8 @@ function nextTarget(state: ObjectState, held: HeldVersion, knowledge: ScheduleCo
 
 /** @param following the first version after the current one that has not been replaced */
 function nextRelease(state: ObjectState, following: LineageVersion, knowledge: ScheduleContext, now: number): Choice {
-  const { standings, statements, log } = knowledge
+  const { statements, log } = knowledge
+  const { standings } = knowledge.releases
   const { version, inMs } = chooseVersion(standings.of(state.object), describeHost(state, knowledge, now))
   if (version === undefined) {
     const last = log.schema.versions(state.object).at(-1)!

@@ -73,7 +73,7 @@ const EMPTY: StoredOutage = { results: [] }
 
 interface OutageHost {
   /** A run of `migrateOnce` must not be cut off by a planned stop of its host. */
-  readonly runs?: { readonly obstacle: string | undefined } | undefined
+  readonly releases: { readonly runs: { readonly obstacle: string | undefined } | undefined }
   readonly context: PeerContext
   readonly permit: OwnPermit
   readonly departure: { readonly isRequested: boolean }
@@ -194,7 +194,7 @@ export class Outage {
   findObstacle(claim: Claim, now: number): Reason | undefined {
     const refused = this.#refused?.id === claim.id && !this.#skipsHooks(claim, now) ? this.#refused : undefined
     if (now < (refused?.until ?? 0)) return refused!.reason
-    const migrating = isOnHost(claim.kind) && claim.isForced !== true ? this.#host.runs?.obstacle : undefined
+    const migrating = isOnHost(claim.kind) && claim.isForced !== true ? this.#host.releases.runs?.obstacle : undefined
     if (migrating !== undefined) return { kind: 'turn', sentence: migrating }
     if (this.record === undefined || this.#mayTakeOver(claim, this.record)) return undefined
     // The reversal of a failed hand-over may take long, and must not hide that failure.

@@ -72,7 +72,7 @@ export class LiveSituation implements Situation {
   get missingReports(): Delay | undefined {
     // A service that is down has nothing to lose, and the version may be its repair.
     if (this.isFirstInstallation || isRepair(this.#object, this.#target, this.#now)) return undefined
-    return this.#object.host.awaitReports(this.#target, this.#now)
+    return this.#object.host.releases.awaitReports(this.#target, this.#now)
   }
   get forcedWork(): string | undefined {
     return this.#object.host.forced?.purpose
@@ -91,7 +91,7 @@ export class LiveSituation implements Situation {
   }
   get fault(): Reason | undefined {
     const { host, state } = this.#object
-    return host.awaitStanding(state.object, this.#target, state.current?.version ?? 0)
+    return host.releases.awaitStanding(state.object, this.#target, state.current?.version ?? 0)
   }
   get callee(): Reason | undefined {
     return this.#object.host.awaitedCallee(this.#target, this.#object.state.object)
@@ -104,7 +104,7 @@ export class LiveSituation implements Situation {
     return { kind: 'adoption', sentence, ...(hasFailed && { hasFailed }) }
   }
   get migrateOnce(): Reason | undefined {
-    return awaitRun(this.#object.host, this.#object.state.object, this.#target)
+    return awaitRun(this.#object.host.releases, this.#object.state.object, this.#target)
   }
   get outage(): Reason | undefined {
     return this.claim && this.#object.host.outage.findObstacle(this.claim, this.#now)

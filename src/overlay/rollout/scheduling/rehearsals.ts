@@ -39,7 +39,6 @@ import { isUnbegun, type Run } from '../applications/run-ledger.ts'
 import type { RunKnowledge } from '../applications/run-waits.ts'
 import type { Acceptances } from '../documents/acceptances.ts'
 import { areFindingsAccepted } from '../objects/target.ts'
-import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
 
 /** A peer waits this much longer for other peers than their rehearsals may take, which covers their cleanup and the gossip. */
 const HOLD_MARGIN_MS = 60_000
@@ -56,7 +55,11 @@ const REHEARSING: Reason = { kind: 'rehearsal', sentence: 'the upgrade is being 
 type Stored = NonNullable<ObjectState['rehearsal']>
 type Request = Extract<Effect, { type: 'rehearsal' }>['request']
 type RunRequest = Extract<Request, { step: 'run' }>
-type Host = VersionHistory & Pick<RunKnowledge, 'runs'> & { readonly pieces: Pick<BundleTransfer, 'isReady'> }
+
+interface Host {
+  readonly releases: Pick<RunKnowledge, 'runs'> & { isTakenBack(object: string, entry: string): boolean }
+  readonly pieces: Pick<BundleTransfer, 'isReady'>
+}
 
 interface RehearsedObject {
   readonly state: ObjectState
@@ -95,7 +98,7 @@ export class Rehearsals {
   readonly #view: View
   readonly #accepted: Pick<PeerContext, 'statements'> & { acceptances: Acceptances | undefined }
   readonly #membership: Membership
-  readonly #history: Host
+  readonly #host: Host
   readonly #plans = new Map<string, Plan>()
   readonly #ofRuns = new Map<string, RunRehearsal>()
   #requests = 0
@@ -109,9 +112,9 @@ export class Rehearsals {
     view: View,
     acceptances: Acceptances | undefined,
     membership: Membership,
-    history: Host
+    host: Host
   ) {
-    this.#history = history
+    this.#host = host
     this.#membership = membership
     this.#context = context
     this.#view = view
@@ -149,7 +152,7 @@ export class Rehearsals {
     // a peer whose canaries have compared nothing, for example because they had no data or no sandbox.
     const fullScope = this.#fullScope(state, target)
     // Only a peer that runs a faulty version has its data, and the rehearsal of such a peer replays no requests.
-    const isCoverable = !isLeading && !isUntried && !isTakenBack(this.#history, state.object, state.current.entry)
+    const isCoverable = !isLeading && !isUntried && !this.#host.releases.isTakenBack(state.object, state.current.entry)
     const needsRequests = fullScope === 'all' && target.entry.manifest.replaces !== undefined
     const rehearsed = isCoverable ? this.#rehearsedByOthers(state.object, needsRequests) : []
     const isCovered = rehearsed.includes(target.version)
@@ -170,7 +173,7 @@ export class Rehearsals {
   }
 
   #findLackingCode(object: string, target: LineageVersion): LineageVersion | undefined {
-    const { pieces } = this.#history
+    const { pieces } = this.#host
     const code = listRollbackCode(this.#context.log, object, target)
     return code.find(({ entry }) => !pieces.isReady(entry.manifest.bundle.sha256))
   }
@@ -185,7 +188,7 @@ export class Rehearsals {
   /** Whether this peer's files will be rehearsed together with the database. */
   #isLeftToRun({ object }: ObjectState, { entry }: LineageVersion): boolean {
     if (!declaresDatabase(entry) || this.#isDatabaseWaived({ object, entry })) return false
-    const ledger = this.#history.runs?.ledger
+    const ledger = this.#host.releases.runs?.ledger
     const run = ledger?.runsOf(entry.hash).at(-1)
     return run?.peer === this.#context.self && ledger!.isOpen(run) && isUnbegun(ledger!.stateOf(run))
   }
@@ -311,7 +314,7 @@ export class Rehearsals {
 
   /** The replacement of a faulty version is meant to respond differently from that version, but not from earlier versions. */
   #fullScope({ object, current }: ObjectState, target: Pick<LineageVersion, 'entry'>): RehearsalScope {
-    if (isTakenBack(this.#history, object, current!.entry)) return 'data'
+    if (this.#host.releases.isTakenBack(object, current!.entry)) return 'data'
     return isAccepted(this.#context.statements, target.entry.hash, 'responses') ? 'data' : 'all'
   }
 

@@ -22,7 +22,7 @@ const isUnhealthy = ({ isUp, isUnstable }: WaitingObject): boolean => !isUp || i
 /** Nothing replaces a good release, so an application that is down is repaired by the next ordinary one (L52). */
 function mayRepairApplication(object: WaitingObject, target: LineageVersion): boolean {
   if (decodeVersion(target.upgrade).kind !== 'release' || !isUnhealthy(object)) return false
-  return object.host.standings.judge(object.state.object, target).standing !== 'faulty'
+  return object.host.releases.standings.judge(object.state.object, target).standing !== 'faulty'
 }
 
 export function isForced(object: WaitingObject, target: LineageVersion): boolean {

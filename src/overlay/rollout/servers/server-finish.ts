@@ -17,7 +17,6 @@ import type { Done } from '../../protocol/events.ts'
 import type { FutureSosOwner } from '../objects/future-sos.ts'
 import { BROKEN_MS, NOT_YET_MS } from '../outages/outage.ts'
 import type { OtherMember } from '../rollout-components.ts'
-import { isTakenBack } from '../standing/taken-back.ts'
 
 /** One version of a server on this member. A new instance is made for each version with a `finish` hook that the member commits. */
 export class ServerFinish {
@@ -43,7 +42,7 @@ export class ServerFinish {
   obstacle(): Reason | undefined {
     const { version, entry, upgrade } = this.#current
     const isPending = upgrade.from !== null && !this.#isFinished
-    if (!isPending || isTakenBack(this.#owner.host, this.#owner.state.object, entry.hash)) return undefined
+    if (!isPending || this.#owner.host.releases.isTakenBack(this.#owner.state.object, entry.hash)) return undefined
     const sentence = `waits until version ${version} is finished: upstart finish ${version}`
     return this.reason ?? { kind: 'unfinished', sentence }
   }
@@ -61,7 +60,7 @@ export class ServerFinish {
     host.publish('finish', state.object, { version, step: this.#isFinished ? 'done' : 'agreed' })
     if (this.#isFinished || this.#isRunning) return never
     if (now < this.#retryAt) return this.#retryAt
-    const isReplaced = isTakenBack(host, this.#owner.state.object, entry.hash)
+    const isReplaced = host.releases.isTakenBack(this.#owner.state.object, entry.hash)
     const peers = host.otherMembers(state.object).flatMap((one) => (this.#hasAgreed(one, isReplaced) ? [] : one.peer))
     if (host.lacksRoster) {
       this.reason = { kind: 'finish', sentence: 'runs "finish" once its group has a roster; sign one: upstart roster' }

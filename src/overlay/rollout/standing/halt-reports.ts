@@ -11,11 +11,11 @@ import type { TrafficReport } from '../../protocol/traffic-report.ts'
 import { type HostFault, isEvidenceOf, isFailure, listFaults, tellsAbout, trafficIn } from './host-faults.ts'
 import { countEarlierRetries, isDismissed, isRetriedSince, type KnownCommands } from './report-retries.ts'
 import { type DatedFault, type HaltReport, nameOfReport, ReportStore, toReport } from './report-store.ts'
-import { isTakenBack, type VersionHistory } from './taken-back.ts'
 
-interface ReportOwner extends KnownCommands, VersionHistory {
+interface ReportOwner extends KnownCommands {
   readonly context: PeerContext
   isCleared(object: string, one: HostFault['release']): boolean
+  isTakenBack(object: string, entry: string): boolean
 }
 
 /** What guards and cohorts judge in place of a host's record in the view. */
@@ -134,7 +134,7 @@ export class HaltReports {
 
   #isObsolete({ kind, object, release }: HostFault): boolean {
     const { removed, objects } = this.#context
-    if (isTakenBack(this.#owner, object, release.entry.hash) || removed.has(object)) return true
+    if (this.#owner.isTakenBack(object, release.entry.hash) || removed.has(object)) return true
     // A kill halts the later versions too (X4).
     return kind !== 'killed' && (objects.get(object)?.state.current?.version ?? 0) > release.version
   }

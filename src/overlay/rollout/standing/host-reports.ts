@@ -13,7 +13,7 @@ import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isWrittenOff, type PeerRecord } from '../../protocol/record.ts'
 import { trafficAt } from '../../protocol/traffic-report.ts'
 import { statusIn } from '../../protocol/version-status.ts'
-import type { Guards } from '../scheduling/guard-evidence.ts'
+import type { Guards } from './guard-evidence.ts'
 import type { HaltReports } from './halt-reports.ts'
 
 const TRIED: ReadonlySet<ObservedHost['state']> = new Set(['runs', 'failed', 'sick'])

@@ -18,7 +18,6 @@ import type { ReleaseLedger } from '../applications/release-ledger.ts'
 import type { RunLedger } from '../applications/run-ledger.ts'
 import { abortOf } from '../objects/aborts.ts'
 import type { HostReports } from './host-reports.ts'
-import { isTakenBack } from './taken-back.ts'
 
 export interface EvidenceSources extends Pick<PeerContext, 'log' | 'statements' | 'removed'> {
   readonly releaseMemory: { readonly ledger: ReleaseLedger } | undefined
@@ -29,6 +28,7 @@ export interface EvidenceSources extends Pick<PeerContext, 'log' | 'statements' 
       }
     | undefined
   readonly runs: { readonly ledger: RunLedger } | undefined
+  isTakenBack(object: string, entry: string): boolean
 }
 
 /** A service has thousands of versions, and a question reads few of them, so each fact is looked up when it is read. None is cached. */
@@ -102,7 +102,7 @@ class LiveVersion implements VersionEvidence {
     return this.version >= readApplicationLog(this.#sources.log.schema, this.#object).first
   }
   get isTakenBack(): boolean {
-    return isTakenBack(this.#sources, this.#object, this.logged.entry.hash)
+    return this.#sources.isTakenBack(this.#object, this.logged.entry.hash)
   }
   get hasApproval(): boolean {
     return gatesOf(decodeVersion(this.logged.upgrade).schedule).hasApproval

@@ -13,7 +13,7 @@ import type { Verdicts } from './verdicts.ts'
 
 const NEVER = Number.POSITIVE_INFINITY
 
-interface ServingObject {
+export interface ServingObject {
   readonly state: ObjectState
   readonly isServing: boolean
   readonly traffic: Pick<ObjectTraffic, 'served' | 'hasServedRequests'> | undefined

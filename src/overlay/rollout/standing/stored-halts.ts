@@ -4,14 +4,14 @@ import type { Halt } from '../../../schedule/guard.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
-import type { Guards } from '../scheduling/guard-evidence.ts'
+import type { Guards } from './guard-evidence.ts'
 import type { HaltReports } from './halt-reports.ts'
 import type { HostFault } from './host-faults.ts'
 import type { DatedFault } from './report-store.ts'
 import type { Standings } from './standings.ts'
 
 interface HaltSources {
-  readonly self: string
+  readonly context: { readonly self: string }
   readonly halts: HaltReports | undefined
   readonly guards: Pick<Guards, 'evidence' | 'findHalt'>
   readonly standings: Standings
@@ -36,7 +36,8 @@ export function awaitForgotten(
   target: LineageVersion,
   held: number
 ): Reason | undefined {
-  const { self, halts, standings } = sources
+  const { halts, standings } = sources
+  const { self } = sources.context
   const wait = (finding: string): Reason => ({
     kind: 'guard',
     sentence: `halted until "upstart retry ${target.version}": ${finding}`,

@@ -28,7 +28,6 @@ import type { PeerContext } from '../../protocol/peer-context.ts'
 import { CALL_BASELINES, CODE_FAULTS } from '../../protocol/snapshot.ts'
 import type { HaltReports } from '../standing/halt-reports.ts'
 import type { Standings } from '../standing/standings.ts'
-import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
 
 /** The limit of each table. Clients may choose the names of missing methods, if an object passes their calls on. */
 const MAX_ROWS = 256
@@ -37,10 +36,11 @@ const STORE_MS = 15 * 60_000
 const EXPECTED_FAILURES = 100
 const NO_CALLS: CallCounts = { calls: 0, failed: 0 }
 
-interface FaultOwner extends VersionHistory {
+interface FaultOwner {
   readonly context: PeerContext
   readonly standings: Standings
   readonly halts: Pick<HaltReports, 'listCodeFaults'> | undefined
+  isTakenBack(object: string, entry: string): boolean
 }
 
 /** The code of one version, as it is used by one source of calls. */
@@ -109,7 +109,7 @@ export class CodeFaults {
     const key = `${object} ${method}`
     const first = this.#firstCallers.get(key)
     const firstVersion =
-      first === undefined || isTakenBack(this.#owner, object, first) ? undefined : log.get(first)?.version
+      first === undefined || this.#owner.isTakenBack(object, first) ? undefined : log.get(first)?.version
     if (firstVersion === undefined || version < firstVersion) {
       setAsNewest(this.#firstCallers, key, release.entry.hash, MAX_ROWS)
       this.#storeBaselines()
@@ -132,7 +132,7 @@ export class CodeFaults {
     if (suspects.length > 0) return
     // The failures of a replaced adapter must not excuse those of its correction.
     const blamed = this.#context.log.at(window.culprit ?? 0)
-    if (blamed !== undefined && isTakenBack(this.#owner, object, blamed.hash)) return
+    if (blamed !== undefined && this.#owner.isTakenBack(object, blamed.hash)) return
     const key = `${object} ${source}`
     const known = this.#baselines.get(key) ?? NO_CALLS
     const sum = add(known, window.calls, window.failed)
@@ -177,7 +177,7 @@ export class CodeFaults {
 
   #isObsolete(object: string, entry: string, version: number): boolean {
     const { objects, removed } = this.#context
-    if (removed.has(object) || isTakenBack(this.#owner, object, entry)) return true
+    if (removed.has(object) || this.#owner.isTakenBack(object, entry)) return true
     return (objects.get(object)?.state.current?.version ?? 0) > version
   }
 

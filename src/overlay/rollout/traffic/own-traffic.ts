@@ -42,7 +42,6 @@ import { TRAFFIC_KEYS } from '../../protocol/snapshot.ts'
 import type { Baseline, RouteFindings, TrafficReport } from '../../protocol/traffic-report.ts'
 import type { MigrationRuns } from '../applications/migration-runs.ts'
 import type { HaltReports } from '../standing/halt-reports.ts'
-import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
 import { addFailures, markAbandoned } from './abandoned-requests.ts'
 import { addResponses, describeJump } from './client-errors.ts'
 import { expireRoutes, findOpenRoute, hadWorked } from './failed-routes.ts'
@@ -152,7 +151,12 @@ interface Demands {
 
 export interface TrafficOwner {
   readonly state: ObjectState
-  readonly host: VersionHistory & { readonly halts: Pick<HaltReports, 'findOwnTraffic'> | undefined }
+  readonly host: {
+    readonly releases: {
+      readonly halts: Pick<HaltReports, 'findOwnTraffic'> | undefined
+      isTakenBack(object: string, entry: string): boolean
+    }
+  }
 }
 
 export class ObjectTraffic {
@@ -295,7 +299,7 @@ export class ObjectTraffic {
     if (window === undefined) return
     const { host, state } = this.#owner
     const known = this.#history.routeTable ?? NO_ROUTES
-    const reported = host.halts?.findOwnTraffic(state.object, state.current!.entry)
+    const reported = host.releases.halts?.findOwnTraffic(state.object, state.current!.entry)
     this.#forgotten = reported && (this.#forgotten ?? new ForgottenRoute(this.#ids))
     const table = this.#forgotten?.follow(known, reported!, window, this.#demands.slower) ?? known
     const hasNewer = this.#listNeighbourReports().some(({ version }) => version > state.current!.version)
@@ -453,7 +457,7 @@ export class ObjectTraffic {
   nextBaseline(): Baseline | undefined {
     const { current, object } = this.#owner.state
     if (current === null) return undefined
-    const isReplaced = isTakenBack(this.#owner.host, object, current.entry)
+    const isReplaced = this.#owner.host.releases.isTakenBack(object, current.entry)
     return nextBaseline(this.#history, this.#baseline, { version: current.version, isReplaced })
   }
 
@@ -462,7 +466,7 @@ export class ObjectTraffic {
     const now = this.#context.time
     const { current, object } = this.#owner.state
     const { routeTable: table, entry } = this.#history
-    const routeTable = current && table && inheritRoutes(table, isTakenBack(this.#owner.host, object, entry))
+    const routeTable = current && table && inheritRoutes(table, this.#owner.host.releases.isTakenBack(object, entry))
     this.#history = { ...emptyHistory(current?.entry ?? ''), ...(routeTable && { routeTable }) }
     this.#routeFindings = this.#forgotten = undefined
     this.#uncheckedWords = NO_WORDS

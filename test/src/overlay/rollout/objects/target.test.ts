@@ -61,13 +61,18 @@ function fleetAt(versions: number, when = immediately()) {
       removed: new Set<string>(),
       labels: {},
       facts,
-      awaitLog: () => undefined,
       fleetTime: (now: number) => now,
       context: { allowed: undefined, takenOff: new Set<string>() },
       pieces: { isReady: () => true },
       adopted: { all: new Map() },
-      get standings(): never {
-        return assert.fail('a class takes its versions in order')
+      releases: {
+        log,
+        statements,
+        removed: new Set<string>(),
+        awaitLog: () => undefined,
+        get standings(): never {
+          return assert.fail('a class takes its versions in order')
+        }
       }
     }
     const choice = chooseTarget(object, sight, 0)

@@ -31,8 +31,7 @@ import { findKill } from '../../protocol/recorded-kill.ts'
 import { showsCleared } from '../../protocol/release-facts.ts'
 import { type TrafficReport, trafficAt } from '../../protocol/traffic-report.ts'
 import { callsGotWorse, statusIn } from '../../protocol/version-status.ts'
-import type { HaltReports, ReportedHost } from '../standing/halt-reports.ts'
-import { isTakenBack, type VersionHistory } from '../standing/taken-back.ts'
+import type { HaltReports, ReportedHost } from './halt-reports.ts'
 
 /** The maximum number of peers that a verdict names for each kind of problem. */
 const MAX_CULPRITS = 8
@@ -44,8 +43,9 @@ export interface Kill {
   readonly reason: string
 }
 
-interface Reporting extends VersionHistory {
+interface Reporting {
   readonly halts: HaltReports | undefined
+  isTakenBack(object: string, entry: string): boolean
 }
 
 export class Guards {
@@ -131,7 +131,7 @@ export class Guards {
     object: string
   ): Repaired | undefined {
     const running = this.#context.log.schemaOf(entry.hash).at(object, record.version)
-    if (running === undefined || !isTakenBack(this.#host, object, running.entry.hash)) return undefined
+    if (running === undefined || !this.#host.isTakenBack(object, running.entry.hash)) return undefined
     return { isHealthy: record.serving && record.crashes === undefined, recent: report?.recent ?? record.calls?.now }
   }
 
