@@ -92,10 +92,47 @@ const LAYERS = {
     'sim/swarm'
   ]
 }
-/** The subfolders of these folders group the files of one layer by subject. Only `operator/doctor` is a layer of its own. */
+/** The subfolders of these folders count as one layer in `LAYERS`. Only `operator/doctor` is a layer of its own. */
 const GROUPED =
   /^(src\/(?:spec|upgrade|overlay\/rollout)|node\/(?:daemon|cli|rehearsal|authoring\/pack|operator(?!\/doctor)))\/.*/
 const layerOf = (file: string) => dirname(file).replace(GROUPED, '$1')
+const ROLLOUT = 'src/overlay/rollout'
+/** The subfolders of `rollout`, lowest first. The files directly in it, which construct the rest, are called `top`. */
+const ROLLOUT_LAYERS = [
+  'permits',
+  'outages',
+  'traffic',
+  'standing',
+  'documents',
+  'applications',
+  'servers',
+  'scheduling',
+  'switching',
+  'objects',
+  'top'
+]
+/** Every cycle between those subfolders contains one of these upward imports. */
+const ROLLOUT_CYCLES: Record<string, string> = {
+  'permits → outages': 'A claim to the permit says which kind of repair it is for.',
+  'outages → servers': 'A planned stop lasts until the server is ready, and a restart names the members that are done.',
+  'outages → objects': 'A turn stops and starts the hosted objects.',
+  'outages → top': 'Turns use the permit and the outage through ObjectHost.',
+  'traffic → standing': 'Counted failures are evidence for a standing, and a stored halt keeps their alarm alive.',
+  'traffic → applications': 'Failures of old code during a run of migrateOnce do not count against that code.',
+  'standing → applications': 'The evidence includes the ledgers of releases and runs, and the crashes of workers.',
+  'standing → objects': 'The evidence uses the same reach of an abort, and the same steady time, as the objects.',
+  'documents → applications': 'A directive about a run is needed until the ledger shows that the run is over.',
+  'documents → objects': 'An acceptance is needed only while its version may still be installed.',
+  'applications → scheduling': 'Clearing a release uses the soak timer, and runs and smoke tests follow rehearsals.',
+  'applications → switching': 'An overlap implements the interface of a switch.',
+  'applications → objects': 'The waits and the overlap act for an object, and runs obey its pauses and aborts.',
+  'servers → objects': 'A member of a cluster acts for the object that owns it.',
+  'servers → top': 'A member reads the other members through ObjectHost.',
+  'scheduling → objects': 'A decision reads the state of its object, and the pauses and the schedule of its target.',
+  'switching → objects': 'A switch stops and starts the current object that owns it.',
+  'switching → top': 'A switch uses the permit and the outage through ObjectHost.',
+  'objects → top': 'An object reaches the rest of the peer through ObjectHost.'
+}
 /** The folders of `node` that contain no daemon code, so that code in any place may use them. */
 const SHARED = /^node\/(os|files|encoding|sqlite|http1|host-protocol|library|application)\//
 /** The entry point of a tree may import from all of its layers. */
@@ -131,6 +168,20 @@ describe('layers', () => {
         )
       assert.deepEqual(upward, [])
     })
+
+  it('the subfolders of rollout import upward only for a listed reason', () => {
+    const partOf = (file: string): string => dirname(file).slice(ROLLOUT.length + 1) || 'top'
+    const rankOf = (file: string): number => ROLLOUT_LAYERS.indexOf(partOf(file))
+    const files = globSync(`${ROLLOUT}/**/*.ts`, { cwd: ROOT })
+    const unplaced = files.filter((file) => rankOf(file) < 0)
+    assert.deepEqual(unplaced, [], 'a new folder needs its place in this list')
+    const upward = files.flatMap((file) =>
+      imports(file)
+        .filter((target) => files.includes(target) && rankOf(target) > rankOf(file))
+        .map((target) => `${partOf(file)} → ${partOf(target)}`)
+    )
+    assert.deepEqual([...new Set(upward)].sort(), Object.keys(ROLLOUT_CYCLES).sort())
+  })
 
   for (const [place, folder] of [
     ['inside the sandbox', 'node/runtime'],
