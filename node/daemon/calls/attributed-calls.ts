@@ -14,6 +14,7 @@ type CountedCall = Pick<Call, 'version' | 'method' | 'by'>
 
 /** Callers choose the names of methods and versions, so a window ignores any further ones. */
 const MAX_ROWS = 256
+const MAX_FREQUENT = 8
 
 export interface AttributedCallsInit {
   post(event: EventOf<'attributed'>): void
@@ -32,8 +33,8 @@ export class AttributedCalls {
   readonly #init: AttributedCallsInit
   readonly #adapted = new Map<string, Row<AdaptedCalls>>()
   readonly #missing = new Map<string, Row<MissingCalls>>()
-  /** Most calls succeed and resemble the one before, so they need no key. */
-  #last: Row<AdaptedCalls> | undefined
+  /** The rows of the first few kinds of successful calls. Searching them is faster than building a key for each call. */
+  #frequent: Row<AdaptedCalls>[] = []
   #timer: NodeJS.Timeout | undefined
   /** The errors of the adapters that their processes have quarantined, by object and version. */
   readonly #quarantines = new Map<string, CallError>()
@@ -49,12 +50,13 @@ export class AttributedCalls {
   count(object: string, call: CountedCall, executed: number, isSent: boolean, error?: unknown): void {
     if (call.method === HTTP_METHOD || isCancellation(error)) return
     const { version: called, by = '' } = call
-    const last = this.#last
-    const isAlike = last?.object === object && last.called === called && last.executed === executed
-    if (error === undefined && isAlike && last.caller === by && last.isSent === isSent) {
-      last.calls += 1
-      return
-    }
+    if (error === undefined)
+      for (const row of this.#frequent) {
+        if (row.isSent !== isSent || row.called !== called || row.executed !== executed) continue
+        if (row.object !== object || row.caller !== by) continue
+        row.calls += 1
+        return
+      }
     const caller = this.#init.isObject(by) ? by : ''
     const adapter = error instanceof CallError ? error.adapter : undefined
     const culprit = adapter?.isAtFault === true ? adapter.shippedBy : undefined
@@ -72,7 +74,8 @@ export class AttributedCalls {
     row.calls += 1
     if (isFault(error)) row.failed += 1
     if (culprit !== undefined) row.error ??= faultText(error)
-    if (error === undefined) this.#last = row
+    const isFrequent = error === undefined && caller === by && this.#frequent.length < MAX_FREQUENT
+    if (isFrequent) this.#frequent.push(row)
   }
 
   onQuarantined(object: string, version: number, reason: string): void {
@@ -113,7 +116,8 @@ export class AttributedCalls {
 
   close(): void {
     clearTimeout(this.#timer)
-    this.#timer = this.#last = undefined
+    this.#timer = undefined
+    this.#frequent = []
     this.#adapted.clear()
     this.#missing.clear()
   }
