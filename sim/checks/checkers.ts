@@ -78,8 +78,8 @@ function maySkip(skipped: Entry, held: Entry | undefined, target: Entry | undefi
   const converts = (upgrade: ClassUpgrade): boolean => {
     const { kind, repeats } = decodeVersion(upgrade)
     if (kind !== 'rollback') return kind === 'release'
-    // An appended rollback lists no ways, and has one from each release that it takes back.
-    if (target!.manifest.replaces === undefined) return held !== undefined && held.version > repeats!
+    // An appended rollback lists no ways, and has one from the release that it restores and from each later one.
+    if (target!.manifest.replaces === undefined) return held !== undefined && held.version >= repeats!
     return (upgrade.ways ?? []).some(({ entry }) => entry === held?.hash)
   }
   return skipped.manifest.classes.every(isPlain) && target?.manifest.classes.every(converts) === true

@@ -25,7 +25,7 @@ import {
   type SharedFiles,
   writeArchive
 } from './release-archive.ts'
-import type { FleetUpgrades, ServiceVersion } from './release-history.ts'
+import type { FleetUpgrades, ReleaseHistory, ServiceVersion } from './release-history.ts'
 import type { Release } from './release-plan.ts'
 import { openRemoteBundle } from './remote-bundle.ts'
 
@@ -88,6 +88,13 @@ async function loadInherited({ definition, history, skipped }: Release): Promise
 /** Downloads the whole bundle of a version. @param similar bytes that need not be downloaded */
 async function loadBundle({ entry, remote }: ServiceVersion, similar: Uint8Array): Promise<LoadedEntry> {
   return { ...entry, bundled: await splitBundle(Buffer.concat(await gatherPieces(remote, similar))) }
+}
+
+/** Downloads what a rollback that is built later needs of its target. It leaves the files in that version's bundle if the peers allow it. */
+export async function loadRestored(history: ReleaseHistory, restored: ServiceVersion): Promise<LoadedEntry> {
+  const isShared = decodeVersion(restored.upgrade).sharedCode.files.length > 0
+  const isReferable = listUnsharing(history).length === 0 && (await history.recordOf(restored))?.files !== undefined
+  return isShared || isReferable ? await loadModules(restored) : await loadBundle(restored, new Uint8Array())
 }
 
 /**

@@ -44,6 +44,12 @@ export const shortCommit = (commit: string): string => commit.slice(0, SHORT_HAS
 export const namesCommit = (description: string, commit: string): boolean =>
   description.split(' ', 1)[0] === shortCommit(commit)
 
+/** Reads the start of a commit's hash from the description of a release. */
+export function readCommitOf(description: string): { hash: string; hasUncommitted: boolean } | undefined {
+  const [, hash, changes] = /^([0-9a-f]{7})( with uncommitted changes)?(?: |$)/.exec(description) ?? []
+  return hash === undefined ? undefined : { hash, hasUncommitted: changes !== undefined }
+}
+
 function describe(commit: Commit | undefined, hasUncommitted: boolean, sha256: string): string {
   if (commit === undefined) return `files ${shortCommit(sha256)}, not from a commit`
   const subject = shortenAtWord(commit.subject.replaceAll(/\p{Cc}/gu, ' '), MAX_SUBJECT).toWellFormed()

@@ -1,12 +1,13 @@
 /**
  * Finds the releases that the next one supersedes, because no host has installed them (SPEC U40). Peers derive the same from what
- * they remember (L49). Only the rollback has to be chosen here, because its code is packed with the release.
+ * they remember (L49). Only the packed rollback has to be chosen here, because its code is included in the release.
  */
 
 import { formatSome } from '../../../src/format.ts'
 import { BEGUN } from '../../../src/overlay/protocol/lifecycle.ts'
 import type { ServiceEvidence, VersionEvidence } from '../../../src/upgrade/standing/evidence.ts'
-import { findRollbackTarget, findSuperseding, judgeVersion } from '../../../src/upgrade/standing/standing.ts'
+import { foreseeRollbackTarget } from '../../../src/upgrade/standing/rollback-target.ts'
+import { findSuperseding, judgeVersion } from '../../../src/upgrade/standing/standing.ts'
 import { findLogged } from '../../operator/status/logged-versions.ts'
 import { isGone } from '../../operator/status/peer-status.ts'
 import type { LoggedUpgrade } from '../../operator/status/status.ts'
@@ -53,9 +54,9 @@ export function listSuperseded(
   if (good === 0) return { superseded: [], restored: 0 }
   const service = foreseeRelease(status, object, good, hasMigrateOnce)
   const earlier = service.versions.slice(0, -1).filter(({ isTakenBack }) => !isTakenBack)
-  const target = findRollbackTarget({ ...service, versions: earlier.map((one) => foreseeServing(service, one)) })
+  const target = foreseeRollbackTarget({ ...service, versions: earlier.map((one) => foreseeServing(service, one)) })
   // No rollback can pass a version with a hand-written definition.
-  const restored = (target ?? earlier.findLast((one) => !one.isOfApplication))?.version ?? 0
+  const restored = target ?? earlier.findLast((one) => !one.isOfApplication)?.version ?? 0
   const superseded = earlier.filter((one) => one.version > restored && findSuperseding(service, one) !== undefined)
   return { superseded: superseded.map(({ version }) => findLogged(status, version)!), restored }
 }

@@ -66,6 +66,7 @@ export const undoCommand = defineCommand<UndoOptions>({
   examples: {
     'undo --sign alice --sign bob': 'if version 3 is the newest, inject version 4 with the code of version 2',
     'undo Db --sign alice': 'roll back only if the newest version belongs to Db, and otherwise print the steps',
+    'undo --to 12': 'return an application to version 12, or to a commit, without a checkout or a build',
     'undo --restore-data': 'return to the old code with the data from before the release, and give up the later writes',
     'undo --sign alice -o back.upgrade': 'only write the file, so that another person can sign it'
   },
@@ -76,6 +77,8 @@ export const undoCommand = defineCommand<UndoOptions>({
     replaces: 'the version that it undoes, or null with `--append`',
     classes: '`from` and `to`',
     injected: 'false if signatures are missing',
+    'target?': 'for an application, the release whose code it restores',
+    'unchanged?': 'true if the newest version is already the rollback that `--to` asks for',
     'staying?': 'the ids of the peers that keep the undone release, because its `revert` is not safe there',
     'unrehearsed?': 'the ids of the peers whose data may have been migrated, if no host has rehearsed the rollback',
     'restores?': 'with `--restore-data`: the hosts that give up their writes, each with `since` and `changes`',
@@ -95,6 +98,10 @@ export const undoCommand = defineCommand<UndoOptions>({
         'act only if the newest version upgrades this service (default: that of the service file here, if any)'
       )
       .option(
+        '--to <version|commit>',
+        'return an application to this release; "upstart history" shows which ones are kept'
+      )
+      .option(
         '--append',
         'if other services have later versions, ship the previous code of this service as an ordinary version after them'
       )
@@ -105,12 +112,15 @@ export const undoCommand = defineCommand<UndoOptions>({
       .option('--restore-data', 'also return to the data that the hosts have kept from before the release')
       .option(
         '--force',
-        'roll back although the old code has failed on the schema that "migrateOnce" has left, or is not the last that ran'
+        'roll back although the old code has failed on the current data or schema, or is faulty or withdrawn'
       )
       .option('--yes', 'with --restore-data: give up the later writes without asking')
       .addOption(outOption('upgrade file to write (default: undo-N.upgrade)')),
   run: async (options, [given], { connect, terminal }) => {
-    const name = given ?? (await (await import('../applications/service-files.ts')).findOwnService())
+    // A version belongs to one service, so --to needs no name.
+    const isNumbered = /^\d{1,6}$/.test(options.to ?? '')
+    const name =
+      given ?? (isNumbered ? undefined : await (await import('../applications/service-files.ts')).findOwnService())
     if (options.restoreData === true)
       return await (await import('../applications/undo/undo-restore.ts')).restoreData(connect, name, options, terminal)
     return await (await import('./undo.ts')).undo(connect, name, options, terminal)

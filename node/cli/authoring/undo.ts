@@ -1,33 +1,27 @@
 /**
- * Implements `undo` (SPEC C37), which replaces the newest version with the previous code. It uses the rollback that was packed
- * with that version (SPEC U12).
+ * Implements `undo` (SPEC C37), which replaces the newest version with earlier code. A class or a server gets the rollback that was
+ * packed with that version (SPEC U12). An application can return to any release that the peers have kept (SPEC U41).
  */
 
 import { mkdir } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { attempt, Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
-import { formatSome } from '../../../src/format.ts'
 import { advise, formatRemedy, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
-import { formatTime } from '../../../src/schedule/duration.ts'
 import type { Signer } from '../../../src/trust/keys.ts'
 import type { Trust } from '../../../src/trust/trust.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
-import { readRecord } from '../../authoring/application/packed-release.ts'
-import { isRollback, writeRollback } from '../../authoring/pack/rollback/rollback-file.ts'
+import { isRollback, readPackedRollback, signRollback } from '../../authoring/pack/rollback/rollback-file.ts'
+import type { RemoteUpgrade } from '../../bundles/remote-upgrade.ts'
+import type { FoundRollback } from '../../bundles/rollback-code.ts'
 import { openUpgradeFile } from '../../bundles/upgrade-file.ts'
 import { removeFile } from '../../files/removed-trees.ts'
-import { isRelease } from '../../operator/applications/logged-kind.ts'
-import { firstTakenBack } from '../../operator/applications/served-releases.ts'
+import { readKind } from '../../operator/applications/logged-kind.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
 import { adviseOnLostRollback } from '../../operator/remedies/lost-code.ts'
-import {
-  findIrreversible,
-  findMembers,
-  forbidRollback,
-  listRefusingGroups
-} from '../../operator/remedies/server-rollback.ts'
+import { nameRelease } from '../../operator/remedies/rollback-choice.ts'
+import { forbidRollback, listRefusingGroups } from '../../operator/remedies/server-rollback.ts'
 import {
   appendRollback,
   findNewestOf,
@@ -41,22 +35,19 @@ import {
 import type { Obstacle } from '../../operator/rollout/peer-obstacles.ts'
 import { isTakingTurns, skipTurns } from '../../operator/rollout/rollback-turns.ts'
 import { findOpenAbort, findRemovedName, isRemoved, listAbortsOf } from '../../operator/rollout/upgrade-end.ts'
-import { nameOf } from '../../operator/status/peer-status.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { keptUpgradePath } from '../applications/kept-upgrades.ts'
+import { type PreparedReturn, prepareRollback, type UndoSession } from '../applications/undo/prepared-rollback.ts'
+import { describeChoice } from '../applications/undo/undo-notes.ts'
 import {
-  describeDroppedData,
   describeStayingHosts,
-  describeUnrehearsed,
+  listDataRisks,
   objectToUnattended,
-  offerRestore,
   predictUndo,
-  type UndoneRelease,
   type UndoOutlook
 } from '../applications/undo/undo-outlook.ts'
-import { checkOldCode, describeKeptSchema } from '../applications/undo/undo-schema.ts'
-import { checkRestoredCode } from '../applications/undo/undo-target.ts'
+import { checkAppendable, describeServing, findNamedVersion } from '../applications/undo/undo-target.ts'
 import { type Answer, askYesOrNo, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, refuseLapsed, withConnection } from '../connection.ts'
 import { conflict, readSigners, type SigningOptions } from '../options.ts'
@@ -65,7 +56,7 @@ import { findUpgradeObstacles, withObstacles } from '../rollout/obstacles.ts'
 import { describeUncheckedReplacement } from '../rollout/server-summary.ts'
 import { FleetCode } from './fleet-code.ts'
 import { adviseSigning, withNextSteps } from './next-steps.ts'
-import { announceTurns, divideKeys, planTurns, signHasten } from './undo-turns.ts'
+import { announceTurns, divideKeys, planTurns, signHasten, type TurnsPlan } from './undo-turns.ts'
 
 export interface UndoOptions extends ConnectionOptions, SigningOptions {
   out?: string
@@ -76,7 +67,11 @@ export interface UndoOptions extends ConnectionOptions, SigningOptions {
   turns?: boolean
   restoreData?: boolean
   yes?: boolean
-  /** Whether to restore code that has failed on the schema of the shared database, or that is older than the last release that ran. */
+  /** The number or the commit of the release to return to. */
+  to?: string | undefined
+  /** Set by `deploy` to the version that has failed. */
+  failed?: number
+  /** Whether to restore code that is faulty or withdrawn, or that has failed on the current data or schema. */
   force?: boolean | undefined
 }
 
@@ -93,19 +88,6 @@ function findVersionOf(status: Status, name: string): LoggedUpgrade {
   throw new Refusal('UnknownClass', `the fleet has no service ${name}`, {
     fix: `name one of ${known.join(', ')}${didYouMean(name, known)}`
   })
-}
-
-/** Says where the state from before the migration of a version is kept. */
-function describeKeptState(status: Status, object: string, version: number): string {
-  const kept = findMembers(status, object).flatMap((peer) => {
-    const state = peer.previousStates?.findLast((one) => one.object === object && one.version < version)
-    return state === undefined ? [] : [{ ...state, host: nameOf(peer) }]
-  })
-  if (kept.length === 0) return 'no peer keeps the state from before the migration'
-  const hosts = `${formatSome(kept.map(({ host }) => host))} ${kept.length === 1 ? 'keeps' : 'keep'}`
-  const until = formatTime(1000 * Math.min(...kept.map((one) => one.until)))
-  const path = `previous/${object}/version-${kept[0]!.version}-until-*`
-  return `${hosts} the state from before the migration in ${path} of the data directory until ${until}`
 }
 
 /**
@@ -135,29 +117,36 @@ export function findNewestVersion(status: Status, name: string | undefined): Log
   return undone
 }
 
-/** Returns the version to roll back. @throws Refusal if that version cannot be rolled back */
-export function findVersionToUndo(status: Status, name: string | undefined): LoggedUpgrade {
-  const undone = findNewestVersion(status, name)
-  checkReversible(status, undone)
-  return undone
-}
-
 /** @throws Refusal if the previous version is known not to work on the current data */
 function checkReversible(status: Status, undone: LoggedUpgrade): void {
-  const { version } = undone
-  const first = firstTakenBack(undone)
   const forbidden = forbidRollback(status, undone)
   if (forbidden === undefined) return
-  const migrated = findIrreversible(status, undone)
-  const kept = migrated === undefined ? '' : `; ${describeKeptState(status, migrated, first)}`
-  throw new UsageRefusal('NoRollback', `version ${version} cannot be undone: ${forbidden}${kept}`, {
+  throw new UsageRefusal('NoRollback', `version ${undone.version} cannot be undone: ${forbidden}`, {
     fix: [
-      replaceVersion(status, version, 'to keep the current data'),
-      ...(migrated === undefined
-        ? []
-        : offerRestore(status, { ...undone, version: first }, 'to give up the writes since the migration')),
+      replaceVersion(status, undone.version, 'to keep the current data'),
       option('repair', 'otherwise', step('restore a backup'))
     ]
+  })
+}
+
+/** Returns the newest version of the service that the command is about, and the version that `--to` names. */
+export function findUndone(status: Status, name: string | undefined, to: string | undefined) {
+  if (to === undefined || status.fork.length > 0) return { undone: findNewestVersion(status, name), named: undefined }
+  const object = name && findVersionOf(status, name).classes.find((one) => one.name === name)?.object
+  const named = findNamedVersion(status, object, to)
+  const undone = findNewestVersion(status, name ?? named.classes[0]!.name)
+  if (undone.application !== undefined) return { undone, named: named.version }
+  const problem = `--to works only for an application, because ${namesOf(undone)} takes its versions in order`
+  const isUndoable = undone.rollback !== false && forbidRollback(status, undone) === undefined
+  const back = option(
+    'roll-back',
+    'to go back by one version',
+    step('roll back', upstart`undo ${undone.classes[0]!.name}`)
+  )
+  const generate = step('generate the next version', upstart`init --running --service ${undone.classes[0]!.name}`)
+  const ship = stepToDeploy(status, undone, `give it the code of version ${named.version}, and deploy it`)
+  throw new UsageRefusal('NoRollback', problem, {
+    fix: [...(isUndoable ? [back] : []), option('replace', 'to go further back', generate, ship)]
   })
 }
 
@@ -187,6 +176,8 @@ export function checkAppended(status: Status, undone: LoggedUpgrade, name: strin
       `the newest version, ${newest.version}, belongs to ${namesOf(newest)}, and replacing version ${undone.version} of ${name} would abort it`,
       { fix }
     )
+  // The hosts of an application may have a way around the undone release, which `checkAppendable` knows.
+  if (undone.application !== undefined) return
   const isAborted = listAbortsOf(status, undone).length > 0
   if (!isAborted && needsReplacement(status, undone))
     throw new Refusal(
@@ -215,31 +206,122 @@ export function lacksSignatures(trust: Trust, entry: Uint8Array): string | undef
   throw opened
 }
 
-/** The status lacks these facts if its peer runs an earlier release, or does not have the bundle. */
-async function withRecord(undone: LoggedUpgrade, upgrade: FetchedUpgrade): Promise<UndoneRelease> {
-  const {
-    corrects,
-    supersedes,
-    irreversible,
-    droppedData,
-    data = []
-  } = (undone.fromServiceFile && (await readRecord(upgrade))) ?? {}
-  return { ...undone, corrects, supersedes, irreversible, droppedData, hasData: data.length > 0 }
+/** A rollback that has yet to be signed, with what the operator has to know about it. */
+interface PlannedUndo extends FoundRollback {
+  outlook: UndoOutlook
+  /** Completes the sentence "version 4 …". */
+  effect: string
+  /** The warnings other than that of `revert` which an operator has to confirm. */
+  risks: string[]
+  notes: string[]
+  /** For an application, the release whose code it restores. */
+  target?: number
 }
 
-/** Returns the warnings other than that of `revert` which an operator has to confirm. */
-function listRisks(status: Status, undone: LoggedUpgrade, manifest: Manifest, outlook: UndoOutlook): string[] {
-  const unchecked = manifest.replaces === undefined ? [] : describeUncheckedReplacement(status, manifest.classes)
-  const withRestore = (risk: string | undefined, when: string): string[] => {
-    if (risk === undefined) return []
-    const restore = offerRestore(status, { ...undone, version: outlook.first }, when)
-    return [restore.length === 0 ? risk : `${risk}; ${formatRemedy(restore)}`]
+async function planClassUndo(
+  { connection, terminal }: UndoSession,
+  status: Status,
+  undone: LoggedUpgrade,
+  upgrade: FetchedUpgrade
+): Promise<PlannedUndo> {
+  const earlier = status.log.filter(({ version }) => version < undone.version)
+  const before = await fetchIfKept(
+    earlier.slice(-1).find(({ hash }) => undone.replaces.includes(hash)),
+    connection
+  )
+  const open = (one: FetchedUpgrade) => ({ upgrade: one.envelope, bundle: streamBundle(one, terminal) })
+  const classes = undone.classes.filter(({ object }) => findNewestOf(status, object) === undone).map((one) => one.name)
+  const after = undone === status.log.at(-1) ? undefined : { ...status.head, classes }
+  const found = await readPackedRollback({ ...open(upgrade), replaced: before && open(before), after })
+  if (found === undefined) {
+    const previous =
+      before ?? (await fetchIfKept(findNewestOf({ log: earlier }, undone.classes[0]!.object), connection))
+    const isRepeated = previous !== undefined && (await isRollback(upgrade.envelope, open(previous)))
+    throw isRepeated
+      ? refuseRepetition(status, undone, previous.envelope.content.version)
+      : refuseWithoutRollback(status, undone, upgrade.envelope.content)
   }
-  return [
-    ...unchecked,
-    ...withRestore(describeDroppedData(outlook), 'if it needs them'),
-    ...withRestore(describeUnrehearsed(outlook, undone.version), 'if it needs the old data')
-  ]
+  const { manifest } = found
+  // A peer of upstart-peer 0.5.0 does not say that a version belongs to an application, so such a rollback may have `revert`.
+  const outlook = predictUndo(status, undone, manifest.classes[0]!)
+  const effect = `restores the code from before version ${outlook.first} (${manifest.classes.map(({ to }) => to).join(', ')})`
+  const risks = manifest.replaces === undefined ? [] : describeUncheckedReplacement(status, manifest.classes)
+  const notes = [...listRefusingGroups(status, undone), ...describeReturningCallers(manifest)]
+  return { ...found, outlook, effect, risks, notes }
+}
+
+function planApplicationUndo({ status, undone, choice, ...found }: PreparedReturn): PlannedUndo {
+  const rollback = found.manifest.classes[0]!
+  const { target } = choice
+  const outlook = predictUndo(status, undone, rollback, choice)
+  const unchecked = found.manifest.replaces === undefined ? [] : describeUncheckedReplacement(status, [rollback])
+  return {
+    ...found,
+    outlook,
+    effect: `restores the code of ${nameRelease(status, target.version)} for ${rollback.to}`,
+    risks: [...unchecked, ...listDataRisks(status, undone, outlook)],
+    notes: [...describeChoice(status, undone, choice), ...describeReturningCallers(found.manifest)],
+    target: target.origin
+  }
+}
+
+/** Returns undefined if the newest version is already the rollback that `--to` asks for. */
+async function planUndo(
+  session: UndoSession,
+  status: Status,
+  { undone, named }: ReturnType<typeof findUndone>,
+  upgrade: Required<RemoteUpgrade>,
+  options: UndoOptions & { name: string | undefined }
+): Promise<PlannedUndo | undefined> {
+  const { name = undone.classes[0]!.name } = options
+  const { object } = undone.classes[0]!
+  const isAppended = undone !== status.log.at(-1)
+  if (undone.application === undefined) {
+    const planned = await planClassUndo(session, status, undone, upgrade)
+    // Only now is it certain that there is a rollback, on which the advice of the refusal relies.
+    if (isAppended) checkAppended(status, undone, name, options)
+    return planned
+  }
+  const prepared = await prepareRollback(session, status, upgrade, { named, force: options.force })
+  if (prepared === undefined) return undefined
+  if (isAppended && named === undefined) checkAppended(status, undone, name, options)
+  if (isAppended) checkAppendable(status, object, prepared.choice, prepared.manifest.classes[0]!.past !== 'subtype')
+  return planApplicationUndo(prepared)
+}
+
+/** Signs the rollback, and writes its file. Returns the operator keys with which `--no-turns` ends its turns. */
+async function sign(
+  { trust, terminal }: UndoSession,
+  planned: PlannedUndo,
+  turns: TurnsPlan | undefined,
+  path: string,
+  options: UndoOptions & { name: string | undefined }
+): Promise<Signer[]> {
+  if (turns !== undefined) await announceTurns(turns, terminal, options)
+  const signers = await readSigners(options)
+  const keys = options.turns === false ? divideKeys(trust, signers, turns) : { release: signers, operator: [] }
+  await signRollback(planned, {
+    out: path,
+    expiresMs: expiresAt(Date.now()),
+    signers: async () => keys.release,
+    check: (entry) => lacksSignatures(trust, entry)
+  })
+  return keys.operator
+}
+
+/** Repeating a command that has already taken effect is safe. */
+function answerUnchanged(status: Status, { version, hash, classes }: LoggedUpgrade): Answer<UndoResult> {
+  const text = `nothing was sent, because version ${version} already restores the code of ${nameRelease(status, version)}`
+  const noted = withNotes({ json: { version, hash, injected: true, unchanged: true }, text }, [
+    describeServing(status, classes[0]!.object)
+  ])
+  return withNextSteps(noted, advise('wait', 'see its progress', upstart`wait ${version}`)) as Answer<UndoResult>
+}
+
+/** @throws Refusal if a later version of the service has been deployed, which `--undo-on-failure` must not take back */
+function checkStillNewest(undone: LoggedUpgrade, { failed }: UndoOptions): void {
+  if (failed === undefined || undone.version === failed) return
+  throw new Refusal('StaleParent', `the fleet already has version ${undone.version}`, { fix: [] })
 }
 
 export async function undo(
@@ -249,77 +331,38 @@ export async function undo(
   terminal: Terminal
 ): Promise<Answer<UndoResult>> {
   if (options.yes === true) throw conflict('--yes needs --restore-data')
-  if (options.append === true && name === undefined) throw conflict('--append needs the name of a service')
+  if (options.append === true && (name ?? options.to) === undefined)
+    throw conflict('--append needs the name of a service')
   return await withConnection(connect, options, async (connection) => {
     const status = withProblems(await connection.status())
-    const undone = findVersionToUndo(status, name)
+    const found = findUndone(status, name, options.to)
+    const { undone } = found
+    checkStillNewest(undone, options)
+    if (undone.application === undefined) checkReversible(status, undone)
     await using code = new FleetCode(connect, options, status)
     const upgrade = code.open((await connection.upgrade(undone.hash)).envelope, adviseOnLostRollback(status, undone))
     const trust = await connection.trust()
     trust.openEntry(upgrade.envelope.bytes)
-    const recorded = await withRecord(undone, upgrade)
-    checkReversible(status, recorded)
-    checkOldCode(status, recorded, options.force === true)
-    checkRestoredCode(status, recorded, options.force === true)
-    const earlier = status.log.filter(({ version }) => version < undone.version)
-    const before = await fetchIfKept(
-      earlier.slice(-1).find(({ hash }) => undone.replaces.includes(hash)),
-      connection
-    )
-    const open = (one: FetchedUpgrade) => ({ upgrade: one.envelope, bundle: streamBundle(one, terminal) })
-    const isNewest = undone === status.log.at(-1)
-    const classes = undone.classes
-      .filter(({ object }) => findNewestOf(status, object) === undone)
-      .map((one) => one.name)
+    const session = { connection, trust, code, terminal }
+    const planned = await planUndo(session, status, found, upgrade, { ...options, name })
+    if (planned === undefined) return answerUnchanged(status, undone)
+    const { manifest, outlook } = planned
+    const isUnattended = options.undoOnFailure === true
+    const objection = isUnattended ? objectToUnattended(status, undone, outlook) : undefined
+    if (objection !== undefined) throw objection
+
     // An application's repository gets no file, which could be as large as the application.
-    const isKeptAside = options.out === undefined && undone.fromServiceFile === true
+    const isKeptAside = options.out === undefined && readKind(status.log, undone) !== undefined
     const stem = `undo-${undone.version}`
     const path = isKeptAside ? keptUpgradePath(trust.fleet, stem) : (options.out ?? `${stem}.upgrade`)
     if (isKeptAside) await mkdir(dirname(path), { recursive: true, mode: 0o700 }).catch(unwritable(dirname(path)))
-    let hasteningKeys: Signer[] = []
-    const manifest = await writeRollback({
-      ...open(upgrade),
-      replaced: before && open(before),
-      after: isNewest ? undefined : { ...status.head, classes },
-      out: path,
-      expiresMs: expiresAt(Date.now()),
-      signers: async (rollback) => {
-        // Only now is it certain that there is a rollback, on which the advice of the refusal relies.
-        if (!isNewest) checkAppended(status, undone, name!, options)
-        const turns = planTurns(status, upgrade.envelope, rollback, options.turns !== false)
-        if (turns !== undefined) await announceTurns(turns, terminal, { ...options, name })
-        if (options.turns !== false) return await readSigners(options)
-        const keys = divideKeys(trust, await readSigners(options), turns)
-        hasteningKeys = keys.operator
-        return keys.release
-      },
-      check: (entry) => lacksSignatures(trust, entry)
-    })
-    if (manifest === undefined) {
-      const previous =
-        before ?? (await fetchIfKept(findNewestOf({ log: earlier }, undone.classes[0]!.object), connection))
-      const isRepeated = previous !== undefined && (await isRollback(upgrade.envelope, open(previous)))
-      throw isRepeated
-        ? refuseRepetition(status, undone, previous.envelope.content.version)
-        : refuseWithoutRollback(status, undone, upgrade.envelope.content)
-    }
-    const outlook = predictUndo(status, recorded, manifest.classes[0]!)
-    const objection = options.undoOnFailure === true ? objectToUnattended(status, recorded, outlook) : undefined
-    if (objection !== undefined) {
-      removeFile(path)
-      throw objection
-    }
-    const risks = listRisks(status, undone, manifest, outlook)
-    const prepared = { path, manifest, undone: undone.version, outlook, risks, isUnattended: options.undoOnFailure }
-    const answer = await send(connection, trust, prepared, terminal)
+    const turns = planTurns(status, upgrade.envelope, manifest, options.turns !== false)
+    const hasteningKeys = await sign(session, planned, turns, path, { ...options, name })
+    const answer = await send(session, planned, { path, undone: undone.version, isUnattended })
     if (isKeptAside && answer.json.injected) removeFile(path)
-    const others = name === undefined ? warnOfOthers(status, undone) : []
-    const noted = withNotes(answer, [
-      ...describeKeptSchema(status, undone.classes[0]!.object, outlook.first - 1),
-      ...others,
-      ...listRefusingGroups(status, undone),
-      ...describeReturningCallers(manifest)
-    ])
+
+    const others = (name ?? options.to) === undefined ? warnOfOthers(status, undone) : []
+    const noted = withNotes(answer, [...planned.notes, ...others])
     const skipsTurns = hasteningKeys.length > 0
     if (!answer.json.injected) return skipsTurns ? withNotes(noted, [describeLaterHasten(manifest)]) : noted
     if (skipsTurns) await connection.injectStatement(signHasten(trust, answer.json.hash, hasteningKeys))
@@ -386,7 +429,6 @@ function refuseRepetition(status: Status, rollback: LoggedUpgrade, faulty: numbe
             : stepsToRepeat(faulty, stepToDeploy(status, rollback)))
         )
       ]
-  if (isRelease(status.log, faulty)) fix.push(...offerRestore(status, rollback, 'if the old code needs the old data'))
   return new UsageRefusal('NoRollback', `version ${version} is itself a rollback, so it has no rollback of its own`, {
     fix
   })
@@ -421,35 +463,22 @@ async function confirmLoss(terminal: Terminal, path: string): Promise<void> {
   })
 }
 
-interface PreparedRollback {
-  path: string
-  manifest: Manifest
-  undone: number
-  outlook: UndoOutlook
-  /** The warnings of servers that it stops without their `beforeStop` hook, and of data that the old code lacks or may not work on. */
-  risks: string[]
-  isUnattended: boolean | undefined
-}
-
 async function send(
-  connection: Connection,
-  trust: Trust,
-  { path, manifest, undone, outlook, risks, isUnattended }: PreparedRollback,
-  terminal: Terminal
+  { connection, trust, terminal }: UndoSession,
+  { manifest, outlook, risks, effect, target }: PlannedUndo,
+  { path, undone, isUnattended }: { path: string; undone: number; isUnattended: boolean }
 ): Promise<Answer<UndoResult & { answer: string | null }>> {
   await using file = await openUpgradeFile(path)
   const { hash, bytes } = file.envelope
   const { version, classes } = manifest
   const { first, mayRevert } = outlook
-  const { kind, repeats } = decodeVersion(classes[0]!)
-  const code = kind === 'rollback' ? `of version ${repeats}` : `from before version ${first}`
-  const effect = `restores the code ${code} (${classes.map(({ to }) => to).join(', ')})`
   const json = {
     path,
     version,
     hash,
     replaces: manifest.replaces === undefined ? null : undone,
     classes: classes.map(({ from, to }) => ({ from, to })),
+    ...(target !== undefined && { target }),
     ...(outlook.hosts.stays && { staying: outlook.hosts.stays.map(({ peer }) => peer) }),
     ...(outlook.unrehearsed && { unrehearsed: outlook.unrehearsed.peers.map(({ peer }) => peer) })
   }
@@ -463,7 +492,7 @@ async function send(
     return withNextSteps({ json: { ...json, injected: false, answer: null }, text }, remedy)
   }
   // `--undo-on-failure` has asked for any rollback of an application that drops no data, and must not wait for somebody to agree.
-  const isConfirmed = isUnattended === true && outlook.unrehearsed !== undefined
+  const isConfirmed = isUnattended && target !== undefined
   if (!isConfirmed && (mayRevert || risks.length > 0)) await confirmLoss(terminal, path)
   const answer = await connection.injectUpgrade(file, (done, of) =>
     terminal.progress?.(`sending version ${version}`, done / of)

@@ -176,6 +176,10 @@ function listStarted({ old, next, hasOldStarted }: EarlierStarts, { starts }: Ob
   return [...(hasOldStarted || starts?.old === true ? [old] : []), ...(starts?.next === true ? [next] : [])]
 }
 
+/** A shared database keeps its schema, so old code that fails on the migrated copy would also fail after a rollback. */
+const breaksOldCode = ({ kind, isOldCode, halts }: Finding): boolean =>
+  kind === 'irreversible' || (isOldCode === true && halts)
+
 function conclude(subject: Subject, observed: Observed): Rehearsed {
   const { object, version, scope, earlierStarts, isRelease } = subject
   const { compared, isDataChanged, replacedFiles = [], failures, skipped, ignored } = observed
@@ -213,7 +217,7 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
     replacedFiles.length === 0
       ? []
       : [`the service had rewritten ${formatSome(replacedFiles)}, which this release replaces`]
-  const isIrreversible = sorted.some(({ kind }) => kind === 'irreversible')
+  const isIrreversible = sorted.some(breaksOldCode)
   const result: RehearsalResult = {
     version,
     scope,

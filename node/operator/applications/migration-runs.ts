@@ -10,7 +10,6 @@ import { listOpen } from '../rollout/upgrade-end.ts'
 import { isGone } from '../status/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../status/status.ts'
 import type { RunStatus } from './run-status.ts'
-import { findRestoredBy } from './served-releases.ts'
 
 type Known = Pick<Status, 'log' | 'peers' | 'migrationRuns'>
 
@@ -188,15 +187,4 @@ export function isOldCodeCrashing(
 ): boolean {
   const record = objects[object]
   return record !== undefined && migrationRuns?.broken[object] === record.version && crashesOf(record) !== undefined
-}
-
-/** Returns the version whose code the rollback of a release restores, if that code is known to fail on the present schema. */
-export function findBrokenPredecessor(
-  { log, migrationRuns }: Pick<Known, 'log' | 'migrationRuns'>,
-  upgrade: LoggedUpgrade
-): number | undefined {
-  const { object } = upgrade.classes[0]!
-  const restored = findRestoredBy({ log }, upgrade)
-  const broken = migrationRuns?.broken[object] ?? 0
-  return restored !== undefined && restored.version <= broken ? restored.version : undefined
 }

@@ -9,6 +9,10 @@ export const isCleared = ({ release }: LoggedUpgrade): boolean =>
 
 export const isServed = (upgrade: LoggedUpgrade): boolean => isCleared(upgrade) || upgrade.release?.stage === 'served'
 
+/** Whether the `migrateOnce` of a release may have changed the shared database. */
+export const hasBegunRun = ({ migrateOnce }: LoggedUpgrade): boolean =>
+  migrateOnce !== undefined && migrateOnce.state !== 'pending' && migrateOnce.state !== 'skipped'
+
 /** Returns the first version that the rollback of a release takes back. */
 export const firstTakenBack = ({ version, corrects = version, supersedes = version }: LoggedUpgrade): number =>
   Math.min(corrects, supersedes)

@@ -5,7 +5,7 @@
  */
 
 import type { RehearsalResult } from '../../../src/upgrade/peer-rehearsal.ts'
-import { firstTakenBack } from '../applications/served-releases.ts'
+import { firstTakenBack, hasBegunRun } from '../applications/served-releases.ts'
 import { findSuccessor } from '../rollout/upgrade-end.ts'
 import { isGone } from '../status/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../status/status.ts'
@@ -58,21 +58,31 @@ export function showsReversible({ isReversible, isIrreversible, scope, totals }:
   return isReversible ?? (isComplete && isIrreversible !== true)
 }
 
-/** Returns the version, among those that a rollback takes back, on whose data the old code is known to fail on some member. */
-function findFailedRollback(status: Known, upgrade: LoggedUpgrade, object: string): number | undefined {
-  const { version, irreversible } = upgrade
+/**
+ * Lists the versions on whose data or schema older code has failed in a rehearsal, if a member or the shared database may have that
+ * data. @param newest the version that a rollback would undo
+ */
+export function listIrreversible(status: Known, newest: LoggedUpgrade, object: string): number[] {
+  const { version } = newest
+  const own = status.log.filter((one) => one.version <= version && one.classes.some((each) => each.object === object))
   const results = status.peers.flatMap(({ rehearsals }) => rehearsals?.[object] ?? [])
   const published = results.filter((one) => one.isIrreversible).map((one) => one.version)
-  const isDisproved = results.some((one) => one.version === version && showsReversible(one))
+  const recorded = [...own, newest].flatMap(({ irreversible }) => irreversible ?? [])
   const running = findMembers(status, object).map((one) => one.objects[object]!.version)
-  const isAffected = (failed: number, runs: number): boolean => {
-    if (runs === version && failed < version) return !isDisproved
-    return failed <= runs && runs <= version
+  const hasReversed = results.some((one) => one.version === version && showsReversible(one))
+  const isAffected = (failed: number): boolean => {
+    // The rehearsal of a correction has tried its rollback on the data of the releases that it takes back.
+    const isDisproved = hasReversed && firstTakenBack(newest) <= failed && failed < version
+    const hasMigrated = own.some((one) => one.version === failed && hasBegunRun(one))
+    if (hasMigrated && !isDisproved) return true
+    return running.some((runs) => (runs === version ? !isDisproved : failed <= runs && runs < version))
   }
-  return [...published, irreversible ?? 0]
-    .filter((failed) => firstTakenBack(upgrade) <= failed && failed <= version)
-    .find((failed) => running.some((runs) => isAffected(failed, runs)))
+  return [...new Set([...published, ...recorded])].filter((failed) => failed <= version && isAffected(failed))
 }
+
+/** Returns the version, among those that the packed rollback takes back, on whose data the old code is known to fail. */
+const findFailedRollback = (status: Known, upgrade: LoggedUpgrade, object: string): number | undefined =>
+  listIrreversible(status, upgrade, object).find((failed) => failed >= firstTakenBack(upgrade))
 
 /**
  * Returns the object whose old code failed in the rehearsal of the rollback, once some peer has installed the release. Until then

@@ -6,16 +6,16 @@
 import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
 import { readKind } from '../applications/logged-kind.ts'
-import { findBrokenPredecessor } from '../applications/migration-runs.ts'
 import { isServed } from '../applications/served-releases.ts'
 import { suspectOf } from '../health/fleet-health.ts'
 import { findOpenAbort, findUncorrectedAbort, listAbortsOf } from '../rollout/upgrade-end.ts'
-import { findAwaitedFaulty, findWrongRollback, standingOf } from '../status/logged-standing.ts'
+import { findAwaitedFaulty, standingOf } from '../status/logged-standing.ts'
 import { findLogged } from '../status/logged-versions.ts'
 import { findFailure, isGone, isSwitching } from '../status/peer-status.ts'
 import { listHalting } from '../status/rehearsal-status.ts'
 import type { LoggedUpgrade, Status } from '../status/status.ts'
 import { originOf } from '../status/status-evidence.ts'
+import { foreseeUndo, isUnopposed, offerEarlierRelease, stepToReturn } from './rollback-choice.ts'
 import { findMembers, forbidRollback, isFinishing, listRefusingGroups } from './server-rollback.ts'
 
 type Known = Pick<Status, 'at' | 'log' | 'fork' | 'peers' | 'health' | 'halts' | 'tally' | 'migrationRuns'>
@@ -107,7 +107,7 @@ export function isStopped(status: Known, upgrade: LoggedUpgrade): boolean {
 function mayUndo(status: Known, upgrade: LoggedUpgrade): boolean {
   const isBlocked = status.fork.length > 0 || listAbortsOf(status, upgrade).some((one) => one !== upgrade)
   if (isBlocked || upgrade.version === 1 || status.log.at(-1) !== upgrade) return false
-  if ((findBrokenPredecessor(status, upgrade) ?? findWrongRollback(status, upgrade)) !== undefined) return false
+  if (upgrade.application !== undefined && !isUnopposed(foreseeUndo(status, upgrade.classes[0]!.object))) return false
   return upgrade.rollback !== false && forbidRollback(status, upgrade) === undefined
 }
 
@@ -338,6 +338,8 @@ export function appendRollback(status: Known, upgrade: LoggedUpgrade, name: stri
   return option('roll-back', when, ...stop, append, skip, stepToDeploy(status, upgrade, 'deploy it unchanged'))
 }
 
+const IF_URGENT = 'if clients cannot wait for that'
+
 /**
  * A correction needs no rollback, but it takes time to write, and meanwhile the peers that run the release may serve errors. A
  * fault that a peer has found before its commit has reached no client.
@@ -346,8 +348,14 @@ function offerRelief(status: Known, release: LoggedUpgrade): Remedy {
   const { version } = release
   const isRunning = listRecords(status, release).some((one) => one.version === version)
   const isContained = hasFailed(status, release) || listHalting(status, version).length > 0
-  if (!isRunning || (isContained && !hasHalt(status, release)) || !mayUndo(status, release)) return []
-  return [option('roll-back', 'if clients cannot wait for that', stepToUndo(status, release))]
+  if (!isRunning || (isContained && !hasHalt(status, release))) return []
+  if (mayUndo(status, release)) return [option('roll-back', IF_URGENT, stepToUndo(status, release))]
+  const { object } = release.classes[0]!
+  const choice = foreseeUndo(status, object)
+  if (choice.outcome === 'repeated') return offerEarlierRelease(status, object, version, IF_URGENT)
+  // A plain `undo` would ask for more words, for example because another service has a later version.
+  const isNameable = choice.outcome === 'chosen' && choice.objections.length === 0
+  return isNameable ? [option('roll-back', IF_URGENT, stepToReturn(status, choice.target.version))] : []
 }
 
 export const IF_OLD_CODE_WORKS = 'if the older code works on the new schema'
@@ -383,7 +391,11 @@ export function leaveVersion(status: Known, version: number, when: string | null
     if (isWaitingFor(status, last, version))
       return [...correctObstructing(status, faulty, when), goOnAtOnce(IF_OLD_CODE_WORKS, last.version)]
     // A rollback to this version has the same code, so it repairs nothing.
-    if (last.restores === version) return [replaceVersion(status, last.version, when)]
+    if (originOf(status, last.version) === originOf(status, version))
+      return [
+        replaceVersion(status, last.version, when),
+        ...offerEarlierRelease(status, faulty.classes[0]!.object, version, IF_URGENT)
+      ]
     return advise('wait', `wait for version ${last.version}, which replaces it`, upstart`wait ${last.version}`)
   }
   if (mayStay(status, version)) return [shipNext(status, faulty)]

@@ -3,8 +3,7 @@ import { isLongMigration } from '../../../src/overlay/protocol/host-evidence.ts'
 import { findVersion } from '../../../src/upgrade/standing/evidence.ts'
 import { findAwaited } from '../../../src/upgrade/standing/migration-order.ts'
 import { type Judgement, judgeVersion, type Standing } from '../../../src/upgrade/standing/standing.ts'
-import { findRestoredBy, hasNeverRun, isCleared } from '../applications/served-releases.ts'
-import { findLogged, listLoggedAfter } from './logged-versions.ts'
+import { findLogged } from './logged-versions.ts'
 import type { LoggedUpgrade, Status } from './status.ts'
 import { type Observed, readRunStage, readServiceEvidence } from './status-evidence.ts'
 
@@ -47,21 +46,4 @@ export function findAwaitedFaulty(status: Observed, upgrade: LoggedUpgrade): num
   if (awaited.mayBeServed && upgrade.release?.lagging === undefined) return undefined
   const preceding = findLogged(status, awaited.version)!
   return preceding.standing === 'faulty' ? preceding.version : findAwaitedFaulty(status, preceding)
-}
-
-export type WrongRollback =
-  | { cause: 'never run' | 'faulty'; restored: LoggedUpgrade }
-  | { cause: 'passes'; restored: LoggedUpgrade; passed: LoggedUpgrade }
-
-/** The code of a rollback is fixed when its release is packed. This says why that code is no longer the one to return to. */
-export function findWrongRollback(status: Observed, upgrade: LoggedUpgrade): WrongRollback | undefined {
-  const restored = upgrade.application === 'release' ? findRestoredBy(status, upgrade) : undefined
-  if (restored === undefined) return undefined
-  if (hasNeverRun(status, restored)) return { cause: 'never run', restored }
-  if (standingOf(status, restored.version) === 'faulty') return { cause: 'faulty', restored }
-  const { version, corrects = version, classes } = upgrade
-  const passed = listLoggedAfter(status, restored.version)
-    .filter((one) => one.version < corrects && one.classes[0]?.object === classes[0]!.object)
-    .findLast((one) => isCleared(one) && standingOf(status, one.version) === 'good')
-  return passed && { cause: 'passes', restored, passed }
 }

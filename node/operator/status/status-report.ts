@@ -20,6 +20,8 @@ import { listNextStops } from '../../../src/overlay/rollout/objects/target.ts'
 import { finishTarget } from '../../../src/statements/statement.ts'
 import { parseRoot } from '../../../src/trust/root.ts'
 import { isLeftOut, replacedHolders } from '../../../src/trust/rotation.ts'
+import { listApis } from '../../../src/upgrade/application/api-versions.ts'
+import { listApplications } from '../../../src/upgrade/application/standing-releases.ts'
 import type { Entry, Interface, Manifest } from '../../../src/upgrade/manifest.ts'
 import { takesRollbackTurns } from '../../../src/upgrade/rollback-turns.ts'
 import {
@@ -28,7 +30,7 @@ import {
   findApplicationRole,
   isFromServiceFile
 } from '../../../src/upgrade/version-facts.ts'
-import type { LineageVersion } from '../../../src/upgrade/version-schema.ts'
+import type { LineageVersion, Schema } from '../../../src/upgrade/version-schema.ts'
 import { readRollbackFacts } from '../../bundles/release-record.ts'
 import { canRollBack } from '../../bundles/rollback.ts'
 import type { Sandbox } from '../../host/sandbox.ts'
@@ -320,6 +322,15 @@ function describeKind({ classes }: Manifest, record: string | null | undefined):
   }
 }
 
+const apisIn = memoize(
+  (schema: Schema) => new Map(listApplications(schema).flatMap((object) => [...listApis(schema.versions(object))]))
+)
+
+function describeApi({ log }: Peer, { version }: Entry): Pick<LoggedUpgrade, 'api'> {
+  const api = apisIn(log.schema).get(version) ?? 0
+  return api === 0 ? {} : { api }
+}
+
 function hasOwnTurns({ log, statements }: Peer, { version, hash }: Entry, object: string): boolean {
   const target = log.schema.at(object, version)
   if (target === undefined || statements.hastened(hash)) return false
@@ -348,6 +359,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     ...(isPending && objects.some((object) => hasOwnTurns(peer, entry, object)) && { takesTurns: true as const }),
     ...describeRunOf(peer, entry),
     ...(declaresDatabase(entry) && { rehearsesDatabase: true }),
+    ...describeApi(peer, entry),
     ...describeRelease(peer, entry),
     ...describeStanding(peer, entry, objects),
     ...describeSmokeTest(peer, entry),

@@ -334,6 +334,10 @@ export interface LoggedUpgrade {
   secretsFile?: string
   /** For the rollback of an application, the version whose code it has. */
   restores?: number | undefined
+  /** The release that has introduced the API of this version of an application. It is omitted unless a breaking change is in force. */
+  api?: number | undefined
+  /** Set if the peer remembers that a host has served this version of an application. Releases up to 0.9.0 omit this field. */
+  wasServed?: true
   /** The run that decides whether hosts may start the release. It is present only if the release has `migrateOnce`. */
   migrateOnce?: RunStatus
   /** It is present if that run is rehearsed on a copy of the database first. */

@@ -25,13 +25,19 @@ interface Hop {
 /** A manifest has room for only some ways, and an appended one has none. A rollback treats all releases that it takes back alike (L49). */
 function wayTo(schema: Schema, lineage: string, target: LineageVersion, from: string): Step['way'] {
   const way = schema.wayTo(lineage, target, from)
-  const { kind, repeats = target.version } = decodeVersion(target.upgrade)
+  const { kind, repeats = target.version, runsRevert, restoreTo } = decodeVersion(target.upgrade)
   if (way !== undefined || kind !== 'rollback') return way
   const isAppended = target.entry.manifest.replaces === undefined
   if (!isAppended && target.upgrade.ways?.length !== MAX_WAYS) return undefined
   const held = schema.versions(lineage).findLast(({ entry }) => entry.hash === from)
-  if (held === undefined || held.version <= repeats) return undefined
-  return decodeVersion(held.upgrade).kind === 'release' ? { transform: target.upgrade.transform } : undefined
+  if (held === undefined || held.version < repeats) return undefined
+  // Without this way, a host that still runs the restored code would have to install the undone release first.
+  const isPlain = target.upgrade.past === 'subtype' && restoreTo === undefined
+  if (held.version === repeats) return isPlain ? { transform: null } : undefined
+  const heldKind = decodeVersion(held.upgrade).kind
+  // `revert` needs the code of a release that the rollback takes back.
+  const isTakenBack = heldKind === 'release' || (heldKind === 'rollback' && isPlain && !runsRevert)
+  return isTakenBack ? { transform: target.upgrade.transform } : undefined
 }
 
 /** Whether the step to a version only replaces the code, or runs a migration that any later release runs too. */
@@ -67,9 +73,11 @@ export function listStops(
   isAborted: (one: LineageVersion) => boolean = () => false
 ): LineageVersion[] {
   const hops: Hop[] = []
-  // The peers keep the code of the release that an appended rollback undoes, but not that of each release before it.
-  const mayLeadTo = ({ entry }: LineageVersion, from: string): boolean =>
-    from === held.entry || entry.manifest.replaces !== undefined
+  // The peers keep the code of the releases that an appended rollback undoes and restores, but not that of each release in between.
+  const mayLeadTo = ({ entry, upgrade }: LineageVersion, from: string): boolean => {
+    if (from === held.entry || entry.manifest.replaces !== undefined) return true
+    return from === schema.at(lineage, decodeVersion(upgrade).repeats!)?.entry.hash
+  }
   for (const target of schema.versions(lineage)) {
     if (target.version <= held.version || target.version > last || schema.replaced.has(target.entry.hash)) continue
     if (decodeVersion(target.upgrade).kind === 'rollback')

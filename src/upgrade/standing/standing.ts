@@ -122,7 +122,3 @@ function awaitsGate({ run, isHastened, hasWindow, hasApproval, isApproved }: Ver
 /** Returns the newest cleared release that has not been undone or corrected. A fault makes no older release current. */
 export const findCurrent = (service: ServiceEvidence): VersionEvidence | undefined =>
   findNewest(service, NO_LIMIT, ({ isCleared }) => isCleared)
-
-/** Returns the release that the rollback of a new version restores. */
-export const findRollbackTarget = (service: ServiceEvidence): VersionEvidence | undefined =>
-  findNewest(service, NO_LIMIT, (one) => one.mayBeServed && judgeVersion(service, one).standing !== 'faulty')

@@ -7,12 +7,14 @@ import { isDeepStrictEqual } from 'node:util'
 import { defaultSchedule, guard } from '../../../../src/schedule/dsl.ts'
 import { isOfRecipe } from '../../../../src/schedule/markers.ts'
 import type { Schedule } from '../../../../src/schedule/schedule.ts'
+import type { Application } from '../../../../src/upgrade/application/application.ts'
 import type { ClassDefinition, UpgradeDefinition } from '../../../../src/upgrade/define.ts'
 import { type ClassUpgrade, type Interface, MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
 import { decodeModule, encodeModule, isRestoredArchive, toArchive } from '../../../../src/upgrade/module-names.ts'
 import type { Needs } from '../../../../src/upgrade/permissions.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
 import { hasFormMethods, listOwnMethods, withoutFormMethods } from '../../../../src/versions/form-methods.ts'
+import type { ReturnTarget } from '../../../application/due-migration.ts'
 import { withScratchDirectory } from '../../../files/temporary-directories.ts'
 import { type BuiltTransform, type BuiltUpgrade, buildTexts } from '../modules/built-upgrade.ts'
 import { copyModule, linkedObjectText, linkedTransformText } from '../modules/derived.ts'
@@ -102,6 +104,55 @@ export default rollbackTo(Former, ${JSON.stringify({ application, environment })
     schedule: hasRevert ? withoutFailureLimit(defined.schedule) : defined.schedule,
     needs: hasRevert ? bothNeeds(defined.needs ?? undefined, upgrade.needs) : defined.needs
   }
+}
+
+/** What the newest release of an application lists in its directory. */
+type NewerPaths = Pick<Application, 'data' | 'scratch' | 'volumes'>
+
+/** A rollback to a release that has the API of the newest version. Entries are named by their hashes. */
+export interface ReturnPlan extends Pick<ReturnTarget, 'olderRollbacks'> {
+  version: number
+  newest: ClassUpgrade
+  target: ClassInForce
+  /** The target, and the later versions that have its API. */
+  sameApi: readonly number[]
+  newer: NewerPaths
+  replaces: string[]
+  ways: readonly string[]
+}
+
+/** Defines a rollback that no release was packed with (SPEC U42). It has no `revert`, and it translates no requests. */
+export async function deriveReturn(plan: ReturnPlan): Promise<DerivedRollback> {
+  const { version, newest, target, sameApi, olderRollbacks, newer, replaces, ways } = plan
+  const { to, object: module, interface: own, needs = null } = target.upgrade
+  const since = target.entry.content.version
+  const copied = new Map<string, Uint8Array>()
+  const former = copyModule(`${to}.former`, module, await formerCode(target, []), copied)
+  const object = encodeModule(to, { role: 'program', repeats: since })
+  const transform = encodeModule(to, { role: 'restore' })
+  const future = `./${to}.future.js`
+  const texts = {
+    [object]: sharedServiceText(former, sameApi),
+    [future]: passingText(to, own.methods, own.methods),
+    [transform]: `import Former from '${former}'
+import { returnTo } from 'upstart-peer/application'
+export default returnTo(Former, ${JSON.stringify({ application: newer })}, ${JSON.stringify({ version: since, olderRollbacks })})
+`
+  }
+  const defined: ClassDefinition = {
+    ...commonFields(newest, target),
+    object,
+    transform,
+    // A host that still runs the target keeps its directory.
+    ways: ways.map((from) => ({ from, transform: from === target.entry.hash ? null : transform })),
+    future,
+    past: 'subtype',
+    needs
+  }
+  const description = `back to version ${since}`
+  const definition: UpgradeDefinition = { version, description, replaces, classes: [defined], programs: {} }
+  const build = () => withScratchDirectory('undo', (directory) => buildTexts(directory, definition, texts, copied))
+  return { definition, build }
 }
 
 /** A host that cannot run `revert` fails the rollback and keeps serving (SPEC Y32). That must not hold up the other hosts. */

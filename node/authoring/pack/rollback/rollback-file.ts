@@ -113,10 +113,15 @@ export async function readPackedRollback(
 
 /** Writes the rollback of an upgrade as an upgrade file. Returns its manifest, or undefined if the upgrade has no rollback. */
 export async function writeRollback(init: RollbackInit): Promise<Manifest | undefined> {
-  const { out, expiresMs, signers, check } = init
   const found = await readPackedRollback(init)
-  if (found === undefined) return undefined
-  const { manifest, code } = found
+  return found && (await signRollback(found, init))
+}
+
+/** Signs a rollback, and writes it as an upgrade file. */
+export async function signRollback(
+  { manifest, code }: FoundRollback,
+  { out, expiresMs, signers, check }: Pick<RollbackInit, 'out' | 'expiresMs' | 'signers' | 'check'>
+): Promise<Manifest> {
   const keys = await signers(manifest)
   const begun = await signedBefore(out, manifest, check)
   const entry = begun === undefined ? signEntry(manifest, expiresMs, keys) : keys.reduce(addSignature, begun)

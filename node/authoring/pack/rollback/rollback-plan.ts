@@ -136,19 +136,26 @@ export function finishRollback(
     throw new Refusal('Malformed', `${name}: the rollback of version ${content.version} must replace that version`, {
       fix: `write "replaces: [${content.version}]"`
     })
-  const classes = rollback.classes.map((one) => {
-    const came = content.classes.find(({ to }) => to === one.from)
-    const own = decodeVersion(one)
-    const restored = findRestoredCode(one, parents)
-    const { when, constraints } = rollbackSchedule(own.schedule, came?.schedule)
-    // A new host installs the restored code directly, so the rollback needs whatever that code needs.
-    const features = markFeatures([...own.requiredFeatures, ...(restored?.facts.requiredFeatures ?? [])])
-    const markers = [...markRollback(one, content, parents), ...features]
-    const marked = { ...one, schedule: { when, constraints: [...constraints, ...markers] } }
-    return withSharedCode(marked, { files: restored === undefined ? [] : listRestoredCode(restored) })
-  })
+  const classes = rollback.classes.map((one) => finishRollbackClass(one, content, parents))
   const replaces = rollback.replaces.map((one) => (one === hash ? THIS_UPGRADE : one))
   return { ...rollback, parent: THIS_UPGRADE, replaces, classes }
+}
+
+/** Gives one class of a rollback its schedule and its markers. */
+export function finishRollbackClass(
+  one: ClassUpgrade,
+  undone: Manifest,
+  parents: readonly Envelope<Manifest>[]
+): ClassUpgrade {
+  const came = undone.classes.find(({ to }) => to === one.from)
+  const own = decodeVersion(one)
+  const restored = findRestoredCode(one, parents)
+  const { when, constraints } = rollbackSchedule(own.schedule, came?.schedule)
+  // A new host installs the restored code directly, so the rollback needs whatever that code needs.
+  const features = markFeatures([...own.requiredFeatures, ...(restored?.facts.requiredFeatures ?? [])])
+  const markers = [...markRollback(one, undone, parents), ...features]
+  const marked = { ...one, schedule: { when, constraints: [...constraints, ...markers] } }
+  return withSharedCode(marked, { files: restored === undefined ? [] : listRestoredCode(restored) })
 }
 
 interface RestoredVersion {

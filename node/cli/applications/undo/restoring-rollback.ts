@@ -5,18 +5,22 @@ import { advise, upstart } from '../../../../src/remedy.ts'
 import { withRestore } from '../../../../src/upgrade/application/restore.ts'
 import type { Manifest } from '../../../../src/upgrade/manifest.ts'
 import { decodeVersion, isFromServiceFile } from '../../../../src/upgrade/version-facts.ts'
+import { readRecord } from '../../../authoring/application/packed-release.ts'
 import { readPackedRollback } from '../../../authoring/pack/rollback/rollback-file.ts'
 import { adviseOnLostRollback } from '../../../operator/remedies/lost-code.ts'
+import { listVersionsOf } from '../../../operator/remedies/rollback-choice.ts'
 import { findMembers } from '../../../operator/remedies/server-rollback.ts'
 import { findNewestOf, replaceVersion } from '../../../operator/remedies/version-remedies.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../../operator/status/status.ts'
+import { originOf } from '../../../operator/status/status-evidence.ts'
 import type { FleetCode } from '../../authoring/fleet-code.ts'
-import { checkAppended, findNewestVersion, type UndoOptions } from '../../authoring/undo.ts'
+import { checkAppended, findUndone, type UndoOptions } from '../../authoring/undo.ts'
 import type { Terminal } from '../../command-output.ts'
 import type { Connection } from '../../connection.ts'
 import { type FetchedUpgrade, streamBundle } from '../../rollout/inject.ts'
-import { checkOldCode } from './undo-schema.ts'
-import { checkEarlierAborts, checkRestoredCode } from './undo-target.ts'
+import { withRecord } from './prepared-rollback.ts'
+import { isBuiltRollback } from './undo-outlook.ts'
+import { checkAppendable, checkRestorable, refuseUnpackedRestore } from './undo-target.ts'
 
 export interface RestoringRollback {
   object: string
@@ -53,8 +57,7 @@ export async function findRestoringRollback(
   options: UndoOptions,
   terminal: Terminal
 ): Promise<RestoringRollback> {
-  const newest = findNewestVersion(status, name)
-  checkOldCode(status, newest, options.force === true)
+  const { undone: newest, named } = findUndone(status, name, options.to)
   const { object } = newest.classes[0]!
   const logged = findAwaited(status, object) ?? newest
   const upgrade = code.open((await connection.upgrade(logged.hash)).envelope, adviseOnLostRollback(status, logged))
@@ -71,7 +74,7 @@ export async function findRestoringRollback(
   if (restored !== undefined) return build(content, restored, { hash: logged.hash })
   if (content.classes.length > 1 || !isFromServiceFile(kind)) throw refuseOtherKind(status, logged)
   if (kind === 'rollback') {
-    checkEarlierAborts(status, logged)
+    await checkRepeatable(connection, code, status, logged, named)
     const manifest = withRestore(repeatRollback(status, logged, upgrade), repeats!)
     return { ...build(manifest, repeats!, { bundle }), plainRollback: logged.version }
   }
@@ -81,9 +84,30 @@ export async function findRestoringRollback(
   const earlier = packed && decodeVersion(packed.manifest.classes[0]!).repeats
   if (packed === undefined || earlier === undefined) throw refuseOtherKind(status, logged)
   // The status knows what the rollback restores only if its peer has the bundle.
-  checkRestoredCode(status, { ...logged, supersedes: earlier + 1 }, options.force === true)
-  if (!isLast) checkAppended(status, logged, name!, options)
+  const log = status.log.map((one) => (one === logged ? { ...one, supersedes: earlier + 1 } : one))
+  const choice = checkRestorable({ ...status, log }, object, earlier, { named, force: options.force })
+  if (!isLast && named === undefined) checkAppended(status, logged, name!, options)
+  // A host that waits for kept data has no way around the undone release.
+  if (!isLast) checkAppendable(status, object, choice, true)
   return build(withRestore(packed.manifest, earlier), earlier, { bundle: () => [packed.code] })
+}
+
+/** @throws Refusal unless a rollback that has been sent is the packed one, and can be sent again with the kept data */
+async function checkRepeatable(
+  connection: Connection,
+  code: FleetCode,
+  status: Status,
+  rollback: LoggedUpgrade,
+  named: number | undefined
+): Promise<void> {
+  const { object } = rollback.classes[0]!
+  const undone = listVersionsOf(status, object).findLast(({ version }) => version < rollback.version)!
+  const upgrade = code.open((await connection.upgrade(undone.hash)).envelope)
+  const record = (await upgrade.isLost()) ? undefined : await readRecord(upgrade)
+  const known = withRecord(status, undone.version, record)
+  if (named !== undefined && originOf(status, named) !== originOf(status, rollback.version))
+    throw refuseUnpackedRestore(status, named)
+  if (isBuiltRollback(known, rollback)) throw refuseUnpackedRestore(status, rollback.version)
 }
 
 function refuseOtherKind(status: Status, { version }: LoggedUpgrade): Refusal {

@@ -4,7 +4,8 @@
  */
 import { Refusal } from '../../../../src/errors.ts'
 import { formatSome } from '../../../../src/format.ts'
-import { option, type Remedy, step, upstart } from '../../../../src/remedy.ts'
+import { formatRemedy, option, type Remedy, step, upstart } from '../../../../src/remedy.ts'
+import { formatTime } from '../../../../src/schedule/duration.ts'
 import {
   hasNoMigration,
   judgeRevert,
@@ -12,11 +13,14 @@ import {
   NO_MIGRATIONS
 } from '../../../../src/upgrade/application/migration-history.ts'
 import type { ClassUpgrade } from '../../../../src/upgrade/manifest.ts'
+import type { ChosenRollback } from '../../../../src/upgrade/standing/rollback-target.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
+import { findRestoredBy } from '../../../operator/applications/served-releases.ts'
+import { listVersionsOf, nameRelease, stepToReturn } from '../../../operator/remedies/rollback-choice.ts'
 import { findMembers, showsReversible } from '../../../operator/remedies/server-rollback.ts'
-import { stepToDeploy } from '../../../operator/remedies/version-remedies.ts'
 import { isGone, isPlacedElsewhere, isSwitching, nameOf } from '../../../operator/status/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../../operator/status/status.ts'
+import { originOf } from '../../../operator/status/status-evidence.ts'
 
 /**
  * - `safe`: the host starts the old code without `revert`, or still runs that code.
@@ -45,6 +49,10 @@ export interface UndoOutlook {
   /** The entries of the restored version's `data` that some host may have dropped. */
   droppedData?: readonly string[] | undefined
   unrehearsed?: Unrehearsed | undefined
+  /** For an application, the answer of `chooseRollback`. */
+  choice?: ChosenRollback | undefined
+  /** Whether the newest release has a `revert` that this rollback does not run, although the data may have changed. */
+  skipsRevert?: boolean
 }
 
 /** Whether a host is known to stay at the version that it reports. */
@@ -67,7 +75,8 @@ function predictHost(status: Status, peer: PeerStatus, object: string, restored:
 }
 
 /** A version with what only the record in its bundle says. */
-export type UndoneRelease = LoggedUpgrade & Pick<UndoOutlook, 'droppedData'> & { hasData?: boolean }
+export type UndoneRelease = LoggedUpgrade &
+  Pick<UndoOutlook, 'droppedData'> & { hasData?: boolean; hasRevert?: boolean }
 
 function mayRunLater({ peers, tally }: Status, object: string, restored: number): boolean {
   const mayRun = (peer: PeerStatus): boolean => {
@@ -104,7 +113,12 @@ function findUnrehearsed(
 }
 
 /** @param rollback the first class of the rollback, which is the only one for an application */
-export function predictUndo(status: Status, undone: UndoneRelease, rollback: ClassUpgrade): UndoOutlook {
+export function predictUndo(
+  status: Status,
+  undone: UndoneRelease,
+  rollback: ClassUpgrade,
+  choice?: ChosenRollback
+): UndoOutlook {
   const { kind, repeats, runsRevert } = decodeVersion(rollback)
   if (kind !== 'rollback') return { first: undone.version, hosts: {}, mayRevert: false }
   const restored = repeats!
@@ -113,11 +127,16 @@ export function predictUndo(status: Status, undone: UndoneRelease, rollback: Cla
   const first = status.log.find((one) => one.version > restored && isOwn(one))!.version
   const { droppedData } = undone
   const lacking = droppedData !== undefined && mayRunLater(status, object, restored) ? { droppedData } : {}
+  if (choice?.isPacked === false) {
+    const skipsRevert = undone.hasRevert === true && choice.untried.length > 0
+    return { first, hosts: {}, mayRevert: false, choice, skipsRevert, ...lacking }
+  }
   if (!runsRevert)
     return {
       first,
       hosts: {},
       mayRevert: false,
+      choice,
       unrehearsed: findUnrehearsed(status, undone, { object, restored }),
       ...lacking
     }
@@ -133,6 +152,7 @@ export function predictUndo(status: Status, undone: UndoneRelease, rollback: Cla
   return {
     first,
     hosts,
+    choice,
     mayRevert: !isComplete || hosts.reverts !== undefined || hosts.unknown !== undefined,
     unrehearsed: findUnrehearsed(status, undone, { object, restored, staying: hosts.stays }),
     ...lacking
@@ -147,9 +167,37 @@ export function describeStayingHosts({ hosts: { stays } }: UndoOutlook, version:
   ]
 }
 
+/** Says where the state from before the migration of a version is kept. */
+export function describeKeptState(status: Status, object: string, version: number): string {
+  const kept = findMembers(status, object).flatMap((peer) => {
+    const state = peer.previousStates?.findLast((one) => one.object === object && one.version < version)
+    return state === undefined ? [] : [{ ...state, host: nameOf(peer) }]
+  })
+  if (kept.length === 0) return 'no peer keeps the state from before the migration'
+  const hosts = `${formatSome(kept.map(({ host }) => host))} ${kept.length === 1 ? 'keeps' : 'keep'}`
+  const until = formatTime(1000 * Math.min(...kept.map((one) => one.until)))
+  const path = `previous/${object}/version-${kept[0]!.version}-until-*`
+  return `${hosts} the state from before the migration in ${path} of the data directory until ${until}`
+}
+
+/** Whether a rollback has another target than the one that was packed with the release before it. */
+export function isBuiltRollback(status: Status, { version, restores, classes }: LoggedUpgrade): boolean {
+  if (restores === undefined) return false
+  const undone = listVersionsOf(status, classes[0]!.object).findLast((one) => one.version < version)!
+  const packed = undone.application === 'release' ? findRestoredBy(status, undone) : undefined
+  return packed === undefined || originOf(status, packed.version) !== originOf(status, restores)
+}
+
 /** Offers the return to the data that hosts have kept from before a version, if some host has any. */
-export function offerRestore(status: Status, { version, classes }: LoggedUpgrade, when: string): Remedy {
+export function offerRestore(status: Status, upgrade: LoggedUpgrade, when: string): Remedy {
+  const { version, classes } = upgrade
   const { object, name } = classes[0]!
+  // The hosts keep no copy of a shared database.
+  const since = upgrade.restores ?? version - 1
+  const sharesDatabase = listVersionsOf(status, object).some(
+    (one) => one.version > since && one.migrateOnce !== undefined
+  )
+  if (sharesDatabase || isBuiltRollback(status, upgrade)) return []
   const findLatest = (states: PeerStatus['evictedStates'] = []): number =>
     Math.max(0, ...states.filter((one) => one.object === object && one.version < version).map((one) => one.version))
   const isKept = findMembers(status, object).some(
@@ -159,7 +207,7 @@ export function offerRestore(status: Status, { version, classes }: LoggedUpgrade
   return isKept ? [option('roll-back', when, restore)] : []
 }
 
-export function describeDroppedData({ droppedData, mayRevert }: UndoOutlook): string | undefined {
+function describeDroppedData({ droppedData, mayRevert }: UndoOutlook): string | undefined {
   if (droppedData === undefined) return undefined
   const unless = mayRevert ? ', unless "revert" recreates them' : ''
   return `the old code would start without its files in ${formatSome(droppedData)}, which "data" no longer keeps${unless}`
@@ -176,26 +224,44 @@ export function describeUnrehearsed({ unrehearsed, first }: UndoOutlook, undone:
   return `${migration}, and ${rehearsal}, so the old code may not work on that data`
 }
 
+function describeUntried(status: Status, { choice }: UndoOutlook): string | undefined {
+  if (choice === undefined || choice.untried.length === 0) return undefined
+  const releases = choice.untried.map((version) => nameRelease(status, version)).join(', ')
+  return `${releases} may have changed the data, and ${nameRelease(status, choice.target.version)} was not tried on that data`
+}
+
+/** Returns the warnings of data that the old code lacks, or may not work on. */
+export function listDataRisks(status: Status, undone: LoggedUpgrade, outlook: UndoOutlook): string[] {
+  const withRestore = (risk: string | undefined, when: string): string[] => {
+    if (risk === undefined) return []
+    const restore =
+      outlook.choice?.isPacked === false ? [] : offerRestore(status, { ...undone, version: outlook.first }, when)
+    return [restore.length === 0 ? risk : `${risk}; ${formatRemedy(restore)}`]
+  }
+  const untried = describeUnrehearsed(outlook, undone.version) ?? describeUntried(status, outlook)
+  return [
+    ...withRestore(describeDroppedData(outlook), 'if it needs them'),
+    ...withRestore(untried, 'if it needs the old data')
+  ]
+}
+
 /** Returns a refusal if the rollback needs the decision of an operator, which `deploy --undo-on-failure` cannot ask for. */
 export function objectToUnattended(status: Status, undone: LoggedUpgrade, outlook: UndoOutlook): Refusal | undefined {
-  const { first, hosts, mayRevert } = outlook
-  const { name, object } = undone.classes[0]!
-  const isInstalled = status.peers.some((peer) => !isGone(peer) && peer.objects[object]?.version === undone.version)
-  const onlySupersedes = undone.supersedes !== undefined && undone.corrects === undefined
-  const isCorrection = first < undone.version && !onlySupersedes
-  if (isCorrection && !isInstalled)
-    return new Refusal(
-      'NotConfirmed',
-      `no host has installed this correction, and its rollback would also take back version ${first}`,
-      { fix: [option('replace', 'to correct it', stepToDeploy(status, undone))] }
-    )
+  const { first, hosts, mayRevert, choice } = outlook
+  const { name } = undone.classes[0]!
+  const rollBack =
+    choice?.isPacked === false ? stepToReturn(status, choice.target.version) : step('roll back', upstart`undo ${name}`)
   const dropped = describeDroppedData(outlook)
-  if (dropped !== undefined)
+  if (dropped !== undefined) {
+    const restore =
+      choice?.isPacked === false ? [] : offerRestore(status, { ...undone, version: first }, 'if it needs them')
     return new Refusal('NotConfirmed', dropped, {
-      fix: [
-        ...offerRestore(status, { ...undone, version: first }, 'if it needs them'),
-        option('roll-back', 'if it works without them', step('roll back', upstart`undo ${name}`))
-      ]
+      fix: [...restore, option('roll-back', 'if it works without them', rollBack)]
+    })
+  }
+  if (outlook.skipsRevert === true)
+    return new Refusal('NotConfirmed', `${describeUntried(status, outlook)}, which "revert" would not convert back`, {
+      fix: [option('roll-back', 'if it works on that data', rollBack)]
     })
   if (!mayRevert) return undefined
   const affected = hosts.reverts ?? hosts.unknown
@@ -203,6 +269,6 @@ export function objectToUnattended(status: Status, undone: LoggedUpgrade, outloo
   return new Refusal(
     'NotConfirmed',
     `its rollback ${hosts.reverts === undefined ? 'might' : 'would'} run "revert"${where}, which drops what was written to new tables and columns`,
-    { fix: [option('roll-back', 'if that data may be dropped', step('roll back', upstart`undo ${name}`))] }
+    { fix: [option('roll-back', 'if that data may be dropped', rollBack)] }
   )
 }

@@ -17,6 +17,7 @@ import { removeFile } from '../../../files/removed-trees.ts'
 import { writeWhole } from '../../../files/whole-file.ts'
 import { passWithCurrentData } from '../../../operator/applications/kept-copies.ts'
 import { withProblems } from '../../../operator/problems/earlier-releases.ts'
+import { nameRelease } from '../../../operator/remedies/rollback-choice.ts'
 import { replaceVersion } from '../../../operator/remedies/version-remedies.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import { unwritable } from '../../../os/system-errors.ts'
@@ -42,7 +43,7 @@ import {
   surveyHosts
 } from './restore-survey.ts'
 import { findRestoringRollback, type RestoringRollback } from './restoring-rollback.ts'
-import { describeKeptSchema } from './undo-schema.ts'
+import { describeKeptSchema } from './undo-notes.ts'
 
 const DAY_SECONDS = 86_400
 
@@ -88,7 +89,7 @@ export async function restoreData(
     if (signed.path !== undefined && options.out === undefined) removeFile(signed.path)
     const { manifest, object, restored } = rollback
     const hosts = formatSome(survey.covered.map((one) => one.name))
-    const text = `version ${manifest.version} restores the code of version ${restored} (${object}), with the kept data on ${hosts}`
+    const text = `version ${manifest.version} restores the code of ${nameRelease(status, restored)} for ${object}, with the kept data on ${hosts}`
     const notes = [
       ...describeKeptSchema(status, object, restored),
       `each host keeps the data that it gives up until you run "upstart discard ${object} --given-up" there`,

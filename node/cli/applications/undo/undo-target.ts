@@ -1,63 +1,275 @@
-/** Keeps `undo` from starting other code than that of the newest earlier release which has run and is not faulty (SPEC U41). */
+/** Finds the release that `undo --to` names, and turns the answer of `chooseRollback` into a rollback or a refusal (SPEC U41). */
 
-import { UsageRefusal } from '../../../../src/errors.ts'
-import { option, type RemedyOption, step, upstart } from '../../../../src/remedy.ts'
-import { findRestoredBy, hasNeverRun } from '../../../operator/applications/served-releases.ts'
-import { replaceVersion } from '../../../operator/remedies/version-remedies.ts'
-import { findOpenAbort } from '../../../operator/rollout/upgrade-end.ts'
-import { findWrongRollback } from '../../../operator/status/logged-standing.ts'
-import type { LoggedUpgrade, Status } from '../../../operator/status/status.ts'
+import { Refusal, UsageRefusal } from '../../../../src/errors.ts'
+import { formatSome } from '../../../../src/format.ts'
+import { advise, option, type Remedy, type RemedyOption, step, system, upstart } from '../../../../src/remedy.ts'
+import {
+  type ChosenRollback,
+  chooseRollback,
+  type RollbackChoice,
+  type RollbackObjection
+} from '../../../../src/upgrade/standing/rollback-target.ts'
+import { readCommitOf } from '../../../authoring/application/release-contents.ts'
+import { isAtLeast } from '../../../authoring/application/release-hosts.ts'
+import { START_HOLDER } from '../../../operator/remedies/lost-code.ts'
+import {
+  type BundleFacts,
+  listVersionsOf,
+  nameRelease,
+  offerEarlierRelease,
+  readRollbackEvidence,
+  stepToReturn
+} from '../../../operator/remedies/rollback-choice.ts'
+import { findMembers, forbidRollback } from '../../../operator/remedies/server-rollback.ts'
+import { isStopped, replaceVersion, stepToDeploy } from '../../../operator/remedies/version-remedies.ts'
+import { listAbortsOf } from '../../../operator/rollout/upgrade-end.ts'
+import { standingOf } from '../../../operator/status/logged-standing.ts'
+import { findLogged } from '../../../operator/status/logged-versions.ts'
+import { nameOf } from '../../../operator/status/peer-status.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from '../../../operator/status/status.ts'
+import { originOf } from '../../../operator/status/status-evidence.ts'
+import { describeKeptState, offerRestore } from './undo-outlook.ts'
 
-function deployAgain({ version }: LoggedUpgrade): RemedyOption {
-  const text = `check out the commit of version ${version} and deploy it, which reverses no migration`
-  return option('replace', null, step(text, upstart`deploy --force`))
+export interface UndoRequest {
+  /** The version that `--to` names. */
+  named?: number | undefined
+  force?: boolean | undefined
 }
 
-function findLastRun(status: Status, unserved: LoggedUpgrade): LoggedUpgrade {
-  const earlier = findRestoredBy(status, unserved)
-  if (earlier === undefined) return unserved
-  return earlier.aborted || hasNeverRun(status, earlier) ? findLastRun(status, earlier) : earlier
+const SEE_HISTORY: Remedy = advise('inspect', 'see which releases can be returned to', upstart`history`)
+const FURTHER_BACK = 'to go further back'
+/** The first release whose hosts go straight to a rollback that follows the version of another service (L26). */
+const REACHES_APPENDED = '0.10.0'
+
+const objectOf = ({ classes }: LoggedUpgrade): string => classes[0]!.object
+
+/**
+ * Returns the version that `--to` names by its number or by its commit.
+ * @param object the service that the command is about, or undefined if it may be any
+ * @throws Refusal unless exactly one version fits
+ */
+export function findNamedVersion(status: Status, object: string | undefined, given: string): LoggedUpgrade {
+  const own = object === undefined ? status.log : listVersionsOf(status, object)
+  const numbered = /^[1-9]\d*$/.test(given) ? findLogged(status, Number(given)) : undefined
+  if (numbered !== undefined && own.includes(numbered)) return numbered
+  if (numbered !== undefined)
+    throw new Refusal('Usage', `version ${given} belongs to ${numbered.classes[0]!.name}, and not to ${object}`, {
+      fix: SEE_HISTORY
+    })
+  if (!/^(\d+|[0-9a-f]{4,64})$/i.test(given))
+    throw new Refusal('Usage', `--to ${given}: this is neither the number of a version nor the hash of a commit`, {
+      fix: 'pass one that "upstart history" shows. "git rev-parse" prints the hash of a tag or a branch'
+    })
+  const fits = ({ description, application }: LoggedUpgrade): boolean => {
+    const commit = application === 'release' && given.length >= 4 ? readCommitOf(description) : undefined
+    return commit?.hash.startsWith(given.toLowerCase().slice(0, commit.hash.length)) === true
+  }
+  const found = own.filter(fits)
+  const clean = found.filter(({ description }) => !readCommitOf(description)!.hasUncommitted)
+  const [only, ...others] = clean.length > 0 ? clean : found
+  if (only === undefined)
+    throw new Refusal('Usage', `--to ${given}: ${object ?? 'the fleet'} has no version with this number or commit`, {
+      fix: SEE_HISTORY
+    })
+  if (others.length === 0) return only
+  const all = [only, ...others].reverse()
+  const versions = formatSome(all.map(({ version }) => String(version)))
+  throw new Refusal('Usage', `--to ${given}: versions ${versions} were all deployed from such a commit`, {
+    fix: all.map(({ version, classes }) =>
+      option('roll-back', `for ${classes[0]!.name}`, stepToReturn(status, version))
+    )
+  })
+}
+
+/** Says which code the hosts serve, such as "version 2 (1a2b3c4 Add a cart) serves on web-1, web-2". */
+export function describeServing(status: Status, object: string): string {
+  const byCode = Map.groupBy(findMembers(status, object), (host) => originOf(status, host.objects[object]!.version))
+  const parts = [...byCode]
+    .sort(([a], [b]) => b - a)
+    .map(([origin, hosts]) => `${nameRelease(status, origin)} serves on ${formatSome(hosts.map(nameOf).sort())}`)
+  return parts.join('; ') || 'no host serves any version'
+}
+
+export const offerFurtherBack = (status: Status, object: string, version: number): Remedy =>
+  offerEarlierRelease(status, object, version, FURTHER_BACK)
+
+/** A migration tool may refuse a database that has migrations of which it has no file, so those files have to stay. */
+function revertInGit(status: Status, newest: LoggedUpgrade, target: number, when: string | null): RemedyOption {
+  const commit = readCommitOf(findLogged(status, originOf(status, target))!.description)?.hash
+  const revert =
+    commit === undefined
+      ? step(`put the files of version ${originOf(status, target)} back`)
+      : step('revert the later commits', system`git revert --no-commit ${`${commit}..HEAD`}`)
+  const keep = step('keep their migrations', system`git checkout ${'HEAD'} -- MIGRATIONS`)
+  return option('roll-back', when, revert, keep, stepToDeploy(status, newest, 'commit and deploy'))
+}
+
+export function refuseLostCode(status: Status, newest: LoggedUpgrade, target: number): Refusal {
+  const problem = `nothing was sent, because no reachable peer has the code of ${nameRelease(status, target)} any more`
+  return new Refusal('CodeUnavailable', problem, { fix: [revertInGit(status, newest, target, null), START_HOLDER] })
+}
+
+/** The operator has probably run the command twice, or a colleague has run it too. */
+function refuseRepetition(status: Status, rollback: LoggedUpgrade): Refusal {
+  const { version } = rollback
+  const object = objectOf(rollback)
+  const isDone = findMembers(status, object).every((host) => host.objects[object]!.version === version)
+  const isUnderWay = !isDone && !isStopped(status, rollback)
+  const fix: Remedy = [
+    ...(isUnderWay ? advise('wait', 'see its progress', upstart`wait ${version}`) : []),
+    ...offerFurtherBack(status, object, version),
+    option('replace', 'to ship a correction', stepToDeploy(status, rollback)),
+    ...offerRestore(status, rollback, 'if the old code needs the old data')
+  ]
+  const problem = `version ${version} is itself a rollback, so it has no rollback of its own. Now ${describeServing(status, object)}`
+  return new UsageRefusal('NoRollback', problem, { fix })
+}
+
+function refuseChoice(status: Status, newest: LoggedUpgrade, choice: Exclude<RollbackChoice, ChosenRollback>): Refusal {
+  const object = objectOf(newest)
+  const refuse = (cause: string, fix: Remedy): Refusal =>
+    new UsageRefusal('NoRollback', `nothing was sent, because ${cause}`, { fix })
+  const orHistory = (remedy: Remedy): Remedy => (remedy.length > 0 ? remedy : SEE_HISTORY)
+  if (choice.outcome === 'repeated') return refuseRepetition(status, newest)
+  if (!('target' in choice))
+    return refuse(`no earlier release of ${object} has served without a fault`, [
+      replaceVersion(status, newest.version, null),
+      ...offerEarlierRelease(status, object, newest.version, 'to use a release that is still on trial')
+    ])
+  const { version } = choice.target
+  const release = nameRelease(status, version)
+  switch (choice.outcome) {
+    case 'is newest':
+    case 'is restored':
+      return refuse(`${release} is the newest code of ${object}`, orHistory(offerFurtherBack(status, object, version)))
+    case 'never served':
+      return refuse(
+        `no known host has ever served ${release}`,
+        orHistory(offerEarlierRelease(status, object, version, null))
+      )
+    case 'hand-written':
+      return refuse(`${release} is from before the service file`, [revertInGit(status, newest, version, null)])
+    case 'other API':
+      return refuse(`a breaking change of the API lies between ${release} and version ${newest.version}`, [
+        option(
+          'replace',
+          null,
+          step('ship the old code with an adapter for the newer clients', upstart`deploy --past FILE`)
+        ),
+        ...SEE_HISTORY
+      ])
+    case 'code gone':
+      return refuseLostCode(status, newest, version)
+  }
+}
+
+function refuseUnforced(
+  status: Status,
+  newest: LoggedUpgrade,
+  choice: ChosenRollback,
+  { named }: UndoRequest
+): Refusal {
+  const { target, isPacked } = choice
+  const [objection] = choice.objections as [RollbackObjection]
+  const { name, object } = newest.classes[0]!
+  const release = nameRelease(status, target.version)
+  const command = named === undefined ? upstart`undo ${name} --force` : upstart`undo --to ${target.origin} --force`
+  const force = (when: string): RemedyOption => option('force', when, step('roll back', command))
+  if (objection.cause === 'faulty' || objection.cause === 'withdrawn') {
+    const standing = objection.cause === 'faulty' ? 'is faulty' : 'has been undone or corrected'
+    return new UsageRefusal('NoRollback', `nothing was sent, because ${release} ${standing}`, {
+      fix: [...offerEarlierRelease(status, object, target.version, null), force('to return to it anyway')]
+    })
+  }
+  const after = objection.cause === 'failed in rehearsal' ? findLogged(status, objection.after)! : undefined
+  if (after === undefined || after.migrateOnce !== undefined) {
+    const where = after === undefined ? '' : ` in the rehearsal of version ${after.version}`
+    const problem = `the rollback would restore the code of ${release}, but the old code has failed on the new schema${where}, and the database keeps that schema`
+    const correct = replaceVersion(status, newest.version, 'to get code that works on the new schema')
+    return new Refusal('OldCodeFails', problem, { fix: [correct, force('if you restore the old schema yourself')] })
+  }
+  const finding =
+    (isPacked ? forbidRollback(status, newest) : undefined) ??
+    `the rehearsal of version ${after.version} showed that older code does not work on the migrated data`
+  const first = listVersionsOf(status, object).find(({ version }) => version > target.version)!
+  const kept = isPacked ? `; ${describeKeptState(status, object, first.version)}` : ''
+  return new UsageRefusal('NoRollback', `version ${newest.version} cannot be undone: ${finding}${kept}`, {
+    fix: [
+      replaceVersion(status, newest.version, 'to keep the current data'),
+      ...(isPacked ? offerRestore(status, first, 'to give up the writes since the migration') : []),
+      force(`if ${release} works on that data after all`),
+      option('repair', 'otherwise', step('restore a backup'))
+    ]
+  })
 }
 
 /**
- * A rollback replaces only the version that it undoes, so the abort of an earlier one stops it for good (L11). A class is exempt,
- * because `init` builds the replacement of the aborted version from such a rollback.
- * @throws Refusal NoRollback
+ * Returns the rollback to send, or undefined if the newest version is already the rollback that `--to` asks for.
+ * @throws Refusal with the way that works
  */
-export function checkEarlierAborts(status: Status, undone: LoggedUpgrade): void {
-  if (undone.application === undefined) return
-  const aborted = findOpenAbort(status, { classes: undone.classes, application: 'rollback' })
-  if (aborted === undefined || aborted.version >= undone.version) return
-  const earlier = findLastRun(status, aborted)
-  const problem = `nothing was sent, because the abort of version ${aborted.version} would stop the rollback of version ${undone.version} too`
-  throw new UsageRefusal('NoRollback', problem, {
-    fix: [replaceVersion(status, undone.version, null), ...(earlier === aborted ? [] : [deployAgain(earlier)])]
+export function decideUndo(
+  status: Status,
+  object: string,
+  request: UndoRequest,
+  facts?: BundleFacts
+): ChosenRollback | undefined {
+  const newest = listVersionsOf(status, object).at(-1)!
+  const choice = chooseRollback(readRollbackEvidence(status, object, facts), request.named)
+  if (choice.outcome === 'is restored') return undefined
+  if (choice.outcome !== 'chosen') throw refuseChoice(status, newest, choice)
+  if (choice.objections.length > 0 && request.force !== true) throw refuseUnforced(status, newest, choice, request)
+  return choice
+}
+
+/**
+ * Returns the packed rollback, which is the only one that can restore kept data. The finding of a rehearsal is no objection here,
+ * because it concerns the data that the hosts give up.
+ * @param packed the version that the packed rollback restores
+ * @throws Refusal if the operator means another release, or if that code needs `--force`
+ */
+export function checkRestorable(status: Status, object: string, packed: number, request: UndoRequest): ChosenRollback {
+  const newest = listVersionsOf(status, object).at(-1)!
+  const named = request.named ?? (request.force === true ? packed : undefined)
+  const choice = chooseRollback(readRollbackEvidence(status, object, { hasPacked: true, hasCode: () => true }), named)
+  if (choice.outcome !== 'chosen') throw refuseChoice(status, newest, choice)
+  if (!choice.isPacked) throw refuseUnpackedRestore(status, choice.target.version)
+  const isAboutKeptData = (one: RollbackObjection): boolean =>
+    one.cause === 'failed in rehearsal' && findLogged(status, one.after)!.migrateOnce === undefined
+  const objections = choice.objections.filter((one) => !isAboutKeptData(one))
+  if (objections.length > 0 && request.force !== true)
+    throw refuseUnforced(status, newest, { ...choice, objections }, request)
+  return choice
+}
+
+export function refuseUnpackedRestore(status: Status, target: number): Refusal {
+  const problem = `--restore-data works only with the rollback that was packed with a release, and the one to ${nameRelease(status, target)} is another`
+  return new Refusal('NoKeptData', problem, {
+    fix: [
+      option('roll-back', 'to keep the current data', stepToReturn(status, target)),
+      option('repair', 'otherwise', step('restore a backup'))
+    ]
   })
 }
 
-/** @throws Refusal NoRollback */
-export function checkRestoredCode(status: Status, undone: LoggedUpgrade, isForced: boolean): void {
-  checkEarlierAborts(status, undone)
-  const wrong = findWrongRollback(status, undone)
-  if (wrong === undefined) return
-  const { restored } = wrong
-  const fact = `nothing was sent, because the rollback of version ${undone.version} has the code of version ${restored.version}`
-  if (wrong.cause === 'never run') {
-    const abort = option('roll-back', 'since no host runs it yet', step('stop it', upstart`abort ${undone.version}`))
-    const fix = hasNeverRun(status, undone) ? abort : deployAgain(findLastRun(status, restored))
-    throw new UsageRefusal('NoRollback', `${fact}, which no known host has ever run`, { fix: [fix] })
+/**
+ * A rollback cannot replace a release that another service's version follows. A host that has no direct way to it would first install
+ * that release, unless it is aborted.
+ * @param isIndirect whether the rollback has an adapter or restores data, so that only the undone release leads to it
+ * @throws Refusal if that could happen
+ */
+export function checkAppendable(status: Status, object: string, { target }: ChosenRollback, isIndirect: boolean): void {
+  const newest = listVersionsOf(status, object).at(-1)!
+  if (listAbortsOf(status, newest).length > 0) return
+  const hasWay = (host: PeerStatus): boolean => {
+    const { version } = host.objects[object]!
+    if (version === newest.version) return true
+    if (isIndirect || !isAtLeast(host, REACHES_APPENDED)) return false
+    // A host that is further behind installs the target first.
+    return version >= target.origin || standingOf(status, target.origin) !== 'withdrawn'
   }
-  if (isForced) return
-  const force = step('roll back', upstart`undo ${undone.classes[0]!.name} --force`)
-  if (wrong.cause !== 'passes')
-    throw new UsageRefusal('NoRollback', `${fact}, which has become faulty since`, {
-      fix: [
-        replaceVersion(status, undone.version, null),
-        option('force', `to return to version ${restored.version} anyway`, force)
-      ]
-    })
-  const { passed } = wrong
-  throw new UsageRefusal('NoRollback', `${fact}, but hosts have since served version ${passed.version}`, {
-    fix: [deployAgain(passed), option('force', `to take back version ${passed.version} too`, force)]
-  })
+  const behind = findMembers(status, object).filter((host) => !hasWay(host))
+  if (behind.length === 0) return
+  const problem = `version ${newest.version} has not been rolled out completely, and ${formatSome(behind.map(nameOf).sort())} would have to install it to get to the rollback`
+  const abort = step(`stop version ${newest.version}`, upstart`abort ${newest.version}`)
+  throw new Refusal('Usage', problem, { fix: [option('roll-back', null, abort, stepToReturn(status, target.version))] })
 }

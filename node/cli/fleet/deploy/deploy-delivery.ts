@@ -14,6 +14,7 @@ import type { ReleaseOptions } from '../../../authoring/application/release-plan
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../../bundles/upgrade-file.ts'
 import { suspectOf } from '../../../operator/health/fleet-health.ts'
 import { withProblems } from '../../../operator/problems/earlier-releases.ts'
+import { findNewestOf } from '../../../operator/remedies/version-remedies.ts'
 import type { Status, Suspect } from '../../../operator/status/status.ts'
 import { unwritable } from '../../../os/system-errors.ts'
 import { readIntactEntry } from '../../authoring/fleet-upgrades.ts'
@@ -251,27 +252,30 @@ export class Delivery {
     const { version, rollbackFile: path, correction } = this.#init
     const notUndone = (why: string, remedy: Remedy): Answer =>
       withNextSteps({ ...failed, text: `${failed.text}\nversion ${version} was not rolled back: ${why}` }, remedy)
-    // `undo` acts on the newest version, and someone else may have injected a newer version in the meantime.
     const status = withProblems(await this.#readAfterMigration())
-    const { head } = status
-    if (head.version !== version) return notUndone(`the fleet already has version ${head.version}`, [])
+    // An application is independent of the other services, so only a later release of its own keeps it from being rolled back.
+    const failing = status.log.find((one) => one.version === version)
+    const name = failing?.application === undefined ? undefined : failing.classes[0]!.name
+    const newest = name === undefined ? status.head : findNewestOf(status, failing!.classes[0]!.object)!
+    if (newest.version !== version) return notUndone(`the fleet already has version ${newest.version}`, [])
     const other = OTHER_SUSPECTS[suspectOf(status, version)]
     if (other !== undefined) return notUndone(other, advise('inspect', 'see the cause', upstart`status`))
     this.#steps.begin(`rolling back version ${version}`)
     await mkdir(dirname(path), { recursive: true }).catch(unwritable(dirname(path)))
     // The `--force` of this command is about the commit, and must not force the rollback.
-    const undone = await undo(connect, undefined, { ...options, force: false, out: path }, terminal).catch(toRefusal)
+    const flags = { ...options, force: false, append: name !== undefined, failed: version, out: path }
+    const undone = await undo(connect, name, flags, terminal).catch(toRefusal)
     if (undone instanceof Refusal)
       return notUndone(undone.remedy === undefined ? undone.message : undone.problem, undone.remedy?.slice(0, 1) ?? [])
     if (!undone.json.injected)
       return notUndone(`${path} needs more signatures`, adviseSigning(path, step('send it', upstart`inject ${path}`)))
     this.#steps.detail(undone.text)
-    const waited = await this.#init.report.wait(version + 1, options)
+    const waited = await this.#init.report.wait(undone.json.version, options)
     const isComplete = waited.json.outcome === 'done'
     const state = isComplete
       ? `version ${version} was rolled back`
       : `the rollback of version ${version} is not complete`
-    const remedy = isComplete ? correction : advise('wait', 'see its progress', upstart`wait ${version + 1}`)
+    const remedy = isComplete ? correction : advise('wait', 'see its progress', upstart`wait ${undone.json.version}`)
     const answer = {
       json: {
         ...failed.json,

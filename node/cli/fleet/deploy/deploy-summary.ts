@@ -4,10 +4,10 @@ import { formatCount, formatSome } from '../../../../src/format.ts'
 import { formatCommand, upstart } from '../../../../src/remedy.ts'
 import type { UpgradeDefinition } from '../../../../src/upgrade/define.ts'
 import { declaresDatabase, decodeVersion } from '../../../../src/upgrade/version-facts.ts'
-import { findBrokenPredecessor } from '../../../operator/applications/migration-runs.ts'
 import { peerArgument } from '../../../operator/remedies/peer-remedies.ts'
+import { foreseeUndo } from '../../../operator/remedies/rollback-choice.ts'
 import { listRehearsals, type PeerRehearsal } from '../../../operator/status/rehearsal-status.ts'
-import type { Concern, Forecast, Status } from '../../../operator/status/status.ts'
+import type { Concern, Forecast, LoggedUpgrade, Status } from '../../../operator/status/status.ts'
 import type { CheckedUpgrade } from '../../authoring/pack.ts'
 import { noteLines } from '../../command-output.ts'
 import { listFindings, listGaps } from './rehearsal-verdict.ts'
@@ -85,6 +85,12 @@ export function summarizeForecast(forecast: Forecast, status: Status, areHostsIn
   return `"upstart status" lists ${formatCount(faults, 'problem')} that may hold the roll-out up`
 }
 
+function hasBrokenOldCode(status: Status, { classes, migrateOnce }: LoggedUpgrade): boolean {
+  if (migrateOnce === undefined) return false
+  const choice = foreseeUndo(status, classes[0]!.object)
+  return choice.outcome === 'chosen' && choice.objections.length > 0
+}
+
 /** Summarizes what the peers have observed of a version that they now run. */
 export function summarizeRollout(status: Status, { version, classes }: UpgradeDefinition): Evidence {
   const evidence: Required<Evidence> = { checked: [], unchecked: [], urgent: [], notes: [] }
@@ -96,7 +102,7 @@ export function summarizeRollout(status: Status, { version, classes }: UpgradeDe
   if (smokeTest?.state === 'skipped') evidence.unchecked.push('the smoke test, because the release was hastened')
   if (migrateOnce?.state === 'succeeded')
     evidence.checked.push(`"migrateOnce" has succeeded on ${peerArgument(status, migrateOnce.peer)}`)
-  if (upgrade !== undefined && findBrokenPredecessor(status, upgrade) !== undefined)
+  if (upgrade !== undefined && hasBrokenOldCode(status, upgrade))
     evidence.urgent.push('warning: the old code has failed on the new schema, so "upstart undo" needs --force')
   for (const { from, to, rehearse, application } of classes) {
     // The line about the database says it all.

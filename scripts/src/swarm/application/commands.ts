@@ -33,6 +33,7 @@ const OPTIONS = {
   host: TEXT,
   service: TEXT,
   'migrate-on': TEXT,
+  to: TEXT,
   append: FLAG,
   force: FLAG,
   'skip-database-rehearsal': FLAG
@@ -40,7 +41,9 @@ const OPTIONS = {
 
 /** Whether an option leads to the rollback that a command was refused. After another service's version, that may take an abort. */
 const rollsBack = ({ action, steps }: RemedyOption, refused: string): boolean =>
-  refused === 'undo' && action === 'roll-back' && steps.at(-1)?.command?.argv.includes('--append') === true
+  refused === 'undo' &&
+  action === 'roll-back' &&
+  steps.at(-1)?.command?.argv.some((word) => word === '--append' || word === '--to') === true
 
 export class ApplicationCommands {
   readonly releases: Releases

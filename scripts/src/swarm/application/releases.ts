@@ -3,15 +3,16 @@
  * restores, where its migration runs, and when a command refuses. Only the packing is left out.
  */
 
+import { shapeRollback } from '../../../../node/authoring/application/built-rollback.ts'
 import type { ReleaseRecord } from '../../../../node/authoring/application/packed-release.ts'
 import { findCorrection } from '../../../../node/authoring/application/release-correction.ts'
 import { isLost, ReleaseHistory, type ServiceVersion } from '../../../../node/authoring/application/release-history.ts'
 import { chooseRestored } from '../../../../node/authoring/application/release-plan.ts'
 import type { RemoteUpgrade } from '../../../../node/bundles/remote-upgrade.ts'
-import { checkOldCode } from '../../../../node/cli/applications/undo/undo-schema.ts'
-import { checkRestoredCode } from '../../../../node/cli/applications/undo/undo-target.ts'
+import { withRecord } from '../../../../node/cli/applications/undo/prepared-rollback.ts'
+import { checkAppendable, decideUndo } from '../../../../node/cli/applications/undo/undo-target.ts'
 import { replacementFor } from '../../../../node/cli/authoring/init-history.ts'
-import { checkAppended, findVersionToUndo, type UndoOptions } from '../../../../node/cli/authoring/undo.ts'
+import { checkAppended, findUndone, type UndoOptions } from '../../../../node/cli/authoring/undo.ts'
 import { nameRunHost } from '../../../../node/operator/applications/run-hosts.ts'
 import { isGone } from '../../../../node/operator/status/peer-status.ts'
 import type { Status } from '../../../../node/operator/status/status.ts'
@@ -157,33 +158,47 @@ export class Releases {
   }
 
   /** @throws Refusal if the real command would refuse */
-  undo(options: Pick<UndoOptions, 'append' | 'force'>): void {
+  undo(options: Pick<UndoOptions, 'append' | 'force' | 'to'>): void {
     this.resend()
     const site = this.#site
-    const status = site.status()
-    const undone = findVersionToUndo(status, OBJECT)
-    const { record, rollback } = site.packed.get(undone.version) ?? {}
+    const reported = site.status()
+    const { undone, named } = findUndone(reported, OBJECT, options.to)
+    const { record, rollback: packed } = site.packed.get(undone.version) ?? {}
     const release = site.chronicle.get(undone.version)!
-    const isAtHand = site.running.some((machine) => hasCode(machine, release.entry))
-    if (rollback === undefined || !isAtHand) return site.note(`version ${undone.version} has no rollback at hand`)
-    const recorded = { ...undone, corrects: record!.corrects, supersedes: record!.supersedes }
-    checkOldCode(status, recorded, options.force === true)
-    checkRestoredCode(status, recorded, options.force === true)
-    const isNewest = undone === status.log.at(-1)
-    if (!isNewest) checkAppended(status, undone, OBJECT, options as UndoOptions)
-    if (options.force !== true) judgeUndo(site, site.contacted!, rollback.restores)
+    const status = withRecord(reported, undone.version, record)
+    const isAtHand = ({ version }: { version: number }): boolean =>
+      [site.chronicle.get(version)!.entry]
+        .flatMap((entry) => [entry, ...listReferred(site, entry, 'files')])
+        .every((entry) => site.running.some((machine) => hasCode(machine, entry)))
+    const facts = { hasPacked: packed !== undefined && isAtHand(undone), hasCode: isAtHand }
+    const choice = decideUndo(status, OBJECT, { named, force: options.force }, facts)
+    if (choice === undefined) return site.note(`version ${undone.version} is that rollback already`)
+    const isNewest = undone === reported.log.at(-1)
+    if (!isNewest && named === undefined) checkAppended(status, undone, OBJECT, options as UndoOptions)
+    if (!isNewest) checkAppendable(status, OBJECT, choice, false)
+    if (options.force !== true) judgeUndo(site, site.contacted!, choice.target.version)
+    const { restores, replaces, ways } = choice.isPacked
+      ? { ...packed!, replaces: [release.entry] }
+      : this.#shapeRollback(status, choice.target.origin)
     const schedule = rollbackSchedule(independentSchedule(), SCHEDULES[release.schedule])
     const entry = this.#sign(LINEAGE, {
-      schedule: withFeatures(schedule, site.chronicle.get(rollback.restores)!),
-      repeats: rollback.restores,
-      packed: { ways: isNewest ? rollback.ways : [], sharedCode: { files: this.#listLargeCode(rollback.restores) } },
-      ...(isNewest && { replaces: [release.entry] })
+      schedule: withFeatures(schedule, site.chronicle.get(restores)!),
+      repeats: restores,
+      packed: { ways: isNewest ? ways : [], sharedCode: { files: this.#listLargeCode(restores) } },
+      ...(isNewest && { replaces })
     })
-    const { origin } = site.chronicle.get(rollback.restores)!
-    for (const one of site.chronicle.releases) if (one.version > rollback.restores) one.withdrawnBy ??= entry.version
+    const { origin } = site.chronicle.get(restores)!
+    for (const one of site.chronicle.releases) if (one.version > restores) one.withdrawnBy ??= entry.version
     site.note(`version ${entry.version} undoes version ${undone.version}, and restores version ${origin}`)
     this.#record(entry, { schedule: 'immediate', fault: site.chronicle.faultOf(origin) }, origin)
     this.resend()
+  }
+
+  #shapeRollback(status: Status, restores: number): { restores: number; replaces: Entry[]; ways: string[] } {
+    const history = new SimulatedHistory(this.#site, status, OBJECT)
+    const { replaced, ways } = shapeRollback(history, history.versions.find(({ version }) => version === restores)!)
+    const replaces = replaced.map(({ entry }) => this.#site.fleet.world.entryOf(entry.hash)!)
+    return { restores, replaces, ways: ways.map(({ entry }) => entry.hash) }
   }
 
   /** Returns the entry to which a rollback to a version refers, if any. */

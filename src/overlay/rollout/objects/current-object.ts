@@ -136,7 +136,7 @@ export class CurrentObject {
   canRenumber({ upgrade, entry }: LineageVersion): boolean {
     const { state, host, server } = this.#owner
     const { object, current, futures } = state
-    if (current === null || entry.manifest.replaces === undefined) return false
+    if (current === null) return false
     if (decodeVersion(upgrade).repeats !== current.version || this.#restartsFor === entry.hash) return false
     if (this.service !== 'serving' || server !== undefined) return false
     const { schema } = host.log

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { describeSuperseded, listSuperseded } from '../../../../node/authoring/application/superseded-releases.ts'
-import { checkRestoredCode } from '../../../../node/cli/applications/undo/undo-target.ts'
+import { decideUndo } from '../../../../node/cli/applications/undo/undo-target.ts'
 import { predictEffect } from '../../../../node/cli/rollout/command-effect.ts'
 import type { ReleaseStatus } from '../../../../node/operator/applications/run-status.ts'
 import { endOf } from '../../../../node/operator/rollout/upgrade-end.ts'
@@ -32,7 +32,10 @@ function withHop(status: Status, from: number, version: number): Status {
 }
 
 const choose = (status: Status, migrates = false) => listSuperseded(status, 'IntSet', status.log.length, migrates)
-const undo = (status: Status, isForced = false) => checkRestoredCode(status, status.log.at(-1)!, isForced)
+function undo(status: Status): [target: number, isPacked: boolean] {
+  const { target, isPacked } = decideUndo(status, 'IntSet', {}, { hasCode: () => true })!
+  return [target.version, isPacked]
+}
 
 describe('superseded releases', () => {
   it('U40: the rollback passes any number of releases that no host has served, and those of other services', () => {
@@ -85,23 +88,19 @@ describe('superseded releases', () => {
     )
   })
 
-  it('U41: undo refuses code that every host has skipped, and names the release that ran', () => {
+  it('U41: undo passes code that every host has skipped, and returns to the release that ran', () => {
     const status = withHop(statusWith('unknown', 'current'), 1, 3)
-    assert.throws(() => undo(status, true), { code: 'Usage', fix: /commit of version 1 .*upstart deploy --force/ })
+    assert.deepEqual(undo(status), [1, false])
     status.log[2]!.supersedes = 2
-    assert.doesNotThrow(() => undo(status))
+    assert.deepEqual(undo(status), [1, true])
   })
 
-  it('U41: undo refuses a rollback that the abort of an earlier release would stop, even with --force', () => {
+  it('U41: undo does not use a packed rollback that the abort of an earlier release would stop', () => {
     const status = statusWith('superseded', 'served')
     Object.assign(status.log[2]!, { supersedes: 2, aborted: true })
-    assert.doesNotThrow(() => undo(status))
+    assert.deepEqual(undo(status), [1, true])
     status.log[1]!.aborted = true
-    for (const isForced of [false, true])
-      assert.throws(() => undo(status, isForced), {
-        message: /the abort of version 2 would stop the rollback of version 3/,
-        fix: /commit of version 1 .*upstart deploy --force/
-      })
+    assert.deepEqual(undo(status), [1, false])
   })
 
   it('U41: undo passes an abort that a correction has replaced, or whose reach another service has ended', () => {
@@ -111,7 +110,7 @@ describe('superseded releases', () => {
     passed.log[3]!.supersedes = 2
     for (const status of [corrected, passed]) {
       status.log[1]!.aborted = true
-      assert.doesNotThrow(() => undo(status))
+      assert.deepEqual(undo(status), [1, true])
     }
   })
 
@@ -125,13 +124,12 @@ describe('superseded releases', () => {
   })
 
   it('U41: undo does not conclude from a gap in the memory that a release never ran', () => {
-    for (const from of [0, 2]) assert.doesNotThrow(() => undo(withHop(statusWith('superseded', 'current'), from, 3)))
+    for (const from of [0, 2]) assert.deepEqual(undo(withHop(statusWith('unknown', 'current'), from, 3)), [2, true])
   })
 
-  it('U41: undo needs --force to take back a superseded release that was cleared after all', () => {
+  it('U41: undo returns to a superseded release that was cleared after all', () => {
     const status = withHop(statusWith('cleared', 'current'), 2, 3)
     status.log[2]!.supersedes = 2
-    assert.throws(() => undo(status), { code: 'Usage', fix: /upstart undo IntSet --force/ })
-    assert.doesNotThrow(() => undo(status, true))
+    assert.deepEqual(undo(status), [2, false])
   })
 })

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { orderRun, orderStop } from '../../../../node/cli/applications/migration-orders.ts'
-import { checkOldCode } from '../../../../node/cli/applications/undo/undo-schema.ts'
+import { decideUndo } from '../../../../node/cli/applications/undo/undo-target.ts'
 import { listRunWaits } from '../../../../node/cli/watching/wait-progress.ts'
 import { nameRunHost } from '../../../../node/operator/applications/run-hosts.ts'
 import type { RunStatus } from '../../../../node/operator/applications/run-status.ts'
@@ -144,7 +144,7 @@ describe('the runs of migrateOnce in the status', () => {
     assert.doesNotMatch(predict(status).text, /new schema/, 'the host may still find that the database is down')
     status.migrationRuns!.broken = { IntSet: 1 }
     assert.doesNotMatch(formatRemedy(leaveVersion(status, 2, null)), /upstart undo/)
-    assert.throws(() => checkOldCode(status, status.log[1]!, false), { code: 'OldCodeFails' })
+    assert.throws(() => decideUndo(status, 'IntSet', {}), { code: 'OldCodeFails' })
     assert.match(formatRemedy(predict(status).remedy), /upstart hasten 2/)
     status.log[1]!.ordered = ['hasten']
     assert.equal(predict(status).outcome, null)
@@ -161,8 +161,10 @@ describe('the runs of migrateOnce in the status', () => {
   it('L45: the rollback of a later release needs --force only if it corrects the one that broke the old code', () => {
     const status = statusWith({ state: 'succeeded' }, { state: 'succeeded' })
     status.migrationRuns!.broken = { IntSet: 1 }
-    checkOldCode(status, status.log[2]!, false)
-    assert.throws(() => checkOldCode(status, { ...status.log[2]!, corrects: 2 }, false), { code: 'OldCodeFails' })
+    status.peers[0]!.objects['IntSet']!.version = 3
+    assert.equal(decideUndo(status, 'IntSet', {})!.target.version, 2)
+    status.log[2]!.corrects = 2
+    assert.throws(() => decideUndo(status, 'IntSet', {}), { code: 'OldCodeFails' })
   })
 })
 

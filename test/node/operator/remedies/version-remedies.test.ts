@@ -43,7 +43,8 @@ describe('the ways on from a faulty version', () => {
     // Release 0.5.0 does not say which versions belong to applications, and stops at every abort.
     assert.match(listWays({ ...release, aborted: true }, other).at(-1)!, /^init --running; deploy/)
     assert.deepEqual(listWays({ ...release, application: 'release', aborted: true }, other), [
-      'deploy --service IntSet'
+      'deploy --service IntSet',
+      'undo --to 1'
     ])
   })
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { findCorrection } from '../../../../node/authoring/application/release-correction.ts'
 import { ReleaseHistory } from '../../../../node/authoring/application/release-history.ts'
 import { listSuperseded } from '../../../../node/authoring/application/superseded-releases.ts'
-import { checkRestoredCode } from '../../../../node/cli/applications/undo/undo-target.ts'
+import { decideUndo, type UndoRequest } from '../../../../node/cli/applications/undo/undo-target.ts'
 import { replacementFor } from '../../../../node/cli/authoring/init-history.ts'
 import { statusText } from '../../../../node/cli/watching/status-text.ts'
 import { forecast } from '../../../../node/operator/rollout/forecast.ts'
@@ -138,14 +138,15 @@ describe('the standing in the commands', () => {
     assert.equal(statusOf(shop).log[1]!.standing, 'faulty')
   })
 
-  it('U41: undo needs --force if its target has become faulty', () => {
+  it('U41: undo passes a release that has become faulty, which only --to and --force return to', () => {
     const shop = new Shop(SECOND, release(RELEASED + 22_000, {}, { schedule: MANUAL })).at(RELEASED + 25_000)
-    const undo = (isForced: boolean, status = statusOf(shop)) => checkRestoredCode(status, status.log[2]!, isForced)
-    assert.doesNotThrow(() => undo(false))
+    const undo = (request: UndoRequest) => decideUndo(statusOf(shop), OBJECT, request)!.target.version
+    assert.equal(undo({}), 2)
     for (const host of shop.hosts) crash(host)
     shop.pass(5000)
-    assert.throws(() => undo(false), { code: 'Usage', fix: /upstart undo \w+ --force/ })
-    assert.doesNotThrow(() => undo(true))
+    assert.equal(undo({}), 1)
+    assert.throws(() => undo({ named: 2 }), { code: 'Usage', fix: /upstart undo --to 1.*upstart undo --to 2 --force/ })
+    assert.equal(undo({ named: 2, force: true }), 2)
   })
 
   it('L50: a migration that waits for a host which has failed to install a good release names the ways on', () => {

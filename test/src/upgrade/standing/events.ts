@@ -1,6 +1,7 @@
 /** Everything that can happen next in a small world. Each event changes a copy of that world. */
 import { findVersion } from '../../../../src/upgrade/standing/evidence.ts'
-import { findRollbackTarget, judgeVersion } from '../../../../src/upgrade/standing/standing.ts'
+import { foreseeRollbackTarget } from '../../../../src/upgrade/standing/rollback-target.ts'
+import { judgeVersion } from '../../../../src/upgrade/standing/standing.ts'
 import {
   type Gate,
   type Host,
@@ -42,7 +43,7 @@ function takeBack(world: World, kept: number): void {
 
 export function deploy(world: World, defect: Version['defect'], gate: Gate): void {
   const service = observe(world)
-  const restores = findRollbackTarget(service)?.version ?? 0
+  const restores = foreseeRollbackTarget(service) ?? 0
   const later = service.versions.filter(({ version }) => version > restores)
   const faulty = later.find((one) => judgeVersion(service, one).standing === 'faulty')
   if (faulty !== undefined) takeBack(world, faulty.version - 1)

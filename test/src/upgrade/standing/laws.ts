@@ -1,7 +1,8 @@
 /** What the rules demand of a small world. The oracle reads what was injected and what has happened, and never asks the product. */
 import assert from 'node:assert/strict'
 import type { ServiceEvidence } from '../../../../src/upgrade/standing/evidence.ts'
-import { findCurrent, findRollbackTarget, judgeVersion } from '../../../../src/upgrade/standing/standing.ts'
+import { foreseeRollbackTarget } from '../../../../src/upgrade/standing/rollback-target.ts'
+import { findCurrent, judgeVersion } from '../../../../src/upgrade/standing/standing.ts'
 import { deploy, endRun, follow, serve } from './events.ts'
 import {
   copyOf,
@@ -111,7 +112,7 @@ export function judgeStandings(world: World, service: ServiceEvidence, demand: D
   const sound = world.versions.findLast(
     (one) => one.served && ['good', 'on trial'].includes(expectStanding(world, one))
   )
-  demand('rollback', findRollbackTarget(service)?.version === sound?.number)
+  demand('rollback', foreseeRollbackTarget(service) === sound?.number)
 }
 
 export function judgeSafety(world: World, { held }: Host, { target, step }: Plan, demand: Demand): void {

@@ -13,6 +13,7 @@ import type { Release } from '../../../../authoring/application/release-plan.ts'
 import { unpackUpgrade } from '../../../../authoring/pack/parent-files.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../../../bundles/upgrade-file.ts'
 import { removeFile } from '../../../../files/removed-trees.ts'
+import { nameRelease } from '../../../../operator/remedies/rollback-choice.ts'
 import { nameIn } from '../../../../operator/status/peer-status.ts'
 import { unwritable } from '../../../../os/system-errors.ts'
 import { keptUpgradePath } from '../../../applications/kept-upgrades.ts'
@@ -67,7 +68,10 @@ export class ReleaseDelivery {
   async pack(scratch: string): Promise<CheckedUpgrade> {
     const { undo } = this.#steps.options
     const { definition, restored, contents, notes } = this.#release
-    const rollback = undo && restored !== undefined ? `; its rollback restores version ${restored.version}` : ''
+    const rollback =
+      undo && restored !== undefined
+        ? `; its rollback restores ${nameRelease(this.#fleet.status, restored.version)}`
+        : ''
     this.#report.begin(`${contents.description}${rollback}`, notes)
     const signers = this.#isDryRun || existsSync(this.#keptFile) ? [] : await readSigners(this.#steps.options)
     this.#report.packing()

@@ -7,7 +7,7 @@ import {
   predictUndo,
   type UndoneRelease
 } from '../../../../../node/cli/applications/undo/undo-outlook.ts'
-import { findVersionToUndo } from '../../../../../node/cli/authoring/undo.ts'
+import { decideUndo } from '../../../../../node/cli/applications/undo/undo-target.ts'
 import type { LoggedUpgrade, Status } from '../../../../../node/operator/status/status.ts'
 import type { MigrationHistory } from '../../../../../src/upgrade/application/migration-history.ts'
 import type { ClassUpgrade } from '../../../../../src/upgrade/manifest.ts'
@@ -30,7 +30,13 @@ function statusOf(newest: number, hosts: Host[], logged: Partial<LoggedUpgrade> 
   const { status } = new FakeFleet()
   const [first] = status.log
   const [peer] = status.peers
-  const log = Array.from({ length: newest }, (_, at) => ({ ...first!, version: at + 1, hash: `h${at + 1}` }))
+  const log = Array.from({ length: newest }, (_, at) => ({
+    ...first!,
+    version: at + 1,
+    hash: `h${at + 1}`,
+    application: 'release' as const,
+    release: { stage: 'cleared' as const }
+  }))
   Object.assign(log.at(-1)!, logged)
   const peers = hosts.map(({ runs, history, phase = 'idle', missed = false, rehearsal }, at) => ({
     ...peer!,
@@ -125,10 +131,9 @@ describe('Y32 the outlook of a rollback', () => {
     assert.equal(predict(2, [MIGRATED], 'restore').objection, undefined)
   })
 
-  it('keeps --undo-on-failure from taking back the release before a correction that no host has installed', () => {
-    for (const role of ['revert', 'restore'] as const)
-      assert.match(predict(3, [MIGRATED, { runs: 1 }], role).objection!, /no host has installed this correction/)
-    assert.equal(predict(3, [{ runs: 3 }, { runs: 1 }], 'restore').objection, undefined)
+  it('lets --undo-on-failure take back the release before a correction that no host has installed, unless that runs "revert"', () => {
+    assert.match(predict(3, [MIGRATED, { runs: 1 }], 'revert').objection!, /would run "revert" on web-1/)
+    assert.equal(predict(3, [MIGRATED, { runs: 1 }], 'restore').objection, undefined)
   })
 })
 
@@ -138,7 +143,7 @@ describe('Q40 undo of the correction of a release whose old code failed in the r
   const undo =
     (logged: Partial<LoggedUpgrade>, ...hosts: Host[]) =>
     () =>
-      findVersionToUndo(statusOf(3, hosts, logged), undefined)
+      decideUndo(statusOf(3, hosts, logged), NAME, {})
 
   it('is refused, whether the release has recorded the finding or a peer still publishes it', () => {
     assert.throws(undo(CORRECTION, { runs: 3, rehearsal: { version: 3, scope: 'data', isReversible: false } }), REFUSED)

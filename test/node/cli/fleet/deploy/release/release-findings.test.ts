@@ -1,6 +1,6 @@
 /** SPEC Q40: what `deploy` asks and says about the rehearsal of a release, and `undo` of a release that cannot be rolled back. */
 import assert from 'node:assert/strict'
-import { findVersionToUndo } from '../../../../../../node/cli/authoring/undo.ts'
+import { decideUndo } from '../../../../../../node/cli/applications/undo/undo-target.ts'
 import { askAboutFindings } from '../../../../../../node/cli/fleet/deploy/finding-questions.ts'
 import { warnOfMissingSpace } from '../../../../../../node/cli/fleet/deploy/rehearsal-verdict.ts'
 import type { Status } from '../../../../../../node/operator/status/status.ts'
@@ -73,19 +73,26 @@ describe('Q40 the questions about the findings of a rehearsal', () => {
 })
 
 describe('Q40 undo of a release whose old code failed in the rehearsal', () => {
+  function findTarget(status: Status, force = false): number {
+    for (const one of status.log) one.application = 'release'
+    status.log[0]!.release = { stage: 'cleared' }
+    return decideUndo(status, 'IntSet', { force })!.target.version
+  }
+
   it('withdraws the release while no peer has installed it', () => {
-    assert.equal(findVersionToUndo(statusWith({ isIrreversible: true }), undefined).version, 2)
+    assert.equal(findTarget(statusWith({ isIrreversible: true })), 1)
   })
 
   it('is refused afterwards, and names the state from before the migration', () => {
     const previousStates = [{ object: 'IntSet', version: 1, until: 2_000_000_000 }]
-    const undo = (more: object) => () => findVersionToUndo(statusWith({ isIrreversible: true }, 2, more), undefined)
+    const undo = (more: object) => () => findTarget(statusWith({ isIrreversible: true }, 2, more))
     assert.throws(
       undo({ previousStates }),
       /cannot be undone.*web-1.* keeps .* previous\/IntSet\/version-1-until-\* .* 2033-05-18.*upstart undo IntSet --restore-data/s
     )
     assert.throws(undo({}), /cannot be undone.*no peer keeps the state from before the migration/)
-    assert.equal(findVersionToUndo(statusWith({}, 2), undefined).version, 2)
+    assert.equal(findTarget(statusWith({}, 2)), 1)
+    assert.equal(findTarget(statusWith({ isIrreversible: true }, 2), true), 1)
   })
 })
 
