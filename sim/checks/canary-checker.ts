@@ -6,6 +6,7 @@
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import { hasLeft, type PeerRecord } from '../../src/overlay/protocol/record.ts'
 import { type Condition, MILLION } from '../../src/schedule/schedule.ts'
+import { appliesTo, singlesOutHosts } from '../../src/statements/pause-scope.ts'
 import { hasIndependentHosts } from '../../src/upgrade/application/independent-hosts.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import { hasStatement, type ObservedMachine } from '../machine/observer.ts'
@@ -160,7 +161,8 @@ export class CanaryChecker {
       !hasLeft(record) &&
       place(record.peer) < own &&
       !isExcluded(entry, object, record) &&
-      !this.#isGone(record)
+      !this.#isGone(record) &&
+      !this.#wasHeld(record)
     if ('perMillion' in first && own * MILLION < first.perMillion) return false
     let missing = 'count' in first ? first.count : 1
     for (const record of machine.known()) {
@@ -177,6 +179,12 @@ export class CanaryChecker {
   #isGone({ peer, obeyed = 0 }: PeerRecord): boolean {
     const { made } = this.#world
     return made.about('exclude', peer).length > 0 || made.about('leave', peer).length > obeyed
+  }
+
+  /** The next peer replaces a held canary, and keeps its seat if it has begun before the hold ends (S70). */
+  #wasHeld({ peer, labels }: PeerRecord): boolean {
+    const scopes = this.#world.made.about('pause', '').map(({ body }) => body.of)
+    return scopes.some((of) => singlesOutHosts(of) && appliesTo(of!, { peer, labels, classes: [of!.class ?? null] }))
   }
 
   #isHastened(machine: ObservedMachine, target: string): boolean {

@@ -16,8 +16,8 @@ import type { Disk } from './disk.ts'
 
 type RehearsalEffect = Extract<Effect, { type: 'rehearsal' }>
 
-/** The scenario names its own host for `migrateOnce`, and simulated hosts keep no earlier data that they could restore. */
-const OMITTED_MARKERS: ReadonlySet<string> = new Set(['migrateOnce', 'restore'])
+/** The scenario names its own hosts, and simulated hosts keep no earlier data that they could restore. */
+const OMITTED_MARKERS: ReadonlySet<string> = new Set(['migrateOnce', 'migrateWithout', 'firstHosts', 'restore'])
 
 /** Knows which entries of a run stand for upgrade files. For any other version, its methods report no facts. */
 export class PackedVersions {

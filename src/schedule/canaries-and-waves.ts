@@ -1,7 +1,7 @@
 /**
  * Evaluates the conditions that depend on other peers. `canary` and `waves` select peers by their place, a pseudorandom number
  * from 0 to 1 (SPEC S7, S8). The place is a hash of the peer's id and the upgrade's entry, so all peers agree on the
- * canaries, and each upgrade has different ones. `domains` selects peers by label, `after` by class, and
+ * canaries, and each upgrade has different ones, unless it names its first hosts (S69). `domains` selects peers by label, `after` by class, and
  * `signalled` counts ready peers.
  */
 

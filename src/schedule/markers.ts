@@ -3,9 +3,11 @@
  * list is the one place where a peer tolerates what it does not know: it stores the entry, and waits instead of installing it.
  * Markers are never evaluated. `src/upgrade/version-facts.ts` decodes them. Other code touches them only to sign or to display them.
  *
- * The list of kinds is closed. A new fact goes into the bundle, and `requires` names the feature that a peer needs for it.
+ * A new fact goes into the bundle, and `requires` names the feature that a peer needs for it. The only exceptions are the hosts that
+ * `deploy` names. Peers need those without the bundle, and the bundle must not depend on the moment at which it is built (B12).
  */
 import { z } from 'zod'
+import { peersInReason } from '../format.ts'
 import { hashSchema, peerIdSchema, versionSchema } from '../names.ts'
 
 export const MAX_PORT = 65_535
@@ -28,6 +30,8 @@ export type Marker =
   /** Marks a rollback that returns to the kept data of version `to`. A peer with newer data waits for a directive (SPEC L31). */
   | { kind: 'restore'; to: number }
   | RunHost
+  | PassedHosts
+  | FirstHosts
   | SharedCode
   /** Names the features that a peer must have. It lists only those that release 0.6.0 lacks, because that release waits for the kind itself. */
   | { kind: 'requires'; features: string[] }
@@ -91,6 +95,26 @@ const runHostSchema = z.strictObject({
 
 export type RunHost = z.infer<typeof runHostSchema>
 
+/** No more canaries than this are judged (SPEC S8). */
+export const MAX_NAMED_HOSTS = 64
+
+const namedHostsSchema = z.array(peerIdSchema).min(1).max(MAX_NAMED_HOSTS).readonly()
+
+/** The marker with which an operator lets `migrateOnce` begin although some hosts lack the preceding release (SPEC L50). */
+const passedHostsSchema = z.strictObject({ kind: z.literal('migrateWithout'), peers: namedHostsSchema })
+
+export type PassedHosts = z.infer<typeof passedHostsSchema>
+
+/** The marker with which a release names the hosts that take the first places, in their order (SPEC S69). */
+const firstHostsSchema = z.strictObject({
+  kind: z.literal('firstHosts'),
+  peers: namedHostsSchema,
+  /** The number of hosts that the service had. It says which share of a first wave the named hosts fill. */
+  among: z.int().min(1)
+})
+
+export type FirstHosts = z.infer<typeof firstHostsSchema>
+
 const sharedEntriesSchema = z.array(hashSchema).max(16).readonly()
 
 /** The marker with which a release names the earlier entries whose bundles it needs (SPEC U36). */
@@ -132,6 +156,8 @@ export const markerSchemas = [
   z.strictObject({ kind: z.literal('downgrade'), to: versionSchema }),
   z.strictObject({ kind: z.literal('restore'), to: versionSchema }),
   runHostSchema,
+  passedHostsSchema,
+  firstHostsSchema,
   sharedCodeSchema,
   requirementSchema
 ] as const
@@ -143,6 +169,10 @@ export const isMarker = (constraint: { kind: string }): constraint is Marker => 
 /** Whether `pack` derives a marker from a server's recipe. These markers go wherever the recipe goes, such as into a rollback. */
 export const isOfRecipe = ({ kind }: { kind: string }): boolean =>
   kind === 'server' || kind === 'recipe' || kind === 'unit'
+
+/** Whether `deploy` derives a marker from the state of the fleet, and hands it to `pack` as part of the schedule. */
+export const namesHosts = ({ kind }: { kind: string }): boolean =>
+  kind === 'migrateOnce' || kind === 'migrateWithout' || kind === 'firstHosts'
 
 /** Says what a marker means for the roll-out, or returns undefined if it has no bearing on it. */
 export function describeMarker(marker: Marker): string | undefined {
@@ -159,6 +189,9 @@ export function describeMarker(marker: Marker): string | undefined {
       return 'only on the hosts that "upstart undo --restore-data" has covered'
     case 'migrateOnce':
       return 'only after "migrateOnce" has succeeded'
+    case 'migrateWithout':
+      return `"migrateOnce" does not wait for ${peersInReason(...marker.peers)}`
+    case 'firstHosts':
     case 'sharesCode':
       return undefined
     case 'requires':

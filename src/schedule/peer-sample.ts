@@ -37,7 +37,7 @@ export interface Candidate {
 export interface Panel {
   /**
    * The members in the order in which they go, possibly including this peer. That is the order of their places, unless the hosts are
-   * independent (S54). A panel that selects by label lists all known members.
+   * independent (S54) or one has been held (S70). A panel that selects by label lists all known members.
    */
   readonly judged: readonly Candidate[]
   /** How long the members have been the same, or undefined while this peer has no neighbour. */

@@ -2,6 +2,7 @@
 
 import { shortPeer } from '../format.ts'
 import { formatCommand, type RemedyCommand, upstart } from '../remedy.ts'
+import { singlesOutHosts } from './pause-scope.ts'
 import { decodeRestartOrder } from './restart-target.ts'
 import type { StatementBody } from './statement.ts'
 
@@ -65,7 +66,7 @@ export const noteOfHold = (note: string): string => (note === '' ? HOLD : `${HOL
 
 /** Whether `upstart hold` made the pause. If so, `upstart unhold` lifts the pause, and `upstart resume` does not. */
 export const isHold = ({ of, note }: Pause): boolean =>
-  (of?.peer ?? of?.labels) !== undefined && (note === HOLD || note.startsWith(`${HOLD}: `))
+  singlesOutHosts(of) && (note === HOLD || note.startsWith(`${HOLD}: `))
 
 /** Returns the command that lifts a pause. */
 export function commandToLift(pause: Pause & { readonly hash: string }): RemedyCommand {

@@ -5,8 +5,8 @@
  */
 
 import { memoize } from '../caches.ts'
+import { appliesTo, type PauseSubject, singlesOutHosts } from './pause-scope.ts'
 import type { Statement } from './statement.ts'
-import { appliesTo, type PauseSubject } from './statement.ts'
 import { type Held, StatementIndex, type StatementKind, type StatementOf } from './statement-index.ts'
 
 export class StatementSet {
@@ -204,6 +204,12 @@ export class StatementSet {
         (body.target === null || body.target === entryHash) &&
         (subject === undefined || appliesTo(body.of ?? {}, subject))
     )
+  }
+
+  /** Returns the pauses of an upgrade that single out hosts, including those that have expired or been lifted. */
+  listHolds(entryHash: string): StatementOf<'pause'>[] {
+    const ofEntry = this.#about('pause', '').filter(({ body }) => (body.target ?? entryHash) === entryHash)
+    return ofEntry.filter(({ body }) => singlesOutHosts(body.of))
   }
 
   /** Returns the hashes of the entries that have a pause of their own. */

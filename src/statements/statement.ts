@@ -120,20 +120,7 @@ export interface Statement {
   readonly bytes: Uint8Array
 }
 
-/** One object on one peer, described by the fields that the scope of a pause can match. */
-export interface PauseSubject {
-  peer: string
-  labels: Readonly<Record<string, string>>
-  /** The object's class names before and after the upgrade. */
-  classes: readonly (string | null)[]
-}
-
-type PauseScope = NonNullable<Extract<StatementBody, { what: 'pause' }>['of']>
-
-export const appliesTo = (scope: PauseScope, subject: PauseSubject): boolean =>
-  (scope.peer === undefined || scope.peer === subject.peer) &&
-  (scope.class === undefined || subject.classes.includes(scope.class)) &&
-  Object.entries(scope.labels ?? {}).every(([label, value]) => subject.labels[label] === value)
+export { appliesTo, type PauseSubject } from './pause-scope.ts'
 
 // ---- directives
 

@@ -11,7 +11,7 @@ import type { FailureStatus } from '../http-method.ts'
 import { hostLabelSchema, nameSchema, versionSchema } from '../names.ts'
 import { defaultSchedule, immediately } from '../schedule/dsl.ts'
 import { DURATION_FORM, parseDuration } from '../schedule/duration.ts'
-import { isMarker, type Marker } from '../schedule/markers.ts'
+import { isMarker, type Marker, namesHosts } from '../schedule/markers.ts'
 import { type Condition, MAX_CONSTRAINTS, type Schedule, scheduleSchema, whenSchema } from '../schedule/schedule.ts'
 import { type Access, accessSchema } from './access-control.ts'
 import type { Application, ApplicationFields } from './application/application.ts'
@@ -428,11 +428,12 @@ function checkKind(name: string, input: ClassInput): void {
   const { object, server, undo, transform, schedule } = input
   if ((object === undefined) === (server === undefined))
     refuse('it needs exactly one of "object" and "server"', 'write "server" if clients connect to the program directly')
-  const marker = schedule?.constraints.find((one) => isMarker(one) && one.kind !== 'migrateOnce')
-  if (marker !== undefined) refuse(`only "pack" writes the constraint "${marker.kind}"`, 'remove it from the schedule')
   const namesHost = schedule !== undefined && decodeMarkers(schedule).runHost !== undefined
   if (namesHost !== (applicationOf(input)?.migrateOnce !== undefined))
     refuse('only "deploy" of a service file can name the host that runs "migrateOnce"', 'write a service file')
+  const markers = schedule?.constraints.filter(isMarker) ?? []
+  const marker = applicationOf(input) === undefined ? markers[0] : markers.find((one) => !namesHosts(one))
+  if (marker !== undefined) refuse(`only "pack" writes the constraint "${marker.kind}"`, 'remove it from the schedule')
   const migrations = [transform, undo, ...Object.values(input.ways ?? {})]
   if (applicationOf(input) !== undefined && migrations.some((one) => one != null))
     refuse('an "application" is migrated only by its own commands', 'use "migrate" and "revert" instead')

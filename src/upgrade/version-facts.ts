@@ -6,6 +6,7 @@
 import { memoize } from '../caches.ts'
 import { HTTP_METHOD } from '../http-method.ts'
 import {
+  type FirstHosts,
   isMarker,
   type Marker,
   type RecipeField,
@@ -76,6 +77,10 @@ export interface MarkedFacts {
   readonly restoreTo: number | undefined
   /** For a release with `migrateOnce`, the host that runs the command (SPEC L40). */
   readonly runHost: RunHost | undefined
+  /** The hosts for which that run does not wait (SPEC L50). */
+  readonly passedHosts: readonly string[]
+  /** The hosts that take the first places, if `deploy` has chosen any (SPEC S69). */
+  readonly firstHosts: FirstHosts | undefined
   /** The earlier entries whose bundles hold files of this version, or of its rollback (SPEC U36). */
   readonly sharedCode: Omit<SharedCode, 'kind'>
   /** The features that a peer must have, beyond those of release 0.6.0. */
@@ -125,6 +130,8 @@ export function decodeMarkers({ when, constraints }: Schedule): MarkedFacts {
     downgradeTo: find('downgrade')?.to,
     restoreTo: find('restore')?.to,
     runHost: find('migrateOnce'),
+    passedHosts: find('migrateWithout')?.peers ?? [],
+    firstHosts: find('firstHosts'),
     sharedCode: find('sharesCode') ?? NOTHING_SHARED,
     requiredFeatures
   }

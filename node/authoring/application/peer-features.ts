@@ -4,6 +4,7 @@ import { formatSome } from '../../../src/format.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import { FEATURES, listFeatures } from '../../../src/upgrade/application/application-description.ts'
 import { listSharedEntries } from '../../../src/upgrade/application/shared-code.ts'
+import { NAMES_HOSTS } from '../../operator/applications/host-risks.ts'
 import { isGone, nameOf } from '../../operator/status/peer-status.ts'
 import type { PeerStatus } from '../../operator/status/status.ts'
 import type { ReleaseHistory } from './release-history.ts'
@@ -56,12 +57,16 @@ const STORED = [
   'a halt for crashes that are minutes apart'
 ]
 
+/** What the peers lack that cannot read the hosts that a release names. */
+const PLACED = ['a correction that goes first to the host that is already broken', 'a replacement for a held canary']
+
 /** Each release lacks what all later ones have added. */
 const ADDITIONS = [
   { before: '0.5.0', since: OWN_RUNTIME, protections: PROTECTIONS },
   { before: OWN_RUNTIME, since: MEMORY, protections: REMEMBERED },
   { before: MEMORY, since: STANDING, protections: JUDGED },
-  { before: STANDING, since: VERDICTS, protections: STORED }
+  { before: STANDING, since: VERDICTS, protections: STORED },
+  { before: VERDICTS, since: NAMES_HOSTS, protections: PLACED }
 ]
 
 const namesOf = (peers: readonly PeerStatus[]): string => formatSome(peers.map(nameOf).sort())

@@ -8,7 +8,7 @@ import { placesOf, type Schedule } from '../../../src/schedule/schedule.ts'
 import { selectsPeer } from '../../../src/schedule/selected-peers.ts'
 import { runsWorker } from '../../../src/upgrade/application/application.ts'
 import { independentSchedule } from '../../../src/upgrade/application/independent-hosts.ts'
-import { isGone, nameOf } from '../../operator/status/peer-status.ts'
+import { isAtLeast, isGone, nameOf } from '../../operator/status/peer-status.ts'
 import type { PeerStatus } from '../../operator/status/status.ts'
 import { fileNameOf } from '../scaffold/scaffold.ts'
 import { listWorkers, type ServiceFile, type ServiceSettings } from './service-file.ts'
@@ -134,12 +134,7 @@ export const listArchitectures = ({ peers }: ReleaseHosts): string[] => [
   ...new Set(peers.map(({ architecture = process.arch }) => architecture))
 ]
 
-/** Whether a peer is known to run a release of upstart-peer, or a later one. */
-export function isAtLeast({ release }: PeerStatus, needed: string): boolean {
-  const [major = 0, minor = 0] = (release ?? '').split('.').map(Number)
-  const [neededMajor = 0, neededMinor = 0] = needed.split('.').map(Number)
-  return major === neededMajor ? minor >= neededMinor : major > neededMajor
-}
+export { isAtLeast }
 
 /** Returns the hosts that may run a release of upstart-peer before the needed one. */
 export function listEarlierHosts({ peers }: ReleaseHosts, needed: string): PeerStatus[] {

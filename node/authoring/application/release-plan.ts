@@ -5,6 +5,7 @@
 
 import { hash } from 'node:crypto'
 import { Refusal } from '../../../src/errors.ts'
+import type { Marker } from '../../../src/schedule/markers.ts'
 import type { Schedule } from '../../../src/schedule/schedule.ts'
 import { type ApplicationFields, pickKeys, SETTABLE_KEYS } from '../../../src/upgrade/application/application.ts'
 import {
@@ -13,11 +14,13 @@ import {
   type ObjectCommand,
   type UpgradeDefinition
 } from '../../../src/upgrade/define.ts'
+import { type HostWishes, nameHosts, type PlannedRelease } from '../../operator/applications/first-hosts.ts'
 import { nameRunHost } from '../../operator/applications/run-hosts.ts'
 import { toCommandWords } from '../../os/shell-line.ts'
 import type { FoundFile } from '../pack/programs/file-trees.ts'
 import type { BuildOutput } from './build-command.ts'
 import { checkLost } from './lost-releases.ts'
+import { checkWishesMet, planNamedHosts } from './named-hosts.ts'
 import { checkNativeCode } from './native-code.ts'
 import type { ReleaseRecord } from './packed-release.ts'
 import { checkPassedAborts } from './passed-aborts.ts'
@@ -50,6 +53,7 @@ export interface ReleaseOptions extends AdapterOptions {
   defaultPeer?: string | undefined
   /** The id of the peer that runs `migrateOnce`. @default that of the previous run */
   migratingPeer?: string | undefined
+  wishes?: HostWishes
   /** The flags that a remedy has to repeat. @default none */
   flags?: readonly string[]
 }
@@ -207,6 +211,54 @@ export async function chooseRestored(
   }
 }
 
+interface ReleaseDraft {
+  planned: PlannedRelease
+  define(
+    version: number,
+    contents: ReleaseContents,
+    modules: Modules,
+    correction?: Correction,
+    markers?: Marker[]
+  ): UpgradeDefinition
+}
+
+/**
+ * Decides what does not depend on the build, so that a refusal need not wait for that.
+ * @throws Refusal if no host can run `migrateOnce`, or if a wish for certain hosts cannot be met
+ */
+function draftRelease(
+  service: ServiceFile,
+  history: ReleaseHistory,
+  hosts: ReleaseHosts,
+  options: ReleaseOptions
+): ReleaseDraft {
+  const { settings } = service
+  const { migrateOnce, data } = settings
+  const { fleet, object, versions } = history
+  const runHost = migrateOnce && nameRunHost(fleet.status, object, hosts.peers, options.migratingPeer)
+  // Only the host of the run rehearses the shared database, so without `data` the other hosts have nothing to work on.
+  const rehearse = migrateOnce !== undefined && data.length === 0 ? 'none' : settings.rehearse
+  const isFirst = (version: number): boolean => history.newest === undefined || version === versions[0]!.version
+  const scheduleOf = (version: number, markers: readonly Marker[] = []): Schedule => {
+    const { when, constraints } = scheduleRelease(settings, hosts, isFirst(version) ? 'first' : 'next')
+    const named = runHost ? [{ kind: 'migrateOnce', ...runHost } as const] : []
+    return { when, constraints: [...constraints, ...named, ...markers] }
+  }
+  const planned = { ...options.wishes, object, hosts: hosts.peers, schedule: scheduleOf(history.nextVersion) }
+  nameHosts(fleet.status, planned)
+  return {
+    planned,
+    define(version, contents, { past, future }, correction, markers) {
+      const { replaces, ways } = describeReplaced(correction)
+      const own = describeClass(service, contents, scheduleOf(version, markers), options)
+      const classes = {
+        [settings.name]: { ...own, ...(isFirst(version) ? { new: true } : { past, future, rehearse, ways }) }
+      }
+      return defineUpgrade({ version, description: contents.description, replaces, classes } as LaterUpgrade)
+    }
+  }
+}
+
 /**
  * Builds the application, and defines its release.
  * @throws Refusal with one cause and one fix
@@ -222,26 +274,14 @@ export async function planRelease(
   const hosts = chooseHosts(service, fleet.status.peers, history.object, options.defaultPeer)
   checkPeerReleases(hosts)
   checkPeerFeatures(service, hosts)
-  const { migrateOnce, data } = settings
-  const runHost = migrateOnce && nameRunHost(fleet.status, history.object, hosts.peers, options.migratingPeer)
-  // Only the host of the run rehearses the shared database, so without `data` the other hosts have nothing to work on.
-  const rehearse = migrateOnce !== undefined && data.length === 0 ? 'none' : settings.rehearse
+  const { migrateOnce } = settings
+  const draft = draftRelease(service, history, hosts, options)
   const given = await readAdapters(service, options, history)
   const previous = history.newest
   const readable = await history.findReadable()
   const contents = await buildContents(service, output, readable && { record: await history.recordOf(readable) })
   const identify = (files: string): string => hash('sha256', JSON.stringify([files, settings, hosts.labels ?? null]))
   const record = beginRecord(service, contents, identify(contents.sha256), given?.sha256)
-  const define = (version: number, { past, future }: Modules, correction?: Correction): UpgradeDefinition => {
-    const isFirst = previous === undefined || version === history.versions[0]!.version
-    const { replaces, ways } = describeReplaced(correction)
-    const succession = { past, future, rehearse, ways }
-    const { when, constraints } = scheduleRelease(settings, hosts, isFirst ? 'first' : 'next')
-    const named = runHost ? [{ kind: 'migrateOnce', ...runHost } as const] : []
-    const own = describeClass(service, contents, { when, constraints: [...constraints, ...named] }, options)
-    const classes = { [settings.name]: { ...own, ...(isFirst ? { new: true } : succession) } }
-    return defineUpgrade({ version, description: contents.description, replaces, classes } as LaterUpgrade)
-  }
   const release = {
     history,
     hosts,
@@ -255,7 +295,11 @@ export async function planRelease(
     notes: []
   }
   if (await isRunning(record, history, options, async () => identify(await hashAsArchive(contents.files)))) {
-    const definition = define(previous!.version, { past: given?.past ?? 'subtype', future: given?.future })
+    checkWishesMet(history, draft.planned)
+    const definition = draft.define(previous!.version, contents, {
+      past: given?.past ?? 'subtype',
+      future: given?.future
+    })
     return { ...release, isUnchanged: true, definition }
   }
   const aborts = checkPassedAborts(fleet.status, history.object, hosts.peers)
@@ -271,10 +315,12 @@ export async function planRelease(
   const irreversible = await findIrreversibleRelease(history)
   const corrected = correction && describeCorrection(history, correction, irreversible)
   const overtaken = describeSuperseded(superseded, migrateOnce !== undefined)
+  const named = await planNamedHosts(history, draft.planned)
+  const ofHistory = [lost, corrected ?? [], overtaken, named.notes, aborts].flat()
   return {
     ...release,
     isUnchanged: false,
-    definition: define(history.nextVersion, modules, correction),
+    definition: draft.define(history.nextVersion, contents, modules, correction, named.markers),
     record: {
       ...record,
       past: given?.past,
@@ -287,6 +333,6 @@ export async function planRelease(
     restored,
     skipped: [...skipped, ...faulty],
     texts,
-    notes: [lost, corrected ?? [], overtaken, aborts, contents.notes, ancestry, notes, describeHosts(release)].flat()
+    notes: [...ofHistory, ...contents.notes, ...ancestry, ...notes, ...describeHosts(release)]
   }
 }

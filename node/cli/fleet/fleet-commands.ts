@@ -199,6 +199,15 @@ export const deployCommand = defineCommand<DeployOptions>({
         'with a service file: do not ask the hosts about their secrets, permissions and stray files'
       )
       .option('--migrate-on <peer>', 'with "migrateOnce": the host that runs it (default: that of the previous run)')
+      .option(
+        '--migrate-without <peer>',
+        'with "migrateOnce": do not wait for this host, which has failed to install the last good release (repeatable)',
+        collect
+      )
+      .option(
+        '--canary <peer>',
+        'with a service file: the host that goes first (default: one that is already at risk, or any)'
+      )
       .option('--accept-absent', 'with a service file: exit with 0 although offline hosts have yet to follow')
       .option('--no-undo', 'deploy the version without a rollback')
       .option('--undo-on-failure', 'roll the version back if it halts the roll-out, or fails its first requests')

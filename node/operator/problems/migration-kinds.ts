@@ -20,6 +20,7 @@ import {
   correctObstructing,
   goOnAtOnce,
   IF_OLD_CODE_WORKS,
+  passStranded,
   replaceVersion,
   signAsCorrection
 } from '../remedies/version-remedies.ts'
@@ -253,6 +254,7 @@ export const MIGRATION_KINDS = {
       ...(isFaulty === true
         ? [signAsCorrection(status, findLogged(status, version!)!, IF_OLD_CODE_WORKS)]
         : [
+            ...passStranded(status, findLogged(status, version!)!),
             goOnAtOnce(IF_OLD_CODE_WORKS, version!),
             ...correctObstructing(status, findLogged(status, version!)!, `if version ${preceding} is at fault`)
           ])

@@ -24,6 +24,7 @@ import {
   isCorrectedByDeploy,
   leaveVersion,
   mayStay,
+  offerOtherCanary,
   replaceVersion,
   stepToDeploy
 } from '../remedies/version-remedies.ts'
@@ -383,7 +384,8 @@ export const VERSION_KINDS = {
           ...repair,
           step('retry', retry)
         ),
-        ...(known === undefined ? [...suspectSecrets(status, version, [first]), ...otherCode] : [])
+        ...(known === undefined ? [...suspectSecrets(status, version, [first]), ...otherCode] : []),
+        ...offerOtherCanary(status, version)
       ]
     },
     example: {
@@ -494,6 +496,7 @@ function chooseRemedy(status: Known, subject: OfVersion, [peer]: readonly string
       return [
         ...search('since other peers run this version without the fault'),
         ...leaveRecipe(status, subject),
+        ...offerOtherCanary(status, version),
         ...correctObstructing(status, findLogged(status, version), 'if the version is at fault')
       ]
     case 'no witness':

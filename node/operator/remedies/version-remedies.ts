@@ -3,18 +3,21 @@
  * that the status shows. `init` and `deploy` find the directory of the service themselves.
  */
 
+import { formatSome } from '../../../src/format.ts'
 import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
+import { findOtherCanary, listServiceHosts, listStranded, listUnaware } from '../applications/host-risks.ts'
 import { readKind } from '../applications/logged-kind.ts'
 import { isServed } from '../applications/served-releases.ts'
 import { suspectOf } from '../health/fleet-health.ts'
 import { findOpenAbort, findUncorrectedAbort, listAbortsOf } from '../rollout/upgrade-end.ts'
 import { findAwaitedFaulty, standingOf } from '../status/logged-standing.ts'
 import { findLogged } from '../status/logged-versions.ts'
-import { findFailure, isGone, isSwitching } from '../status/peer-status.ts'
+import { findFailure, isGone, isSwitching, nameIn, nameOf } from '../status/peer-status.ts'
 import { listHalting } from '../status/rehearsal-status.ts'
 import type { LoggedUpgrade, Status } from '../status/status.ts'
 import { originOf } from '../status/status-evidence.ts'
+import { peerArgument } from './peer-remedies.ts'
 import { foreseeUndo, isUnopposed, offerEarlierRelease, stepToReturn } from './rollback-choice.ts'
 import { findMembers, forbidRollback, isFinishing, listRefusingGroups } from './server-rollback.ts'
 
@@ -138,9 +141,14 @@ const currentNameOf = (status: Known, object: string): string =>
   findNewestOf(status, object)!.classes.find((one) => one.object === object)!.name
 
 /** The class is named if the fleet has several, because the current directory may belong to another service. */
-export function stepToDeploy(status: Known, upgrade: LoggedUpgrade, text = DEPLOY.text): RemedyStep {
-  if (!hasOtherClasses(status, upgrade)) return step(text, DEPLOY.command)
-  return step(text, upstart`deploy --service ${currentNameOf(status, upgrade.classes[0]!.object)}`)
+export function stepToDeploy(
+  status: Known,
+  upgrade: LoggedUpgrade,
+  text = DEPLOY.text,
+  flags: string[] = []
+): RemedyStep {
+  if (!hasOtherClasses(status, upgrade)) return step(text, upstart`deploy ${flags}`)
+  return step(text, upstart`deploy --service ${currentNameOf(status, upgrade.classes[0]!.object)} ${flags}`)
 }
 
 const stepToAbort = ({ version }: LoggedUpgrade): RemedyStep =>
@@ -230,8 +238,9 @@ function listStepsToCorrect(status: Known, upgrade: LoggedUpgrade): RemedyStep[]
   const { object } = upgrade.classes[0]!
   const isSpreading = upgrade.standing === 'on trial' && isServed(upgrade) && hasHostsBehind(status, upgrade)
   const stopped = findObstructing(status, object)?.release ?? (isSpreading ? upgrade : undefined)
-  const deploy = stepToDeploy(status, upgrade, 'correct it, and deploy again')
-  return stopped === undefined ? [deploy] : [stepToAbort(stopped), deploy]
+  const text = 'correct it, and deploy again'
+  if (stopped === undefined) return listStepsToDeploy(status, upgrade, text)
+  return [stepToAbort(stopped), stepToDeploy(status, upgrade, text)]
 }
 
 /** Returns the option that gets past a release of this service that is not faulty, if that is in the way of the next one. */
@@ -274,33 +283,50 @@ export function mayStay(status: Known, version: number): boolean {
   return findOpenAbort(status, upgrade) === undefined && !needsReplacement(status, upgrade)
 }
 
-export const LEAVE_OUT_MIGRATION = step(
-  'leave "migrateOnce" and any change of the schema out of one release, because it would wait for the hosts that have failed'
-)
-
 /**
- * Whether the next migration would wait for a host that has failed to install the newest release (L50). That is no reason to abort a
- * good release (C61), and the host can skip it for a release without a migration.
+ * Returns the steps that deploy the next release. A host that has failed to install a good release is no reason to abort that one
+ * (C61), but the next `migrateOnce` would wait for the host for ever (L50).
  */
-function blocksNextMigration(status: Known, good: LoggedUpgrade): boolean {
-  const { object } = good.classes[0]!
-  if (findNewestOf(status, object) !== good || !usesMigrateOnce(status, object)) return false
-  return findMembers(status, object).some(({ missed, objects }) => {
-    const record = objects[object]!
-    if (missed || record.version === 0 || findFailure(record, good.version) === undefined) return false
-    return originOf(status, record.version) !== originOf(status, good.version)
-  })
+function listStepsToDeploy(status: Known, upgrade: LoggedUpgrade, text: string, flags: string[] = []): RemedyStep[] {
+  const { object } = upgrade.classes[0]!
+  const stranded = usesMigrateOnce(status, object) ? listStranded(status, object) : []
+  if (stranded.length === 0) return [stepToDeploy(status, upgrade, text, flags)]
+  const passing = stranded.flatMap(({ peer }) => ['--migrate-without', peerArgument(status, peer)])
+  const caveat = `migrates the database while older code still serves on ${formatSome(stranded.map(nameOf))}`
+  const deploy = stepToDeploy(status, upgrade, `${text}, which ${caveat}`, [...flags, ...passing])
+  const isUpdated = listUnaware(listServiceHosts(status, object)).length === 0
+  return isUpdated ? [deploy] : [step('update the peers', upstart`host update`), deploy]
+}
+
+/** Returns the option that signs a waiting release again, if its run waits for hosts that cannot install the preceding release. */
+export function passStranded(status: Known, waiting: LoggedUpgrade): Remedy {
+  const { object } = waiting.classes[0]!
+  const stranded = listStranded(status, object)
+  const { preceding = 0, peers = [] } = waiting.release?.lagging ?? {}
+  if (standingOf(status, preceding) !== 'good' || !stranded.some(({ peer }) => peers.includes(peer))) return []
+  const when = `if version ${preceding} cannot be installed there`
+  return [option('replace', when, stepToAbort(waiting), ...listStepsToDeploy(status, waiting, 'deploy again'))]
 }
 
 /** Even the fault of a host may need other code, which then ships as an ordinary version. */
 function shipNext(status: Known, good: LoggedUpgrade): RemedyOption {
   const [correction] = correctObstructing(status, good, 'if the code has to change')
   if (correction !== undefined) return correction
-  const preparation = blocksNextMigration(status, good) ? [LEAVE_OUT_MIGRATION] : []
   const steps = isCorrectedByDeploy(status, good)
-    ? [...preparation, stepToDeploy(status, good, 'deploy the next release')]
+    ? listStepsToDeploy(status, good, 'deploy the next release')
     : [stepToGenerateNext(status, good), stepToDeploy(status, good, 'deploy it')]
   return option('repair', 'if the code has to change', ...steps)
+}
+
+/** Returns the option that tries the contents of a faulty release on another canary, if its only canary may be at fault (S69). */
+export function offerOtherCanary(status: Known, version: number): Remedy {
+  const faulty = findLogged(status, version)
+  if (faulty === undefined || findNewestOf(status, faulty.classes[0]!.object) !== faulty) return []
+  const { doubted, other } = findOtherCanary(status, faulty) ?? {}
+  if (other === undefined || !isCorrectedByDeploy(status, faulty)) return []
+  const deploy = listStepsToDeploy(status, faulty, 'try it on another host', ['--canary', peerArgument(status, other)])
+  const stop = faulty.aborted ? [] : [stepToAbort(faulty)]
+  return [option('replace', `if ${nameIn(status, doubted!)} is at fault`, ...stop, ...deploy)]
 }
 
 const addsClass = ({ log }: Known, { version, classes }: LoggedUpgrade): boolean =>
@@ -399,7 +425,8 @@ export function leaveVersion(status: Known, version: number, when: string | null
     return advise('wait', `wait for version ${last.version}, which replaces it`, upstart`wait ${last.version}`)
   }
   if (mayStay(status, version)) return [shipNext(status, faulty)]
-  if (isRelease) return [replaceVersion(status, version, when), ...offerRelief(status, faulty)]
+  if (isRelease)
+    return [replaceVersion(status, version, when), ...offerRelief(status, faulty), ...offerOtherCanary(status, version)]
   // The rollback of a version that no peer has installed would only be a detour.
   const isDirect = (faulty.servers ?? []).length === 0 && isWithdrawable(status, faulty)
   if (isDirect && standingOf(status, version) === 'faulty') return [replaceVersion(status, version, when)]

@@ -33,6 +33,13 @@ export const isGone = ({
 export const hasCoupledServices = ({ release }: Pick<PeerStatus, 'release'>): boolean =>
   /^0\.[1-5]\./.test(release ?? '')
 
+/** Whether a peer is known to run a release of upstart-peer, or a later one. */
+export function isAtLeast({ release }: PeerStatus, needed: string): boolean {
+  const [major = 0, minor = 0] = (release ?? '').split('.').map(Number)
+  const [neededMajor = 0, neededMinor = 0] = needed.split('.').map(Number)
+  return major === neededMajor ? minor >= neededMinor : major > neededMajor
+}
+
 /** What an object is waiting for. The kind is an empty string if it names no wait. */
 export interface ObjectWait extends ReasonFacts {
   kind: string

@@ -37,6 +37,7 @@ import type { Sandbox } from '../../host/sandbox.ts'
 import { isManagedSecrets } from '../../library/program/host-variables.ts'
 import { type FailedAddress, mostTelling } from '../../network/dial-failure.ts'
 import type { RelaysReport } from '../../network/relays.ts'
+import { describeFirstHosts } from '../applications/first-hosts.ts'
 import { describeRunOf, describeRuns } from '../applications/migration-runs.ts'
 import { independenceOf } from '../applications/offline-hosts.ts'
 import { describeOutdated, describeRelease, describeStanding } from '../applications/release-status.ts'
@@ -356,6 +357,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     migrates: manifest.classes.filter(({ transform }) => transform !== null).map(({ to }) => objectOf(to)),
     ...(isPending && { schedules: schedulesOf(manifest) }),
     ...independenceOf(manifest),
+    ...describeFirstHosts(manifest),
     ...(isPending && objects.some((object) => hasOwnTurns(peer, entry, object)) && { takesTurns: true as const }),
     ...describeRunOf(peer, entry),
     ...(declaresDatabase(entry) && { rehearsesDatabase: true }),

@@ -346,6 +346,10 @@ export interface LoggedUpgrade {
   awaitsRunOf?: number
   /** Whether the roll-out goes on without offline hosts. Releases up to 0.5.0 omit this field. */
   hasIndependentHosts?: true
+  /** Set if the version is a release whose canaries can be any hosts. Releases up to 0.9.0 omit this field. */
+  drawsCanaries?: true
+  /** The hosts that the release has named to go first, in their order. */
+  firstHosts?: readonly string[]
   /** Set while a rollback takes turns that `hasten` would end. Releases up to 0.7.0 omit this field. */
   takesTurns?: true
   /** For a correction, the first faulty version. It is set only if the peer has the bundle, and so is `irreversible`. */

@@ -23,9 +23,9 @@ import {
   PanelRanking,
   type ReportedRecords
 } from './panel-ranking.ts'
-import { placeOf } from './places.ts'
+import { placeIn } from './places.ts'
 import { FurthestBehind, type Ranking, type Records } from './ranking.ts'
-import { findIndependent, listReachable } from './reachable-panel.ts'
+import { arrangePanel, findIndependent, readHolds } from './reachable-panel.ts'
 import { type Judged, panelsWatchedBy } from './watched-upgrades.ts'
 
 /** A peer that is cut off has no neighbour, so its view may be outdated. A peer that is alone has never known another peer. */
@@ -260,18 +260,12 @@ export class JudgedPeers implements PanelListener {
     return {
       self,
       version: entry.version,
-      place: placeOf(authority, entry.hash, self),
+      place: placeIn(authority, entry, self),
       areIndependent,
       panel: (filter): Panel => {
         const panel = this.#panel({ entry, object }, filter)
         panel.settledSince = since(panel.settledSince)
-        const judged = this.#withoutOffline(
-          { entry, object },
-          filter,
-          panel.withReported(reported),
-          isOffline,
-          reported
-        )
+        const judged = this.#arrange({ entry, object }, filter, panel.withReported(reported), isOffline, reported)
         const wasKnown = judged.length > 0 || this.named.has(entry, object, filterKey(filter))
         const isComplete = !reach.isCutOff && this.#haveAllAnswered({ entry, object }, hosts)
         return { judged, settledMs: isComplete ? Number.POSITIVE_INFINITY : settledMs(panel.settledSince), wasKnown }
@@ -298,20 +292,27 @@ export class JudgedPeers implements PanelListener {
   /** Returns the peers of a panel for display. Unlike `others`, this does not start the panel's settling time. */
   members(entry: Entry, object: string, filter: Filter, offline: readonly string[] = NONE): readonly Candidate[] {
     const { members } = this.#panel({ entry, object }, filter)
-    return this.#withoutOffline({ entry, object }, filter, members, ({ peer }) => offline.includes(peer))
+    return this.#arrange({ entry, object }, filter, members, ({ peer }) => offline.includes(peer))
   }
 
-  /** Only independent hosts go on without their offline members. */
-  #withoutOffline(
+  #arrange(
     own: Judged,
     filter: Filter,
     members: readonly Candidate[],
     isOffline: (member: Candidate) => boolean,
     reported?: ReportedRecords
   ): readonly Candidate[] {
-    if (findIndependent(this.#context.log, own) === undefined) return members
-    const recordOf = (peer: string) => (reported?.get(peer)?.record ?? this.#view.get(peer)!).objects[own.object]!
-    return listReachable(members, filter, { version: own.entry.version, recordOf, isOffline })
+    const areIndependent = findIndependent(this.#context.log, own) !== undefined
+    const holdOf = readHolds(this.#context, own)
+    if (!areIndependent && holdOf === undefined) return members
+    const recordOf = (peer: string): PeerRecord => reported?.get(peer)?.record ?? this.#view.get(peer)!
+    return arrangePanel(members, filter, {
+      version: own.entry.version,
+      areIndependent,
+      recordOf: (peer) => recordOf(peer).objects[own.object]!,
+      holdOf: (peer) => holdOf?.(recordOf(peer)),
+      isOffline
+    })
   }
 
   #panel(own: Judged, filter: Filter): PanelRanking {
@@ -337,7 +338,7 @@ export class JudgedPeers implements PanelListener {
     const upgrade = findUpgrade(log, own)!
     const counts = { known: 0, run: 0 }
     for (const { record } of this.#view.all()) {
-      const place = placeOf(authority, entry.hash, record.peer)
+      const place = placeIn(authority, entry, record.peer)
       if (place <= from || place >= to) continue
       if (record.peer === self || !countsFor(object, record, statements)) continue
       if (!isMeantFor(upgrade, record)) continue

@@ -3,11 +3,12 @@ import type { Candidate, VersionState } from '../../schedule/peer-sample.ts'
 import { type Filter, type FirstWave, filterKey, MILLION } from '../../schedule/schedule.ts'
 import { isMeantFor } from '../../schedule/selected-peers.ts'
 import type { StatementSet } from '../../statements/statement-set.ts'
-import type { ClassUpgrade } from '../../upgrade/manifest.ts'
+import type { ClassUpgrade, Entry } from '../../upgrade/manifest.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { hasLeft, isWrittenOff, type PeerRecord } from '../protocol/record.ts'
 import { statusInCohort } from '../protocol/version-status.ts'
 import type { NamedSets } from './named-sets.ts'
+import { placeIn } from './places.ts'
 import { type PinListener, Ranking, type Records } from './ranking.ts'
 import { findIndependent } from './reachable-panel.ts'
 import type { Judged } from './watched-upgrades.ts'
@@ -50,6 +51,7 @@ export class PanelRanking extends Ranking {
   /** The time since which a schedule has seen the same pinned peers (S8). A change clears it, and the next evaluation sets it. */
   settledSince: number | undefined
   readonly #listener: PanelListener
+  readonly #entry: Entry
   readonly #object: string
   readonly #filter: Filter
   /** The version that the peers are compared with. It is undefined while the upgrade log lacks the class that the filter names. */
@@ -65,6 +67,7 @@ export class PanelRanking extends Ranking {
   constructor(context: PeerContext, listener: PanelListener, { entry, object }: Judged, filter: Filter) {
     super(context, listener, entry.hash, 0)
     this.#listener = listener
+    this.#entry = entry
     this.#object = object
     this.#filter = filter
   }
@@ -119,6 +122,10 @@ export class PanelRanking extends Ranking {
 
   awaits(peer: string): boolean {
     return this.#isAwaitedAt(this.indexOf(peer))
+  }
+
+  protected override ownPlaceOf(peer: string): number {
+    return placeIn(this.context.authority, this.#entry, peer)
   }
 
   protected rank(record: PeerRecord): number | undefined {

@@ -1,20 +1,28 @@
 /**
- * Adapts a panel to independent hosts (SPEC S53, S54). Offline hosts are left out, so the next reachable host takes the place of
- * an offline canary. Peers do not agree on who is offline, but they all see who has begun. The hosts that have begun therefore
- * come first, which also keeps a returning host from displacing its replacement.
+ * Leaves the hosts out of a panel that cannot go now, so that the next host takes the place of such a canary (SPEC S53, S54, S70).
+ * That is a held host of any service, and an offline one if the hosts are independent. Peers do not agree on who is offline, and a hold
+ * can end at any time, but they all see who has begun. The hosts that have begun therefore come first, which keeps a returning host
+ * from displacing its replacement.
  */
 import type { Candidate } from '../../schedule/peer-sample.ts'
 import type { Filter } from '../../schedule/schedule.ts'
+import { appliesTo } from '../../statements/pause-scope.ts'
 import { hasIndependentHosts } from '../../upgrade/application/independent-hosts.ts'
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { ClassUpgrade } from '../../upgrade/manifest.ts'
-import type { ObjectRecord } from '../protocol/record.ts'
+import type { PeerContext } from '../protocol/peer-context.ts'
+import type { ObjectRecord, PeerRecord } from '../protocol/record.ts'
 import { paceStageOf } from '../protocol/version-status.ts'
 import type { Judged } from './watched-upgrades.ts'
 
+/** It is undefined for a host that has never been held. */
+export type Hold = 'in force' | 'ended' | undefined
+
 export interface PanelHosts {
   readonly version: number
+  readonly areIndependent: boolean
   recordOf(peer: string): ObjectRecord
+  holdOf(peer: string): Hold
   isOffline(candidate: Candidate): boolean
 }
 
@@ -29,17 +37,47 @@ export function findIndependent(log: UpgradeLog, { entry, object }: Judged): Cla
   return upgrade !== undefined && hasIndependentHosts(upgrade) ? upgrade : undefined
 }
 
-/** @param members the members of the panel, in ascending order of place */
-export function listReachable(members: readonly Candidate[], filter: Filter, hosts: PanelHosts): readonly Candidate[] {
+/** Returns a function that says whether a host is held at an upgrade, or undefined if no host has ever been. */
+export function readHolds(
+  context: Pick<PeerContext, 'log' | 'statements' | 'unixTime'>,
+  { entry, object }: Judged
+): ((host: Pick<PeerRecord, 'peer' | 'labels'>) => Hold) | undefined {
+  const { log, statements } = context
+  if (!statements.mayHave('pause')) return undefined
+  const holds = statements.listHolds(entry.hash)
+  if (holds.length === 0) return undefined
+  const inForce = statements.pauses(entry.hash, context.unixTime())
+  const { from, to } = log.schemaOf(entry.hash).at(object, entry.version)!.upgrade
+  return ({ peer, labels }) => {
+    const own = holds.filter(({ body }) => appliesTo(body.of!, { peer, labels, classes: [from, to] }))
+    if (own.length === 0) return undefined
+    return own.some((one) => inForce.includes(one)) ? 'in force' : 'ended'
+  }
+}
+
+/** Returns the members that go, in that order. @param members the members of the panel, in ascending order of place */
+export function arrangePanel(members: readonly Candidate[], filter: Filter, hosts: PanelHosts): readonly Candidate[] {
   if (filter.by === 'class') return members
-  // A failure is evidence against the version, even if its host has gone offline since.
-  const kept = members.filter((one) => one.state === 'failed' || one.state === 'sick' || !hosts.isOffline(one))
-  // An author has put a domain first so that it tries the version, and no other host can do that in its place.
-  if (filter.by === 'label' && kept.length === 0) return members
-  return kept
+  const isReplaceable = ({ peer }: Candidate): boolean => hosts.areIndependent || hosts.holdOf(peer) !== undefined
+  if (!members.some(isReplaceable)) return members
+  const reachable = members
+    .filter((one) => !isMissing(one, hosts))
     .map((one) => rank(one, hosts.recordOf(one.peer), hosts.version))
+  // An author has put a domain first so that it tries the version, and no other host can do that in its place.
+  if (filter.by === 'label' && reachable.length === 0) return members
+  const free = reachable.filter(
+    ({ candidate, stage }) => stage !== IS_WAITING || hosts.holdOf(candidate.peer) !== 'in force'
+  )
+  // An operator who holds a whole cohort must not thereby skip it.
+  return (free.length === 0 ? reachable : free)
     .sort((a, b) => a.stage - b.stage || a.triedAt - b.triedAt)
     .map(({ candidate }) => candidate)
+}
+
+function isMissing(member: Candidate, hosts: PanelHosts): boolean {
+  // A failure is evidence against the version, even if its host has gone offline since.
+  if (member.state === 'failed' || member.state === 'sick') return false
+  return hosts.areIndependent && hosts.isOffline(member)
 }
 
 function rank(candidate: Candidate, record: ObjectRecord, version: number) {

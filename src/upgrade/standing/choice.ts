@@ -20,6 +20,8 @@ export interface ChoosingHost {
   isPermitted(version: number): boolean
   isForOtherHosts(version: number): boolean
   hasCode(version: number): boolean
+  /** Whether an operator lets the `migrateOnce` of a release begin without this host. @default false */
+  isPassedBy?(version: number): boolean
   /** Returns how long the scheduling function and `migrateOnce` delay a version. It is Infinity if the end is not known. */
   delayOf(version: number, ignoresPace?: boolean): number
 }
@@ -102,7 +104,8 @@ const isFaulty = (service: ServiceEvidence, version: number): boolean =>
 function chooseForRunningHost(service: ServiceEvidence, host: ChoosingHost): ChosenVersion {
   const newest = host.stepTo()
   if (newest === undefined) return { version: undefined }
-  const prerequisite = findPrerequisite(service, findVersion(service, newest)!, host.held)
+  const isPassed = host.isPassedBy?.(newest) === true
+  const prerequisite = isPassed ? undefined : findPrerequisite(service, findVersion(service, newest)!, host.held)
   const next = (prerequisite && host.stepTo(prerequisite.version)) ?? newest
   const fallback = findStepToCurrent(service, host, next)
   if (fallback === undefined) return { version: next }

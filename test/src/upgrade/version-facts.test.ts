@@ -42,6 +42,8 @@ const MARKERS: Marker[] = [
   { kind: 'downgrade', to: 2 },
   { kind: 'restore', to: 3 },
   RUN_HOST,
+  { kind: 'migrateWithout', peers: ['peer-b'] },
+  { kind: 'firstHosts', peers: ['peer-c'], among: 3 },
   { kind: 'sharesCode', files: [HASH], rollback: [] },
   { kind: 'requires', features: ['workers'] }
 ]
@@ -117,6 +119,8 @@ describe('the facts of a version', () => {
       downgradeTo: 2,
       restoreTo: 3,
       runHost: RUN_HOST,
+      passedHosts: ['peer-b'],
+      firstHosts: { peers: ['peer-c'], among: 3 },
       sharedCode: { files: [HASH], rollback: [] },
       requiredFeatures: ['workers']
     })

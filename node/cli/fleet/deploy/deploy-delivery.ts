@@ -53,6 +53,8 @@ export interface DeployOptions extends FleetOptions, ReleaseOptions {
   undoOnFailure?: boolean
   acceptAbsent?: boolean
   migrateOn?: string
+  migrateWithout?: string[]
+  canary?: string
   dryRun?: boolean
   hostCheck?: boolean
   verbose?: boolean
@@ -68,10 +70,27 @@ export function isSameUpgrade(a: Manifest, b: Manifest): boolean {
   return hashOf(a) === hashOf(b)
 }
 
+function withoutFirstHosts(manifest: Manifest): Manifest {
+  const classes = manifest.classes.map((one) => {
+    const constraints = one.schedule.constraints.filter(({ kind }) => kind !== 'firstHosts')
+    return { ...one, schedule: { ...one.schedule, constraints } }
+  })
+  return { ...manifest, classes }
+}
+
+/** The first hosts that `deploy` would choose may change while other people sign a release. That must not void their signatures. */
+export const isSameButForFirstHosts = (a: Manifest, b: Manifest): boolean =>
+  isSameUpgrade(withoutFirstHosts(a), withoutFirstHosts(b))
+
 /** Whether a file has this upgrade and can still be injected. Such a file is kept, because other people may have signed it. */
-export async function holdsUpgrade(path: string, manifest: Manifest, trust: Trust): Promise<boolean> {
+export async function holdsUpgrade(
+  path: string,
+  manifest: Manifest,
+  trust: Trust,
+  isSame = isSameUpgrade
+): Promise<boolean> {
   const entry = await readIntactEntry(path)
-  if (entry === undefined || entry.expires <= Date.now() || !isSameUpgrade(entry.content, manifest)) return false
+  if (entry === undefined || entry.expires <= Date.now() || !isSame(entry.content, manifest)) return false
   return !(attempt(() => trust.signatures('targets', entry)) instanceof Refusal)
 }
 
@@ -83,13 +102,15 @@ export async function attachEntry({ bytes }: Envelope<Manifest>, draft: string, 
 
 /** Returns the flags that the command needs again to produce the same upgrade, and to treat it in the same way. */
 export function listRepeatedFlags(options: DeployOptions): string[] {
-  const { past, future, force, migrateOn } = options
+  const { past, future, force, migrateOn, migrateWithout = [], canary } = options
   return [
     ...(past === undefined ? [] : ['--past', past]),
     ...(future === undefined ? [] : ['--future', future]),
     ...(options.oldApi === true ? ['--old-api'] : []),
     ...(force === true ? ['--force'] : []),
     ...(migrateOn === undefined ? [] : ['--migrate-on', migrateOn]),
+    ...migrateWithout.flatMap((host) => ['--migrate-without', host]),
+    ...(canary === undefined ? [] : ['--canary', canary]),
     ...(options.strict ? [] : ['--no-strict']),
     ...(options.effort === undefined ? [] : ['--effort', options.effort]),
     ...(options.undo ? [] : ['--no-undo']),

@@ -534,6 +534,8 @@ function readFleet(steps: Steps<DeployOptions>): Promise<Fleet> {
 
 function refuseReleaseFlags(options: DeployOptions): void {
   if (options.migrateOn !== undefined) throw conflict('--migrate-on needs a service file')
+  if (options.migrateWithout !== undefined) throw conflict('--migrate-without needs a service file')
+  if (options.canary !== undefined) throw conflict('--canary needs a service file')
   if (options.oldApi === true) throw conflict('--old-api needs a service file')
   const misplaced = (['past', 'future', 'force'] as const).find((name) => options[name] !== undefined)
   if (misplaced !== undefined)

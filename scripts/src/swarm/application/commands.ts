@@ -34,6 +34,8 @@ const OPTIONS = {
   service: TEXT,
   'migrate-on': TEXT,
   to: TEXT,
+  'migrate-without': { type: 'string', multiple: true } as const,
+  canary: TEXT,
   append: FLAG,
   force: FLAG,
   'skip-database-rehearsal': FLAG
@@ -88,7 +90,10 @@ export class ApplicationCommands {
     switch (what) {
       case 'deploy':
         if (flags.service === SIDE_OBJECT) return await this.releases.deploy(SIDE_LINEAGE, { schedule: 'immediate' })
-        return await this.releases.deploy(LINEAGE, this.plan, flags['migrate-on'])
+        return await this.releases.deploy(LINEAGE, this.plan, flags['migrate-on'], {
+          canary: flags.canary,
+          passed: flags['migrate-without']
+        })
       case 'undo':
         return this.releases.undo(flags)
       case 'approve':

@@ -1,6 +1,5 @@
 /** Law 13: whenever a remedy says to deploy a correction, following it starts that correction's roll-out, with its canary. */
 import type { DescribedProblem } from '../../../../node/operator/problems/problem.ts'
-import { LEAVE_OUT_MIGRATION } from '../../../../node/operator/remedies/version-remedies.ts'
 import { indexOfPeer } from '../../../../sim/names.ts'
 import { formatOption, type RemedyOption } from '../../../../src/remedy.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
@@ -62,12 +61,8 @@ export async function followRemedy(
   const { chronicle, journal } = site
   const faulty = chronicle.releases.at(-1)
   site.note(`REMEDY for ${problem.key}: ${formatOption(option)}`)
-  const { plan } = commands
-  for (const { text, command } of option.steps) {
-    if (text === LEAVE_OUT_MIGRATION.text) commands.plan = { ...plan, migrateOnce: undefined }
+  for (const { command } of option.steps)
     if (command !== null && !PASSIVE.has(command.argv[1]!)) await commands.run(...command.argv.slice(1))
-  }
-  commands.plan = plan
   if (faulty === undefined || !deploysCorrection(option)) return
   const correction = chronicle.releases.at(-1)!
   const report = (text: string): void => journal.report('law 13', `after the remedy for "${problem.kind}", ${text}`)

@@ -13,6 +13,7 @@ import { withRecord } from '../../../../node/cli/applications/undo/prepared-roll
 import { checkAppendable, decideUndo } from '../../../../node/cli/applications/undo/undo-target.ts'
 import { replacementFor } from '../../../../node/cli/authoring/init-history.ts'
 import { checkAppended, findUndone, type UndoOptions } from '../../../../node/cli/authoring/undo.ts'
+import { type HostWishes, nameHosts } from '../../../../node/operator/applications/first-hosts.ts'
 import { nameRunHost } from '../../../../node/operator/applications/run-hosts.ts'
 import { isGone } from '../../../../node/operator/status/peer-status.ts'
 import type { Status } from '../../../../node/operator/status/status.ts'
@@ -107,7 +108,7 @@ export class Releases {
   }
 
   /** @throws Refusal if the real command would refuse */
-  async deploy(lineage: string, plan: ReleasePlan, migratingPeer?: string): Promise<void> {
+  async deploy(lineage: string, plan: ReleasePlan, migratingPeer?: string, wishes: HostWishes = {}): Promise<void> {
     this.resend()
     const site = this.#site
     const { world, migrations } = site.fleet
@@ -120,8 +121,10 @@ export class Releases {
     const good = correction === undefined ? history.newest : correction.good
     const { restored, superseded, skipped } = await chooseRestored(history, good, plan.migrateOnce !== undefined)
     const schedule = history.newest === undefined ? 'immediate' : plan.schedule
+    const { when, constraints } = SCHEDULES[schedule]
+    const named = nameHosts(status, { ...wishes, object: history.object, hosts, schedule: { when, constraints } })
     const entry = this.#sign(lineage, {
-      schedule: withFeatures(SCHEDULES[schedule], plan),
+      schedule: withFeatures({ when, constraints: [...constraints, ...named] }, plan),
       runHost: runHost && { kind: 'migrateOnce', ...runHost },
       packed: { ways, sharedCode: { rollback: restored === undefined ? [] : this.#listLargeCode(restored.version) } },
       ...(plan.isLarge && LARGE),

@@ -147,7 +147,9 @@ function findLagging(
   // A run may pass a faulty release on the operator's command.
   const preceding = earlier.findLast((one) => one.wasServed || !chronicle.isGivenUp(one))
   if (preceding === undefined || chronicle.isOrdered('hasten', release)) return undefined
+  const { passedHosts } = decodeVersion(release.entry.manifest.classes[0]!)
   const host = running.find((one) => {
+    if (passedHosts.includes(one.id)) return false
     const own = chronicle.installed.get(one.index) ?? Number.POSITIVE_INFINITY
     return own < preceding.origin && told[index]!.seesServing(one, own)
   })

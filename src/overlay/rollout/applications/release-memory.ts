@@ -13,6 +13,7 @@ import { isWithdrawn } from '../../../upgrade/standing/standing.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import { countBelow } from '../../../upgrade/version-order.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import { readHolds } from '../../gossip/reachable-panel.ts'
 import type { View } from '../../gossip/view.ts'
 import { changedFields } from '../../protocol/annex.ts'
 import type { EventOf } from '../../protocol/events.ts'
@@ -210,7 +211,10 @@ export class ReleaseMemory {
     if (abortOf(this.#host, entry) !== undefined || !isOnTrial()) return undefined
     const running = hosts.filter((one) => statusIn(one, object, entry).state === 'runs')
     const eligible = hosts.filter((one) => standings.hosts.isReachable(one) && selectsPeer(schedule.when, one))
-    const needed = countFirstHosts(gates, eligible)
+    const holdOf = readHolds(this.#host.context, { entry, object })
+    // The other hosts go on without a held canary (S70), so the soak cannot wait for it either.
+    const awaited = eligible.filter((one) => running.includes(one) || holdOf?.(one) !== 'in force')
+    const needed = countFirstHosts(gates, awaited)
     const isServing = running.length >= needed && witnesses.some((one) => running.includes(one))
     const isEverywhere = running.length > needed && eligible.every((one) => running.includes(one))
     const soakMs = Math.min(gates.soakMs, isEverywhere ? SOAK_ON_ALL_HOSTS_MS : NEVER)

@@ -8,7 +8,7 @@ import { hasSmokeTest } from '../../../upgrade/application/smoke-test.ts'
 import type { Entry } from '../../../upgrade/manifest.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
-import { placeOf } from '../../gossip/places.ts'
+import { placeIn } from '../../gossip/places.ts'
 import type { View } from '../../gossip/view.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isWrittenOff, MAX_AWAITED, type ObjectRecord } from '../../protocol/record.ts'
@@ -112,7 +112,7 @@ export class SmokeGate {
   /** The lowest place wins among the hosts that are ready. Any other host may be waiting for hours, as for its window. */
   #awaitElection(object: string, { version, entry, upgrade }: LineageVersion, claimedMs: number): Delay | undefined {
     const { context, standings } = this.#sources
-    const place = (peer: string): number => placeOf(context.authority, entry.hash, peer)
+    const place = (peer: string): number => placeIn(context.authority, entry, peer)
     const precedes = (peer: string): boolean => place(peer) < place(context.self)
     const claimants = this.#listHosts(object, (one) => one.target === version && CLAIMING.has(one.why?.kind))
     if (claimants.some(precedes)) return waitForHosts(claimants.filter(precedes), version)

@@ -174,6 +174,7 @@ function describeHost(state: ObjectState, knowledge: ScheduleContext, now: numbe
     isPermitted: (version) => refusedPermission(at(version), context.allowed) === undefined,
     isForOtherHosts: (version) => isForOtherHosts(at(version), object, knowledge),
     hasCode: (version) => pieces.isReady(at(version).entry.manifest.bundle.sha256),
+    isPassedBy: (version) => decodeVersion(at(version).upgrade).passedHosts.includes(peer),
     delayOf: (version, ignoresPace = false) => delayOf(at(version), state, knowledge, now, ignoresPace)
   }
 }

@@ -153,8 +153,7 @@ export class Rehearsals {
     const fullScope = this.#fullScope(state, target)
     // Only a peer that runs a faulty version has its data, and the rehearsal of such a peer replays no requests.
     const isCoverable = !isLeading && !isUntried && !this.#host.releases.isTakenBack(state.object, state.current.entry)
-    const needsRequests = fullScope === 'all' && target.entry.manifest.replaces !== undefined
-    const rehearsed = isCoverable ? this.#rehearsedByOthers(state.object, needsRequests) : []
+    const rehearsed = isCoverable ? this.#rehearsedByOthers(state.object, target, fullScope === 'all') : []
     const isCovered = rehearsed.includes(target.version)
     if (isCovered && !plan.wish.hasForm) return undefined
     // The result of a later version does not show that its peer has passed through this one, so the data is still at risk.
@@ -295,15 +294,16 @@ export class Rehearsals {
 
   /**
    * Returns the versions whose migration other peers have rehearsed. A peer publishes only its newest result. A result that
-   * has compared nothing, or only the conversions, says nothing about the migration.
+   * has compared nothing, or only the conversions, says nothing about the migration. A host that goes first because of its code has
+   * compared the responses with that code, and they still have to be compared with good code (S69).
    */
-  #rehearsedByOthers(object: string, needsRequests: boolean): number[] {
+  #rehearsedByOthers(object: string, target: LineageVersion, needsRequests: boolean): number[] {
+    const first = decodeVersion(target.upgrade).firstHosts?.peers ?? []
     return this.#view.all().flatMap(({ record: { peer } }) => {
       const result = this.#view.annexes.get(peer)?.annex.rehearsals?.[object]
-      if (result?.isPartial) return []
-      const isEvidence =
-        result?.compared !== undefined && (needsRequests ? result.scope === 'all' : result.scope !== 'conversions')
-      return isEvidence && peer !== this.#context.self ? result.version : []
+      if (peer === this.#context.self || result?.compared === undefined || result.isPartial) return []
+      if (!needsRequests) return result.scope === 'conversions' ? [] : result.version
+      return result.scope === 'all' && !first.includes(peer) ? result.version : []
     })
   }
 

@@ -93,7 +93,9 @@ export class Standings {
     const service = this.of(object)
     const preceding = findAwaited(service, this.at(object, release))
     if (preceding === undefined) return undefined
+    const { passedHosts } = decodeVersion(this.#sources.log.schema.at(object, release.version)!.upgrade)
     const isLagging = (host: KnownHost): boolean => {
+      if (passedHosts.includes(host.peer)) return false
       const record = host.objects[object]!
       const runs = record.version || (paceStageOf(record) === 'switching' ? record.target : 0)
       return runs > 0 && lacksCode(service, runs, preceding)

@@ -34,7 +34,7 @@ import { changedFields } from '../../protocol/annex.ts'
 import { WINDOW_MS } from '../../protocol/call-sample.ts'
 import type { EventOf } from '../../protocol/events.ts'
 import { failsMostRequests, showWorking } from '../../protocol/host-evidence.ts'
-import type { ObjectState } from '../../protocol/lifecycle.ts'
+import { type ObjectState, targetOf } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import type { ObjectRecord } from '../../protocol/record.ts'
 import { showsCleared } from '../../protocol/release-facts.ts'
@@ -455,10 +455,18 @@ export class ObjectTraffic {
 
   /** The baseline of the version that is about to be committed. It is stored in the same write as the commit. */
   nextBaseline(): Baseline | undefined {
-    const { current, object } = this.#owner.state
+    const { current, object, phase } = this.#owner.state
     if (current === null) return undefined
-    const isReplaced = this.#owner.host.releases.isTakenBack(object, current.entry)
+    const isReplaced =
+      this.#owner.host.releases.isTakenBack(object, current.entry) || this.#isFirstHost(targetOf(phase))
     return nextBaseline(this.#history, this.#baseline, { version: current.version, isReplaced })
+  }
+
+  /** Such a host takes a release on top of uncleared or failing code, which must not set the standard for that release (S69). */
+  #isFirstHost(version: number): boolean {
+    const { log, self } = this.#context
+    const upgrade = log.schema.at(this.#owner.state.object, version)?.upgrade
+    return decodeVersion(upgrade)?.firstHosts?.peers.includes(self) === true
   }
 
   /** Resets the history, because the object now runs another version or none. */
@@ -466,7 +474,9 @@ export class ObjectTraffic {
     const now = this.#context.time
     const { current, object } = this.#owner.state
     const { routeTable: table, entry } = this.#history
-    const routeTable = current && table && inheritRoutes(table, this.#owner.host.releases.isTakenBack(object, entry))
+    const isFirstHost = this.#isFirstHost(current?.version ?? 0)
+    const routeTable =
+      current && table && inheritRoutes(table, this.#owner.host.releases.isTakenBack(object, entry), isFirstHost)
     this.#history = { ...emptyHistory(current?.entry ?? ''), ...(routeTable && { routeTable }) }
     this.#routeFindings = this.#forgotten = undefined
     this.#uncheckedWords = NO_WORDS

@@ -229,15 +229,16 @@ export const addWords = (table: RouteTable, words: CheckedWords): RouteTable => 
 /**
  * Returns the table with which the next version begins. It has to repair a reported route, but not any other that fails now.
  * @param isTakenBack whether the version that ends was rolled back or replaced, so that its failures excuse nothing
+ * @param mustRepair whether the next version has to repair every route that has worked, because this host tries it for all others
  */
-export function inheritRoutes({ routes, slugs }: RouteTable, isTakenBack: boolean): RouteTable {
+export function inheritRoutes({ routes, slugs }: RouteTable, isTakenBack: boolean, mustRepair = false): RouteTable {
   const inherit = (one: CountedRoute): CountedRoute => {
     const { route, isSpare } = one
     const hasFailed = one.hasAlwaysFailed === true || (one.streak !== undefined && !isTakenBack)
     const hasAlwaysFailed = hasFailed && successesIn(one.before) + countOwnSuccesses(one) === 0
     return {
       route,
-      ...inheritCounts(one),
+      ...inheritCounts(one, mustRepair || isReported(one)),
       usual: NONE,
       ...(hasAlwaysFailed && { hasAlwaysFailed }),
       ...(isSpare && { isSpare })
@@ -246,13 +247,13 @@ export function inheritRoutes({ routes, slugs }: RouteTable, isTakenBack: boolea
   return { routes: routes.map(inherit), slugs }
 }
 
-function inheritCounts(one: CountedRoute): Pick<CountedRoute, 'before' | 'refusedBefore'> {
+function inheritCounts(one: CountedRoute, mustRepair: boolean): Pick<CountedRoute, 'before' | 'refusedBefore'> {
   const { before, usual, streak, refused, refusedBefore = 0 } = one
   const isFailing = streak?.after === 0 && streak.failed >= LEAST_FAILURES
-  if (isFailing && !isReported(one) && !streak.isRefusal) return { before: { calls: 1, failed: 1 } }
+  if (isFailing && !mustRepair && !streak.isRefusal) return { before: { calls: 1, failed: 1 } }
   const calls = Math.min(before.calls, INHERITED_CALLS)
   const weight = Math.min(1, INHERITED_CALLS / Math.max(before.calls, refusedBefore))
-  const refusals = Math.round(weight * refusedBefore) + (isReported(one) ? 0 : (refused?.count ?? 0))
+  const refusals = Math.round(weight * refusedBefore) + (mustRepair ? 0 : (refused?.count ?? 0))
   return {
     before: add(usual, { calls, failed: Math.round(calls * failureRate(before)) }),
     ...(refusals > 0 && { refusedBefore: refusals })

@@ -41,7 +41,7 @@ describe('the features of the hosts of a release', () => {
 
   it('S53: an offline host whose release is not known holds no new key back, and is not said to run 0.5.0', () => {
     const withOffline = (release: string | null) =>
-      hosts(peer('new', '0.9.0'), peer('off', '', { release, missed: true }))
+      hosts(peer('new', '0.10.0'), peer('off', '', { release, missed: true }))
     checkPeerFeatures(service('stopsWithin: 1m'), withOffline(null))
     assert.deepEqual(describeLackingProtections(withOffline(null)), [])
     assert.throws(() => checkPeerFeatures(service('stopsWithin: 1m'), withOffline('0.5.0')), { name: 'PeerTooOld' })
@@ -65,7 +65,8 @@ describe('the features of the hosts of a release', () => {
   })
 
   it('U35: the notes name only the hosts that lack something', () => {
-    assert.deepEqual(describeLackingProtections(hosts(peer('new', '0.9.0'), peer('newer', '0.10.0'))), [])
+    assert.deepEqual(describeLackingProtections(hosts(peer('new', '0.10.0'), peer('newer', '0.11.0'))), [])
+    assert.match(describeLackingProtections(hosts(peer('old', '0.9.0')))[0]!, /0.9.0 on old .*already broken/)
     const [earlier, forgetful, previous, unconfined] = describeLackingProtections(
       hosts(...mixed.peers, peer('open', '0.7.0', { isUnconfined: true }))
     )

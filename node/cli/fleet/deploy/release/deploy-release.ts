@@ -94,9 +94,13 @@ async function readReleaseOptions(
   { settings, path }: ServiceFile,
   { status }: FleetUpgrades
 ): Promise<ReleaseOptions> {
-  const { migrateOn } = options
+  const { migrateOn, migrateWithout = [], canary } = options
   if (migrateOn !== undefined && settings.migrateOnce === undefined)
     throw conflict(`--migrate-on needs "migrateOnce" in ${path}`)
-  const migratingPeer = migrateOn && (await findPeer(migrateOn, async () => status))
-  return { ...options, migratingPeer, defaultPeer: findDefaultPeer(context), flags: listRepeatedFlags(options) }
+  if (migrateWithout.length > 0 && settings.migrateOnce === undefined)
+    throw conflict(`--migrate-without needs "migrateOnce" in ${path}`)
+  const find = (name: string): Promise<string> => findPeer(name, async () => status)
+  const migratingPeer = migrateOn && (await find(migrateOn))
+  const wishes = { canary: canary && (await find(canary)), passed: await Promise.all(migrateWithout.map(find)) }
+  return { ...options, migratingPeer, wishes, defaultPeer: findDefaultPeer(context), flags: listRepeatedFlags(options) }
 }

@@ -21,7 +21,13 @@ import type { CheckedUpgrade } from '../../../authoring/pack.ts'
 import type { Answer } from '../../../command-output.ts'
 import { expiry, readSigners, UPGRADE_LIFETIME } from '../../../options.ts'
 import type { Steps } from '../../steps.ts'
-import { Delivery, type DeployOptions, holdsUpgrade } from '../deploy-delivery.ts'
+import {
+  Delivery,
+  type DeployOptions,
+  holdsUpgrade,
+  isSameButForFirstHosts,
+  isSameUpgrade
+} from '../deploy-delivery.ts'
 import { describeResending } from '../deploy-report.ts'
 import type { RebuiltRelease } from './rebuilt-release.ts'
 import type { ReleaseReport } from './release-output.ts'
@@ -161,7 +167,8 @@ export class ReleaseDelivery {
     const { present, threshold } = trust.signatures('targets', draft.envelope)
     if (present >= threshold) return path
     this.#report.lacksSignatures(manifest)
-    if (await holdsUpgrade(kept, manifest, trust)) return kept
+    const isSame = this.#steps.options.canary === undefined ? isSameButForFirstHosts : isSameUpgrade
+    if (await holdsUpgrade(kept, manifest, trust, isSame)) return kept
     await mkdir(dirname(kept), { recursive: true, mode: 0o700 }).catch(unwritable(dirname(kept)))
     await writeUpgradeFile(kept, draft.envelope.bytes, draft.bundle(), draft.bundleLength)
     return kept
