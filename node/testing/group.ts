@@ -3,12 +3,11 @@ import { AsyncResource } from 'node:async_hooks'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CallError } from '../../src/errors.ts'
-import { MemoryNode, type NodeFiles } from '../../src/spec/stages/memory-stage.ts'
+import type { MemorySurroundings } from '../../src/spec/stages/memory-stage.ts'
 import type { CheckedCode } from '../../src/spec/stages/stage.ts'
 import type { Hosts } from '../../src/upgrade/define.ts'
 import type {
   Declared,
-  GroupMember,
   ObjectStatics,
   SimulationStatics,
   TransformContext,
@@ -20,9 +19,9 @@ import type { ChainCall, OutwardCall } from '../../src/versions/chain-interface.
 import { exact, exactTransformContext } from '../../src/versions/exact-context.ts'
 import { checkStorable } from '../../src/versions/exact-values.ts'
 import { simulationSpace } from '../../src/versions/state-store.ts'
+import { type GroupObject, type Lineage, MemoryGroup, toChainCall } from '../authoring/check/memory-group.ts'
 import { readStatics } from '../authoring/pack/checks/interfaces.ts'
 import { staticsOf } from '../authoring/pack/modules/module-exports.ts'
-import { memberOf } from '../calls/router.ts'
 import { makeTemporaryDirectory, type TemporaryDirectory } from '../files/temporary-directories.ts'
 import { upgradeDirectories } from '../files/upgrade-directories.ts'
 import { encoded } from '../host-protocol/ipc.ts'
@@ -124,15 +123,9 @@ export interface TestGroup extends AsyncDisposable {
   close(): Promise<void>
 }
 
-/** The code and initial state of one class, which all peers share. */
-interface Lineage {
-  codes: readonly CheckedCode[]
-  /** The names that the class has had, oldest first. */
-  names: readonly string[]
-  /** The versions of the class, oldest first. */
-  versions: readonly number[]
+interface TestLineage extends Lineage {
+  /** The initial entries on every peer. */
   state: Readonly<Record<string, Value>>
-  hosts: Hosts
 }
 
 /** Derives the migration and the adapters from the new class's form, unless they are given explicitly (SPEC V15, V16). */
@@ -147,10 +140,11 @@ function withForm(given: TestUpgrade, before: ObjectClass): TestUpgrade {
     future: futureOf(object),
     past: forward(pastOf(object, before))
   }
-  return { ...derived, ...given } as TestUpgrade
+  const stated = Object.entries(given).filter(([, part]) => part !== undefined)
+  return { ...derived, ...Object.fromEntries(stated) } as TestUpgrade
 }
 
-function buildLineage(name: string, given: TestClass): Lineage {
+function buildLineage(name: string, given: TestClass): TestLineage {
   const { object, version = 1, state = {}, upgrades = [], hosts = 'each' } = given
   for (const [key, value] of Object.entries(state)) checkStorable(key, value)
   const names = [name]
@@ -189,36 +183,36 @@ function buildLineage(name: string, given: TestClass): Lineage {
 /** Copies a value as if it were sent to another process, and throws if it cannot be sent. */
 const passed = (value: Value, method?: string): Value => encoded(value, method).value
 
-/** A test peer, which runs one in-memory node for each class. */
+/** Copies the arguments and the result of a call, as the peers do. */
+async function answerCopy(object: GroupObject, className: string, call: ChainCall, observersOnly = false) {
+  const copy = { ...call, args: passed(call.args) as Value[] }
+  return passed(await object.answer(className, copy, observersOnly), call.method)
+}
+
+/** The handle through which a test controls the objects of one peer. */
 class MemoryPeer implements TestPeer {
   readonly peer: string
   readonly name: string
   readonly labels: Readonly<Record<string, string>>
   isReachable = true
   readonly logged: LoggedLine[] = []
-  readonly #group: MemoryGroup
-  readonly #nodes = new Map<Lineage, MemoryNode>()
-  /** The future adapters that are starting. Concurrent calls share one start. */
-  readonly #starting = new Map<MemoryNode, Promise<void>>()
+  readonly #group: MemoryTestGroup
   #calls = 0
 
-  constructor(peer: string, { name = peer, labels = {} }: TestPeerInit, group: MemoryGroup) {
+  constructor(peer: string, { name = peer, labels = {} }: TestPeerInit, group: MemoryTestGroup) {
     this.peer = peer
     this.name = name
     this.labels = labels
     this.#group = group
   }
 
-  runs({ hosts }: Lineage): boolean {
-    return hosts === 'each' || Object.entries(this.labels).some(([label, value]) => `${label}=${value}` === hosts.label)
-  }
-
   object<Class = any>(className: string, version?: number): Declared<Class> {
     const answer = async (method: string, args: Value[]) => {
       this.#calls += 1
+      const object = this.#group.objectOn(this, className)
       const callId = `${this.peer}.test.${this.#calls}`
-      return this.answer(className, {
-        version: version ?? this.#node(className).current,
+      return answerCopy(object, className, {
+        version: version ?? object.node.current,
         method,
         args,
         callId,
@@ -228,105 +222,40 @@ class MemoryPeer implements TestPeer {
     return calledObject(answer) as Declared<Class>
   }
 
-  /** Handles a call from the test or from another object. */
-  async answer(className: string, call: ChainCall, observersOnly = false): Promise<Value> {
-    const node = this.#node(className)
-    const { versions } = this.#group.lineage(className)
-    if (call.version > versions[0]! && !versions.includes(call.version))
-      throw new CallError(
-        'Unavailable',
-        `${className} has no version ${call.version} in the test group, but only ${versions.join(', ')}; write "version: ${call.version}" next to the "object" of that version`
-      )
-    await this.simulate(className, call.version)
-    if (observersOnly && node.kindOf(call.version, call.method) === 'mutator')
-      throw new CallError(
-        'NotCommitted',
-        `${className}.${call.method} is a mutator, and the caller's upgrade is not committed`
-      )
-    const { method, args } = call
-    return passed(await node.answer({ ...call, args: passed(args) as Value[] }), method)
-  }
-
-  /** Starts the future simulation objects up to a version, as the first call for that version would. */
-  async simulate(className: string, version: number): Promise<void> {
-    const node = this.#node(className)
-    for (let highest = 0; highest < node.highest && node.highest < version; ) {
-      highest = node.highest
-      const starting = this.#starting.get(node) ?? node.simulate().finally(() => this.#starting.delete(node))
-      this.#starting.set(node, starting)
-      await starting
-    }
-  }
-
   stored(className: string, version?: number): Record<string, Value> {
-    const node = this.#node(className)
+    const { node } = this.#group.objectOn(this, className)
     const stored = node.stored(version === undefined || version === node.current ? 'object' : simulationSpace(version))
     return Object.fromEntries(Object.entries(stored).filter(([key]) => !key.startsWith(RESERVED)))
   }
 
   async upgrade(className: string): Promise<void> {
-    const node = this.#node(className)
-    const { versions, names } = this.#group.lineage(className)
-    if (node.current === versions.at(-1))
-      throw new Error(`${names.at(-1)} has no upgrade after version ${node.current}; add one to "upgrades"`)
+    const { node, lineage } = this.#group.objectOn(this, className)
+    if (node.current === lineage.versions.at(-1))
+      throw new Error(`${lineage.names.at(-1)} has no upgrade after version ${node.current}; add one to "upgrades"`)
     await node.upgrade()
   }
 
   async restart(className: string): Promise<void> {
-    await this.#node(className).restart()
-  }
-
-  #node(className: string): MemoryNode {
-    const node = this.#nodes.get(this.#group.lineage(className))
-    if (node !== undefined) return node
-    throw new CallError('Unavailable', `${this.name} does not run ${className}; use a peer that its "hosts" selects`)
-  }
-
-  /** Starts the peer's objects. The group calls this once. */
-  async start(): Promise<void> {
-    for (const lineage of this.#group.lineages.filter((one) => this.runs(one))) {
-      const [name] = lineage.names
-      const node = new MemoryNode(lineage.codes, {
-        defer: queueMicrotask,
-        files: this.#group.filesFor(`${this.peer}/${name}`),
-        state: lineage.state,
-        outside: {
-          peer: this.peer,
-          group: this.#group.name,
-          members: () => this.#group.membersFor(this),
-          outward: (call) => this.#group.route(this, call),
-          log: (message, fields) => void this.logged.push({ message, fields }),
-          now: () => this.#group.tick(),
-          skipsWaits: false,
-          after: (ms, callback) => {
-            const timer = setTimeout(callback, ms)
-            return () => clearTimeout(timer)
-          },
-          checkAnswer: (answer) => void encoded(answer)
-        }
-      })
-      this.#nodes.set(lineage, node)
-    }
-    for (const node of this.#nodes.values()) await node.begin()
-  }
-
-  async close(): Promise<void> {
-    for (const node of this.#nodes.values()) await node.close()
+    await this.#group.objectOn(this, className).node.restart()
   }
 }
 
-/** Owns the test peers and their temporary files, and routes the calls between their objects. */
-export class MemoryGroup implements TestGroup {
+/** A group on the real clock, which owns the test peers and their temporary files. */
+export class MemoryTestGroup extends MemoryGroup<MemoryPeer> implements TestGroup {
   readonly name: string
   readonly peers: readonly MemoryPeer[]
-  readonly lineages: readonly Lineage[]
+  readonly lineages: readonly TestLineage[]
   /** The directory for the files of all objects. It is created on first use. */
   #directory: TemporaryDirectory | undefined
   /** A neutral async context for calls between objects. The callee must not run in the caller's context. */
   readonly #outside = new AsyncResource('MemoryGroup')
+  /** The clock that orders the calls. It is a counter, because a test may have replaced the real clocks. */
   #ticks = 0
+  /** The objects whose start has begun. The others neither take calls nor need to be stopped. */
+  readonly #started = new Set<GroupObject>()
 
   constructor({ classes, peers = 1, group = 'test' }: TestGroupInit) {
+    super()
     this.name = group
     this.lineages = Object.entries(classes).map(([name, one]) => buildLineage(name, one))
     const inits = typeof peers === 'number' ? Array.from({ length: peers }, () => ({})) : peers
@@ -334,14 +263,18 @@ export class MemoryGroup implements TestGroup {
     for (const { name, peer } of this.peers)
       if (this.peers.some((other) => other.peer !== peer && [other.name, other.peer].includes(name)))
         throw new RangeError(`"${name}" names two peers of the test group; give each peer its own "name"`)
+    this.place()
   }
 
   async start(): Promise<void> {
-    for (const peer of this.peers) await peer.start()
+    for (const object of this.objects) {
+      this.#started.add(object)
+      await object.node.begin()
+    }
   }
 
   async close(): Promise<void> {
-    for (const peer of this.peers) await peer.close()
+    for (const { node } of this.#started) await node.close()
     this.#directory?.remove()
     this.#directory = undefined
   }
@@ -350,64 +283,34 @@ export class MemoryGroup implements TestGroup {
     await this.close()
   }
 
-  lineage(className: string): Lineage {
-    const found = this.lineages.find(({ names }) => names.includes(className))
-    if (found !== undefined) return found
-    const known = this.lineages.flatMap(({ names }) => names).join(', ')
-    throw new CallError(
-      'Unavailable',
-      `no peer hosts ${className}; add it to "classes" (the test group has only ${known})`
-    )
+  protected reaches(from: GroupObject, to: MemoryPeer): boolean {
+    return to === from.host || to.isReachable
   }
 
-  /** Returns the directories for one object. @param object the name of the object's subdirectory */
-  filesFor(object: string): NodeFiles {
-    return upgradeDirectories(() => {
+  protected async deliver(_from: GroupObject, to: GroupObject, call: OutwardCall): Promise<Value> {
+    if (!this.#started.has(to)) throw new CallError('Unavailable', `${to.host.name} has not started ${call.class} yet`)
+    return await this.#outside.runInAsyncScope(() => answerCopy(to, call.class, toChainCall(call), call.observersOnly))
+  }
+
+  protected surround({ host, lineage }: GroupObject): MemorySurroundings {
+    const files = upgradeDirectories(() => {
       this.#directory ??= makeTemporaryDirectory(join(tmpdir(), 'upstart-test-'))
-      return join(this.#directory.path, object)
+      return join(this.#directory.path, host.peer, lineage.names[0]!)
     })
-  }
-
-  /** Advances the clock that orders the calls. It is a counter, because a test may have replaced the real clocks. */
-  tick(): number {
-    return ++this.#ticks
-  }
-
-  membersFor(peer: MemoryPeer): GroupMember[] {
-    return this.peers.map((one) => ({ peer: one.peer, self: one === peer, reachable: one === peer || one.isReachable }))
-  }
-
-  /** Tries each peer that may serve the call in turn. Unlike a real fleet, it does not wait for a peer that is down. */
-  async route(from: MemoryPeer, { class: className, to, observersOnly, ...call }: OutwardCall): Promise<Value> {
-    let refusal = new CallError(
-      'Unavailable',
-      `${className}.${call.method}: none of the peers that could serve the call is reachable`
-    )
-    for (const peer of this.#candidates(from, to)) {
-      try {
-        const { version, method, args, callId, held, position } = call
-        const answer = () => peer.answer(className, { version, method, args, callId, held, position }, observersOnly)
-        return await this.#outside.runInAsyncScope(answer)
-      } catch (error) {
-        if (!(error instanceof CallError) || error.name !== 'Unavailable') throw error
-        refusal = error
+    return {
+      defer: queueMicrotask,
+      files,
+      state: (lineage as TestLineage).state,
+      outside: {
+        log: (message, fields) => void (host as MemoryPeer).logged.push({ message, fields }),
+        now: () => ++this.#ticks,
+        skipsWaits: false,
+        after: (ms, callback) => {
+          const timer = setTimeout(callback, ms)
+          return () => clearTimeout(timer)
+        },
+        checkAnswer: (answer) => void encoded(answer)
       }
     }
-    throw refusal
-  }
-
-  #candidates(from: MemoryPeer, to: OutwardCall['to']): MemoryPeer[] {
-    const reachable = this.peers.filter((one) => one === from || one.isReachable)
-    if (to === 'any') return reachable.sort((one, other) => Number(other === from) - Number(one === from))
-    if ('peer' in to) return reachable.filter(({ peer, name }) => peer === to.peer || name === to.peer)
-    if (to.group !== this.name) return []
-    if (to.key === undefined) return reachable
-    const chosen = memberOf(
-      to.key,
-      this.peers.map(({ peer }) => peer)
-    )
-    const isChosen = ({ peer }: MemoryPeer): boolean => peer === chosen
-    const others = to.roster === undefined ? reachable.filter((one) => !isChosen(one)) : []
-    return [...reachable.filter(isChosen), ...others]
   }
 }

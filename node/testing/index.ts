@@ -4,7 +4,7 @@
  * schedules or call timeouts.
  */
 import type { TransformFunction, Value } from '../../src/versions/author-api.ts'
-import { MemoryGroup, type TestGroup, type TestGroupInit } from './group.ts'
+import { MemoryTestGroup, type TestGroup, type TestGroupInit } from './group.ts'
 
 export type { ScheduleContext } from '../../src/schedule/custom-api.ts'
 export type { Called, Value } from '../../src/versions/author-api.ts'
@@ -23,7 +23,7 @@ export { scheduleContext } from './schedule-context.ts'
 
 /** Creates a group of peers and starts their objects. Close the group at the end of the test. */
 export async function createTestGroup(init: TestGroupInit): Promise<TestGroup> {
-  const group = new MemoryGroup(init)
+  const group = new MemoryTestGroup(init)
   await group.start()
   return group
 }
@@ -55,10 +55,10 @@ export async function runTransform(
     }
   }
   const upgrade = { object: Old, transform, ...(future === undefined ? {} : { future: Future }) }
-  await using group = new MemoryGroup({ classes: { Old: { object: Old, state: old, upgrades: [upgrade] } } })
+  await using group = new MemoryTestGroup({ classes: { Old: { object: Old, state: old, upgrades: [upgrade] } } })
   await group.start()
   const [peer] = group.peers
-  if (future !== undefined) await peer!.simulate('Old', 2)
+  if (future !== undefined) await group.objectOn(peer!, 'Old').simulate(2)
   await peer!.upgrade('Old')
   return { new: peer!.stored('Old'), past: peer!.stored('Old', 1) }
 }
