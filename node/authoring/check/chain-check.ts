@@ -1,27 +1,32 @@
 /**
- * Runs the specification-free check on each class of a packed upgrade (SPEC Q39). The check calls the author's code with
- * generated arguments, so it runs in a child process that cannot write outside its directory, start programs or use the
- * network. The network is blocked only if the permission model of the installed version of Node covers it.
+ * Runs the specification-free check on a packed upgrade: first on a group if its classes call each other (SPEC Q44), and then on
+ * each class alone (SPEC Q39). The check calls the author's code with generated arguments, so it runs in child processes that cannot
+ * write outside their directories, start programs or use the network. The network is blocked only if the permission model of the
+ * installed version of Node covers it.
  */
 
 import { fork } from 'node:child_process'
-import { mkdir, realpath } from 'node:fs/promises'
+import { mkdtemp, realpath } from 'node:fs/promises'
 import { getCompileCacheDir } from 'node:module'
 import { dirname, extname, join } from 'node:path'
+import type { GroupEvidence, GroupReport } from '../../../src/spec/group/group-check.ts'
+import type { Finding } from '../../../src/spec/invisibility/findings.ts'
 import type { InvisibilityReport } from '../../../src/spec/invisibility/invisibility.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { LOADING } from '../../startup/loading.ts'
-import type { ChainOutcome, ChainWork } from './chain-child.ts'
-import { type ChainInput, type ChainPlan, planChains } from './chain-input.ts'
+import type { ChildOutcome, ChildWork, Subject } from './chain-child.ts'
+import { type ChainInput, type ChainPlan, type GroupClass, planCheck } from './chain-input.ts'
 import { awaitOutcome, type Progress } from './child-process.ts'
 import { describePeerCalls, type PeerCalls } from './peer-calls.ts'
-import { stuckIn } from './watchdog.ts'
+import { stuckIn, UNUSUAL_CALL } from './watchdog.ts'
 
 export interface ChainReport extends InvisibilityReport, PeerCalls {
   className: string
   version: number
   /** The methods that `upgrade.ts` lists under `changes`. */
   changes: readonly string[]
+  /** What the check of a group has covered. All classes of that group have the same value. */
+  group?: GroupEvidence
 }
 
 export interface ChainEffort {
@@ -29,61 +34,148 @@ export interface ChainEffort {
   seed: number
 }
 
+/** `stuck` names the step that did not finish, if that is the cause. */
+type Outcome<Report> = { report: Report } | { failed: string; stuck?: string }
+
 const CHILD = join(import.meta.dirname, `chain-child${extname(import.meta.filename)}`)
 /** When a method loops, the check restarts without that method. This is the maximum number of such restarts. */
 const MAX_EXCLUDED = 3
-const NOTHING = { histories: 0, compared: 0, comparedWithRollback: 0, methods: [], findings: [], intended: [] }
+/** The report of a fatal error ends with a native stack trace of a few kilobytes. */
+const MAX_LAST_WORDS = 16_384
+const NOTHING = {
+  histories: 0,
+  compared: 0,
+  comparedWithRollback: 0,
+  methods: [],
+  findings: [],
+  intended: [],
+  gaps: []
+}
 
 export async function checkChains(input: ChainInput, effort: ChainEffort, progress: Progress): Promise<ChainReport[]> {
   if (input.upgrade.content.classes.every(({ from }) => from === null)) return []
   return await withScratchDirectory('chain', async (directory) => {
+    const { chains, group: classes } = await planCheck(input, directory)
+    const children = new Children(await realpath(directory), effort, progress)
+    const group = classes.length === 0 ? undefined : await children.checkGroup(classes)
     const reports: ChainReport[] = []
-    for (const plan of await planChains(input, directory)) {
+    for (const plan of chains) {
       const { className, version, changes } = plan
-      const found = plan.versions.length === 0 ? undefined : await checkChain(plan, directory, effort, progress)
-      const gaps = [...plan.gaps, ...(found?.gaps ?? [])]
-      reports.push({ className, version, changes, ...NOTHING, ...found, ...describePeerCalls(plan), gaps })
+      const samples = group !== undefined && 'report' in group ? group.report.samples : new Map()
+      const alone = plan.versions.length === 0 ? { report: NOTHING } : await children.checkClass(plan, samples)
+      const found =
+        'report' in alone ? alone.report : { ...NOTHING, findings: [describeCrash('the check', alone.failed)] }
+      const gaps = [...plan.gaps, ...found.gaps]
+      reports.push({ className, version, changes, ...found, ...describePeerCalls(plan), gaps })
     }
+    const members = reports.filter((one) => classes.some(({ className }) => className === one.className))
+    if (group === undefined) return reports
+    if ('failed' in group) members[0]!.findings.push(describeCrash('the check of calls between peers', group.failed))
+    else for (const report of members) addGroup(report, group.report)
     return reports
   })
 }
 
-async function checkChain(
-  plan: ChainPlan,
-  parent: string,
-  { histories, seed }: ChainEffort,
-  progress: Progress
-): Promise<Partial<InvisibilityReport>> {
-  const excluded = new Map<string, string>()
-  const methods = plan.versions.flatMap(({ version, methods }) => Object.keys(methods).map((one) => [one, version]))
-  for (let attempt = 0; ; attempt++) {
-    const directory = join(await realpath(parent), `${plan.className}.${attempt}`)
-    await mkdir(directory)
-    const outcome = await runChild({ plan, directory, histories, seed, excluded }, progress)
-    if ('report' in outcome) return outcome.report
-    const stuck = stuckIn(directory)
-    const [name] = methods.find(([one, version]) => stuck?.startsWith(`${one}@${version} `)) ?? []
-    if (name === undefined || attempt === MAX_EXCLUDED)
-      return { gaps: [`all methods, because ${stuck ?? outcome.failed}`] }
-    for (const [one, version] of methods)
-      if (one === name) excluded.set(`${one}@${version}`, 'a generated call did not return')
+function describeCrash(what: string, cause: string): Finding {
+  return {
+    severity: 'unchecked',
+    rule: 'crash',
+    text: `${what} has stopped, because ${cause}`,
+    history: [],
+    declare: []
   }
 }
 
-async function runChild(work: ChainWork, progress: Progress) {
-  const confinement = ['--permission', '--allow-fs-read=*', `--allow-fs-write=${work.directory}`, '--allow-worker']
-  // Node uses its compile cache only if it has write access to the cache. Caching saves about half a second of CPU time.
-  const cache = getCompileCacheDir()
-  if (cache !== undefined) confinement.push(`--allow-fs-write=${dirname(cache)}`)
-  const child = fork(CHILD, [], {
-    execArgv: [...confinement, ...LOADING],
-    // Like a hosted process, the child does not inherit the environment variables, which may hold credentials.
-    env: cache === undefined ? {} : { NODE_COMPILE_CACHE: dirname(cache) },
-    cwd: work.directory,
-    // The output is discarded, because the check makes thousands of calls and each one may print a line.
-    stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
-    serialization: 'advanced'
+/** Adds the findings of the group to the report of a class, and closes the gaps of the methods that the group has exercised. */
+function addGroup(report: ChainReport, { findings, compared, intended, samples: _, ...evidence }: GroupReport): void {
+  const { className } = report
+  report.group = evidence
+  report.findings = [...report.findings, ...findings.filter((one) => one.className === className)]
+  const declared = report.changes.filter((method) => intended.has(`${className}.${method}`))
+  report.intended = [...new Set([...report.intended, ...declared])].sort()
+  report.methods = report.methods.map((one) => {
+    const count = compared.get(`${className}.${one.method}@${one.version}`) ?? 0
+    if (one.gap === null || count === 0) return one
+    report.compared += count
+    return { method: one.method, version: one.version, compared: count, gap: null, isTyped: one.isTyped }
   })
-  const outcome = await awaitOutcome<ChainOutcome>(child, work, progress)
-  return 'exit' in outcome ? { failed: `the code under check made its process exit (${outcome.exit})` } : outcome
+}
+
+/** Runs the child processes of one check. */
+class Children {
+  readonly #directory: string
+  readonly #effort: ChainEffort
+  readonly #progress: Progress
+
+  constructor(directory: string, effort: ChainEffort, progress: Progress) {
+    this.#directory = directory
+    this.#effort = effort
+    this.#progress = progress
+  }
+
+  /** A method that loops is left out. The check of its class decides whether the upgrade is the cause. */
+  checkGroup(classes: readonly GroupClass[]): Promise<Outcome<GroupReport>> {
+    const methods = classes.flatMap(({ className, versions }) =>
+      versions.flatMap(({ methods }) => Object.keys(methods).map((name) => `${className}.${name}`))
+    )
+    return this.#runWithoutLoops({ check: 'group', classes }, methods, async () => true)
+  }
+
+  /** A method that loops is left out, unless it loops only since the upgrade. */
+  checkClass(plan: ChainPlan, samples: GroupReport['samples']): Promise<Outcome<InvisibilityReport>> {
+    const methods = plan.versions.flatMap(({ methods }) => Object.keys(methods))
+    const isExcused = async (method: string, stuck: string, excluded: ReadonlySet<string>): Promise<boolean> => {
+      if (stuck.includes(UNUSUAL_CALL) || !Object.hasOwn(plan.versions[plan.target - 1]!.methods, method)) return true
+      return 'failed' in (await this.#run({ check: 'released', plan, samples }, excluded))
+    }
+    return this.#runWithoutLoops({ check: 'class', plan, samples }, methods, isExcused)
+  }
+
+  async #runWithoutLoops<Report>(
+    subject: Subject,
+    methods: readonly string[],
+    isExcused: (method: string, stuck: string, excluded: ReadonlySet<string>) => Promise<boolean>
+  ): Promise<Outcome<Report>> {
+    const excluded = new Set<string>()
+    for (;;) {
+      const outcome = await this.#run<Report>(subject, excluded)
+      if ('report' in outcome || outcome.stuck === undefined || excluded.size === MAX_EXCLUDED) return outcome
+      const { stuck } = outcome
+      const method = methods.find((one) => stuck.startsWith(`${one}@`))
+      if (method === undefined) return outcome
+      if (!(await isExcused(method, stuck, excluded))) return { failed: `${stuck}, unlike in the previous version` }
+      excluded.add(method)
+    }
+  }
+
+  async #run<Report>(subject: Subject, excluded: ReadonlySet<string>): Promise<Outcome<Report>> {
+    const directory = await mkdtemp(join(this.#directory, 'child-'))
+    const confinement = ['--permission', '--allow-fs-read=*', `--allow-fs-write=${directory}`, '--allow-worker']
+    // Node uses its compile cache only if it has write access to the cache. Caching saves about half a second of CPU time.
+    const cache = getCompileCacheDir()
+    if (cache !== undefined) confinement.push(`--allow-fs-write=${dirname(cache)}`)
+    const child = fork(CHILD, [], {
+      execArgv: [...confinement, ...LOADING],
+      // Like a hosted process, the child does not inherit the environment variables, which may hold credentials.
+      env: cache === undefined ? {} : { NODE_COMPILE_CACHE: dirname(cache) },
+      cwd: directory,
+      // The output is not shown, because the check makes thousands of calls and each one may print a line.
+      stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
+      serialization: 'advanced'
+    })
+    // The last words of the process only explain its exit. Any exit fails the check.
+    let lastWords = ''
+    child.stderr!.setEncoding('utf8').on('data', (text: string) => {
+      lastWords = (lastWords + text).slice(-MAX_LAST_WORDS)
+    })
+    const work: ChildWork = { ...subject, ...this.#effort, directory, excluded }
+    const outcome = await awaitOutcome<ChildOutcome<Report>>(child, work, this.#progress)
+    if (!('exit' in outcome)) return outcome
+    const stuck = stuckIn(directory)
+    if (stuck !== null) return { failed: stuck, stuck }
+    if (lastWords.includes('out of memory')) return { failed: 'its process ran out of memory' }
+    return {
+      failed: `its process ${outcome.exit.startsWith('SIG') ? 'was killed by' : 'exited with code'} ${outcome.exit}`
+    }
+  }
 }

@@ -1,33 +1,38 @@
 /**
- * The child process that runs generated calls. `chain-check.ts` starts the process for one class, and kills the
- * process after receiving its report.
+ * The child process that runs generated calls. `chain-check.ts` starts the process for one class or for the group, and kills it
+ * after receiving its report.
  */
 import fs from 'node:fs'
 import { flushCompileCache, syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { setFlagsFromString } from 'node:v8'
 import { errorMessage } from '../../../src/error-codes.ts'
-import { checkInvisibility, type InvisibilityReport } from '../../../src/spec/invisibility/invisibility.ts'
+import type { GroupReport } from '../../../src/spec/group/group-check.ts'
+import { checkInvisibility, runReleased } from '../../../src/spec/invisibility/invisibility.ts'
 import { NeedsDirectory } from '../../../src/spec/stages/stage.ts'
 import { ChainCode } from './chain-code.ts'
-import type { ChainPlan } from './chain-input.ts'
+import type { ChainPlan, GroupClass } from './chain-input.ts'
 import { MemoryPeer } from './chain-peer.ts'
 import { type ProgressMessage, SHORT_CHECK_FLAGS } from './child-process.ts'
 import { detachTimers } from './code-clock.ts'
 import { interceptChance } from './repeatable.ts'
 import { Watchdog } from './watchdog.ts'
 
-export interface ChainWork {
-  plan: ChainPlan
+/** What a child checks. `released` only runs the previous version of a class, to see whether that loops too. */
+export type Subject =
+  | { check: 'class' | 'released'; plan: ChainPlan; samples: GroupReport['samples'] }
+  | { check: 'group'; classes: readonly GroupClass[] }
+
+export type ChildWork = Subject & {
   /** The only directory that the process can write to. */
   directory: string
   histories: number
   seed: number
-  /** The methods that must not be called. Maps `method@version` to the reason. */
-  excluded: Map<string, string>
+  /** The methods that must not be called, because a call did not return. In a group, they are named `Class.method`. */
+  excluded: ReadonlySet<string>
 }
 
-export type ChainOutcome = { report: InvisibilityReport } | { failed: string }
+export type ChildOutcome<Report> = { report: Report } | { failed: string }
 
 /** The CPU time after which a step is treated as an infinite loop. */
 const STUCK_MS = 3_000
@@ -42,6 +47,11 @@ const WAITING_MS_PER_HISTORY = 5_000
 const SHARE_WITH_FILES = 0.4
 /** Fewer histories are run for longer chains, but never less than this fraction of the usual number. */
 const LEAST_SHARE = 0.5
+/** A group gets this fraction of the histories, but at least the given number. Each of them is directed at a call between peers. */
+const GROUP_SHARE = 0.8
+const LEAST_IN_GROUP = 100
+/** A history of a group normally takes 15 to 40 ms of CPU time, including its share of the exploration. */
+const CPU_MS_PER_GROUP_HISTORY = 100
 /** A check with at most this many histories is too short to benefit from the optimizing compiler. */
 const FEW_HISTORIES = 200
 
@@ -64,41 +74,20 @@ async function replaceForbidden(): Promise<void> {
   syncBuiltinESMExports()
 }
 
-const send = (message: ChainOutcome | ProgressMessage) => void process.send!(message)
+const send = (message: ChildOutcome<unknown> | ProgressMessage) => void process.send!(message)
 
-async function run(work: ChainWork): Promise<InvisibilityReport> {
-  const { plan, directory, seed, excluded } = work
-  const watchdog = new Watchdog(directory, STUCK_MS)
-  delete process.env['NODE_COMPILE_CACHE']
-  await replaceForbidden()
-  interceptChance()
-  detachTimers()
-  const code = new ChainCode(plan)
-  await watchdog.watch('importing the modules', () => code.load())
-  const { codes, versions, known, through, hasNewStart, isForwarding } = code
-  const { needs = {} } = plan.versions[plan.target]!.upgrade
-  const isOutOfTime = (): boolean => {
-    const { user, system } = process.cpuUsage()
-    const cpuMs = (user + system) / 1000
-    const waitedMs = process.uptime() * 1000
-    return cpuMs > work.histories * CPU_MS_PER_HISTORY || waitedMs > work.histories * WAITING_MS_PER_HISTORY
-  }
-  // In a longer chain each call passes through more adapters. Running fewer histories keeps the total cost about the same.
-  const histories = Math.ceil(work.histories * Math.max(LEAST_SHARE, 2 / (plan.target + 1)))
-  const check = (files: string | undefined, histories: number) =>
-    checkInvisibility({
-      setup: {
-        versions,
-        target: plan.target,
-        known,
-        open: (options) => new MemoryPeer({ code, codes, watchdog, directory: files }, options),
-        findBrokenLaw: (level, entries) => watchdog.watch('the form', async () => code.findBrokenLaw(level, entries))
-      },
-      changes: new Set(plan.changes),
-      needsHost: Boolean(needs.network) || (needs.files ?? []).length > 0,
-      progress: (share) => send({ progress: `${plan.className}: comparing responses`, share }),
-      ...{ through, hasNewStart, isForwarding, histories, seed, excluded, isOutOfTime }
-    })
+/** Returns the share of a limit that this process has used, in CPU time or in elapsed time. */
+function usedTime(cpuMs: number, waitingMs: number): number {
+  const { user, system } = process.cpuUsage()
+  return Math.max((user + system) / 1000 / cpuMs, (process.uptime() * 1000) / waitingMs)
+}
+
+/** Runs a check in memory, and starts it again with a directory if the code asks for one. */
+async function withFilesIfNeeded<Report>(
+  { directory }: ChildWork,
+  histories: number,
+  check: (files: string | undefined, histories: number) => Promise<Report>
+): Promise<Report> {
   try {
     return await check(undefined, histories)
   } catch (error) {
@@ -107,7 +96,63 @@ async function run(work: ChainWork): Promise<InvisibilityReport> {
   }
 }
 
-process.once('message', async (work: ChainWork) => {
+async function runClass(
+  work: Extract<ChildWork, { plan: ChainPlan }>,
+  watchdog: Watchdog
+): Promise<{ gaps: string[] }> {
+  const { plan, seed, excluded } = work
+  const code = new ChainCode(plan)
+  await watchdog.watch('importing the modules', () => code.load())
+  const { versions, known, through, hasNewStart, isForwarding } = code
+  const { needs = {} } = plan.versions[plan.target]!.upgrade
+  const check = work.check === 'released' ? runReleased : checkInvisibility
+  // In a longer chain each call passes through more adapters. Running fewer histories keeps the total cost about the same.
+  const histories = Math.ceil(work.histories * Math.max(LEAST_SHARE, 2 / (plan.target + 1)))
+  return await withFilesIfNeeded(work, histories, (directory, histories) =>
+    check({
+      setup: {
+        versions,
+        target: plan.target,
+        known,
+        open: (options) => new MemoryPeer({ code, watchdog, directory }, options),
+        findBrokenLaw: (level, entries) => watchdog.watch('the form', async () => code.findBrokenLaw(level, entries))
+      },
+      changes: new Set(plan.changes),
+      needsHost: Boolean(needs.network) || (needs.files ?? []).length > 0,
+      samplesOf: (method) => work.samples.get(`${plan.className}.${method}`) ?? [],
+      isOutOfTime: () => usedTime(work.histories * CPU_MS_PER_HISTORY, work.histories * WAITING_MS_PER_HISTORY) > 1,
+      progress: (share) => send({ progress: `${plan.className}: comparing responses`, share }),
+      ...{ through, hasNewStart, isForwarding, histories, seed, excluded }
+    })
+  )
+}
+
+async function runGroup(work: Extract<ChildWork, { check: 'group' }>, watchdog: Watchdog): Promise<GroupReport> {
+  // A class that calls no other does not pay for loading this.
+  const { prepareGroup } = await import('./group-child.ts')
+  const check = await prepareGroup(work.classes, watchdog)
+  const all = Math.max(LEAST_IN_GROUP, Math.ceil(work.histories * GROUP_SHARE))
+  return await withFilesIfNeeded(work, all, (directory, histories) =>
+    check(directory, {
+      histories,
+      seed: work.seed,
+      excluded: work.excluded,
+      usedBudget: () => usedTime(all * CPU_MS_PER_GROUP_HISTORY, all * WAITING_MS_PER_HISTORY),
+      progress: (share) => send({ progress: 'comparing calls between peers', share })
+    })
+  )
+}
+
+async function run(work: ChildWork): Promise<{ gaps: string[] }> {
+  const watchdog = new Watchdog(work.directory, STUCK_MS)
+  delete process.env['NODE_COMPILE_CACHE']
+  await replaceForbidden()
+  interceptChance()
+  detachTimers()
+  return await (work.check === 'group' ? runGroup(work, watchdog) : runClass(work, watchdog))
+}
+
+process.once('message', async (work: ChildWork) => {
   // Save the compile cache now, before the code under check is loaded. That code should not be cached, because its paths change
   // with every run. The process is killed at the end, so the cache is not saved again.
   flushCompileCache()

@@ -1,7 +1,6 @@
 /** Loads the packed code of all versions of a class, and records which code each call runs (SPEC Q39). */
 import { hash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
-import { registerHooks } from 'node:module'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { KnownValues } from '../../../src/spec/invisibility/generated-arguments.ts'
@@ -13,6 +12,7 @@ import type { CheckedCode, CheckedSimulation } from '../../../src/spec/stages/st
 import type { Interface, Simulation } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { TransformFunction, Value } from '../../../src/versions/author-api.ts'
+import { calledObject } from '../../../src/versions/called-object.ts'
 import { versionsLike, withoutFormMethods } from '../../../src/versions/form-methods.ts'
 import { sourceParts } from '../../bundles/source-parts.ts'
 import { DERIVED, isStateForm, type StateForm } from '../../library/forms/form.ts'
@@ -20,26 +20,12 @@ import { tryForm } from '../../library/forms/laws.ts'
 import { adaptersOf } from '../../library/forms/older-adapters.ts'
 import type { ChainPlan, PlannedVersion } from './chain-input.ts'
 
-/** Importing a module with this query string creates a new instance of the module and of everything that it imports. */
-const INSTANCE = '?instance='
-let instances = 0
-
-registerHooks({
-  resolve(specifier, context, next) {
-    const found = next(specifier, context)
-    const at = context.parentURL?.indexOf(INSTANCE) ?? -1
-    return at < 0 || !found.url.startsWith('file:')
-      ? found
-      : { ...found, url: found.url + context.parentURL!.slice(at) }
-  }
-})
-
 /** Wraps an error that a migration threw. */
 export class MigrationFailed extends Error {}
 
 /**
- * Holds the code of all versions of one class. Objects are always constructed from the most recently loaded modules, so a call
- * to `load` takes effect the next time that an object starts.
+ * Holds the code of all versions of one class. All peers share one instance of each module, which is fast. To confirm a finding,
+ * `reload` gives a peer instances of its own, which take effect the next time that its object starts.
  */
 export class ChainCode {
   /** The names of the methods that have run since the caller last cleared this list. */
@@ -51,31 +37,78 @@ export class ChainCode {
   readonly adapted = new Set<number>()
   /** An offset that is added to the version number that the code sees in `context.version`. */
   renumbered = 0
+  /** Receives the calls that the code makes through `context.self`. */
+  onOwnCall: ((method: string, args: Value[]) => void) | undefined
   readonly #plan: ChainPlan
   /** The default export of each module, by path. */
   readonly #exports = new Map<string, any>()
+  /** The same for each peer that has instances of its own. */
+  readonly #ownExports = new Map<string, Map<string, any>>()
   readonly #hashes = new Map<string, string>()
+  #codes: CheckedCode[] | undefined
 
   constructor(plan: ChainPlan) {
     this.#plan = plan
   }
 
-  /** Imports the modules of all versions. @param isFresh whether to evaluate the modules again, as a new process would */
-  async load(isFresh = false): Promise<void> {
-    const query = isFresh ? INSTANCE + ++instances : ''
-    for (const [level, { directory, upgrade, ways }] of this.#plan.versions.entries()) {
-      const { object, future, past, transform } = upgrade
-      const ofStep = [future?.module, past === 'subtype' ? null : past?.module, transform, ...ways.map((way) => way[1])]
-      for (const module of [object, ...(level === 0 ? [] : ofStep)]) {
-        if (module == null) continue
-        const path = join(directory, module)
-        this.#exports.set(path, (await import(pathToFileURL(path).href + query)).default)
-      }
-    }
+  /** Imports the modules of all versions. */
+  async load(): Promise<void> {
+    for (const level of this.#plan.versions.keys())
+      for (const path of this.#listModules(level))
+        this.#exports.set(path, (await import(pathToFileURL(path).href)).default)
   }
 
-  /** One class upgrade for each version except the first. */
-  get codes(): CheckedCode[] {
+  /** Evaluates the modules that a peer needs at a level again, so that their variables are reset as in a new process. */
+  async reload(peer: string, level: number): Promise<void> {
+    // Most checks confirm nothing, and need not load the parser.
+    const { ModuleInstances } = await import('./module-instances.ts')
+    const instances = new ModuleInstances()
+    const own = new Map<string, any>()
+    this.#ownExports.set(peer, own)
+    for (const path of this.#listModules(level)) own.set(path, (await instances.load(path))['default'])
+  }
+
+  /** Frees the modules that `reload` has evaluated. */
+  unload(): void {
+    this.#ownExports.clear()
+  }
+
+  /** Lists the object of a level, the migrations that lead to it, and the adapters that may run next to it. */
+  #listModules(running: number): string[] {
+    return this.#plan.versions.flatMap(({ directory, upgrade, ways }, level) => {
+      const { object, future, past, transform } = upgrade
+      const adapter = level > running ? future : past
+      const modules = level === running ? [object] : []
+      const ofStep = level === running ? [transform, ...ways.map((way) => way[1])] : []
+      if (adapter !== null && adapter !== 'subtype') ofStep.push(adapter.module)
+      if (level > 0) modules.push(...ofStep.filter((one) => one !== null))
+      return modules.map((module) => join(directory, module))
+    })
+  }
+
+  #exportFor(peer: string, path: string): any {
+    // The previous process may still start an adapter while it finishes its calls.
+    return this.#ownExports.get(peer)?.get(path) ?? this.#exports.get(path)
+  }
+
+  /** The version number at each level. */
+  get numbers(): number[] {
+    return this.#plan.versions.map(({ version }) => version)
+  }
+
+  /** Returns the class upgrades for a peer that is installed at a level. */
+  codesFrom(level: number): CheckedCode[] {
+    this.#codes ??= this.#listCodes()
+    if (level < this.#codes.length) return this.#codes.slice(level)
+    // A node starts with the old class of its first upgrade. At the newest version, that is an upgrade from the class to itself.
+    const planned = this.#plan.versions[level]!
+    const object = this.#object(planned)
+    const { version } = planned
+    return [{ from: version, to: version, old: object, new: object, future: null, past: null, transform: null }]
+  }
+
+  /** Returns one class upgrade for each version except the first. */
+  #listCodes(): CheckedCode[] {
     const { versions } = this.#plan
     return versions.slice(1).map((next, at) => {
       const { future, past, transform } = next.upgrade
@@ -213,9 +246,15 @@ export class ChainCode {
   #link(path: string, declared: Interface, nameOf: (method: string) => string) {
     const methods = Object.keys(withoutFormMethods(declared.methods))
     const construct = (context: any) => {
-      const Class = this.#exports.get(path)
+      const Class = this.#exportFor(context.peer, path)
       for (const version of Object.keys(adaptersOf(Class) ?? {})) this.adapted.add(Number(version))
       if (this.renumbered !== 0) context.version += this.renumbered
+      const { self } = context
+      if (this.onOwnCall !== undefined)
+        context.self = calledObject((method, args) => {
+          this.onOwnCall?.(method, args)
+          return self[method](...args)
+        })
       return recorded(new Class(context), new Map(methods.map((one) => [one, `${nameOf(one)}.${one}`])), this.route)
     }
     return { interface: declared, construct, sameAs: versionsLike(this.#exports.get(path)) }
@@ -225,7 +264,7 @@ export class ChainCode {
     if (module === null) return null
     return async (context) => {
       try {
-        await this.#exports.get(join(directory, module))(context)
+        await this.#exportFor(context.peer, join(directory, module))(context)
       } catch (cause) {
         throw new MigrationFailed('the migration failed', { cause })
       }

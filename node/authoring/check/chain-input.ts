@@ -59,6 +59,18 @@ export interface ChainPlan {
   gaps: string[]
 }
 
+/** A class that takes part in the check of a group. For a class that the upgrade does not replace, `target` is its newest version. */
+export interface GroupClass extends ChainPlan {
+  role: 'upgraded' | 'added' | 'unchanged'
+}
+
+export interface CheckPlan {
+  /** One plan for each class that replaces an earlier class. */
+  chains: ChainPlan[]
+  /** The classes that calls connect with one of those. It is empty if none of them calls any other, or itself. */
+  group: GroupClass[]
+}
+
 /** An upgrade whose bundle is unpacked only if some class needs it. */
 interface Source extends Hashed {
   unpacked(): Promise<string>
@@ -86,8 +98,8 @@ async function openRollback(own: Source, directory: string): Promise<Source | un
   return createSource({ hash: 'rollback', content }, directory, (into) => unpackBundle(code, into, content.bundle))
 }
 
-/** Returns a plan for each class that replaces an earlier class. @param directory the directory into which the code is unpacked */
-export async function planChains(input: ChainInput, directory: string): Promise<ChainPlan[]> {
+/** @param directory the directory into which the code is unpacked */
+export async function planCheck(input: ChainInput, directory: string): Promise<CheckPlan> {
   const { upgrade: entry, bundle, changes, examples = {}, retired } = input
   const parents = (await readParents(input.parents)).map((one) => ({
     ...createSource(one, directory, (into) => unpackUpgrade(one.path, into)),
@@ -119,8 +131,64 @@ export async function planChains(input: ChainInput, directory: string): Promise<
     for (const link of links) versions.push(await planVersion(link, links))
     plans.push({ ...plan, versions, target, gaps })
   }
-  return plans
+  return { chains: plans, group: await planGroup(plans, own, parents, input) }
 }
+
+const listCalls = ({ interface: declared, future, past }: ClassUpgrade): [string, number][] =>
+  [declared, future?.interface, past === 'subtype' ? undefined : past?.interface].flatMap((one) =>
+    Object.entries(one?.calls ?? {})
+  )
+
+/** Selects the classes that calls connect with an upgraded class, each from the oldest version that one of them calls. */
+async function planGroup(
+  chains: readonly ChainPlan[],
+  own: Source,
+  parents: readonly Source[],
+  { examples = {}, retired }: ChainInput
+): Promise<GroupClass[]> {
+  const inForce = new Map<string, Link>()
+  for (const source of [...parents, own]) {
+    for (const { from } of source.content.classes) if (from !== null) inForce.delete(from)
+    for (const upgrade of source.content.classes) inForce.set(upgrade.to, { source, upgrade })
+  }
+  const candidates = [...inForce.values()].flatMap((newest) => {
+    const chain = chains.find(({ className }) => className === newest.upgrade.to)
+    const { links } = listServedVersions(newest, parents, retired)
+    const running = chain === undefined ? [newest] : links.slice(-2)
+    const isRunnable = running.every(({ source, upgrade }) => source.lacksCode !== true && canRun(upgrade))
+    if (!isRunnable || chain?.versions.length === 0) return []
+    const names = links.map(({ upgrade }) => upgrade.to)
+    return [{ newest, chain, links, names, calls: running.flatMap(({ upgrade }) => listCalls(upgrade)) }]
+  })
+  type Candidate = (typeof candidates)[number]
+  const calls = (one: Candidate, other: Candidate): boolean => one.calls.some(([name]) => other.names.includes(name))
+  const listNeighbours = (one: Candidate) => candidates.filter((other) => calls(one, other) || calls(other, one))
+  const members = new Set(candidates.filter((one) => one.chain !== undefined && listNeighbours(one).length > 0))
+  for (const member of members) for (const neighbour of listNeighbours(member)) members.add(neighbour)
+  const allCalls = [...members].flatMap((one) => one.calls)
+  const classes: GroupClass[] = []
+  for (const { newest, chain, links, names } of members) {
+    const oldest = Math.min(...allCalls.filter(([name]) => names.includes(name)).map(([, version]) => version))
+    const isNeeded = ({ source, upgrade }: Link): boolean =>
+      source.content.version >= oldest && source.lacksCode !== true && canRun(upgrade)
+    const first = Math.min(links.findLastIndex((one) => !isNeeded(one)) + 1, links.length - (chain ? 2 : 1))
+    const target = links.length - 1 - first
+    if (chain !== undefined) {
+      classes.push({ ...chain, versions: chain.versions.slice(first), target, role: 'upgraded' })
+      continue
+    }
+    const versions: PlannedVersion[] = []
+    for (const link of links.slice(first)) versions.push(await planVersion(link, links))
+    const { to: className } = newest.upgrade
+    const role = newest.source === own ? 'added' : 'unchanged'
+    const declared = { changes: [], examples: examples[className] ?? {}, gaps: [] }
+    classes.push({ className, version: own.content.version, versions, target, role, ...declared })
+  }
+  return classes
+}
+
+const canRun = (upgrade: ClassUpgrade): boolean =>
+  decodeVersion(upgrade).isClass && (CAN_DENY_NETWORK || !upgrade.needs?.network)
 
 /** Lists the versions of a class, starting with the oldest version that a peer may still serve. */
 function listServedVersions(

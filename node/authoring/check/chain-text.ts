@@ -1,10 +1,11 @@
 /**
  * Formats the report of the specification-free check. The report says what was compared and what was not. A finding
- * with the severity `broken` always fails the check, whereas a difference fails it only with `--strict`. If the check does not
- * fail, the verdict is inconclusive when there is a difference, a warning, or a class for which nothing was compared.
+ * with the severity `broken` always fails the check, whereas a difference or a crash of the check fails it only with `--strict`. If
+ * the check does not fail, the verdict is inconclusive when there is any finding, or a class for which nothing was compared.
  */
 
 import { formatCount } from '../../../src/format.ts'
+import type { GroupEvidence } from '../../../src/spec/group/group-check.ts'
 import type { Finding } from '../../../src/spec/invisibility/findings.ts'
 import type { MethodEvidence } from '../../../src/spec/invisibility/invisibility.ts'
 import { table } from '../../os/text-layout.ts'
@@ -12,7 +13,10 @@ import type { ChainReport } from './chain-check.ts'
 
 /** The findings that make `pack` and `check` fail. */
 export const failuresOf = ({ findings }: ChainReport, isStrict: boolean): Finding[] =>
-  findings.filter(({ severity }) => severity === 'broken' || (isStrict && severity === 'different'))
+  findings.filter(({ severity }) => severity === 'broken' || (isStrict && severity !== 'warning'))
+
+/** Whether a finding says something about the upgrade, rather than about the check. */
+export const blames = ({ severity }: Finding): boolean => severity !== 'unchecked'
 
 /** Lists methods by version, for example `get, put at versions 1, 2; has at version 2`. */
 function methodsText(methods: readonly MethodEvidence[]): string {
@@ -27,15 +31,17 @@ function methodsText(methods: readonly MethodEvidence[]): string {
 /** A long history mostly repeats one call, so only its first and last rows are printed. */
 const MAX_ROWS = 24
 
-function historyLines({ history }: Finding): string[] {
+function historyLines({ history, isOfGroup }: Finding): string[] {
   if (history.length === 0) return []
   const titles = history[0]!.responses.length === 1 ? ['RESULT'] : ['ON ONE PEER', 'ON ANOTHER PEER']
   const rows = history.map(({ step, responses }) => [step, ...responses])
   const omitted = rows.length - MAX_ROWS
   if (omitted > 1) rows.splice(MAX_ROWS / 2, omitted, [`… ${omitted} more steps …`])
-  return table([['STEP', ...titles], ...rows])
-    .split('\n')
-    .map((line) => `    ${line}`)
+  // The steps of a group are too long for columns.
+  const inOneLine = ([step, ...responses]: string[]): string =>
+    responses.length === 0 ? step! : `${step} ⇒ ${responses.join(', instead of ')}`
+  const lines = isOfGroup ? rows.map(inOneLine) : table([['STEP', ...titles], ...rows]).split('\n')
+  return lines.map((line) => `    ${line}`)
 }
 
 function declarationText({ className, changes }: ChainReport, { declare }: Finding): string {
@@ -47,7 +53,7 @@ function declarationText({ className, changes }: ChainReport, { declare }: Findi
   return `If this is intended, declare it for ${className} in upgrade.ts: ${listed(declare.slice(-1))}.${alternative}`
 }
 
-const TITLES = { broken: 'wrong', different: 'difference', warning: 'warning' } as const
+const TITLES = { broken: 'wrong', different: 'difference', warning: 'warning', unchecked: 'could not run' } as const
 
 export function findingLines(report: ChainReport, finding: Finding): string[] {
   const advice = [
@@ -92,17 +98,47 @@ export function evidenceLines(report: ChainReport): string[] {
   ].map((line) => `${report.className}: ${line}`)
 }
 
-/** @param isSpecified whether the class was also checked against a specification, which covers its calls */
-export const chainLines = (report: ChainReport, isSpecified: boolean): string[] => [
-  ...report.findings.flatMap((finding) => findingLines(report, finding)),
-  ...evidenceLines(report),
-  ...(report.callsPeers && !isSpecified
-    ? [
-        `${report.className}: not checked: calls to other peers, because each peer runs alone and context.members() is empty`
-      ]
-    : []),
-  ...report.notes.map((note) => `note: ${note}`)
-]
+/** Returns the number of calls that went from one object to another in a group, and were served by an adapter or by another version. */
+export const countMixedCalls = (group: GroupEvidence | undefined): number =>
+  (group?.traffic ?? []).reduce((sum, { calls, isMixed }) => sum + (isMixed ? calls : 0), 0)
+
+/** Whether a class declares calls that neither a group nor a specification has covered. */
+export const hasUncheckedCalls = ({ callsPeers, group }: ChainReport, isSpecified: boolean): boolean =>
+  !isSpecified && (group === undefined ? callsPeers : countMixedCalls(group) === 0)
+
+/** Returns the lines that say which calls between which versions have happened in the group. */
+function groupLines({ peers, histories, hasRollbacks, traffic, newFields, gaps }: GroupEvidence): string[] {
+  const rows = traffic.map(({ caller, callee, adapter, methods, calls }) => {
+    return [caller, callee, adapter ?? 'object', calls.toLocaleString('en-US'), methods.join(', ')]
+  })
+  const faults = `unreachable peers${hasRollbacks ? ', lost replies and rollbacks' : ' and lost replies'}`
+  const seen = table([['CALLER', 'CALLEE', 'SERVED BY', 'CALLS', 'METHODS'], ...rows]).replaceAll(/^/gm, '    ')
+  return [
+    rows.length === 0
+      ? 'group: the generated calls caused no call between peers; give valid arguments in upgrade.ts: examples: { METHOD: [[ARGUMENT, …]] }'
+      : `group: compared ${formatCount(histories, 'history', 'histories')} on ${peers} peers, with ${faults}\n${seen}`,
+    ...(newFields.length === 0
+      ? []
+      : [`group: not compared, because only the new code fills them in: ${newFields.join(', ')}`]),
+    ...gaps.map((gap) => `group: not checked: ${gap}`)
+  ]
+}
+
+/** @param specified returns whether a class was also checked against a specification, which covers its calls */
+export function chainLines(reports: readonly ChainReport[], specified: (className: string) => boolean): string[] {
+  // The search ends at its first finding, so what it has covered until then says little.
+  const hasEnded = reports.some((one) => failuresOf(one, true).some(({ isOfGroup }) => isOfGroup))
+  const group = hasEnded ? undefined : reports.find((one) => one.group !== undefined)?.group
+  const ofClass = (report: ChainReport): string[] => [
+    ...report.findings.flatMap((finding) => findingLines(report, finding)),
+    ...evidenceLines(report),
+    ...(report.group === undefined && hasUncheckedCalls(report, specified(report.className))
+      ? [`${report.className}: not checked: calls to other peers`]
+      : []),
+    ...report.notes.map((note) => `note: ${note}`)
+  ]
+  return [...reports.flatMap(ofClass), ...(group === undefined ? [] : groupLines(group))]
+}
 
 /**
  * Returns the verdict of a check that did not fail, with the evidence behind it.
@@ -121,6 +157,7 @@ export function verdictText(
       : [
           `${formatCount(count('different'), 'difference')} that callers can notice (--strict treats this as a failure)`
         ]),
+    ...(count('unchecked') === 0 ? [] : ['the check could not run (--strict treats this as a failure)']),
     ...(count('warning') === 0 ? [] : [formatCount(count('warning'), 'warning')]),
     ...(unchecked.length === 0
       ? []
@@ -128,11 +165,13 @@ export function verdictText(
   ]
   if (open.length > 0) return `inconclusive: ${open.join('; ')}`
   if (reports.length === 0) return 'nothing was compared, since all classes are new'
-  const hasUncheckedCalls = reports.some(({ callsPeers, className }) => callsPeers && !specified(className))
-  if (!hasUncheckedCalls && reports.some(({ className }) => specified(className))) return undefined
+  const lacksCalls = reports.some((one) => hasUncheckedCalls(one, specified(one.className)))
+  if (!lacksCalls && reports.some(({ className }) => specified(className))) return undefined
   const methods = reports.flatMap((one) => one.methods)
   const exercised = methods.filter(({ gap }) => gap === null).length
   const compared = reports.reduce((sum, one) => sum + one.compared, 0)
-  const limit = hasUncheckedCalls ? ' on a single peer; calls to other peers were not checked' : ''
+  const mixed = Math.max(...reports.map(({ group }) => countMixedCalls(group)))
+  const calls = mixed === 0 ? '' : `, and in ${formatCount(mixed, 'call')} between versions`
+  const limit = lacksCalls ? '; calls to other peers were not checked' : calls
   return `no undeclared difference was found in ${formatCount(compared, 'response')}, covering ${exercised} of ${formatCount(methods.length, 'method')} (counted once per version)${limit}`
 }

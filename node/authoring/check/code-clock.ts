@@ -39,6 +39,10 @@ let present: { nowMs: number; looks: number } | undefined
 let passing: { endMs: number; runs: number } | undefined
 const waiting = new Map<unknown, Timer>()
 const owners = new AsyncLocalStorage<CodeProcess>()
+const ended = new WeakSet<CodeProcess>()
+
+/** Whether the running code belongs to a simulated process that has exited. */
+export const hasProcessEnded = (): boolean => ended.has(owners.getStore()!)
 
 /** Returns the simulated time, or undefined if the code sees the real clock. */
 export function codeTime(): number | undefined {
@@ -87,7 +91,10 @@ export const codeClock: GroupClock = {
   spawn(): CodeProcess {
     const spawned: CodeProcess = {
       run: (code) => scope.runInAsyncScope(code),
-      end: () => cancel(({ owner }) => owner === spawned)
+      end: () => {
+        ended.add(spawned)
+        cancel(({ owner }) => owner === spawned)
+      }
     }
     const scope = owners.run(spawned, () => new AsyncResource('CodeProcess'))
     return spawned
@@ -97,6 +104,21 @@ export const codeClock: GroupClock = {
     cancel(() => true)
   },
   isRead: false
+}
+
+/**
+ * Moves the clock ahead at once, and fires each timer that is due once, as a process does after it was suspended. The cost does not
+ * depend on the length of the jump or of the intervals.
+ */
+export async function jump(ms: number): Promise<void> {
+  const nowMs = present!.nowMs + ms
+  const due = [...waiting].filter(([, { dueMs }]) => dueMs <= nowMs).sort(([, a], [, b]) => a.dueMs - b.dueMs)
+  present = { nowMs, looks: 0 }
+  for (const [key, timer] of due) {
+    // As in a real process, an error that the callback throws is uncaught.
+    queueMicrotask(() => waiting.has(key) && fire(key, timer))
+    await idle()
+  }
 }
 
 function firstDue(endMs: number): [unknown, Timer] | undefined {
@@ -134,6 +156,7 @@ function dueAfter(delayMs: number): number {
 function note(key: unknown, ms: unknown, timer: Pick<Timer, 'isInterval' | 'run' | 'cancel'>): void {
   codeClock.isRead = true
   if (present === undefined) return
+  if (hasProcessEnded()) return timer.cancel()
   const delayMs = Math.max(1, Math.trunc(Number(ms)) || 1)
   waiting.set(key, { ...timer, dueMs: dueAfter(delayMs), delayMs, owner: owners.getStore() })
 }

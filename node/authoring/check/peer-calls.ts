@@ -1,10 +1,10 @@
-/** Reads from a class's declarations what the check cannot observe on a single peer: its calls to other peers (SPEC Q39). */
+/** Reads from a class's declarations whether it calls other peers, and whether a number in `calls` looks outdated. */
 import { formatSome } from '../../../src/format.ts'
 import { isReplicated } from '../scaffold/replicated-scaffold.ts'
 import type { ChainPlan, PlannedVersion } from './chain-input.ts'
 
 export interface PeerCalls {
-  /** Whether the class or an adapter declares calls. They go unnoticed if the code makes one for each member of the empty roster. */
+  /** Whether the class or an adapter declares calls. */
   callsPeers: boolean
   notes: string[]
 }

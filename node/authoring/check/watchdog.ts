@@ -14,6 +14,8 @@ import type { Member, Stage, Subject } from '../../../src/spec/stages/stage.ts'
  * thousands of calls per second in memory, and hundreds on disk.
  */
 export const STUCK_MS = 30_000
+/** Marks the name of a call that has an argument such as Infinity. */
+export const UNUSUAL_CALL = 'with an unusual argument'
 /** A call that waits without using the CPU is stopped after this multiple of the time limit. */
 const WAIT_FACTOR = 10
 /** The number of times that the thread polls within one time limit. */

@@ -8,7 +8,7 @@ import { Refusal } from '../../../src/errors.ts'
 import { formatCommand, upstart } from '../../../src/remedy.ts'
 import type { Effort } from '../../../src/spec/check.ts'
 import { type ChainReport, checkChains } from '../../authoring/check/chain-check.ts'
-import { chainLines, failuresOf, verdictText } from '../../authoring/check/chain-text.ts'
+import { blames, chainLines, failuresOf, verdictText } from '../../authoring/check/chain-text.ts'
 import { withPlan } from '../../authoring/check/check-input.ts'
 import { replay, runChecks } from '../../authoring/check/check-process.ts'
 import { reportPage } from '../../authoring/check/html.ts'
@@ -122,6 +122,8 @@ export function checkPacked(
   )
 }
 
+const COULD_NOT_RUN = 'the check could not run, which --strict treats as a failure; to go on without it, omit --strict'
+
 /** Summarizes the check of the packed upgrade. `verdict` is undefined if the checks against the specifications decide the result. */
 async function chainOutcome(packed: ChainReport[] | Refusal, there: readonly ClassReport[], isStrict: boolean) {
   const specified = (name: string) => there.some((one) => one.becomes === name && one.check !== null)
@@ -133,13 +135,15 @@ async function chainOutcome(packed: ChainReport[] | Refusal, there: readonly Cla
       lines: [
         `not checked: the packed upgrade and its rollback, because "upstart pack" refuses the upgrade: ${packed.message}`
       ],
+      isBlocked: false,
       wrong: isStrict || packed.code === 'CheckFailed' ? names : [],
       verdict: isSpecified ? undefined : 'inconclusive: no responses were compared'
     }
   }
-  const wrong = packed.filter((one) => failuresOf(one, isStrict).length > 0).map((one) => one.className)
-  const lines = packed.flatMap((one) => chainLines(one, specified(one.className)))
-  return { chains: packed, lines, wrong, verdict: verdictText(packed, specified) }
+  const wrong = packed.filter((one) => failuresOf(one, isStrict).some(blames)).map((one) => one.className)
+  const isBlocked = packed.some((one) => failuresOf(one, isStrict).length > 0)
+  const verdict = isBlocked ? COULD_NOT_RUN : verdictText(packed, specified)
+  return { chains: packed, lines: chainLines(packed, specified), wrong, isBlocked, verdict }
 }
 
 export async function checkCommand(source: string, options: CheckOptions, terminal: Terminal): Promise<Answer> {
@@ -163,19 +167,20 @@ export async function checkCommand(source: string, options: CheckOptions, termin
   const packed = await chainOutcome(chains, there, options.strict === true)
   const wrong = [...new Set([...reports.filter(isWrong).map((one) => one.becomes), ...packed.wrong])]
   const added = plan.added.map((name) => `${name} is new in version ${plan.version}: nothing to compare it with`)
+  const ok = wrong.length === 0 && !packed.isBlocked
   const extent = extentText(reports)
   const verdict =
     wrong.length === 0
       ? (packed.verdict ?? `${extent === null ? '' : `${extent}: `}nothing wrong was found`)
       : `wrong: ${wrong.join(', ')}`
   if (options.html !== undefined) {
-    const page = reportPage(reports, plan, again, { ok: wrong.length === 0, verdict, lines: packed.lines })
+    const page = reportPage(reports, plan, again, { ok, verdict, lines: packed.lines })
     await writeWhole(options.html, new TextEncoder().encode(page))
   }
   return {
     json: withJsonOnly({
       version: plan.version,
-      ok: wrong.length === 0,
+      ok,
       classes: there,
       added: plan.added,
       undo: back,
@@ -185,7 +190,7 @@ export async function checkCommand(source: string, options: CheckOptions, termin
     text: [...reports.map((one) => `${reportText(one, replayOf(one))}\n`), ...packed.lines, ...added, verdict].join(
       '\n'
     ),
-    failed: wrong.length > 0
+    failed: !ok
   }
 }
 

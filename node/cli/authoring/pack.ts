@@ -7,7 +7,7 @@ import { formatCommand, option, step, upstart } from '../../../src/remedy.ts'
 import { blindSpots, namedPeers } from '../../../src/schedule/limits-of-schedules.ts'
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import type { ChainReport } from '../../authoring/check/chain-check.ts'
-import { chainLines, failuresOf, findingLines } from '../../authoring/check/chain-text.ts'
+import { blames, chainLines, failuresOf, findingLines } from '../../authoring/check/chain-text.ts'
 import { breachLines, hintLines, historyText } from '../../authoring/check/text.ts'
 import { editedSources } from '../../authoring/pack/checks/edited-sources.ts'
 import { findUpgrade, modulesOf, readDefinition } from '../../authoring/pack/modules/author-modules.ts'
@@ -102,7 +102,9 @@ async function checkInvisibility(
   if (failures.length === 0) return reports
   const isBroken = failures.some(({ finding }) => finding.severity === 'broken')
   const lines = failures.flatMap(({ report, finding }) => findingLines(report, finding))
-  const problem = isBroken ? 'the upgrade is broken' : 'callers can notice the upgrade, and --strict is set'
+  const isNoticed = failures.some(({ finding }) => blames(finding))
+  const doubt = `${isNoticed ? 'callers can notice the upgrade' : 'the check could not run'}, and --strict is set`
+  const problem = isBroken ? 'the upgrade is broken' : doubt
   const skip = isBroken ? 'To pack it without any check, pass --no-check.' : 'To pack it anyway, omit --strict.'
   throw new Refusal('CheckFailed', [`${problem}, so no file was written`, ...lines, skip].join('\n'))
 }
@@ -262,7 +264,7 @@ export function describePacked(packed: CheckedUpgrade): Answer {
       `checked: ${checked.classes.join(', ')}, ${checked.histories} histories, ${checked.calls} calls, nothing wrong`,
       ...hints
     )
-  lines.push(...chains.flatMap((one) => chainLines(one, checked?.classes.includes(one.className) === true)))
+  lines.push(...chainLines(chains, (name) => checked?.classes.includes(name) === true))
   lines.push(contentsText(contents), ...noteLines([...warnings, ...packed.oldClients]))
   const { errors: typeErrors, unchecked } = types
   for (const text of typeErrors.slice(0, SHOWN_TYPE_ERRORS)) lines.push(`type error: ${text}`)
@@ -270,7 +272,12 @@ export function describePacked(packed: CheckedUpgrade): Answer {
   if (unchecked !== undefined && types.isOptional !== true) lines.push(`types were not checked: ${unchecked}`)
   const schedules = scheduleNotes(manifest)
   for (const text of schedules) lines.push(`schedule: ${text}`)
-  const differences = chains.flatMap((one) => failuresOf(one, true)).length
+  const failures = chains.flatMap((one) => failuresOf(one, true))
+  const differences = failures.filter(blames).length
+  if (differences < failures.length)
+    lines.push(
+      `warning: ${path} was packed although the check could not run (see above); "pack --strict" would refuse it`
+    )
   if (differences > 0)
     lines.push(
       `warning: ${path} was packed despite ${formatCount(differences, 'difference')} that callers can notice (see above); "pack --strict" would refuse it`

@@ -8,19 +8,22 @@ import type { ChainCall, ChainSetup, PairedHistory, Response } from './paired-hi
  * - `broken`: the upgrade is certainly wrong, and `pack` rejects it.
  * - `different`: callers can notice the upgrade. That may be intended, so it fails only with `--strict`.
  * - `warning`: the code failed on generated input that real callers may never send.
+ * - `unchecked`: the check could not run. That blames nothing, but it fails with `--strict`.
  */
-export type Severity = 'broken' | 'different' | 'warning'
+export type Severity = 'broken' | 'different' | 'warning' | 'unchecked'
 
 export interface Finding {
   severity: Severity
   /**
    * The kind of finding. `response` means that two peers responded differently. `type` means that a response does not match its
-   * declared type. For `stored`, see `missed-writes.ts`.
+   * declared type. For `stored`, see `missed-writes.ts`. The last three are found in a group.
    */
-  rule: 'start' | 'conversion' | 'response' | 'type' | 'stored'
+  rule: 'crash' | 'start' | 'conversion' | 'response' | 'type' | 'stored' | 'peer call' | 'group state' | 'lost field'
   text: string
   /** The shortest failing history that was found, with the outcome of each step on one or two peers. */
   history: { step: string; responses: string[] }[]
+  /** Set if the history is that of a group. A step then has a second response only if peers of one version respond otherwise. */
+  isOfGroup?: true
   /** What to do if the behaviour is not intended. */
   fix?: string
   /** The methods to list in `changes` if the behaviour is intended. */
@@ -28,7 +31,7 @@ export interface Finding {
 }
 
 const MAX_TEXT = 160
-const MAX_CELL = 70
+export const MAX_CELL = 70
 export const clipped = (text: string, most = MAX_TEXT): string =>
   text.length > most ? `${text.slice(0, most)}…` : text
 

@@ -15,16 +15,19 @@ export interface KnownValues {
   readonly calls?: Readonly<Record<string, readonly (readonly Value[])[]>>
 }
 
+/** Returns a value for the parameter or field with this name. */
+type ScalarChoice = (kind: 'string' | 'number', name: string) => Value
+
 const STRINGS = ['a', 'b', 'Ann', 'ann']
 const NUMBERS = [1, 2, 3, 10]
 const UNUSUAL_STRINGS = ['', 'a/b', 'a b', 'Ä', '0', '10', 'A']
 const UNUSUAL_NUMBERS = [0, -1, 0.5, 19.99, 1000, Number.POSITIVE_INFINITY]
 /** If a parameter's type is not declared, it is guessed from the parameter's name with these patterns. */
-const NUMERIC_NAME =
+export const NUMERIC_NAME =
   /^(n|x|by)$|(amount|count|price|cents|size|limit|total|quantity|number|age|ms|seconds|minutes|hours|days)$/i
 const STRING_NAME = /(id|key|name|owner|user|title|text|path|email|tag|label)$/i
 const WHOLE_NAME = /(cents|count|index|offset|quantity)$/i
-const ID_NAME = /(id|key|token|version|after|cursor|ref)s?$/i
+export const ID_NAME = /(id|key|token|version|after|cursor|ref)s?$/i
 /** The maximum number of values to remember from one response. */
 const MAX_LEARNED = 12
 
@@ -35,6 +38,7 @@ const MAX_LEARNED = 12
 export class GeneratedArguments {
   readonly #draws: Generator
   readonly #known: KnownValues
+  readonly #choose: ScalarChoice | undefined
   /** The single unusual string and number that this history may use, or undefined if it uses only ordinary values. */
   readonly #unusual: { string: string; number: number } | undefined
   readonly #strings: string[]
@@ -50,7 +54,9 @@ export class GeneratedArguments {
   #isDistinct = false
   #serial = 0
 
-  constructor(draws: Generator, known: KnownValues, mayBeUnusual: boolean) {
+  /** @param choose chooses all strings and numbers, instead of this class */
+  constructor(draws: Generator, known: KnownValues, mayBeUnusual: boolean, choose?: ScalarChoice) {
+    this.#choose = choose
     this.#draws = draws
     this.#known = known
     this.#unusual = mayBeUnusual
@@ -181,6 +187,7 @@ export class GeneratedArguments {
   }
 
   #scalar(kind: 'string' | 'number', name: string, usual: readonly Value[]): Value {
+    if (this.#choose !== undefined) return this.#choose(kind, name)
     const draws = this.#draws
     const unusual = this.#unusual?.[kind]
     if (unusual !== undefined && draws.chance(0.5)) {

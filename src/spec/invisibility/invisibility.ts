@@ -3,14 +3,16 @@
  * peer upgrades, restarts or rolls back. The already released code serves as the specification.
  */
 import { Generator } from '../../prng.ts'
+import type { Value } from '../../versions/author-api.ts'
 import { startChain } from './chain-start.ts'
-import { clipped, type Finding } from './findings.ts'
+import { callText, clipped, type Finding } from './findings.ts'
 import { type GeneratedHistory, HistoryGenerator, type HistoryOptions } from './generated-histories.ts'
 import { findMissedWrites } from './missed-writes.ts'
 import {
   type ChainCall,
   type ChainMethod,
   type ChainPeer,
+  type ChainSetup,
   compare,
   type Obstacle,
   type PairedHistory,
@@ -26,8 +28,10 @@ export interface InvisibilityInit extends Suspicion {
   needsHost: boolean
   histories: number
   seed: number
-  /** The methods that are not called, as `method@version`, each with the reason. */
-  excluded: ReadonlyMap<string, string>
+  /** The methods that are not called, because a call did not return. */
+  excluded: ReadonlySet<string>
+  /** Returns valid arguments that the code has passed to a method in a group. */
+  samplesOf(method: string): readonly (readonly Value[])[]
   /** Returns true to stop the search early, which is needed for code with slow calls. */
   isOutOfTime(): boolean
   progress(share: number): void
@@ -78,6 +82,8 @@ const ORDINARY_SHARE = 0.6
 const FORWARD_SHARE = 0.2
 /** The number of histories that run one version alone, to see whether the class's responses match its declared result types. */
 const OWN_HISTORIES = 25
+/** A method that has only thrown in this many histories gets the arguments that the code itself has passed to it. */
+const SAMPLES_FROM_HISTORIES = 15
 const LARGE_FROM_HISTORIES = 500
 /** The laws of a form are tested on the entries of this many histories. Later histories mostly store the same values. */
 const LAW_HISTORIES = 100
@@ -104,6 +110,8 @@ interface Tally {
   gap?: string
   /** Whether the method is no longer called, because it was excluded or one of its calls did not return. */
   isSkipped: boolean
+  /** Whether the method has returned a value in a history of the previous version alone. */
+  returnsAlone?: true
   /** The type mismatches that have already been examined, or that also occur without an upgrade. */
   misfits: Set<string>
 }
@@ -129,6 +137,10 @@ class Search {
   readonly #failures = new Set<Obstacle>()
   /** The levels whose classes have been run without an upgrade. */
   readonly #tried = new Set<number>()
+  /** The ordinary calls that did not return. */
+  readonly #waiting: ChainCall[] = []
+  /** The setup from which histories are generated. It gains examples for the methods that reject generated arguments. */
+  #setup: ChainSetup
   #isLawBroken = false
 
   constructor(init: InvisibilityInit, first: number) {
@@ -136,9 +148,10 @@ class Search {
     this.#suspicion = { ...init, changes: new Set([...init.changes, ...init.through]) }
     this.#first = first
     this.#draws = new Generator(init.seed)
-    for (const { version, methods } of init.setup.versions)
+    this.#setup = init.setup
+    for (const { methods } of init.setup.versions)
       for (const method of methods) {
-        const gap = init.excluded.get(`${method.name}@${version}`)
+        const gap = init.excluded.has(method.name) ? OBSTACLES.waits : undefined
         this.#tallies.set(method, {
           compared: 0,
           returned: 0,
@@ -160,6 +173,7 @@ class Search {
   async run(): Promise<void> {
     const { histories, isOutOfTime, progress, setup, changes } = this.#init
     for (; this.histories < histories && !this.isBroken && !isOutOfTime(); this.histories++) {
+      if (this.histories === SAMPLES_FROM_HISTORIES) this.#adoptSamples()
       const mayBeUnusual = this.histories >= histories * ORDINARY_SHARE
       const history = await this.#generate({ first: this.#first, last: setup.target, mayBeUnusual })
       await this.#examine(history, 0, history.responses)
@@ -170,10 +184,51 @@ class Search {
       }
       progress(this.histories / histories)
     }
-    if (this.isBroken || isOutOfTime()) return
+    if (this.isBroken) return
+    for (const call of this.#waiting.splice(0)) await this.#judgeWait(call)
+    if (isOutOfTime()) return
     const isCallable = (_: number, method: ChainMethod) => this.#isCallable(method) && !changes.has(method.name)
     const missed = await findMissedWrites(setup, this.#draws, Math.ceil(histories / 4), isCallable)
     if (missed !== undefined) this.findings.push(missed)
+  }
+
+  /** Runs only the previous version, with ordinary arguments. */
+  async runReleased(histories: number): Promise<void> {
+    const base = this.#init.setup.target - 1
+    for (let left = histories; left > 0 && !this.#init.isOutOfTime(); left--) {
+      const { steps, responses } = await this.#generate({ first: base, last: base, mayBeUnusual: false })
+      for (const [at, step] of steps.entries())
+        if (step.do === 'call' && responses[at]!.kind === 'value') this.tallyOf(step.method).returnsAlone = true
+    }
+  }
+
+  /** Reports a call that does not return, unless the method also waits in the previous version, as one that waits for news does. */
+  async #judgeWait(call: ChainCall): Promise<void> {
+    const { setup, changes } = this.#init
+    const released = setup.versions[setup.target - 1]!.methods.find(({ name }) => name === call.method.name)
+    const isReported = this.findings.some(({ declare }) => declare.includes(call.method.name))
+    if (released === undefined || changes.has(released.name) || isReported) return
+    const probe = new Search({ ...this.#init, excluded: this.#listSkipped(released.name) }, this.#first)
+    await probe.runReleased(OWN_HISTORIES * 4)
+    const { isSkipped, returnsAlone } = probe.tallyOf(released)
+    if (isSkipped || returnsAlone !== true) return
+    const text = `${callText(setup, call)} does not return, although that method always returns in the previous version`
+    const fix = 'Look for a promise that never settles, in the class and in its adapters.'
+    this.#report({ severity: 'different', rule: 'response', text, history: [], fix, declare: [released.name] })
+  }
+
+  #listSkipped(except: string): Set<string> {
+    return new Set(
+      [...this.#tallies].flatMap(([{ name }, { isSkipped }]) => (isSkipped && name !== except ? [name] : []))
+    )
+  }
+
+  #adoptSamples(): void {
+    const { setup, samplesOf } = this.#init
+    const calls = new Map(Object.entries(setup.known.calls ?? {}))
+    for (const [{ name }, { returned }] of this.#tallies)
+      if (returned === 0 && !calls.has(name)) calls.set(name, samplesOf(name))
+    this.#setup = { ...setup, known: { ...setup.known, calls: Object.fromEntries(calls) } }
   }
 
   #isCallable(method: ChainMethod): boolean {
@@ -184,7 +239,7 @@ class Search {
     // A difference proves nothing if it follows a call to an intentionally changed mutator, so half of the histories avoid
     // those mutators.
     const avoided = this.#draws.chance(0.5) ? this.#suspicion.changes : new Set<string>()
-    return new HistoryGenerator(this.#init.setup, this.#draws, {
+    return new HistoryGenerator(this.#setup, this.#draws, {
       ...options,
       mayRollBack: this.histories >= this.#init.histories * FORWARD_SHARE,
       mayBeLarge: this.#init.histories >= LARGE_FROM_HISTORIES,
@@ -205,11 +260,12 @@ class Search {
     this.#report({ severity: 'different', rule: 'conversion', text, history: [], fix, declare: [] })
   }
 
-  #noteObstacle({ method }: ChainCall, response: Response): void {
+  #noteObstacle(call: ChainCall, response: Response): void {
     if (response.kind !== 'none') return
-    const tally = this.tallyOf(method)
+    const tally = this.tallyOf(call.method)
     tally.obstacle = OBSTACLES[response.obstacle]
     if (response.obstacle !== 'waits') return
+    if (call.isUnusual !== true) this.#waiting.push(call)
     tally.gap = OBSTACLES.waits
     tally.isSkipped = true
   }
@@ -302,6 +358,12 @@ function gapOf({ gap, compared, returned, obstacle, error }: Tally): string | nu
   if (gap !== undefined || returned > 0) return gap ?? null
   if (compared > 0) return `every generated call threw an error, such as ${JSON.stringify(error)}`
   return obstacle ?? 'none of its generated calls was served by peers on both versions'
+}
+
+/** Runs histories on the previous version alone. The caller wants to know whether its process survives them. */
+export async function runReleased(init: InvisibilityInit): Promise<{ gaps: string[] }> {
+  await new Search(init, init.setup.target - 1).runReleased(init.histories)
+  return { gaps: [] }
 }
 
 export async function checkInvisibility(init: InvisibilityInit): Promise<InvisibilityReport> {

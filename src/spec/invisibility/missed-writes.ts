@@ -33,7 +33,8 @@ const isAlike = (old: ChainMethod, next: ChainMethod): boolean =>
     at < old.parameters.length ? JSON.stringify(type) === JSON.stringify(old.parameters[at]!.type) : isOptional
   )
 
-function shapeOf(value: unknown): string {
+/** Describes a value without its numbers and strings. */
+export function shapeOf(value: unknown): string {
   if (Array.isArray(value)) return value.length === 0 ? '[]' : `[${shapeOf(value[0])}]`
   if (isRecord(value)) {
     const names = Object.keys(value).filter((name) => value[name] !== undefined)

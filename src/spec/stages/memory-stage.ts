@@ -42,7 +42,7 @@ export interface MemorySurroundings {
   outside?: Partial<
     Pick<
       ChainComponents,
-      'peer' | 'group' | 'outward' | 'members' | 'log' | 'checkAnswer' | 'now' | 'after' | 'skipsWaits'
+      'peer' | 'group' | 'outward' | 'members' | 'log' | 'checkAnswer' | 'now' | 'after' | 'skipsWaits' | 'newCallId'
     >
   >
   /** The directories for the code. @default code that accesses its directory fails with NeedsDirectory */
@@ -146,6 +146,11 @@ export class MemoryNode implements Subject {
   /** The highest version that the node serves. */
   get highest(): number {
     return this.#futures === 0 ? this.current : this.#codes[this.#upgrades + this.#futures - 1]!.to
+  }
+
+  /** The number of writes since the last migration or crash, including those that were rolled back. */
+  get writes(): number {
+    return this.#store.writes
   }
 
   /** Returns the kind of a method in a version that the node serves. */
@@ -298,7 +303,7 @@ export class MemoryNode implements Subject {
       const context: TransformContext = {
         from,
         to,
-        peer: outside?.peer ?? PEER,
+        peer: outside?.peer ?? LONE_PEER,
         group: outside?.group ?? null,
         old: read('object'),
         future: futureOf(to),
@@ -324,7 +329,7 @@ export class MemoryNode implements Subject {
     const { defer, others, outside } = this.#around
     this.#chain = new Chain(
       {
-        peer: PEER,
+        peer: LONE_PEER,
         group: null,
         store: this.#store,
         outward: async (call) => passed(answerOfOther(others, { ...call, args: passed(call.args) }, this.#hooks)),
@@ -405,7 +410,8 @@ class Interruption extends Error {}
 /** This error is created once, because capturing a stack trace takes longer than a restart. */
 const KILLED = new Error('the check killed the process')
 
-const PEER = 'the-node-under-check'
+/** The id of a node that belongs to no group. */
+export const LONE_PEER = 'the-node-under-check'
 
 const needsDirectory = () => new NeedsDirectory('the code uses files, but an in-memory node has no directory')
 

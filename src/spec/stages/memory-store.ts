@@ -40,6 +40,7 @@ class Space {
  * write must happen inside a transaction.
  */
 export class MemoryStore implements ChainStore {
+  writes = 0
   readonly #spaces = new Map<string, Space>()
   /** The undo log of the open transaction. */
   #changes: Change[] = []
@@ -129,6 +130,7 @@ export class MemoryStore implements ChainStore {
 
   #note(space: Space, key: string): void {
     if (!this.#isOpen) throw new Error('cannot write outside a transaction')
+    this.writes += 1
     this.#changes.push({ space, key, had: space.values.has(key), value: space.values.get(key) })
   }
 

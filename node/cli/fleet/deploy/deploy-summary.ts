@@ -4,6 +4,7 @@ import { formatCount, formatSome } from '../../../../src/format.ts'
 import { formatCommand, upstart } from '../../../../src/remedy.ts'
 import type { UpgradeDefinition } from '../../../../src/upgrade/define.ts'
 import { declaresDatabase, decodeVersion } from '../../../../src/upgrade/version-facts.ts'
+import { countMixedCalls, hasUncheckedCalls } from '../../../authoring/check/chain-text.ts'
 import { peerArgument } from '../../../operator/remedies/peer-remedies.ts'
 import { foreseeUndo } from '../../../operator/remedies/rollback-choice.ts'
 import { listRehearsals, type PeerRehearsal } from '../../../operator/status/rehearsal-status.ts'
@@ -51,16 +52,21 @@ export function summarizeChecks({ manifest, chains, types, hints, oldClients }: 
     evidence.unchecked.push('the database, which is not copied or rehearsed')
   if (runHost?.takesOver === true)
     evidence.unchecked.push('whether the unreachable host of the previous "migrateOnce" runs that of another deploy')
-  for (const { className, compared, methods, gaps, findings, callsPeers, notes } of chains) {
+  for (const chain of chains) {
+    const { className, compared, methods, gaps, findings, notes } = chain
     if (manifest.classes.some((one) => one.to === className && decodeVersion(one).isProgram)) continue
     const specified = manifest.checked?.classes.includes(className) === true ? ', and its specification' : ''
     if (compared > 0) evidence.checked.push(`${formatCount(compared, 'response')} of ${className}${specified}`)
     const missed = new Set(methods.flatMap(({ method, gap }) => (gap === null ? [] : `${method}()`)))
     if (missed.size > 0) evidence.unchecked.push(`${formatSome([...missed])} of ${className}`)
     evidence.unchecked.push(...gaps)
-    if (callsPeers && specified === '') evidence.unchecked.push(`the calls of ${className} to other peers`)
+    if (hasUncheckedCalls(chain, specified !== '')) evidence.unchecked.push(`the calls of ${className} to other peers`)
     evidence.notes.push(...notes, ...findings.map(({ text }) => `${className}: ${text}`))
   }
+  const group = chains.find((one) => one.group !== undefined)?.group
+  const calls = countMixedCalls(group)
+  if (calls > 0) evidence.checked.push(`${formatCount(calls, 'call')} between peers of different versions`)
+  evidence.unchecked.push(...(group?.gaps ?? []))
   if (types.unchecked !== undefined && types.isOptional !== true)
     evidence.unchecked.push(`the types, because ${types.unchecked}`)
   evidence.notes.push(...types.errors.map((one) => `type error in ${one}`), ...hints)

@@ -298,12 +298,12 @@ describe('the check without a specification', function () {
     assert.match(report.verdict, /^inconclusive/)
   })
 
-  it('methods that loop, wait, call out or write outside are named, and the others are compared', async () => {
+  it('methods that loop, wait or write outside are named, and the others are compared', async () => {
     const outside = project.path('outside.txt')
     const methods = {
       spin: 'observer',
       wait: 'observer',
-      ask: 'observer',
+      ask: { kind: 'observer', concurrent: true } as any,
       save: 'mutator',
       add: 'mutator',
       lines: 'observer'
@@ -322,12 +322,12 @@ describe('the check without a specification', function () {
     await project.release({ code })
     const report = await project.check({ code: formed(1, '{}') }, '--strict')
     assert.deepEqual([report.ok, report.findings], [true, []])
-    assert.deepEqual(gaps(report), ['ask@1', 'save@1', 'spin@1', 'wait@1', 'ask@2', 'save@2', 'spin@2', 'wait@2'])
+    assert.deepEqual(gaps(report), ['save@1', 'spin@1', 'wait@1', 'save@2', 'spin@2', 'wait@2'])
     assert.ok(report.compared > 0)
     assert.equal(existsSync(outside), false)
   })
 
-  it('Q39: the report admits that calls to members were not checked, and notes an outdated number in "calls"', async () => {
+  it('Q44: a call of a method that the called version lacks is wrong, and the report notes the outdated number in "calls"', async () => {
     const calling = (method: string, version: number) =>
       classOf(
         { tell: 'observer', ping: 'observer', [method]: 'observer' },
@@ -338,8 +338,7 @@ describe('the check without a specification', function () {
       )
     await project.release({ code: calling('ping', 1) })
     const report = await project.check({ code: calling('pong', 1), fields: "past: 'subtype'" }, '--strict')
-    assert.equal(report.ok, true)
-    assert.match(report.verdict, /calls to other peers were not checked$/)
+    assert.deepEqual([report.ok, kinds(report)], [false, ['broken peer call']])
     assert.match(report.notes.join(), /at version 1, which lacks pong\. .*Store: 2/)
     assert.deepEqual((await project.check({ code: calling('pong', 2), fields: "past: 'subtype'" })).notes, [])
   })

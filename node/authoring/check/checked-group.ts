@@ -1,0 +1,309 @@
+/** A group that runs packed code on the simulated clock, with faults of the network, and records the calls between its objects. */
+import { join } from 'node:path'
+import { errorMessage } from '../../../src/error-codes.ts'
+import { CallError } from '../../../src/errors.ts'
+import {
+  type CallEnd,
+  type ClientCall,
+  type Fault,
+  type GroupService,
+  type PeerCall,
+  type Phase,
+  type Placed,
+  type RunningGroup,
+  type Trace,
+  versionAt
+} from '../../../src/spec/group/group-histories.ts'
+import { nameOf } from '../../../src/spec/group/scripts.ts'
+import type { Obstacle, Response } from '../../../src/spec/invisibility/paired-histories.ts'
+import type { CodeProcess } from '../../../src/spec/stages/group-stage.ts'
+import type { MemorySurroundings } from '../../../src/spec/stages/memory-stage.ts'
+import { passed } from '../../../src/spec/stages/plain-values.ts'
+import type { Value } from '../../../src/versions/author-api.ts'
+import type { OutwardCall } from '../../../src/versions/chain-interface.ts'
+import type { Link } from '../../../src/versions/link.ts'
+import { currentContext } from '../../../src/versions/nested-calls.ts'
+import { memberOf } from '../../calls/router.ts'
+import { removeTreeSync } from '../../files/removed-trees.ts'
+import { upgradeDirectories } from '../../files/upgrade-directories.ts'
+import type { ChainCode } from './chain-code.ts'
+import { codeClock, hasProcessEnded, jump } from './code-clock.ts'
+import { type GroupObject, type GroupPeer, isHostedOn, type Lineage, MemoryGroup, toChainCall } from './memory-group.ts'
+import { isOutage, runStep } from './step.ts'
+import type { Watchdog } from './watchdog.ts'
+
+export interface CheckedLineage extends Lineage {
+  service: GroupService
+  code: ChainCode
+}
+
+export interface GroupSurroundings {
+  peers: readonly GroupPeer[]
+  lineages: readonly CheckedLineage[]
+  placed: readonly Placed[]
+  watchdog: Watchdog
+  /** Counts the calls between objects in all groups of the check. */
+  work: { calls: number }
+  /** The directory for the peers' files. If it is undefined and the code asks for a directory, the check is aborted with NeedsDirectory. */
+  directory: string | undefined
+}
+
+/** What the group knows about an object in addition to its node. */
+interface Running {
+  readonly object: GroupObject
+  readonly placed: Placed
+  readonly code: ChainCode
+  level: number
+  /** The simulated process, which owns the object's timers. It is undefined until the object has started. */
+  process: CodeProcess | undefined
+}
+
+/** A real call to a peer that is down fails at its deadline. Without any delay, code that retries at once would never yield. */
+const FAILURE_MS = 200
+/** Keeps the seeds of the jumps apart from those of the calls. */
+const JUMP_SEEDS = 2 ** 32
+const NOTHING: Response = { kind: 'value', value: null, route: '' }
+const NEVER = (): Promise<never> => new Promise(() => undefined)
+
+export class CheckedGroup extends MemoryGroup implements RunningGroup {
+  readonly name = 'group'
+  readonly peers: readonly GroupPeer[]
+  readonly lineages: readonly CheckedLineage[]
+  readonly #around: GroupSurroundings
+  readonly #isFresh: boolean
+  readonly #running = new Map<GroupObject | Placed, Running>()
+  /** The last object that each call in progress has reached, and what has happened to the call there. */
+  readonly #arrivals = new Map<OutwardCall, Pick<PeerCall, 'to' | 'trouble'>>()
+  #fault: Fault | undefined
+  #calls: PeerCall[] = []
+  #ownCalls: Trace['ownCalls'] = []
+  #writes = 0
+  #jumps = 0
+  #callIds = 0
+  #seed = 0
+  /** A class that the code has called in this step, and that the check cannot run. */
+  #absent: string | undefined
+  #hasFailed = false
+
+  constructor(around: GroupSurroundings, isFresh: boolean) {
+    super()
+    this.peers = around.peers
+    this.lineages = around.lineages
+    this.#around = around
+    this.#isFresh = isFresh
+    this.place()
+    for (const object of this.objects) {
+      const { service, code } = object.lineage as CheckedLineage
+      const placed = around.placed.find((one) => one.peer === object.host.peer && one.service === service)!
+      const running = { object, placed, code, level: 0, process: undefined }
+      this.#running.set(object, running).set(placed, running)
+    }
+    for (const { service, code } of this.lineages)
+      code.onOwnCall = (method, args) => void this.#ownCalls.push({ service, method, args })
+  }
+
+  /** Callers of older versions need the past adapters, which a peer gets by upgrading. */
+  async start(seed: number): Promise<Response> {
+    codeClock.begin()
+    this.#seed = seed
+    for (const placed of this.#around.placed) {
+      const running = this.#running.get(placed)!
+      let response = await this.#replace(running, 0, seed)
+      while (response.kind !== 'none' && running.level < placed.service.levels.old)
+        response = await this.#replace(running, running.level + 1, seed)
+      if (response.kind === 'none') return response
+    }
+    return NOTHING
+  }
+
+  async move(placed: Placed, phase: Phase, seed: number): Promise<Response> {
+    const running = this.#running.get(placed)!
+    const level = Math.max(running.level, placed.service.levels[phase])
+    // Without the new version, the rollback would have no work in flight to convert back.
+    const first = await this.#replace(running, Math.min(level, running.level + 1), seed)
+    return first.kind === 'none' || running.level === level ? first : await this.#replace(running, level, seed)
+  }
+
+  /** Starts an object at a level in a new process. The old process keeps its timers until its calls have finished. */
+  async #replace(running: Running, level: number, seed: number): Promise<Response> {
+    const { object, placed, code, process: old } = running
+    if (this.#isFresh) await code.reload(placed.peer, level)
+    const upgrades = level - running.level
+    const process = codeClock.spawn()
+    const start = async (): Promise<void> => {
+      await process.run(() => (old === undefined ? object.node.begin() : object.node.advance(upgrades)))
+      old?.end()
+      running.process = process
+    }
+    running.level = level
+    const what = `starting ${placed.service.name}@${versionAt(placed.service, level)}`
+    // Each process draws other random numbers, or all peers would generate the same ids.
+    return await this.#step(what, seed * this.objects.length + this.objects.indexOf(object), start, 'start')
+  }
+
+  async call({ object: placed, level, method, args, seed }: ClientCall): Promise<Response> {
+    const { object, process } = this.#running.get(placed)!
+    const { service } = placed
+    const version = versionAt(service, level)
+    const call = { version, method: method.name, args: passed(args) as Value[], callId: `client-${seed}`, held: false }
+    const answer = async (): Promise<Value> => passed(await process!.run(() => object.answer(service.name, call)))
+    const response = await this.#step(`${nameOf(service, method.name)}@${version}`, seed, answer)
+    // To a client of the group, a peer that is down is an outcome like any other.
+    const isDown = response.kind === 'none' && response.obstacle === 'unavailable'
+    return isDown ? { kind: 'error', label: '', text: response.text, route: '' } : response
+  }
+
+  setFault(fault: Fault | undefined): void {
+    this.#fault = fault
+  }
+
+  async pass(jumpsMs: readonly number[], seed: number): Promise<Response> {
+    for (const ms of jumpsMs) {
+      this.#jumps += 1
+      const response = await this.#step('a timer', seed * JUMP_SEEDS + this.#jumps, () => jump(ms))
+      if (response.kind === 'none') return response
+    }
+    return NOTHING
+  }
+
+  takeTrace(): Trace {
+    const changed = new Map<string, string>()
+    for (const { service, code } of this.lineages)
+      for (const ran of code.route.splice(0)) {
+        const method = ran.slice(ran.lastIndexOf('.') + 1)
+        if (service.changes.has(method)) changed.set(ran, nameOf(service, method))
+      }
+    const writes = this.objects.reduce((sum, { node }) => sum + node.writes, 0)
+    // The writes to files are not counted.
+    const hasWritten = writes !== this.#writes || this.#around.directory !== undefined
+    const trace = { calls: this.#calls, ownCalls: this.#ownCalls, changed, hasWritten }
+    this.#calls = []
+    this.#ownCalls = []
+    this.#writes = writes
+    return trace
+  }
+
+  async close(): Promise<void> {
+    const { watchdog, directory } = this.#around
+    this.#fault = undefined
+    for (const object of this.objects) {
+      const { process } = this.#running.get(object)!
+      // Only files need an orderly stop, which releases their descriptors.
+      if (directory !== undefined && process !== undefined && !this.#hasFailed)
+        await this.#step('stopping an object', 0, () => process.run(() => object.node.close()))
+      process?.end()
+    }
+    codeClock.release()
+    watchdog.forget()
+    for (const { code } of this.lineages) code.unload()
+    this.takeTrace()
+    if (directory !== undefined) removeTreeSync(directory)
+  }
+
+  async #step(what: string, seed: number, run: () => Promise<unknown>, failure?: Obstacle): Promise<Response> {
+    const countRuns = (): number => this.lineages.reduce((sum, { code }) => sum + code.route.length, 0)
+    const before = countRuns()
+    this.#absent = undefined
+    const route = (): string => (countRuns() > before ? 'ran' : '')
+    const response = await runStep(this.#around, { what, seed, run, route, failure })
+    this.#hasFailed ||= response.kind === 'none' && ['waits', 'start'].includes(response.obstacle)
+    if (this.#absent === undefined) return response
+    return { kind: 'none', obstacle: 'outside', text: `the code calls ${this.#absent}, which the check cannot run` }
+  }
+
+  protected surround({ host, lineage }: GroupObject): MemorySurroundings {
+    const { directory } = this.#around
+    const files = directory && upgradeDirectories(() => join(directory, host.peer, lineage.names[0]!))
+    const newCallId = (): string => {
+      this.#callIds += 1
+      return `${host.peer}-${this.#seed}-${this.#callIds}`
+    }
+    return { defer: queueMicrotask, outside: { newCallId }, ...(files && { files }) }
+  }
+
+  protected reaches(from: GroupObject, to: GroupPeer): boolean {
+    const fault = this.#fault
+    return to === from.host || fault?.do !== 'cut' || ![from.host.peer, to.peer].includes(fault.peer)
+  }
+
+  /** A class that calls its own service expects it on every member. */
+  protected override listMembers(object: GroupObject): readonly GroupPeer[] {
+    const { names, codes, hosts } = object.lineage
+    const callsItself = codes.some((one) => names.some((name) => Object.hasOwn(one.new.interface.calls, name)))
+    return callsItself ? this.peers.filter((peer) => isHostedOn(hosts, peer)) : this.peers
+  }
+
+  /** The real fleet's groups are not known here, so every group consists of the peers that run the class. */
+  protected override listRoster(_group: string, className: string): readonly GroupPeer[] {
+    return this.peers.filter((peer) => isHostedOn(this.lineage(className).hosts, peer))
+  }
+
+  /** Nor are its peers' names, so any other name stands for one of the peers that run the class. */
+  #resolve(call: OutwardCall): OutwardCall {
+    const { to } = call
+    if (to === 'any' || !('peer' in to) || typeof to.peer !== 'string') return call
+    if (this.peers.some(({ peer, name }) => to.peer === peer || to.peer === name)) return call
+    const hosts = this.listRoster('', call.class).map(({ peer }) => peer)
+    return { ...call, to: { peer: memberOf(to.peer, hosts) } }
+  }
+
+  protected override async route(from: GroupObject, given: OutwardCall): Promise<Value> {
+    const lineage = this.lineages.find(({ names }) => names.includes(given.class))
+    if (lineage === undefined || given.version < lineage.versions[0]!) {
+      this.#absent = `${given.class}@${given.version}`
+      throw new CallError('Retired', `the check cannot run ${this.#absent}`)
+    }
+    const call = { ...this.#resolve(given), args: passed(given.args) }
+    const { method, args, version } = call
+    const end = this.#endAt(from)
+    const code = (currentContext()?.link as Link | undefined)?.version ?? end.running
+    // The call takes its place now, so that it comes before the calls that it causes.
+    const record = { from: end, code, to: undefined, version, method, args, outcome: { value: undefined } }
+    this.#calls.push(record)
+    this.#around.work.calls += 1
+    try {
+      const value = await super.route(from, call)
+      Object.assign(record, this.#arrivals.get(call), { outcome: { value } })
+      return passed(value)
+    } catch (error) {
+      const { name } = error as Error
+      const arrival = this.#arrivals.get(call) ?? { trouble: this.#fault && 'unreachable' }
+      Object.assign(record, arrival, { outcome: { error: name, text: errorMessage(error), isOutage: isOutage(error) } })
+      if (name === 'Unavailable' || arrival.trouble !== undefined)
+        await new Promise((resolve) => setTimeout(resolve, Math.min(FAILURE_MS, call.timeoutMs)))
+      throw error
+    } finally {
+      this.#arrivals.delete(call)
+      // The code of a process that has exited must not go on.
+      if (hasProcessEnded()) await NEVER()
+    }
+  }
+
+  protected async deliver(from: GroupObject, to: GroupObject, call: OutwardCall): Promise<Value> {
+    const { process } = this.#running.get(to)!
+    const fault = this.#fault
+    // An object is also down for the other classes of its own peer.
+    const isCut = fault?.do === 'cut' && fault.peer === to.host.peer && to !== from
+    const isOnLink = fault?.do === 'lose' && fault.from === from.host.peer && fault.to === to.host.peer
+    const lost = isOnLink && fault.method === call.method ? fault.part : undefined
+    if (process === undefined || isCut || lost === 'calls')
+      throw new CallError('Unavailable', `${to.host.name} is not reachable`)
+    const isLost = lost === 'replies'
+    const arrival: { to: CallEnd; trouble?: PeerCall['trouble'] } = { to: this.#endAt(to) }
+    this.#arrivals.set(call, arrival)
+    const sent = { ...toChainCall(call), args: passed(call.args) }
+    try {
+      const value = passed(await process.run(() => to.answer(call.class, sent, call.observersOnly)))
+      if (!isLost) return value
+    } catch (error) {
+      if (call.version > to.node.highest && to.lineage.versions.includes(call.version)) arrival.trouble = 'unserved'
+      if (!isLost || (error as CallError).executed === 'no') throw error
+    }
+    arrival.trouble = 'lost'
+    throw new CallError('OutcomeUnknown', `the connection to ${to.host.name} was lost before its response`)
+  }
+
+  #endAt(object: GroupObject): CallEnd {
+    return { object: this.#running.get(object)!.placed, running: object.node.current }
+  }
+}

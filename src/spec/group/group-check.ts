@@ -1,0 +1,270 @@
+/** Tests the calls between peers that upgrade at different times (SPEC Q44). It needs no specification. */
+import { getOrInsert } from '../../caches.ts'
+import { Generator } from '../../prng.ts'
+import type { Value } from '../../versions/author-api.ts'
+import { listLeaves, type Spot } from './differences.ts'
+import { UpgradeGenerator } from './generated-upgrades.ts'
+import { adapterText, type GroupFinding, GroupFindings, runningText } from './group-findings.ts'
+import {
+  type CallEnd,
+  type GroupHistory,
+  type GroupSetup,
+  isUpgraded,
+  listClientCalls,
+  listPeerCalls,
+  type PeerCall,
+  shortenGroup,
+  versionAt
+} from './group-histories.ts'
+import {
+  assess,
+  confirm,
+  confirmAdapterFailure,
+  findAdapterFailure,
+  findIntended,
+  isIntended,
+  type Law,
+  listVarying,
+  type PairedRuns,
+  playPair
+} from './group-laws.ts'
+import { findSupplier } from './lost-fields.ts'
+import { Explorer, nameOf, type Script } from './scripts.ts'
+
+export interface GroupCheckInit {
+  setup: GroupSetup
+  histories: number
+  seed: number
+  /** The methods that clients do not call, as `Class.method`. */
+  excluded: ReadonlySet<string>
+  /** Returns the share of the limits on time and work that has been used. */
+  usedBudget(): number
+  progress(share: number): void
+}
+
+/** The calls that objects of one version have made to objects of a version. */
+export interface Traffic {
+  caller: string
+  callee: string
+  /** The adapter of the callee that has served them, or null if its object has. */
+  adapter: string | null
+  /** The methods with the versions at which they were called, such as `deliver@1`. */
+  methods: string[]
+  calls: number
+  /** Whether the two objects were in different phases of the upgrade, or an adapter has served the calls. */
+  isMixed: boolean
+}
+
+export interface GroupEvidence {
+  peers: number
+  /** The number of histories whose two runs were compared. */
+  histories: number
+  hasRollbacks: boolean
+  traffic: Traffic[]
+  /** The fields that differ because only the new code fills them in. */
+  newFields: string[]
+  /** Descriptions of what was not checked, and why. */
+  gaps: string[]
+}
+
+export interface GroupReport extends GroupEvidence {
+  findings: GroupFinding[]
+  /** The number of compared responses that were not errors, by `Class.method@version`. */
+  compared: Map<string, number>
+  /** The declared changes that explained a difference, as `Class.method`. */
+  intended: Set<string>
+  /** Valid arguments that the code has passed, by `Class.method`. */
+  samples: Map<string, (readonly Value[])[]>
+}
+
+const HISTORIES_PER_SCRIPT = 4
+const MIN_SCRIPTS = 50
+/** The share of the budget after which no further script is generated. */
+const EXPLORATION_SHARE = 0.3
+/** The report always counts the histories. It also calls them a gap if fewer than this share of them fit into the budget. */
+const NOTABLE_SHARE = 0.1
+/** The number of differences in one field of one method that are examined. That takes much longer than finding them. */
+const MAX_EXAMINED = 6
+
+const hasUpgraded = ({ object: { service }, running }: CallEnd): boolean =>
+  running > versionAt(service, service.levels.old)
+
+/** The search through the histories of a group. It ends at the first finding that fails the check. */
+class GroupSearch {
+  readonly findings: GroupFinding[] = []
+  readonly traffic = new Map<string, Traffic>()
+  readonly compared = new Map<string, number>()
+  readonly intended = new Set<string>()
+  readonly newFields = new Set<string>()
+  readonly gaps = new Set<string>()
+  histories = 0
+  readonly #setup: GroupSetup
+  readonly #draws: Generator
+  readonly #describe: GroupFindings
+  readonly #examined = new Map<string, number>()
+
+  constructor(setup: GroupSetup, draws: Generator) {
+    this.#setup = setup
+    this.#draws = draws
+    this.#describe = new GroupFindings(setup.objects)
+  }
+
+  get hasFailed(): boolean {
+    return this.findings.some(({ severity }) => severity !== 'warning')
+  }
+
+  async examine(history: GroupHistory): Promise<void> {
+    const runs = await playPair(this.#setup, history)
+    for (const call of listPeerCalls(runs.mixed)) this.#countTraffic(call)
+    await this.#examineCalls(runs)
+    if (this.hasFailed) return
+    if (runs.mixed.failure !== undefined || runs.uniform.failure !== undefined) return await this.#examineFailure(runs)
+    const assessed = assess(runs)
+    if (assessed === undefined) return
+    this.#countResponses(runs)
+    if (assessed.state.length + assessed.fields.length > 0) await this.#examineDifference(runs)
+  }
+
+  /** Returns true, and counts the attempt, unless a suspicion of this kind has been examined often enough. */
+  #mayExamine(kind: string, most = MAX_EXAMINED): boolean {
+    const count = this.#examined.get(kind) ?? 0
+    this.#examined.set(kind, count + 1)
+    return count < most
+  }
+
+  async #examineCalls(runs: PairedRuns): Promise<void> {
+    const misdirected = findMisdirected(runs)
+    if (misdirected !== undefined && this.#mayExamine(`misdirected ${misdirected.method}`, 1)) {
+      const findAgain = (again: PairedRuns) => findMisdirected(again, misdirected.method)
+      const short = await this.#shorten(runs, (again) => findAgain(again) !== undefined)
+      this.findings.push(this.#describe.failedCall(short, findAgain(short) ?? misdirected))
+    }
+    const failed = findAdapterFailure(runs)
+    if (failed === undefined || this.hasFailed || !this.#mayExamine(`adapter ${failed.method}`)) return
+    const confirmed = await confirmAdapterFailure(this.#setup, runs.history)
+    if (confirmed !== undefined)
+      this.findings.push(this.#describe.failedCall(confirmed, findAdapterFailure(confirmed)!))
+  }
+
+  async #examineFailure(runs: PairedRuns): Promise<void> {
+    const failsIfMixed = ({ mixed, uniform }: PairedRuns): boolean =>
+      uniform.failure === undefined && ['conversion', 'badConversion', 'start'].includes(mixed.failure?.obstacle ?? '')
+    if (!failsIfMixed(runs))
+      this.gaps.add(`some histories of the group: ${(runs.uniform.failure ?? runs.mixed.failure)!.text}`)
+    else if (this.#mayExamine('failure', 1)) {
+      const short = await this.#shorten(runs, failsIfMixed)
+      if (failsIfMixed(short)) this.findings.push(this.#describe.failedMove(short))
+    }
+  }
+
+  async #shorten({ history }: PairedRuns, shows: (runs: PairedRuns) => boolean): Promise<PairedRuns> {
+    const play = (one: GroupHistory): Promise<PairedRuns> => playPair(this.#setup, one)
+    return await play(await shortenGroup({ ...history, reads: [] }, async (one) => shows(await play(one))))
+  }
+
+  async #examineDifference(runs: PairedRuns): Promise<void> {
+    const varying = await listVarying(this.#setup, runs)
+    const assessed = assess(runs, varying)
+    if (assessed === undefined) return
+    const { state, fields, isDoubtful } = assessed
+    if (state.length + fields.length === 0) return
+    if (await isIntended(this.#setup, runs, varying)) return void this.intended.add(findIntended(runs)!)
+    const law: Law = state.length > 0 ? 'state' : 'fields'
+    if (isDoubtful && (law === 'fields' || this.findings.length > 0)) return
+    const placeOf = ({ call, path }: Spot): string => `${nameOf(call.object.service, call.method.name)}()${path}`
+    // The deepest path names the field, rather than the object that has it.
+    const spots = [...state, ...fields].sort((one, other) => other.path.length - one.path.length)
+    const places = new Map(spots.toReversed().map((one) => [placeOf(one), one]))
+    const [, spot] = [...places].findLast(([place]) => this.#mayExamine(`${law} ${isDoubtful} ${place}`)) ?? []
+    if (spot === undefined) {
+      const left = spots[0] !== undefined && law === 'state' && !isDoubtful ? placeOf(spots[0]) : undefined
+      if (left !== undefined) this.gaps.add(`further differences in ${left}, because the first ones were due to timing`)
+      return
+    }
+    const violation = await confirm(this.#setup, runs, { law, spot, varying })
+    if (violation === undefined) return
+    if (law === 'state') return void this.findings.push(this.#describe.differentState(violation))
+    const supplier = await findSupplier(this.#setup, this.#draws, violation)
+    if (supplier === undefined) this.newFields.add(placeOf(spot))
+    else this.findings.push(this.#describe.lostField(violation, supplier))
+  }
+
+  #countTraffic({ from, code, to, method, version, trouble }: PeerCall): void {
+    if (to === undefined || trouble === 'unserved' || to.object === from.object) return
+    const through = adapterText(from, code)
+    const caller = `${runningText(from)}${through === undefined ? '' : ` (${through})`}`
+    const route = { caller, callee: runningText(to), adapter: adapterText(to, version) ?? null }
+    const isMixed = route.adapter !== null || hasUpgraded(from) !== hasUpgraded(to)
+    const create = (): Traffic => ({ ...route, methods: [], calls: 0, isMixed })
+    const traffic = getOrInsert(this.traffic, JSON.stringify(route), create)
+    traffic.calls += 1
+    if (!traffic.methods.includes(`${method}@${version}`)) traffic.methods.push(`${method}@${version}`)
+  }
+
+  #countResponses({ history, mixed }: PairedRuns): void {
+    const count = (name: string): void => void this.compared.set(name, (this.compared.get(name) ?? 0) + 1)
+    this.histories += 1
+    for (const call of [...listClientCalls(history), ...history.reads]) {
+      const { object, method, level } = call
+      if (mixed.responses.get(call)?.kind === 'value')
+        count(`${nameOf(object.service, method.name)}@${versionAt(object.service, level)}`)
+    }
+  }
+}
+
+/** Returns a call that names a method or a version which its callee does not have, if the upgrade is the cause. */
+function findMisdirected({ history, mixed }: PairedRuns, named?: string): PeerCall | undefined {
+  const given = listClientCalls(history).flatMap(({ args }) => listLeaves(args))
+  return listPeerCalls(mixed).find(({ from, code, to, method, outcome, trouble }) => {
+    if (to === undefined || !('error' in outcome) || method !== (named ?? method)) return false
+    if (trouble === 'unserved' || outcome.error === 'Retired') return isUpgraded(to.object.service)
+    const { service } = from.object
+    const isNewCode = (isUpgraded(service) || service.isAdded) && code === versionAt(service, service.levels.new)
+    // Code that calls the method which its client names is not to blame for a generated name.
+    return outcome.error === 'NoSuchMethod' && isNewCode && !given.includes(method)
+  })
+}
+
+async function explore(explorer: Explorer, { histories, usedBudget, progress }: GroupCheckInit): Promise<Script[]> {
+  const scripts: Script[] = []
+  const count = Math.max(MIN_SCRIPTS, histories / HISTORIES_PER_SCRIPT)
+  for (let made = 0; made < count && usedBudget() < EXPLORATION_SHARE; made++) {
+    const script = await explorer.generate(made % 2 === 0 ? 'old' : 'new')
+    if (script !== undefined) scripts.push(script)
+    progress((made / count) * EXPLORATION_SHARE)
+  }
+  return scripts
+}
+
+export async function checkGroup(init: GroupCheckInit): Promise<GroupReport> {
+  const { setup, histories, usedBudget, progress } = init
+  const draws = new Generator(init.seed)
+  const explorer = new Explorer(setup, draws, init.excluded)
+  const scripts = await explore(explorer, init)
+  const generator = new UpgradeGenerator(setup, draws, explorer, scripts)
+  const search = new GroupSearch(setup, draws)
+  for (let made = 0; made < histories && !search.hasFailed; made++) {
+    const history = generator.next()
+    if (history === undefined) break
+    if (usedBudget() >= 1) {
+      if (made < histories * NOTABLE_SHARE)
+        search.gaps.add(`${histories - made} of ${histories} histories of the group, because the calls are slow`)
+      break
+    }
+    await search.examine(history)
+    progress(EXPLORATION_SHARE + (made / histories) * (1 - EXPLORATION_SHARE))
+  }
+  for (const [method, reason] of explorer.obstacles) search.gaps.add(`${method}() in a group, because ${reason}`)
+  if (scripts.length === 0 && explorer.failure !== undefined) search.gaps.add(`the group: ${explorer.failure}`)
+  const traffic = [...search.traffic].sort().map(([, one]) => ({ ...one, methods: one.methods.sort() }))
+  const { findings, compared, intended } = search
+  return {
+    peers: new Set(setup.objects.map(({ peer }) => peer)).size,
+    histories: search.histories,
+    hasRollbacks: generator.mayRollBack,
+    traffic,
+    newFields: [...search.newFields].sort(),
+    gaps: [...search.gaps],
+    ...{ findings, compared, intended, samples: explorer.samples }
+  }
+}

@@ -1,0 +1,259 @@
+/** Describes what the check of a group has found, with the peer, the version and the adapter of each call. */
+import { formatCount } from '../../format.ts'
+import { clipped, type Finding, MAX_CELL, responseText } from '../invisibility/findings.ts'
+import { answerKeyOf, argumentText } from '../model/deep-equality.ts'
+import {
+  asMixed,
+  type CallEnd,
+  type ClientCall,
+  type GroupHistory,
+  type GroupRun,
+  type GroupService,
+  type GroupStep,
+  isUpgraded,
+  listClientCalls,
+  listPeerCalls,
+  type PeerCall,
+  type Placed,
+  versionAt
+} from './group-histories.ts'
+import type { PairedRuns, Violation } from './group-laws.ts'
+
+export interface GroupFinding extends Finding {
+  /** The upgraded class in whose report the finding is listed. */
+  className: string
+  isOfGroup: true
+}
+
+const RECIPE = 'docs/tasks/migrations.md#keep-new-fields-in-entries-that-are-sent-on'
+/** The number of different calls between objects that are shown for one step. */
+const MAX_NESTED = 4
+
+const isRollback = ({ object: { service }, running }: CallEnd): boolean =>
+  running > versionAt(service, service.levels.new)
+
+export function runningText(end: CallEnd): string {
+  const { titles, versions } = end.object.service
+  const title = titles[versions.findIndex(({ version }) => version === end.running)]
+  return isRollback(end) ? `${title} (rolled back)` : `${title}@${end.running}`
+}
+
+/** Returns the adapter that serves a version on an object. After a rollback, the restored class serves its own callers. */
+export function adapterText(end: CallEnd, version: number): string | undefined {
+  const { service } = end.object
+  const isRestored = isRollback(end) && version === versionAt(service, service.levels.old)
+  if (version === end.running || isRestored) return undefined
+  return version < end.running ? 'past adapter' : 'future adapter'
+}
+
+function endText(end: CallEnd, version: number): string {
+  const adapter = adapterText(end, version)
+  return `${runningText(end)} on ${end.object.peer}${adapter === undefined ? '' : ` (${adapter})`}`
+}
+
+const invocationText = (method: string, args: readonly unknown[], version: number): string =>
+  `${method}(${clipped(args.map(argumentText).join(', '), MAX_CELL)})@${version}`
+
+const clientCallText = ({ object, method, args, level }: ClientCall): string =>
+  invocationText(method.name, args, versionAt(object.service, level))
+
+function outcomeText({ outcome, trouble }: PeerCall): string {
+  if (trouble === 'unreachable') return 'unreachable'
+  if (trouble === 'lost') return 'executed, but the reply is lost'
+  if ('error' in outcome) return clipped(`${outcome.error}: ${outcome.text}`, MAX_CELL)
+  return outcome.value == null ? '' : clipped(answerKeyOf(outcome.value), MAX_CELL)
+}
+
+/** Lists the calls of a step without their retries. Of many calls, those that have failed or passed an adapter are shown. */
+function nestedRows(calls: readonly PeerCall[]): Finding['history'] {
+  const rankOf = ({ to, version, outcome }: PeerCall): number =>
+    Number('error' in outcome) * 2 + Number(to !== undefined && adapterText(to, version) !== undefined)
+  const rows = calls.map((call) => {
+    const { from, code, to, method, args, version } = call
+    const outcome = outcomeText(call)
+    const route = `${endText(from, code)} → ${to === undefined ? 'another peer' : endText(to, call.trouble === 'unserved' ? to.running : version)}`
+    return {
+      step: `  ${route}: ${invocationText(method, args, version)}`,
+      responses: outcome === '' ? [] : [outcome],
+      rank: rankOf(call)
+    }
+  })
+  const distinct = [...new Map(rows.map((row) => [JSON.stringify(row), row])).values()]
+  const kept = distinct.toSorted((one, other) => other.rank - one.rank).slice(0, MAX_NESTED)
+  const shown = distinct.filter((row) => kept.includes(row)).map(({ step, responses }) => ({ step, responses }))
+  const more = distinct.length - kept.length
+  return more === 0 ? shown : [...shown, { step: `  … ${formatCount(more, 'more call')}`, responses: [] }]
+}
+
+function eventText(step: Exclude<GroupStep, ClientCall>): string {
+  switch (step.do) {
+    case 'cut':
+      return `*${step.peer} becomes unreachable*`
+    case 'lose':
+      return step.part === 'calls'
+        ? `*the calls of ${step.method} from ${step.from} to ${step.to} get lost*`
+        : `*the replies to ${step.method} from ${step.to} to ${step.from} get lost*`
+    case 'heal':
+      return '*the network recovers*'
+    case 'move':
+      return `*${step.object.service.name} on ${step.object.peer} ${step.phase === 'new' ? 'upgrades' : 'rolls back'}*`
+  }
+}
+
+/** @param runs the mixed run, and the uniform run if the finding compares them @param read the final read that is shown */
+function listRows({ steps, last }: GroupHistory, runs: readonly GroupRun[], read?: ClientCall): Finding['history'] {
+  const [mixed] = runs as [GroupRun]
+  const running = new Map<Placed, number>()
+  const callRow = (call: ClientCall, level: number) => {
+    const made = asMixed(call)
+    const { service } = call.object
+    const end = endText({ object: call.object, running: versionAt(service, level) }, versionAt(service, made.level))
+    const texts = runs.map(({ responses }) => clipped(responseText(responses.get(call)), MAX_CELL))
+    const responses = [...new Set(texts)].filter((text) => text !== 'null' || texts[0] !== texts.at(-1))
+    return { step: `client → ${end}: ${clientCallText(made)}`, responses }
+  }
+  const rows = steps.slice(0, mixed.traces.length).flatMap((step, at) => {
+    if (step.do === 'move') running.set(step.object, step.object.service.levels[step.phase])
+    const own =
+      step.do === 'call'
+        ? callRow(step, running.get(step.object) ?? step.object.service.levels.old)
+        : { step: eventText(step), responses: [] }
+    return [own, ...nestedRows(mixed.traces[at]!.calls)]
+  })
+  const ofReads = new Set([...mixed.nested.values()].flat())
+  const late = mixed.traces[steps.length]?.calls.filter((call) => !ofReads.has(call)) ?? []
+  if (read === undefined && late.length === 0) return rows
+  const recovery = steps.findLast(({ do: kind }) => kind !== 'call' && kind !== 'move')?.do ?? 'heal'
+  const ending = `${recovery === 'heal' ? '' : 'the network recovers, and then '}all peers ${last === 'new' ? 'upgrade' : 'roll back'}`
+  const final = read === undefined ? [] : [callRow(read, read.object.service.levels[last])]
+  return [...rows, { step: `*${ending}*`, responses: [] }, ...nestedRows(late), ...final]
+}
+
+/** Builds the findings of one check. */
+export class GroupFindings {
+  readonly #upgraded: readonly GroupService[]
+
+  constructor(objects: readonly Placed[]) {
+    this.#upgraded = [...new Set(objects.map(({ service }) => service))].filter(isUpgraded)
+  }
+
+  #ownerOf(...services: (GroupService | undefined)[]): GroupService {
+    return services.find((one) => one !== undefined && isUpgraded(one)) ?? this.#upgraded[0]!
+  }
+
+  #compared({ history, mixed, uniform, spot }: Violation) {
+    const { call } = spot
+    const owner = this.#ownerOf(call.object.service, ...listPeerCalls(mixed).map(({ to }) => to?.object.service))
+    const version = versionAt(owner, owner.levels[history.uniform])
+    const result = ({ responses }: GroupRun): string => {
+      const response = responses.get(call)
+      return `${response?.kind === 'value' ? 'returns ' : ''}${responseText(response)}`
+    }
+    const callers = listClientCalls(history).some(({ asOld }) => asOld !== undefined) ? 'peers and clients' : 'peers'
+    return {
+      owner,
+      what: `${clientCallText(call)} on ${call.object.peer} ${result(mixed)}, but it ${result(uniform)} if all ${callers} run version ${version}`,
+      parts: {
+        className: owner.name,
+        isOfGroup: true as const,
+        history: listRows(history, [mixed, uniform], history.reads.includes(call) ? call : undefined),
+        declare: owner === call.object.service ? [call.method.name] : []
+      }
+    }
+  }
+
+  /** Describes a violation of the first law. */
+  differentState(violation: Violation): GroupFinding {
+    const { history, isDoubtful } = violation
+    const { what, parts } = this.#compared(violation)
+    const moments = history.last === 'undone' ? 'upgrade or roll back' : 'upgrade'
+    const doubt = isDoubtful ? '. Clients got different responses before, which may explain that' : ''
+    const isInFlight = listPeerCalls(violation.mixed).some(({ trouble }) => trouble !== undefined)
+    const inFlight =
+      'Work was in flight. Check that the form or the migration converts queued messages, and that both versions give a retry the same id. '
+    return {
+      ...parts,
+      severity: isDoubtful ? 'warning' : 'different',
+      rule: 'group state',
+      text: `the outcome of calls between peers depends on when they ${moments}: ${what}${doubt}`,
+      fix: `${isInFlight ? inFlight : ''}Compare the arguments and the replies above with what each version expects.`
+    }
+  }
+
+  /** Describes a violation of the second law. @param supplier the call that has set the field */
+  lostField(violation: Violation, supplier: ClientCall): GroupFinding {
+    const { what, parts } = this.#compared(violation)
+    const field = violation.spot.path.replace(/^(\[\])*\.?/, '')
+    return {
+      ...parts,
+      severity: 'different',
+      rule: 'lost field',
+      text: `old code loses ${field === '' ? 'a new value' : `the new field "${field}"`} that ${supplier.method.name} has stored: ${what}`,
+      fix: `Old code sends only what it sees of an entry. Let the form pass the new fields through, as ${RECIPE} shows.`
+    }
+  }
+
+  /** Describes a call that fails because of the way in which the versions fit together. */
+  failedCall({ history, mixed }: PairedRuns, call: PeerCall): GroupFinding {
+    const { from, code, to, method, version, outcome, trouble } = call
+    const callee = to!.object.service
+    const caller = endText(from, code)
+    const called = `${method}@${version}`
+    const { error, text } = outcome as { error: string; text: string }
+    const owner = this.#ownerOf(error === 'NoSuchMethod' ? from.object.service : undefined, callee)
+    const parts = {
+      className: owner.name,
+      isOfGroup: true as const,
+      rule: 'peer call',
+      history: listRows(history, [mixed]),
+      declare: []
+    } satisfies Partial<GroupFinding>
+    if (error === 'NoSuchMethod') {
+      const having = callee.versions.find(({ methods }) => methods.some(({ name }) => name === method))
+      const fix =
+        having &&
+        `If the code is written for version ${having.version}, set ${callee.name}: ${having.version} in "static calls".`
+      const problem = `${caller} calls ${called}, but version ${version} of ${callee.name} has no such method`
+      return {
+        ...parts,
+        severity: 'broken',
+        text: problem,
+        fix: fix ?? 'Correct the name, or add the method to "static methods".'
+      }
+    }
+    if (trouble === 'unserved' || error === 'Retired') {
+      const missing = trouble === 'unserved' ? 'future' : 'past'
+      // A schedule can make one class wait for another, but the peers of one class always meet in both versions.
+      const severity = callee === from.object.service || missing === 'past' ? 'different' : 'warning'
+      const problem = `${caller} calls ${called}, which ${runningText(to!)} cannot serve, because it has no ${missing} adapter`
+      return {
+        ...parts,
+        severity,
+        text: problem,
+        fix: `Give ${callee.name} a form or a ${missing} adapter (docs/tasks/classes.md#change-their-protocol).`
+      }
+    }
+    return {
+      ...parts,
+      severity: 'different',
+      text: `${endText(to!, version)} fails a call of ${called} that succeeds between peers of one version: ${clipped(text)}`,
+      fix: 'Correct the adapter. If it cannot serve such a call, let it throw Disallowed.'
+    }
+  }
+
+  /** Describes a conversion or a start that fails only while the peers run different versions. */
+  failedMove({ history, mixed }: PairedRuns): GroupFinding {
+    const { obstacle, text } = mixed.failure!
+    const step = history.steps[mixed.traces.length - 1]
+    return {
+      className: this.#ownerOf(step !== undefined && 'object' in step ? step.object.service : undefined).name,
+      isOfGroup: true as const,
+      severity: 'warning',
+      rule: obstacle === 'start' ? 'start' : 'conversion',
+      text: `${obstacle === 'start' ? 'an object does not start' : 'a conversion throws'} while peers call each other: ${clipped(text)}`,
+      history: listRows(history, [mixed]),
+      fix: 'Real peers upgrade with messages in their queues, so change the code to handle them.',
+      declare: []
+    }
+  }
+}

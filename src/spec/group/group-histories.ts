@@ -1,0 +1,309 @@
+/**
+ * Defines the histories of a group of peers, and runs them (SPEC Q44). Each history is run twice. In the *mixed* run the objects
+ * upgrade one by one. In the *uniform* run they all have one version, and restart instead.
+ *
+ * The clock advances after every call, until its messages have normally arrived. Work stays in flight only because of a fault, and
+ * both runs get the same faults. Otherwise a shorter retry interval would change the order of events, and look like a mistake.
+ */
+import type { Value } from '../../versions/author-api.ts'
+import type { KnownValues } from '../invisibility/generated-arguments.ts'
+import type { ChainCall, ChainMethod, ChainVersion, Response } from '../invisibility/paired-histories.ts'
+
+/** Whether an object runs the previous version, the new one, or the rollback. */
+export type Phase = 'old' | 'new' | 'undone'
+
+export interface GroupService {
+  readonly name: string
+  /** The name of the class at each level. */
+  readonly titles: readonly string[]
+  readonly versions: readonly ChainVersion[]
+  /** The level of the class in each phase. They are all equal unless the upgrade replaces the class. */
+  readonly levels: Readonly<Record<Phase, number>>
+  /** Whether the upgrade adds the class. Such a class runs from the beginning of each history. */
+  readonly isAdded: boolean
+  /** The methods whose behaviour changes on purpose. */
+  readonly changes: ReadonlySet<string>
+  readonly known: KnownValues
+}
+
+/** The object of a class on a peer. */
+export interface Placed {
+  readonly peer: string
+  readonly service: GroupService
+}
+
+export interface ClientCall extends ChainCall {
+  readonly object: Placed
+  /** The method of the previous version that the mixed run calls instead, as an old client would. */
+  readonly asOld?: ChainMethod
+}
+
+export type Fault =
+  | { readonly do: 'cut'; readonly peer: string }
+  /** The calls of one method on one link do not arrive, or they are executed but their caller does not learn that. */
+  | {
+      readonly do: 'lose'
+      readonly part: 'calls' | 'replies'
+      readonly from: string
+      readonly to: string
+      readonly method: string
+    }
+
+export interface GroupMove {
+  readonly do: 'move'
+  readonly object: Placed
+  readonly phase: Phase
+}
+
+export type GroupStep = ClientCall | GroupMove | Fault | { readonly do: 'heal' }
+
+export interface GroupHistory {
+  /** The phase of all objects in the uniform run. The clients are written for that version. */
+  readonly uniform: 'old' | 'new'
+  readonly steps: readonly GroupStep[]
+  /** The phase that all objects of both runs reach in the end. */
+  readonly last: 'new' | 'undone'
+  /** The calls of observers that reveal the final state. */
+  readonly reads: readonly ClientCall[]
+}
+
+/** An object, and the version that it was running at the time of a call. */
+export interface CallEnd {
+  readonly object: Placed
+  readonly running: number
+}
+
+/** A call that the code has made to another object. */
+export interface PeerCall {
+  readonly from: CallEnd
+  /** The version of the calling code. It differs from `from.running` if an adapter made the call. */
+  readonly code: number
+  /** The last object that the call has reached, if any. */
+  readonly to: CallEnd | undefined
+  readonly version: number
+  readonly method: string
+  readonly args: readonly Value[]
+  /** `error` is the name of the error. An outage is an error after which a caller should retry. */
+  readonly outcome:
+    | { readonly value: Value }
+    | { readonly error: string; readonly text: string; readonly isOutage: boolean }
+  readonly trouble?: 'unreachable' | 'lost' | 'unserved' | undefined
+}
+
+/** What the code has done since the last trace was taken. */
+export interface Trace {
+  readonly calls: PeerCall[]
+  /** The calls that objects have made through `context.self`. */
+  readonly ownCalls: { service: GroupService; method: string; args: readonly Value[] }[]
+  /** Identifies the code that has run for the methods in `changes`. */
+  readonly changed: Map<string, string>
+  readonly hasWritten: boolean
+}
+
+/** A group that runs the packed code. If that code fails, its methods return the failure as a response instead of throwing. */
+export interface RunningGroup {
+  /** Installs the previous version on empty states. */
+  start(seed: number): Promise<Response>
+  /** Stops an object and starts it in a phase, which may be its present one. */
+  move(object: Placed, phase: Phase, seed: number): Promise<Response>
+  call(call: ClientCall): Promise<Response>
+  setFault(fault: Fault | undefined): void
+  /** Advances the clock in jumps. The timers that are due fire once after each jump. */
+  pass(jumpsMs: readonly number[], seed: number): Promise<Response>
+  takeTrace(): Trace
+  close(): Promise<void>
+}
+
+export interface GroupSetup {
+  readonly objects: readonly Placed[]
+  /** The ids, names and labels of the peers. */
+  readonly addresses: readonly string[]
+  /** @param isFresh whether each start evaluates the modules again, as a new process would. This is slow. */
+  open(isFresh?: boolean): RunningGroup
+}
+
+export interface PlayOptions {
+  /** Whether several times as much time passes, with other random numbers for the timers and the starts. */
+  readonly isSlow?: boolean
+  /** Whether the clients' calls get other ids and random numbers. */
+  readonly isReseeded?: boolean
+  readonly isFresh?: boolean
+}
+
+export interface GroupRun {
+  readonly responses: Map<ClientCall, Response>
+  /** The calls between objects that were made before a client got its response. */
+  readonly nested: Map<ClientCall, readonly PeerCall[]>
+  /** One trace for each step, and one for the end of the history. */
+  readonly traces: Trace[]
+  /** Why the run has stopped early. */
+  failure?: Extract<Response, { kind: 'none' }>
+}
+
+/** The jumps after a step. The early ones are short, so that a message can take several hops. */
+export const STEP_JUMPS_MS = [200, 800, 4_000, 10_000, 15_000]
+/** The jumps after the last fault has ended, which must outlast a back-off. */
+const RECOVERY_JUMPS_MS = [...STEP_JUMPS_MS, 30_000, 60_000, 120_000]
+const LONG_BACKOFF_MS = 1_800_000
+const SLOWER = 4
+const OTHER_SEED = 7_919
+
+export const isFault = (step: GroupStep): step is Fault => step.do === 'cut' || step.do === 'lose'
+export const isUpgraded = ({ levels }: GroupService): boolean => levels.old !== levels.new
+export const versionAt = ({ versions }: GroupService, level: number): number => versions[level]!.version
+export const listClientCalls = ({ steps }: GroupHistory): ClientCall[] => steps.filter((step) => step.do === 'call')
+export const listPeerCalls = ({ traces }: GroupRun): PeerCall[] => traces.flatMap(({ calls }) => calls)
+
+/** Whether the clients of the previous version can still read the state after the upgrade. */
+export function hasOldObservers({ versions, levels }: GroupService): boolean {
+  const isServed = levels.old === levels.new || versions[levels.new]!.hasPast
+  return isServed && versions[levels.old]!.methods.some(({ kind }) => kind === 'observer')
+}
+
+/** Whether a call shows what the previous version knows. Without a past adapter, only the new observers can. */
+export const isKnownToOld = ({ object: { service }, level }: ClientCall): boolean =>
+  level === service.levels.old || !hasOldObservers(service)
+
+/** Returns the call as the mixed run makes it. */
+export function asMixed(call: ClientCall): ClientCall {
+  return call.asOld === undefined ? call : { ...call, level: call.object.service.levels.old, method: call.asOld }
+}
+
+class Stopped extends Error {}
+
+/** One run of a history. */
+class Player {
+  readonly run: GroupRun = { responses: new Map(), nested: new Map(), traces: [] }
+  readonly #setup: GroupSetup
+  readonly #group: RunningGroup
+  readonly #history: GroupHistory
+  readonly #isMixed: boolean
+  readonly #options: PlayOptions
+  readonly #seed: number
+  #pending: Trace[] = []
+
+  constructor(setup: GroupSetup, history: GroupHistory, isMixed: boolean, options: PlayOptions) {
+    this.#setup = setup
+    this.#group = setup.open(options.isFresh)
+    this.#history = history
+    this.#isMixed = isMixed
+    this.#options = options
+    this.#seed = options.isSlow === true ? OTHER_SEED : 1
+  }
+
+  async play(): Promise<void> {
+    const { uniform, steps } = this.#history
+    try {
+      this.#expect(await this.#group.start(this.#seed))
+      if (!this.#isMixed && uniform === 'new') await this.#moveAll('new')
+      await this.#pass(STEP_JUMPS_MS)
+      for (const [at, step] of steps.entries()) {
+        await this.#perform(step, steps[at + 1])
+        this.#endTrace()
+      }
+      await this.#finish()
+    } catch (error) {
+      if (!(error instanceof Stopped)) throw error
+    } finally {
+      this.#endTrace()
+      await this.#group.close()
+    }
+  }
+
+  async #perform(step: GroupStep, next: GroupStep | undefined): Promise<void> {
+    const group = this.#group
+    if (isFault(step)) return group.setFault(step)
+    if (step.do === 'heal') group.setFault(undefined)
+    else if (step.do === 'call') await this.#call(step)
+    else this.#expect(await group.move(step.object, this.#isMixed ? step.phase : this.#history.uniform, this.#seed))
+    const movesTogether = step.do === 'move' && next?.do === 'move'
+    if (!movesTogether) await this.#pass(STEP_JUMPS_MS)
+  }
+
+  /** The work in flight is finished before the last upgrades, so that the uniform run never migrates it. */
+  async #finish(): Promise<void> {
+    const { steps, last, reads } = this.#history
+    this.#group.setFault(undefined)
+    if (steps.some(isFault)) await this.#pass(RECOVERY_JUMPS_MS)
+    if (steps.some(isFault) && this.#options.isSlow === true) await this.#pass([LONG_BACKOFF_MS, ...STEP_JUMPS_MS])
+    await this.#moveAll(last)
+    await this.#pass(RECOVERY_JUMPS_MS)
+    for (const read of reads) await this.#call(read)
+  }
+
+  async #call(call: ClientCall): Promise<void> {
+    const made = this.#isMixed ? asMixed(call) : call
+    const seed = this.#options.isReseeded === true ? call.seed + OTHER_SEED : call.seed
+    this.#pending.push(this.#group.takeTrace())
+    const response = await this.#group.call({ ...made, seed })
+    this.#pending.push(this.#group.takeTrace())
+    this.run.responses.set(call, response)
+    this.run.nested.set(call, this.#pending.at(-1)!.calls)
+    const isRefused = response.kind === 'none' && ['refused', 'unserved'].includes(response.obstacle)
+    if (!isRefused) this.#expect(response)
+  }
+
+  async #moveAll(phase: Phase): Promise<void> {
+    for (const object of this.#setup.objects) this.#expect(await this.#group.move(object, phase, this.#seed))
+  }
+
+  async #pass(jumpsMs: readonly number[]): Promise<void> {
+    const jumps = this.#options.isSlow === true ? jumpsMs.flatMap((ms) => Array<number>(SLOWER).fill(ms)) : jumpsMs
+    this.#expect(await this.#group.pass(jumps, this.#seed + this.run.traces.length))
+  }
+
+  #expect(response: Response): void {
+    if (response.kind !== 'none') return
+    this.run.failure = response
+    throw new Stopped()
+  }
+
+  #endTrace(): void {
+    const parts = [...this.#pending, this.#group.takeTrace()]
+    this.#pending = []
+    this.run.traces.push({
+      calls: parts.flatMap(({ calls }) => calls),
+      ownCalls: parts.flatMap(({ ownCalls }) => ownCalls),
+      changed: new Map(parts.flatMap(({ changed }) => [...changed])),
+      hasWritten: parts.some(({ hasWritten }) => hasWritten)
+    })
+  }
+}
+
+export async function playGroup(
+  setup: GroupSetup,
+  history: GroupHistory,
+  run: 'mixed' | 'uniform',
+  options: PlayOptions = {}
+): Promise<GroupRun> {
+  const player = new Player(setup, history, run === 'mixed', options)
+  await player.play()
+  return player.run
+}
+
+/** The maximum number of candidates that are run while shrinking one history. */
+const MAX_ATTEMPTS = 80
+
+/** Removes steps as long as the history still shows a fault. The network's faults go first, and then the steps from the end. */
+export async function shortenGroup(
+  history: GroupHistory,
+  shows: (history: GroupHistory) => Promise<boolean>
+): Promise<GroupHistory> {
+  let best = history
+  let left = MAX_ATTEMPTS
+  const attempt = async (tried: GroupHistory): Promise<void> => {
+    const isShorter = tried.steps.length < best.steps.length || tried.last !== best.last
+    if (isShorter && left-- > 0 && (await shows(tried))) best = tried
+  }
+  const without = (isLeftOut: (step: GroupStep) => boolean): GroupHistory => ({
+    ...best,
+    steps: best.steps.filter((step) => !isLeftOut(step))
+  })
+  await attempt(without((step) => isFault(step) || step.do === 'heal'))
+  await attempt({ ...without((step) => step.do === 'move' && step.phase === 'undone'), last: 'new' })
+  for (let before = Number.POSITIVE_INFINITY; best.steps.length < before; ) {
+    before = best.steps.length
+    for (const step of best.steps.toReversed()) await attempt(without((one) => one === step))
+  }
+  return best
+}

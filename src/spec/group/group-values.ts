@@ -1,0 +1,119 @@
+/**
+ * Chooses the strings and numbers for the arguments of a group's clients. A call reaches another peer only if several earlier calls
+ * were valid and concerned the same keys. Most values therefore come from calls that the code has accepted.
+ */
+import { getOrInsert } from '../../caches.ts'
+import type { Generator } from '../../prng.ts'
+import type { Value } from '../../versions/author-api.ts'
+import { GeneratedArguments, ID_NAME, NUMERIC_NAME } from '../invisibility/generated-arguments.ts'
+import type { ChainMethod } from '../invisibility/paired-histories.ts'
+import { isRecord } from '../invisibility/value-types.ts'
+import { listLeaves } from './differences.ts'
+import type { GroupService, GroupSetup } from './group-histories.ts'
+
+type Scalar = string | number
+
+/** There are enough names for some of them to belong to different peers. */
+export const NAMES = ['ann', 'bob', 'eve', 'kim', 'max', 'zoe']
+const NUMBERS = [1, 2, 3, 5, 10, 20, 100, 500, 1000]
+const DECIMALS = ['1', '2.50', '5.00', '10', '20.00', '100', '500.00']
+const SEPARATORS = ['@', '@', '/', ':']
+const FORMATTED = ['ann@example.com', 'ann bob', 'bob eve eve', '2026-07-01', 'c0ffee00-0000-4000-8000-000000000001']
+const PEER_NAME = /(peer|node|host|zone|shard|member|server|region|target|destination|^to)(id|name)?$/i
+/** A larger number in a response is a timestamp or a total, which could make the code loop for hours if it were passed as a count. */
+const MAX_NUMBER = 10_000
+const MAX_KEPT = 16
+
+/** Values by the name of their parameter or field. */
+export class NamedValues {
+  readonly #values = new Map<string, Scalar[]>()
+
+  add(name: string, value: unknown): void {
+    if (Array.isArray(value)) for (const item of value) this.add(name, item)
+    else if (isRecord(value)) for (const [field, one] of Object.entries(value)) this.add(field, one)
+    else if (typeof value === 'string' || Math.abs(Number(value)) <= MAX_NUMBER) {
+      const values = getOrInsert(this.#values, name, () => [])
+      if (values.length < MAX_KEPT && !values.includes(value as Scalar)) values.push(value as Scalar)
+    }
+  }
+
+  /** @param name the name under which the values were added @default any name */
+  list(kind: 'string' | 'number', name?: string): Scalar[] {
+    const values = name === undefined ? [...this.#values.values()].flat() : (this.#values.get(name) ?? [])
+    return values.filter((one) => typeof one === kind)
+  }
+}
+
+/** Generates the arguments for one sequence of calls. */
+export class GroupValues {
+  readonly #setup: GroupSetup
+  readonly #draws: Generator
+  readonly #accepted: NamedValues
+  readonly #used = new NamedValues()
+  /** The first argument of a call usually names an entry, to which other calls refer under other names. */
+  readonly #keys = new NamedValues()
+  readonly #generators = new Map<GroupService, GeneratedArguments>()
+  #isReading = false
+  #isInventive = false
+
+  /** @param accepted the values of all earlier sequences, to which this one adds its own */
+  constructor(setup: GroupSetup, draws: Generator, accepted: NamedValues) {
+    this.#setup = setup
+    this.#draws = draws
+    this.#accepted = accepted
+  }
+
+  /** @param isInventive whether to try strings of other formats than plain names */
+  next(service: GroupService, { name, kind, parameters }: ChainMethod, isInventive: boolean): Value[] {
+    const choose = (type: 'string' | 'number', field: string): Value => this.#choose(service, type, field)
+    const create = () => new GeneratedArguments(this.#draws, service.known, false, choose)
+    this.#isReading = kind === 'observer'
+    this.#isInventive = isInventive
+    // The author's examples alone would always name the same keys.
+    const example = this.#draws.chance(0.5) ? name : ''
+    return getOrInsert(this.#generators, service, create).next(parameters, false, example).args
+  }
+
+  /** Remembers the values of a call that had an effect. */
+  learn({ parameters }: ChainMethod, args: readonly Value[], response: Value): void {
+    for (const [at, value] of args.entries()) {
+      this.#used.add(parameters[at]?.name ?? '', value)
+      this.#accepted.add(parameters[at]?.name ?? '', value)
+    }
+    this.#used.add('', response)
+    this.#keys.add('', listLeaves(args)[0])
+  }
+
+  #choose(service: GroupService, kind: 'string' | 'number', name: string): Value {
+    const draws = this.#draws
+    const reuse = this.#isReading ? 0.9 : 0.25
+    const isPlain = (one: Scalar): boolean => !this.#setup.addresses.includes(one as string)
+    const mayBeAny = this.#isInventive || this.#isReading
+    const used = this.#used.list(kind).filter((one) => mayBeAny || isPlain(one))
+    const sources = [
+      [kind === 'string' ? this.#keys.list(kind) : [], ID_NAME.test(name) ? 0.15 : 0.4],
+      [this.#used.list(kind, name), this.#isReading ? 0.6 : 0.35],
+      [kind === 'number' && this.#isReading ? [0, 0, 1, 2, 10] : used, reuse],
+      [this.#accepted.list(kind, name), 0.4],
+      [service.known.constants.filter((one) => typeof one === kind), this.#isInventive ? 0.2 : 0]
+    ] as const
+    for (const [values, probability] of sources)
+      if (values.length > 0 && draws.chance(probability)) return draws.pick<Scalar>(values)
+    return kind === 'number' ? draws.pick(NUMBERS) : this.#inventString(name)
+  }
+
+  #inventString(name: string): string {
+    const draws = this.#draws
+    const { addresses, objects } = this.#setup
+    if (NUMERIC_NAME.test(name) && draws.chance(0.8)) return draws.pick(DECIMALS)
+    const mayBePeer = PEER_NAME.test(name) ? 0.5 : this.#isInventive ? 0.1 : 0
+    if (draws.chance(mayBePeer)) return draws.chance(0.7) ? draws.pick(objects).peer : draws.pick(addresses)
+    if (ID_NAME.test(name) && draws.chance(0.5)) return `id${draws.between(100, 999)}`
+    if (!this.#isInventive || draws.chance(0.3)) return draws.pick(NAMES)
+    if (draws.chance(0.4)) return draws.pick([...FORMATTED, ...DECIMALS.slice(0, 2)])
+    // An address often names the peer, as in `ann@store-1`.
+    const parts = [draws.pick(NAMES), draws.pick(objects).peer]
+    const separator = draws.pick(SEPARATORS)
+    return (separator === '@' ? parts : parts.reverse()).join(separator)
+  }
+}

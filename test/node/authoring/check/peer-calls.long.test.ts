@@ -1,0 +1,68 @@
+/** SPEC Q44: the check runs a group of peers, and finds mistakes in the calls between them. */
+import assert from 'node:assert/strict'
+import { cp } from 'node:fs/promises'
+import { join } from 'node:path'
+import { runUpstart } from '../../cli/run-upstart.ts'
+import { Project } from './authored-upgrades.ts'
+import { CORRECT, FIRST, MISTAKES } from './bank.ts'
+
+const EXAMPLES = join(import.meta.dirname, '../../../../examples')
+
+describe('Q44: the check of a group', function () {
+  this.timeout(600_000)
+  let project: Project
+  beforeEach(async () => {
+    project = await Project.create()
+  })
+  afterEach(() => project.remove())
+
+  for (const [title, [version, rule]] of Object.entries(MISTAKES))
+    it(`stops a version that ${title}`, async () => {
+      await project.release(FIRST)
+      const { ok, findings } = await project.check(version, '--strict')
+      assert.equal(ok, false)
+      const failures = findings.filter(({ isOfGroup, severity }) => isOfGroup && severity !== 'warning')
+      assert.deepEqual(
+        failures.map((one) => one.rule),
+        [rule]
+      )
+    })
+
+  for (const [title, version] of Object.entries(CORRECT))
+    it(`passes a version that ${title}`, async () => {
+      await project.release(FIRST)
+      const { ok, findings, verdict } = await project.check(version, '--strict')
+      assert.deepEqual([ok, findings], [true, []])
+      assert.match(verdict, /calls between versions$/)
+    })
+
+  it('shows the peer, the version and the adapter of each call in the shortest history', async () => {
+    await project.release(FIRST)
+    await project.write(MISTAKES['lets old code drop a new field']![0])
+    const { out } = await project.run('check', '--strict')
+    assert.match(out, /old code loses the new field "plan" that open has stored/)
+    assert.match(out, /^ +client → Store@1 on peer\d \(future adapter\): open\(.*\)@2$/m)
+    assert.match(out, /^ +Store@1 on peer\d → Store@1 on peer\d: adopt\(.*\)@1$/m)
+    assert.equal(out.match(/^ +client → /gm)!.length, 3)
+    assert.match(out, /migrations\.md#keep-new-fields-in-entries-that-are-sent-on/)
+  })
+
+  it('accepts a difference once the change is declared', async () => {
+    await project.release(FIRST)
+    const [version] = MISTAKES['derives the id of a retry differently']!
+    assert.equal((await project.check({ ...version, fields: "changes: ['account']" }, '--strict')).ok, true)
+  })
+
+  it('runs the classes where "hosts" places them, and reports the calls that have happened', async () => {
+    await cp(join(EXAMPLES, 'mail'), project.directory, { recursive: true })
+    assert.equal((await project.run('pack', '--no-check')).code, 0)
+    const checked = ['check', project.path('v2'), '--parent', project.path('v1.upgrade'), '--effort', 'short']
+    const { ok, chains } = JSON.parse((await runUpstart([...checked, '--strict', '--json'])).out)
+    assert.deepEqual([ok, chains[0].group.peers], [true, 4])
+    const routes = chains[0].group.traffic.map((one: any) =>
+      [one.caller, one.callee, one.adapter, ...one.methods].join()
+    )
+    assert.ok(routes.includes('Relay@1,Mailbox@2,past adapter,deliver@1'), routes.join('\n'))
+    assert.ok(routes.includes('Relay@2,Mailbox@1,future adapter,deliver@2'), routes.join('\n'))
+  })
+})
