@@ -102,7 +102,7 @@ async function runClass(
 ): Promise<{ gaps: string[] }> {
   const { plan, seed, excluded } = work
   const code = new ChainCode(plan)
-  await watchdog.watch('importing the modules', () => code.load())
+  await watchdog.watchImport(() => code.load())
   const { versions, known, through, hasNewStart, isForwarding } = code
   const { needs = {} } = plan.versions[plan.target]!.upgrade
   const check = work.check === 'released' ? runReleased : checkInvisibility

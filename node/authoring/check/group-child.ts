@@ -35,7 +35,7 @@ function createPeers(lineages: readonly CheckedLineage[]): GroupPeer[] {
 async function loadLineage(plan: GroupClass, watchdog: Watchdog): Promise<CheckedLineage> {
   const { className, target, role } = plan
   const code = new ChainCode(plan)
-  await watchdog.watch('importing the modules', () => code.load())
+  await watchdog.watchImport(() => code.load())
   const isUpgraded = role === 'upgraded'
   const service: GroupService = {
     name: className,

@@ -18,10 +18,11 @@ export const STUCK_MS = 30_000
 export const UNUSUAL_CALL = 'with an unusual argument'
 /** A call that waits without using the CPU is stopped after this multiple of the time limit. */
 const WAIT_FACTOR = 10
+const IMPORT_FACTOR = 20
 /** The number of times that the thread polls within one time limit. */
 const POLLS = 10
-/** The shared memory holds an update counter, the length of the current call's name, and the name itself, which starts at this offset. */
-const TEXT_AT = 8
+/** The shared memory holds an update counter, the length of the current call's name, its multiple of the time limit, and from this offset on its name. */
+const TEXT_AT = 12
 const TEXT_BYTES = 256
 
 interface Watched {
@@ -44,7 +45,7 @@ export function stuckIn(directory: string): string | null {
  */
 export class Watchdog {
   readonly #shared = new SharedArrayBuffer(TEXT_AT + TEXT_BYTES)
-  readonly #numbers = new Int32Array(this.#shared, 0, 2)
+  readonly #numbers = new Int32Array(this.#shared, 0, 3)
   readonly #text = Buffer.from(this.#shared, TEXT_AT)
   #running = { calls: 0 }
 
@@ -93,9 +94,15 @@ export class Watchdog {
     }
   }
 
+  /** Loads the code under the watchdog. That may take much longer than a call, because each module has its own copy of its libraries. */
+  watchImport(load: () => Promise<void>): Promise<void> {
+    return this.watch('importing the modules', load, IMPORT_FACTOR)
+  }
+
   /** Runs a call under the watchdog. @param what the name under which the call is reported if it hangs */
-  watch<Result>(what: string, run: () => Promise<Result>): Promise<Result> {
+  watch<Result>(what: string, run: () => Promise<Result>, limitFactor = 1): Promise<Result> {
     const running = this.#running
+    this.#numbers[2] = limitFactor
     running.calls += 1
     this.#note(what)
     const result = run()
@@ -133,8 +140,7 @@ if (!isMainThread && workerData?.shared !== undefined) {
   // Save the compile cache now, because this thread runs until its process is killed.
   flushCompileCache()
   const watched = workerData as Watched
-  const numbers = new Int32Array(watched.shared, 0, 1)
-  const { stuckMs } = watched
+  const numbers = new Int32Array(watched.shared, 0, 3)
   let seen = -1
   let polls = 0
   let began = process.cpuUsage()
@@ -144,7 +150,9 @@ if (!isMainThread && workerData?.shared !== undefined) {
       ;[seen, polls, began] = [now, 0, process.cpuUsage()]
       return
     }
-    polls += 1
+    const factor = Math.max(1, numbers[2]!)
+    const stuckMs = watched.stuckMs * factor
+    polls += 1 / factor
     const { user, system } = process.cpuUsage(began)
     const how =
       (user + system) / 1000 >= stuckMs
@@ -153,5 +161,5 @@ if (!isMainThread && workerData?.shared !== undefined) {
           ? `did not finish within ${(stuckMs * WAIT_FACTOR) / 1000} s`
           : undefined
     if (how !== undefined && report(watched, how)) process.kill(process.pid, 'SIGKILL')
-  }, stuckMs / POLLS)
+  }, watched.stuckMs / POLLS)
 }
