@@ -150,7 +150,9 @@ function listOrders({ history, mixed }: PairedRuns): ClientCall[][] {
 async function isExplainedByOrder(setup: GroupSetup, runs: PairedRuns, varying: readonly Spot[]): Promise<boolean> {
   const { history, mixed } = runs
   // The work of a new client may wait for a timer that only the new version has.
-  const mayBeDelayed = history.uniform === 'new' || listPeerCalls(mixed).some(isDelayed)
+  const mayWait = history.uniform === 'new'
+  // A fault that names a method may delay only the uniform run, if the new version has renamed that method.
+  const mayBeDelayed = mayWait || [mixed, runs.uniform].some((run) => listPeerCalls(run).some(isDelayed))
   const hasFinalDifference = assess(runs, varying)!.state.some(({ call }) => history.reads.includes(call))
   if (!mayBeDelayed || !hasFinalDifference) return false
   for (const steps of listOrders(runs)) {
