@@ -90,6 +90,8 @@ export class ApplicationSite implements Witness {
   readonly #backups = new Map<Machine, Backup>()
   /** The hosts whose process is about to crash. */
   readonly #doomed = new Set<Machine>()
+  /** The last smoke test of each host, until that test ends. */
+  readonly #tasks = new Map<Machine, string>()
   #differences: ReadonlySet<string> = new Set()
   #added = 0
 
@@ -341,15 +343,18 @@ export class ApplicationSite implements Witness {
     this.note(`"migrateOnce" of version ${run.version} has ${hasSucceeded ? 'succeeded' : 'failed'}`)
   }
 
-  /** A run that is stopped ends as usual, because the peer has to ignore its outcome anyway. */
+  /** A run that is stopped frees the data at once. It still reports an outcome at its usual time, which the peer has to ignore. */
   #runSmokeTest(machine: Machine, effect: Extract<Effect, { type: 'smoke-test' }>): void {
-    if (effect.step === 'stop') return
     const { object, version, number } = effect
     const { process } = machine
+    const task = `${process} ${number}`
+    if (effect.step === 'stop') return this.#endTask(machine, task)
     const { durationMs, end } = beginTest(this, machine, effect)
     this.note(`${machine.id} begins the smoke test of version ${version}`)
+    this.#beginTask(machine, task)
     this.#after(durationMs, () => {
       if (!machine.up || machine.process !== process) return
+      this.#endTask(machine, task)
       const isServed = machine.host.servedVersion(OBJECT) === version
       const outcome = isServed ? end() : 'interrupted'
       this.note(`the smoke test of version ${version} on ${machine.id} is over: ${outcome}`)
@@ -358,13 +363,30 @@ export class ApplicationSite implements Witness {
     })
   }
 
+  /** A smoke test is a task, so the host does not switch to the next version while the test runs (SPEC Y40). */
+  #beginTask(machine: Machine, task: string): void {
+    this.#tasks.set(machine, task)
+    this.#post(machine, { type: 'data-use', object: OBJECT, reason: { kind: 'task', sentence: 'waits for task 1' } })
+  }
+
+  #endTask(machine: Machine, task: string): void {
+    if (this.#tasks.get(machine) !== task) return
+    this.#tasks.delete(machine)
+    this.#post(machine, { type: 'data-use', object: OBJECT, reason: undefined })
+  }
+
+  #post({ index, process }: Machine, event: Event): void {
+    this.fleet.kernel.after(0, EventKind.completion, index, process, event)
+  }
+
   /** A daemon publishes from which version its host came to each release, and `undo` reads from that which ones were skipped. */
-  #publishHops({ index, process }: Machine, version: number): void {
+  #publishHops(machine: Machine, version: number): void {
+    const { index } = machine
     const hops = getOrInsert(this.#hops, index, () => [])
     const from = this.chronicle.installed.get(index) ?? 0
     if (from !== version && this.packed.has(version)) hops.push([from, version])
     const migrations = { [OBJECT]: { version, changed: [], unchanged: hops.slice(-MAX_REPORTED_HOPS) } }
-    this.fleet.kernel.after(0, EventKind.completion, index, process, { type: 'annex', fields: { migrations } })
+    this.#post(machine, { type: 'annex', fields: { migrations } })
   }
 
   #look(): void {

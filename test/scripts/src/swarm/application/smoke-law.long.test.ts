@@ -133,6 +133,15 @@ describe('L53: the smoke test of a release', function () {
     assert.deepEqual([served(), logged(2).standing, site.status().fleetProblems], [[3], 'faulty', []])
   })
 
+  it('the next release waits until the test on its host has ended', async () => {
+    await start(1)
+    await deploy(BROKEN, 10_000)
+    await deploy({ schedule: 'immediate' }, 10_000)
+    assert.deepEqual([served(), outcomes(2)], [[2], [undefined]])
+    site.wait(30_000)
+    assert.deepEqual([served(), outcomes(2)], [[3], ['failed']])
+  })
+
   it('a restart repeats a test that it has interrupted, but not one that has failed', async () => {
     await start(1)
     await deploy(BROKEN, 20_000)
