@@ -72,6 +72,10 @@ export type ApplicationDeed =
   /** `skip-rehearsal` is `hasten --skip-database-rehearsal`. */
   | { what: 'accept' | 'skip-rehearsal' | 'migrate-again'; back: number }
   | { what: 'undo' | 'pause' | 'resume' | 'deploy-side' | 'add' | 'all-on' | 'back-up' }
+  /** `undo --to`. */
+  | { what: 'undo-to'; back: number; isForced: boolean }
+  /** The operator wants working code again, and follows what the status and `undo` print. */
+  | { what: 'go-back' }
   /** The cause of all faults so far goes away, as if it had been a dependency. */
   | { what: 'mend' }
   /** The operator waits until a remedy says to deploy a correction, spends `fixingMs` on the code, and follows the remedy. */
@@ -104,6 +108,8 @@ const COMPARED_EVERY = 5
 const LONG_MS = 200_000
 const SCHEDULES: readonly ScheduleName[] = ['default', 'default', 'manual', 'window', 'gradual', 'immediate']
 const FAULTS: readonly ReleaseFault[] = ['broken', 'fragile', 'errors', 'errors', 'crashes', 'loses-data']
+/** A release with one of these faults gets onto its canaries, and breaks them. */
+const SERVING_FAULTS: readonly ReleaseFault[] = ['errors', 'crashes', 'silent', 'silent']
 const PARTIAL_TROUBLES: readonly TroubleKind[] = ['partial', 'visitor', 'scanner', 'leaks']
 const TROUBLES: readonly TroubleKind[] = [
   'broken',
@@ -166,7 +172,11 @@ class Stories {
       this.#laterWave,
       this.#overtakenFault,
       this.#failedSmokeTest,
-      this.#rehearsedMigrations
+      this.#rehearsedMigrations,
+      this.#badStreak,
+      this.#hiddenFault,
+      this.#distantReturn,
+      this.#undoneSoak
     ]
     // Consecutive seeds take the stories in turn, and disturb them little, so that a small batch meets the premise of every law.
     this.#noise = 0.04
@@ -357,6 +367,71 @@ class Stories {
     )
   }
 
+  /** The fixes of a bad release are bad too. One may arrive before the release before it has been judged. */
+  #badStreak(): void {
+    this.#needSecondHost()
+    const random = this.#random
+    if (random.chance(0.3)) this.#prove()
+    const schedule = random.pick(['default', 'default', 'default', 'pair'] as const)
+    for (let left = random.pick([2, 3, 3]); left > 0; left--) {
+      const fault = random.pick(SERVING_FAULTS)
+      const smokeTestMs = fault === 'silent' ? random.pick(SMOKE_TESTS_MS) : undefined
+      const until = random.pick(['served', 'halted'] as const)
+      this.#add({ what: 'deploy', ...this.#plan(), schedule, fault, smokeTestMs }, 60_000, until)
+      if (random.chance(0.15)) this.#add({ what: 'deploy-side' })
+      if (random.chance(0.1)) this.#add({ what: 'hold', host: 'reporter' })
+      if (random.chance(0.1)) this.#add({ what: 'off', host: 'reporter', isClean: true })
+    }
+    this.#add(random.chance(0.75) ? { what: 'go-back' } : { what: 'correct', fixingMs: 0 })
+  }
+
+  /** No peer sees the fault of a release, and its hasty fix is bad too. */
+  #hiddenFault(): void {
+    const random = this.#random
+    if (random.chance(0.4)) this.#prove()
+    this.#rollOut({ ...this.#plan(), schedule: 'immediate', fault: 'silent' })
+    if (random.chance(0.25)) this.#add({ what: 'deploy-side' })
+    this.#halt()
+    this.#add({ what: 'go-back' })
+    if (random.chance(0.5)) this.#rollOut()
+  }
+
+  /** The operator names a release far back, while one host is offline and another one has yet to be added. */
+  #distantReturn(): void {
+    this.#needSecondHost()
+    const random = this.#random
+    const releases = random.pick([2, 3, 4])
+    const offAt = random.below(releases + 1)
+    for (let at = 0; at < releases; at++) {
+      if (at === offAt) this.#add({ what: 'off', host: this.hosts - 1, isClean: true })
+      this.#rollOut({ ...this.#plan(), schedule: random.pick(['immediate', 'gradual'] as const) })
+      if (random.chance(0.15)) this.#add({ what: 'deploy-side' })
+    }
+    if (random.chance(0.3)) this.#stall()
+    this.#add({ what: 'undo-to', back: 2 + random.below(releases - 1), isForced: false })
+    if (random.chance(0.5)) this.#add({ what: 'add' })
+    this.#add({ what: 'all-on' }, LONG_MS)
+    if (random.chance(0.3)) this.#add(this.#anyReturn())
+    this.#rollOut()
+  }
+
+  /** The release after one that is still soaking is undone. A host may be held while the canary is chosen. */
+  #undoneSoak(): void {
+    this.#needSecondHost()
+    const random = this.#random
+    const isHeld = random.chance(0.7)
+    if (isHeld) this.#add({ what: 'hold', host: this.#host() }, 1000)
+    this.#add({ what: 'deploy', schedule: 'long-soak' }, LONG_MS, 'served')
+    this.#add({ what: isHeld ? 'resume' : 'all-on' }, random.pick([30_000, 90_000]))
+    if (random.chance(0.3)) this.#add({ what: 'off', host: 'bystander', isClean: true }, 30_000)
+    this.#stall()
+    this.#add({ what: 'undo' }, 60_000)
+  }
+
+  #anyReturn(): ApplicationDeed {
+    return { what: 'undo-to', back: 1 + this.#random.below(4), isForced: this.#random.chance(0.3) }
+  }
+
   #rehearsedMigrations(): void {
     const acts = [this.#abandonedMigration, this.#acceptedMigration, this.#repeatedMigration]
     for (const act of this.#random.shuffle(acts)) act.call(this)
@@ -536,6 +611,7 @@ class Stories {
       { what: random.pick(['abort', 'abort', 'pause-release'] as const), back: random.pick([0, 0, 1]) },
       { what: random.pick(['undo', 'undo', 'pause', 'resume', 'mend'] as const) },
       { what: random.pick(['deploy-side', 'all-on', 'back-up'] as const) },
+      random.chance(0.6) ? this.#anyReturn() : { what: 'go-back' },
       { what: 'add' },
       { what: random.pick(['remove', 'restore', 'damage'] as const), host: this.#host() },
       {

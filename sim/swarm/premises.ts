@@ -31,6 +31,7 @@ export const PREMISES = {
     'law 5: a release is superseded',
     'law 5: a release follows a faulty one',
     'law 5: a release follows a good one that has failed on a host',
+    'law 5: a plain undo passes a release that is on trial on some hosts',
     'law 6: a run waits for a host',
     'law 6: a run waits for a host, with another service in between',
     'law 6: a run waits for a host, and the preceding release has failed',
@@ -59,6 +60,12 @@ export const PREMISES = {
     'law 16: a run begins after an acceptance',
     'law 16: a release is rehearsed again on another schema',
     'law 16: a release follows one that waits for a decision about its rehearsal',
+    'law 17: a bad release follows one that has broken a host',
+    'law 17: a canary is chosen while a host is held',
+    'law 18: the operator goes back past several bad releases',
+    'law 18: the operator goes back past a bad release that was cleared',
+    'law 18: "undo --to" passes several releases that have served',
+    'law 18: "undo --to" passes a migration',
     'remedies: the operator follows a remedy'
   ]
 } as const

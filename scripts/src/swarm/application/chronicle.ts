@@ -32,12 +32,20 @@ export const soakMsOf = ({ schedule }: ReleasePlan): number => SOAKS_MS[schedule
 /** A release with the fault `late` works for this long. */
 const LATE_MS = 120_000
 
+/** The hosts that run bad code, and those that run good code, each with the process of its peer. */
+export interface SortedHosts {
+  readonly broken: Map<Machine, number>
+  readonly sound: Map<Machine, number>
+}
+
 export interface ShippedRelease extends ReleasePlan {
   readonly version: number
   readonly entry: Entry
   /** The release whose code this version has. It differs from `version` for a rollback. */
   readonly origin: number
   readonly isGuarded: boolean
+  /** What `deploy` could know about the hosts. It is undefined for a rollback, and if the operator has named the canary. */
+  hostsAtDeploy?: SortedHosts | undefined
   /** The version that has undone or corrected it. */
   withdrawnBy?: number
   supersededBy?: number

@@ -10,7 +10,7 @@ import type { Said } from '../../../../sim/fleet/operator.ts'
 import { hash64 } from '../../../../sim/names.ts'
 import type { ReleasePlan } from '../../../../sim/swarm/application-episode.ts'
 import { Refusal } from '../../../../src/errors.ts'
-import type { RemedyOption } from '../../../../src/remedy.ts'
+import type { Remedy, RemedyOption } from '../../../../src/remedy.ts'
 import { encodeRestartOrder } from '../../../../src/statements/restart-order.ts'
 import {
   type DirectiveBody,
@@ -68,6 +68,11 @@ export class ApplicationCommands {
     const refusal = await this.#attempt(args)
     const way = refusal?.remedy?.find((one) => one.action === 'proceed' || rollsBack(one, args[0]!))
     for (const { command } of way?.steps ?? []) if (command !== null) await this.#attempt(command.argv.slice(1))
+  }
+
+  /** Runs an `upstart` command, and returns the advice of its refusal. */
+  async readAdvice(args: string[]): Promise<Remedy> {
+    return (await this.#attempt(args))?.remedy ?? []
   }
 
   async #attempt(args: string[]): Promise<Refusal | undefined> {

@@ -13,6 +13,7 @@ import { ApplicationCommands } from './commands.ts'
 import { correct } from './correction-law.ts'
 import { type Endings, judgeEndings, readEndings } from './other-service-law.ts'
 import { Recovery } from './recovery.ts'
+import { goBack, returnTo } from './rollback-law.ts'
 import { ApplicationSite } from './site.ts'
 
 /** The time that the first peers get to find each other. */
@@ -81,6 +82,12 @@ async function perform(site: ApplicationSite, commands: ApplicationCommands, dee
       return await commands.run('deploy', '--service', SIDE_OBJECT)
     case 'undo':
       return await commands.run('undo', '--append')
+    case 'undo-to': {
+      const release = site.chronicle.releases.at(-1 - deed.back)
+      return release && (await returnTo(site, commands, release, deed.isForced))
+    }
+    case 'go-back':
+      return await goBack(site, commands)
     case 'pause':
     case 'resume':
       return await commands.run(deed.what)

@@ -27,6 +27,7 @@ import { featureOf } from '../../../../src/upgrade/application/application.ts'
 import { independentSchedule } from '../../../../src/upgrade/application/independent-hosts.ts'
 import { markFeatures } from '../../../../src/upgrade/application/required-features.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
+import { sortHosts } from './canary-law.ts'
 import { CANARY_REGION, LINEAGE, OBJECT, WINDOW_EVERY_MINUTES, WINDOW_OPEN_MS } from './chronicle.ts'
 import { hasCode, listReferred } from './code-laws.ts'
 import { judgePassing } from './database-law.ts'
@@ -156,6 +157,7 @@ export class Releases {
       judgeCorrected(site, status, corrected, restored?.version)
       this.#overtake(version, plan, corrected, overtaken)
       this.#record(entry, { ...plan, schedule }, version)
+      if (wishes.canary === undefined) site.chronicle.get(version)!.hostsAtDeploy = sortHosts(site, site.contacted!)
     }
     this.resend()
   }
@@ -179,7 +181,7 @@ export class Releases {
     const isNewest = undone === reported.log.at(-1)
     if (!isNewest && named === undefined) checkAppended(status, undone, OBJECT, options as UndoOptions)
     if (!isNewest) checkAppendable(status, OBJECT, choice, false)
-    if (options.force !== true) judgeUndo(site, site.contacted!, choice.target.version)
+    if (options.force !== true) judgeUndo(site, site.contacted!, choice.target.version, named === undefined)
     const { restores, replaces, ways } = choice.isPacked
       ? { ...packed!, replaces: [release.entry] }
       : this.#shapeRollback(status, choice.target.origin)

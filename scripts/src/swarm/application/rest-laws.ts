@@ -1,6 +1,7 @@
 /** The laws about what must happen without the operator. They are judged once nothing has moved for longer than any pace explains. */
 import type { Machine } from '../../../../sim/machine/machine.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
+import { CANARIES, isHeld } from './canary-law.ts'
 import { OBJECT, type ShippedRelease } from './chronicle.ts'
 import { hasCode, judgeRollbackCode, listReferred } from './code-laws.ts'
 import { findCurrent, findPreceding, isBehindDatabase, isSound, type Observations } from './observations.ts'
@@ -14,6 +15,7 @@ export function judgeRest(seen: Observations): void {
     judgeWaitingRun(seen, machine)
     judgeRollbackCode(seen, machine, listReached(seen, machine))
   }
+  judgeHeldCanary(seen)
 }
 
 const listReached = ({ running, told }: Observations, { index }: Machine): Machine[] =>
@@ -94,6 +96,23 @@ function judgeOutdated(seen: Observations, machine: Machine): void {
     journal.report('law 7', `${id} is two releases behind the database, and has stopped serving`)
   if (!seen.status(machine).fleetProblems!.some(({ peers }) => peers.includes(id)))
     journal.report('law 7', `${id} is two releases behind the database, and no problem names it`)
+}
+
+/** Some host must have begun with the newest release if only holds could be in its way (SPEC S70). */
+function judgeHeldCanary(seen: Observations): void {
+  const { chronicle, running, journal } = seen
+  const release = chronicle.releases.at(-1)
+  const previous = chronicle.releases.at(-2)
+  if (release === undefined || previous === undefined || CANARIES[release.schedule] === undefined) return
+  if (release.triedBy.size > 0 || release.migrateOnce !== undefined || !isSound(chronicle, previous)) return
+  if (previous.wasTroubled) return
+  const others = running.filter((one) => !isHeld(chronicle, release, one))
+  if (others.length === 0 || others.length === running.length) return
+  const isReady = (one: Machine): boolean =>
+    one.host.servedVersion(OBJECT) === previous.version && isFree(seen, one, release)
+  if (!others.every(isReady)) return
+  const finding = `no host takes the place of a held canary of version ${release.version}`
+  journal.report('law 17', `${finding}: ${describeWait(others[0]!)}`, finding)
 }
 
 /** The newest release's run must have begun on its host if only offline hosts lack the release before it. */

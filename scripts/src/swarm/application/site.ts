@@ -18,6 +18,7 @@ import { discardDamaged, REPORT_KEYS } from '../../../../src/overlay/protocol/sn
 import { Generator } from '../../../../src/prng.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
 import { type DaemonHost, SimulatedDaemon } from '../daemon.ts'
+import { judgeCanary } from './canary-law.ts'
 import { CANARY_REGION, Chronicle, LINEAGE, OBJECT, type ShippedRelease } from './chronicle.ts'
 import { Clients } from './clients.ts'
 import { judgeFetching, judgeRehearsedCode } from './code-laws.ts'
@@ -266,6 +267,7 @@ export class ApplicationSite implements Witness {
     const machine = this.fleet.machines[node]!
     judgeStart(this, machine, release)
     judgeTestedStart(this, machine, release)
+    judgeCanary(this, machine, release)
     release.wasStarted = true
     this.#onTried(machine, release)
     const { brokenOn } = this.fleet.world

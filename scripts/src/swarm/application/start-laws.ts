@@ -1,10 +1,10 @@
 /** The laws about what must not happen. They are judged when a host starts a release, a migration begins, or a release is signed. */
 import type { Status } from '../../../../node/operator/status/status.ts'
 import type { Machine } from '../../../../sim/machine/machine.ts'
-import { peerName } from '../../../../sim/names.ts'
+import { indexOfPeer, peerName } from '../../../../sim/names.ts'
 import type { ReleaseFault } from '../../../../sim/swarm/application-episode.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
-import { type Chronicle, isWindowOpen, type ShippedRelease } from './chronicle.ts'
+import { type Chronicle, isWindowOpen, OBJECT, type ShippedRelease } from './chronicle.ts'
 import {
   findCondemningHalt,
   findCurrent,
@@ -15,6 +15,7 @@ import {
   listHalts,
   type Observations
 } from './observations.ts'
+import { findFailedTest } from './smoke-law.ts'
 
 /** A switch that has begun at the end of the window starts the new code a moment later. */
 const SWITCH_MS = 2000
@@ -220,10 +221,31 @@ export function judgeRollback(seen: Observations, contacted: Machine, restored: 
     journal.report('law 5', `a rollback would restore version ${restored}, which has been undone or corrected`)
 }
 
-/** The target of a rollback is fixed when it is packed, so it may have become faulty by the time of a plain `undo`. */
-export function judgeUndo(seen: Observations, contacted: Machine, restored: number): void {
-  if (findCondemningHalt(seen, contacted, seen.chronicle.get(restored)!) !== undefined)
-    seen.journal.report('law 5', `a plain undo restores version ${restored}, which is faulty`)
+/** Whether the contacted peer knows of a host that is on older code than a release, whether or not that host is online. */
+function hasHostBehind({ chronicle }: Observations, contacted: Machine, { origin }: ShippedRelease): boolean {
+  return [...contacted.known()].some(({ peer, objects }) => {
+    const own = chronicle.get(objects[OBJECT]?.version ?? 0)
+    return own !== undefined && own.origin < origin && !chronicle.isRemoved(indexOfPeer(peer))
+  })
+}
+
+/** Judges the target of an `undo` without `--force`. @param isPlain whether the operator has named no target */
+export function judgeUndo(seen: Observations, contacted: Machine, restored: number, isPlain: boolean): void {
+  const { chronicle, journal } = seen
+  const target = chronicle.get(restored)!
+  const report = (text: string): void => journal.report('law 5', `an undo restores version ${restored}, ${text}`)
+  if (findCondemningHalt(seen, contacted, target) !== undefined) report('which is faulty')
+  if (findFailedTest(seen, contacted, target) !== undefined) report('which has failed its smoke test')
+  if (target.withdrawnBy !== undefined) report('which has been undone or corrected')
+  if (!isPlain) return
+  const wouldSpread = (one: ShippedRelease): boolean =>
+    one.wasServed === true && !one.wasCleared && hasHostBehind(seen, contacted, one)
+  if (wouldSpread(target)) report('which moves a host forward to uncleared code')
+  const passed = chronicle.releases.slice(0, -1).filter((one) => one.version > restored && one.origin !== target.origin)
+  if (passed.some((one) => isSound(chronicle, one) && wouldSpread(one)))
+    journal.meet('law 5: a plain undo passes a release that is on trial on some hosts')
+  const better = passed.findLast((one) => isGood(seen, contacted, one))
+  if (better !== undefined) report(`although the later version ${better.version} is good`)
 }
 
 /** What `deploy` does has to agree with the standings that the operator has just read. Lost code has rules of its own. */

@@ -11,6 +11,7 @@ import type { Authority, Effect, Event } from '../../../../../src/overlay/protoc
 import { HALT_KEYS, STEADY_RELEASES } from '../../../../../src/overlay/protocol/snapshot.ts'
 import { option, step, upstart } from '../../../../../src/remedy.ts'
 import { isAcceptance } from '../../../../../src/upgrade/peer-rehearsal.ts'
+import type { Standing } from '../../../../../src/upgrade/standing/standing.ts'
 
 /** Each line has an episode that once failed, and the behaviour that it shows. The first one has a halt and a night. */
 const EPISODES: (ApplicationEpisode & { story: string })[] = readFileSync(
@@ -118,9 +119,29 @@ class VerdictLosingDaemon extends SimulatedDaemon {
   }
 }
 
+/** Its status makes `deploy` believe that no host could obey a release that names its first hosts. */
+class CanaryDrawingDaemon extends SimulatedDaemon {
+  override status(): Status {
+    const status = super.status()
+    return { ...status, peers: status.peers.map((one) => ({ ...one, release: '0.9.0' })) }
+  }
+}
+
+/** It changes the standing that its status gives to one version. */
+const misjudging = (version: number, standing: Standing): typeof SimulatedDaemon =>
+  class extends SimulatedDaemon {
+    override status(): Status {
+      const status = super.status()
+      const isMisjudged = status.log.length > 2
+      const log = status.log.map((one) => (isMisjudged && one.version === version ? { ...one, standing } : one))
+      return { ...status, log }
+    }
+  }
+
 const TESTED: ApplicationStep = { what: 'deploy', schedule: 'immediate', smokeTestMs: 40_000, thenMs: 100_000 }
 const MIGRATION = { durationMs: 3000, ending: 'succeeds' } as const
 const REHEARSED = { what: 'deploy', schedule: 'immediate', migrateOnce: MIGRATION, hasDatabase: true } as const
+const RELEASE: ApplicationStep = { what: 'deploy', schedule: 'immediate', thenMs: 60_000 }
 const HALT: ApplicationStep = { what: 'deploy', schedule: 'default', fault: 'errors', thenMs: 120_000 }
 const OUTAGE: ApplicationStep[] = [
   { what: 'deploy', schedule: 'default', thenMs: 400_000, until: 'proven' },
@@ -218,6 +239,38 @@ describe('scripts/swarm --application', function () {
       ],
       HastyDaemon,
       /law 16.*without a rehearsal/
+    ))
+
+  it('a deploy that draws a new canary for each bad release breaks law 17 @long', () =>
+    assertFound(Array(4).fill({ ...HALT, thenMs: 50_000 }), CanaryDrawingDaemon, /law 17/))
+
+  it('an undo that offers no way past a cleared bad release breaks law 18 @long', () =>
+    assertFound(
+      [
+        { what: 'deploy', schedule: 'immediate', fault: 'silent', thenMs: 60_000 },
+        { ...HALT, fault: 'broken', thenMs: 40_000 },
+        { what: 'go-back', thenMs: 0 }
+      ],
+      misjudging(1, 'withdrawn'),
+      /law 18: no advice/
+    ))
+
+  it('an undo --to that refuses a good release breaks law 18 @long', () =>
+    assertFound(
+      [RELEASE, RELEASE, { what: 'undo-to', back: 2, isForced: false, thenMs: 30_000 }],
+      misjudging(1, 'withdrawn'),
+      /law 18.*does not return/
+    ))
+
+  it('a plain undo that ends a soak breaks law 5 @long', () =>
+    assertFound(
+      [
+        { what: 'deploy', schedule: 'long-soak', thenMs: 40_000 },
+        { what: 'deploy', schedule: 'manual', thenMs: 20_000 },
+        { what: 'undo', thenMs: 30_000 }
+      ],
+      misjudging(2, 'good'),
+      /law 5.*forward to uncleared code/
     ))
 
   it('a failure is shrunk to the steps and hosts that it needs', async () => {
