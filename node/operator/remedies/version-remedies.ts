@@ -6,6 +6,8 @@
 import { formatSome } from '../../../src/format.ts'
 import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import { advise, option, type Remedy, type RemedyOption, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
+import { findVersion } from '../../../src/upgrade/standing/evidence.ts'
+import { keepsItsTurn } from '../../../src/upgrade/standing/standing.ts'
 import { findOtherCanary, listServiceHosts, listStranded, listUnaware } from '../applications/host-risks.ts'
 import { readKind } from '../applications/logged-kind.ts'
 import { isServed } from '../applications/served-releases.ts'
@@ -16,7 +18,7 @@ import { findLogged } from '../status/logged-versions.ts'
 import { findFailure, isGone, isSwitching, nameIn, nameOf } from '../status/peer-status.ts'
 import { listHalting } from '../status/rehearsal-status.ts'
 import type { LoggedUpgrade, Status } from '../status/status.ts'
-import { originOf } from '../status/status-evidence.ts'
+import { originOf, readServiceEvidence } from '../status/status-evidence.ts'
 import { peerArgument } from './peer-remedies.ts'
 import { foreseeUndo, isUnopposed, offerEarlierRelease, stepToReturn } from './rollback-choice.ts'
 import { findMembers, forbidRollback, isFinishing, listRefusingGroups } from './server-rollback.ts'
@@ -233,11 +235,20 @@ export function findObstructing(status: Known, object: string, migrates?: boolea
   return suspectOf(status, release.version) === 'version' ? { release, because: 'suspect' } : undefined
 }
 
+/** Whether the next release would wait for one that no host has served, and would not supersede it (L50). */
+function precedesNextMigration(status: Known, upgrade: LoggedUpgrade): boolean {
+  const { object } = upgrade.classes[0]!
+  if (isServed(upgrade) || !usesMigrateOnce(status, object)) return false
+  const service = readServiceEvidence(status, object)
+  return keepsItsTurn(service, findVersion(service, upgrade.version)!)
+}
+
 /** `deploy` corrects a faulty release by itself. Any other one that the correction would have to wait for is aborted first. */
 function listStepsToCorrect(status: Known, upgrade: LoggedUpgrade): RemedyStep[] {
   const { object } = upgrade.classes[0]!
-  const isSpreading = upgrade.standing === 'on trial' && isServed(upgrade) && hasHostsBehind(status, upgrade)
-  const stopped = findObstructing(status, object)?.release ?? (isSpreading ? upgrade : undefined)
+  const isSpreading = isServed(upgrade) && hasHostsBehind(status, upgrade)
+  const isInTheWay = upgrade.standing === 'on trial' && (isSpreading || precedesNextMigration(status, upgrade))
+  const stopped = findObstructing(status, object)?.release ?? (isInTheWay ? upgrade : undefined)
   const text = 'correct it, and deploy again'
   if (stopped === undefined) return listStepsToDeploy(status, upgrade, text)
   return [stepToAbort(stopped), stepToDeploy(status, upgrade, text)]
