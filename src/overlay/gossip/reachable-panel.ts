@@ -69,9 +69,10 @@ export function arrangePanel(members: readonly Candidate[], filter: Filter, host
     ({ candidate, stage }) => stage !== IS_WAITING || hosts.holdOf(candidate.peer) !== 'in force'
   )
   // An operator who holds a whole cohort must not thereby skip it.
-  return (free.length === 0 ? reachable : free)
-    .sort((a, b) => a.stage - b.stage || a.triedAt - b.triedAt)
-    .map(({ candidate }) => candidate)
+  const going = free.length === 0 ? reachable : free
+  // The canaries of a class keep their seats by their places, whatever their clocks say.
+  if (hosts.areIndependent) going.sort((a, b) => a.triedAt - b.triedAt)
+  return going.sort((a, b) => a.stage - b.stage).map(({ candidate }) => candidate)
 }
 
 function isMissing(member: Candidate, hosts: PanelHosts): boolean {

@@ -96,14 +96,15 @@ class ServicePlanner {
   async plan(): Promise<ServicePlan> {
     const { hasRollback, unpack } = this.#input
     const { upgrade, entry, object } = this.#target
-    const { server } = decodeVersion(upgrade)
+    const { server, firstHosts } = decodeVersion(upgrade)
     const members = await this.#planMembers()
     const stops = members.some(({ restarts }) => restarts !== false)
     const constraints = upgrade.schedule.constraints.filter(({ kind }) => kind !== 'recipe' && kind !== 'unit')
     const names = this.#schema.versions(object).map(({ className }) => className)
     const steps = stepsOf({ ...upgrade.schedule, constraints }, names)
+    const drawn = firstHosts === undefined ? 'go first' : 'follow the named hosts'
     if (steps.some(({ kind }) => kind === 'canary' || kind === 'waves'))
-      this.#unknown.add('which peers go first, because they are drawn from the hash of the final upgrade file')
+      this.#unknown.add(`which peers ${drawn}, because they are drawn from the hash of the final upgrade file`)
     if (stops && constraints.some(({ kind }) => kind === 'rolling'))
       this.#unknown.add(`the order in which members get the permit${server?.leader ? ', and which of them leads' : ''}`)
     const { peers: rehearsal = 'none' } = await readRehearsalSettings((await unpack(entry.hash))!, upgrade.to)

@@ -27,6 +27,7 @@ interface Member {
   hold?: Hold
   isOffline?: true
   isSwitching?: true
+  since?: number
 }
 
 const BY_PLACE: Filter = { by: 'place', from: 0, to: MILLION }
@@ -37,9 +38,9 @@ const HELD = { hold: 'in force' } as const
 function arrange(filter: Filter, areIndependent: boolean, ...members: Member[]): string {
   const memberOf = (peer: string): Member => members['abc'.indexOf(peer)]!
   const recordOf = (peer: string): ObjectRecord => {
-    const { state, isSwitching } = memberOf(peer)
+    const { state, isSwitching, since = 1 } = memberOf(peer)
     const version = state === 'runs' || state === 'sick' ? 2 : 1
-    return { version, target: 2, phase: isSwitching ? 'transforming' : 'waiting', since: 1 } as ObjectRecord
+    return { version, target: 2, phase: isSwitching ? 'transforming' : 'waiting', since } as ObjectRecord
   }
   const candidates = members.map(
     ({ state = 'waits' }, at): Candidate => ({ peer: 'abc'[at]!, place: at / 3, state, reason: '' })
@@ -83,6 +84,11 @@ describe('a panel', () => {
   it('S70: of a class keeps its order while no member has been held, and keeps its offline members in any case', () => {
     assert.equal(arrange(BY_PLACE, false, { isOffline: true }, { state: 'runs' }), 'ab')
     assert.equal(arrange(BY_PLACE, false, HELD, { isOffline: true }, {}), 'bc')
+  })
+
+  it('S54: orders the hosts that have tried the version by the time only if they are independent', () => {
+    const members: Member[] = [{ state: 'runs', since: 9 }, { state: 'runs' }, { hold: 'ended' }]
+    assert.deepEqual([arrange(BY_PLACE, true, ...members), arrange(BY_PLACE, false, ...members)], ['bac', 'abc'])
   })
 
   it('S54: of an application leaves out an offline host, unless it has failed or is the last one with the label', () => {
