@@ -286,6 +286,21 @@ describe('a peer that rehearses before it upgrades', () => {
       assert.deepEqual(peer.pending, ['all'])
     })
 
+  it('S69: rehearses the responses itself unless a host on good code has done so', () => {
+    for (const [named, scope, next] of [
+      ['peer-c', 'all', 'warm'],
+      ['peer-b', 'all', 'all'],
+      ['peer-c', 'data', 'all']
+    ] as const) {
+      const peer = new RehearsingPeer()
+      peer.inject({ ...LATE, constraints: [{ kind: 'firstHosts', peers: [named], among: 3 }] })
+      peer.other({ version: 2 })
+      peer.otherHasRehearsed(2, { scope })
+      peer.read()
+      assert.deepEqual(peer.pending, [next])
+    }
+  })
+
   it('rehearses its data if the other peers are known to have rehearsed only a later version', () => {
     const peer = new RehearsingPeer()
     peer.inject(LATE)

@@ -47,6 +47,13 @@ const reportedIn = (table: RouteTable, more: Partial<RouteCircumstances> = {}): 
 describe('the table of routes', function () {
   this.timeout(300_000)
 
+  it('S69: a route that had just begun to fail excuses the next version, unless this host tries that for the others', () => {
+    const unreported = failing([SHORT])
+    const reportedAfter = (mustRepair: boolean): string[] =>
+      reportedIn(addWords(count(inheritRoutes(unreported, true, mustRepair), [SHORT], 5, 5), PUBLIC_WORDS))
+    assert.deepEqual([reportedAfter(false), reportedAfter(true)], [[], [SHORT]])
+  })
+
   it('S65: a million distinct paths keep it bounded, and displace no established route @long', () => {
     const toWord = (number: number): string => number.toString(26).replaceAll(/\d/g, (digit) => 'qrstuvwxyz'[+digit]!)
     const established = Array.from(
