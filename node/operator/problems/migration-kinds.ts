@@ -254,7 +254,7 @@ export const MIGRATION_KINDS = {
       ...(isFaulty === true
         ? [signAsCorrection(status, findLogged(status, version!)!, IF_OLD_CODE_WORKS)]
         : [
-            ...passStranded(status, findLogged(status, version!)!),
+            ...passStranded(status, findLogged(status, version!)),
             goOnAtOnce(IF_OLD_CODE_WORKS, version!),
             ...correctObstructing(status, findLogged(status, version!)!, `if version ${preceding} is at fault`)
           ])

@@ -310,7 +310,8 @@ function listStepsToDeploy(status: Known, upgrade: LoggedUpgrade, text: string, 
 }
 
 /** Returns the option that signs a waiting release again, if its run waits for hosts that cannot install the preceding release. */
-export function passStranded(status: Known, waiting: LoggedUpgrade): Remedy {
+export function passStranded(status: Known, waiting: LoggedUpgrade | undefined): Remedy {
+  if (waiting === undefined) return []
   const { object } = waiting.classes[0]!
   const stranded = listStranded(status, object)
   const { preceding = 0, peers = [] } = waiting.release?.lagging ?? {}
