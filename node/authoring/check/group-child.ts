@@ -15,7 +15,7 @@ const PEERS = 3
 const PEERS_PER_LABEL = 2
 
 /** Peers that exchange many messages, as voters do, get fewer histories. Unlike a time limit, this gives the same result on every machine. */
-const CALLS_PER_HISTORY = 300
+const CALLS_PER_HISTORY = 500
 
 function hostsOf({ versions, target }: GroupClass): Hosts {
   const [entry] = Object.entries(placementOf(versions[target]!.upgrade.schedule)?.labels ?? {})

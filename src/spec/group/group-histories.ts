@@ -160,9 +160,14 @@ export function hasOldObservers({ versions, levels }: GroupService): boolean {
   return isServed && versions[levels.old]!.methods.some(({ kind }) => kind === 'observer')
 }
 
-/** Whether a call shows what the previous version knows. Without a past adapter, only the new observers can. */
-export const isKnownToOld = ({ object: { service }, level }: ClientCall): boolean =>
-  level === service.levels.old || !hasOldObservers(service)
+/** Whether a call shows only what the previous version knows. Without a past adapter, the new observers have to stand in. */
+export function isKnownToOld({ object: { service }, level, method }: ClientCall): boolean {
+  if (level === service.levels.old || !hasOldObservers(service)) return true
+  const namesake = service.versions[service.levels.old]!.methods.find(({ name }) => name === method.name)
+  const result = JSON.stringify(method.result)
+  // A type that is not declared may hide a new field.
+  return JSON.stringify(namesake?.result) === result && !result.includes('"unknown"')
+}
 
 /** Returns the call as the mixed run makes it. */
 export function asMixed(call: ClientCall): ClientCall {

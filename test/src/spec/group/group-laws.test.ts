@@ -1,16 +1,16 @@
 /** SPEC Q44: how the two runs of a group's history are compared. */
 import assert from 'node:assert/strict'
 import { isWithin, listDifferences } from '../../../../src/spec/group/differences.ts'
-import { shortenGroup } from '../../../../src/spec/group/group-histories.ts'
+import { isKnownToOld, shortenGroup } from '../../../../src/spec/group/group-histories.ts'
 import { assess, findIntended } from '../../../../src/spec/group/group-laws.ts'
 
-const observer = { name: 'get', kind: 'observer' }
+const observer = { name: 'get', kind: 'observer', result: { kind: 'number' } }
 const service = { levels: { old: 0, new: 1 }, versions: [{ methods: [observer] }, { hasPast: true }] }
 const callOf = (kind: string, level = 0, more = {}): any => ({
   do: 'call',
   object: { service },
   level,
-  method: { kind },
+  method: { kind, result: { kind: 'string' } },
   ...more
 })
 const ASKED = { outcome: { value: 1 } }
@@ -57,6 +57,13 @@ describe('Q44: the laws of a group', () => {
   it('gives a difference to the first law if old clients see it, and otherwise to the second', () => {
     assert.deepEqual(judge(write, [0, 1, 1], [0, 2, 2]), [[1], [], false])
     assert.deepEqual(judge(write, [0, 1, 1], [0, 1, 2]), [[], [2], false])
+  })
+
+  it('counts a new observer as an old one if its result type is declared and unchanged', () => {
+    const isKnown = (method: object) => isKnownToOld(callOf('observer', 1, { method }))
+    assert.equal(isKnown(observer), true)
+    assert.equal(isKnown({ ...observer, result: { kind: 'string' } }), false)
+    assert.equal(isKnown({ ...observer, name: 'find' }), false)
   })
 
   it('compares a response that other peers have supplied, unless there was a fault or a delay', () => {
