@@ -135,13 +135,24 @@ export async function listVarying(setup: GroupSetup, { history, uniform }: Paire
   return [...listDifferences(all, uniform, slow), ...(isUsable ? listDifferences(all, uniform, reseeded) : [])]
 }
 
-/** Lists the history without its faults, and the variants in which one call comes at another time or has failed without an effect. */
-function listOrders({ history, mixed }: PairedRuns): ClientCall[][] {
-  const calls = listClientCalls(history)
-  const others = calls.flatMap((call, from) => {
+/** Lists the calls whose work may have been late in the mixed run. */
+function listLate({ history, mixed, uniform }: PairedRuns): ClientCall[] {
+  const troubled = mixed.traces.findIndex(({ calls }) => calls.some(isDelayed))
+  return history.steps.filter((step, at): step is ClientCall => {
+    // The work of a new client may wait for a timer that only the new version has.
+    const waits = history.uniform === 'new' && mixed.traces[at]!.calls.length < uniform.traces[at]!.calls.length
+    return step.do === 'call' && (waits || (troubled >= 0 && at >= troubled))
+  })
+}
+
+/** Lists the history without its faults, and the variants in which one late call comes later or has failed without an effect. */
+function listOrders(runs: PairedRuns): ClientCall[][] {
+  const calls = listClientCalls(runs.history)
+  const others = listLate(runs).flatMap((call) => {
+    const from = calls.indexOf(call)
     const rest = calls.toSpliced(from, 1)
-    const moved = [...calls.keys()].filter((to) => to > from || to < from - 1).map((to) => rest.toSpliced(to, 0, call))
-    return mixed.responses.get(call)!.kind === 'value' ? moved : [rest, ...moved]
+    const moved = [...calls.keys()].filter((to) => to > from).map((to) => rest.toSpliced(to, 0, call))
+    return runs.mixed.responses.get(call)!.kind === 'value' ? moved : [rest, ...moved]
   })
   return [calls, ...others]
 }
@@ -149,10 +160,8 @@ function listOrders({ history, mixed }: PairedRuns): ClientCall[][] {
 /** Whether peers of one version reach the state of the mixed run too, if the delayed work arrives in another order. */
 async function isExplainedByOrder(setup: GroupSetup, runs: PairedRuns, varying: readonly Spot[]): Promise<boolean> {
   const { history, mixed } = runs
-  // The work of a new client may wait for a timer that only the new version has.
-  const mayWait = history.uniform === 'new'
   // A fault that names a method may delay only the uniform run, if the new version has renamed that method.
-  const mayBeDelayed = mayWait || [mixed, runs.uniform].some((run) => listPeerCalls(run).some(isDelayed))
+  const mayBeDelayed = listLate(runs).length > 0 || listPeerCalls(runs.uniform).some(isDelayed)
   const hasFinalDifference = assess(runs, varying)!.state.some(({ call }) => history.reads.includes(call))
   if (!mayBeDelayed || !hasFinalDifference) return false
   for (const steps of listOrders(runs)) {
