@@ -90,7 +90,9 @@ function describeCrash(what: string, cause: string): Finding {
 function addGroup(report: ChainReport, { findings, compared, intended, samples: _, ...evidence }: GroupReport): void {
   const { className } = report
   report.group = evidence
-  report.findings = [...report.findings, ...findings.filter((one) => one.className === className)]
+  // If the class does not start alone either, its own report says whether that is due to this machine.
+  const own = findings.filter((one) => one.className === className && (one.rule !== 'start' || report.histories > 0))
+  report.findings = [...report.findings, ...own]
   const declared = report.changes.filter((method) => intended.has(`${className}.${method}`))
   report.intended = [...new Set([...report.intended, ...declared])].sort()
   report.methods = report.methods.map((one) => {
@@ -113,10 +115,10 @@ class Children {
     this.#progress = progress
   }
 
-  /** A method that loops is left out. The check of its class decides whether the upgrade is the cause. */
+  /** A method that loops is left out in that version. The search then reports it unless the previous version loops too. */
   checkGroup(classes: readonly GroupClass[]): Promise<Outcome<GroupReport>> {
     const methods = classes.flatMap(({ className, versions }) =>
-      versions.flatMap(({ methods }) => Object.keys(methods).map((name) => `${className}.${name}`))
+      versions.flatMap(({ version, methods }) => Object.keys(methods).map((name) => `${className}.${name}@${version}`))
     )
     return this.#runWithoutLoops({ check: 'group', classes }, methods, async () => true)
   }
@@ -137,11 +139,12 @@ class Children {
     isExcused: (method: string, stuck: string, excluded: ReadonlySet<string>) => Promise<boolean>
   ): Promise<Outcome<Report>> {
     const excluded = new Set<string>()
+    const most = subject.check === 'group' ? 2 * MAX_EXCLUDED : MAX_EXCLUDED
     for (;;) {
       const outcome = await this.#run<Report>(subject, excluded)
-      if ('report' in outcome || outcome.stuck === undefined || excluded.size === MAX_EXCLUDED) return outcome
+      if ('report' in outcome || outcome.stuck === undefined || excluded.size === most) return outcome
       const { stuck } = outcome
-      const method = methods.find((one) => stuck.startsWith(`${one}@`))
+      const method = methods.find((one) => stuck.startsWith(`${one}@`) || stuck.startsWith(`${one} `))
       if (method === undefined) return outcome
       if (!(await isExcused(method, stuck, excluded))) return { failed: `${stuck}, unlike in the previous version` }
       excluded.add(method)

@@ -28,7 +28,7 @@ export type ChildWork = Subject & {
   directory: string
   histories: number
   seed: number
-  /** The methods that must not be called, because a call did not return. In a group, they are named `Class.method`. */
+  /** The methods that must not be called, because a call did not return. In a group, they are named `Class.method@version`. */
   excluded: ReadonlySet<string>
 }
 

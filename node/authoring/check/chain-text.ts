@@ -107,20 +107,19 @@ export const hasUncheckedCalls = ({ callsPeers, group }: ChainReport, isSpecifie
   !isSpecified && (group === undefined ? callsPeers : countMixedCalls(group) === 0)
 
 /** Returns the lines that say which calls between which versions have happened in the group. */
-function groupLines({ peers, histories, hasRollbacks, traffic, newFields, gaps }: GroupEvidence): string[] {
+function groupLines({ peers, histories, events, traffic, newFields }: GroupEvidence): string[] {
   const rows = traffic.map(({ caller, callee, adapter, methods, calls }) => {
     return [caller, callee, adapter ?? 'object', calls.toLocaleString('en-US'), methods.join(', ')]
   })
-  const faults = `unreachable peers${hasRollbacks ? ', lost replies and rollbacks' : ' and lost replies'}`
+  const faults = events.length === 0 ? '' : `, with ${new Intl.ListFormat('en-GB').format(events)}`
   const seen = table([['CALLER', 'CALLEE', 'SERVED BY', 'CALLS', 'METHODS'], ...rows]).replaceAll(/^/gm, '    ')
   return [
     rows.length === 0
       ? 'group: the generated calls caused no call between peers; give valid arguments in upgrade.ts: examples: { METHOD: [[ARGUMENT, …]] }'
-      : `group: compared ${formatCount(histories, 'history', 'histories')} on ${peers} peers, with ${faults}\n${seen}`,
+      : `group: compared ${formatCount(histories, 'history', 'histories')} on ${peers} peers${faults}\n${seen}`,
     ...(newFields.length === 0
       ? []
-      : [`group: not compared, because only the new code fills them in: ${newFields.join(', ')}`]),
-    ...gaps.map((gap) => `group: not checked: ${gap}`)
+      : [`group: not compared, because only the new code fills them in: ${newFields.join(', ')}`])
   ]
 }
 
@@ -128,7 +127,8 @@ function groupLines({ peers, histories, hasRollbacks, traffic, newFields, gaps }
 export function chainLines(reports: readonly ChainReport[], specified: (className: string) => boolean): string[] {
   // The search ends at its first finding, so what it has covered until then says little.
   const hasEnded = reports.some((one) => failuresOf(one, true).some(({ isOfGroup }) => isOfGroup))
-  const group = hasEnded ? undefined : reports.find((one) => one.group !== undefined)?.group
+  const group = reports.find((one) => one.group !== undefined)?.group
+  const gaps = (group?.gaps ?? []).map((gap) => `group: not checked: ${gap}`)
   const ofClass = (report: ChainReport): string[] => [
     ...report.findings.flatMap((finding) => findingLines(report, finding)),
     ...evidenceLines(report),
@@ -137,7 +137,7 @@ export function chainLines(reports: readonly ChainReport[], specified: (classNam
       : []),
     ...report.notes.map((note) => `note: ${note}`)
   ]
-  return [...reports.flatMap(ofClass), ...(group === undefined ? [] : groupLines(group))]
+  return [...reports.flatMap(ofClass), ...(group === undefined || hasEnded ? [] : groupLines(group)), ...gaps]
 }
 
 /**

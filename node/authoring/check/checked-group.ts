@@ -27,7 +27,7 @@ import { memberOf } from '../../calls/router.ts'
 import { removeTreeSync } from '../../files/removed-trees.ts'
 import { upgradeDirectories } from '../../files/upgrade-directories.ts'
 import type { ChainCode } from './chain-code.ts'
-import { codeClock, hasProcessEnded, jump } from './code-clock.ts'
+import { codeClock, findLongestTimerMs, hasProcessEnded, jump } from './code-clock.ts'
 import { type GroupObject, type GroupPeer, isHostedOn, type Lineage, MemoryGroup, toChainCall } from './memory-group.ts'
 import { isOutage, runStep } from './step.ts'
 import type { Watchdog } from './watchdog.ts'
@@ -164,6 +164,10 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
       if (response.kind === 'none') return response
     }
     return NOTHING
+  }
+
+  get longestTimerMs(): number {
+    return findLongestTimerMs()
   }
 
   takeTrace(): Trace {

@@ -121,6 +121,8 @@ export async function jump(ms: number): Promise<void> {
   }
 }
 
+export const findLongestTimerMs = (): number => Math.max(0, ...[...waiting.values()].map(({ delayMs }) => delayMs))
+
 function firstDue(endMs: number): [unknown, Timer] | undefined {
   let first: [unknown, Timer] | undefined
   for (const entry of waiting)

@@ -82,7 +82,7 @@ export class UpgradeGenerator {
     this.#focuses = draws.shuffle(weighted)
   }
 
-  get mayRollBack(): boolean {
+  get #mayRollBack(): boolean {
     return this.#upgraded.every(({ service: { versions, levels } }) => {
       return levels.undone > levels.new && versions[levels.new]!.hasPast && versions[levels.undone]!.hasPast
     })
@@ -101,8 +101,8 @@ export class UpgradeGenerator {
     const senders = before.filter((one) => isRelated(one, focus) && one.background.some(isRemote))
     const origin = senders.length > 0 && draws.chance(0.4) ? senders.at(-1)! : focus
     const fault = origin === focus && draws.chance(0.3) ? undefined : this.#pickFault(origin)
-    const rollsBack = script.phase === 'old' && this.mayRollBack && draws.chance(0.15)
-    const { early, late } = this.#pickMoves(rollsBack)
+    const rollsBack = script.phase === 'old' && this.#mayRollBack && draws.chance(0.15)
+    const { early, late } = this.#pickMoves(rollsBack, fault?.do === 'lose' ? fault.from : undefined)
     const lowered = script.phase === 'new' && draws.chance(0.4) ? withOldClient(focus.call, draws) : undefined
     const chosen = lowered ?? focus.call
     const mayInterfere = ({ call }: ScriptedCall): boolean => !this.#explorer.isCalledByCode(call)
@@ -127,20 +127,20 @@ export class UpgradeGenerator {
     const queued = background.filter(isRemote)
     const remote = queued.length > 0 && draws.chance(0.85) ? queued : traffic.filter(isRemote)
     if (remote.length === 0) return undefined
-    const { from, to, method } = draws.chance(0.5) ? remote.at(-1)! : draws.pick(remote)
+    const { from, to, method } = draws.pick(draws.pick([...Map.groupBy(remote, (one) => one.method).values()]))
     const { peer } = to!.object
     if (draws.chance(0.2)) return { do: 'cut', peer }
     return { do: 'lose', part: draws.chance(0.5) ? 'calls' : 'replies', from: from.object.peer, to: peer, method }
   }
 
-  /** Decides for each object whether it moves before the chosen call, after it, or only at the end. */
-  #pickMoves(rollsBack: boolean): { early: GroupMove[]; late: GroupMove[] } {
+  /** Decides for each object whether it moves before the chosen call, after it, or only at the end. @param sender the peer that retries */
+  #pickMoves(rollsBack: boolean, sender: string | undefined): { early: GroupMove[]; late: GroupMove[] } {
     const draws = this.#draws
     const early: GroupMove[] = []
     const late: GroupMove[] = []
     for (const object of draws.shuffle([...this.#upgraded])) {
       const to = (phase: Phase): GroupMove => ({ do: 'move', object, phase })
-      const moment = draws.pick(['early', 'late', 'never'])
+      const moment = object.peer === sender && draws.chance(0.4) ? 'late' : draws.pick(['early', 'late', 'never'])
       if (moment === 'early') early.push(to('new'))
       if (moment === 'late') late.push(to('new'))
       if (moment !== 'never' && rollsBack && draws.chance(0.7)) late.push(to('undone'))

@@ -22,6 +22,7 @@ import {
   confirmAdapterFailure,
   findAdapterFailure,
   findIntended,
+  isDelayed,
   isIntended,
   type Law,
   listVarying,
@@ -29,13 +30,13 @@ import {
   playPair
 } from './group-laws.ts'
 import { findSupplier } from './lost-fields.ts'
-import { Explorer, nameOf, type Script } from './scripts.ts'
+import { Explorer, nameOf, type Script, titleOf } from './scripts.ts'
 
 export interface GroupCheckInit {
   setup: GroupSetup
   histories: number
   seed: number
-  /** The methods that clients do not call, as `Class.method`. */
+  /** The methods that clients do not call, as `Class.method@version`. */
   excluded: ReadonlySet<string>
   /** Returns the share of the limits on time and work that has been used. */
   usedBudget(): number
@@ -59,7 +60,8 @@ export interface GroupEvidence {
   peers: number
   /** The number of histories whose two runs were compared. */
   histories: number
-  hasRollbacks: boolean
+  /** What has happened in them, such as 'lost replies'. */
+  events: string[]
   traffic: Traffic[]
   /** The fields that differ because only the new code fills them in. */
   newFields: string[]
@@ -96,6 +98,7 @@ class GroupSearch {
   readonly compared = new Map<string, number>()
   readonly intended = new Set<string>()
   readonly newFields = new Set<string>()
+  readonly events = new Set<string>()
   readonly gaps = new Set<string>()
   histories = 0
   readonly #setup: GroupSetup
@@ -113,15 +116,29 @@ class GroupSearch {
     return this.findings.some(({ severity }) => severity !== 'warning')
   }
 
+  /** Reports what the new version fails to do only when it has other peers. */
+  reportHangs(explorer: Explorer): void {
+    if (explorer.newFailure !== undefined) {
+      const { service, failure } = explorer.newFailure
+      this.findings.push(
+        this.#describe.failedAlone(service, 'start', `the new version does not start in a group: ${failure.text}`)
+      )
+    }
+    for (const { service, method } of explorer.listNewHangs()) {
+      const problem = `${method}() does not return in a group, although it does in the previous version`
+      this.findings.push(this.#describe.failedAlone(service, 'response', problem))
+    }
+  }
+
   async examine(history: GroupHistory): Promise<void> {
     const runs = await playPair(this.#setup, history)
-    for (const call of listPeerCalls(runs.mixed)) this.#countTraffic(call)
     await this.#examineCalls(runs)
     if (this.hasFailed) return
     if (runs.mixed.failure !== undefined || runs.uniform.failure !== undefined) return await this.#examineFailure(runs)
     const assessed = assess(runs)
     if (assessed === undefined) return
     this.#countResponses(runs)
+    for (const call of listPeerCalls(runs.mixed)) this.#countTraffic(call)
     if (assessed.state.length + assessed.fields.length > 0) await this.#examineDifference(runs)
   }
 
@@ -147,8 +164,13 @@ class GroupSearch {
   }
 
   async #examineFailure(runs: PairedRuns): Promise<void> {
-    const failsIfMixed = ({ mixed, uniform }: PairedRuns): boolean =>
-      uniform.failure === undefined && ['conversion', 'badConversion', 'start'].includes(mixed.failure?.obstacle ?? '')
+    const failsIfMixed = ({ mixed, uniform }: PairedRuns): boolean => {
+      if (uniform.failure !== undefined || mixed.failure === undefined) return false
+      // A call may rightly wait for a peer that cannot serve it.
+      return mixed.failure.obstacle === 'waits'
+        ? !listPeerCalls(mixed).some(isDelayed)
+        : mixed.failure.obstacle !== 'outside'
+    }
     if (!failsIfMixed(runs))
       this.gaps.add(`some histories of the group: ${(runs.uniform.failure ?? runs.mixed.failure)!.text}`)
     else if (this.#mayExamine('failure', 1)) {
@@ -204,10 +226,14 @@ class GroupSearch {
   #countResponses({ history, mixed }: PairedRuns): void {
     const count = (name: string): void => void this.compared.set(name, (this.compared.get(name) ?? 0) + 1)
     this.histories += 1
+    if (history.last === 'undone') this.events.add('rollbacks')
+    for (const { trouble } of listPeerCalls(mixed)) {
+      if (trouble === 'lost') this.events.add('lost replies')
+      if (trouble === 'unreachable') this.events.add('unreachable peers')
+    }
     for (const call of [...listClientCalls(history), ...history.reads]) {
       const { object, method, level } = call
-      if (mixed.responses.get(call)?.kind === 'value')
-        count(`${nameOf(object.service, method.name)}@${versionAt(object.service, level)}`)
+      if (mixed.responses.get(call)?.kind === 'value') count(titleOf(object.service, method.name, level))
     }
   }
 }
@@ -243,6 +269,7 @@ export async function checkGroup(init: GroupCheckInit): Promise<GroupReport> {
   const scripts = await explore(explorer, init)
   const generator = new UpgradeGenerator(setup, draws, explorer, scripts)
   const search = new GroupSearch(setup, draws)
+  search.reportHangs(explorer)
   for (let made = 0; made < histories && !search.hasFailed; made++) {
     const history = generator.next()
     if (history === undefined) break
@@ -254,14 +281,15 @@ export async function checkGroup(init: GroupCheckInit): Promise<GroupReport> {
     await search.examine(history)
     progress(EXPLORATION_SHARE + (made / histories) * (1 - EXPLORATION_SHARE))
   }
-  for (const [method, reason] of explorer.obstacles) search.gaps.add(`${method}() in a group, because ${reason}`)
-  if (scripts.length === 0 && explorer.failure !== undefined) search.gaps.add(`the group: ${explorer.failure}`)
+  for (const [method, { text }] of explorer.obstacles) search.gaps.add(`${method} in a group, because ${text}`)
+  if (scripts.length === 0 && explorer.failure !== undefined)
+    search.gaps.add(`the group, because it does not run here: ${explorer.failure.text}`)
   const traffic = [...search.traffic].sort().map(([, one]) => ({ ...one, methods: one.methods.sort() }))
   const { findings, compared, intended } = search
   return {
     peers: new Set(setup.objects.map(({ peer }) => peer)).size,
     histories: search.histories,
-    hasRollbacks: generator.mayRollBack,
+    events: [...search.events].sort(),
     traffic,
     newFields: [...search.newFields].sort(),
     gaps: [...search.gaps],

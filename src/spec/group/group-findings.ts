@@ -188,6 +188,7 @@ export class GroupFindings {
       ...parts,
       severity: 'different',
       rule: 'lost field',
+      declare: [],
       text: `old code loses ${field === '' ? 'a new value' : `the new field "${field}"`} that ${supplier.method.name} has stored: ${what}`,
       fix: `Old code sends only what it sees of an entry. Let the form pass the new fields through, as ${RECIPE} shows.`
     }
@@ -241,19 +242,33 @@ export class GroupFindings {
     }
   }
 
-  /** Describes a conversion or a start that fails only while the peers run different versions. */
+  /** Describes a failure of the new version that needs no history. */
+  failedAlone(service: GroupService, rule: 'start' | 'response', text: string): GroupFinding {
+    const fix = 'Look at the code that runs only if context.members() lists other peers.'
+    const { name: className } = this.#ownerOf(service)
+    return { className, isOfGroup: true, severity: 'different', rule, text, history: [], fix, declare: [] }
+  }
+
+  /** Describes a conversion, a start or a call that fails only while the peers run different versions. */
   failedMove({ history, mixed }: PairedRuns): GroupFinding {
     const { obstacle, text } = mixed.failure!
     const step = history.steps[mixed.traces.length - 1]
+    const { name: className } = this.#ownerOf(step !== undefined && 'object' in step ? step.object.service : undefined)
+    const parts = { className, isOfGroup: true as const, history: listRows(history, [mixed]), declare: [] }
+    if (obstacle === 'waits')
+      return {
+        ...parts,
+        severity: 'different',
+        rule: 'response',
+        text: 'a step does not finish while the peers run different versions'
+      }
+    const what = obstacle === 'start' ? 'an object does not start' : 'a conversion throws'
     return {
-      className: this.#ownerOf(step !== undefined && 'object' in step ? step.object.service : undefined).name,
-      isOfGroup: true as const,
+      ...parts,
       severity: 'warning',
       rule: obstacle === 'start' ? 'start' : 'conversion',
-      text: `${obstacle === 'start' ? 'an object does not start' : 'a conversion throws'} while peers call each other: ${clipped(text)}`,
-      history: listRows(history, [mixed]),
-      fix: 'Real peers upgrade with messages in their queues, so change the code to handle them.',
-      declare: []
+      text: `${what} while peers call each other: ${clipped(text)}`,
+      fix: 'Real peers upgrade with messages in their queues, so change the code to handle them.'
     }
   }
 }

@@ -8,6 +8,7 @@
 import type { Value } from '../../versions/author-api.ts'
 import type { KnownValues } from '../invisibility/generated-arguments.ts'
 import type { ChainCall, ChainMethod, ChainVersion, Response } from '../invisibility/paired-histories.ts'
+import { isRecord, type ValueType } from '../invisibility/value-types.ts'
 
 /** Whether an object runs the previous version, the new one, or the rollback. */
 export type Phase = 'old' | 'new' | 'undone'
@@ -110,6 +111,8 @@ export interface RunningGroup {
   setFault(fault: Fault | undefined): void
   /** Advances the clock in jumps. The timers that are due fire once after each jump. */
   pass(jumpsMs: readonly number[], seed: number): Promise<Response>
+  /** The longest delay of a timer that is set. */
+  readonly longestTimerMs: number
   takeTrace(): Trace
   close(): Promise<void>
 }
@@ -145,6 +148,7 @@ export const STEP_JUMPS_MS = [200, 800, 4_000, 10_000, 15_000]
 /** The jumps after the last fault has ended, which must outlast a back-off. */
 const RECOVERY_JUMPS_MS = [...STEP_JUMPS_MS, 30_000, 60_000, 120_000]
 const LONG_BACKOFF_MS = 1_800_000
+const LONGEST_INTERVAL_MS = 86_400_000
 const SLOWER = 4
 const OTHER_SEED = 7_919
 
@@ -172,6 +176,21 @@ export function isKnownToOld({ object: { service }, level, method }: ClientCall)
 /** Returns the call as the mixed run makes it. */
 export function asMixed(call: ClientCall): ClientCall {
   return call.asOld === undefined ? call : { ...call, level: call.object.service.levels.old, method: call.asOld }
+}
+
+/** Removes the fields that none of a value's possible types declares. */
+export function keepDeclared(value: Value, given: readonly ValueType[]): Value {
+  const types = given.flatMap((type) => (type.kind === 'union' ? type.of : [type]))
+  if (types.some(({ kind }) => kind === 'unknown' || kind === 'union' || kind === 'tuple')) return value
+  const items = types.flatMap((type) => (type.kind === 'list' ? [type.of] : []))
+  if (Array.isArray(value)) return value.map((item) => keepDeclared(item, items))
+  const objects = types.filter((type) => type.kind === 'object')
+  if (!isRecord(value) || objects.length === 0) return value
+  const fields = Object.entries(value).flatMap(([name, field]) => {
+    const declared = objects.flatMap((type) => type.fields.find((one) => one.name === name)?.type ?? type.others ?? [])
+    return declared.length === 0 ? [] : [[name, keepDeclared(field as Value, declared)]]
+  })
+  return Object.fromEntries(fields)
 }
 
 class Stopped extends Error {}
@@ -242,7 +261,12 @@ class Player {
     this.#pending.push(this.#group.takeTrace())
     const response = await this.#group.call({ ...made, seed })
     this.#pending.push(this.#group.takeTrace())
-    this.run.responses.set(call, response)
+    // Old clients ignore the new fields that a form passes through.
+    const isOld = response.kind === 'value' && call.level === call.object.service.levels.old
+    this.run.responses.set(
+      call,
+      isOld ? { ...response, value: keepDeclared(response.value, [call.method.result]) } : response
+    )
     this.run.nested.set(call, this.#pending.at(-1)!.calls)
     const isRefused = response.kind === 'none' && ['refused', 'unserved'].includes(response.obstacle)
     if (!isRefused) this.#expect(response)
@@ -253,7 +277,10 @@ class Player {
   }
 
   async #pass(jumpsMs: readonly number[]): Promise<void> {
-    const jumps = this.#options.isSlow === true ? jumpsMs.flatMap((ms) => Array<number>(SLOWER).fill(ms)) : jumpsMs
+    // A version may send only every few minutes.
+    const longestMs = Math.min(this.#group.longestTimerMs, LONGEST_INTERVAL_MS)
+    const slowly = [...jumpsMs, ...(longestMs > jumpsMs.at(-1)! ? [longestMs] : [])]
+    const jumps = this.#options.isSlow === true ? slowly.flatMap((ms) => Array<number>(SLOWER).fill(ms)) : jumpsMs
     this.#expect(await this.#group.pass(jumps, this.#seed + this.run.traces.length))
   }
 

@@ -21,7 +21,8 @@ import {
   type Placed,
   type RunningGroup,
   STEP_JUMPS_MS,
-  type Trace
+  type Trace,
+  versionAt
 } from './group-histories.ts'
 import { GroupValues, NAMES, NamedValues } from './group-values.ts'
 
@@ -48,6 +49,7 @@ interface Prefix {
   readonly behaviour: string
 }
 
+type Failure = Extract<Response, { kind: 'none' }>
 type Callable = readonly [service: GroupService, level: number, method: ChainMethod]
 
 /** The number of arguments and peers that are tried until a call has an effect. */
@@ -64,6 +66,9 @@ const MAX_SAMPLES = 8
 const SEEDS = 2 ** 30
 
 export const nameOf = (service: GroupService, method: string): string => `${service.name}.${method}`
+
+export const titleOf = (service: GroupService, method: string, level: number): string =>
+  `${nameOf(service, method)}@${versionAt(service, level)}`
 
 /** Keeps what tells a success from a refusal, such as `false` or a word that occurs in the code. */
 function outline(service: GroupService, value: unknown): string {
@@ -108,12 +113,14 @@ export class Explorer {
    * forge a message, with ids that one version may use for a real message, so the scripts leave them out.
    */
   readonly internal = new Set<string>()
-  /** The methods that cannot be called here, each with the reason. */
-  readonly obstacles: Map<string, string>
+  /** The methods that cannot be called here, as `Class.method@version`. */
+  readonly obstacles: Map<string, Failure>
   /** Valid arguments that the code has passed to each method. */
   readonly samples = new Map<string, (readonly Value[])[]>()
-  /** Why the last script that has stopped early did so. */
-  failure: string | undefined
+  /** Why a group has last failed to start or to let time pass. */
+  failure: Failure | undefined
+  /** Why the new version does not start on the empty states of a group, if it does not. */
+  newFailure: { service: GroupService; failure: Failure } | undefined
   readonly #setup: GroupSetup
   readonly #draws: Generator
   readonly #accepted = new NamedValues()
@@ -136,7 +143,9 @@ export class Explorer {
   constructor(setup: GroupSetup, draws: Generator, excluded: ReadonlySet<string>) {
     this.#setup = setup
     this.#draws = draws
-    this.obstacles = new Map([...excluded].map((method) => [method, 'it does not return']))
+    this.obstacles = new Map(
+      [...excluded].map((method) => [method, { kind: 'none', obstacle: 'waits', text: 'it does not return' }])
+    )
   }
 
   isInternal({ object, method }: ClientCall): boolean {
@@ -154,6 +163,18 @@ export class Explorer {
   /** Whether the code itself has called the method. */
   isCalledByCode({ object, method }: ClientCall): boolean {
     return this.#shared.has(nameOf(object.service, method.name))
+  }
+
+  /** Lists the methods that never return in the new version, although they do in the previous one. */
+  listNewHangs(): { service: GroupService; method: string }[] {
+    return this.#listMethods((service) => (isUpgraded(service) ? [service.levels.old] : [])).flatMap(
+      ([service, , old]) => {
+        const hangs = this.obstacles.get(titleOf(service, old.name, service.levels.new))?.obstacle === 'waits'
+        return hangs && this.#successes.has(old) && !service.changes.has(old.name)
+          ? [{ service, method: old.name }]
+          : []
+      }
+    )
   }
 
   async generate(phase: Script['phase']): Promise<Script | undefined> {
@@ -193,7 +214,7 @@ export class Explorer {
       [...new Set(levelsOf(service))].flatMap((level) =>
         service.versions[level]!.methods.flatMap((method): Callable[] => {
           const isChanged = method.kind === 'observer' && service.changes.has(method.name)
-          return isChanged || this.obstacles.has(nameOf(service, method.name)) ? [] : [[service, level, method]]
+          return isChanged || this.obstacles.has(titleOf(service, method.name, level)) ? [] : [[service, level, method]]
         })
       )
     )
@@ -379,12 +400,18 @@ export class Explorer {
   async #call(call: ClientCall): Promise<Response> {
     const response = await this.#group.call(call)
     if (response.kind !== 'none' || !['waits', 'outside'].includes(response.obstacle)) return response
-    this.obstacles.set(nameOf(call.object.service, call.method.name), response.text)
+    this.obstacles.set(titleOf(call.object.service, call.method.name, call.level), response)
     throw new Stopped()
   }
 
   async #upgradeAll(): Promise<void> {
-    for (const object of this.#setup.objects) this.#expect(await this.#group.move(object, 'new', 1))
+    for (const object of this.#setup.objects) {
+      const failure = await this.#group.move(object, 'new', 1)
+      if (failure.kind !== 'none') continue
+      const isOwnFault = this.#calls.length === 0 && ['start', 'waits'].includes(failure.obstacle)
+      if (isOwnFault) this.newFailure = { service: object.service, failure }
+      throw new Stopped()
+    }
     await this.#settle()
   }
 
@@ -395,7 +422,7 @@ export class Explorer {
 
   #expect(response: Response): void {
     if (response.kind !== 'none') return
-    this.failure = response.text
+    this.failure = response
     throw new Stopped()
   }
 }

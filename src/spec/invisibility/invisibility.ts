@@ -92,7 +92,7 @@ const OBSTACLES: Readonly<Record<Obstacle, string>> = {
   refused: 'an adapter refused the generated calls',
   unserved: 'no adapter serves it',
   unavailable: 'the object was unavailable for the generated calls',
-  outside: 'it calls another class, or uses the network, other programs or files on the host',
+  outside: 'it calls another object, or uses the network, other programs or files on the host',
   waits: 'a generated call did not return',
   conversion: 'a conversion threw',
   badConversion: 'a conversion threw',

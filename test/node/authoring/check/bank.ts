@@ -140,6 +140,17 @@ export const MISTAKES: Record<string, [Version, rule: string]> = {
     withWords("id.includes('out/') ? id.missing.part : reply ? 'accepted' : 'refused'"),
     'peer call'
   ],
+  'hangs if there are other peers': [
+    withForm('{}', {
+      '    await this.at(this.other(peer)).adopt':
+        '    if (this.context.members().length > 0) await new Promise(() => {})\n    await this.at(peer).adopt'
+    }),
+    'response'
+  ],
+  'does not start if there are other peers': [
+    withForm('{}', { 'start(): void {': 'start(): void { this.context.members()[0]?.name.trim();' }),
+    'start'
+  ],
   'derives the id of a retry differently': [withForm('{}', { 'peer + key': "peer + ':' + key" }), 'group state']
 }
 
@@ -151,8 +162,12 @@ export const CORRECT: Record<string, Version> = {
     "{ 'account/': { from: (old) => ({ plan: 'basic', ...old }), to: ({ plan, ...old }) => (plan === 'basic' ? old : { ...old, plan }) } }",
     WITH_PLAN
   ),
-  'retries once a minute, newest first': withForm('{}', {
-    '500)': '60_000)',
+  'shows old clients a new field with its default': withForm(
+    "{ 'account/': { from: (old) => ({ plan: 'basic', ...old }), to: (account) => account } }",
+    WITH_PLAN
+  ),
+  'retries every ten minutes, newest first': withForm('{}', {
+    '500)': '600_000)',
     "this.state.entries({ prefix: 'out/' })": "[...this.state.entries({ prefix: 'out/' })].reverse()"
   }),
   'gives only new messages another id': withForm('{}', {

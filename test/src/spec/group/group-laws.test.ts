@@ -1,7 +1,7 @@
 /** SPEC Q44: how the two runs of a group's history are compared. */
 import assert from 'node:assert/strict'
 import { isWithin, listDifferences } from '../../../../src/spec/group/differences.ts'
-import { isKnownToOld, shortenGroup } from '../../../../src/spec/group/group-histories.ts'
+import { isKnownToOld, keepDeclared, shortenGroup } from '../../../../src/spec/group/group-histories.ts'
 import { assess, findIntended } from '../../../../src/spec/group/group-laws.ts'
 
 const observer = { name: 'get', kind: 'observer', result: { kind: 'number' } }
@@ -89,6 +89,22 @@ describe('Q44: the laws of a group', () => {
     const ran = (code: string) => runOf([], [], [], [[code, 'Store.add']])
     assert.equal(findIntended({ mixed: ran('new.add'), uniform: ran('old.add') } as any), 'Store.add')
     assert.equal(findIntended({ mixed: ran('old.add'), uniform: ran('old.add') } as any), undefined)
+  })
+
+  it('shows old clients only the fields that their version declares', () => {
+    const item: any = { kind: 'object', fields: [{ name: 'id', type: { kind: 'number' } }] }
+    const list: any = {
+      kind: 'union',
+      of: [
+        { kind: 'list', of: item },
+        { kind: 'literal', value: null }
+      ]
+    }
+    assert.deepEqual(keepDeclared([{ id: 1, lang: 'en' }], [list]), [{ id: 1 }])
+    assert.deepEqual(keepDeclared({ id: 1, lang: 'en' }, [{ kind: 'unknown' }]), { id: 1, lang: 'en' })
+    assert.deepEqual(keepDeclared({ ann: { id: 1, lang: 'en' } }, [{ kind: 'object', fields: [], others: item }]), {
+      ann: { id: 1 }
+    })
   })
 
   it('shrinks a history to the steps that matter', async () => {
