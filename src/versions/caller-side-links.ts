@@ -61,8 +61,6 @@ export class CallerSideLinks {
   readonly #remote: Link
   readonly #top: Link
   readonly #runs = new WeakMap<Operation, Run>()
-  /** The method invocations that have already made their one delegate call. */
-  readonly #delegated = new WeakSet<CallContext>()
   /** The links for `past: 'subtype'`, which have no code and are therefore always stateless. */
   readonly #passing = new WeakSet<Link>()
 
@@ -106,7 +104,7 @@ export class CallerSideLinks {
     try {
       return await runInContext(frame, () => link.invoke(method, args))
     } catch (error) {
-      throw asCallError(error, link, method)
+      throw asCallError(error, link, method, frame)
     }
   }
 
@@ -118,10 +116,10 @@ export class CallerSideLinks {
     const declared = delegate.declared(method)
     if (declared.kind === 'mutator' && frame.permission !== 'change')
       throw new Error(`${delegate.title}.${method} is a mutator; only a mutator of ${link.title} may call it`)
-    if (this.#delegated.has(frame)) throw this.#breach(frame, `it made a second delegate call, ${method}`)
+    if (frame.hasDelegated) throw this.#breach(frame, `it made a second delegate call, ${method}`)
     if (delegate !== this.#remote && declared.stateless !== true && !this.#passing.has(delegate))
       throw this.#breach(frame, `it called ${delegate.title}.${method}, which is not stateless`)
-    this.#delegated.add(frame)
+    frame.hasDelegated = true
     const { operation } = frame
     return await frame.inOrder(async () => {
       if (delegate !== this.#remote) return this.#execute(delegate, method, args, operation, frame.held)

@@ -626,6 +626,7 @@ export class Chain {
       throw new Error(`${link.title} may call its delegate only while one of its own methods runs`)
     }
     const { kind, concurrent } = delegate.declared(method)
+    frame.hasDelegated = true
     const caller: Caller = { operation: frame.operation, held: frame.held, origin: link }
     if (concurrent) return this.#execution.run(delegate, method, args, caller, false)
     if (!frame.holds) return this.#enter(delegate, method, args, caller)

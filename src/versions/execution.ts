@@ -4,6 +4,7 @@ import { CallError, type CallErrorName } from '../errors.ts'
 import type { Effect, StateWrite, Value } from './author-api.ts'
 import { isExact } from './exact-context.ts'
 import { checkStorable } from './exact-values.ts'
+import { hasFormMethods } from './form-methods.ts'
 import type { Link } from './link.ts'
 import { CallContext, type Operation, runInContext } from './nested-calls.ts'
 import type { ChainStore } from './state-store.ts'
@@ -50,7 +51,7 @@ export class Execution {
     const answer = changes ? this.#change(link, method, args, caller, code) : code()
     if (!(answer instanceof Promise)) return answer
     return answer.catch((error) => {
-      throw asCallError(error, link, method)
+      throw asCallError(error, link, method, frame)
     })
   }
 
@@ -210,7 +211,7 @@ const PASSED_ON: ReadonlySet<string> = new Set<CallErrorName>(['WouldBlock', 'No
  * Converts an exception from hosted code into the error for the caller. Most errors from nested calls become ApplicationError.
  * For example, an `Unavailable` or `Retired` error from another object does not apply to this object.
  */
-export function asCallError(error: unknown, link: Link, method: string): CallError {
+export function asCallError(error: unknown, link: Link, method: string, frame: CallContext): CallError {
   const name = nameOf(error)
   const passed = PASSED_ON.has(name) || (name === 'Disallowed' && link.role !== 'current')
   if (passed) return error instanceof CallError ? error : new CallError(name as CallErrorName, errorMessage(error))
@@ -218,8 +219,22 @@ export function asCallError(error: unknown, link: Link, method: string): CallErr
   if (error instanceof CallError && name === 'ApplicationError')
     return new LinkFailure(error.message, error.cause, link, false)
   const label = name === '' || name === 'Error' ? '' : `${name}: `
-  return new LinkFailure(`${link.title}.${method}: ${label}${errorMessage(error)}`, error, link, !OF_CALLEE.has(name))
+  const isAtFault = !OF_CALLEE.has(name) && !isRefusal(error, link, frame)
+  return new LinkFailure(`${link.title}.${method}: ${label}${errorMessage(error)}`, error, link, isAtFault)
 }
+
+/**
+ * Whether an adapter reports a refusal in the way of its version. One version may return false where the next one throws, so an
+ * adapter rightly throws after it has asked its delegate. One that is derived from a form runs the class itself.
+ */
+function isRefusal(error: unknown, link: Link, frame: CallContext): boolean {
+  const isDefect = (one: unknown): boolean => DEFECTS.some((Class) => one instanceof Class)
+  if (isDefect(error) || isDefect((error as Error | undefined)?.cause)) return false
+  return frame.hasDelegated || hasFormMethods(link.interface.methods)
+}
+
+/** The errors that the language or the host throws at faulty code. */
+const DEFECTS = [TypeError, ReferenceError, SyntaxError, CallError]
 
 /** The errors that say that another object could not serve a call. Code that throws one of them only passes that on. */
 const OF_CALLEE: ReadonlySet<string> = new Set<CallErrorName>([

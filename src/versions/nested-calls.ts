@@ -73,6 +73,8 @@ export class CallContext {
   /** Whether this operation holds the lock of any object. If so, it may call only concurrent methods, since other calls could deadlock. */
   readonly held: boolean
   ended = false
+  /** Whether the code has called its delegate. */
+  hasDelegated = false
   #tail: Promise<unknown> | null = null
 
   constructor(link: CodeOwner, operation: Operation, permission: Permission, holds: boolean, held: boolean) {

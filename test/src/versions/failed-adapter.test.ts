@@ -17,6 +17,10 @@ class Relay {
     const { version, delegate } = this.context
     if (version !== at) return await delegate.relay(at, what)
     if (what === 'misname') return await delegate.absent()
+    if (what === 'translate' || what === 'misread') await delegate.relay(3, 'return')
+    if (what === 'misread') throw new TypeError('a bug')
+    if (what === 'translate' || what === 'give up') throw new Error('the zone is full')
+    if (what === 'return') return false
     if (what === 'call') return await this.context.call('Other', 'look', [])
     throw what === 'throw' ? new TypeError('a bug') : new CallError(what as CallError['name'] & 'Disallowed', 'no')
   }
@@ -52,6 +56,11 @@ describe('S68: the adapter from which an error has come', () => {
   it('is absent for an error of the object, and for a declared refusal', async () => {
     for (const what of ['throw', 'ApplicationError']) assert.equal(await blame(5, 3, what), undefined)
     assert.equal(await blame(5, 4, 'Disallowed'), undefined)
+  })
+
+  it('is not at fault if it turns a response of its delegate into an error, unless that error shows a bug', async () => {
+    const isAtFault = async (what: string) => (await blame(5, 4, what))!.isAtFault
+    assert.deepEqual(await Promise.all(['translate', 'misread', 'give up'].map(isAtFault)), [false, true, true])
   })
 
   it('is not at fault for the error of another object', async () => {
