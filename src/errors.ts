@@ -529,7 +529,7 @@ export const USAGE_KINDS = {
   SecretsDiffer: 'The hosts do not all have the same file of secrets.',
   WrongPlatform: 'The native code or the command does not fit the system of a host.',
   CodeUnavailable: 'The code of an earlier version is needed, but is not at hand.',
-  NoRollback: 'The version cannot be undone, so only a corrected version can replace it.',
+  NoRollback: 'The rollback is not possible, or needs `--force`. The remedy names the ways on.',
   WrongBackup: 'The backup belongs to another peer, or lacks the data of the service.',
   NotConfirmed: 'The command needs a confirmation that was not given. Nothing was changed.'
 } as const

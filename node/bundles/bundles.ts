@@ -461,7 +461,7 @@ export class Bundles {
     for (;;) {
       const lack = await this.#reserve(bytes).catch(toRefusal)
       if (lack === undefined) break
-      if (!(await this.#awaitRoom(() => makeRoom(table.sha256)))) throw lack
+      if (!(await this.awaitRoom(() => makeRoom(table.sha256)))) throw lack
     }
     try {
       return await write()
@@ -470,8 +470,8 @@ export class Bundles {
     }
   }
 
-  /** Resolves with whether a write should try again. */
-  async #awaitRoom(makeRoom: () => Promise<boolean>): Promise<boolean> {
+  /** Resolves with whether a write should try again, once the removed files are gone. */
+  async awaitRoom(makeRoom: () => Promise<boolean>): Promise<boolean> {
     if (this.#makingRoom !== undefined) return await this.#makingRoom.then(() => true)
     const making = makeRoom().finally(() => Promise.allSettled(this.#removals.values()))
     this.#makingRoom = making

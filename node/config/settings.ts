@@ -13,6 +13,7 @@ import { type DailyWindow, dailyWindow, windowError } from '../../src/schedule/w
 import { listWritable } from '../../src/upgrade/application/volumes.ts'
 import { MAX_CLASSES } from '../../src/upgrade/manifest.ts'
 import { filePathSchema, NETWORK, OUTSIDE_NETWORK, volumeDirectorySchema } from '../../src/upgrade/permissions.ts'
+import { DEFAULT_KEPT_RELEASES, MAX_KEPT_RELEASES } from '../../src/upgrade/standing/kept-releases.ts'
 import { LISTENER_FORM, pinnedOf, placeOf, socketProblem } from './http-address.ts'
 import { AREAS, LEVELS, levelsOf } from './log-levels.ts'
 import { isNotifyTarget, NOTIFY_FORMATS } from './notify-target.ts'
@@ -295,6 +296,16 @@ export const configurationSchema = z.strictObject({
       about: 'how long the peer keeps a bundle that no peer needs any more, such as 1h',
       otherwise: '10m'
     }),
+  keepReleases: z
+    .int(`must be a whole number from 0 to ${MAX_KEPT_RELEASES}`)
+    .min(0)
+    .max(MAX_KEPT_RELEASES)
+    .default(DEFAULT_KEPT_RELEASES)
+    .register(fieldHelp, {
+      value: 'N',
+      about:
+        'number of good releases of each application whose code is kept for "upstart undo --to", while the disk has room'
+    }),
   uploadLimitKib: z
     .int('must be a whole number of KiB per second, at least 1')
     .min(1)
@@ -497,7 +508,7 @@ export const TASKS: Readonly<Record<string, readonly FieldName[]>> = {
   'Be reached by other peers': ['listen', 'announce', 'relay', 'relayLimitKib'],
   'Host services': ['classes', 'adopt', 'sandbox', 'allow', 'ignoreOpenBy', 'memoryLimitMib', 'cpuLimit', 'drainMs'],
   'Host servers': ['portsAddresses', 'serverMemoryLimitMib'],
-  'Store and send bundles': ['bundleQuotaMib', 'keepMs', 'uploadLimitKib', 'uploadHours'],
+  'Store and send bundles': ['bundleQuotaMib', 'keepMs', 'keepReleases', 'uploadLimitKib', 'uploadHours'],
   'Serve programs and clients over HTTP': [
     'gateway',
     'proxy',

@@ -181,8 +181,8 @@ export class EventLoop {
     await this.#ask((request) => ({ type: 'adopt', request, name, order, ...(discardFuture ? { discardFuture } : {}) }))
   }
 
-  /** Asks the core to remove one bundle, so that a write to `bundle` fits. Resolves with whether it has removed one. */
-  async makeRoom(bundle: string, isUploaded: boolean): Promise<boolean> {
+  /** Asks the core to remove one bundle, so that a write to `bundle`, or to other data, fits. Resolves with whether it has removed one. */
+  async makeRoom(bundle: string | undefined, isUploaded: boolean): Promise<boolean> {
     const answer = await this.#ask((request) => ({ type: 'make-room', request, bundle, isUploaded })).catch(toRefusal)
     return !(answer instanceof Refusal)
   }

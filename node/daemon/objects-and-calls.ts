@@ -208,7 +208,7 @@ function createLocality(
 }
 
 function createSite(
-  { options, host, release, core, loop, logs, settings, annex }: Below,
+  { options, host, release, core, loop, logs, settings, annex, bundles }: Below,
   { outward, restores }: Pick<ObjectSite, 'outward'> & { restores(): Restores }
 ): ObjectSite {
   const kept = new KeptStates(join(options.data, 'kept'), (object, text) => {
@@ -220,7 +220,7 @@ function createSite(
     host,
     outward,
     kept,
-    previous: createPreviousStates(options.data, logs.objects, loop, restores),
+    previous: createPreviousStates(options.data, logs.objects, { loop, bundles }, restores),
     spareCode: (object) => new SpareCode(join(options.data, 'host'), object),
     directory: join(options.data, 'objects'),
     peer: core.id,
@@ -286,13 +286,14 @@ function reportForcedStops(log: Logger, loop: Below['loop']): ObjectSupervisorIn
 function createPreviousStates(
   data: string,
   log: Logger,
-  loop: Below['loop'],
+  { loop, bundles }: Pick<Below, 'loop' | 'bundles'>,
   restores: () => Restores
 ): PreviousStates {
   return new PreviousStates({
     data,
     now: Date.now,
     log: (message, fields) => log.info(fields, message),
+    removeSpareCode: () => bundles.awaitRoom(() => loop.makeRoom(undefined, false)),
     isOrdered: (state) => restores().isOrdered(state),
     listRestorable: (object) => restores().listRestorable(object),
     publish: (states, givenUp, evicted) => {

@@ -57,7 +57,7 @@ export function createRunningCore(resources: Resources): RunningCore {
 }
 
 function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Resources): PeerInit {
-  const { name, group, drainMs, keepMs, adopt, uploadHours } = options
+  const { name, group, drainMs, keepMs, keepReleases, adopt, uploadHours } = options
   const seed = randomBytes(6).readUIntBE(0, 6)
   return {
     peer: key.peer,
@@ -86,7 +86,7 @@ function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Res
     bootstrap: contactsOf(options.bootstrap),
     ...(uploadHours === null ? {} : { uploadHours: uploadHoursOf(uploadHours) }),
     seed,
-    limits: { drainMs, keepMs }
+    limits: { drainMs, keepMs, keepReleases }
   }
 }
 

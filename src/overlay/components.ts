@@ -34,6 +34,7 @@ export class Components {
     if (authority.trust.isPrivate) context.admission = new TicketAdmission(context, this.gossip, this.membership)
     this.retention = new BundleRetention(context, this.gossip.view, this.membership)
     this.host = new ObjectHost(context, this.gossip, this.membership, this.retention.pieces, snapshot)
+    this.retention.releases = this.host.releases
     this.objects = new HostedObjects(context, this.host, objects, readEnded(snapshot))
   }
 

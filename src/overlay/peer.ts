@@ -145,6 +145,10 @@ export class Peer {
   isCorrected(object: string, version: number): boolean {
     return this.#releases.isCorrected(object, version)
   }
+  /** Whether a host has served a version of an application, even if that version is old or has been replaced (B13). */
+  wasServed(object: string, version: number): boolean {
+    return this.#releases.releaseMemory?.ledger.wasEverServed(object, version) === true
+  }
   /** @param entry the hash of the version's entry */
   isTakenBack(object: string, entry: string): boolean {
     return this.#releases.isTakenBack(object, entry)

@@ -45,19 +45,24 @@ export class ReleaseFleet {
   readonly live = LiveFleet.in(this.directory)
   readonly app = new Repository(this.path('app'))
   readonly #environment: NodeJS.ProcessEnv
+  readonly #flags: readonly string[]
   readonly #ports = new Map<string, { port: number; listen: number }>()
   /** The peer to which the commands connect. */
   first!: Host
   /** The service file of the next commits. */
   settings = SETTINGS
 
-  private constructor(environment: NodeJS.ProcessEnv) {
+  private constructor(environment: NodeJS.ProcessEnv, flags: readonly string[]) {
+    this.#flags = flags
     this.#environment = environment
   }
 
-  /** @param environment further variables for all peers */
-  static async start(environment: NodeJS.ProcessEnv = {}): Promise<ReleaseFleet> {
-    const fleet = new ReleaseFleet(environment)
+  /**
+   * @param environment further variables for all peers
+   * @param flags further options for the peers of the current release
+   */
+  static async start(environment: NodeJS.ProcessEnv = {}, flags: readonly string[] = []): Promise<ReleaseFleet> {
+    const fleet = new ReleaseFleet(environment, flags)
     for (const line of ['keygen me', 'root new --open --root me.pub --sign me'])
       assert.equal((await inProcess(fleet.directory, line.split(' '), 'upstart')).code, 0)
     fleet.first = await fleet.startHost('first')
@@ -82,7 +87,7 @@ export class ReleaseFleet {
     ]
     const bootstrap = name === 'first' ? [] : this.first.addresses
     const daemon = await this.live.spawn(name, name, bootstrap, {
-      flags: [...own, ...flags],
+      flags: [...own, ...(program === undefined ? this.#flags : []), ...flags],
       environment: this.#environment,
       ...(program && { program })
     })

@@ -8,7 +8,10 @@ import { describeDirective, describeStatement } from '../../../src/statements/de
 import type { StatementBody } from '../../../src/statements/statement.ts'
 import { isAcceptance } from '../../../src/upgrade/peer-rehearsal.ts'
 import { type KeyNames, keyNamesFor, signersText } from '../../keys/key-names.ts'
+import { listReturnable } from '../../operator/remedies/rollback-choice.ts'
+import { listNewestInUse } from '../../operator/rollout/upgrade-end.ts'
 import type { AcceptedFindings, HistoryItem, ReceivedDirective } from '../../operator/status/history.ts'
+import { findLogged } from '../../operator/status/logged-versions.ts'
 import { formatStanding, withStandings } from '../../operator/status/service-summary.ts'
 import type { Status } from '../../operator/status/status.ts'
 import { cut, heightCut, inOneLine, wrapped } from '../../os/text-layout.ts'
@@ -112,12 +115,14 @@ async function history(
     peer,
     items,
     judged,
+    returnable,
     events = [],
     acceptances,
     directives
   } = await withConnection(connect, options, async (connection) => {
     const told = await connection.history()
-    return { ...told, judged: withStandings(told.items, await connection.status()) }
+    const status = await connection.status()
+    return { ...told, judged: withStandings(told.items, status), returnable: listAllReturnable(status) }
   })
   const all = [...judged, ...(acceptances ?? []), ...(directives ?? []), ...events].sort((a, b) =>
     (a.at ?? '').localeCompare(b.at ?? '')
@@ -132,6 +137,11 @@ async function history(
     )
   const older = all.length - newest.length
   if (older > 0) lines.unshift(`… ${older} older; --last ${all.length} shows them`)
+  // The releases that matter in an incident may be older than the listed items.
+  for (const [service, releases] of Map.groupBy(returnable, (one) => one.service)) {
+    lines.push('', `"upstart undo --to VERSION" can return ${service} to:`)
+    for (const { version, description } of releases) lines.push(wrapped(`  ${version}  ${description}`, columns))
+  }
   // The lists are cut separately, so that events never displace the items that existing programs read.
   const json = {
     peer,
@@ -141,11 +151,24 @@ async function history(
       .slice(-options.last)
       .filter((item) => item.kind === 'entry')
       .flatMap(({ version, standing, fault }) => (standing === undefined ? [] : { version, standing, fault })),
+    returnable,
     events: events.slice(-options.last),
     ...(acceptances && { acceptances: acceptances.slice(-options.last) }),
     ...(directives && { directives: directives.slice(-options.last) })
   }
   return { json, text: lines.join('\n') || 'nothing has happened yet' }
+}
+
+/** Lists the releases that `undo --to` accepts without `--force`, with the newest of each application first. */
+function listAllReturnable(status: Status): { service: string; version: number; description: string }[] {
+  const applications = listNewestInUse(status).filter(({ application }) => application !== undefined)
+  return applications.flatMap(({ classes }) => {
+    const { name: service, object } = classes[0]!
+    const releases = listReturnable(status, object).map((version) => findLogged(status, version)!)
+    return releases
+      .reverse()
+      .map(({ version, description }) => ({ service, version, description: description.split('\n')[0]! }))
+  })
 }
 
 const timeText = ({ at }: Pick<HistoryItem, 'at'>): string =>
@@ -229,6 +252,7 @@ export const historyCommand = defineCommand<ConnectionOptions & { last: number }
     peer: '',
     items: 'oldest first: [`HistoryItem`](api.md#history)',
     standings: 'the `version`, `standing` and `fault` of each listed upgrade whose standing is known',
+    returnable: 'the `service`, `version` and `description` of each release that `undo --to` can return to',
     events: 'problems, crashes and ends of roll-outs, oldest first: [`FleetEvent`](api.md#history)'
   },
   asksAnyPeer: true,

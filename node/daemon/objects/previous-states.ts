@@ -127,6 +127,8 @@ export interface PreviousStatesInit {
   isOrdered?(state: PreviousState): boolean
   /** Lists the versions that `undo --restore-data` would restore. The newest state may hold the very damage. @default none */
   listRestorable?(object: string): number[]
+  /** Deletes one bundle that is kept only for a rollback. Resolves with false if there is none. @default there is none */
+  removeSpareCode?(): Promise<boolean>
   log(message: string, fields: Record<string, string | number>): void
   /** Returns the free space of the disk in bytes. @default that of `data` */
   freeBytes?(): number
@@ -246,13 +248,18 @@ export class PreviousStates {
   }
 
   /**
-   * Deletes the oldest states for work that has run out of space. Resolves with whether it has deleted any, and never rejects.
+   * Deletes spare code, and then the oldest states, for work that has run out of space. Resolves with whether that may have helped, and never rejects.
    * @param neededBytes the free space that the work needs. If that is out of reach, all states stay. If it is unknown, one goes.
    */
   async makeRoom(neededBytes = 0): Promise<boolean> {
     const before = this.#evictions
+    let isCodeEnough = false
     await this.#inTurn(async () => {
       await this.#sweep()
+      // If the need is unknown, one bundle goes.
+      const hasRemovedCode = await this.#removeSpareCode(Math.max(neededBytes, this.#freeBytes() + 1))
+      isCodeEnough = hasRemovedCode && this.#freeBytes() >= neededBytes
+      if (isCodeEnough) return
       // Some file systems report freed space only later, so the sizes are added up.
       let missingBytes = neededBytes - this.#freeBytes()
       if (missingBytes > this.evictableBytes) return
@@ -263,7 +270,14 @@ export class PreviousStates {
       }
       this.#publish()
     })
-    return this.#evictions > before
+    return isCodeEnough || this.#evictions > before
+  }
+
+  /** Git has the code of an old release too, so that code makes way before any data (SPEC B13). Resolves with whether some has. */
+  async #removeSpareCode(neededBytes: number): Promise<boolean> {
+    let hasRemoved = false
+    while (this.#freeBytes() < neededBytes && (await this.#init.removeSpareCode?.()) === true) hasRemoved = true
+    return hasRemoved
   }
 
   #inTurn(work: () => Promise<void>): Promise<void> {
@@ -302,6 +316,7 @@ export class PreviousStates {
     this.#tracked = tracked
     this.#kept = kept
     const evictable = this.#listEvictable()
+    await this.#removeSpareCode(2 * Math.max(0, ...evictable.map((one) => this.#sizeOf(one))) + RESERVE_BYTES)
     for (const [at, state] of evictable.entries()) {
       const largestBytes = Math.max(...evictable.slice(at).map((one) => this.#sizeOf(one)))
       if (this.#freeBytes() >= 2 * largestBytes + RESERVE_BYTES) break

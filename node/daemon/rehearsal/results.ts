@@ -332,6 +332,7 @@ export function joinRehearsed(own: Rehearsed, database: Rehearsed): Rehearsed {
     result: {
       ...own.result,
       hasDatabase: true,
+      ...(database.result.isIrreversible && { isIrreversible: true, isReversible: false }),
       ...haltedBy(findings),
       ...(compared !== undefined && { compared }),
       ...{ counts, notes, skipped: fitLines(notCompared) }

@@ -1,5 +1,6 @@
 /** Presents a status as the input of `chooseRollback`, and words its answers (SPEC U41). It judges nothing itself. */
 import { option, type Remedy, type RemedyStep, step, upstart } from '../../../src/remedy.ts'
+import type { RehearsalResult } from '../../../src/upgrade/peer-rehearsal.ts'
 import {
   chooseRollback,
   type RollbackChoice,
@@ -82,6 +83,14 @@ function findPacked(status: Observed, last: LoggedUpgrade, hasPacked: boolean): 
   return findRestoredBy(status, last)?.version
 }
 
+function hasTriedRollback(result: RehearsalResult, { version, migrateOnce }: LoggedUpgrade): boolean {
+  if (result.version !== version) return false
+  if (migrateOnce === undefined) return result.hasRolledBack ?? showsReversible(result)
+  // The rehearsal of a shared database has no rollback, but it sends the requests to the old code too.
+  const isComplete = result.isPartial !== true && result.totals?.notCompared === 0
+  return result.hasDatabase === true && isComplete
+}
+
 export function readRollbackEvidence(status: Observed, object: string, facts: BundleFacts = {}): RollbackEvidence {
   const last = listVersionsOf(status, object).at(-1)!
   const records = findMembers(status, object).map(({ objects }) => objects[object]!)
@@ -90,9 +99,7 @@ export function readRollbackEvidence(status: Observed, object: string, facts: Bu
     versions: readVersions(status, object, facts),
     installed: records.map(({ version }) => version),
     packed: findPacked(status, last, facts.hasPacked ?? last.rollback !== false),
-    isPackedRehearsed: rehearsals.some(
-      (one) => one.version === last.version && (one.hasRolledBack ?? showsReversible(one))
-    ),
+    isPackedRehearsed: rehearsals.some((one) => hasTriedRollback(one, last)),
     failedOnSchema: status.migrationRuns?.broken[object] ?? 0,
     isLastStuck: last.aborted || records.some((record) => findFailure(record, last.version) !== undefined)
   }

@@ -71,10 +71,9 @@ export function listIrreversible(status: Known, newest: LoggedUpgrade, object: s
   const running = findMembers(status, object).map((one) => one.objects[object]!.version)
   const hasReversed = results.some((one) => one.version === version && showsReversible(one))
   const isAffected = (failed: number): boolean => {
-    // The rehearsal of a correction has tried its rollback on the data of the releases that it takes back.
+    if (own.some((one) => one.version === failed && hasBegunRun(one))) return true
+    // The rehearsal of a correction has tried its rollback on the files of the releases that it takes back.
     const isDisproved = hasReversed && firstTakenBack(newest) <= failed && failed < version
-    const hasMigrated = own.some((one) => one.version === failed && hasBegunRun(one))
-    if (hasMigrated && !isDisproved) return true
     return running.some((runs) => (runs === version ? !isDisproved : failed <= runs && runs < version))
   }
   return [...new Set([...published, ...recorded])].filter((failed) => failed <= version && isAffected(failed))

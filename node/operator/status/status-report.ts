@@ -363,6 +363,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     ...(declaresDatabase(entry) && { rehearsesDatabase: true }),
     ...describeApi(peer, entry),
     ...describeRelease(peer, entry),
+    ...(objects.some((object) => peer.wasServed(object, version)) && { wasServed: true as const }),
     ...describeStanding(peer, entry, objects),
     ...describeSmokeTest(peer, entry),
     ...(objects.some((object) => peer.isCorrected(object, version)) && { corrected: true as const }),

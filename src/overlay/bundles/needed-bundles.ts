@@ -98,6 +98,12 @@ export function listServedCode({ log, annex }: Pick<PeerContext, 'log' | 'annex'
   })
 }
 
+/** Returns the entries whose bundles hold the files of some releases, in the order of those releases. */
+export const listCodeOf = (log: UpgradeLog, object: string, versions: readonly number[]): Entry[] =>
+  versions
+    .flatMap((version) => [...listShared(log.schema, object, version), log.schema.at(object, version)!])
+    .map(({ entry }) => entry)
+
 /** Returns the priority of each needed bundle. Within each base priority, the oldest version is fetched first. */
 export function neededBundles(
   logged: Logged & Partial<Pick<PeerContext, 'runCode'>>,

@@ -8,13 +8,18 @@
  * has a removed service that no replacement can involve. Peers of earlier releases need more, so while such a peer is known, this
  * peer deletes none of those bundles.
  *
+ * The last few good releases of an application stay too, so that a rollback can return to them (B13). They have keepers, and the
+ * application's hosts keep those that they have.
+ *
  * Any other bundle is deleted once it has been neither needed nor requested for `keepMs` (ten minutes by default). If the disk
- * is full, unneeded bundles are deleted at once, followed by the bundles that are kept for other peers. A needed bundle is
- * never deleted.
+ * is full, unneeded bundles are deleted at once, followed by the kept releases, and then by the bundles that are kept for other
+ * peers. A needed bundle is never deleted.
  */
 
 import { listOf, SmallMap, SmallSet } from '../../small-map.ts'
 import { listSkippedByAll } from '../../upgrade/application/skipping.ts'
+import { listApplications } from '../../upgrade/application/standing-releases.ts'
+import type { Entry } from '../../upgrade/manifest.ts'
 import type { View } from '../gossip/view.ts'
 import type { Membership } from '../membership/membership.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
@@ -22,6 +27,7 @@ import { isWrittenOff, type SignedRecord } from '../protocol/record.ts'
 import { isKeeper } from './keepers.ts'
 import {
   isAllRemoved,
+  listCodeOf,
   listNewestCode,
   listObsolete,
   listServedCode,
@@ -45,8 +51,12 @@ const NO_BUNDLES: ReadonlySet<string> = new Set()
 /** The base priority of bundles that are only kept for other peers. They are fetched after all needed bundles. */
 const KEEPER_PRIORITY = 2_000_000
 
+const bundleOf = ({ manifest }: Entry): string => manifest.bundle.sha256
+
 export class BundleRetention {
   readonly pieces: BundleTransfer
+  /** Says which releases are kept. It is set after the construction, because the releases are a higher layer. */
+  releases: { listKept(object: string): readonly number[] } | undefined
   readonly #context: PeerContext
   readonly #view: View
   /** The inputs of the last assignment, which are used to detect changes, and the time of that assignment. */
@@ -127,6 +137,28 @@ export class BundleRetention {
     return new Set([...this.#listPinned(), ...neededBundles(this.#context, this.#context.hosted).keys()])
   }
 
+  /** Returns the code of the kept releases, with the newest release of each application first. @param isWanted selects the applications */
+  #listKeptCode(isWanted: (object: string) => boolean = () => true): Entry[] {
+    const { log, removed, statements } = this.#context
+    const objects = listApplications(log.schema).filter((object) => !removed.has(object) && isWanted(object))
+    const entries = objects.flatMap((object) => listCodeOf(log, object, this.releases?.listKept(object) ?? []))
+    return [...new Set(entries)].filter(({ hash }) => !statements.forgotten(hash))
+  }
+
+  /** Returns the bundles that this peer does not fetch, but that stay if it has them. */
+  #listHeld(): ReadonlySet<string> {
+    const { objects } = this.#context
+    const own = this.#listKeptCode((object) => objects.get(object)?.state.current != null)
+    return own.length === 0 ? this.#listPinned() : new Set([...this.#listPinned(), ...own.map(bundleOf)])
+  }
+
+  /** Lists the bundles that are stored only for a rollback, in the order in which they make way. */
+  #listSpare(): string[] {
+    const served = listServedCode(this.#context)
+    const spare = this.#listKeptCode().filter((entry) => !served.includes(entry))
+    return spare.reverse().map(bundleOf)
+  }
+
   /** Returns the bundles that only peers of earlier releases need, if such a peer is known. A peer without an annex may be one. */
   #listPinned(): ReadonlySet<string> {
     const { log, hosted, self, statements } = this.#context
@@ -140,17 +172,22 @@ export class BundleRetention {
 
   /**
    * Removes one bundle to make room for `sha256`, and returns whether there was one to remove. The bundle that has been unneeded
-   * the longest goes first. If there is none, and `sha256` is needed or uploaded, the oldest copy for other peers is removed.
+   * the longest goes first, and then the oldest kept release. If there is none, and `sha256` is needed or uploaded, the oldest copy
+   * for other peers is removed.
+   * @param sha256 it is undefined if the room is for the data of a service
    */
-  makeRoom(sha256: string, isUploaded: boolean): boolean {
+  makeRoom(sha256: string | undefined, isUploaded: boolean): boolean {
     const { log, hosted } = this.#context
     const kept = this.listProtected()
     const remove = (one: string): boolean =>
       one !== sha256 && !kept.has(one) && this.pieces.hasPieces(one) && this.pieces.remove(one)
     const idle = [...this.#idleSince].sort((a, b) => a[1] - b[1]).find(([one]) => remove(one))
     if (idle !== undefined) return this.#idleSince.delete(idle[0])
-    if (!isUploaded && !neededBundles(this.#context, hosted).has(sha256)) return false
-    const evicted = [...log.entries()].map(({ manifest }) => manifest.bundle.sha256).find(remove)
+    const isNeeded = sha256 !== undefined && (isUploaded || neededBundles(this.#context, hosted).has(sha256))
+    const spare = this.#listSpare()
+    // A kept release does not push out a newer one.
+    const older = isNeeded || !spare.includes(sha256 ?? '') ? spare : spare.slice(0, spare.indexOf(sha256!))
+    const evicted = [...older, ...(isNeeded ? [...log.entries()].map(bundleOf) : [])].find(remove)
     if (evicted !== undefined) this.#stopKeeping(evicted)
     return evicted !== undefined
   }
@@ -174,7 +211,7 @@ export class BundleRetention {
     const { pieces } = this
     const needed = neededBundles(this.#context, this.#context.hosted)
     const skipped = listSkippedByAll(log.schema)
-    const served = listServedCode(this.#context)
+    const served = [...listServedCode(this.#context), ...this.#listKeptCode()]
     const obsolete = { log, removed: listObsolete(this.#context) }
     const kept = new Set<string>()
     this.#hasUnneeded = false
@@ -187,13 +224,13 @@ export class BundleRetention {
       const mayKeep = !isUseless && !this.#evicted.has(sha256)
       if (mayKeep && this.#isKeeperOf(sha256)) kept.add(sha256)
     }
-    const pinned = this.#hasUnneeded ? this.#listPinned() : NO_BUNDLES
+    const held = this.#hasUnneeded ? this.#listHeld() : NO_BUNDLES
     // This needs a second loop, because two entries may name the same bundle. The bundle is kept if either entry requires it.
     for (const entry of log.entries()) {
       const { sha256 } = entry.manifest.bundle
       const priority = needed.get(sha256) ?? (kept.has(sha256) ? KEEPER_PRIORITY + entry.version : undefined)
       pieces.setPriority(sha256, priority, needed.has(sha256))
-      if (priority !== undefined || pinned.has(sha256) || !pieces.hasPieces(sha256)) this.#idleSince.delete(sha256)
+      if (priority !== undefined || held.has(sha256) || !pieces.hasPieces(sha256)) this.#idleSince.delete(sha256)
       else if (!this.#idleSince.has(sha256)) this.#idleSince.set(sha256, now)
     }
   }
@@ -216,8 +253,8 @@ export class BundleRetention {
     for (const [sha256, since] of this.#idleSince) {
       const at = Math.max(since, this.pieces.lastRequestedAt(sha256)) + this.#context.limits.keepMs
       if (at > now) next = Math.min(next, at)
-      // A peer of an earlier release may have appeared since the last assignment.
-      else if (this.#listPinned().has(sha256) || this.pieces.remove(sha256)) this.#idleSince.delete(sha256)
+      // Since the last assignment, a peer of an earlier release may have appeared, or a faulty release may have recovered.
+      else if (this.#listHeld().has(sha256) || this.pieces.remove(sha256)) this.#idleSince.delete(sha256)
       else {
         // The bundle is being written or unpacked, so try again later.
         this.#idleSince.set(sha256, now)

@@ -442,8 +442,8 @@ export type Event =
   | { type: 'attributed'; adapted: readonly AdaptedCalls[]; missing: readonly MissingCalls[] }
   /** The driver has looked up the `uncheckedWords` of an object's traffic in its code, and says how each may be shown. */
   | { type: 'route-words'; object: string; words: readonly (readonly [word: string, shown: string])[] }
-  /** A write to a bundle does not fit. The core responds with an `answer`, which is a refusal unless it has removed another bundle. */
-  | { type: 'make-room'; request: number; bundle: string; isUploaded: boolean }
+  /** A write to a bundle, or else to other data, does not fit. The core responds with an `answer`, which is a refusal unless it has removed a bundle. */
+  | { type: 'make-room'; request: number; bundle: string | undefined; isUploaded: boolean }
   /** A local program blocks or unblocks upgrades. The core responds with an `answer` that has the same request number. */
   | { type: 'lock'; request: number; name: string; reason: string; forMs: number }
   | { type: 'unlock'; request: number; name: string }

@@ -1,6 +1,6 @@
 /** The configuration of a peer (SPEC O1), and the defaults for its limits, intervals and timeouts. All times are in milliseconds. */
-
 import type { DailyWindow } from '../../schedule/window.ts'
+import { DEFAULT_KEPT_RELEASES } from '../../upgrade/standing/kept-releases.ts'
 import type { AnnexFields } from './annex.ts'
 
 /** The complete configuration of one peer. The core reads nothing from the environment. */
@@ -75,6 +75,8 @@ export interface PeerLimits {
   piecesInFlight: number
   /** How long a bundle is kept once no peer, including this one, needs it. @default 600000 */
   keepMs: number
+  /** How many releases of each application keep their code for a rollback. @default 5 */
+  keepReleases: number
   /** If a piece does not arrive within this time, it is requested from another peer. @default 10000 */
   pieceTimeoutMs: number
 }
@@ -96,5 +98,6 @@ export const DEFAULT_LIMITS: PeerLimits = {
   drainMs: 10_000,
   piecesInFlight: 8,
   keepMs: 600_000,
+  keepReleases: DEFAULT_KEPT_RELEASES,
   pieceTimeoutMs: 10_000
 }

@@ -9,6 +9,7 @@ import { listApplications, readApplicationLog } from '../../upgrade/application/
 import type { UpgradeLog } from '../../upgrade/log.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import { findWaiver } from '../../upgrade/standing/choice.ts'
+import { listKeptReleases } from '../../upgrade/standing/kept-releases.ts'
 import { decodeVersion } from '../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import { shortened } from '../../waiting-times.ts'
@@ -183,6 +184,14 @@ export class Releases {
     if (release?.entry.hash !== entry) return false
     if (readApplicationLog(schema, object).undone.has(release.version)) return true
     return releaseMemory.ledger.isCorrected(object, release)
+  }
+
+  /** Returns the releases of an application whose code is kept for a rollback, newest first (B13). */
+  listKept(object: string): number[] {
+    const served = this.releaseMemory?.ledger.listEverServed(object) ?? []
+    return served.length === 0
+      ? []
+      : listKeptReleases(this.standings.of(object), served, this.context.limits.keepReleases)
   }
 
   // ---- what operators see

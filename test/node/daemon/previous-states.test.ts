@@ -35,11 +35,14 @@ describe('the state from before a migration', () => {
   let evicted: number[] = []
   let restorable: number[] = []
   let isOrdered = false
+  /** The sizes of the bundles that are kept only for a rollback. */
+  let spareCode: number[] = []
   const opened: PreviousStates[] = []
   beforeEach(() => {
     ;[data, now, free, published] = [mkdtempSync(join(tmpdir(), 'previous-')), Date.UTC(2027, 0), 1e12, []]
     jumpMs = 0
     restorable = []
+    spareCode = []
     isOrdered = false
   })
   afterEach(async () => {
@@ -59,6 +62,11 @@ describe('the state from before a migration', () => {
       freeBytes: () => free,
       isOrdered: () => isOrdered,
       listRestorable: () => restorable,
+      removeSpareCode: async () => {
+        const bytes = spareCode.shift()
+        free += bytes ?? 0
+        return bytes !== undefined
+      },
       log: () => undefined
     }
     opened.push(new PreviousStates({ data, ...clocks, ...host, publish }))
@@ -147,6 +155,21 @@ describe('the state from before a migration', () => {
     assert.equal(await states.makeRoom(), false)
     isOrdered = false
     assert.deepEqual([await states.makeRoom(), await states.makeRoom(), published], [true, false, [4]])
+  })
+
+  it('B13: makes way only after the code of the kept releases, which goes only as far as that is needed', async () => {
+    for (const version of [1, 2]) await migrateFrom(version)
+    const states = await migrateFrom(3)
+    spareCode = [1000, 1000, 1000, 1e9, 1]
+    assert.equal(await states.makeRoom(free + 1500), true)
+    assert.deepEqual([spareCode, evicted], [[1000, 1e9, 1], []])
+    assert.equal(await states.makeRoom(), true)
+    assert.deepEqual([spareCode, evicted], [[1e9, 1], []])
+    free = 0
+    await states.sweep()
+    assert.deepEqual([spareCode, evicted], [[1], []])
+    assert.equal(await states.makeRoom(free + 2), true)
+    assert.deepEqual([spareCode, evicted], [[], [1]])
   })
 
   it('L25: stays if a restore would return to it, and a restart does not forget those that have made way', async () => {

@@ -16,6 +16,12 @@ const KEPT_SERVED = 4
 const KEPT_CLEARED = 3
 const KEPT_CORRECTED = 8
 
+/** This covers the most releases that a peer can keep, and as many that were rolled back. */
+const KEPT_EVER_SERVED = 64
+
+/** The versions of each object that hosts have served, each with a prefix of its entry's hash, newest first. */
+export type EverServed = Record<string, readonly (readonly [version: number, hash: string])[]>
+
 export type StoredReleases = Record<string, readonly ReleaseFact[]>
 
 const isCleared = ([, , stage]: ReleaseFact): boolean => stage === CLEARED
@@ -40,9 +46,15 @@ export class ReleaseLedger {
   /** These are kept apart, because a release can be corrected whether or not it was served. */
   readonly #corrected = new Map<string, readonly ReleaseFact[]>()
 
-  constructor(log: UpgradeLog, stored: StoredReleases = {}) {
+  /** Only this peer's kept code and its status depend on these, so they reach further back, and are not published (B13). */
+  readonly #everServed: Map<string, EverServed[string]>
+
+  constructor(log: UpgradeLog, stored: StoredReleases = {}, everServed: EverServed = {}) {
     this.#log = log
+    this.#everServed = new Map(Object.entries(everServed))
     for (const [object, facts] of Object.entries(stored)) {
+      // An earlier release has stored only the facts.
+      for (const fact of facts) if (!isCorrected(fact)) this.#noteServed(object, fact)
       this.#facts.set(
         object,
         facts.filter((fact) => !isCorrected(fact))
@@ -76,21 +88,52 @@ export class ReleaseLedger {
     return this.#facts.get(object)?.map(([version]) => version) ?? []
   }
 
+  /** Lists the versions that this peer has ever known to be served, newest first. They may have been replaced since. */
+  listEverServed(object: string): number[] {
+    const known = this.#everServed.get(object) ?? []
+    return known.filter((one) => this.#isOnChain(one)).map(([version]) => version)
+  }
+
+  wasEverServed(object: string, version: number): boolean {
+    const isSame = (one: EverServed[string][number]): boolean => one[0] === version && this.#isOnChain(one)
+    return this.#everServed.get(object)?.some(isSame) === true
+  }
+
+  #isOnChain([version, hash]: EverServed[string][number]): boolean {
+    return this.#log.at(version)?.hash.startsWith(hash) === true
+  }
+
+  /** Returns whether this is news. */
+  #noteServed(object: string, [version, hash]: ReleaseFact): boolean {
+    const known = this.#everServed.get(object) ?? []
+    if (known.some((one) => one[0] === version && one[1] === hash)) return false
+    const added = [version, hash] as const
+    const kept = [added, ...known].sort((a, b) => b[0] - a[0]).slice(0, KEPT_EVER_SERVED)
+    this.#everServed.set(object, kept)
+    return kept.includes(added)
+  }
+
+  get everServed(): EverServed {
+    return Object.fromEntries(this.#everServed)
+  }
+
   /** Whether a release is served, or is so old that its fact may have been dropped. */
   mayBeServed(object: string, release: LineageVersion): boolean {
     const oldest = this.#facts.get(object)?.[KEPT_SERVED - 1]?.[0] ?? this.horizonOf(object)
     return release.version < oldest || this.isServed(object, release)
   }
 
-  /** Adds a fact, unless its entry is unknown or replaced, or the fact says nothing new. @param hash a prefix of the entry's hash */
+  /** Adds a fact, unless its entry is unknown, or the fact says nothing new. @param hash a prefix of the entry's hash */
   learn(version: number, hash: string, stage: ReleaseFact[2]): void {
     const { schema } = this.#log
     const entry = this.#log.at(version)
-    if (entry?.hash.startsWith(hash) !== true || schema.replaced.has(entry.hash)) return
+    if (entry?.hash.startsWith(hash) !== true) return
     for (const object of listApplications(schema)) {
       const release = schema.at(object, version)
       if (release === undefined) continue
       const fact: ReleaseFact = [version, entry.hash.slice(0, RELEASE_HASH_LENGTH), stage]
+      if (stage !== CORRECTED && this.#noteServed(object, fact)) this.revision += 1
+      if (schema.replaced.has(entry.hash)) continue
       if (stage === CORRECTED) this.#addCorrected(object, release, fact)
       else if ((this.#find(object, release)?.[2] ?? -1) < stage) this.#add(object, fact)
     }

@@ -25,7 +25,7 @@ import { abortOf } from '../objects/aborts.ts'
 import { SoakTimer } from '../scheduling/soak-timer.ts'
 import type { KnownHost, ReportSources } from '../standing/host-reports.ts'
 import type { Standings } from '../standing/standings.ts'
-import { ReleaseLedger, type StoredReleases } from './release-ledger.ts'
+import { type EverServed, ReleaseLedger, type StoredReleases } from './release-ledger.ts'
 import type { SmokeGate } from './smoke-gate.ts'
 
 const NEVER = Number.POSITIVE_INFINITY
@@ -36,6 +36,8 @@ const SOAK_ON_ALL_HOSTS_MS = 10 * 60_000
 
 export interface StoredMemory {
   facts: StoredReleases
+  /** Releases up to 0.9.0 neither store nor keep this field. */
+  served?: EverServed
   /** For each release that is soaking (see `soakKeyOf`), how long this peer has watched it serve. */
   soaks: Record<string, Progress>
 }
@@ -79,7 +81,7 @@ export class ReleaseMemory {
   constructor(host: MemoryHost, view: View, stored: StoredMemory | undefined) {
     this.#host = host
     this.#view = view
-    this.ledger = new ReleaseLedger(host.log, stored?.facts)
+    this.ledger = new ReleaseLedger(host.log, stored?.facts, stored?.served)
     const soaks = Object.entries(stored?.soaks ?? {})
     this.#soaks = new Map(soaks.map(([key, progress]) => [key, { timer: new SoakTimer(), progress }]))
   }
@@ -256,7 +258,11 @@ export class ReleaseMemory {
     const { revision } = this.ledger
     if (revision !== this.#storedRevision) {
       const soaks = Object.fromEntries([...this.#soaks].map(([key, { progress }]) => [key, progress]))
-      context.outbox.persist(RELEASE_FACTS, { facts: this.ledger.stored, soaks } satisfies StoredMemory)
+      context.outbox.persist(RELEASE_FACTS, {
+        facts: this.ledger.stored,
+        served: this.ledger.everServed,
+        soaks
+      } satisfies StoredMemory)
     }
     if (revision !== this.#publishedRevision)
       context.annex = changedFields(context.annex, { releases: this.ledger.published })

@@ -1,6 +1,6 @@
 /** The ranks and ids of findings, and what remains of a rehearsal that was interrupted. */
 import assert from 'node:assert/strict'
-import { describeInterrupted, describeReport } from '../../../../node/daemon/rehearsal/results.ts'
+import { describeInterrupted, describeReport, joinRehearsed } from '../../../../node/daemon/rehearsal/results.ts'
 import { applyDeclarations, type Finding, findingId, mergeFindings } from '../../../../node/rehearsal/findings.ts'
 import { emptyLeg, type RehearsalReport } from '../../../../node/rehearsal/report.ts'
 import { findingIdSchema, isFindingAccepted } from '../../../../src/upgrade/peer-rehearsal.ts'
@@ -41,6 +41,17 @@ describe('the result of a rehearsal on a peer', () => {
     const changes: Partial<RehearsalReport>[] = [{}, { obstacle: 'time' }, { rollback: emptyLeg() }, { rollback: null }]
     const results = changes.map((change) => describeReport(subject, { ...report, ...change }, []).result.hasRolledBack)
     assert.deepEqual(results, [true, undefined, undefined, undefined])
+  })
+
+  it('U41: holds it against the rollback if the old code fails on the migrated database, also next to a result for files', () => {
+    const rehearse = (...findings: Finding[]) => describeReport({ ...SUBJECT, isRelease: true }, reportOf(findings), [])
+    const failing = (more: Partial<Finding>) => rehearse(finding('fails', 'GET /', more))
+    const databases = [failing({ isOldCode: true }), failing({ isOldCode: true, halts: false }), failing({})]
+    for (const results of [databases, databases.map((one) => joinRehearsed(rehearse(), one))])
+      assert.deepEqual(
+        results.map(({ result }) => result.isIrreversible),
+        [true, undefined, undefined]
+      )
   })
 
   it('Q40: waits if the old version no longer starts on the copy, unless it never did or is being corrected', () => {

@@ -5,6 +5,7 @@ import type { Status, StatusRequest } from '../../../../node/operator/status/sta
 import { statusOf } from '../../../../node/operator/status/status-report.ts'
 import { HTTP_METHOD } from '../../../../src/http-method.ts'
 import type { Peer } from '../../../../src/overlay/peer.ts'
+import type { PeerInit } from '../../../../src/overlay/protocol/peer-defaults.ts'
 import type { ObjectRecord } from '../../../../src/overlay/protocol/record.ts'
 import type { Condition, Constraint } from '../../../../src/schedule/schedule.ts'
 import { type ClassUpgrade, type Entry, MIN_PIECE_BYTES } from '../../../../src/upgrade/manifest.ts'
@@ -22,6 +23,8 @@ interface Version {
   when?: Condition
   constraints?: Constraint[]
   replaces?: Entry[]
+  /** The version whose code a rollback has. */
+  repeats?: number
   /** The hosts on which the version fails its health check. */
   failsOn?: readonly Host[]
 }
@@ -31,13 +34,13 @@ export class ServiceHosts {
   readonly #releases: Readonly<Record<string, string>>
 
   /** @param releases the release of upstart-peer that a host claims to run */
-  constructor(releases: Partial<Record<Host, string>> = {}) {
+  constructor(releases: Partial<Record<Host, string>> = {}, init: Partial<PeerInit> = {}) {
     this.#releases = { 'peer-a': '0.6.0', 'peer-b': '0.6.0', ...releases }
     // The status shows the expiry as a date.
     Object.assign(this.network.world.roots[0]!, { expires: this.network.now + 365 * 24 * 3_600_000 })
     for (const name of HOSTS) {
       const annex = { release: this.#releases[name]!, publishesWaits: true, takesTurns: true } as const
-      this.network.add(name, undefined, { group: 'g', labels: { role: name }, annex })
+      this.network.add(name, undefined, { group: 'g', labels: { role: name }, annex, ...init })
     }
     this.network.join(...HOSTS)
     this.state({ what: 'roster', group: 'g', number: 1, members: HOSTS })
@@ -76,14 +79,14 @@ export class ServiceHosts {
   }
 
   #describe(name: string, version: Version): ClassUpgrade {
-    const { kind = 'install', when = { kind: 'immediately' }, constraints = [], replaces } = version
+    const { kind = 'install', when = { kind: 'immediately' }, constraints = [], replaces, repeats } = version
     const earlier = this.network.world.entries.filter(({ manifest }) => manifest.classes[0]!.to === name)
     const transform = kind === 'class' ? 'transform.js' : encodeModule(name, { role: kind }).slice(2)
     const isFirst = earlier.length === 0
     return {
       from: isFirst ? null : name,
       to: name,
-      object: encodeModule(name, { role: kind === 'class' ? 'class' : 'program' }).slice(2),
+      object: encodeModule(name, { role: kind === 'class' ? 'class' : 'program', repeats }).slice(2),
       interface: { methods: kind === 'class' ? {} : { [HTTP_METHOD]: { kind: 'mutator' } }, calls: {} },
       transform: isFirst ? null : transform,
       future: null,

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { Generator } from '../../../../src/prng.ts'
 import { withRestore } from '../../../../src/upgrade/application/restore.ts'
 import { findWay, listSkippedByAll, listStops, locateHeld } from '../../../../src/upgrade/application/skipping.ts'
-import { type Entry, MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
+import { type ClassUpgrade, type Entry, MAX_WAYS } from '../../../../src/upgrade/manifest.ts'
 import { encodeModule } from '../../../../src/upgrade/module-names.ts'
 import { Schema } from '../../../../src/upgrade/version-schema.ts'
 import { testManifest } from '../fleet.ts'
@@ -69,13 +69,36 @@ describe('the releases that a peer skips (SPEC L26)', () => {
     assert.deepEqual(stopsOf(schemaOf(Array(20).fill('release')), 1), [21])
   })
 
-  it('L26: an appended rollback has a way from each release that it takes back, and from no earlier version', () => {
-    const before = schemaOf(['release', 'release', 'release'])
+  /** Appends a rollback to version 2, which replaces nothing. */
+  function appendRollback(before: Schema, change: Partial<ClassUpgrade>, restoresData = false): Schema {
+    const version = before.versions(CLASS).length + 1
     const object = encodeModule(CLASS, { role: 'program', repeats: 2 }).slice(2)
-    const classes = [{ ...before.at(CLASS, 4)!.upgrade, object, transform: TRANSFORMS.restore }]
-    const manifest = testManifest(FLEET, { version: 5, parent: hashOf(4), classes })
-    const schema = before.after({ version: 5, hash: hashOf(5), parent: hashOf(4), manifest, bytes: new Uint8Array() })
-    assert.deepEqual([stopsOf(schema, 3), stopsOf(schema, 2)], [[5], [4, 5]])
+    const classes = [{ ...before.at(CLASS, 2)!.upgrade, object, transform: TRANSFORMS.restore, ...change }]
+    const parent = hashOf(version - 1)
+    const plain = testManifest(FLEET, { version, parent, classes })
+    const manifest = restoresData ? withRestore(plain, 2) : plain
+    return before.after({ version, hash: hashOf(version), parent, manifest, bytes: new Uint8Array() })
+  }
+
+  it('L26: no host installs a release that an appended rollback takes back', () => {
+    const schema = appendRollback(schemaOf(['release', 'release', 'release', 'restore', 'release']), {
+      past: 'subtype'
+    })
+    const stops = [1, 2, 3, 4, 5, 6].map((held) => stopsOf(schema, held))
+    assert.deepEqual(stops, [[2, 7], [7], [7], [7], [7], [7]])
+    const wayFrom = (held: number) => findWay(schema, CLASS, schema.at(CLASS, 7)!, heldAt(held))?.transform
+    assert.deepEqual([1, 2, 3, 5].map(wayFrom), [undefined, null, TRANSFORMS.restore, TRANSFORMS.restore])
+  })
+
+  it('L26: an appended rollback with an adapter or with kept data has a way only from the releases that it takes back', () => {
+    const before = schemaOf(['release', 'release', 'release'])
+    for (const schema of [appendRollback(before, { past: null }), appendRollback(before, { past: 'subtype' }, true)])
+      assert.deepEqual([stopsOf(schema, 3), stopsOf(schema, 2)], [[5], [4, 5]])
+  })
+
+  it('L26: an appended rollback does not run "revert" in the code of an earlier rollback', () => {
+    const before = schemaOf(['release', 'release', 'restore', 'release'])
+    assert.deepEqual(stopsOf(appendRollback(before, { past: 'subtype', transform: TRANSFORMS.revert }), 4), [5, 6])
   })
 
   it('L31: the bundle of a return to kept data stays, because a peer may be waiting for it', () => {

@@ -14,6 +14,7 @@ import { unpackUpgrade } from '../../../../authoring/pack/parent-files.ts'
 import { openUpgradeFile, readEntry, writeUpgradeFile } from '../../../../bundles/upgrade-file.ts'
 import { removeFile } from '../../../../files/removed-trees.ts'
 import { nameRelease } from '../../../../operator/remedies/rollback-choice.ts'
+import { standingOf } from '../../../../operator/status/logged-standing.ts'
 import { nameIn } from '../../../../operator/status/peer-status.ts'
 import { unwritable } from '../../../../os/system-errors.ts'
 import { keptUpgradePath } from '../../../applications/kept-upgrades.ts'
@@ -33,6 +34,12 @@ import type { RebuiltRelease } from './rebuilt-release.ts'
 import type { ReleaseReport } from './release-output.ts'
 
 type Fleet = FleetUpgrades & { trust: Trust }
+
+/** `undo` chooses its target again, and may pass a release that is still on trial by then (U41). */
+function describeRollback(status: Fleet['status'], restored: number): string {
+  const condition = standingOf(status, restored) === 'on trial' ? ', once that has passed its trial' : ''
+  return `; its rollback restores ${nameRelease(status, restored)}${condition}`
+}
 
 /**
  * Takes one planned release to the fleet. Its upgrade file is temporary, unless that file lacks signatures. It is then kept outside
@@ -74,10 +81,7 @@ export class ReleaseDelivery {
   async pack(scratch: string): Promise<CheckedUpgrade> {
     const { undo } = this.#steps.options
     const { definition, restored, contents, notes } = this.#release
-    const rollback =
-      undo && restored !== undefined
-        ? `; its rollback restores ${nameRelease(this.#fleet.status, restored.version)}`
-        : ''
+    const rollback = undo && restored !== undefined ? describeRollback(this.#fleet.status, restored.version) : ''
     this.#report.begin(`${contents.description}${rollback}`, notes)
     const signers = this.#isDryRun || existsSync(this.#keptFile) ? [] : await readSigners(this.#steps.options)
     this.#report.packing()

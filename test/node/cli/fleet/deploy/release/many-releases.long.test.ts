@@ -48,7 +48,7 @@ describe('old code that is gone', function () {
 
   function useNewFleet(): void {
     before(async () => {
-      fleet = await ReleaseFleet.start(ENVIRONMENT)
+      fleet = await ReleaseFleet.start(ENVIRONMENT, ['--keep-releases', '0'])
       version = 0
     })
     after(() => fleet.close())
