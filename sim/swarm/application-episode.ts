@@ -191,6 +191,7 @@ class Stories {
     if (random.chance(0.3)) for (const step of this.steps) if (step.what === 'deploy') step.hasDatabase = true
     if (random.chance(0.3)) for (const step of this.steps) if (step.what === 'deploy') step.isLarge = random.chance(0.6)
     if (turn % 7 === 0) this.#skippedLargeRelease()
+    if (turn % 11 === 0) this.#strandedHost()
   }
 
   /** A host returns after a large release and its fix, and may restart or be rolled back before it has the large one. */
@@ -287,6 +288,17 @@ class Stories {
     if (isLate) this.#add({ what: 'on', host }, 70_000)
     if (random.chance(0.4)) this.#add({ what: 'lose', host })
     this.#relyOnRelease()
+  }
+
+  /** One host cannot install a good release, so the next migration would wait for that host. */
+  #strandedHost(): void {
+    this.#needSecondHost()
+    const host = this.hosts - 1
+    this.#add({ what: 'off', host, isClean: true })
+    this.#add({ what: 'deploy', schedule: 'default', migrateOnce: MIGRATION }, 2 * LONG_MS, 'proven')
+    this.#add({ what: 'trouble', kind: 'broken', host, lastsMs: 60_000 }, 0)
+    this.#add({ what: 'on', host }, 70_000)
+    this.#add({ what: 'correct', fixingMs: 0 })
   }
 
   #outage(): void {
