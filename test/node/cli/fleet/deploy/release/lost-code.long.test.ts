@@ -64,17 +64,18 @@ describe('code that only a dead peer has', function () {
   })
   after(() => fleet.close())
 
-  it('B12: status and undo advise deploying, and the same commit is sent again under its number', async () => {
+  it('B12: the status advises deploying, and the same commit is sent again under its number', async () => {
     fleet.commit(2, true)
     await strand('Shop', 2, fleet.app.directory)
     const find = async () => (await fleet.status()).fleetProblems!.find(({ kind }) => kind === 'lost-bundle')
     await until('the loss is reported', async () => (await find()) !== undefined, BOUND_MS)
     const commandsIn = (remedy: any[]) => remedy.flatMap(({ steps }) => steps.map((one: any) => one.command?.argv[1]))
     assert.deepEqual(commandsIn([...(await find())!.remedy!]), ['deploy', undefined])
-    for (const flags of [[], ['--restore-data']]) {
-      const { error } = await fleet.upstart(signed('undo', ...flags), fleet.app.directory, [1])
-      assert.deepEqual([error.name, commandsIn(error.remedy)], ['CodeUnavailable', ['deploy', undefined]])
-    }
+    const { error } = await fleet.upstart(signed('undo', '--restore-data'), fleet.app.directory, [1])
+    assert.deepEqual([error.name, commandsIn(error.remedy)], ['CodeUnavailable', ['deploy', undefined]])
+    // A plain rollback needs only the code of its target. Without a key it is written, but not sent.
+    const unsigned = await fleet.upstart(['undo', '-o', fleet.path('undo.upgrade')], fleet.app.directory)
+    assert.partialDeepStrictEqual(unsigned, { target: 1, injected: false })
     assert.equal((await deploy(fleet.app.directory)).version, 2)
     await fleet.untilServes(fleet.first, 2)
     await startReceiver()
