@@ -39,7 +39,7 @@ function isRelated({ call: one }: ScriptedCall, { call: other }: ScriptedCall): 
 /** Returns how often a behaviour is tried. Even a call without traffic is, because the other version's timers may act on it. */
 function weigh({ traffic, background, hasEffect }: ScriptedCall): number {
   if (hasEffect && background.some(isRemote)) return 8
-  return hasEffect && traffic.some(isRemote) ? 2 : 1
+  return hasEffect && traffic.some(isRemote) ? 4 : 1
 }
 
 /**
@@ -100,10 +100,14 @@ export class UpgradeGenerator {
     // The chosen call may also meet the work of an earlier one that is still in flight.
     const senders = before.filter((one) => isRelated(one, focus) && one.background.some(isRemote))
     const origin = senders.length > 0 && draws.chance(0.4) ? senders.at(-1)! : focus
-    const fault = origin === focus && draws.chance(0.3) ? undefined : this.#pickFault(origin)
+    // Only a call that sends an entry itself can lose a field because its client is old.
+    const isDirect = focus.traffic.some(isRemote) && !focus.background.some(isRemote)
+    const hasOldClient = script.phase === 'new' && draws.chance(isDirect ? 0.7 : 0.25)
+    const lowered = hasOldClient ? withOldClient(focus.call, draws) : undefined
+    const isCalm = origin === focus && draws.chance(isDirect ? 0.6 : 0.3)
+    const fault = isCalm ? undefined : this.#pickFault(origin)
     const rollsBack = script.phase === 'old' && this.#mayRollBack && draws.chance(0.15)
     const { early, late } = this.#pickMoves(rollsBack, fault?.do === 'lose' ? fault.from : undefined)
-    const lowered = script.phase === 'new' && draws.chance(0.4) ? withOldClient(focus.call, draws) : undefined
     const chosen = lowered ?? focus.call
     const mayInterfere = ({ call }: ScriptedCall): boolean => !this.#explorer.isCalledByCode(call)
     const position = origin === focus ? before.length : before.indexOf(origin)
