@@ -161,7 +161,11 @@ export async function findIrreversibleRelease(history: ReleaseHistory): Promise<
     return result?.isIrreversible === true ? [result.version] : []
   })
   const recorded = (await history.recordOf(newest))?.irreversible ?? 0
-  return Math.max(recorded, ...published) || undefined
+  // A rollback has the record of the release that it restores. Only a later release knows a finding about that one.
+  const latest = await history.findReadable(history.versions.filter((one) => history.originOf(one) === one))
+  const inherited = (latest && (await history.recordOf(latest))?.irreversible) ?? 0
+  const isStillInForce = inherited <= history.originOf(newest).version
+  return Math.max(recorded, isStillInForce ? inherited : 0, ...published) || undefined
 }
 
 /** Says what the correction does on each kind of peer. @param irreversible the result of `findIrreversibleRelease` */

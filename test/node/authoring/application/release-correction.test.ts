@@ -247,6 +247,13 @@ describe('the correction of a release', () => {
     const corrected = historyOf([{}, { replaces: [2], corrects: 2, irreversible: 2 }], [[3]])
     assert.equal(await findIrreversibleRelease(corrected), 2)
   })
+
+  it('Q40: hands that finding on across a rollback, unless the rollback has taken that release back', async () => {
+    const later = [{}, { irreversible: 2 }]
+    assert.equal(await findIrreversibleRelease(historyOf([...later, { restores: 2, replaces: [3] }], [[4]])), 2)
+    const undone = historyOf([...later, { restores: 1, replaces: [2, 3] }], [[4]])
+    assert.equal(await findIrreversibleRelease(undone), undefined)
+  })
 })
 
 describe('B12 a service that has lost the code of all of its versions', () => {
