@@ -19,13 +19,19 @@ import { runUpstart } from './run-upstart.ts'
 
 const ROOT = resolve(import.meta.dirname, '../../..')
 const FORMER =
-  /(--|-l )(node|class|to)(?![\w-])|UPSTART_PEER_CLASS|(?<!\.)upstart[ `]release\b|\bhold`?, `?release\b|host add( [A-Z]+| \$\{\w+\})? --set/
+  /(--|-l )(node|class)(?![\w-])|\bcall\b.*(--|-l )to(?![\w-])|UPSTART_PEER_CLASS|(?<!\.)upstart[ `]release\b|\bhold`?, `?release\b|host add( [A-Z]+| \$\{\w+\})? --set/
 const program = programOf()
 const respelled = (line: string): string => respell(program, line.split(' ')).join(' ')
 
 describe('the spellings that users are shown (SPEC C82)', () => {
   it('C82: no help screen and no completion has a former spelling', async () => {
     for (const [name, command] of commandsOf(program)) assert.doesNotMatch(command.helpInformation(), FORMER, name)
+    // Only `undo` has an option of this name. For `call`, it is a former spelling.
+    const withTo = [...commandsOf(program)].filter(([, one]) => one.options.some(({ long }) => long === '--to'))
+    assert.deepEqual(
+      withTo.map(([name]) => name),
+      ['undo']
+    )
     assert.doesNotMatch(usage(), FORMER)
     for (const line of ['help --all', 'completion bash', 'completion zsh', 'completion fish']) {
       const { out } = await runUpstart(line.split(' '))
