@@ -113,11 +113,11 @@ describe('a peer and the releases of a service file (SPEC L26, B1, B2, B10)', ()
     assert.deepEqual(peer.settle(), [3])
   })
 
-  it('B1, B2: only the first version and the newest two releases stay, and clients of all versions are served', () => {
+  it('B1, B2: only the first version and the newest five releases stay, and clients of all versions are served', () => {
     const peer = new ReleasePeer()
     peer.release(9)
     peer.passes(HOUR_MS)
-    assert.deepEqual(peer.stored, [1, 9, 10])
+    assert.deepEqual(peer.stored, [1, 6, 7, 8, 9, 10])
     assert.equal(peer.peer.objects.get(OBJECT)?.pastOf(10).length, 9)
   })
 
