@@ -31,8 +31,8 @@ const DEFECTS: readonly (readonly [what: string, from: string, to: string])[] = 
   ],
   [
     'a rollback passes a served release that is still on trial',
-    "one.mayBeServed && judgeVersion(service, one).standing !== 'faulty'",
-    "one.mayBeServed && judgeVersion(service, one).standing === 'good'"
+    'isServed: one.mayBeServed,',
+    "isServed: one.mayBeServed && judgeVersion(service, one).standing === 'good',"
   ],
   [
     'a new host ignores a migration that is still running',
