@@ -225,12 +225,12 @@ export function asCallError(error: unknown, link: Link, method: string, frame: C
 
 /**
  * Whether an adapter reports a refusal in the way of its version. One version may return false where the next one throws, so an
- * adapter rightly throws after it has asked its delegate. One that is derived from a form runs the class itself.
+ * adapter rightly throws after it has asked its delegate. One that is derived from a form asks only for the state.
  */
 function isRefusal(error: unknown, link: Link, frame: CallContext): boolean {
   const isDefect = (one: unknown): boolean => DEFECTS.some((Class) => one instanceof Class)
   if (isDefect(error) || isDefect((error as Error | undefined)?.cause)) return false
-  return frame.hasDelegated || hasFormMethods(link.interface.methods)
+  return frame.hasDelegated && !hasFormMethods(link.interface.methods)
 }
 
 /** The errors that the language or the host throws at faulty code. */
