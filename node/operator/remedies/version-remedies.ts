@@ -296,7 +296,7 @@ export function mayStay(status: Known, version: number): boolean {
 
 /**
  * Returns the steps that deploy the next release. A host that has failed to install a good release is no reason to abort that one
- * (C61), but the next `migrateOnce` would wait for the host for ever (L50).
+ * (C61), but the next `migrateOnce` would wait for the host forever (L50).
  */
 function listStepsToDeploy(status: Known, upgrade: LoggedUpgrade, text: string, flags: string[] = []): RemedyStep[] {
   const { object } = upgrade.classes[0]!
