@@ -12,6 +12,7 @@ import { dirname, extname, join } from 'node:path'
 import type { GroupEvidence, GroupReport } from '../../../src/spec/group/group-check.ts'
 import type { Finding } from '../../../src/spec/invisibility/findings.ts'
 import type { InvisibilityReport } from '../../../src/spec/invisibility/invisibility.ts'
+import type { ClassUpgrade } from '../../../src/upgrade/manifest.ts'
 import { withScratchDirectory } from '../../files/temporary-directories.ts'
 import { LOADING } from '../../startup/loading.ts'
 import type { ChildOutcome, ChildWork, Subject } from './chain-child.ts'
@@ -53,7 +54,9 @@ const NOTHING = {
 }
 
 export async function checkChains(input: ChainInput, effort: ChainEffort, progress: Progress): Promise<ChainReport[]> {
-  if (input.upgrade.content.classes.every(({ from }) => from === null)) return []
+  const meetsEarlierCode = ({ from, interface: declared }: ClassUpgrade): boolean =>
+    from !== null || (input.parents.length > 0 && Object.keys(declared.calls).length > 0)
+  if (!input.upgrade.content.classes.some(meetsEarlierCode)) return []
   return await withScratchDirectory('chain', async (directory) => {
     const { chains, group: classes } = await planCheck(input, directory)
     const children = new Children(await realpath(directory), effort, progress)
@@ -68,12 +71,24 @@ export async function checkChains(input: ChainInput, effort: ChainEffort, progre
       const gaps = [...plan.gaps, ...found.gaps]
       reports.push({ className, version, changes, ...found, ...describePeerCalls(plan), gaps })
     }
-    const members = reports.filter((one) => classes.some(({ className }) => className === one.className))
     if (group === undefined) return reports
+    if (!classes.some(({ role }) => role === 'upgraded'))
+      reports.push(...classes.filter(({ role }) => role === 'added').map(createAddedReport))
+    const members = reports.filter((one) => classes.some(({ className }) => className === one.className))
     if ('failed' in group) members[0]!.findings.push(describeCrash('the check of calls between peers', group.failed))
     else for (const report of members) addGroup(report, group.report)
     return reports
   })
+}
+
+/** An added class has no earlier version to be compared with alone, so only the group can exercise its methods. */
+function createAddedReport(plan: GroupClass): ChainReport {
+  const { className, version, changes, versions, target } = plan
+  const gap = 'no generated call has succeeded in the group'
+  const methods = Object.entries(versions[target]!.methods).map(([method, signature]) => {
+    return { method, version, compared: 0, gap, isTyped: signature !== null }
+  })
+  return { ...NOTHING, className, version, changes, methods, ...describePeerCalls(plan) }
 }
 
 function describeCrash(what: string, cause: string): Finding {

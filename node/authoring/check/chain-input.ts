@@ -67,7 +67,7 @@ export interface GroupClass extends ChainPlan {
 export interface CheckPlan {
   /** One plan for each class that replaces an earlier class. */
   chains: ChainPlan[]
-  /** The classes that calls connect with one of those. It is empty if none of them calls any other, or itself. */
+  /** The classes that calls connect with one of those, or with an added class that calls an existing one. It may be empty. */
   group: GroupClass[]
 }
 
@@ -139,7 +139,7 @@ const listCalls = ({ interface: declared, future, past }: ClassUpgrade): [string
     Object.entries(one?.calls ?? {})
   )
 
-/** Selects the classes that calls connect with an upgraded class, each from the oldest version that one of them calls. */
+/** Selects the classes that calls connect across versions, each from the oldest version that one of them calls. */
 async function planGroup(
   chains: readonly ChainPlan[],
   own: Source,
@@ -163,7 +163,12 @@ async function planGroup(
   type Candidate = (typeof candidates)[number]
   const calls = (one: Candidate, other: Candidate): boolean => one.calls.some(([name]) => other.names.includes(name))
   const listNeighbours = (one: Candidate) => candidates.filter((other) => calls(one, other) || calls(other, one))
-  const members = new Set(candidates.filter((one) => one.chain !== undefined && listNeighbours(one).length > 0))
+  const existing = candidates.filter(({ newest }) => newest.source !== own)
+  const meetsOtherVersion = (one: Candidate): boolean => {
+    if (one.chain !== undefined) return listNeighbours(one).length > 0
+    return one.newest.source === own && existing.some((other) => calls(one, other))
+  }
+  const members = new Set(candidates.filter(meetsOtherVersion))
   for (const member of members) for (const neighbour of listNeighbours(member)) members.add(neighbour)
   const allCalls = [...members].flatMap((one) => one.calls)
   const classes: GroupClass[] = []

@@ -78,11 +78,12 @@ export function evidenceLines(report: ChainReport): string[] {
   const rejecting = methods.find(({ needsExample }) => needsExample)
   const untyped = exercised.filter(({ isTyped }) => !isTyped)
   const rollback = comparedWithRollback > 0 ? ', with upgrades, restarts and rollbacks' : ', with upgrades and restarts'
+  const where = histories === 0 ? 'the group' : `${formatCount(histories, 'history', 'histories')}${rollback}`
   const unseen = compared === 0 ? [] : changes.filter((one) => !intended.includes(one))
   return [
     compared === 0
       ? 'no responses were compared'
-      : `compared ${formatCount(compared, 'response')} in ${formatCount(histories, 'history', 'histories')}${rollback}: ${methodsText(exercised)}`,
+      : `compared ${formatCount(compared, 'response')} in ${where}: ${methodsText(exercised)}`,
     ...(intended.length === 0 ? [] : [`differences that are declared as intended: ${intended.join(', ')}`]),
     ...(unseen.length === 0 ? [] : [`declared in "changes", but no difference was found: ${unseen.join(', ')}`]),
     ...[...missed].map(([gap, some]) => `not checked: ${methodsText(some)}, because ${gap}`),

@@ -107,7 +107,7 @@ async function oldObject(
   if (newest === undefined) {
     const given = parents.map((path) => basename(path)).join(', ') || 'none were given'
     throw new Refusal('UnknownClass', `class ${name} is not in any of the earlier upgrade files (${given})`, {
-      fix: 'use --parent to pass the upgrade file that contains the class'
+      fix: 'use --parent to pass the upgrade file that contains the class. If the class is new, write "new: true"'
     })
   }
   const unpacked = join(directory, `version-${newest.content.version}`)

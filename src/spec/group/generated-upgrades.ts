@@ -37,7 +37,8 @@ function isRelated({ call: one }: ScriptedCall, { call: other }: ScriptedCall): 
 }
 
 /** Returns how often a behaviour is tried. Even a call without traffic is, because the other version's timers may act on it. */
-function weigh({ traffic, background, hasEffect }: ScriptedCall): number {
+function weigh({ call, traffic, background, hasEffect }: ScriptedCall): number {
+  if (call.object.service.isAdded && traffic.some(isRemote)) return 8
   if (hasEffect && background.some(isRemote)) return 8
   return hasEffect && traffic.some(isRemote) ? 4 : 1
 }
@@ -83,6 +84,7 @@ export class UpgradeGenerator {
   }
 
   get #mayRollBack(): boolean {
+    if (this.#upgraded.length === 0) return false
     return this.#upgraded.every(({ service: { versions, levels } }) => {
       return levels.undone > levels.new && versions[levels.new]!.hasPast && versions[levels.undone]!.hasPast
     })

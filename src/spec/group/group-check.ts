@@ -88,8 +88,8 @@ const NOTABLE_SHARE = 0.1
 /** The number of differences in one field of one method that are examined. That takes much longer than finding them. */
 const MAX_EXAMINED = 6
 
-const hasUpgraded = ({ object: { service }, running }: CallEnd): boolean =>
-  running > versionAt(service, service.levels.old)
+const runsNewCode = ({ object: { service }, running }: CallEnd): boolean =>
+  service.isAdded || running > versionAt(service, service.levels.old)
 
 /** The search through the histories of a group. It ends at the first finding that fails the check. */
 class GroupSearch {
@@ -216,7 +216,7 @@ class GroupSearch {
     const through = adapterText(from, code)
     const caller = `${runningText(from)}${through === undefined ? '' : ` (${through})`}`
     const route = { caller, callee: runningText(to), adapter: adapterText(to, version) ?? null }
-    const isMixed = route.adapter !== null || hasUpgraded(from) !== hasUpgraded(to)
+    const isMixed = route.adapter !== null || runsNewCode(from) !== runsNewCode(to)
     const create = (): Traffic => ({ ...route, methods: [], calls: 0, isMixed })
     const traffic = getOrInsert(this.traffic, JSON.stringify(route), create)
     traffic.calls += 1

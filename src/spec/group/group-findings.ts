@@ -131,14 +131,16 @@ function listRows({ steps, last }: GroupHistory, runs: readonly GroupRun[], read
 
 /** Builds the findings of one check. */
 export class GroupFindings {
-  readonly #upgraded: readonly GroupService[]
+  /** The classes to which a finding can belong. An added class gets one only if no class is upgraded. */
+  readonly #owners: readonly GroupService[]
 
   constructor(objects: readonly Placed[]) {
-    this.#upgraded = [...new Set(objects.map(({ service }) => service))].filter(isUpgraded)
+    const services = [...new Set(objects.map(({ service }) => service))]
+    this.#owners = services.some(isUpgraded) ? services.filter(isUpgraded) : services.filter(({ isAdded }) => isAdded)
   }
 
   #ownerOf(...services: (GroupService | undefined)[]): GroupService {
-    return services.find((one) => one !== undefined && isUpgraded(one)) ?? this.#upgraded[0]!
+    return services.find((one) => one !== undefined && this.#owners.includes(one)) ?? this.#owners[0]!
   }
 
   #compared({ history, mixed, uniform, spot }: Violation) {

@@ -247,6 +247,9 @@ export class Explorer {
 
   /** Mostly picks a mutator, and of those one that has rarely had an effect, because it depends on the others. */
   #pickMethod(callable: readonly Callable[]): Callable {
+    // No other test calls the methods of an added class.
+    const added = callable.filter(([{ isAdded }]) => isAdded)
+    if (added.length > 0 && this.#draws.chance(0.3)) return this.#draws.pick(added)
     const mutators = callable.filter(([, , { kind }]) => kind === 'mutator')
     if (mutators.length === 0 || this.#draws.chance(0.2)) return this.#draws.pick(callable)
     const countOf = ([, , method]: Callable): number => this.#successes.get(method) ?? 0

@@ -14,6 +14,8 @@ export interface Version {
   /** Further fields of the upgrade. */
   upgrade?: string
   files?: Record<string, string>
+  /** The classes of the upgrade, instead of Store. */
+  classes?: string
 }
 
 export class Project {
@@ -42,9 +44,10 @@ export class Project {
   }
 
   /** Writes the sources of the next version. */
-  async write({ code, fields = '', upgrade = '', files = {} }: Version): Promise<void> {
+  async write({ code, fields = '', upgrade = '', files = {}, classes }: Version): Promise<void> {
+    const named = classes ?? `Store: { object: './store.ts', ${fields} }`
     const definition = `import { defineUpgrade } from 'upstart-peer'
-export default defineUpgrade({ version: ${this.#next}, description: 'a test', ${upgrade} classes: { Store: { object: './store.ts', ${fields} } } })`
+export default defineUpgrade({ version: ${this.#next}, description: 'a test', ${upgrade} classes: { ${named} } })`
     for (const [name, text] of Object.entries({ ...files, 'store.ts': code, 'upgrade.ts': definition })) {
       const path = this.path(`v${this.#next}/${name}`)
       await mkdir(dirname(path), { recursive: true })

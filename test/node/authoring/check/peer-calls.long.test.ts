@@ -53,6 +53,30 @@ describe('Q44: the check of a group', function () {
     assert.equal((await project.check({ ...version, fields: "changes: ['account']" }, '--strict')).ok, true)
   })
 
+  it('checks the calls of an added class to an existing one', async () => {
+    await project.release(FIRST)
+    const withReport = (method: string) => ({
+      code: '',
+      files: {
+        'report.ts': `export default class Report {
+  static methods = { isKnown: { kind: 'observer', concurrent: true } } as const
+  static calls = { Store: 1 }
+  context: any
+  constructor(context: any) { this.context = context }
+  async isKnown(name: string): Promise<boolean> {
+    return (await this.context.object('Store').${method}(name).catch(() => null)) !== null
+  }
+}`
+      },
+      classes: "Report: { new: true, object: './report.ts' }"
+    })
+    const right = await project.check(withReport('account'), '--strict')
+    assert.deepEqual([right.ok, right.findings], [true, []])
+    assert.match(right.verdict, /calls between versions$/)
+    const wrong = await project.check(withReport('customer'), '--strict')
+    assert.deepEqual([wrong.ok, wrong.findings.map(({ rule }) => rule)], [false, ['peer call']])
+  })
+
   it('runs the classes where "hosts" places them, and reports the calls that have happened', async () => {
     await cp(join(EXAMPLES, 'mail'), project.directory, { recursive: true })
     assert.equal((await project.run('pack', '--no-check')).code, 0)
