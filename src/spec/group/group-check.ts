@@ -13,7 +13,7 @@ import {
   listClientCalls,
   listPeerCalls,
   type PeerCall,
-  shortenGroup,
+  shortenToSteps,
   versionAt
 } from './group-histories.ts'
 import {
@@ -181,7 +181,7 @@ class GroupSearch {
 
   async #shorten({ history }: PairedRuns, shows: (runs: PairedRuns) => boolean): Promise<PairedRuns> {
     const play = (one: GroupHistory): Promise<PairedRuns> => playPair(this.#setup, one)
-    return await play(await shortenGroup({ ...history, reads: [] }, async (one) => shows(await play(one))))
+    return await play(await shortenToSteps(this.#setup, history, async (one) => shows(await play(one))))
   }
 
   async #examineDifference(runs: PairedRuns): Promise<void> {

@@ -339,3 +339,19 @@ export async function shortenGroup(
   }
   return best
 }
+
+/** Shortens a history in which a call fails. If a final read has caused that call, the read becomes a step, so that the report shows it. */
+export async function shortenToSteps(
+  { objects }: GroupSetup,
+  history: GroupHistory,
+  shows: (history: GroupHistory) => Promise<boolean>
+): Promise<GroupHistory> {
+  const upgraded = objects.filter(({ service }) => isUpgraded(service))
+  const moves = upgraded.map((object): GroupStep => ({ do: 'move', object, phase: history.last }))
+  const endings = history.reads.map((read): GroupStep[] => [{ do: 'heal' }, ...moves, read])
+  for (const ending of [[], ...endings]) {
+    const candidate = { ...history, steps: [...history.steps, ...ending], reads: [] }
+    if (await shows(candidate)) return await shortenGroup(candidate, shows)
+  }
+  return await shortenGroup(history, shows)
+}

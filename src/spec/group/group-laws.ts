@@ -19,6 +19,7 @@ import {
   type PlayOptions,
   playGroup,
   shortenGroup,
+  shortenToSteps,
   type Trace
 } from './group-histories.ts'
 
@@ -230,7 +231,7 @@ export async function confirmAdapterFailure(setup: GroupSetup, found: GroupHisto
     return calls.some(({ to, version, outcome }) => 'error' in outcome && to?.running === version)
   }
   if (await failsAnyway(found)) return undefined
-  const history = await shortenGroup({ ...found, reads: [] }, async (one) => shows(await playPair(setup, one)))
+  const history = await shortenToSteps(setup, found, async (one) => shows(await playPair(setup, one)))
   const runs = await playPair(setup, history, { isFresh: true })
   return shows(runs) && !(await failsAnyway(history)) ? runs : undefined
 }

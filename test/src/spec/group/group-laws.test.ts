@@ -1,7 +1,7 @@
 /** SPEC Q44: how the two runs of a group's history are compared. */
 import assert from 'node:assert/strict'
 import { isWithin, listDifferences } from '../../../../src/spec/group/differences.ts'
-import { isKnownToOld, keepDeclared, shortenGroup } from '../../../../src/spec/group/group-histories.ts'
+import { isKnownToOld, keepDeclared, shortenGroup, shortenToSteps } from '../../../../src/spec/group/group-histories.ts'
 import { assess, findIntended } from '../../../../src/spec/group/group-laws.ts'
 
 const observer = { name: 'get', kind: 'observer', result: { kind: 'number' } }
@@ -116,5 +116,16 @@ describe('Q44: the laws of a group', () => {
       needed.every((step) => one.steps.includes(step))
     )
     assert.deepEqual([short.steps, short.last], [needed, 'new'])
+  })
+
+  it('turns the final read that causes a failed call into a step', async () => {
+    const object = { service: { levels: { old: 0, new: 1 } } }
+    const reads = [callOf('observer'), callOf('observer')]
+    const short = await shortenToSteps(
+      { objects: [object] } as any,
+      { steps: [write], last: 'new', reads } as any,
+      async (one) => one.reads.includes(reads[1]!) || (one.steps.at(-2)?.do === 'move' && one.steps.at(-1) === reads[1])
+    )
+    assert.deepEqual([short.steps, short.reads], [[{ do: 'move', object, phase: 'new' }, reads[1]], []])
   })
 })
