@@ -6,33 +6,23 @@
  * 3. The clone is compared with the copy.
  * 4. The sampled requests are replayed on the old and the new code.
  */
-import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { formatCount } from '../../../src/format.ts'
 import { exactDuration, parseDuration } from '../../../src/schedule/duration.ts'
 import { DEFAULT_LOCK_LIMIT } from '../../../src/upgrade/application/database.ts'
 import { freeBytes } from '../../files/state-files.ts'
-import { COPY_CERTIFICATE, COPY_PORT } from '../../host-protocol/database-copy.ts'
-import { findProgram } from '../../os/processes.ts'
 import { lacksSpace } from '../../os/system-errors.ts'
 import { describeGaps, partition, placeOf } from '../coverage.ts'
 import { type Finding, worstFirst } from '../findings.ts'
 import type { Sample } from '../replay/samples.ts'
 import { emptyLeg, type Gap, type Leg, type RehearsalReport } from '../report.ts'
-import {
-  type Address,
-  type CopyPlace,
-  formatCopyAddress,
-  parseAddress,
-  redirectVariables,
-  toVariables
-} from './address.ts'
-import { LiveDatabase, type LiveRelation, qualify, type Route, titleOf } from './live-database.ts'
+import { startCopy } from './copy-setup.ts'
+import { type LiveDatabase, type LiveRelation, qualify, titleOf } from './live-database.ts'
 import { LockWatch } from './lock-watch.ts'
 import { NotRehearsed } from './obstacles.ts'
 import type { DatabasePlan } from './plan.ts'
-import { ORIGINAL, PrivateServer } from './private-server.ts'
-import { explainMissing, listInstallations, Programs } from './programs.ts'
+import { ORIGINAL, type PrivateServer } from './private-server.ts'
+import { Programs } from './programs.ts'
 import { NOT_REPLAYED, type Replayed, SchemaReplay, skipResponses } from './schema-replay.ts'
 import type { Session } from './session.ts'
 import { type ComparedTable, compareTables, isOfMigrationTool, isScratch } from './table-losses.ts'
@@ -122,7 +112,10 @@ class DatabaseRehearsal {
   async #takeSteps(): Promise<void> {
     const { traffic, smallBytes = SMALL_BYTES, activity } = this.#plan
     activity?.('starting a private PostgreSQL server')
-    const server = await this.#startServer()
+    const { server, live, major, gaps } = await startCopy(this.#plan, this.#programs)
+    this.#live = live
+    this.#major = major
+    this.#gaps.push(...gaps)
     let trial = await this.#try(server, chooseEmpty(this.#live.tables, smallBytes))
     if (trial.outcome === 'incomplete') trial = await this.#try(server, [])
     if (trial.outcome === 'failed') return
@@ -135,72 +128,6 @@ class DatabaseRehearsal {
     }
     const replay = new SchemaReplay(this.#plan, traffic, await this.#writes!)
     this.#replayed = await replay.run(server, this.#endsAt - performance.now())
-  }
-
-  #readAddress(name: string): Address {
-    const value = this.#plan.variables[name]
-    if (value === undefined) throw new NotRehearsed(`the service has no variable or secret ${name}; correct "database"`)
-    const address = parseAddress(value)
-    if (address === undefined)
-      throw new NotRehearsed(`${name} is not a URL; write it as postgres://USER:PASSWORD@HOST/NAME`)
-    return address
-  }
-
-  async #startServer(): Promise<PrivateServer> {
-    const { settings, variables, grants, directory, code, port = COPY_PORT } = this.#plan
-    const programs = this.#programs
-    const { postgres, direct = postgres } = settings
-    const addresses = new Map([postgres, direct].map((name) => [name, this.#readAddress(name)]))
-    const installations = await listInstallations(programs, this.#plan.installations)
-    const routeTo = (name: string): Route => ({
-      name,
-      access: { ...grants, variables: toVariables(addresses.get(name)!, variables) }
-    })
-    const own = direct === postgres ? undefined : routeTo(postgres)
-    const live = await LiveDatabase.inspect(programs, installations.at(-1)!.directory, routeTo(direct), own)
-    const { facts } = live
-    const installation = installations.find(({ major }) => major >= facts.major)
-    if (installation === undefined) throw explainMissing(facts.major)
-    this.#live = live
-    this.#major = installation.major
-    if (installation.major > facts.major) {
-      const element = `behaviour of PostgreSQL ${facts.major}`
-      this.#gaps.push({
-        kind: 'data',
-        name: '',
-        element,
-        cause: 'scope',
-        reason: `the host has PostgreSQL ${installation.major}`
-      })
-    }
-    for (const table of live.omitted)
-      this.#gaps.push({
-        ...placeOf('row', titleOf(table)),
-        cause: 'scope',
-        reason: 'the service has no privilege on it'
-      })
-    const logins = [...new Set([live.serviceUser, facts.user])]
-    const server = await PrivateServer.start({
-      programs,
-      installation,
-      live,
-      directory: join(directory, 'postgres'),
-      logins
-    })
-    const placeOfCopy = (name: string): CopyPlace => ({
-      user: name === postgres ? live.serviceUser : facts.user,
-      database: server.name,
-      port
-    })
-    const redirected = redirectVariables(variables, placeOfCopy(postgres))
-    for (const [name, address] of addresses) redirected[name] = formatCopyAddress(address, placeOfCopy(name))
-    const openssl = facts.usesTls ? findProgram('openssl') : null
-    if (openssl !== null) {
-      await server.createCertificate(openssl)
-      Object.assign(redirected, { NODE_EXTRA_CA_CERTS: COPY_CERTIFICATE, PGSSLROOTCERT: COPY_CERTIFICATE })
-    }
-    await code.redirect({ variables: redirected }, server.socketDirectory)
-    return server
   }
 
   /** Copies the database, and runs the command on a clone. */
