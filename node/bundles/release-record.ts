@@ -9,10 +9,14 @@ import { tryParseJson } from '../../src/text-decoding.ts'
  */
 export const RECORD_FILE = '+release.json'
 
+/** It is far more than the releases that a fleet can keep. */
+export const MAX_EARLIER_IRREVERSIBLE = 64
+
 const rollbackFactsSchema = z.object({
   corrects: versionSchema.optional(),
   supersedes: versionSchema.optional(),
-  irreversible: versionSchema.optional()
+  irreversible: versionSchema.optional(),
+  earlierIrreversible: z.array(versionSchema).max(MAX_EARLIER_IRREVERSIBLE).optional()
 })
 
 /** Reads what decides whether a release can be rolled back. `undo` reads the record again, and refuses one that is damaged. */

@@ -8,7 +8,7 @@ import { hashSchema, versionSchema } from '../../../src/names.ts'
 import { tryParseJson } from '../../../src/text-decoding.ts'
 import { cutAndRemember } from '../../../src/upgrade/piece-table.ts'
 import { variableNameSchema } from '../../../src/upgrade/program-fields.ts'
-import { RECORD_FILE } from '../../bundles/release-record.ts'
+import { MAX_EARLIER_IRREVERSIBLE, RECORD_FILE } from '../../bundles/release-record.ts'
 import { type RemoteUpgrade, readBundledFile } from '../../bundles/remote-upgrade.ts'
 
 const commitSchema = z.string().regex(/^[0-9a-f]{40,64}$/)
@@ -58,7 +58,9 @@ const recordSchema = z.object({
   /** The number of the first version that the release supersedes. */
   supersedes: versionSchema.optional(),
   /** The newest earlier release of the service whose rollback has failed in a rehearsal. */
-  irreversible: versionSchema.optional()
+  irreversible: versionSchema.optional(),
+  /** The other such releases, oldest first. It is missing if there are none, or if upstart-peer 0.9.0 or earlier packed the release. */
+  earlierIrreversible: z.array(versionSchema).max(MAX_EARLIER_IRREVERSIBLE).optional()
 })
 
 export type ReleaseRecord = z.infer<typeof recordSchema>

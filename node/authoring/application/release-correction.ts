@@ -9,6 +9,8 @@ import { option, step, upstart } from '../../../src/remedy.ts'
 import type { Envelope } from '../../../src/trust/signed-metadata.ts'
 import { MAX_REPLACED, MAX_WAYS, type Manifest } from '../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
+import { MAX_EARLIER_IRREVERSIBLE } from '../../bundles/release-record.ts'
+import { listRecordedIrreversible } from '../../operator/remedies/server-rollback.ts'
 import { leaveVersion, needsReplacement, replaceVersion } from '../../operator/remedies/version-remedies.ts'
 import { findOpenAbort } from '../../operator/rollout/upgrade-end.ts'
 import { standingOf } from '../../operator/status/logged-standing.ts'
@@ -16,6 +18,7 @@ import { findLogged } from '../../operator/status/logged-versions.ts'
 import { hostsService, isGone, nameOf, waitOf } from '../../operator/status/peer-status.ts'
 import { findRestored } from '../pack/rollback/restored-class.ts'
 import { findFirstLost } from './lost-releases.ts'
+import type { ReleaseRecord } from './packed-release.ts'
 import { isHandWritten, type ReleaseHistory, type ServiceVersion } from './release-history.ts'
 
 export interface Correction {
@@ -148,27 +151,31 @@ export async function findCorrection(history: ReleaseHistory): Promise<Correctio
   return { good, faulty, replaced, ways: listWays(history, replaced) }
 }
 
+type Findings = Pick<ReleaseRecord, 'irreversible' | 'earlierIrreversible'>
+
 /**
- * Returns the newest release whose rollback has failed in a rehearsal (SPEC Q40). A peer publishes only its last rehearsal, so each
- * release hands the finding on to the next one, whose rollback may have to take back the same migration.
+ * Returns the releases whose rollbacks have failed in a rehearsal (SPEC Q40). A peer publishes only its last rehearsal, so each
+ * release hands the findings on to the next one. The newest is not enough, because a correction or a rollback may end that one.
  */
-export async function findIrreversibleRelease(history: ReleaseHistory): Promise<number | undefined> {
+export async function findIrreversibleReleases(history: ReleaseHistory): Promise<Findings> {
   const { fleet, object } = history
   const newest = await history.findReadable()
-  if (newest === undefined) return undefined
+  if (newest === undefined) return {}
   const published = fleet.status.peers.flatMap(({ rehearsals }) => {
     const result = rehearsals?.[object]
     return result?.isIrreversible === true ? [result.version] : []
   })
-  const recorded = (await history.recordOf(newest))?.irreversible ?? 0
+  const recorded = listRecordedIrreversible(await history.recordOf(newest))
   // A rollback has the record of the release that it restores. Only a later release knows a finding about that one.
   const latest = await history.findReadable(history.versions.filter((one) => history.originOf(one) === one))
-  const inherited = (latest && (await history.recordOf(latest))?.irreversible) ?? 0
-  const isStillInForce = inherited <= history.originOf(newest).version
-  return Math.max(recorded, isStillInForce ? inherited : 0, ...published) || undefined
+  const inherited = listRecordedIrreversible(latest && (await history.recordOf(latest)))
+  const inForce = inherited.filter((version) => version <= history.originOf(newest).version)
+  const all = [...new Set([...recorded, ...inForce, ...published])].sort((a, b) => a - b)
+  const earlier = all.slice(0, -1).slice(-MAX_EARLIER_IRREVERSIBLE)
+  return { irreversible: all.at(-1), earlierIrreversible: earlier.length === 0 ? undefined : earlier }
 }
 
-/** Says what the correction does on each kind of peer. @param irreversible the result of `findIrreversibleRelease` */
+/** Says what the correction does on each kind of peer. @param irreversible the newest of `findIrreversibleReleases` */
 export function describeCorrection(
   { fleet, object }: ReleaseHistory,
   { faulty }: Correction,

@@ -28,7 +28,7 @@ import { checkPeerFeatures, describeLackingProtections, describeUnsharing } from
 import { type AdapterOptions, type AdapterPlan, findBreaking, planAdapters, readAdapters } from './release-adapters.ts'
 import { hashAsArchive, LEAST_SHARED_BYTES, measureArchived } from './release-archive.ts'
 import { buildContents, type ReleaseContents } from './release-contents.ts'
-import { type Correction, describeCorrection, findCorrection, findIrreversibleRelease } from './release-correction.ts'
+import { type Correction, describeCorrection, findCorrection, findIrreversibleReleases } from './release-correction.ts'
 import { type FleetUpgrades, isLost, ReleaseHistory, type ServiceVersion } from './release-history.ts'
 import {
   checkPeerReleases,
@@ -312,8 +312,8 @@ export async function planRelease(
   checkNativeCode(contents.files, listArchitectures(hosts))
   const beforeFaults = (correction && restored) ?? good
   const { texts, notes, ...modules } = await planAdapters(service, given, history, beforeFaults, options.flags)
-  const irreversible = await findIrreversibleRelease(history)
-  const corrected = correction && describeCorrection(history, correction, irreversible)
+  const findings = await findIrreversibleReleases(history)
+  const corrected = correction && describeCorrection(history, correction, findings.irreversible)
   const overtaken = describeSuperseded(superseded, migrateOnce !== undefined)
   const named = await planNamedHosts(history, draft.planned)
   const ofHistory = [lost, corrected ?? [], overtaken, named.notes, aborts].flat()
@@ -325,7 +325,7 @@ export async function planRelease(
       ...record,
       past: given?.past,
       future: given?.future,
-      irreversible,
+      ...findings,
       droppedData: await listDroppedData(history, restored, [...skipped, ...faulty], settings),
       corrects: faulty[0]?.version,
       supersedes: skipped[0]?.version

@@ -58,6 +58,13 @@ export function showsReversible({ isReversible, isIrreversible, scope, totals }:
   return isReversible ?? (isComplete && isIrreversible !== true)
 }
 
+/** Lists the findings that the record of a release hands on. */
+export const listRecordedIrreversible = ({
+  earlierIrreversible = [],
+  irreversible
+}: Pick<LoggedUpgrade, 'irreversible' | 'earlierIrreversible'> = {}): number[] =>
+  earlierIrreversible.concat(irreversible ?? [])
+
 /**
  * Lists the versions on whose data or schema older code has failed in a rehearsal, if a member or the shared database may have that
  * data. @param newest the version that a rollback would undo
@@ -67,7 +74,7 @@ export function listIrreversible(status: Known, newest: LoggedUpgrade, object: s
   const own = status.log.filter((one) => one.version <= version && one.classes.some((each) => each.object === object))
   const results = status.peers.flatMap(({ rehearsals }) => rehearsals?.[object] ?? [])
   const published = results.filter((one) => one.isIrreversible).map((one) => one.version)
-  const recorded = [...own, newest].flatMap(({ irreversible }) => irreversible ?? [])
+  const recorded = [...own, newest].flatMap(listRecordedIrreversible)
   const running = findMembers(status, object).map((one) => one.objects[object]!.version)
   const hasReversed = results.some((one) => one.version === version && showsReversible(one))
   const isAffected = (failed: number): boolean => {

@@ -351,6 +351,7 @@ function loggedUpgrade(peer: Peer, entry: Entry, usage: Usage): LoggedUpgrade {
     description: manifest.description,
     replaces: manifest.replaces ?? [],
     aborted: log.schema.replaced.has(hash) || (statements.abort(hash) !== undefined && !isAllRemoved(peer, entry)),
+    ...(statements.abort(hash) !== undefined && { wasAborted: true as const }),
     retired: statements.retired(hash) !== undefined,
     ordered: listCommandsInEffect(statements, entry),
     servers: listServers(peer, entry),

@@ -354,6 +354,8 @@ export interface LoggedUpgrade {
   takesTurns?: true
   /** For a correction, the first faulty version. It is set only if the peer has the bundle, and so is `irreversible`. */
   corrects?: number | undefined
+  /** Set if an operator has aborted the version. Unlike `aborted`, it is not set by a replacement. Releases up to 0.9.0 omit this field. */
+  wasAborted?: true
   /** Set if the peer remembers that a later release corrects this one without replacing it. */
   corrected?: true
   /** The first version that the release has superseded. It is set only if the peer has the bundle. */
@@ -368,6 +370,8 @@ export interface LoggedUpgrade {
   smokeTest?: SmokeTestStatus
   /** The newest earlier release of the service whose rollback has failed in a rehearsal. */
   irreversible?: number | undefined
+  /** The other such releases, oldest first. Releases up to 0.9.0 omit this field. */
+  earlierIrreversible?: number[] | undefined
   /** Whether the peer or one of its neighbours has the whole bundle. Releases up to 0.4.0 omit this field. */
   available?: true
   /** Whether the peer itself has the whole bundle. Releases up to 0.5.0 omit this field. */

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import {
   describeCorrection,
   findCorrection,
-  findIrreversibleRelease
+  findIrreversibleReleases
 } from '../../../../node/authoring/application/release-correction.ts'
 import { ReleaseHistory } from '../../../../node/authoring/application/release-history.ts'
 import { createArchive } from '../../../../node/bundles/archive.ts'
@@ -25,6 +25,7 @@ interface Shipped {
   restores?: number
   corrects?: number
   irreversible?: number
+  earlierIrreversible?: number[]
   commit?: string
   aborted?: boolean
   /** The name of its past adapter's module, without the service and the extension. */
@@ -33,6 +34,8 @@ interface Shipped {
 
 /** The version that a peer runs, and the version that has failed there. */
 type Held = [version: number, failed?: number]
+
+const findNewestFinding = async (history: ReleaseHistory) => (await findIrreversibleReleases(history)).irreversible
 
 const hashOf = (version: number): string => `h${version}`
 
@@ -52,7 +55,8 @@ function toUpgrade(shipped: Shipped, version: number) {
     hasUncommitted: false,
     adapter: null,
     corrects,
-    irreversible
+    irreversible,
+    earlierIrreversible: shipped.earlierIrreversible
   }
   const content = { version, replaces: replaces?.map(hashOf), classes: [upgrade], bundle: { pieces: ['0'.repeat(64)] } }
   return {
@@ -238,21 +242,30 @@ describe('the correction of a release', () => {
 
   it('Q40: hands on the finding that a release cannot be rolled back, also after the peers have stopped publishing it', async () => {
     const history = historyOf([{ aborted: true }], [[2]])
-    assert.equal(await findIrreversibleRelease(history), undefined)
+    assert.equal(await findNewestFinding(history), undefined)
     const result = { version: 2, scope: 'all', findings: [], notes: [], skipped: [], isIrreversible: true }
     Object.assign(history.fleet.status.peers[0]!, { rehearsals: { Desk: result } })
-    assert.equal(await findIrreversibleRelease(history), 2)
+    assert.equal(await findNewestFinding(history), 2)
     const notes = describeCorrection(history, (await findCorrection(history))!, 2)
     assert.match(notes.join(), /version 2 cannot be rolled back, so neither can this release/)
     const corrected = historyOf([{}, { replaces: [2], corrects: 2, irreversible: 2 }], [[3]])
-    assert.equal(await findIrreversibleRelease(corrected), 2)
+    assert.equal(await findNewestFinding(corrected), 2)
   })
 
   it('Q40: hands that finding on across a rollback, unless the rollback has taken that release back', async () => {
     const later = [{}, { irreversible: 2 }]
-    assert.equal(await findIrreversibleRelease(historyOf([...later, { restores: 2, replaces: [3] }], [[4]])), 2)
+    assert.equal(await findNewestFinding(historyOf([...later, { restores: 2, replaces: [3] }], [[4]])), 2)
     const undone = historyOf([...later, { restores: 1, replaces: [2, 3] }], [[4]])
-    assert.equal(await findIrreversibleRelease(undone), undefined)
+    assert.equal(await findNewestFinding(undone), undefined)
+  })
+
+  it('Q40: hands on an earlier finding too, which still holds once a rollback has ended the newest one', async () => {
+    const history = historyOf([{}, { irreversible: 2 }], [[2]])
+    Object.assign(history.fleet.status.peers[0]!, { rehearsals: { Desk: { version: 3, isIrreversible: true } } })
+    const both = { irreversible: 3, earlierIrreversible: [2] }
+    assert.deepEqual(await findIrreversibleReleases(history), both)
+    const undone = historyOf([{}, { irreversible: 2 }, both, { restores: 2, replaces: [3, 4] }], [[5]])
+    assert.equal(await findNewestFinding(undone), 2)
   })
 })
 

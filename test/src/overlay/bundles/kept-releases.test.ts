@@ -1,6 +1,10 @@
 /** The code that real cores keep for `undo --to` (SPEC B13). */
 import assert from 'node:assert/strict'
 import { listReturnable } from '../../../../node/operator/remedies/rollback-choice.ts'
+import type { PeerInit } from '../../../../src/overlay/protocol/peer-defaults.ts'
+import { RELEASE_FACTS } from '../../../../src/overlay/protocol/snapshot.ts'
+import { ReleaseLedger } from '../../../../src/overlay/rollout/applications/release-ledger.ts'
+import type { StoredMemory } from '../../../../src/overlay/rollout/applications/release-memory.ts'
 import type { Entry } from '../../../../src/upgrade/manifest.ts'
 import { HOSTS, ServiceHosts } from '../rollout/service-hosts.ts'
 
@@ -8,18 +12,20 @@ import { HOSTS, ServiceHosts } from '../rollout/service-hosts.ts'
 const HALF_HOUR_MS = 30 * 60_000
 const CURRENT = { 'peer-a': '0.10.0', 'peer-b': '0.10.0' }
 
+const initOf = (keepReleases?: number): Partial<PeerInit> => ({
+  annex: { release: '0.10.0', publishesWaits: true, dropsOldCode: true },
+  limits: { roundMaxMs: HALF_HOUR_MS, ...(keepReleases !== undefined && { keepReleases }) }
+})
+
 function open(releases: number, keepReleases?: number): ServiceHosts {
-  const hosts = new ServiceHosts(CURRENT, {
-    annex: { release: '0.10.0', publishesWaits: true, dropsOldCode: true },
-    limits: { roundMaxMs: HALF_HOUR_MS, ...(keepReleases !== undefined && { keepReleases }) }
-  })
+  const hosts = new ServiceHosts(CURRENT, initOf(keepReleases))
   for (let count = 0; count < releases; count++) hosts.ship('Shop')
   return hosts
 }
 
 /** The keepers store a first version for good, because it might be that of a hand-written program (B2). */
-function listStored({ network }: ServiceHosts): number[] {
-  const { pieces } = network.peer('peer-a')
+function listStored({ network }: ServiceHosts, host = 'peer-a'): number[] {
+  const { pieces } = network.peer(host)
   return network.world.entries
     .filter(({ manifest }) => pieces.hasPieces(manifest.bundle.sha256))
     .map(({ version }) => version)
@@ -50,6 +56,37 @@ describe('B13 the kept releases', () => {
     assert.deepEqual(listStoredLater(hosts), [1, 2, 3, 8, 9])
     const served = hosts.status().log.flatMap(({ version, wasServed }) => (wasServed ? version : []))
     assert.deepEqual(served, [1, 2, 3, 5, 6, 7, 8, 9])
+    const wereAborted = hosts.status().log.flatMap(({ version, wasAborted }) => (wasAborted ? version : []))
+    assert.deepEqual(wereAborted, [aborted.version])
+  })
+
+  it('are found in what upstart-peer 0.9.0 has stored, which has only the last four facts', () => {
+    const hosts = open(6)
+    for (const host of HOSTS) {
+      const { durable } = hosts.network.driver(host)
+      const { facts, soaks } = durable.get(RELEASE_FACTS) as StoredMemory
+      // A running peer also learns the facts again, which would hide a ledger that ignores them.
+      assert.deepEqual(new ReleaseLedger(hosts.network.peer(host).log, facts).listEverServed('Shop'), [6, 5, 4, 3])
+      durable.set(RELEASE_FACTS, { facts, soaks })
+      hosts.network.restart(host)
+    }
+    assert.deepEqual(listStoredLater(hosts), [1, 3, 4, 5, 6])
+  })
+
+  it('stay on every host, although each bundle has only three keepers', () => {
+    const hosts = open(0, 3)
+    const others = ['peer-c', 'peer-d']
+    for (const name of others) hosts.network.add(name, undefined, initOf(3))
+    for (const [at, name] of others.entries())
+      for (const known of [...HOSTS, ...others.slice(0, at)]) hosts.network.join(name, known)
+    hosts.settle()
+    for (let count = 0; count < 5; count++) hosts.ship('Shop')
+    hosts.network.run(HALF_HOUR_MS)
+    for (const host of [...HOSTS, ...others])
+      assert.deepEqual(
+        listStored(hosts, host).filter((version) => version > 1),
+        [3, 4, 5]
+      )
   })
 
   it('are counted for each application, and do not include a forgotten one', () => {
