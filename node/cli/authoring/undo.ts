@@ -35,6 +35,7 @@ import {
 import type { Obstacle } from '../../operator/rollout/peer-obstacles.ts'
 import { isTakingTurns, skipTurns } from '../../operator/rollout/rollback-turns.ts'
 import { findOpenAbort, findRemovedName, isRemoved, listAbortsOf } from '../../operator/rollout/upgrade-end.ts'
+import { findLogged } from '../../operator/status/logged-versions.ts'
 import type { LoggedUpgrade, Status } from '../../operator/status/status.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { keptUpgradePath } from '../applications/kept-upgrades.ts'
@@ -47,7 +48,7 @@ import {
   predictUndo,
   type UndoOutlook
 } from '../applications/undo/undo-outlook.ts'
-import { checkAppendable, describeServing, findNamedVersion } from '../applications/undo/undo-target.ts'
+import { checkAppendable, describeServing, findNamedVersion, isFromCommit } from '../applications/undo/undo-target.ts'
 import { type Answer, askYesOrNo, printMessage, type Terminal, withNotes } from '../command-output.ts'
 import { type Connect, type Connection, type ConnectionOptions, refuseLapsed, withConnection } from '../connection.ts'
 import { conflict, readSigners, type SigningOptions } from '../options.ts'
@@ -84,6 +85,10 @@ function findVersionOf(status: Status, name: string): LoggedUpgrade {
   const classes = status.log.flatMap((one) => one.classes)
   const found = classes.findLast((one) => one.name === name)
   if (found !== undefined) return findNewestOf(status, found.object)!
+  if (findLogged(status, Number(name))?.application !== undefined || status.log.some((one) => isFromCommit(one, name)))
+    throw new Refusal('UnknownClass', `the fleet has no service ${name}`, {
+      fix: advise('roll-back', 'to return to that release, run', upstart`undo --to ${name}`)
+    })
   const known = [...new Set(classes.map((one) => one.name))]
   throw new Refusal('UnknownClass', `the fleet has no service ${name}`, {
     fix: `name one of ${known.join(', ')}${didYouMean(name, known)}`
@@ -129,25 +134,36 @@ function checkReversible(status: Status, undone: LoggedUpgrade): void {
   })
 }
 
+function refuseNamedTarget(status: Status, undone: LoggedUpgrade): Refusal {
+  const { name } = undone.classes[0]!
+  const problem = `--to works only for an application, because ${namesOf(undone)} takes its versions in order`
+  const isUndoable = undone.rollback !== false && forbidRollback(status, undone) === undefined
+  const back = option('roll-back', 'to go back by one version', step('roll back', upstart`undo ${name}`))
+  const generate = step('generate the next version', upstart`init --running --service ${name}`)
+  const ship = stepToDeploy(
+    status,
+    undone,
+    'give it the older code and a migration of the current state, and deploy it'
+  )
+  return new UsageRefusal('NoRollback', problem, {
+    fix: [...(isUndoable ? [back] : []), option('replace', 'to go further back', generate, ship)]
+  })
+}
+
 /** Returns the newest version of the service that the command is about, and the version that `--to` names. */
 export function findUndone(status: Status, name: string | undefined, to: string | undefined) {
   if (to === undefined || status.fork.length > 0) return { undone: findNewestVersion(status, name), named: undefined }
-  const object = name && findVersionOf(status, name).classes.find((one) => one.name === name)?.object
+  const meant = name === undefined ? status.log : [findVersionOf(status, name)]
+  // No other value of --to would help, so its value is not checked.
+  if (meant.every(({ application }) => application === undefined)) {
+    const numbered = meant.find(({ version }) => String(version) === to)
+    throw refuseNamedTarget(status, findNewestVersion(status, name ?? numbered?.classes[0]?.name))
+  }
+  const object = name && meant[0]!.classes.find((one) => one.name === name)?.object
   const named = findNamedVersion(status, object, to)
   const undone = findNewestVersion(status, name ?? named.classes[0]!.name)
-  if (undone.application !== undefined) return { undone, named: named.version }
-  const problem = `--to works only for an application, because ${namesOf(undone)} takes its versions in order`
-  const isUndoable = undone.rollback !== false && forbidRollback(status, undone) === undefined
-  const back = option(
-    'roll-back',
-    'to go back by one version',
-    step('roll back', upstart`undo ${undone.classes[0]!.name}`)
-  )
-  const generate = step('generate the next version', upstart`init --running --service ${undone.classes[0]!.name}`)
-  const ship = stepToDeploy(status, undone, `give it the code of version ${named.version}, and deploy it`)
-  throw new UsageRefusal('NoRollback', problem, {
-    fix: [...(isUndoable ? [back] : []), option('replace', 'to go further back', generate, ship)]
-  })
+  if (undone.application === undefined) throw refuseNamedTarget(status, undone)
+  return { undone, named: named.version }
 }
 
 /** Warns about the services that are in trouble and that the rollback does not touch, since the operator may have meant those. */

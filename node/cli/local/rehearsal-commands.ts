@@ -56,7 +56,7 @@ function remedyFor({ version, findings }: RehearsalDetails): Remedy {
   const halting = findings.flatMap(({ id, rank, halts }) =>
     halts ? (rankedFindingSchema.safeParse({ id, rank }).data ?? []) : []
   )
-  return acceptFindings(version, halting, true)
+  return acceptFindings({ version }, halting, true)
 }
 
 function describeDetails(details: RehearsalDetails): string[] {

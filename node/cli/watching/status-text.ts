@@ -17,11 +17,11 @@ import { areOffAsAllowed, isOffAsAllowed } from '../../operator/status/absent-ho
 import { describeWorker, isGone, listWorkers, nameOf, namesIn } from '../../operator/status/peer-status.ts'
 import {
   describePatches,
+  describeRestored,
   describeStandings,
-  findRestored,
   lacksRollback
 } from '../../operator/status/service-summary.ts'
-import type { Concern, LoggedUpgrade, PeerStatus, Status } from '../../operator/status/status.ts'
+import type { Concern, PeerStatus, Status } from '../../operator/status/status.ts'
 import { describeRebootNeeds, describeTurns } from '../../operator/status/turns.ts'
 import { inOneLine, wrapped, wrappedTable } from '../../os/text-layout.ts'
 import { remedyLines } from '../remedy-text.ts'
@@ -52,12 +52,6 @@ function verdictLine(status: Status): string {
   return `${verdictOf(status)}: ${text}${leftMs === null ? '' : `; about ${formatDuration(leftMs)} left at this pace`}`
 }
 
-function remarkOnRollback(status: Status, newest: LoggedUpgrade): string {
-  const restored = findRestored(status, newest)
-  if (restored !== undefined) return `; it restores ${restored.description}`
-  return lacksRollback(status) ? '; it has no rollback' : ''
-}
-
 function newestLines(status: Status): string[] {
   const newest = findNewestInUse(status)
   if (newest === undefined) return removedLines(status)
@@ -65,7 +59,9 @@ function newestLines(status: Status): string[] {
     .filter(({ removed }) => !removed)
     .map(({ name }) => name)
     .join(', ')
-  const title = `version ${newest.version}: ${newest.description} (${classes})${remarkOnRollback(status, newest)}`
+  const restored = describeRestored(status, newest)
+  const remark = restored === undefined && lacksRollback(status) ? '; it has no rollback' : ''
+  const title = `version ${newest.version}: ${restored ?? newest.description} (${classes})${remark}`
   return [
     [title, ...describeStandings(status, newest)].join('; '),
     ...(areOffAsAllowed(status, status.forecast?.following ?? []) ? [] : [status.forecast!.text]),

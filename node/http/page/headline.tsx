@@ -11,8 +11,8 @@ import { isOffAsAllowed } from '../../operator/status/absent-hosts.ts'
 import {
   byUrgency,
   describePatches,
+  describeRestored,
   describeStandings,
-  findRestored,
   lacksRollback
 } from '../../operator/status/service-summary.ts'
 import type { Alarm, Concern, Status } from '../../operator/status/status.ts'
@@ -30,7 +30,7 @@ export function Headline({ status }: { status: Status }) {
   const { tally, log, concerns = [] } = status
   const { state, text, cause, remedy = [], leftMs } = headlineOf(status)
   const newest = findNewestInUse({ log })
-  const restored = newest && findRestored(status, newest)
+  const restored = newest && describeRestored(status, newest)
   const [worst] = concerns
   // The list of pauses has the details of a pause, and the steps and the peers show what a healthy roll-out is waiting for.
   const isShownBelow = state === 'waiting' || state === 'moving' || worst?.kind === 'pause'
@@ -56,8 +56,7 @@ export function Headline({ status }: { status: Status }) {
       ))}
       {newest !== undefined && (
         <p class="quiet">
-          Version {newest.version}: {newest.description.split('\n')[0]}
-          {restored !== undefined && ` · it restores ${restored.description.split('\n')[0]}`}
+          Version {newest.version}: {restored ?? newest.description.split('\n')[0]}
           {restored === undefined && lacksRollback(status) && ' · this version has no rollback'}
           {describeStandings(status, newest).map((one) => ` · ${one}`)}
           {tally.by === 'census' && ` · counts are estimates for the whole fleet, ± 5 %`}

@@ -7,16 +7,17 @@ import type { FindingRank, RankedFinding } from '../../../src/upgrade/peer-rehea
 import { propertiesOf } from '../../../src/wait-kinds.ts'
 import { remedyOf } from '../earlier-releases.ts'
 import type { DescribedProblem } from '../problems/problem.ts'
+import { findLogged } from '../status/logged-versions.ts'
 import { isPlacedElsewhere, nameIn } from '../status/peer-status.ts'
 import {
   countUnlisted,
+  describeLostRollback,
   isAboutRollback,
   isOnlyIncomplete,
   listHalting,
-  listOpenFindings,
-  ONLY_RESTORE
+  listOpenFindings
 } from '../status/rehearsal-status.ts'
-import type { PauseStatus, PeerStatus, Status } from '../status/status.ts'
+import type { LoggedUpgrade, PauseStatus, PeerStatus, Status } from '../status/status.ts'
 import { peerArgument } from './peer-remedies.ts'
 import { leaveVersion, mayStay, replaceVersion } from './version-remedies.ts'
 
@@ -55,10 +56,15 @@ function describeAcceptance(findings: readonly RankedFinding[]): string {
  * one command only if the ids do not fit into one acceptance.
  * @param isAll whether nothing else halts the version, in which case the last command also waits for the roll-out
  */
-export function acceptFindings(version: number, findings: readonly RankedFinding[], isAll: boolean): Remedy {
+export function acceptFindings(
+  upgrade: Pick<LoggedUpgrade, 'version' | 'migrateOnce'>,
+  findings: readonly RankedFinding[],
+  isAll: boolean
+): Remedy {
+  const { version } = upgrade
   if (findings.length === 0) return []
   const groups = splitBySize(findings)
-  const warning = findings.some(isAboutRollback) ? ` (${ONLY_RESTORE})` : ''
+  const warning = findings.some(isAboutRollback) ? ` (${describeLostRollback(upgrade)})` : ''
   const first = `accept ${findings.length === 1 ? 'it' : 'them'}${warning}`
   const steps = groups.map((group, at) => {
     const ids = group.map(({ id }) => id)
@@ -86,7 +92,11 @@ export function offerAcceptance(status: Status, version: number, accepted: reado
   const open = listOpenFindings(halting).filter(({ id }) => !accepted.includes(id))
   const earlier = halting.find(({ result }) => result.totals === undefined)
   const cut = halting.find((one) => countUnlisted(one) > 0)
-  const options = acceptFindings(version, open, earlier === undefined && cut === undefined)
+  const options = acceptFindings(
+    findLogged(status, version) ?? { version },
+    open,
+    earlier === undefined && cut === undefined
+  )
   if (cut !== undefined) {
     const list = upstart`findings ${peerArgument(status, cut.peer.peer)}`
     return [...options, ...advise('inspect', 'list the other findings', list)]

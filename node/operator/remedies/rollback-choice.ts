@@ -12,6 +12,7 @@ import { findRestoredBy, hasBegunRun, hasNeverRun, isServed } from '../applicati
 import { findOpenAbort } from '../rollout/upgrade-end.ts'
 import { findLogged } from '../status/logged-versions.ts'
 import { findFailure } from '../status/peer-status.ts'
+import { summarizeDescription } from '../status/service-summary.ts'
 import type { LoggedUpgrade } from '../status/status.ts'
 import { type Observed, originOf, readServiceEvidence } from '../status/status-evidence.ts'
 import { findMembers, listIrreversible, showsReversible } from './server-rollback.ts'
@@ -124,7 +125,7 @@ export function listReturnable(status: Observed, object: string): number[] {
 /** Names the release whose code a version has. The description of a release is its commit and the subject of that commit. */
 export function nameRelease(status: Observed, version: number): string {
   const origin = originOf(status, version)
-  const [description = ''] = findLogged(status, origin)?.description.split('\n') ?? []
+  const description = summarizeDescription(findLogged(status, origin) ?? { description: '' })
   return description === '' ? `version ${origin}` : `version ${origin} (${description})`
 }
 

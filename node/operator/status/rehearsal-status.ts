@@ -6,7 +6,7 @@ import { formatCommand, upstart } from '../../../src/remedy.ts'
 import { formatTime } from '../../../src/schedule/duration.ts'
 import type { FindingRank, RankedFinding } from '../../../src/upgrade/peer-rehearsal.ts'
 import { isGone, nameOf } from './peer-status.ts'
-import type { PeerStatus, Status } from './status.ts'
+import type { LoggedUpgrade, PeerStatus, Status } from './status.ts'
 
 export interface PeerRehearsal {
   peer: PeerStatus
@@ -75,7 +75,11 @@ export function sortFindings(findings: readonly RankedFinding[]): RankedFinding[
 /** Whether a finding says that the old code does not work after the rollback. */
 export const isAboutRollback = ({ id }: Pick<RankedFinding, 'id'>): boolean => /^[^:]+:no-rollback(@|$)/.test(id)
 
-export const ONLY_RESTORE = 'only "undo --restore-data" can then go back, and it gives up the later writes'
+/** Says what `undo` needs once such a finding is accepted. The hosts keep no copy of a shared database. */
+export const describeLostRollback = (upgrade?: Pick<LoggedUpgrade, 'migrateOnce'>): string =>
+  upgrade?.migrateOnce === undefined
+    ? '"undo" will need --force, or --restore-data, which gives up the later writes'
+    : '"undo" will need --force, and you would have to restore the old schema yourself'
 
 /** Returns the number of findings that halt a peer, but for which its annex has no room. */
 export const countUnlisted = ({ result: { level, totals, ranked = [] } }: PeerRehearsal): number =>

@@ -1,6 +1,6 @@
 /** The summaries that the dashboard and `status` share: which service comes first, its traffic by version, and the patches of its hosts. */
 
-import { formatPercent, formatSome } from '../../../src/format.ts'
+import { formatPercent, formatSome, shortenAtWord } from '../../../src/format.ts'
 import type { PatchTimer } from '../../../src/overlay/protocol/annex-reports.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
 import type { FaultCause } from '../../../src/upgrade/standing/evidence.ts'
@@ -67,10 +67,23 @@ export function lacksRollback({ log }: Pick<Status, 'log'>): boolean {
 }
 
 /** Follows a rollback to the release whose code it has. The restored version may be a rollback too. */
-export function findRestored({ log }: Pick<Status, 'log'>, { restores }: LoggedUpgrade): LoggedUpgrade | undefined {
+function findRestored({ log }: Pick<Status, 'log'>, { restores }: LoggedUpgrade): LoggedUpgrade | undefined {
   let restored = log.find(({ version }) => version === restores)
   for (const one of log.toReversed()) if (one.version === restored?.restores) restored = one
   return restored
+}
+
+/** A commit and a subject of the customary 72 characters fit. A message may name several releases. */
+const MAX_SUMMARY = 80
+
+/** Returns the start of a version's description. For a release, that is its commit and the subject of that commit. */
+export const summarizeDescription = ({ description }: Pick<LoggedUpgrade, 'description'>): string =>
+  shortenAtWord(description.split('\n')[0]!, MAX_SUMMARY)
+
+/** Describes a rollback by the release whose code it has. Its signed description has neither the commit nor, always, that release. */
+export function describeRestored(status: Pick<Status, 'log'>, upgrade: LoggedUpgrade): string | undefined {
+  const restored = findRestored(status, upgrade)
+  return restored && `back to version ${restored.version}, from ${summarizeDescription(restored)}`
 }
 
 const FAULTS: Readonly<Record<FaultCause, string>> = {
@@ -90,12 +103,15 @@ export function formatStanding({ standing, fault }: Pick<LoggedUpgrade, 'standin
   return cause === undefined ? standing : `${standing}, because ${cause}`
 }
 
-/** Adds to each upgrade of a history the standing that a status gives it. */
+/** Adds to each upgrade of a history the standing that a status gives it, and names the release that a rollback restores. */
 export function withStandings(items: readonly HistoryItem[], status: Pick<Status, 'log'>): HistoryItem[] {
   return items.map((item) => {
     if (item.kind !== 'entry') return item
-    const { hash, standing, fault } = findLogged(status, item.version) ?? {}
-    return hash === item.hash ? { ...item, ...(standing && { standing }), ...(fault && { fault }) } : item
+    const logged = findLogged(status, item.version)
+    if (logged?.hash !== item.hash) return item
+    const { standing, fault } = logged
+    const description = describeRestored(status, logged) ?? item.description
+    return { ...item, description, ...(standing && { standing }), ...(fault && { fault }) }
   })
 }
 

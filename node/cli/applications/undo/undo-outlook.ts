@@ -10,12 +10,13 @@ import {
   hasNoMigration,
   judgeRevert,
   listChangesAfter,
+  type MigrationHistory,
   NO_MIGRATIONS
 } from '../../../../src/upgrade/application/migration-history.ts'
 import type { ClassUpgrade } from '../../../../src/upgrade/manifest.ts'
 import type { ChosenRollback } from '../../../../src/upgrade/standing/rollback-target.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
-import { findRestoredBy } from '../../../operator/applications/served-releases.ts'
+import { findRestoredBy, hasBegunRun } from '../../../operator/applications/served-releases.ts'
 import { listVersionsOf, nameRelease, stepToReturn } from '../../../operator/remedies/rollback-choice.ts'
 import { findMembers, showsReversible } from '../../../operator/remedies/server-rollback.ts'
 import { isGone, isPlacedElsewhere, isSwitching, nameOf } from '../../../operator/status/peer-status.ts'
@@ -61,9 +62,12 @@ function isSettled({ missed, objects }: PeerStatus, object: string): boolean {
   return !missed && (record.phase === 'returning' || !isSwitching(record))
 }
 
+const listHistories = ({ peers }: Status, object: string): MigrationHistory[] =>
+  peers.flatMap((one) => (isGone(one) ? [] : (one.migrations?.[object] ?? [])))
+
 function predictHost(status: Status, peer: PeerStatus, object: string, restored: number, undone: number): HostOutcome {
   const record = peer.objects[object]!
-  const histories = status.peers.flatMap((one) => (isGone(one) ? [] : (one.migrations?.[object] ?? [])))
+  const histories = listHistories(status, object)
   const history = peer.migrations?.[object]
   const isCurrent = history?.version === record.version
   const verdict = record.version <= restored ? 'needless' : isCurrent ? judgeRevert(history, restored) : undefined
@@ -101,7 +105,7 @@ function findUnrehearsed(
     if (runs(peer) <= restored || staying.includes(peer)) return false
     return !listResults(peer).some((one) => one.hasRolledBack ?? showsReversible(one))
   })
-  const histories = status.peers.flatMap((one) => (isGone(one) ? [] : (one.migrations?.[object] ?? [])))
+  const histories = listHistories(status, object)
   const migrated = peers.filter((peer) => {
     const changes = listChangesAfter(peer.migrations?.[object] ?? NO_MIGRATIONS, restored)
     // A host that has skipped the restored version may only have run the migration of that version.
@@ -110,6 +114,15 @@ function findUnrehearsed(
   const isMigrated = migrated.length > 0
   if (!isMigrated && (peers.length === 0 || hasData !== true)) return undefined
   return { peers: isMigrated ? migrated : peers, isMigrated, wasBegun: peers.flatMap(listResults).length > 0 }
+}
+
+/** Lists the untried releases without those whose installation the hosts have seen to leave the data as it was. */
+function listMigrating(status: Status, object: string, { untried }: ChosenRollback): number[] {
+  const histories = listHistories(status, object)
+  const own = listVersionsOf(status, object)
+  const mayHaveMigrated = (one: LoggedUpgrade, at: number): boolean =>
+    untried.includes(one.version) && (hasBegunRun(one) || !hasNoMigration(histories, own[at - 1]!.version, one.version))
+  return own.filter(mayHaveMigrated).map(({ version }) => version)
 }
 
 /** @param rollback the first class of the rollback, which is the only one for an application */
@@ -128,7 +141,7 @@ export function predictUndo(
   const { droppedData } = undone
   const lacking = droppedData !== undefined && mayRunLater(status, object, restored) ? { droppedData } : {}
   if (choice?.isPacked === false) {
-    const skipsRevert = undone.hasRevert === true && choice.untried.length > 0
+    const skipsRevert = undone.hasRevert === true && listMigrating(status, object, choice).length > 0
     return { first, hosts: {}, mayRevert: false, choice, skipsRevert, ...lacking }
   }
   if (!runsRevert)
@@ -224,10 +237,14 @@ export function describeUnrehearsed({ unrehearsed, first }: UndoOutlook, undone:
   return `${migration}, and ${rehearsal}, so the old code may not work on that data`
 }
 
-function describeUntried(status: Status, { choice }: UndoOutlook): string | undefined {
+function describeUntried(status: Status, { classes }: LoggedUpgrade, { choice }: UndoOutlook): string | undefined {
   if (choice === undefined || choice.untried.length === 0) return undefined
-  const releases = choice.untried.map((version) => nameRelease(status, version)).join(', ')
-  return `${releases} may have changed the data, and ${nameRelease(status, choice.target.version)} was not tried on that data`
+  const target = nameRelease(status, choice.target.version)
+  const releases = listMigrating(status, classes[0]!.object, choice).map((version) => nameRelease(status, version))
+  // The hosts do not see what an application does to its data while it runs.
+  if (releases.length === 0)
+    return `${target} was not tried on the data that later releases have written, although no "migrate" has changed that data`
+  return `${formatSome(releases)} may have changed the data, and ${target} was not tried on that data`
 }
 
 /** Returns the warnings of data that the old code lacks, or may not work on. */
@@ -238,7 +255,7 @@ export function listDataRisks(status: Status, undone: LoggedUpgrade, outlook: Un
       outlook.choice?.isPacked === false ? [] : offerRestore(status, { ...undone, version: outlook.first }, when)
     return [restore.length === 0 ? risk : `${risk}; ${formatRemedy(restore)}`]
   }
-  const untried = describeUnrehearsed(outlook, undone.version) ?? describeUntried(status, outlook)
+  const untried = describeUnrehearsed(outlook, undone.version) ?? describeUntried(status, undone, outlook)
   return [
     ...withRestore(describeDroppedData(outlook), 'if it needs them'),
     ...withRestore(untried, 'if it needs the old data')
@@ -260,9 +277,13 @@ export function objectToUnattended(status: Status, undone: LoggedUpgrade, outloo
     })
   }
   if (outlook.skipsRevert === true)
-    return new Refusal('NotConfirmed', `${describeUntried(status, outlook)}, which "revert" would not convert back`, {
-      fix: [option('roll-back', 'if it works on that data', rollBack)]
-    })
+    return new Refusal(
+      'NotConfirmed',
+      `${describeUntried(status, undone, outlook)}, which "revert" would not convert back`,
+      {
+        fix: [option('roll-back', 'if it works on that data', rollBack)]
+      }
+    )
   if (!mayRevert) return undefined
   const affected = hosts.reverts ?? hosts.unknown
   const where = affected === undefined ? '' : ` on ${formatSome(affected.map(nameOf).sort())}`

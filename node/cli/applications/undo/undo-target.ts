@@ -7,7 +7,8 @@ import {
   type ChosenRollback,
   chooseRollback,
   type RollbackChoice,
-  type RollbackObjection
+  type RollbackObjection,
+  type RollbackVersion
 } from '../../../../src/upgrade/standing/rollback-target.ts'
 import { readCommitOf } from '../../../authoring/application/release-contents.ts'
 import { isAtLeast } from '../../../authoring/application/release-hosts.ts'
@@ -26,6 +27,7 @@ import { listAbortsOf } from '../../../operator/rollout/upgrade-end.ts'
 import { standingOf } from '../../../operator/status/logged-standing.ts'
 import { findLogged } from '../../../operator/status/logged-versions.ts'
 import { nameOf } from '../../../operator/status/peer-status.ts'
+import { formatStanding } from '../../../operator/status/service-summary.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../../../operator/status/status.ts'
 import { originOf } from '../../../operator/status/status-evidence.ts'
 import { describeKeptState, offerRestore } from './undo-outlook.ts'
@@ -42,6 +44,12 @@ const FURTHER_BACK = 'to go further back'
 const REACHES_APPENDED = '0.10.0'
 
 const objectOf = ({ classes }: LoggedUpgrade): string => classes[0]!.object
+
+/** @param given a commit's hash, or at least four of its first digits */
+export function isFromCommit({ description, application }: LoggedUpgrade, given: string): boolean {
+  const commit = application === 'release' && given.length >= 4 ? readCommitOf(description) : undefined
+  return commit?.hash.startsWith(given.toLowerCase().slice(0, commit.hash.length)) === true
+}
 
 /**
  * Returns the version that `--to` names by its number or by its commit.
@@ -60,11 +68,7 @@ export function findNamedVersion(status: Status, object: string | undefined, giv
     throw new Refusal('Usage', `--to ${given}: this is neither the number of a version nor the hash of a commit`, {
       fix: 'pass one that "upstart history" shows. "git rev-parse" prints the hash of a tag or a branch'
     })
-  const fits = ({ description, application }: LoggedUpgrade): boolean => {
-    const commit = application === 'release' && given.length >= 4 ? readCommitOf(description) : undefined
-    return commit?.hash.startsWith(given.toLowerCase().slice(0, commit.hash.length)) === true
-  }
-  const found = own.filter(fits)
+  const found = own.filter((one) => isFromCommit(one, given))
   const clean = found.filter(({ description }) => !readCommitOf(description)!.hasUncommitted)
   const [only, ...others] = clean.length > 0 ? clean : found
   if (only === undefined)
@@ -163,6 +167,26 @@ function refuseChoice(status: Status, newest: LoggedUpgrade, choice: Exclude<Rol
   }
 }
 
+/** Says why a target is faulty or withdrawn. The standing "withdrawn" takes precedence, but must not hide a known fault. */
+function describeUnsound(status: Status, { version, standing }: RollbackVersion): string {
+  const upgrade = findLogged(status, version)!
+  const release = nameRelease(status, version)
+  if (standing === 'faulty') return `${release} is ${formatStanding({ ...upgrade, standing })}`
+  if (upgrade.wasAborted === true) return `${release} is withdrawn, and was faulty: it was aborted`
+  const isCorrection = (one: LoggedUpgrade): boolean =>
+    one.version > version && (one.corrects ?? one.version) <= version
+  if (upgrade.corrected === true || listVersionsOf(status, objectOf(upgrade)).some(isCorrection))
+    return `${release} is withdrawn, and was faulty: a later release corrects it`
+  return `${release} is withdrawn: it has been undone or replaced`
+}
+
+/** An operator who names code that is newer than the current code does not want to go further back. */
+function offerInsteadOf(status: Status, newest: LoggedUpgrade, target: RollbackVersion): Remedy {
+  if (target.origin < originOf(status, newest.version))
+    return offerEarlierRelease(status, objectOf(newest), target.version, null)
+  return [option('replace', 'to go forward again', stepToDeploy(status, newest, 'deploy a commit that works'))]
+}
+
 function refuseUnforced(
   status: Status,
   newest: LoggedUpgrade,
@@ -175,16 +199,17 @@ function refuseUnforced(
   const release = nameRelease(status, target.version)
   const command = named === undefined ? upstart`undo ${name} --force` : upstart`undo --to ${target.origin} --force`
   const force = (when: string): RemedyOption => option('force', when, step('roll back', command))
-  if (objection.cause === 'faulty' || objection.cause === 'withdrawn') {
-    const standing = objection.cause === 'faulty' ? 'is faulty' : 'has been undone or corrected'
-    return new UsageRefusal('NoRollback', `nothing was sent, because ${release} ${standing}`, {
-      fix: [...offerEarlierRelease(status, object, target.version, null), force('to return to it anyway')]
+  const isAboutStanding = ({ cause }: RollbackObjection): boolean => cause === 'faulty' || cause === 'withdrawn'
+  if (isAboutStanding(objection))
+    return new UsageRefusal('NoRollback', `nothing was sent, because ${describeUnsound(status, target)}`, {
+      fix: [...offerInsteadOf(status, newest, target), force('to return to it anyway')]
     })
-  }
+  // One --force overrides all objections, so the operator has to see them all.
+  const also = choice.objections.some(isAboutStanding) ? `. Also, ${describeUnsound(status, target)}` : ''
   const after = objection.cause === 'failed in rehearsal' ? findLogged(status, objection.after)! : undefined
   if (after === undefined || after.migrateOnce !== undefined) {
     const where = after === undefined ? '' : ` in the rehearsal of version ${after.version}`
-    const problem = `the rollback would restore the code of ${release}, but the old code has failed on the new schema${where}, and the database keeps that schema`
+    const problem = `the rollback would restore the code of ${release}, but the old code has failed on the new schema${where}, and the database keeps that schema${also}`
     const correct = replaceVersion(status, newest.version, 'to get code that works on the new schema')
     return new Refusal('OldCodeFails', problem, { fix: [correct, force('if you restore the old schema yourself')] })
   }
@@ -193,7 +218,7 @@ function refuseUnforced(
     `the rehearsal of version ${after.version} showed that older code does not work on the migrated data`
   const first = listVersionsOf(status, object).find(({ version }) => version > target.version)!
   const kept = isPacked ? `; ${describeKeptState(status, object, first.version)}` : ''
-  return new UsageRefusal('NoRollback', `version ${newest.version} cannot be undone: ${finding}${kept}`, {
+  return new UsageRefusal('NoRollback', `version ${newest.version} cannot be undone: ${finding}${kept}${also}`, {
     fix: [
       replaceVersion(status, newest.version, 'to keep the current data'),
       ...(isPacked ? offerRestore(status, first, 'to give up the writes since the migration') : []),
@@ -242,7 +267,7 @@ export function checkRestorable(status: Status, object: string, packed: number, 
 }
 
 export function refuseUnpackedRestore(status: Status, target: number): Refusal {
-  const problem = `--restore-data works only with the rollback that was packed with a release, and the one to ${nameRelease(status, target)} is another`
+  const problem = `--restore-data cannot return to ${nameRelease(status, target)}, because it works only with the rollback that was packed with the newest release`
   return new Refusal('NoKeptData', problem, {
     fix: [
       option('roll-back', 'to keep the current data', stepToReturn(status, target)),

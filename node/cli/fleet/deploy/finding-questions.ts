@@ -1,12 +1,13 @@
 /** Lets the operator of `deploy` accept the findings of a rehearsal on the spot, if there is a terminal to ask in (SPEC Q40). */
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
+import { findLogged } from '../../../operator/status/logged-versions.ts'
 import { nameOf } from '../../../operator/status/peer-status.ts'
 import {
   countUnlisted,
+  describeLostRollback,
   isAboutRollback,
   listHalting,
-  listOpenFindings,
-  ONLY_RESTORE
+  listOpenFindings
 } from '../../../operator/status/rehearsal-status.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import { sanitized, type Terminal } from '../../command-output.ts'
@@ -50,7 +51,9 @@ export async function askAboutFindings(
   }
   if (others.length > 0) {
     const { causes, rest } = condenseFindings(status, version, others)
-    const warning = others.some(isAboutRollback) ? [`if you install it, ${ONLY_RESTORE}`] : []
+    const warning = others.some(isAboutRollback)
+      ? [`if you install it, ${describeLostRollback(findLogged(status, version))}`]
+      : []
     const answer = await ask(
       `the rehearsal has halted version ${version}:`,
       [...causes, ...rest, ...quoted, ...warning],

@@ -135,10 +135,16 @@ describe('the advice after a finding', () => {
     assert.doesNotMatch(adviceFor(statusReporting(['IntSet:fails:get'])), /--restore-data/)
   })
 
+  it('does not offer --restore-data for a shared database', () => {
+    const status = statusReporting(['IntSet:no-rollback'])
+    status.log.at(-1)!.migrateOnce = { id: 'run', object: 'IntSet', version: 2, peer: 'peer', state: 'pending' }
+    assert.match(adviceFor(status), /"undo" will need --force, and you would have to restore the old schema/)
+  })
+
   it('L24: says when failures that nobody intends may be accepted', () => {
     const conditionFor = (...ranks: ('failures' | 'data')[]) =>
       acceptFindings(
-        2,
+        { version: 2 },
         ranks.map((rank) => ({ id: rank, rank })),
         true
       )[0]!.when
@@ -148,7 +154,7 @@ describe('the advice after a finding', () => {
 
   it('L24: keeps the commands in one option if the ids need several acceptances', () => {
     const findings = Array.from({ length: 100 }, (_, at) => ({ id: `${'x'.repeat(70)}:${at}`, rank: 'data' as const }))
-    const [{ steps }, ...others] = acceptFindings(2, findings, true) as [RemedyOption]
+    const [{ steps }, ...others] = acceptFindings({ version: 2 }, findings, true) as [RemedyOption]
     assert.deepEqual([steps.length > 3, others], [true, []])
     assert.deepEqual(
       steps.flatMap(({ command }) => command!.argv.slice(4)),

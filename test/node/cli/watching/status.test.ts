@@ -266,10 +266,10 @@ describe('status and explain', () => {
     const first = { ...fleet.status.log[0]!, description: '1a2b3c4 Add notes' }
     const back = { ...first, description: 'back', rollback: false }
     fleet.status.log = [first, { ...back, version: 3, restores: 1 }, { ...back, version: 5, restores: 3 }]
-    assert.match(verboseText(fleet.status), /^version 5: back \(\w+\); it restores 1a2b3c4 Add notes$/m)
+    assert.match(verboseText(fleet.status), /^version 5: back to version 1, from 1a2b3c4 Add notes \(\w+\)$/m)
     assert.match(
       (await loadPageText())({ ...fleet.status, headline: headlineOf(fleet.status) }),
-      /Version 5: back · it restores 1a2b3c4 Add notes/
+      /Version 5: back to version 1, from 1a2b3c4 Add notes/
     )
   })
 

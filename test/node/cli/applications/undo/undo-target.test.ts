@@ -1,7 +1,7 @@
 /** What `undo` makes of a status and of `--to` (SPEC U41). */
 import assert from 'node:assert/strict'
 import { describeChoice } from '../../../../../node/cli/applications/undo/undo-notes.ts'
-import { offerRestore } from '../../../../../node/cli/applications/undo/undo-outlook.ts'
+import { listDataRisks, offerRestore } from '../../../../../node/cli/applications/undo/undo-outlook.ts'
 import {
   checkAppendable,
   checkRestorable,
@@ -13,8 +13,10 @@ import { findUndone } from '../../../../../node/cli/authoring/undo.ts'
 import type { RunStatus } from '../../../../../node/operator/applications/run-status.ts'
 import { listReturnable, nameRelease } from '../../../../../node/operator/remedies/rollback-choice.ts'
 import { leaveVersion } from '../../../../../node/operator/remedies/version-remedies.ts'
+import { withStandings } from '../../../../../node/operator/status/service-summary.ts'
 import type { LoggedUpgrade, Status } from '../../../../../node/operator/status/status.ts'
 import { formatRemedy } from '../../../../../src/remedy.ts'
+import type { Hop } from '../../../../../src/upgrade/application/migration-history.ts'
 import { FakeFleet } from '../../fake-fleet.ts'
 
 type Logged = Partial<LoggedUpgrade>
@@ -93,12 +95,20 @@ describe('U41 the version that --to names', () => {
     assert.throws(() => find('aaaa'), { code: 'Usage', fix: /undo --to 2.*undo --to 1/ })
   })
 
+  it('is suggested if the operator has passed it in place of a service', () => {
+    for (const given of ['2', 'aaaaaa1'])
+      assert.throws(() => findUndone(status, given, undefined), { fix: new RegExp(`upstart undo --to ${given}$`) })
+    assert.throws(() => findUndone(status, 'Blug', undefined), { fix: /name one of/ })
+  })
+
   it('is refused for a class, with the ways that work', () => {
     const ofClass = { application: undefined, fromServiceFile: undefined } as unknown as Logged
-    assert.throws(() => findUndone(statusOf([ofClass, ofClass, ofClass], 3), undefined, '1'), {
-      kind: 'NoRollback',
-      fix: /upstart undo IntSet.*upstart init --running/
-    })
+    const refusal = { kind: 'NoRollback', fix: /upstart undo IntSet.*upstart init --running/ }
+    for (const given of ['1', '12', 'bbbbbbb', 'v1']) {
+      assert.throws(() => findUndone(statusOf([ofClass, ofClass, ofClass], 3), undefined, given), refusal)
+      assert.throws(() => findUndone(statusOf([ofClass, ofClass, BLOG], 2), NAME, given), refusal)
+    }
+    assert.throws(() => findUndone(statusOf([ofClass, ofClass, BLOG], 2), undefined, '1'), refusal)
   })
 })
 
@@ -139,6 +149,13 @@ describe('U41 undo of an application', () => {
     // A peer of upstart-peer 0.9.0 forgets that, but the host has it in its own history.
     unserved.peers[0]!.migrations = { [NAME]: { version: 4, changed: [[1, 2]], unchanged: [] } }
     assert.equal(decide(unserved, { named: 2, force: true }).target.version, 2)
+  })
+
+  it('offers deploy, and no older release, for a withdrawn release that is newer than the current code', () => {
+    const status = statusOf([GOOD, GOOD, UNDONE, rollbackTo(2)], 4)
+    assert.throws(() => decide(status, { named: 3 }), {
+      fix: /^to go forward again, [^;]*upstart deploy; [^;]*--to 3 --force$/
+    })
   })
 
   it('sends nothing if the newest version is that rollback, unless a host has failed to install it', () => {
@@ -189,10 +206,34 @@ describe('U41 undo of an application', () => {
     assert.deepEqual(listReturnable(status, NAME), [2, 3])
   })
 
+  it('remembers a finding although a correction has disproved a later one, and the bundle in between is gone', () => {
+    const status = statusOf([GOOD, GOOD, UNDONE, { corrects: 3, irreversible: 3, earlierIrreversible: [2] }], 4)
+    status.peers[0]!.rehearsals = {
+      [NAME]: { version: 4, scope: 'all', findings: [], notes: [], skipped: [], isReversible: true }
+    }
+    assert.throws(() => decide(status, { named: 1 }), { message: /rehearsal of version 2/ })
+    assert.deepEqual(listReturnable(status, NAME), [2])
+  })
+
   it('names the releases that may have changed the data', () => {
     const status = statusOf([GOOD, migrating(2), UNDONE, rollbackTo(2), GOOD, NEVER_STARTED], 5)
     const listUntried = (hasData: boolean) => decideUndo(status, NAME, { named: 1 }, { hasData })!.untried
     assert.deepEqual([listUntried(false), listUntried(true)], [[2], [2, 3, 5]])
+  })
+
+  it('does not blame a release whose installation has left the data as it was', () => {
+    const warn = (versions: Logged[], changed: Hop[], unchanged: Hop[]): string => {
+      const status = statusOf(versions, 4)
+      status.peers[0]!.migrations = { [NAME]: { version: 4, changed, unchanged } }
+      const choice = decideUndo(status, NAME, { named: 1 }, { hasData: true })
+      return listDataRisks(status, status.log[3]!, { first: 2, hosts: {}, mayRevert: false, choice }).join()
+    }
+    const [second, third, fourth] = [2, 3, 4].map((to): Hop => [to - 1, to]) as [Hop, Hop, Hop]
+    const plain = [GOOD, GOOD, GOOD, GOOD]
+    assert.match(warn(plain, [third], [second, fourth]), /^version 3 \([^)]*\) may have changed the data/)
+    assert.match(warn(plain, [], [fourth]), /^version 2 \([^)]*\),? (and )?version 3 \([^)]*\) may have/)
+    assert.match(warn(plain, [], [second, third, fourth]), /^version 1 .* no "migrate" has changed/)
+    assert.match(warn([GOOD, migrating(2), GOOD, GOOD], [], [second, third, fourth]), /^version 2 \([^)]*\) may have/)
   })
 
   it('shows "git revert" with the migrations kept if the code is gone or forgotten', () => {
@@ -214,6 +255,29 @@ describe('U41 undo of an application', () => {
   it('names the original release of a rollback, with its commit and subject', () => {
     const status = statusOf([GOOD, UNDONE, rollbackTo(1), UNDONE, rollbackTo(3)], 5)
     assert.equal(nameRelease(status, 5), 'version 1 (aaaaaa1 Edition 1)')
+  })
+
+  it('names that release in the history too, and shortens a long subject', () => {
+    const long = { description: `aaaaaa1 Show <b> and $& ${'word '.repeat(40)}` }
+    const status = statusOf([long, UNDONE, rollbackTo(1), UNDONE, rollbackTo(3)], 5)
+    const item = { kind: 'entry' as const, at: null, version: 5, hash: 'h5', description: 'back', keys: [] }
+    const summary = `aaaaaa1 Show <b> and $& ${'word '.repeat(11).trim()}…`
+    assert.partialDeepStrictEqual(withStandings([item], status), [
+      { description: `back to version 1, from ${summary}` }
+    ])
+    assert.equal(nameRelease(status, 5), `version 1 (${summary})`)
+  })
+
+  it('tells every reason that --force would override', () => {
+    const refuses = (versions: Logged[], message: RegExp): void =>
+      assert.throws(() => decide(statusOf(versions, versions.length), { named: 2 }), { message })
+    refuses([GOOD, { ...UNDONE, wasAborted: true }, rollbackTo(1)], /is withdrawn, and was faulty: it was aborted/)
+    refuses([GOOD, UNDONE, { corrects: 2 }], /is withdrawn, and was faulty: a later release corrects it/)
+    refuses([GOOD, UNDONE, rollbackTo(1)], /is withdrawn: it has been undone or replaced;/)
+    const crashing = { ...FAULTY, fault: { cause: 'crashes' as const, peers: [] } }
+    refuses([GOOD, crashing, GOOD], /is faulty, because it crashes;/)
+    const both = /older code does not work.*Also, version 2 .* is faulty, because it crashes/
+    refuses([GOOD, crashing, GOOD, { irreversible: 3 }], both)
   })
 
   it('needs an abort after a version of another service only for a host that has no direct way', () => {
