@@ -35,6 +35,12 @@ export type FindingKind =
   | 'changed'
   /** A table no longer has a UNIQUE constraint or a primary key. The fields name the constraints. */
   | 'constraint'
+  /** A table, a column or an enum value no longer has its name. The cause describes this kind and the next two. */
+  | 'vanished'
+  /** An existing table has new columns that every insert has to fill. */
+  | 'required'
+  /** A sequence would repeat values that are in use. */
+  | 'rewound'
   /** A migration keeps writers from a table of a shared database for too long. The cause says for how long. */
   | 'lock'
   /** A form returns another value after it has converted an entry and converted it back. */
@@ -99,6 +105,12 @@ export const UNREADABLE = 'the rehearsal cannot read this format'
 export const isAboutResponses = ({ kind, unit }: Finding): boolean =>
   kind === 'stored' || (kind !== 'failure' && kind !== 'irreversible' && (unit === 'request' || unit === 'call'))
 
+const SCHEMA_KINDS = ['vanished', 'required', 'rewound'] as const
+export type SchemaKind = (typeof SCHEMA_KINDS)[number]
+
+/** Whether the catalogs show that the old code may fail. No such failure has been observed. */
+export const isSchemaKind = (kind: FindingKind): kind is SchemaKind => SCHEMA_KINDS.includes(kind as SchemaKind)
+
 /** Whether requests that used to succeed get a 5xx status from the new version, which nobody intends. */
 export const isServerError = ({ kind, after, statuses = [] }: Finding): boolean =>
   kind === 'fails' && after === 'upgrade' && statuses.some((status) => status.startsWith('5'))
@@ -113,6 +125,9 @@ const RANKS: Readonly<Record<FindingKind, FindingRank>> = {
   failure: 'failures',
   irreversible: 'failures',
   lock: 'failures',
+  vanished: 'failures',
+  required: 'failures',
+  rewound: 'failures',
   fails: 'failures',
   disallowed: 'failures',
   succeeds: 'values',
@@ -150,6 +165,7 @@ function broadId(service: string, finding: Finding): string {
   const { kind, after, fields, unit } = finding
   const subject = finding.idSubject ?? finding.subject
   if (kind === 'irreversible') return formatId([service, 'no-rollback'])
+  if (isSchemaKind(kind)) return formatId([service, kind, subject, ...fields.toSorted()])
   const prefix = finding.isOldCode ? 'old-code-' : after === 'rollback' ? 'rollback-' : ''
   const what = `${prefix}${kind.replace(' ', '-')}`
   const namesFields = RANKS[kind] === 'data' || kind === 'stored' || kind === 'field lost'
@@ -223,7 +239,10 @@ export const formatUnits = (count: number, unit: Unit): string =>
 export const describeSubject = (subject: string, unit: Unit): string =>
   unit === 'row' ? `table ${subject}` : unit === 'entry' ? `prefix '${subject}'` : subject
 
-type CountedKind = Exclude<FindingKind, 'failure' | 'unmatched' | 'constraint' | 'stored' | 'irreversible' | 'lock'>
+type CountedKind = Exclude<
+  FindingKind,
+  SchemaKind | 'failure' | 'unmatched' | 'constraint' | 'stored' | 'irreversible' | 'lock'
+>
 
 const EFFECTS: Readonly<Record<CountedKind, string>> = {
   fails: 'failed instead of succeeding',
@@ -274,6 +293,7 @@ function describe(finding: Finding, why: string): string {
   const { kind, after, subject, fields, statuses, count, of, unit, cause, emptied } = finding
   if (kind === 'irreversible')
     return `this release cannot be rolled back, because ${formatSome(fields.map(describeRoute), SHOWN_ROUTES)} would then fail`
+  if (isSchemaKind(kind)) return cause!
   if (kind === 'lock') return `${describeSubject(subject, unit)}: ${cause}`
   if (kind === 'failure' && cause !== undefined) return finding.excuse === undefined ? cause : `${cause}${why}`
   if (kind === 'failure' && subject === MIGRATION)

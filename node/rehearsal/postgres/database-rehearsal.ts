@@ -16,6 +16,7 @@ import { describeGaps, partition, placeOf } from '../coverage.ts'
 import { type Finding, worstFirst } from '../findings.ts'
 import type { Sample } from '../replay/samples.ts'
 import { emptyLeg, type Gap, type Leg, type RehearsalReport } from '../report.ts'
+import { compareCatalogs } from './catalog-changes.ts'
 import { startCopy } from './copy-setup.ts'
 import { type LiveDatabase, type LiveRelation, qualify, titleOf } from './live-database.ts'
 import { LockWatch } from './lock-watch.ts'
@@ -83,6 +84,7 @@ class DatabaseRehearsal {
   #empty: readonly LiveRelation[] = []
   #writes: Promise<readonly Sample[]> | undefined
   #locks: Finding[] = []
+  #schemaChanges: Finding[] = []
   #failure: Leg['failure'] = null
   #hasMigrated = false
   #replayed: Replayed = NOT_REPLAYED
@@ -222,6 +224,7 @@ class DatabaseRehearsal {
     await using original = await server.connect(ORIGINAL)
     await using migrated = await server.connect(server.name)
     const pair = { original, migrated, mark, transferFile: server.transferFile, encoding: this.#live.facts.encoding }
+    this.#schemaChanges = await compareCatalogs(pair, this.#empty)
     for await (const table of compareTables(pair, tables, (one) => !isScratch(scratchTables, one))) {
       this.#compared.push(table)
       if (table.findings.length > 0) this.#checkpoint()
@@ -239,6 +242,7 @@ class DatabaseRehearsal {
     const findings = [
       ...(failure === null ? [] : [describeFailure(failure.reason)]),
       ...this.#compared.flatMap((one) => one.findings),
+      ...this.#schemaChanges,
       ...this.#locks,
       ...replayed.findings
     ]

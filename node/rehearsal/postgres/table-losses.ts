@@ -29,6 +29,19 @@ const JSON_TYPES = ['json', 'jsonb']
 const AS_JSON = `CREATE FUNCTION pg_temp.as_json(value text) RETURNS jsonb LANGUAGE plpgsql AS
   'BEGIN RETURN value::jsonb; EXCEPTION WHEN data_exception THEN RETURN to_jsonb(value); END'`
 
+/** Whether a document has all of an older one's values in their places. Unlike `@>`, it does not let the items of a list move. */
+const KEEPS_JSON = `CREATE FUNCTION pg_temp.keeps_json(was jsonb, now jsonb) RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN
+  IF was = now THEN RETURN true; END IF;
+  IF jsonb_typeof(was) IS DISTINCT FROM jsonb_typeof(now) THEN RETURN false; END IF;
+  IF jsonb_typeof(was) = 'object' THEN
+    RETURN NOT EXISTS (SELECT FROM jsonb_each(was) one WHERE NOT pg_temp.keeps_json(one.value, now -> one.key));
+  END IF;
+  IF jsonb_typeof(was) <> 'array' THEN RETURN false; END IF;
+  RETURN jsonb_array_length(was) = jsonb_array_length(now) AND NOT EXISTS (
+    SELECT FROM jsonb_array_elements(was) WITH ORDINALITY one (value, place)
+    WHERE NOT pg_temp.keeps_json(one.value, now -> (one.place::int - 1)));
+  END $$`
+
 /** Two expressions that are equal if a value has been kept. */
 type Form = [was: string, now: string]
 
@@ -61,7 +74,10 @@ const formsOf = (old: Column, next: Column | undefined): Form[] =>
 const hasValue = (column: Column): string => `${was(column)} <> ''`
 
 function differs(old: Column, next: Column | undefined): string {
-  const kept = formsOf(old, next).map((form) => form.join(' = '))
+  const forms = formsOf(old, next)
+  const kept = forms.map((form) => form.join(' = '))
+  // A key that is added to a document is like a column that is added to a table.
+  if (JSON_TYPES.includes(next?.type ?? '')) kept.push(`pg_temp.keeps_json(${forms.at(-1)!.join()})`)
   return `(${hasValue(old)} AND (${kept.join(' OR ')}) IS NOT TRUE)`
 }
 
@@ -246,7 +262,7 @@ export interface ComparedTable {
 
 /** Compares one table at a time, so that the findings so far count even if the time runs out. */
 export async function* compareTables(pair: CopyPair, before: readonly Table[], isCompared: (table: Table) => boolean) {
-  await pair.migrated.run(AS_JSON)
+  await pair.migrated.run(AS_JSON, KEEPS_JSON)
   const all = await listTables(pair.migrated)
   const findTable = (old: Table): Table | undefined =>
     all.find(({ schema, name }) => schema === old.schema && name === old.name) ?? all.find(({ id }) => id === old.id)

@@ -61,7 +61,8 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
     assert.deepEqual(listHalting(report).sort(), [
       ...['changed:table:Odd_one.it_s:a_b', 'changed:table:cut:phone', 'changed:table:erased:phone'],
       ...['changed:table:narrowed:phone', 'changed:table:prices:amount:b', 'changed:table:readded:name'],
-      ...['lost:table:deleted', 'lost:table:dropped', 'lost:table:events', 'lost:table:truncated']
+      ...['lost:table:deleted', 'lost:table:dropped', 'lost:table:events', 'lost:table:truncated'],
+      ...['vanished:dropped', 'vanished:narrowed:phone', 'vanished:prices:b']
     ])
     const erased = report.findings.find(({ subject }) => subject === 'erased')!
     assert.equal(summarize(erased), 'table erased: 500 of 1,000 rows changed after the upgrade (phone)')
@@ -95,7 +96,8 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
       ALTER TABLE moved ADD mobile text; UPDATE moved SET mobile = phone; ALTER TABLE moved DROP phone; ALTER TABLE contracted DROP name;
       CREATE TABLE copied AS TABLE rebuilt; DROP TABLE rebuilt; ${widen('kinds')} ${widen('unkeyed')} UPDATE alembic_version SET version_num = 'b';`
     )
-    assertPassed(report)
+    // Q47: the old code may still use the former names.
+    assertPassed({ ...report, findings: report.findings.filter(({ kind }) => kind !== 'vanished') })
     assert.equal(report.compared.rows, 5003)
   })
 
