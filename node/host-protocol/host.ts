@@ -67,6 +67,8 @@ export interface ApplicationSetting {
   seals?: Omit<Seals, 'report'>
   /** Where this process finds each volume. A migration has none. */
   volumeTargets?: Volumes | undefined
+  /** The values that take precedence over all variables and secrets. They are present only in a rehearsal. */
+  overrides?: Record<string, string> | undefined
   /** It is present only in the rehearsal of a database. */
   databaseCopy?: DatabaseCopy | undefined
 }

@@ -179,6 +179,7 @@ export class ProcessHost implements ServerHost {
   readonly #temporaries: ServerTemporaries
   readonly #watches = new Set<RootWatch>()
   #closed = false
+  #overrides: ApplicationSetting['overrides']
   /**
    * For each entry point, a promise that resolves when its compiled code is in the cache. An unsandboxed process fills the
    * cache. Sandboxed processes may only read the cache, because otherwise they could alter each other's code.
@@ -258,7 +259,7 @@ export class ProcessHost implements ServerHost {
     )
     const program = written && findDescribedProgram(written)
     const seals = { directory: this.#sealDirectory, isRehearsal: borrowedSeals !== undefined }
-    return { application, program, hasStablePaths: isConfined && !isTaken, seals }
+    return { application, program, hasStablePaths: isConfined && !isTaken, seals, overrides: this.#overrides }
   }
 
   /** @throws NotStarted if a volume cannot be used now */
@@ -564,6 +565,14 @@ export class ProcessHost implements ServerHost {
         this.#output = undefined
       }
     )
+  }
+
+  /**
+   * Gives the `rehearse.variables` of a release to the applications that start from now on. The old code gets them too, so that
+   * both versions are compared under the same conditions (SPEC Q42).
+   */
+  useRehearsalVariablesOf(module: string): void {
+    this.#overrides = readDescription(module)?.rehearsalVariables
   }
 
   /** Sets the extra access for processes that start from now on. A process is granted this access only if its upgrade declares the need. */

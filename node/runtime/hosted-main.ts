@@ -235,11 +235,13 @@ async function offerRuntime({
   program,
   mark,
   volumeTargets,
+  overrides,
   databaseCopy,
   seals
 }: ApplicationSetting): Promise<void> {
   if (application === undefined) return
   if (databaseCopy !== undefined) await (await import('./database-relay.ts')).offerCopy(databaseCopy)
+  if (overrides !== undefined) (await import('../library/program/host-variables.ts')).overrideVariables(overrides)
   const runtime = await import('../application/peer-runtime.ts')
   const { findOrphans } = await import('./marked-orphans.ts')
   const onKilled = (): void => {

@@ -9,7 +9,7 @@ import { isGone, nameOf } from '../../operator/status/peer-status.ts'
 import type { PeerStatus } from '../../operator/status/status.ts'
 import type { ReleaseHistory } from './release-history.ts'
 import { isAtLeast, listEarlierHosts, type ReleaseHosts } from './release-hosts.ts'
-import type { ServiceFile } from './service-file.ts'
+import { type ServiceFile, writtenNameOf } from './service-file.ts'
 
 /** The first release whose peers run applications with their own code, instead of the copy in the bundle. */
 const OWN_RUNTIME = '0.6.0'
@@ -81,7 +81,7 @@ export function checkPeerFeatures({ settings, placeOf }: ServiceFile, hosts: Rel
     const earlier = listEarlierHosts(hosts, since)
     if (earlier.length === 0) continue
     const key = keys.find((one) => settings[one] !== undefined)
-    const problem = `${placeOf(key ?? 'workers')}: nothing was signed, because "${key ?? keys[0]}" needs upstart-peer ${since} or newer on ${namesOf(earlier)}`
+    const problem = `${placeOf(key ?? 'workers')}: nothing was signed, because "${writtenNameOf(key ?? keys[0]!)}" needs upstart-peer ${since} or newer on ${namesOf(earlier)}`
     throw new Refusal('PeerTooOld', problem, {
       fix: advise('repair', 'remove the key, or update the peers', upstart`host update`)
     })

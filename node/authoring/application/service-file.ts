@@ -38,6 +38,7 @@ import { hideUrlPasswords } from '../../../src/url-passwords.ts'
 import { parseYamlFile, readYamlBytes, type YamlFile } from '../../encoding/yaml-file.ts'
 import { unreadable } from '../../os/system-errors.ts'
 import { isFile, SYSTEM } from '../pack/programs/file-trees.ts'
+import { checkPlaceholders } from './rehearsal-variables.ts'
 
 export const SERVICE_FILE = 'upstart-service.yaml'
 const SERVICE_FILE_NAMES: readonly string[] = [SERVICE_FILE, 'upstart-service.yml']
@@ -193,6 +194,7 @@ const duration = z
   .refine((text) => (parseDuration(text) ?? 0) > 0, `this is not a duration; write ${DURATION_FORM}`)
 const program = objectProgramSchema.shape
 const application = shapeOf(SETTABLE_KEYS)
+const rehearsalVariables = application.rehearsalVariables.unwrap().superRefine(checkPlaceholders).optional()
 const COPY_INSIDE = 'let "build" copy it into that directory'
 const DATA_OUTSIDE =
   'let the service keep its data below its working directory, and write a relative path, or use "volumes"'
@@ -321,9 +323,14 @@ const orderedKeys = {
   longPolls: application.longPolls,
   schedule: writtenScheduleSchema.optional().describe('When each peer upgrades. By default, a canary goes first.'),
   rehearse: z
-    .union([rehearsing, mapping({ peers: rehearsing.optional(), limit: duration.optional() })])
+    .union([
+      rehearsing,
+      mapping({ peers: rehearsing.optional(), limit: duration.optional(), variables: rehearsalVariables })
+    ])
     .optional()
-    .describe('Which peers rehearse a release: canaries (the default), all or none. `limit` is 5m by default.'),
+    .describe(
+      'Which peers rehearse a release: canaries (the default), all or none. `limit` is 5m by default. `variables` overrides variables and secrets in rehearsals.'
+    ),
   smokeTest: smokeTest
     .optional()
     .describe(
@@ -336,8 +343,10 @@ const orderedKeys = {
     )
 }
 
-const isUnordered = <Key extends string>(key: Key): key is Exclude<Key, keyof typeof orderedKeys> =>
-  !(key in orderedKeys)
+const isUnordered = <Key extends string>(
+  key: Key
+): key is Exclude<Key, keyof typeof orderedKeys | 'rehearsalVariables'> =>
+  !(key in orderedKeys) && key !== 'rehearsalVariables'
 
 /** Every other key of an application is written as `application.ts` declares it. */
 const otherKeys = shapeOf(SETTABLE_KEYS.filter(isUnordered))
@@ -414,13 +423,26 @@ export const serviceSchema = mapping({ ...orderedKeys, ...otherKeys })
 
 type WrittenSettings = z.infer<typeof serviceSchema>
 
-export type ServiceSettings = Omit<WrittenSettings, 'data' | 'needs'> & {
+export type ServiceSettings = Omit<WrittenSettings, 'data' | 'needs' | 'rehearse'> & {
+  rehearse?:
+    | z.infer<typeof rehearsing>
+    | { peers?: z.infer<typeof rehearsing> | undefined; limit?: string | undefined }
+    | undefined
+  /** The value of `rehearse.variables`, unless that is empty. */
+  rehearsalVariables?: Record<string, string>
   data: string[]
   /** The entries of `data` that are declared to be files. */
   dataFiles?: string[]
   needs?: Needs | undefined
   /** Whether the file states that the service needs no network. */
   isOffline?: true
+}
+
+/** The variables are a key of the application, because a first release has no settings for rehearsals. */
+function splitRehearse({ rehearse }: WrittenSettings): Pick<ServiceSettings, 'rehearse' | 'rehearsalVariables'> {
+  if (typeof rehearse !== 'object') return {}
+  const { variables = {}, ...others } = rehearse
+  return { rehearse: others, ...(Object.keys(variables).length > 0 && { rehearsalVariables: variables }) }
 }
 
 /** Separates the forms that only `deploy` reads from those that peers of all releases know. The order of the keys stays. */
@@ -431,6 +453,7 @@ function toSettings(written: WrittenSettings): ServiceSettings {
     ...(written as ServiceSettings),
     data: written.data.map(pathOf),
     ...(dataFiles.length > 0 && { dataFiles }),
+    ...splitRehearse(written),
     ...(network === false && { needs: files && { files }, isOffline: true })
   }
 }
@@ -447,6 +470,10 @@ export function markDirectories({ settings: { data, dataFiles = [] }, directory 
 /** Returns the workers in their long form. */
 export const listWorkers = ({ workers = {} }: ServiceSettings): ({ name: string } & z.infer<typeof longWorker>)[] =>
   Object.entries(workers).map(([name, one]) => ({ name, ...(typeof one === 'string' ? { command: one } : one) }))
+
+/** Returns the name by which the file knows a setting. */
+export const writtenNameOf = (key: keyof ServiceSettings): string =>
+  key === 'rehearsalVariables' ? 'rehearse.variables' : key
 
 export interface ServiceFile {
   /** The path as the user would write it. */
@@ -494,7 +521,7 @@ function checkScalars({ document, placeOfNode, sourceOf }: YamlFile): void {
 
 /** The keys whose values stay as they are written, although YAML would read 3.10 or true as another type. */
 const TEXT_KEYS = new Set(
-  'name command workers build include exclude data scratch caches migrate migrateOnce revert variables health smokeTest'.split(
+  'name command workers build include exclude data scratch caches migrate migrateOnce revert variables health smokeTest rehearse'.split(
     ' '
   )
 )
@@ -542,7 +569,7 @@ function parseSettings(path: string, bytes: Buffer): ServiceFile {
       path,
       directory: resolve(dirname(path)),
       settings: toSettings(parsed.data),
-      placeOf: (key) => read.placeOf([key]),
+      placeOf: (key) => read.placeOf(writtenNameOf(key).split('.')),
       warnings: read.warnings
     }
   const { path: keys, ...issue } = deepest(parsed.error.issues)

@@ -33,7 +33,7 @@ import { isReadingMethod, type Sample } from '../../rehearsal/replay/samples.ts'
 import { emptyLeg } from '../../rehearsal/report.ts'
 import { unpackRollback } from '../../rehearsal/rollback.ts'
 import { readRehearsalSettings } from '../../rehearsal/settings.ts'
-import { Stage } from '../../rehearsal/stage.ts'
+import { currentOf, Stage } from '../../rehearsal/stage.ts'
 import { describeRollbackDatabase, ENABLE_WAL, findRollbackDatabases } from '../../sqlite/large-databases.ts'
 import { withPlan } from '../check/check-input.ts'
 import { inspect } from '../pack/modules/module-exports.ts'
@@ -228,6 +228,7 @@ class ObjectRehearsal {
     const { leave } = this.#task.init
     const { upgrade, className } = this.#schema.at(object, result.to)!
     const next = await this.#planStep(this.#schema, result, futures)
+    this.#host.useRehearsalVariablesOf(currentOf(next.plan).module!)
     const isServer = decodeVersion(upgrade).server !== undefined
     if (!isServer && from > 0 && leave === undefined) return await this.#compare(next, copy)
     const state = await (isServer ? this.#runServer(next, copy) : this.#runObject(next, copy))

@@ -50,6 +50,7 @@ const WITHHELD = 'a rehearsal has no network and no sockets of the host, which m
 function isolate(options: HostOptions, needs: Parameters<typeof prepareIsolation>[0], module: string) {
   const isolation = prepareIsolation(needs, options.allowed ?? [], join(options.directory, 'needs'))
   const host = new IsolatedHost({ ...options, sessionNiceness: () => sessionNiceness }, isolation)
+  host.useRehearsalVariablesOf(module)
   // The host masks what the code prints, but an example quotes a response, which may be a debug page.
   const described = readDescription(module)?.program?.environment?.file
   return { isolation, host, mask: openMask({ files: needs.flatMap((one) => one?.files ?? []) }, described) }

@@ -82,9 +82,9 @@ export type WithVariables = Pick<Partial<ObjectProgram>, 'environment' | 'applic
 
 let overrides: Readonly<Record<string, string | undefined>> = {}
 
-/** Changes the variables of all programs that this process starts from now on. An undefined value removes its variable. */
+/** Changes the variables of all programs that this process starts from now on. A later call wins, and an undefined value removes its variable. */
 export function overrideVariables(values: typeof overrides): void {
-  overrides = values
+  overrides = { ...overrides, ...values }
 }
 
 /** Returns the variables that the author gives a program: those of its service file, and the host's secrets. */

@@ -10,7 +10,7 @@ export function serviceSchemaFile(): string {
     io: 'input',
     override: ({ jsonSchema, path }) => {
       // YAML gives these values other types, and the file takes them as they are written.
-      if (path.join('.') === 'properties.variables.additionalProperties')
+      if (path.join('.').endsWith('properties.variables.additionalProperties'))
         jsonSchema.type = ['string', 'number', 'boolean'] as never
       // A single value may stand for a list of paths or names.
       if (jsonSchema.type === 'array' && LISTS.includes(String(path.at(-1))))

@@ -145,6 +145,10 @@ const variableValueSchema = z
   .max(4000)
   .regex(/^[^\0]*$/)
 
+const variablesSchema = z
+  .record(variableNameSchema, variableValueSchema)
+  .refine((variables) => Object.keys(variables).length <= MAX_VARIABLES, `at most ${MAX_VARIABLES} variables`)
+
 const NODE_FORM = 'write it as in { version: 22, path: /usr/bin/node }'
 const MAJOR_FORM = 'expected the major version alone; write a number such as 22'
 const NODE_PATH_FORM =
@@ -188,9 +192,7 @@ const APPLICATION_KEYS = {
   scratch: { schema: z.array(scratchPatternSchema).max(MAX_PATHS).default([]) },
   /** Environment variables for all commands of the program. The host's secrets take precedence. */
   variables: {
-    schema: z
-      .record(variableNameSchema, variableValueSchema)
-      .refine((variables) => Object.keys(variables).length <= MAX_VARIABLES, `at most ${MAX_VARIABLES} variables`)
+    schema: variablesSchema
       .default({})
       .describe('Environment variables for all commands on the hosts. Every peer can read them.')
   },
@@ -316,7 +318,12 @@ const APPLICATION_KEYS = {
    * Names the variable with the address of the PostgreSQL database, on a private copy of which `migrateOnce` is rehearsed. Only
    * `deploy` of a service file sets it (SPEC L54).
    */
-  database: { schema: databaseSchema.optional(), feature: { name: DATABASE_FEATURE, since: '0.9.0' } }
+  database: { schema: databaseSchema.optional(), feature: { name: DATABASE_FEATURE, since: '0.9.0' } },
+  /**
+   * Values that take precedence over `variables` and the secrets while this version is rehearsed, also for the old code. A service
+   * file has them as `rehearse.variables`. They need peers of release 0.10.0.
+   */
+  rehearsalVariables: { schema: variablesSchema.optional(), feature: { name: 'rehearsal-variables', since: '0.10.0' } }
 } as const satisfies Record<string, KeyDeclaration>
 
 type Declarations = typeof APPLICATION_KEYS

@@ -26,7 +26,15 @@ const DEFAULTS = { data: [], scratch: [], variables: {}, strict: false }
 const EARLIER_KEYS: Required<
   Omit<
     Application,
-    'scratchTables' | 'stopSignal' | 'volumes' | 'node' | 'healthHost' | 'longPolls' | 'smokeTest' | 'database'
+    | 'scratchTables'
+    | 'stopSignal'
+    | 'volumes'
+    | 'node'
+    | 'healthHost'
+    | 'longPolls'
+    | 'smokeTest'
+    | 'database'
+    | 'rehearsalVariables'
   >
 > = {
   data: ['db.sqlite3'],
@@ -54,6 +62,7 @@ const EVERY_KEY: Required<Application> = {
   longPolls: ['/poll'],
   smokeTest: { command: ['./smoke'], limit: '2m' },
   database: { postgres: 'DATABASE_URL', lockLimit: '10s' },
+  rehearsalVariables: { CACHE: 'memory' },
   volumes: { files: '/mnt/files' },
   node: { version: 22, path: '/usr/bin/node' }
 }

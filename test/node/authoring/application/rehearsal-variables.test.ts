@@ -1,0 +1,49 @@
+import assert from 'node:assert/strict'
+import { checkPeerFeatures } from '../../../../node/authoring/application/peer-features.ts'
+import { parseServiceFile } from '../../../../node/authoring/application/service-file.ts'
+import type { PeerStatus } from '../../../../node/operator/status/status.ts'
+import { listRequiredFeatures } from '../../../../src/upgrade/application/required-features.ts'
+
+const parse = (rehearse: string) =>
+  parseServiceFile('file', Buffer.from(`name: Desk\ncommand: x\nhosts: each\nrehearse: ${rehearse}`))
+const hostsOf = (release: string) => ({ peers: [{ peer: 'id', name: 'a', release } as PeerStatus], labels: undefined })
+
+describe('"rehearse.variables" of a service file', () => {
+  it('Q42: the values stay as they are written, and are kept apart from the settings that earlier peers read', () => {
+    const { settings } = parse('{ limit: 9m, variables: { DB_PORT: 5432, RATE: 1.50, REDIS: false } }')
+    assert.deepEqual(settings.rehearsalVariables, { DB_PORT: '5432', RATE: '1.50', REDIS: 'false' })
+    assert.deepEqual(settings.rehearse, { limit: '9m' })
+  })
+
+  it('U35: they need peers of release 0.10.0, unless there are none', () => {
+    const service = parse('{ variables: { CACHE: memory } }')
+    checkPeerFeatures(service, hostsOf('0.10.0'))
+    assert.throws(() => checkPeerFeatures(service, hostsOf('0.9.0')), {
+      name: 'PeerTooOld',
+      message: /^file:4:\d+: .*"rehearse.variables" needs upstart-peer 0.10.0/
+    })
+    assert.deepEqual(listRequiredFeatures(service.settings as never), ['rehearsal-variables'])
+    checkPeerFeatures(parse('{ variables: {} }'), hostsOf('0.9.0'))
+  })
+
+  it('U31: a value that may be a real secret is refused, and is not quoted', () => {
+    const secrets = [
+      'DB_PASSWORD: hunter2',
+      'API_KEY: hunter2',
+      'CACHE: "redis://:hunter2@cache"',
+      'DSN: host=db password=hunter2',
+      'DSN: "postgres://rehearsal:hunter2@db/rehearsal"'
+    ]
+    for (const entry of secrets)
+      assert.throws(
+        () => parse(`{ variables: { ${entry} } }`),
+        { message: /^(?!.*hunter2)file:4:\d+: rehearse\.variables\.\w+: this may be a real secret/ },
+        entry
+      )
+    parse('{ variables: { API_KEY: key-for-rehearsal, DB_PASSWORD: "", BYPASS_CACHE: true, A: "db://a:rehearsal@b" } }')
+  })
+
+  it('U30: the name that the bundle has for them is no key of the file', () => {
+    assert.throws(() => parse('all\nrehearsalVariables: { A: b }'), /unknown key/)
+  })
+})
