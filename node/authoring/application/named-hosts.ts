@@ -3,7 +3,12 @@ import { Refusal } from '../../../src/errors.ts'
 import { option, step, upstart } from '../../../src/remedy.ts'
 import type { Marker } from '../../../src/schedule/markers.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
-import { type HostWishes, nameHosts, type PlannedRelease } from '../../operator/applications/first-hosts.ts'
+import {
+  type HostWishes,
+  nameHosts,
+  type PlannedRelease,
+  warnOfUnnamed
+} from '../../operator/applications/first-hosts.ts'
 import { standingOf } from '../../operator/status/logged-standing.ts'
 import { namesIn } from '../../operator/status/peer-status.ts'
 import type { ReleaseHistory } from './release-history.ts'
@@ -26,7 +31,8 @@ export async function planNamedHosts({ fleet, newest }: ReleaseHistory, release:
     if (release.canary !== undefined) return []
     return `the roll-out begins on ${namesIn(status, peers)}, where the service is already at risk`
   })
-  return { markers, notes }
+  const warning = warnOfUnnamed(status, { ...release, hosts })
+  return { markers, notes: warning === undefined ? notes : [warning] }
 }
 
 /** @throws Refusal if the newest version has the contents of the release and is under way, but was signed without the wishes */

@@ -1,6 +1,6 @@
 /** Derives the markers with which a release names its first hosts (SPEC S69), and those that its migration passes (L50). */
 import { Refusal } from '../../../src/errors.ts'
-import { formatSome } from '../../../src/format.ts'
+import { formatCount, formatSome } from '../../../src/format.ts'
 import { advise, upstart } from '../../../src/remedy.ts'
 import { gatesOf } from '../../../src/schedule/gates.ts'
 import { type FirstHosts, MAX_NAMED_HOSTS, type PassedHosts } from '../../../src/schedule/markers.ts'
@@ -8,7 +8,7 @@ import { type Condition, MAX_CONSTRAINTS, type Schedule } from '../../../src/sch
 import type { Manifest } from '../../../src/upgrade/manifest.ts'
 import { type CandidateHost, chooseFirstHosts } from '../../../src/upgrade/standing/first-hosts.ts'
 import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
-import { nameIn, nameOf } from '../status/peer-status.ts'
+import { nameIn, nameOf, namesIn } from '../status/peer-status.ts'
 import type { LoggedUpgrade, PeerStatus, Status } from '../status/status.ts'
 import type { Observed } from '../status/status-evidence.ts'
 import { describeHost, listStranded, listUnaware, NAMES_HOSTS } from './host-risks.ts'
@@ -69,6 +69,12 @@ function checkPassed(status: Known, { object, passed = [] }: PlannedRelease): vo
   throw new Refusal('Usage', problem, { fix })
 }
 
+/** Counts the constraints that a schedule has to lose before it has room for this many further markers. */
+const countExcess = ({ constraints }: Schedule, markers: number): number =>
+  constraints.length + markers + ADDED_BY_PACK - MAX_CONSTRAINTS
+
+const adviseRoom = (excess: number): string => `remove ${formatCount(excess, 'constraint')} from the schedule`
+
 /** Returns why the release cannot have this many further markers, or undefined if it can. */
 function findObstacle({ hosts, schedule }: PlannedRelease, markers: number): Refusal | undefined {
   const unaware = listUnaware(hosts).map(nameOf)
@@ -76,9 +82,10 @@ function findObstacle({ hosts, schedule }: PlannedRelease, markers: number): Ref
     const problem = `nothing was signed, because a release that names hosts needs upstart-peer ${NAMES_HOSTS} or newer on ${formatSome(unaware.sort())}`
     return new Refusal('PeerTooOld', problem, { fix: advise('repair', 'update the peers', upstart`host update`) })
   }
-  if (schedule.constraints.length + markers + ADDED_BY_PACK <= MAX_CONSTRAINTS) return undefined
+  const excess = countExcess(schedule, markers)
+  if (excess <= 0) return undefined
   return new Refusal('Usage', 'nothing was signed, because the schedule has no room to name hosts', {
-    fix: 'remove one of its constraints'
+    fix: adviseRoom(excess)
   })
 }
 
@@ -103,6 +110,15 @@ export function nameHosts(status: Known, release: PlannedRelease): (FirstHosts |
   if (obstacle === undefined) return markers
   if (canary === undefined && passed.length === 0) return []
   throw obstacle
+}
+
+/** Returns a warning if some hosts should go first, but the schedule has no room to name them. */
+export function warnOfUnnamed(status: Known, release: PlannedRelease): string | undefined {
+  const excess = countExcess(release.schedule, 1)
+  const peers = chooseFirstHosts(listCandidates(status, release))
+  if (excess <= 0 || peers.length === 0) return undefined
+  const risk = `the roll-out may begin on a healthy host, although the service is already at risk on ${namesIn(status, peers)}`
+  return `${risk}, because the schedule has no room to name hosts; ${adviseRoom(excess)}`
 }
 
 /** Returns what the status says about the first hosts of a release. */

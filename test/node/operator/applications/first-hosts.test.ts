@@ -131,6 +131,18 @@ describe('the hosts that a release names', () => {
     assert.throws(() => name(status, { passed: ['b'] }, ONE, guards(4)), { name: 'Usage' })
   })
 
+  it('S69: are named in a warning if the schedule has no room for them', async () => {
+    const notesOf = async (hosts: Host[], guards: number): Promise<string> => {
+      const status = fleetOf(hosts)
+      const history = { fleet: { status }, newest: { version: 3 } } as ReleaseHistory
+      return (await planNamedHosts(history, plan(status, {}, ONE, Array(guards).fill(GUARD)))).notes.join('\n')
+    }
+    assert.match(await notesOf([{}, BROKEN], 4), /^the roll-out begins on b /)
+    assert.match(await notesOf([{}, BROKEN], 5), /at risk on b .* no room .* remove 1 constraint /)
+    assert.match(await notesOf([{}, BROKEN], 6), /remove 2 constraints/)
+    assert.equal(await notesOf([{}, {}], 5), '')
+  })
+
   it('S69: begin with the canary that the operator wants, if that host can be one', () => {
     const status = fleetOf([BROKEN, {}, { peer: { missed: true } }])
     assert.equal(firstIn(status, { canary: 'b' }), 'ba')
