@@ -19,7 +19,6 @@ import {
   isSlower,
   LEAST_BASELINE_CALLS,
   latencyLimitMs,
-  manyFail,
   mostlyFails,
   pool
 } from './traffic-comparison.ts'
@@ -93,6 +92,10 @@ export interface Repaired {
   readonly isHealthy: boolean
   readonly recent: Figures | undefined
 }
+
+/** Whether the service is down on the peer, so that even a halted version may repair it. */
+export const isDown = ({ isHealthy, recent }: Repaired): boolean =>
+  !isHealthy || (recent !== undefined && mostlyFails(recent))
 
 export interface Culprit {
   readonly peer: string
@@ -306,7 +309,8 @@ function routeFails({ upgraded = [] }: Evidence): Halt | undefined {
     cause: 'route',
     sentence: `${failures}, compared with ${before.failed} of ${before.calls} before the upgrade${more}${error}`,
     peers: hosts.slice(0, MAX_PEERS).map(({ peer }) => peer),
-    spares: ({ isHealthy, recent }) => !isHealthy || (recent !== undefined && manyFail(recent))
+    // Any visitor can make some requests fail on the replaced version, and the new one would not repair those.
+    spares: isDown
   }
 }
 

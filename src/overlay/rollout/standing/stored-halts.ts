@@ -1,6 +1,6 @@
 /** Finds the halts that rest on stored reports and that no guard states, for a host's own wait and for the status (SPEC S58). */
 import { peersInReason } from '../../../format.ts'
-import type { Halt } from '../../../schedule/guard.ts'
+import { type Halt, isDown } from '../../../schedule/guard.ts'
 import type { Reason } from '../../../schedule/verdict.ts'
 import { decodeVersion } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
@@ -51,10 +51,10 @@ export function awaitForgotten(
   return standings.at(object, target).exceedsLimits ? wait(describeReport(own)) : undefined
 }
 
-/** Whether the guard would spare this host, because its own version is replaced and no healthier (S22). */
+/** Whether this host's own version is replaced and down, and the guard would spare the host (S22). */
 function isRepair({ guards }: HaltSources, object: string, { entry, upgrade }: LineageVersion): boolean {
   const repaired = guards.evidence(entry, object)[0]?.repairs
-  if (repaired === undefined) return false
+  if (repaired === undefined || !isDown(repaired)) return false
   return guards.findHalt(entry, object, decodeVersion(upgrade))?.spares(repaired) ?? true
 }
 

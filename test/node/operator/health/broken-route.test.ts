@@ -180,7 +180,7 @@ describe('a route that fails on the canary', function () {
     assert.deepEqual(causesIn(shop.serve(5, FAILS, WORKS)), ['route'])
   })
 
-  it('S22: a broken route of a correction halts a host on the replaced release, unless that host is worse', () => {
+  it('S22: a broken route of a correction halts a host on the replaced release, unless that host is down', () => {
     const correct = (onReplaced: Requests): number[] => {
       const shop = new Shop(false, comments(5, 200))
       const when = canary({ where: { role: 'peer-a' }, soak: '2m' })
@@ -188,6 +188,7 @@ describe('a route that fails on the canary', function () {
       return shop.serve(4 * MINUTE, FAILS, onReplaced).versions('Shop')
     }
     assert.deepEqual(correct(WORKS), [3, 2])
+    assert.deepEqual(correct({ ...WORKS, 'GET /feed.xml': [60, 500] }), [3, 2])
     assert.deepEqual(correct({ 'GET /': [200, 500] }), [3, 3])
   })
 
