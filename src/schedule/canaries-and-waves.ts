@@ -64,6 +64,7 @@ export function evaluateWaves(
     minimum: minimumOf(condition, published),
     waitsForInformed: false,
     areIndependent: peers.areIndependent,
+    isCleared: peers.isCleared,
     ownCohort: () => peers.countBetween(from / MILLION, to / MILLION, leaders)
   }
   return awaitCohorts(cohorts, rules, evaluation)
@@ -128,6 +129,7 @@ export function evaluateDomains(
     minimum: minimumOf(condition, published),
     waitsForInformed: true,
     areIndependent: peers.areIndependent,
+    isCleared: peers.isCleared,
     ownCohort
   }
   return awaitCohorts(cohorts, rules, evaluation)

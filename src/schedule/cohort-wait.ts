@@ -60,6 +60,8 @@ export interface CohortRules {
   readonly waitsForInformed: boolean
   /** Whether a cohort's members may be replaced, and peers often arrive after the soak (S54). */
   readonly areIndependent?: boolean | undefined
+  /** Whether the fleet already knows that the first cohort's soak is over. */
+  readonly isCleared?: (() => boolean) | undefined
   /** Counts the other peers in this peer's own cohort. If most of them run the version, this peer skips the soak. */
   ownCohort?(): { known: number; run: number }
 }
@@ -114,8 +116,11 @@ export function awaitCohorts(cohorts: readonly Cohort[], rules: CohortRules, eva
   if (isOvertaken) return { go: true, progress }
   const last = cohorts.findLast((one) => one.judged.length > 0) ?? cohorts.at(-1)!
   const awaited = describe(last, rules)
-  const creditMs = rules.areIndependent === true && (own?.run ?? 0) > 0 ? measureSoak(last, now) : 0
-  const hasSoaked = creditMs > rules.soakMs
+  const isFollowed = (own?.run ?? 0) > 0
+  // A host that has aimed at a later version meanwhile has not counted the soak itself.
+  const isConfirmed = (): boolean => isFollowed || (last === cohorts[0] && rules.isCleared?.() === true)
+  const creditMs = rules.areIndependent === true && isConfirmed() ? measureSoak(last, now) : 0
+  const hasSoaked = isFollowed && creditMs > rules.soakMs
   if (!isSettled && !hasSoaked)
     return waits(without(progress, counting), `waits for ${awaited}; ${sayUnsettled(isCutOff)}`)
   if (last.judged.length === 0) return { go: true, progress }
@@ -152,7 +157,7 @@ function restartForOthers(progress: Progress, { judged }: Cohort, path: string, 
 
 /**
  * Returns for how long a cohort says that it has run the version. Its clocks may be wrong, so this counts only once a peer of a
- * later cohort runs the version too.
+ * later cohort runs the version too, or the release is cleared.
  */
 function measureSoak({ judged }: Cohort, now: number): number {
   const times = judged.filter((one) => one.state === 'runs').map(({ triedAt = now }) => triedAt)

@@ -54,6 +54,8 @@ export interface PeerSample {
   readonly place: number
   /** Whether the hosts are independent (S53). The panels then leave out the offline hosts. @default false */
   readonly areIndependent?: boolean
+  /** Whether the version is a cleared release, or one that a cleared rollback restores (L46). @default false */
+  isCleared?(): boolean
   panel(filter: Filter): Panel
   /** Counts the other known peers with a place in this range, and how many of them run the version. */
   countBetween(from: number, to: number, except?: readonly Candidate[]): { known: number; run: number }

@@ -10,8 +10,10 @@ import { isMeantFor } from '../../schedule/selected-peers.ts'
 import { SmallMap } from '../../small-map.ts'
 import type { Entry } from '../../upgrade/manifest.ts'
 import { decodeVersion, isFromServiceFile } from '../../upgrade/version-facts.ts'
+import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isLeaving, isWrittenOff, type PeerRecord } from '../protocol/record.ts'
+import { showsCleared } from '../protocol/release-facts.ts'
 import { isReadyFor, statusIn } from '../protocol/version-status.ts'
 import { Custodians } from './custodians.ts'
 import type { NamedSets } from './named-sets.ts'
@@ -262,6 +264,7 @@ export class JudgedPeers implements PanelListener {
       version: entry.version,
       place: placeIn(authority, entry, self),
       areIndependent,
+      isCleared: () => this.#isCleared({ entry, object }),
       panel: (filter): Panel => {
         const panel = this.#panel({ entry, object }, filter)
         panel.settledSince = since(panel.settledSince)
@@ -276,6 +279,15 @@ export class JudgedPeers implements PanelListener {
         return { ...this.#countReady(entry, object, of), settledMs: settledMs(this.#connectedSince) }
       }
     }
+  }
+
+  /** A release that an operator has returned to may never be cleared itself, because its canaries have moved on to the rollback. */
+  #isCleared({ entry, object }: Judged): boolean {
+    const { log, annex } = this.#context
+    if (showsCleared(annex.releases, entry)) return true
+    const restoresIt = (one: LineageVersion): boolean =>
+      decodeVersion(one.upgrade).repeats === entry.version && !log.schema.replaced.has(one.entry.hash)
+    return log.schema.versions(object).some((one) => restoresIt(one) && showsCleared(annex.releases, one.entry))
   }
 
   /**
