@@ -8,6 +8,7 @@ import { listOpenFaults, type PublishedFault } from '../../protocol/code-faults.
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isNewer, isWrittenOff, type ObjectRecord, type PeerRecord } from '../../protocol/record.ts'
 import type { TrafficReport } from '../../protocol/traffic-report.ts'
+import { statusIn } from '../../protocol/version-status.ts'
 import { type HostFault, isEvidenceOf, isFailure, listFaults, tellsAbout, trafficIn } from './host-faults.ts'
 import { countEarlierRetries, isDismissed, isRetriedSince, type KnownCommands } from './report-retries.ts'
 import { type DatedFault, type HaltReport, nameOfReport, ReportStore, toReport } from './report-store.ts'
@@ -353,10 +354,13 @@ function combine(reports: readonly HaltReport[]): ReportedHost | undefined {
   const record = (reports.find((report) => report !== ofCalls) ?? ofCalls)?.sighting.signed.record
   if (record === undefined) return undefined
   if (ofCalls === undefined) return { record }
-  const { object, sighting } = ofCalls
+  const { object, sighting, release } = ofCalls
   const { calls } = sighting.signed.record.objects[object]!
+  const own = record.objects[object]!
+  // A guard counts only the calls of hosts that serve, and this host may have signed its figures during its boot.
+  const serving = own.serving || (reports.length === 1 && statusIn(record, object, release.entry).state === 'waits')
   return {
-    record: withObject(record, object, { ...record.objects[object]!, calls }),
+    record: withObject(record, object, { ...own, serving, calls }),
     traffic: trafficIn(sighting, ofCalls)
   }
 }

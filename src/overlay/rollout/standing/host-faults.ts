@@ -72,8 +72,11 @@ export function isEvidenceOf(sighting: Sighting, fault: HostFault): boolean {
   if ((own?.version ?? 0) > release.version) return false
   if (kind === 'code') return listOpenFaults(sighting.annex?.annex, object, release.entry).length > 0
   if (own === undefined) return false
-  if (kind === 'calls')
-    return hasStarted(record, fault) && (areCallsBad(sighting, fault) || hasBrokenRoute(sighting, fault))
+  if (kind === 'calls') {
+    // The figures outlive a reboot, and a peer that hears of the version during that boot has no earlier report.
+    const isInstalled = own.version === release.version && release.entry.hash.startsWith(own.entry)
+    return isInstalled && (areCallsBad(sighting, fault) || hasBrokenRoute(sighting, fault))
+  }
   if (kind === 'killed') return findKill(own)?.version === release.version
   if (statusIn(record, object, release.entry).state !== kind) return false
   // A member of a cluster may be down or unready only because other members are.
