@@ -204,7 +204,9 @@ export class RunLedger {
     if (this.#overridden.has(run.id) || this.findNewestBegun(run.object) > entry.version) return 'overtaken'
     // An operator stops a run to let the next one begin.
     if (state === 'stopped') return 'overtaken'
-    if (state === 'renounced' && !isAborted) return 'overtaken'
+    // A run that has ended without a fact is covered by a later one that its peer has renounced, and was renounced too.
+    const isRenounced = state === 'renounced' || isUnbegun(state)
+    if (isRenounced && !isAborted) return 'overtaken'
     return BEGUN.has(state) ? 'failed' : 'stuck'
   }
 

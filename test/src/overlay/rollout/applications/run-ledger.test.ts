@@ -11,20 +11,16 @@ const schedule: Schedule = {
   constraints: [{ kind: 'migrateOnce', peer: 'a', startId: 'start' }]
 }
 
+const makeRelease = (world: Signers) =>
+  world.makeEntry({ lineages: ['Shop'], schedule, pieces: 1, isRelease: true, future: false, past: false })
+
 /** Counts how often the ledger consults the upgrade log for one more release. */
 function countLookups(releases: number): number {
   const world = new Signers()
   const log = new UpgradeLog(world.fleet)
   const ledger = new RunLedger(log, undefined)
   const release = (): void => {
-    const entry = world.makeEntry({
-      lineages: ['Shop'],
-      schedule,
-      pieces: 1,
-      isRelease: true,
-      future: false,
-      past: false
-    })
+    const entry = makeRelease(world)
     log.add(entry)
     ledger.readOrders([])
     assert.deepEqual(ledger.open, ledger.runsOf(entry.hash))
@@ -43,5 +39,19 @@ describe('the ledger of runs', () => {
 
   it('L41: does not look at settled runs again', () => {
     assert.equal(countLookups(300), countLookups(3))
+  })
+
+  it('L49: a renounced run stays overtaken when a later one is renounced too', () => {
+    const world = new Signers()
+    const log = new UpgradeLog(world.fleet)
+    const ledger = new RunLedger(log, undefined)
+    const entries = [makeRelease(world), makeRelease(world)]
+    for (const entry of entries) log.add(entry)
+    ledger.readOrders([])
+    const stages = entries.map((entry) => {
+      ledger.learn({ run: runIdOf(entry), state: 'renounced', at: 0 })
+      return ledger.stageOf(entries[0]!, false)
+    })
+    assert.deepEqual(stages, ['overtaken', 'overtaken'])
   })
 })
