@@ -421,7 +421,7 @@ class Rehearsal {
     const gaps = this.#listUnreached(losses, this.#noData ?? unfinished ?? KILLED)
     const others = { findings: [...this.#formFindings, ...this.#steps.findings], gaps }
     const outcome = await this.#mask.apply(
-      joinOutcomes([others, losses, replayed, { gaps: listVolumeGaps(this.#plan) }])
+      joinOutcomes([others, losses, this.#counted?.schemas ?? {}, replayed, { gaps: listVolumeGaps(this.#plan) }])
     )
     const coverage = partition(outcome)
     const collections = this.#counted?.collections ?? []

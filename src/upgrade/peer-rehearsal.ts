@@ -69,6 +69,8 @@ export const rehearsalResultSchema = z.object({
   notes: lines,
   /** For a release from a service file, the changes that do not halt it. They are not repeated in `notes`. */
   changes: lines.optional(),
+  /** What the migration of such a release takes from the old code, for `undo` to repeat. Releases up to 0.9.0 lack this field. */
+  schemaChange: z.string().max(MAX_RESULT_TEXT).optional(),
   /** Present if the old code did not work after the rollback of a release from a service file. An acceptance does not remove it. */
   isIrreversible: z.literal(true).optional(),
   /** For such a release, whether the old code was seen to serve the requests after the rollback. Release 0.5.0 lacks this field. */

@@ -44,6 +44,7 @@ import { describeChoice } from '../applications/undo/undo-notes.ts'
 import {
   describeStayingHosts,
   listDataRisks,
+  listSchemaChanges,
   objectToUnattended,
   predictUndo,
   type UndoOutlook
@@ -276,7 +277,11 @@ function planApplicationUndo({ status, undone, choice, ...found }: PreparedRetur
     outlook,
     effect: `restores the code of ${nameRelease(status, target.version)} for ${rollback.to}`,
     risks: [...unchecked, ...listDataRisks(status, undone, outlook)],
-    notes: [...describeChoice(status, undone, choice), ...describeReturningCallers(found.manifest)],
+    notes: [
+      ...describeChoice(status, undone, choice),
+      ...listSchemaChanges(status, undone, outlook, 'data'),
+      ...describeReturningCallers(found.manifest)
+    ],
     target: target.origin
   }
 }

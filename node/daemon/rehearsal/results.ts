@@ -23,6 +23,7 @@ import {
   findingId,
   formatId,
   isAboutResponses,
+  isSchemaKind,
   listWiderIds,
   rankOf,
   summarize,
@@ -180,6 +181,13 @@ function listStarted({ old, next, hasOldStarted }: EarlierStarts, { starts }: Ob
 const breaksOldCode = ({ kind, isOldCode, halts }: Finding): boolean =>
   kind === 'irreversible' || (isOldCode === true && halts)
 
+function describeSchemaChanges(findings: readonly Finding[]): Pick<RehearsalResult, 'schemaChange'> {
+  const [first, ...others] = findings.filter(({ kind }) => isSchemaKind(kind))
+  if (first === undefined) return {}
+  const more = others.length === 0 ? '' : ` (and ${others.length} more)`
+  return { schemaChange: clip(summarize(first), MAX_RESULT_TEXT - more.length) + more }
+}
+
 function conclude(subject: Subject, observed: Observed): Rehearsed {
   const { object, version, scope, earlierStarts, isRelease } = subject
   const { compared, isDataChanged, replacedFiles = [], failures, skipped, ignored } = observed
@@ -227,6 +235,7 @@ function conclude(subject: Subject, observed: Observed): Rehearsed {
     ...(compared !== undefined && { compared: clip(compared) }),
     notes: fitLines([...rewritten, ...noted.map(summarize)]),
     ...(reported.length > 0 && { changes: describeChanges(reported) }),
+    ...describeSchemaChanges(sorted),
     ...(isIrreversible && { isIrreversible: true }),
     ...(isRelease === true && { isReversible: observed.hasServedRollback === true && !isIrreversible }),
     ...(isRelease === true && observed.hasRolledBack === true && { hasRolledBack: true }),
@@ -332,6 +341,7 @@ export function joinRehearsed(own: Rehearsed, database: Rehearsed): Rehearsed {
     result: {
       ...own.result,
       hasDatabase: true,
+      ...(database.result.schemaChange !== undefined && { schemaChange: database.result.schemaChange }),
       ...(database.result.isIrreversible && { isIrreversible: true, isReversible: false }),
       ...haltedBy(findings),
       ...(compared !== undefined && { compared }),

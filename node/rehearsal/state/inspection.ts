@@ -13,10 +13,13 @@ import { type FormResult, REHEARSED } from '../form-trial.ts'
 import type { CollectionCounts } from '../report.ts'
 import { type Inventory, listUnmatched, takeInventory } from './inventory.ts'
 import { compareCounts, compareStates, countCollections, type StoredUnit } from './losses.ts'
+import { findSchemaChanges } from './sqlite-schemas.ts'
 import { type Converted, listWritten, type Written } from './written-values.ts'
 
 export interface Counted extends Pick<Outcome, 'findings' | 'gaps'> {
   collections: CollectionCounts[]
+  /** For a release from a service file, what its old code would miss in the new schemas. */
+  schemas?: Pick<Outcome, 'findings' | 'gaps'>
 }
 
 /** How the states of one rehearsal are read. */
@@ -60,7 +63,7 @@ const INSPECTIONS = {
       (one) => one.unit !== 'row' || !gaps.some(({ kind, name }) => kind === 'table' && name === one.name)
     )
     gaps.push(...listUnmatched(reading.scratchTables ?? [], [before, after]))
-    return { findings, gaps, collections }
+    return { findings, gaps, collections, ...(reading.data && { schemas: findSchemaChanges(before, after) }) }
   },
   compare: (snapshot: string, restored: string, unit: StoredUnit, reading: Reading, onlyLosses: boolean): Outcome =>
     compareStates(inventoryOf(snapshot, reading), inventoryOf(restored, reading), unit, reading.isLegacy, onlyLosses),

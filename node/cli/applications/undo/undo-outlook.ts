@@ -247,6 +247,27 @@ function describeUntried(status: Status, { classes }: LoggedUpgrade, { choice }:
   return `${formatSome(releases)} may have changed the data, and ${target} was not tried on that data`
 }
 
+/**
+ * Repeats what the rehearsals of the undone releases have found in the catalogs (SPEC Q47). A host publishes only its newest result.
+ * @param of `database` selects the changes of a shared database, and `data` those of the hosts' own files, which `revert` may reverse
+ */
+export function listSchemaChanges(
+  { peers }: Status,
+  { classes }: LoggedUpgrade,
+  { first, mayRevert }: UndoOutlook,
+  of: 'database' | 'data'
+): string[] {
+  if (of === 'data' && mayRevert) return []
+  const results = peers.flatMap(({ rehearsals }) => rehearsals?.[classes[0]!.object] ?? [])
+  const changing = results.filter(({ version, schemaChange }) => version >= first && schemaChange !== undefined)
+  const selected = changing.filter(({ hasDatabase = false }) => hasDatabase === (of === 'database'))
+  return [
+    ...new Set(
+      selected.map(({ version, schemaChange }) => `the rehearsal of version ${version} found: ${schemaChange}`)
+    )
+  ]
+}
+
 /** Returns the warnings of data that the old code lacks, or may not work on. */
 export function listDataRisks(status: Status, undone: LoggedUpgrade, outlook: UndoOutlook): string[] {
   const withRestore = (risk: string | undefined, when: string): string[] => {
@@ -258,7 +279,8 @@ export function listDataRisks(status: Status, undone: LoggedUpgrade, outlook: Un
   const untried = describeUnrehearsed(outlook, undone.version) ?? describeUntried(status, undone, outlook)
   return [
     ...withRestore(describeDroppedData(outlook), 'if it needs them'),
-    ...withRestore(untried, 'if it needs the old data')
+    ...withRestore(untried, 'if it needs the old data'),
+    ...listSchemaChanges(status, undone, outlook, 'database')
   ]
 }
 

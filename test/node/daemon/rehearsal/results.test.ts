@@ -43,6 +43,12 @@ describe('the result of a rehearsal on a peer', () => {
     assert.deepEqual(results, [true, undefined, undefined, undefined])
   })
 
+  it('Q47: publishes a change of the schema for "undo", without holding it against the rollback', () => {
+    const findings = ['a', 'b'].map((name) => finding('vanished', name, { cause: `${name} is gone` }))
+    const { result } = describeReport({ ...SUBJECT, isRelease: true }, reportOf(findings), [])
+    assert.deepEqual([result.schemaChange, result.isIrreversible], ['a is gone (and 1 more)', undefined])
+  })
+
   it('U41: holds it against the rollback if the old code fails on the migrated database, also next to a result for files', () => {
     const rehearse = (...findings: Finding[]) => describeReport({ ...SUBJECT, isRelease: true }, reportOf(findings), [])
     const failing = (more: Partial<Finding>) => rehearse(finding('fails', 'GET /', more))

@@ -15,6 +15,7 @@ import {
   STORED_UNITS,
   withoutOwnChanges
 } from '../../../../node/rehearsal/state/losses.ts'
+import { findSchemaChanges } from '../../../../node/rehearsal/state/sqlite-schemas.ts'
 import { ObjectState } from '../../../../node/sqlite/object-state.ts'
 import type { Value } from '../../../../src/versions/author-api.ts'
 
@@ -58,6 +59,28 @@ describe('the comparison of stored data', () => {
     findings
       .filter(({ halts }) => halts)
       .map(({ kind, subject, count, fields }) => [kind, subject, count, ...fields].join(' '))
+
+  it('Q47: reports what the old code would miss in a SQLite schema, unless a view serves it', () => {
+    const before = state({
+      sql: `CREATE TABLE orders (id, note); CREATE TABLE Gone (id); CREATE TABLE people (name); CREATE TABLE spelled (Name);
+        CREATE TABLE schema_migrations (name); CREATE VIEW odd AS SELECT own_function(1)`
+    })
+    const after = state({
+      sql: `CREATE TABLE orders (id, gift NOT NULL, a, b NOT NULL DEFAULT 0, c NOT NULL AS (1), d INTEGER PRIMARY KEY NOT NULL);
+        CREATE TABLE users (title); CREATE VIEW people AS SELECT title AS name FROM users; CREATE TABLE Spelled (name);
+        CREATE TABLE schema_migrations (version); CREATE VIEW odd AS SELECT own_function(2)`
+    })
+    const { findings, gaps } = findSchemaChanges(before, after)
+    assert.deepEqual(
+      findings.map(({ kind, subject, fields, halts, isReported }) => [kind, subject, ...fields, halts, isReported]),
+      [
+        ['vanished', 'gone', false, true],
+        ['vanished', 'orders', 'note', false, true],
+        ['required', 'orders', 'gift', false, true]
+      ]
+    )
+    assert.deepEqual(gaps, [])
+  })
   const compare = (before: Inventory, after: Inventory, isLegacy = false) =>
     joinOutcomes(STORED_UNITS.map((unit) => compareStates(before, after, unit, isLegacy)))
   const restored = (before: Inventory, after: Inventory) => {

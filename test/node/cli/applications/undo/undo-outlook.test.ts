@@ -3,6 +3,8 @@ import assert from 'node:assert/strict'
 import {
   describeStayingHosts,
   describeUnrehearsed,
+  listDataRisks,
+  listSchemaChanges,
   objectToUnattended,
   predictUndo,
   type UndoneRelease
@@ -95,6 +97,22 @@ describe('Y32 the outlook of a rollback', () => {
       predict(2, [NEW, MIGRATED]).outlook.unrehearsed?.peers.map(({ name }) => name),
       ['web-2']
     )
+  })
+
+  it('Q47: repeats a change of the schema, as a risk only for a shared database', () => {
+    const list = (result: object, role: 'revert' | 'restore' = 'restore') => {
+      const hosts = [
+        { ...MIGRATED, rehearsal: { version: 2, hasRolledBack: true, schemaChange: 'no phone', ...result } }
+      ]
+      const status = statusOf(2, hosts)
+      const known = [status, status.log.at(-1)!, predict(2, hosts, role).outlook] as const
+      return [listSchemaChanges(...known, 'data'), listDataRisks(...known)]
+    }
+    const found = ['the rehearsal of version 2 found: no phone']
+    assert.deepEqual(list({}), [found, []])
+    assert.deepEqual(list({ hasDatabase: true }), [[], found])
+    assert.deepEqual(list({}, 'revert'), [[], []])
+    assert.deepEqual(list({ version: 1 })[0], [])
   })
 
   it('needs an operator if a host may have dropped data of the old code', () => {
