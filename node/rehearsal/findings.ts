@@ -19,8 +19,10 @@ export type FindingKind =
   | 'disallowed'
   | 'status'
   | 'response'
-  /** An HTML form no longer submits the fields. Only a release from a service file has this kind and the next two. */
+  /** An HTML form no longer submits the fields. Only a release from a service file has this kind and the next three. */
   | 'field lost'
+  /** A hidden field of an HTML form has another name. */
+  | 'field renamed'
   /** The same writes store other values in the fields. */
   | 'stored'
   /** The old code does not work after the rollback. The fields name the routes and steps that fail. */
@@ -135,6 +137,7 @@ const RANKS: Readonly<Record<FindingKind, FindingRank>> = {
   response: 'values',
   order: 'values',
   'field lost': 'values',
+  'field renamed': 'values',
   stored: 'values',
   presentation: 'presentation'
 }
@@ -251,6 +254,7 @@ const EFFECTS: Readonly<Record<CountedKind, string>> = {
   status: 'got a different status',
   response: 'got a different response',
   'field lost': 'got a form that has lost a field',
+  'field renamed': 'got a form whose hidden field has another name',
   presentation: 'got a page with a different template',
   order: 'got a list in a different order',
   lost: 'went missing',

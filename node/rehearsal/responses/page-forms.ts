@@ -22,3 +22,26 @@ export function findLostFields(old: readonly Page[], after: readonly PageForm[])
   const runs = old.map(({ forms }) => namesIn(forms))
   return [...lost].filter((name) => runs.every((names) => names.has(name)))
 }
+
+/**
+ * Finds the hidden fields that have only been renamed, as Next.js renames one in each build. Such a field has a new name with its old
+ * value, in a form with the same action. No user enters anything there.
+ * @returns the old names, by the new ones
+ */
+export function findRenamedFields(old: readonly Page[], after: Page): Map<string, string> {
+  const listHidden = (page: Page, other: Page) => {
+    const known = new Set(other.forms.flatMap(({ fields }) => fields))
+    const all = page.forms.flatMap(({ action, hidden }) =>
+      [...hidden].map(([name, value]) => [name, JSON.stringify([action, value])] as const)
+    )
+    return [...new Map(all)].filter(([name]) => !known.has(name))
+  }
+  const isSteady = (name: string): boolean => old.every(({ forms }) => forms.some(({ hidden }) => hidden.has(name)))
+  const added = Map.groupBy(listHidden(after, old[0]!), ([, place]) => place)
+  const renamed = new Map<string, string>()
+  for (const [name, place] of listHidden(old[0]!, after).filter(([one]) => isSteady(one))) {
+    const [successor] = added.get(place)?.shift() ?? []
+    if (successor !== undefined) renamed.set(successor, name)
+  }
+  return renamed
+}

@@ -20,6 +20,8 @@ export interface PageForm {
   action: string
   /** The names of the controls that the form submits. */
   fields: string[]
+  /** The values of the hidden ones among them, by their names. */
+  hidden: Map<string, string>
 }
 
 export interface Page {
@@ -49,6 +51,10 @@ interface Element {
   isContent: boolean
   isFooter: boolean
 }
+
+const NAME = 'name'
+const roleOfValue = (name: string): string => `value of ${name}`
+const keyOf = (role: string, text: string): string => `${role}\n${role === '' ? text.replaceAll(' ', '') : text}`
 
 const PATH_STEPS = 3
 const UNSEEN = new Set(['script', 'style', 'template', 'noscript'])
@@ -147,7 +153,7 @@ class PageReader {
   }
 
   #addForm(element: Element, action: string): void {
-    element.form = { action, fields: [] }
+    element.form = { action, fields: [], hidden: new Map() }
     this.page.forms.push(element.form)
     this.#add('action', action, 'form.action')
   }
@@ -156,14 +162,15 @@ class PageReader {
   #addControl(control: Element, value: string | undefined): void {
     const { name, disabled } = control.attributes
     if (name !== undefined && disabled === undefined) {
-      this.#add('name', name, `${control.name}.${withoutId(name)}.name`)
+      this.#add(NAME, name, `${control.name}.${withoutId(name)}.name`)
       control.form?.fields.push(name)
+      if (control.attributes['type']?.toLowerCase() === 'hidden') control.form?.hidden.set(name, value ?? '')
     }
     if (value !== undefined) this.#addSubmitted(control, value)
   }
 
   #addSubmitted({ name: tag, attributes: { name = '' } }: Element, value: string): void {
-    this.#add(`value of ${name}`, value, name === '' ? tag : `${tag}.${withoutId(name)}`)
+    this.#add(roleOfValue(name), value, name === '' ? tag : `${tag}.${withoutId(name)}`)
   }
 
   #endText(): void {
@@ -191,8 +198,7 @@ class PageReader {
   }
 
   #add(role: string, text: string, path: string): void {
-    const key = `${role}\n${role === '' ? text.replaceAll(' ', '') : text}`
-    this.page.values.push({ path, role, text, key, row: this.#open.at(-1)?.row })
+    this.page.values.push({ path, role, text, key: keyOf(role, text), row: this.#open.at(-1)?.row })
     if (this.#open.at(-1)?.isHeading) this.#headings.push(this.page.values.at(-1)!)
   }
 }
@@ -203,4 +209,17 @@ export function readPage(html: string): Page {
   const { page } = reader
   for (const part of ['template', 'attributes', 'scripts'] as const) page[part] = hash('sha256', page[part])
   return page
+}
+
+/** Returns the page as it would be if some of its controls had other names. @param names the other names, by the present ones */
+export function renameControls(page: Page, names: ReadonlyMap<string, string>): Page {
+  if (names.size === 0) return page
+  const rename = (name: string): string => names.get(name) ?? name
+  const roles = new Map([...names].map(([now, other]) => [roleOfValue(now), roleOfValue(other)]))
+  const values = page.values.map((one) => {
+    const role = roles.get(one.role) ?? one.role
+    const text = role === NAME ? rename(one.text) : one.text
+    return { ...one, role, text, key: keyOf(role, text) }
+  })
+  return { ...page, values, forms: page.forms.map((one) => ({ ...one, fields: one.fields.map(rename) })) }
 }

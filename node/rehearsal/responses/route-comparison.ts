@@ -21,9 +21,9 @@ import {
   shortened
 } from './fields.ts'
 import { Decimal } from './numbers.ts'
-import type { Page } from './page.ts'
+import { type Page, renameControls } from './page.ts'
 import { comparePages, keysOfPage } from './page-changes.ts'
-import { findLostFields } from './page-forms.ts'
+import { findLostFields, findRenamedFields } from './page-forms.ts'
 import { type Keys, surplusOf, Variation } from './variation.ts'
 
 export interface Difference {
@@ -182,25 +182,33 @@ export class RouteComparison {
     if (pair.now.isUnmodified && !pair.old.some((one) => one.isUnmodified)) this.#gaps.add(UNMODIFIED)
     return [
       ...[this.#withinLimits(() => this.#compareBodies(pair))].flat(),
-      this.#withinLimits(() => this.#compareForms(pair)),
+      ...(this.#withinLimits(() => this.#compareForms(pair)) ?? []),
       this.#compareHeaders(pair)
     ].filter((one) => one !== undefined)
   }
 
-  #compareForms(pair: Pair): Difference | undefined {
+  #compareForms(pair: Pair): Difference[] {
     const { sample, now } = pair
-    if (!this.#init.comparesForms || !isKept(pair) || pair.old[0]!.body!.digest === now.body!.digest) return undefined
-    if (pair.old[0]!.headers?.['content-type']?.toLowerCase().includes('html') !== true) return undefined
+    if (!this.#init.comparesForms || !isKept(pair) || pair.old[0]!.body!.digest === now.body!.digest) return []
+    if (pair.old[0]!.headers?.['content-type']?.toLowerCase().includes('html') !== true) return []
     const old = this.#oldContents(pair).flatMap(({ page }) => page ?? [])
-    const paths = old.length === 0 ? [] : findLostFields(old, this.#contentOf(sample, now).page?.forms ?? [])
-    if (paths.length === 0) return undefined
-    return {
-      kind: 'field lost',
-      sample,
-      paths,
-      was: 'a form with that field',
-      now: `no form with the field ${paths[0]}`
-    }
+    if (old.length === 0) return []
+    const { page } = this.#contentOf(sample, now)
+    const renamed = page === undefined ? new Map<string, string>() : findRenamedFields(old, page)
+    const lost = findLostFields(old, page === undefined ? [] : renameControls(page, renamed).forms)
+    const was = 'a form with that field'
+    const differences: Difference[] = []
+    if (lost.length > 0)
+      differences.push({ kind: 'field lost', sample, paths: lost, was, now: `no form with the field ${lost[0]}` })
+    for (const [name, former] of [...renamed].slice(0, 1))
+      differences.push({
+        kind: 'field renamed',
+        sample,
+        paths: [],
+        was: `the field ${former}`,
+        now: `the field ${name}`
+      })
+    return differences
   }
 
   /** A body that exhausts the stack is a gap, and must not hide what the other responses show. */
@@ -275,7 +283,9 @@ export class RouteComparison {
     )
   }
 
-  #comparePages(sample: Sample, old: readonly Page[], after: Page): Difference | undefined {
+  #comparePages(sample: Sample, old: readonly Page[], now: Page): Difference | undefined {
+    // A renamed field is a finding of its own.
+    const after = this.#init.comparesForms ? renameControls(now, findRenamedFields(old, now)) : now
     const { missing, instead, hasOtherTemplate, isTemplateIgnored } = comparePages(old, after, this.#variation)
     if (isTemplateIgnored) this.#gaps.add(TEMPLATE)
     if (old[0]!.scripts !== after.scripts) this.#gaps.add(SCRIPTS)

@@ -58,8 +58,18 @@ export class Next {
     return this.#node.project.has('public') ? [...steps, `cp -R public ${standalone}/`] : steps
   }
 
+  /** Server actions need a server, and the App Router. */
+  #noteActions(): void {
+    const { project } = this.#node
+    if (this.#output === 'export' || !['app', 'src/app'].some((path) => project.has(path))) return
+    project.notes.add(
+      'if the application has server actions, set NEXT_SERVER_ACTIONS_ENCRYPTION_KEY to the same key wherever you run "deploy". Otherwise each clean build renames them, and forms that are already open fail'
+    )
+  }
+
   /** The server writes the pages that it renders next to the built ones, so these directories are scratch. */
   findOutput(command: string): Findings {
+    this.#noteActions()
     const built = this.#built
     const assetsIn = (directory: string) => ({ [this.#prefix]: `${directory}/static` })
     if (this.#output === 'export') {

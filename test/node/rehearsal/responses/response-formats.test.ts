@@ -68,6 +68,21 @@ describe('Q40 the comparison of forms', () => {
   ] as const)
     it(`finds ${what}`, () => assert.deepEqual(lostIn([...old], now), lost))
 
+  it('tells a hidden field that was only renamed from a lost one', () => {
+    const hidden = (...fields: string[]) =>
+      `<form>${fields.map((one) => `<input type="hidden" name="${one.replace('=', '" value="')}">`).join('')}</form>`
+    const kindsOf = (old: string, now: string) =>
+      compare([response(old)], response(now), { comparesForms: true })
+        .findings.filter(({ halts }) => halts)
+        .map(({ kind }) => kind)
+    assert.deepEqual(kindsOf(hidden('$ID_ab') + hidden('$ID_cd'), hidden('$ID_ef') + hidden('$ID_fa')), [
+      'field renamed'
+    ])
+    assert.deepEqual(kindsOf(hidden('a=1', 'b=1'), hidden('c=1')), ['response', 'field lost', 'field renamed'])
+    assert.deepEqual(kindsOf(hidden('order=7'), hidden('campaign=x')), ['response', 'field lost'])
+    assert.deepEqual(kindsOf(form('/a', 'zip'), form('/a', 'code')), ['response', 'field lost'])
+  })
+
   it('has no such finding for a numbered directory', () => {
     assert.deepEqual(lostIn([form('/a', 'zip')], form('/a'), false), [])
   })

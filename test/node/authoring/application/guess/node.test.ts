@@ -145,6 +145,11 @@ describe('init --app in a Next.js project', () => {
     assert.ok(exclude.includes('.next/cache'))
   })
 
+  it('it names the key that keeps server actions stable, if the project can have any', () => {
+    assert.match(guessLocked(NEXT, { 'src/app/page.tsx': '' }).notes, /NEXT_SERVER_ACTIONS_ENCRYPTION_KEY/)
+    assert.doesNotMatch(guessLocked(NEXT, { 'pages/index.tsx': '' }).notes, /NEXT_SERVER_ACTIONS/)
+  })
+
   it('a script may be skipped only if it is the line of the migration tool', () => {
     const isSkippable = (migrate: string) =>
       guessLocked({ ...WITH_DRIZZLE, scripts: { ...NEXT.scripts, migrate } }, DRIZZLE).skipNoopMigrate
