@@ -89,6 +89,8 @@ export interface Finding {
   isReported?: true
   /** Whether the old code has shown this, on a shared database that the release has migrated. */
   isOldCode?: true
+  /** Whether only a process of the old code that had started before that migration has shown it. */
+  endsAtRestart?: true
   /** Why the old version has not run again, to show whether it causes this difference by itself. */
   unconfirmed?: Unconfirmed
   /** Users' data. Never log or gossip it. */

@@ -178,8 +178,8 @@ function listStarted({ old, next, hasOldStarted }: EarlierStarts, { starts }: Ob
 }
 
 /** A shared database keeps its schema, so old code that fails on the migrated copy would also fail after a rollback. */
-const breaksOldCode = ({ kind, isOldCode, halts }: Finding): boolean =>
-  kind === 'irreversible' || (isOldCode === true && halts)
+const breaksOldCode = ({ kind, isOldCode, endsAtRestart, halts }: Finding): boolean =>
+  kind === 'irreversible' || (isOldCode === true && halts && endsAtRestart !== true)
 
 function describeSchemaChanges(findings: readonly Finding[]): Pick<RehearsalResult, 'schemaChange'> {
   const [first, ...others] = findings.filter(({ kind }) => isSchemaKind(kind))

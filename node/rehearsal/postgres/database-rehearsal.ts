@@ -20,6 +20,7 @@ import { compareCatalogs } from './catalog-changes.ts'
 import { startCopy } from './copy-setup.ts'
 import { type LiveDatabase, type LiveRelation, qualify, titleOf } from './live-database.ts'
 import { LockWatch } from './lock-watch.ts'
+import { Migrations } from './migrations.ts'
 import { NotRehearsed } from './obstacles.ts'
 import type { DatabasePlan } from './plan.ts'
 import { ORIGINAL, type PrivateServer } from './private-server.ts'
@@ -37,7 +38,6 @@ const REPLAYED_BYTES = 2048 * MIB
 const COPIES = 3
 /** The WAL, and what is left to the live service. */
 const RESERVE_BYTES = 384 * MIB
-const MAX_LINES = 1_000
 
 const KILLED = new NotRehearsed('the rehearsal ended early')
 const NOT_CONNECTED = '"migrateOnce" has succeeded without connecting to the copy; let it take its address from'
@@ -69,6 +69,7 @@ async function countSessions(session: Session, major: number): Promise<number | 
 interface Trial {
   tables: Table[]
   mark: string
+  isSchemaChanged: boolean
   /** `incomplete` means that the empty tables may have changed the outcome. */
   outcome: 'succeeded' | 'failed' | 'incomplete'
 }
@@ -80,6 +81,7 @@ class DatabaseRehearsal {
   readonly #gaps: Gap[] = []
   readonly #compared: ComparedTable[] = []
   #live!: LiveDatabase
+  #migrations!: Migrations
   #major = 0
   #empty: readonly LiveRelation[] = []
   #writes: Promise<readonly Sample[]> | undefined
@@ -98,7 +100,7 @@ class DatabaseRehearsal {
   async run(): Promise<RehearsalReport> {
     try {
       await this.#takeSteps()
-      return this.#report()
+      return this.#report(this.#replayed.obstacle)
     } catch (error) {
       return this.#report(this.#explain(error))
     }
@@ -117,6 +119,7 @@ class DatabaseRehearsal {
     const { server, live, major, gaps } = await startCopy(this.#plan, this.#programs)
     this.#live = live
     this.#major = major
+    this.#migrations = new Migrations(this.#plan, server)
     this.#gaps.push(...gaps)
     let trial = await this.#try(server, chooseEmpty(this.#live.tables, smallBytes))
     if (trial.outcome === 'incomplete') trial = await this.#try(server, [])
@@ -128,8 +131,13 @@ class DatabaseRehearsal {
       const reason = `the copy left ${formatCount(this.#empty.length, 'large table')} empty, which the migration does not use`
       this.#gaps.push(skipResponses(reason, 'the responses that need large tables'))
     }
-    const replay = new SchemaReplay(this.#plan, traffic, await this.#writes!)
-    this.#replayed = await replay.run(server, this.#endsAt - performance.now())
+    const writes = await this.#writes!
+    const init = { plan: this.#plan, server, migrations: this.#migrations, isSchemaChanged: trial.isSchemaChanged }
+    const replay = new SchemaReplay({ ...init, traffic, writes, leftMs: this.#endsAt - performance.now() })
+    for await (const replayed of replay.run()) {
+      this.#replayed = replayed
+      this.#checkpoint()
+    }
   }
 
   /** Copies the database, and runs the command on a clone. */
@@ -149,7 +157,7 @@ class DatabaseRehearsal {
     await server.restore(empty)
     // An earlier write would be in the copy already, and might be refused as a duplicate.
     if (typeof traffic !== 'string') this.#writes = traffic.collectWrites()
-    await server.cloneFrom(ORIGINAL)
+    await this.#migrations.reset()
     activity?.('running "migrateOnce" on the copy')
     await using guard = empty.length === 0 ? undefined : await server.connect(server.name)
     await using session = await server.connect(server.name)
@@ -159,34 +167,25 @@ class DatabaseRehearsal {
   }
 
   async #migrate(session: Session, guard: number): Promise<Trial> {
-    const { code, signal, settings } = this.#plan
+    const { settings } = this.#plan
     const tables = await listTables(session)
     const watched = tables.filter((one) => !isOfMigrationTool(one)).map(({ id }) => id)
     const watch = await LockWatch.open(session, watched, guard)
     const schema = await stampSchema(session)
     const mark = await session.value<string>('SELECT txid_current()::text')
     const sessions = await countSessions(session, this.#major)
-    const said: string[] = []
-    const command = await code.migrate((line) => {
-      if (said.push(line) > MAX_LINES) said.shift()
-    })
-    await watch.follow(command.ended, () => this.#judgeLocks(watch, tables)).finally(() => command.end())
-    const exit = await command.ended
-    signal.throwIfAborted()
-    const trial = (outcome: Trial['outcome']): Trial => ({ tables, mark, outcome })
+    const failure = await this.#migrations.run((ended) => watch.follow(ended, () => this.#judgeLocks(watch, tables)))
+    const isSchemaChanged = schema !== (await stampSchema(session))
+    const trial = (outcome: Trial['outcome']): Trial => ({ tables, mark, isSchemaChanged, outcome })
     // A command with a short `lock_timeout` may have failed at an empty table between two polls.
-    if (this.#empty.length > 0 && (watch.hasReachedEmpty || exit.code !== 0)) return trial('incomplete')
-    if (exit.isInterrupted)
-      throw new NotRehearsed('"migrateOnce" was killed on the copy', { cause: new Error(exit.reason) })
-    if (exit.code !== 0) {
-      this.#failure = { step: '"migrateOnce"', reason: exit.reason, said }
-      return trial('failed')
-    }
+    if (this.#empty.length > 0 && (watch.hasReachedEmpty || failure !== null)) return trial('incomplete')
+    this.#failure = failure
+    if (failure !== null) return trial('failed')
     if (sessions !== undefined && sessions === (await countSessions(session, this.#major)))
       throw new NotRehearsed(`${NOT_CONNECTED} ${settings.postgres}`)
     const emptyBytes = sum(this.#empty.map(({ bytes }) => bytes))
     const wantsRows = typeof this.#plan.traffic !== 'string' && emptyBytes > 0 && emptyBytes <= REPLAYED_BYTES
-    return trial(wantsRows && schema !== (await stampSchema(session)) ? 'incomplete' : 'succeeded')
+    return trial(wantsRows && isSchemaChanged ? 'incomplete' : 'succeeded')
   }
 
   #judgeLocks({ longest }: LockWatch, tables: readonly Table[]): void {

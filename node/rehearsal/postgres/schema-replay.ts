@@ -1,23 +1,39 @@
 /**
- * Replays the sampled requests on the old and the new code, both with the migrated database (SPEC Q43). If anything fails, the old code
- * also gets them with the original database. A failure there is due to the rehearsal, which has no other services, and is no finding.
+ * Replays the sampled requests with the migrated database (SPEC Q43). Each run has a database of its own, because a repeated write may
+ * be refused.
+ *
+ * 1. The old code starts on the migrated database, as it would after a restart or a rollback.
+ * 2. The new code starts on it.
+ * 3. If the schema has changed, the old code serves the reads first, and the migration runs again while that process keeps its prepared
+ *    statements and cached columns. This clone is never compared, so the old code's own writes cannot pass for losses.
+ *
+ * If anything fails, the old code also gets the requests with the original database. A failure there is due to the rehearsal, which has
+ * no other services, and is no finding.
  */
+import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { excerptError, hasError } from '../../os/cause-lines.ts'
 import { ALL_RESPONSES } from '../coverage.ts'
 import { excused, type Finding } from '../findings.ts'
-import { type Observation, Player } from '../replay/player.ts'
+import { type Observation, Player, type Round, type Target } from '../replay/player.ts'
 import { isCall, routeOf, type Sample } from '../replay/samples.ts'
 import type { Compared, Gap, Leg, RehearsalReport } from '../report.ts'
 import { compareRounds } from '../responses/responses.ts'
 import { isHostFailure } from '../stage.ts'
+import type { Migrations } from './migrations.ts'
+import { NotRehearsed } from './obstacles.ts'
 import type { Code, DatabasePlan, Traffic } from './plan.ts'
-import { ORIGINAL, type PrivateServer } from './private-server.ts'
+import type { PrivateServer } from './private-server.ts'
 
 const MIGRATED = 'upstart_migrated'
 const MAX_LINES = 2_000
-/** The share of the remaining time after which the first run leaves out the other requests. Two more runs may follow. */
-const TIME_SHARE = 1 / 5
+/** The share of the remaining time after which the first run leaves out the other requests. They may be sent five more times. */
+const TIME_SHARE = 1 / 8
+/** Some drivers prepare a statement only once they have run it five times. */
+const WARMING_ROUNDS = 6
+/** Each connection of a pool may fail once before it drops its prepared statements. */
+const MAX_RETRIES = 20
+const RETRY_MS = 50
 /** Output and responses use separate channels, so output may arrive during the next requests. */
 const LATE_REQUESTS = 2
 const UNMARKED_LINES = 3
@@ -27,15 +43,23 @@ interface Served {
   lines: string[]
   /** For each request, the number of lines that had arrived before it. */
   offsets: Map<Sample, number>
+  /** The first responses to the requests that succeeded only when they were retried. */
+  recovered: Map<Sample, Observation>
   hasStarted: boolean
   failure?: string
 }
+
+/** `running` is the old code that has started before the migration. */
+type Role = Code | 'running'
+type Script = (target: Target, served: Served) => Promise<void>
 
 export interface Replayed extends Pick<RehearsalReport, 'findings' | 'firstFailure'> {
   gaps: Gap[]
   counts: Pick<Compared, 'reads' | 'writes' | 'refusedReads' | 'refusedWrites'>
   failure: Leg['failure']
   oldFailure: Leg['failure']
+  /** Why the migration has to wait for an operator, although the replay has ended. */
+  obstacle?: NotRehearsed | undefined
 }
 
 export const NOT_REPLAYED: Replayed = {
@@ -53,13 +77,22 @@ export const skipResponses = (reason: string, element?: string): Gap => ({
   reason
 })
 
-const NAMES: Readonly<Record<Code, string>> = { old: 'the old code', next: 'the new code' }
+const NAMES: Readonly<Record<Role, string>> = { old: 'the old code', next: 'the new code', running: 'the old code' }
+const RULES = { after: 'upgrade', subtypes: [], omitsVersions: true } as const
+const UNTIL_RESTART = 'this lasts until the old code is restarted'
+const RECOVERS = 'a retry succeeded'
+const FAILS_NEXT_TO_OLD = '"migrateOnce" succeeded on the copy, but failed when it ran next to the old code'
 
 /** Whether a request has got a worse response than it had from the live service. */
 function isSuspect([sample, { outcome, status }]: [Sample, Observation]): boolean {
   if (outcome === 'success' || outcome === 'unknown') return false
   return isCall(sample) || String(sample.status) !== status
 }
+
+const hasFailed = ({ failure, round }: Served): boolean => failure !== undefined || [...round].some(isSuspect)
+
+const listFailing = (before: Round, now: Round) =>
+  compareRounds({ old: [before], now, ...RULES }).findings.filter(({ finding }) => finding.kind === 'fails')
 
 function findError({ lines, offsets }: Served, sample: Sample): string[] {
   const bounds = [...offsets.values(), lines.length].slice([...offsets.keys()].indexOf(sample))
@@ -70,106 +103,209 @@ function findError({ lines, offsets }: Served, sample: Sample): string[] {
   return windows.find((window) => window.length > 0)?.slice(-UNMARKED_LINES) ?? []
 }
 
-export class SchemaReplay {
-  readonly #plan: DatabasePlan
-  readonly #traffic: Traffic
-  readonly #writes: readonly Sample[]
-  readonly #player: Player
-  #samples: readonly Sample[]
+export interface ReplayInit {
+  plan: DatabasePlan
+  server: PrivateServer
+  migrations: Migrations
+  traffic: Traffic
+  writes: readonly Sample[]
+  isSchemaChanged: boolean
+  leftMs: number
+}
 
-  constructor(plan: DatabasePlan, traffic: Traffic, writes: readonly Sample[]) {
-    this.#plan = plan
-    this.#traffic = traffic
-    this.#writes = writes
-    this.#samples = [...traffic.reads, ...writes]
+export class SchemaReplay {
+  readonly #init: ReplayInit
+  readonly #player: Player
+  readonly #runs = new Map<Role, Served>()
+  #samples: readonly Sample[]
+  #isCut = false
+  #control: Served | undefined
+  readonly #gaps: Gap[] = []
+  #obstacle: NotRehearsed | undefined
+  #failure: Leg['failure'] = null
+
+  constructor(init: ReplayInit) {
+    this.#init = init
+    this.#samples = [...init.traffic.reads, ...init.writes]
     this.#player = new Player(this.#samples)
   }
 
-  /** Each run has a database of its own, because a repeated write may be refused. */
-  async run(server: PrivateServer, leftMs: number): Promise<Replayed> {
-    const { activity } = this.#plan
-    activity?.('replaying requests on the old code with the new schema')
+  /** Begins with the migrated clone. It yields each verdict that is confirmed, so that it counts even if the time runs out. */
+  async *run(): AsyncGenerator<Replayed> {
+    const { plan, server, leftMs, isSchemaChanged } = this.#init
+    plan.activity?.('replaying requests on the old code with the new schema')
     await server.rename(server.name, MIGRATED)
     await server.cloneFrom(MIGRATED)
-    const old = await this.#serve('old', TIME_SHARE * leftMs)
-    const isCut = old.failure === undefined && old.offsets.size < this.#samples.length
-    if (isCut) this.#samples = [...old.offsets.keys()]
-    activity?.('replaying requests on the new code')
+    const old = await this.#serve('old', (target, served) => this.#send(target, served, TIME_SHARE * leftMs))
+    this.#runs.set('old', old)
+    this.#isCut = old.failure === undefined && old.offsets.size < this.#samples.length
+    if (this.#isCut) this.#samples = [...old.offsets.keys()]
+    plan.activity?.('replaying requests on the new code')
     await server.switchTo(MIGRATED)
-    const next = await this.#serve('next')
-    const hasFailed = ({ failure, round }: Served): boolean => failure !== undefined || [...round].some(isSuspect)
-    let control = old
-    if (hasFailed(old) || hasFailed(next)) {
-      activity?.('repeating requests on the old schema to confirm a failure')
-      await server.switchTo(ORIGINAL)
-      control = await this.#serve('old')
-    }
-    return this.#judge({ old, next }, control, isCut)
+    this.#runs.set('next', await this.#serve('next'))
+    yield await this.#confirm()
+    if (!isSchemaChanged || !old.hasStarted || this.#samples.length === 0) return
+    await this.#serveDuringMigration()
+    yield await this.#confirm()
   }
 
-  async #serve(code: Code, limitMs = Number.POSITIVE_INFINITY): Promise<Served> {
-    const served: Served = { round: new Map(), lines: [], offsets: new Map(), hasStarted: false }
+  async #confirm(): Promise<Replayed> {
+    const { plan, migrations } = this.#init
+    if (this.#control === undefined && [...this.#runs.values()].some(hasFailed)) {
+      plan.activity?.('repeating requests on the old schema to confirm a failure')
+      await migrations.reset()
+      this.#control = await this.#serve('old')
+    }
+    return this.#judge(this.#control ?? this.#runs.get('old')!)
+  }
+
+  async #serveDuringMigration(): Promise<void> {
+    const { plan, migrations } = this.#init
+    plan.activity?.('migrating the copy while the old code is running')
+    await migrations.reset()
+    const { failure, lines } = await this.#serve('old', async (target, served) => {
+      await this.#warm(target)
+      this.#failure = await migrations.run()
+      if (this.#failure !== null) return
+      this.#runs.set('running', served)
+      served.lines.length = 0
+      target.check()
+      await this.#sendWithRetries(target, served)
+    })
+    if (this.#failure !== null) this.#obstacle = new NotRehearsed(FAILS_NEXT_TO_OLD)
+    else if (!this.#runs.has('running')) {
+      this.#failure = { step: 'the old code before the migration', reason: failure!, said: lines }
+      this.#gaps.push(skipResponses('it failed before the migration', 'the old code that keeps running'))
+    }
+  }
+
+  async #warm(target: Target): Promise<void> {
+    const { writes, leftMs } = this.#init
+    const reads = this.#samples.filter((one) => !writes.includes(one))
+    await this.#player.play(target, reads)
+    const onePerRoute = [...new Map(reads.map((one) => [routeOf(one), one])).values()]
+    const endsAt = performance.now() + TIME_SHARE * leftMs
+    for (let round = 1; round < WARMING_ROUNDS && performance.now() < endsAt; round++)
+      await this.#player.play(target, onePerRoute)
+  }
+
+  async #serve(code: Code, script: Script = (target, served) => this.#send(target, served)): Promise<Served> {
+    const { plan } = this.#init
+    const served: Served = { round: new Map(), recovered: new Map(), lines: [], offsets: new Map(), hasStarted: false }
     const onLine = (line: string): void => {
       if (served.lines.length < MAX_LINES) served.lines.push(line)
     }
     try {
-      await this.#plan.code.serve(code, onLine, async (target) => {
+      await plan.code.serve(code, onLine, async (target) => {
         served.hasStarted = true
-        const readsEndAt = performance.now() + limitMs
         await this.#player.play(target, this.#player.logins)
-        for (const sample of this.#samples) {
-          // The writes get time of their own, because they are the ones that a new constraint breaks.
-          if (performance.now() > readsEndAt + (this.#writes.includes(sample) ? limitMs / 4 : 0)) continue
-          served.offsets.set(sample, served.lines.length)
-          for (const entry of await this.#player.play(target, [sample])) served.round.set(...entry)
-        }
+        await script(target, served)
       })
     } catch (error) {
-      this.#plan.signal.throwIfAborted()
-      if (isHostFailure(error)) throw error
+      plan.signal.throwIfAborted()
+      if (error instanceof NotRehearsed || isHostFailure(error)) throw error
       served.failure = errorMessage(error)
     }
     return served
   }
 
-  #judge(runs: Record<Code, Served>, control: Served, isCut: boolean): Replayed {
+  async #send(target: Target, served: Served, limitMs = Number.POSITIVE_INFINITY): Promise<void> {
+    const readsEndAt = performance.now() + limitMs
+    for (const sample of this.#samples) {
+      // The writes get time of their own, because they are the ones that a new constraint breaks.
+      if (performance.now() > readsEndAt + (this.#init.writes.includes(sample) ? limitMs / 4 : 0)) continue
+      await this.#sendOne(target, served, sample)
+    }
+  }
+
+  async #sendOne(target: Target, served: Served, sample: Sample): Promise<Observation | undefined> {
+    served.offsets.set(sample, served.lines.length)
+    const seen = (await this.#player.play(target, [sample])).get(sample)
+    if (seen !== undefined) served.round.set(sample, seen)
+    return seen
+  }
+
+  async #sendWithRetries(target: Target, served: Served): Promise<void> {
+    const afterRestart = this.#runs.get('old')!.round
+    const lasting = new Set<string>()
+    for (const sample of this.#samples) {
+      const seen = await this.#sendOne(target, served, sample)
+      if (seen === undefined || !isSuspect([sample, seen])) continue
+      if (afterRestart.get(sample)?.outcome !== 'success' || lasting.has(routeOf(sample))) continue
+      const success = await this.#retry(target, sample)
+      if (success === undefined) lasting.add(routeOf(sample))
+      else {
+        served.recovered.set(sample, seen)
+        served.round.set(sample, success)
+      }
+    }
+  }
+
+  async #retry(target: Target, sample: Sample): Promise<Observation | undefined> {
+    for (let left = MAX_RETRIES; left > 0; left--) {
+      await delay(RETRY_MS)
+      const seen = (await this.#player.play(target, [sample])).get(sample)
+      if (seen?.outcome === 'success') return seen
+    }
+    return undefined
+  }
+
+  #judge(control: Served): Replayed {
     if (!control.hasStarted) {
       const oldFailure = { step: 'its start on the copy', reason: control.failure!, said: control.lines }
       const reason = 'the old code does not start on the copy even before the migration, and may need other services'
       return { ...NOT_REPLAYED, gaps: [skipResponses(reason)], oldFailure }
     }
-    const replayed = { ...NOT_REPLAYED, counts: this.#count(control), gaps: this.#listGaps(isCut) }
-    const findings: Finding[] = []
-    for (const code of ['old', 'next'] as const) {
-      const served = runs[code]
-      const excuse = code === 'next' ? this.#traffic.excuse : undefined
-      const add = (found: Finding): void => {
-        const finding = code === 'old' ? { ...found, isOldCode: true as const } : found
-        findings.push(excuse === undefined ? finding : excused(finding, excuse))
-      }
-      if (served.failure !== undefined && (control.failure === undefined || !served.hasStarted)) {
-        const cause = `${NAMES[code]} ${served.hasStarted ? 'exits' : 'does not start'} on the migrated database`
-        const step = { kind: 'failure', after: 'upgrade', subject: 'start', unit: 'call', count: 1, of: 1 } as const
-        add({ ...step, cause, fields: [], halts: true, examples: [served.failure] })
-        replayed.failure ??= { step: NAMES[code], reason: served.failure, said: served.lines }
-      }
-      const rules = { after: 'upgrade', subtypes: [], omitsVersions: true } as const
-      const { findings: differences } = compareRounds({ old: [control.round], now: served.round, ...rules })
-      const failing = differences.filter(({ finding }) => finding.kind === 'fails')
-      for (const { finding } of failing) add(finding)
-      const first = this.#samples.find((one) => failing.some(({ samples }) => samples.includes(one)))
-      if (first === undefined || excuse !== undefined) continue
-      const { status } = served.round.get(first)!
-      const request = `${routeOf(first)} in ${NAMES[code]}`
-      replayed.firstFailure ??= { after: 'upgrade', request, status, isRefused: true, output: findError(served, first) }
+    const verdicts = [...this.#runs].map(([role, served]) => this.#judgeRun(role, served, control))
+    // What fails after a restart too is reported once.
+    const nameOf = ({ kind, subject, isOldCode }: Finding): string => `${kind} ${subject} ${isOldCode}`
+    const alike = Map.groupBy(
+      verdicts.flatMap(({ findings }) => findings),
+      nameOf
+    )
+    return {
+      findings: [...alike.values()].map(([first]) => first!),
+      gaps: [...this.#listGaps(), ...this.#gaps],
+      counts: this.#count(control),
+      firstFailure: verdicts.find(({ firstFailure }) => firstFailure !== undefined)?.firstFailure,
+      failure: this.#failure ?? verdicts.find(({ failure }) => failure !== null)?.failure ?? null,
+      oldFailure: null,
+      obstacle: this.#obstacle
     }
-    return { ...replayed, findings }
+  }
+
+  #judgeRun(role: Role, served: Served, control: Served): Pick<Replayed, 'findings' | 'failure' | 'firstFailure'> {
+    const excuse = role === 'next' ? this.#init.traffic.excuse : undefined
+    const attribute = (finding: Finding): Finding => {
+      if (role === 'next') return excuse === undefined ? finding : excused(finding, excuse)
+      if (role === 'old') return { ...finding, isOldCode: true }
+      return { cause: UNTIL_RESTART, ...finding, isOldCode: true, endsAtRestart: true }
+    }
+    const findings: Finding[] = []
+    let failure: Leg['failure'] = null
+    if (served.failure !== undefined && (control.failure === undefined || !served.hasStarted)) {
+      const cause = `${NAMES[role]} ${served.hasStarted ? 'exits' : 'does not start'} on the migrated database`
+      const step = { kind: 'failure', after: 'upgrade', subject: 'start', unit: 'call', count: 1, of: 1 } as const
+      findings.push({ ...step, cause, fields: [], halts: true, examples: [served.failure] })
+      failure = { step: NAMES[role], reason: served.failure, said: served.lines }
+    }
+    const failing = listFailing(control.round, served.round)
+    findings.push(...failing.map(({ finding }) => finding))
+    for (const { finding } of listFailing(served.round, new Map([...served.round, ...served.recovered])))
+      findings.push({ ...excused(finding, RECOVERS), isReported: true })
+    const verdict = { findings: findings.map(attribute), failure }
+    const first = this.#samples.find((one) => failing.some(({ samples }) => samples.includes(one)))
+    if (first === undefined || excuse !== undefined) return verdict
+    const { status } = served.round.get(first)!
+    const request = `${routeOf(first)} in ${NAMES[role]}`
+    const output = findError(served, first)
+    return { ...verdict, firstFailure: { after: 'upgrade', request, status, isRefused: true, output } }
   }
 
   #count({ round }: Served): Replayed['counts'] {
     const answered = [...round].filter(([, { outcome }]) => outcome !== 'unknown')
     const { reads = [], writes = [] } = Object.groupBy(answered, ([one]) =>
-      this.#writes.includes(one) ? 'writes' : 'reads'
+      this.#init.writes.includes(one) ? 'writes' : 'reads'
     )
     const countRefused = (some: typeof answered): number =>
       some.filter(([, { outcome }]) => outcome !== 'success').length
@@ -181,12 +317,13 @@ export class SchemaReplay {
     }
   }
 
-  #listGaps(isCut: boolean): Gap[] {
+  #listGaps(): Gap[] {
+    const { traffic, writes } = this.#init
     const none = 'the peer had none to replay'
     return [
-      ...(isCut ? [skipResponses('the sample was cut to fit the time limit', 'the remaining responses')] : []),
-      ...(this.#traffic.reads.length === 0 ? [skipResponses(none, 'reads')] : []),
-      ...(this.#writes.length === 0 ? [skipResponses(none, 'writes')] : [])
+      ...(this.#isCut ? [skipResponses('the sample was cut to fit the time limit', 'the remaining responses')] : []),
+      ...(traffic.reads.length === 0 ? [skipResponses(none, 'reads')] : []),
+      ...(writes.length === 0 ? [skipResponses(none, 'writes')] : [])
     ]
   }
 }

@@ -53,10 +53,11 @@ describe('the result of a rehearsal on a peer', () => {
     const rehearse = (...findings: Finding[]) => describeReport({ ...SUBJECT, isRelease: true }, reportOf(findings), [])
     const failing = (more: Partial<Finding>) => rehearse(finding('fails', 'GET /', more))
     const databases = [failing({ isOldCode: true }), failing({ isOldCode: true, halts: false }), failing({})]
+    databases.push(failing({ isOldCode: true, endsAtRestart: true }))
     for (const results of [databases, databases.map((one) => joinRehearsed(rehearse(), one))])
       assert.deepEqual(
         results.map(({ result }) => result.isIrreversible),
-        [true, undefined, undefined]
+        [true, undefined, undefined, undefined]
       )
   })
 

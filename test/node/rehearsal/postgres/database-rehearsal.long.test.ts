@@ -184,6 +184,41 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
       assert.deepEqual(listHalting(report), ['fails:GET:/name'])
     })
 
+    const PREPARE = 'PREPARE find AS SELECT * FROM customers'
+    const prepared = { ...routes, start: PREPARE, '/name': 'EXECUTE find' }
+    const ADD_COLUMN = 'ALTER TABLE customers ADD note text'
+
+    it('Q43: finds a prepared statement that the migration breaks in the running old code', async () => {
+      const report = await rehearse(create(CUSTOMERS), ADD_COLUMN, {
+        traffic,
+        routes: { old: prepared, next: prepared }
+      })
+      assert.deepEqual(listHalting(report), ['old-code-fails:GET:/name'])
+      assert.match(summarize(report.findings[0]!), /lasts until the old code is restarted/)
+      assert.match(report.firstFailure!.output.join(), /cached plan must not change result type/)
+    })
+
+    it("Q43: only reports a failure that a retry ends, and does not blame the migration for the old code's writes", async () => {
+      const start = `DELETE FROM customers WHERE id = 1; ${PREPARE}`
+      const old = { ...prepared, start, error: `DEALLOCATE find; ${PREPARE}` }
+      const name = live.create(CUSTOMERS)
+      live.sql(name, `CREATE USER founder CREATEROLE CREATEDB IN ROLE shop PASSWORD $$${PASSWORD}$$`, 'admin')
+      const migration = `CREATE ROLE auditor; CREATE DATABASE queue TEMPLATE template0; ${ADD_COLUMN}`
+      const url = live.urlOf(name).replace('//shop:', '//founder:')
+      const report = await rehearse(url, migration, { traffic, routes: { old, next: old } })
+      assertPassed(report)
+      assert.partialDeepStrictEqual(report.findings, [{ subject: 'GET /name', isReported: true }])
+      assert.match(summarize(report.findings[0]!), /a retry succeeded/)
+    })
+
+    it('Q43: waits if the migration fails only next to the old code', async () => {
+      const old = { ...routes, start: 'BEGIN; TABLE customers' }
+      const migration = `SET lock_timeout = 100; ${ADD_COLUMN}`
+      const report = await rehearse(create(CUSTOMERS), migration, { traffic, routes: { old, next: routes } })
+      assert.deepEqual([listHalting(report), report.obstacle], [[], 'error'])
+      assert.match(report.upgrade.failure!.reason, /lock timeout/)
+    })
+
     it('Q43: keeps the findings about the data if the application cannot start without other services', async () => {
       const report = await rehearse(create(CUSTOMERS), 'DELETE FROM customers', { traffic })
       assert.deepEqual([listHalting(report), report.obstacle], [['lost:table:customers'], null])

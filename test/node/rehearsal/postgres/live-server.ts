@@ -1,6 +1,6 @@
 /** A PostgreSQL server that stands for the live one, and code that reaches its copy without a peer. */
 import assert from 'node:assert/strict'
-import { execFile, execFileSync, spawn } from 'node:child_process'
+import { type ChildProcessWithoutNullStreams, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { chmodSync, chownSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -8,7 +8,6 @@ import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
-import { promisify } from 'node:util'
 import { trySandbox } from '../../../../node/host/sandbox.ts'
 import { listPostgresDirectories } from '../../../../node/os/postgres-programs.ts'
 import { rehearseDatabase } from '../../../../node/rehearsal/postgres/database-rehearsal.ts'
@@ -115,7 +114,37 @@ export class LiveServer {
   }
 }
 
-/** For each code, the statement behind each path. A code without any does not start. */
+/** One connection that stays open, as in a driver's pool. */
+class Connection {
+  readonly #psql: ChildProcessWithoutNullStreams
+  readonly #results: AsyncIterator<string>
+  readonly #onError: (message: string) => void
+
+  constructor(words: readonly string[], onError: (message: string) => void) {
+    this.#psql = spawn(join(INSTALLATION!, 'psql'), [...words, '-v', 'ON_ERROR_STOP=0', '-o', '/dev/null'])
+    this.#results = createInterface({ input: this.#psql.stdout })[Symbol.asyncIterator]()
+    this.#onError = onError
+  }
+
+  /** Returns whether the statement has succeeded. */
+  async run(statement: string): Promise<boolean> {
+    this.#psql.stdin.write(`${statement};\n\\echo :ERROR :LAST_ERROR_MESSAGE\n`)
+    const { value } = await this.#results.next()
+    if (value.startsWith('false')) return true
+    // Many applications log only the message of an exception.
+    this.#onError(value.slice('true '.length))
+    return false
+  }
+
+  close(): void {
+    this.#psql.kill('SIGKILL')
+  }
+}
+
+/**
+ * For each code, the statement behind each path. That of `start` runs at the start, and that of `error` after a failed request. A code
+ * without any does not start.
+ */
 export type Routes = Partial<Record<Code, Record<string, string>>>
 
 /** Runs the migration with `psql`, and serves each request with one statement. */
@@ -158,15 +187,12 @@ class PlainCode implements RehearsedCode {
   async serve(code: Code, onLine: (line: string) => void, use: Parameters<RehearsedCode['serve']>[2]): Promise<void> {
     const routes = this.#init.routes[code]
     if (routes === undefined) throw new Error('Redis cannot be reached')
-    const server = createServer((request, response) => {
-      promisify(execFile)(join(INSTALLATION!, 'psql'), [...this.#words, '-c', routes[request.url!]!]).then(
-        ({ stdout }) => response.end(stdout),
-        ({ stderr }) => {
-          // Many applications log only the message of an exception.
-          onLine(stderr.split('\n')[0].replace(/^ERROR: +/, ''))
-          response.writeHead(500).end()
-        }
-      )
+    const connection = new Connection(this.#words, onLine)
+    if (routes['start'] !== undefined) await connection.run(routes['start'])
+    const server = createServer(async (request, response) => {
+      const isDone = await connection.run(routes[request.url!]!)
+      if (!isDone && routes['error'] !== undefined) await connection.run(routes['error'])
+      response.writeHead(isDone ? 200 : 500).end()
     }).listen(0, '127.0.0.1')
     await once(server, 'listening')
     const process = { connect: async () => connect((server.address() as { port: number }).port, '127.0.0.1') }
@@ -176,7 +202,10 @@ class PlainCode implements RehearsedCode {
       outwardCalls: () => 0,
       check: () => undefined
     }
-    await use(target).finally(() => server.close())
+    await use(target).finally(() => {
+      server.close()
+      connection.close()
+    })
   }
 }
 
