@@ -53,7 +53,14 @@ export function findVanished(before: readonly Relation[], after: readonly Relati
     const { name } = old
     const next = findNamesake(after, old)
     if (next === undefined)
-      return [describeSchemaChange('vanished', name, [], `the migration removes ${name}, which the old code may use`)]
+      return [
+        describeSchemaChange(
+          'vanished',
+          name,
+          [],
+          `the migration removes the table ${name}, which the old code may use`
+        )
+      ]
     const columns = old.columns.filter((one) => findNamesake(next.columns, one) === undefined).map((one) => one.name)
     const cause = `table ${name}: the migration removes ${nameAll('column', columns)}, which the old code may use`
     const own = columns.length === 0 ? [] : [describeSchemaChange('vanished', name, columns, cause)]
