@@ -24,15 +24,23 @@ const outputSchema = z.tuple([z.enum(['stdout', 'stderr']), z.instanceof(Uint8Ar
 export const outputHandlers = (attachment: Attachment | undefined): Handlers =>
   attachment === undefined ? {} : { output: (args) => attachment.output(...outputSchema.parse(args)) }
 
+/** Takes the place of each line that may quote a row, everywhere but in the object's log file (SPEC Q42). */
+export const withholdOutput = (): string => 'its output may quote rows, so only "upstart logs" shows it'
+
+const describeWithoutOutput = ({ code, signal }: CommandExit): string =>
+  `it ${code === null ? `was killed by ${signal ?? 'a signal'}` : `exited with code ${code}`}; ${withholdOutput()}`
+
 /** A command that has started. Its hosted process is killed when it exits, and takes all remaining descendants along. */
 export class ChildCommand implements AttachedCommand {
   readonly ended: Promise<CommandExit>
   readonly mask: AttachedCommand['mask']
   readonly #hosted: HostedProcess
+  readonly #mayQuoteRows: boolean
   #isOver = false
   #stopped: Promise<{ isKilled: boolean }> | undefined
 
-  constructor(hosted: HostedProcess) {
+  constructor(hosted: HostedProcess, mayQuoteRows = false) {
+    this.#mayQuoteRows = mayQuoteRows
     this.#hosted = hosted
     this.mask = hosted.mask
     this.ended = this.#watch()
@@ -47,6 +55,8 @@ export class ChildCommand implements AttachedCommand {
     // The processes that a stopping command has left behind get the rest of its time.
     if (exit !== undefined) await this.#stopped
     await hosted.kill('its command has exited')
+    // A command that has not run has no output, and its reason is the peer's own.
+    if (exit?.ranMs !== undefined && this.#mayQuoteRows) return { ...exit, reason: describeWithoutOutput(exit) }
     if (exit !== undefined) return { ...exit, reason: hosted.mask(exit.reason) }
     return { code: null, signal: null, reason: await hosted.ended, isInterrupted: hosted.interrupted }
   }

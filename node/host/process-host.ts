@@ -397,10 +397,13 @@ export class ProcessHost implements ServerHost {
 
   async attachCommand(plan: CommandPlan, log: Log, attachment?: Attachment): Promise<AttachedCommand> {
     const { role, title, object, version, module, attemptDirectory, needs } = plan
-    const { ChildCommand, outputHandlers } = await import('./hosted-command.ts')
+    const { ChildCommand, outputHandlers, withholdOutput } = await import('./hosted-command.ts')
     const setting = await this.#settingOf(module)
     const { volumes, volumeTargets } = await this.#openVolumes(setting, plan)
-    const said = this.#logOf(object, title, log, maskOf(plan, setting))
+    const mask = maskOf(plan, setting)
+    // The failure of a migration is published, and a database quotes rows in its errors. A rehearsal keeps its output to itself.
+    const mayQuoteRows = role === 'once' && setting.application?.database !== undefined && !('databaseCopy' in plan)
+    const said = Object.assign(this.#logOf(object, title, log, mayQuoteRows ? withholdOutput : mask), { mask })
     const places = {
       writable: [attemptDirectory],
       attemptDirectory: setting.hasStablePaths ? attemptDirectory : undefined,
@@ -417,7 +420,7 @@ export class ProcessHost implements ServerHost {
     })
     const streams = attachment && { terminal: attachment.terminal, isMerged: attachment.isMerged }
     await this.#ready(hosted, 'start-command', { ...plan, ...setting, volumeTargets, streams, mark: hosted.mark })
-    return new ChildCommand(hosted)
+    return new ChildCommand(hosted, mayQuoteRows)
   }
 
   async startServer(launch: ServerLaunch): Promise<[HostedProcess, unknown]> {

@@ -136,6 +136,14 @@ export interface Coverage {
 /** What kept a rehearsal from comparing stored data that it should have compared. */
 export type Obstacle = Extract<Cause, 'time' | 'space' | 'error'>
 
+/** What may be said about a failure on the copy of a database to somebody who must not see its rows (SPEC Q42). */
+export interface PublicErrors {
+  /** The last errors of the copy's server, with the newest one last. */
+  errors: string[]
+  /** Whether no failed program has had access to a row, so that its own output can be shown too. */
+  isOutputSafe: boolean
+}
+
 /** Only `coverage`, `compared`, `skipped`, and the findings without their examples are free of users' data. */
 export interface RehearsalReport {
   /** The findings that halt come first. */
@@ -149,6 +157,7 @@ export interface RehearsalReport {
   isDataChanged?: boolean
   /** For the rehearsal of a shared database, whether `migrateOnce` has succeeded on its copy. */
   hasMigratedCopy?: boolean
+  publicErrors?: PublicErrors
   /** Whether the old version has started on the copy, once it has been tried, and whether the new version is known to have. */
   starts?: { old?: boolean; next?: true }
   /** Some of the shipped files that the service had rewritten, and that a release from a service file replaces. */

@@ -11,7 +11,7 @@ import { didYouMean } from '../../../src/did-you-mean.ts'
 import { attempt, partsOfIssue, Refusal } from '../../../src/errors.ts'
 import { deepest, describeIssue, show } from '../../../src/field-issues.ts'
 import { hostLabelSchema, nameSchema } from '../../../src/names.ts'
-import { DURATION_FORM, parseDuration } from '../../../src/schedule/duration.ts'
+import { DURATION_FORM, exactDuration, parseDuration } from '../../../src/schedule/duration.ts'
 import { MAX_PORT } from '../../../src/schedule/markers.ts'
 import {
   assetDirectorySchema,
@@ -183,8 +183,18 @@ const worker = z.union([workerLine, longWorker], {
   error: orMissing('write a shell line, or its "command" and a "label" in braces')
 })
 
+/** Peers read only whole numbers, so "2.5s" becomes "2500ms". Any other value stays as it is written. */
+function toWholeDuration(given: unknown): unknown {
+  const [, amount, unit] = /^(\d{1,6}\.\d{1,3}) ?([a-z]+)$/.exec(typeof given === 'string' ? given : '') ?? []
+  const unitMs = parseDuration(`1${unit}`)
+  return unitMs === undefined ? given : exactDuration(Math.round(Number(amount) * unitMs))
+}
+
+const withFractions = <Schema extends z.ZodType>(schema: z.ZodOptional<Schema>) =>
+  z.preprocess(toWholeDuration, schema).optional()
+
 const smokeLine = line('curl --fail $UPSTART_URL/')
-const smokeTest = z.union([smokeLine, mapping({ ...smokeTestFields, command: smokeLine })], {
+const smokeTest = z.union([smokeLine, mapping({ command: smokeLine, limit: withFractions(smokeTestFields.limit) })], {
   error: orMissing('write a shell line, or its "command" and a "limit" in braces')
 })
 
@@ -313,8 +323,8 @@ const orderedKeys = {
     .describe('A shell line that exits with 0 if the service is healthy. It replaces `healthPath`.'),
   port: z.int().min(1).max(MAX_PORT).optional().describe('The fixed port of a service that ignores $PORT.'),
   overlap: application.overlap,
-  startsWithin: application.startsWithin,
-  stopsWithin: application.stopsWithin,
+  startsWithin: withFractions(application.startsWithin),
+  stopsWithin: withFractions(application.stopsWithin),
   stopSignal: application.stopSignal,
   writesWithin: program.writesWithin.describe(
     'How long the service needs after a response to write its data, up to 3s.'
@@ -325,7 +335,11 @@ const orderedKeys = {
   rehearse: z
     .union([
       rehearsing,
-      mapping({ peers: rehearsing.optional(), limit: duration.optional(), variables: rehearsalVariables })
+      mapping({
+        peers: rehearsing.optional(),
+        limit: withFractions(duration.optional()),
+        variables: rehearsalVariables
+      })
     ])
     .optional()
     .describe(
@@ -336,7 +350,10 @@ const orderedKeys = {
     .describe(
       'A shell line that each canary runs against a new release at $UPSTART_URL, or its `command` with a time `limit`, which is 5m by default.'
     ),
-  database: mapping(databaseFields, 'write it as in { postgres: DATABASE_URL }')
+  database: mapping(
+    { ...databaseFields, lockLimit: withFractions(databaseFields.lockLimit) },
+    'write it as in { postgres: DATABASE_URL }'
+  )
     .optional()
     .describe(
       'Rehearses `migrateOnce` on a private copy. `postgres` names the variable or secret with the URL, and `direct` one that leads past a pooler. `lockLimit` is 5s by default.'

@@ -62,6 +62,8 @@ export interface RehearsalDetails {
   output?: string[]
   /** Releases up to 0.6.0 omit it. */
   firstFailure?: FirstFailure
+  /** Only the rehearsal of a database has it. Releases up to 0.9.0 omit it. */
+  publicErrors?: RehearsalReport['publicErrors']
   skipped: string[]
   /** The fields in which the old version differs from itself. */
   ignored: string[]
@@ -286,6 +288,7 @@ function withOutput(rehearsed: Rehearsed, report: RehearsalReport | undefined): 
   if (report === undefined) return rehearsed
   const { findings, upgrade, firstFailure: first } = report
   const details = { ...rehearsed.details }
+  if (report.publicErrors !== undefined) details.publicErrors = report.publicErrors
   if (findings.some(({ kind, after }) => kind === 'fails' && after === 'upgrade'))
     details.output = excerpt(upgrade.said ?? [])
   if (first !== undefined)
@@ -321,7 +324,9 @@ export function describeInterrupted(
     failures: [...failures, ...own],
     skipped: [why, ...skipped]
   })
-  return withOutput(rehearsed, interim)
+  // An error of the rehearsal's own process may quote a row, whatever the last report has said.
+  const publicErrors = interim?.publicErrors && { ...interim.publicErrors, isOutputSafe: false }
+  return withOutput(rehearsed, interim && { ...interim, ...(publicErrors && { publicErrors }) })
 }
 
 /** A peer has one result for each object, so the results for its own files and for the shared database are joined. */

@@ -2,8 +2,11 @@
  * Reads the address of a PostgreSQL database, and rewrites it for the private copy. Drivers accept more than libpq does, such as
  * `postgresql+psycopg://`, Prisma's `?schema=`, and passwords with unescaped characters.
  */
+import { existsSync } from 'node:fs'
+import { formatKeywords, formatNpgsql, type Parameter, parseKeywords, parseNpgsql } from './connection-strings.ts'
 
 export interface Address {
+  /** The scheme of a URL, or one of the names in `STRINGS`. */
   scheme: string
   user: string | undefined
   password: string | undefined
@@ -54,11 +57,34 @@ function splitAt(text: string, separator: string): [string, string | undefined] 
   return at < 0 ? [text, undefined] : [text.slice(0, at), text.slice(at + 1)]
 }
 
-/** Returns undefined if the string is not a URL. */
+/** The writers of the forms that are no URL. No scheme has a space. */
+const STRINGS: Readonly<Record<string, (parameters: readonly Parameter[]) => string>> = {
+  'libpq keywords': formatKeywords,
+  'Npgsql settings': formatNpgsql
+}
+
+const isJdbc = (scheme: string): boolean => scheme.startsWith('jdbc:')
+const encodeParameter = ([name, value]: Parameter): string => `${name}=${encodeURIComponent(value)}`
+
+function parseConnectionString(text: string): Address | undefined {
+  const isNpgsql = /^[\w ]+=[^;=]*;/.test(text) && !/^\w+='/.test(text)
+  const parameters = isNpgsql ? parseNpgsql(text) : parseKeywords(text)
+  if (parameters === undefined || !parameters.some(([name]) => Object.hasOwn(VARIABLES, name))) return undefined
+  const empty = { user: undefined, password: undefined, hosts: '', ports: '', database: '' }
+  return {
+    ...empty,
+    scheme: isNpgsql ? 'Npgsql settings' : 'libpq keywords',
+    parameters: parameters.map(encodeParameter)
+  }
+}
+
+/** Returns undefined if the string is neither a URL nor a connection string. */
 export function parseAddress(text: string): Address | undefined {
   const match = FORMS.map((form) => form.exec(text.trim())).find((one) => one !== null)
-  if (match === undefined) return undefined
-  const [, scheme, credentials = '', list, database = '', query = ''] = match
+  if (match === undefined) return parseConnectionString(text.trim())
+  const [, scheme, credentials = '', list, database = '', written = ''] = match
+  // Java reads a "+" as a space.
+  const query = isJdbc(scheme!) ? written.replaceAll('+', '%20') : written
   const [user, password] = splitAt(credentials, ':')
   const places = list!.split(',').map((place) => /^\[?(.*?)\]?(?::(\d*))?$/.exec(place)!)
   return {
@@ -96,6 +122,20 @@ export function toVariables(address: Address, inherited: Readonly<Record<string,
   return variables
 }
 
+/** Where the distributions keep their certificate authorities. */
+const SYSTEM_ROOTS = ['/etc/ssl/certs/ca-certificates.crt', '/etc/pki/tls/certs/ca-bundle.crt', '/etc/ssl/cert.pem']
+
+/**
+ * Lets libpq verify a server as most other drivers do. It knows the system's certificates only since PostgreSQL 16, and only if it is
+ * told to use them.
+ */
+export function withSystemRoots(variables: Record<string, string>, inherited: Readonly<Record<string, string>>) {
+  const { PGSSLROOTCERT: roots, PGSSLMODE: mode = roots === 'system' ? 'verify-full' : '' } = variables
+  if (!mode.startsWith('verify-') || (roots ?? 'system') !== 'system') return variables
+  const file = inherited['SSL_CERT_FILE'] ?? SYSTEM_ROOTS.find((path) => existsSync(path))
+  return file === undefined ? variables : { ...variables, PGSSLMODE: mode, PGSSLROOTCERT: file }
+}
+
 /** Where a sandboxed process finds the copy. */
 export interface CopyPlace {
   user: string
@@ -107,14 +147,22 @@ const COPY_HOST = '127.0.0.1'
 /** The copy asks for no password, but some drivers insist on having one. */
 const COPY_PASSWORD = 'rehearsal'
 
-/** Returns the address of the copy, with the scheme and the parameters that tell a driver how to behave. */
+/** Returns the address of the copy in the form of the live one, with the parameters that tell a driver how to behave. */
 export function formatCopyAddress({ scheme, parameters }: Address, { user, database, port }: CopyPlace): string {
   const kept = parameters.flatMap((parameter) => {
     const [name] = splitAt(parameter, '=')
     if (name === 'sslmode') return 'sslmode=disable'
     return Object.hasOwn(VARIABLES, name) || name.startsWith('ssl') ? [] : parameter
   })
+  const login = Object.entries({ user, password: COPY_PASSWORD })
+  if (Object.hasOwn(STRINGS, scheme)) {
+    const place = Object.entries({ host: COPY_HOST, port: String(port), dbname: database })
+    const others = kept.map((one) => splitAt(one, '=')).map(([name, value = '']): Parameter => [name, decode(value)])
+    return STRINGS[scheme]!([...place, ...login, ...others])
+  }
   const path = `${COPY_HOST}:${port}/${encodeURIComponent(database)}`
+  // The driver for Java would take a login for a part of the host's name.
+  if (isJdbc(scheme)) return `${scheme}://${path}?${[...login.map(encodeParameter), ...kept].join('&')}`
   return `${scheme}://${encodeURIComponent(user)}:${COPY_PASSWORD}@${path}${kept.length === 0 ? '' : `?${kept.join('&')}`}`
 }
 

@@ -1,6 +1,6 @@
 /** Starts the private server for a copy of the service's database, and points the rehearsed code at it (SPEC Q42). */
 import { join } from 'node:path'
-import { COPY_CERTIFICATE, COPY_PORT } from '../../host-protocol/database-copy.ts'
+import { COPY_CERTIFICATE, COPY_PORT, type CopyPorts } from '../../host-protocol/database-copy.ts'
 import { findProgram } from '../../os/processes.ts'
 import { placeOf } from '../coverage.ts'
 import type { Gap } from '../report.ts'
@@ -10,7 +10,8 @@ import {
   formatCopyAddress,
   parseAddress,
   redirectVariables,
-  toVariables
+  toVariables,
+  withSystemRoots
 } from './address.ts'
 import { LiveDatabase, type Route, titleOf } from './live-database.ts'
 import { NotRehearsed } from './obstacles.ts'
@@ -32,30 +33,55 @@ function readAddress({ variables }: DatabasePlan, name: string): Address {
   if (value === undefined) throw new NotRehearsed(`the service has no variable or secret ${name}; correct "database"`)
   const address = parseAddress(value)
   if (address === undefined)
-    throw new NotRehearsed(`${name} is not a URL; write it as postgres://USER:PASSWORD@HOST/NAME`)
+    throw new NotRehearsed(`${name} is not an address; write it as postgres://USER:PASSWORD@HOST/NAME`)
   return address
 }
 
-function listGaps({ facts, omitted }: LiveDatabase, major: number): Gap[] {
-  const gaps = omitted.map((table): Gap => {
-    return { ...placeOf('row', titleOf(table)), cause: 'scope', reason: 'the service has no privilege on it' }
+function listGaps({ facts, omitted }: LiveDatabase, { omittedExtensions }: PrivateServer, major: number): Gap[] {
+  const skip = (element: string, reason: string): Gap => ({ kind: 'data', name: '', element, cause: 'scope', reason })
+  const tables = omitted.map((table): Gap => {
+    const reason = table.extension === null ? 'the service has no privilege on it' : 'the copy lacks its rows'
+    return { ...placeOf('row', titleOf(table)), cause: 'scope', reason }
   })
-  if (major === facts.major) return gaps
-  const element = `behaviour of PostgreSQL ${facts.major}`
-  return [{ kind: 'data', name: '', element, cause: 'scope', reason: `the host has PostgreSQL ${major}` }, ...gaps]
+  return [
+    ...(major === facts.major
+      ? []
+      : [skip(`behaviour of PostgreSQL ${facts.major}`, `the host has PostgreSQL ${major}`)]),
+    ...omittedExtensions.map(({ name }) => skip(`the extension ${name}`, 'the host cannot load it')),
+    ...tables
+  ]
+}
+
+/** A sandbox may not listen on a lower port. */
+const FIRST_PORT = 1024
+
+/** An address may list several servers, each of which may have the default port. */
+const listPorts = ({ access }: Route): number[] =>
+  (access.variables?.['PGPORT'] ?? '').split(',').map((port) => (Number(port) >= FIRST_PORT ? Number(port) : COPY_PORT))
+
+/** A service may have its port, its role and its database in variables of their own, so the copy responds to the same ones. */
+function describePorts(routes: readonly Route[], places: readonly CopyPlace[]): CopyPorts {
+  const pair = (variable: string, key: 'user' | 'database'): [string, string][] =>
+    routes.flatMap(({ access }, at) => {
+      const alias = access.variables?.[variable]
+      return alias === undefined ? [] : [[alias, places[at]![key]]]
+    })
+  return {
+    ports: [...new Set(routes.flatMap(listPorts))],
+    aliases: { user: pair('PGUSER', 'user'), database: pair('PGDATABASE', 'database') }
+  }
 }
 
 export async function startCopy(plan: DatabasePlan, programs: Programs): Promise<StartedCopy> {
-  const { settings, variables, grants, directory, code, port = COPY_PORT } = plan
+  const { settings, variables, grants, directory, code, port } = plan
   const { postgres, direct = postgres } = settings
   const addresses = new Map([postgres, direct].map((name) => [name, readAddress(plan, name)]))
   const installations = await listInstallations(programs, plan.installations)
-  const routeTo = (name: string): Route => ({
-    name,
-    access: { ...grants, variables: toVariables(addresses.get(name)!, variables) }
+  const routes = [...addresses].map(([name, address]): Route => {
+    return { name, access: { ...grants, variables: withSystemRoots(toVariables(address, variables), variables) } }
   })
-  const own = direct === postgres ? undefined : routeTo(postgres)
-  const live = await LiveDatabase.inspect(programs, installations.at(-1)!.directory, routeTo(direct), own)
+  const own = direct === postgres ? undefined : routes[0]
+  const live = await LiveDatabase.inspect(programs, installations.at(-1)!.directory, routes.at(-1)!, own)
   const { facts } = live
   const installation = installations.find(({ major }) => major >= facts.major)
   if (installation === undefined) throw explainMissing(facts.major)
@@ -67,18 +93,20 @@ export async function startCopy(plan: DatabasePlan, programs: Programs): Promise
     directory: join(directory, 'postgres'),
     logins
   })
-  const placeOfCopy = (name: string): CopyPlace => ({
-    user: name === postgres ? live.serviceUser : facts.user,
+  const places = routes.map((route) => ({
+    user: route.name === postgres ? live.serviceUser : facts.user,
     database: server.name,
-    port
-  })
-  const redirected = redirectVariables(variables, placeOfCopy(postgres))
-  for (const [name, address] of addresses) redirected[name] = formatCopyAddress(address, placeOfCopy(name))
+    port: port ?? listPorts(route)[0]!
+  }))
+  const redirected = redirectVariables(variables, places[0]!)
+  for (const [at, [name, address]] of [...addresses].entries())
+    redirected[name] = formatCopyAddress(address, places[at]!)
   const openssl = facts.usesTls ? findProgram('openssl') : null
   if (openssl !== null) {
     await server.createCertificate(openssl)
     Object.assign(redirected, { NODE_EXTRA_CA_CERTS: COPY_CERTIFICATE, PGSSLROOTCERT: COPY_CERTIFICATE })
   }
-  await code.redirect({ variables: redirected }, server.socketDirectory)
-  return { server, live, major: installation.major, gaps: listGaps(live, installation.major) }
+  const ports = { ...describePorts(routes, places), ...(port !== undefined && { ports: [port] }) }
+  await code.redirect({ ...ports, variables: redirected }, server.socketDirectory)
+  return { server, live, major: installation.major, gaps: listGaps(live, server, installation.major) }
 }

@@ -26,6 +26,7 @@ import type { DatabasePlan } from './plan.ts'
 import { ORIGINAL, type PrivateServer } from './private-server.ts'
 import { Programs } from './programs.ts'
 import { NOT_REPLAYED, type Replayed, SchemaReplay, skipResponses } from './schema-replay.ts'
+import type { ServerLog } from './server-log.ts'
 import type { Session } from './session.ts'
 import { type ComparedTable, compareTables, isOfMigrationTool, isScratch } from './table-losses.ts'
 import { listTables, stampSchema, type Table } from './tables.ts'
@@ -82,6 +83,7 @@ class DatabaseRehearsal {
   readonly #compared: ComparedTable[] = []
   #live!: LiveDatabase
   #migrations!: Migrations
+  #log: ServerLog | undefined
   #major = 0
   #empty: readonly LiveRelation[] = []
   #writes: Promise<readonly Sample[]> | undefined
@@ -118,6 +120,7 @@ class DatabaseRehearsal {
     activity?.('starting a private PostgreSQL server')
     const { server, live, major, gaps } = await startCopy(this.#plan, this.#programs)
     this.#live = live
+    this.#log = server.log
     this.#major = major
     this.#migrations = new Migrations(this.#plan, server)
     this.#gaps.push(...gaps)
@@ -255,6 +258,10 @@ class DatabaseRehearsal {
       coverage,
       obstacle: obstacle?.obstacle ?? null,
       hasMigratedCopy: this.#hasMigrated,
+      publicErrors: {
+        errors: this.#log?.errors ?? [],
+        isOutputSafe: !this.#log || (own === null && !this.#log.hasLogins)
+      },
       compared: { ...replayed.counts, rows, entries: 0, files: 0, converted: 0, rollback: false },
       skipped: [...(obstacle === undefined ? [] : [obstacle.message]), ...describeGaps(coverage.notCompared)],
       ignored: [],

@@ -3,7 +3,6 @@
  * of a session, and then runs `pg_dump`, which reads in a read-only transaction.
  */
 import { join } from 'node:path'
-import type { Writable } from 'node:stream'
 import { formatSome } from '../../../src/format.ts'
 import { blame, NotRehearsed } from './obstacles.ts'
 import type { Access, Programs, Running } from './programs.ts'
@@ -28,6 +27,8 @@ export interface LiveRelation extends Named {
   /** Whether the service has any privilege on it, under any role that it can take. */
   isUsable: boolean
   hidesRows: boolean
+  /** The extension that it belongs to. */
+  extension: string | null
 }
 
 export interface LiveRole {
@@ -52,6 +53,8 @@ export interface LiveFacts extends Destination {
   owner: string
   encoding: string
   timeZone: string
+  /** The schemas in which a function may look for an unqualified name: those of the search path, and those of the extensions. */
+  schemas: string[]
   /** The row of `pg_database`, whose columns depend on the version. */
   database: Record<string, string | null> & { datname: string; datcollate: string; datctype: string }
   roles: LiveRole[]
@@ -75,7 +78,9 @@ const RELATIONS = `SELECT n.nspname AS schema, c.relname AS name, c.relkind AS k
     EXISTS (SELECT FROM acting a WHERE has_schema_privilege(a.oid, n.oid, 'USAGE') AND (a.oid = c.relowner
       OR has_table_privilege(a.oid, c.oid, 'DELETE, TRUNCATE')
       OR has_any_column_privilege(a.oid, c.oid, 'SELECT, INSERT, UPDATE'))) AS "isUsable",
-    row_security_active(c.oid) AS "hidesRows"
+    row_security_active(c.oid) AS "hidesRows",
+    (SELECT extname FROM pg_depend JOIN pg_extension e ON e.oid = refobjid
+      WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e') AS extension
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
   WHERE c.relkind IN ('r', 'p', 'm', 'v', 'S') AND ${IS_USER_SCHEMA}`
 
@@ -117,6 +122,7 @@ const selectFacts = (user: string | undefined): string => `WITH acting AS (${sel
     'owner', pg_get_userbyid(d.datdba),
     'encoding', pg_encoding_to_char(d.encoding), 'timeZone', current_setting('TimeZone'),
     'database', to_json(d),
+    'schemas', current_schemas(false) || ARRAY(SELECT nspname FROM pg_extension JOIN pg_namespace n ON n.oid = extnamespace),
     'roles', ${asJson(ROLES)},
     'memberships', ${asJson(MEMBERSHIPS)},
     'settings', ${asJson(SETTINGS)},
@@ -134,7 +140,7 @@ function checkFacts({ isDirect, identity, user, relations }: LiveFacts, service:
   if (!isDirect) throw new NotRehearsed(POOLED)
   // A migration tool would create its whole schema in the copy of another database, and nothing would be found.
   if (service !== undefined && service.identity !== identity) throw new NotRehearsed(ELSEWHERE)
-  const used = relations.filter(({ isUsable }) => isUsable)
+  const used = relations.filter(({ isUsable, extension }) => isUsable && extension === null)
   const hidden = used.filter(({ hidesRows }) => hidesRows).map(titleOf)
   if (hidden.length > 0)
     throw new NotRehearsed(
@@ -160,11 +166,18 @@ const withVariables = (access: Access, variables: Record<string, string>): Acces
 const OWN_VARIABLES = { PGAPPNAME: APPLICATION_NAME, PGCONNECT_TIMEOUT: '20' }
 
 async function ask<Row>(programs: Programs, directory: string, { name, access }: Route, query: string): Promise<Row> {
+  const hasUser = access.variables?.['PGUSER'] !== undefined
+  const fix = hasUser
+    ? 'correct that address, or let the service reach it'
+    : 'add the user and the password to that address'
   const output = await programs
     .run(psqlWords(directory), withVariables(access, { ...OWN_VARIABLES, PGCLIENTENCODING: 'UTF8' }), query)
-    .catch(blame(`the database at ${name} could not be read; correct that address, or let the service reach it`))
+    .catch(blame(`the database at ${name} could not be read; ${fix}`))
   return JSON.parse(output)
 }
+
+/** An extension such as pg_cron shows each role only its own rows. The application's own tables must not do that. */
+const isCopied = ({ isReadable, hidesRows }: LiveRelation): boolean => isReadable && !hidesRows
 
 export class LiveDatabase {
   readonly facts: LiveFacts
@@ -172,6 +185,7 @@ export class LiveDatabase {
   readonly serviceUser: string
   readonly #programs: Programs
   readonly #access: Access
+  #omittedExtensions: readonly string[] = []
 
   /**
    * @param direct the address that is dumped
@@ -193,25 +207,38 @@ export class LiveDatabase {
     this.#access = access
   }
 
+  /** Leaves some extensions out of the dump, together with their tables. */
+  omitExtensions(names: readonly string[]): void {
+    this.#omittedExtensions = names
+  }
+
+  get #relations(): LiveRelation[] {
+    return this.facts.relations.filter(({ extension }) => !this.#omittedExtensions.includes(extension ?? ''))
+  }
+
   /** The tables that the copy gets. The role cannot use the others, which may belong to another application. */
   get tables(): LiveRelation[] {
-    return this.facts.relations.filter(({ kind, isReadable }) => isReadable && (kind === 'r' || kind === 'm'))
+    return this.#relations.filter((one) => isCopied(one) && (one.kind === 'r' || one.kind === 'm'))
   }
 
   /** The tables that the copy lacks. A migration can still change them, as through a cascade or a function of their owner. */
   get omitted(): LiveRelation[] {
-    return this.facts.relations.filter(({ kind, isReadable }) => !isReadable && kind === 'r')
+    return this.#relations.filter((one) => !isCopied(one) && one.kind === 'r')
   }
 
   /** Starts to write a dump as SQL. It gives up instead of queueing behind a lock. */
-  dump(directory: string, flags: readonly string[], output: Writable): Promise<Running> {
-    const unread = this.facts.relations.filter(({ isReadable }) => !isReadable)
+  dump(directory: string, flags: readonly string[]): Promise<Running> {
+    const unread = this.#relations.filter((one) => !isCopied(one))
+    const kept = this.facts.extensions.filter(({ name }) => !this.#omittedExtensions.includes(name))
+    // Only PostgreSQL 17 can name those to leave out. A list of the others turns off large objects, unless they are asked for.
+    const selection = ['--blobs', ...kept.map(({ name }) => `--extension=${identifier(name)}`)]
     const words = [
       join(directory, 'pg_dump'),
       ...['--no-password', '--no-subscriptions', '--no-tablespaces', '--no-security-labels', '--lock-wait-timeout=5s'],
       ...unread.map((one) => `--exclude-table${one.kind === 'S' ? '-data' : ''}=${qualify(one)}`),
+      ...(this.#omittedExtensions.length === 0 ? [] : selection),
       ...flags
     ]
-    return this.#programs.start(words, this.#access, output)
+    return this.#programs.start(words, this.#access)
   }
 }

@@ -55,6 +55,7 @@ export class Migrations {
   async run(follow = (ended: StartedMigration['ended']): Promise<unknown> => ended): Promise<Leg['failure']> {
     const { code, signal } = this.#plan
     const said: string[] = []
+    this.#server.log.clear()
     const command = await code.migrate((line) => {
       if (said.push(line) > MAX_LINES) said.shift()
     })
@@ -75,6 +76,8 @@ export class Migrations {
     signal.throwIfAborted()
     if (isInterrupted && !isCut)
       throw new NotRehearsed('"migrateOnce" was killed on the copy', { cause: new Error(reason) })
-    return status === 0 ? null : { step: '"migrateOnce"', reason, said }
+    if (status === 0) return null
+    this.#server.checkOmitted('"migrateOnce" failed on the copy', new Error(reason))
+    return { step: '"migrateOnce"', reason, said }
   }
 }

@@ -47,7 +47,7 @@ export interface DatabasePlan {
   code: RehearsedCode
   /** The requests to replay, or the reason why no version is started. */
   traffic: Traffic | string
-  /** The port on which the code finds the copy. @default `COPY_PORT` */
+  /** The only port on which the code finds the copy. @default those of the live addresses */
   port?: number
   /** The tables beyond this total size are left empty at first. @default 16 MiB */
   smallBytes?: number

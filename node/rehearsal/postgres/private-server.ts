@@ -6,13 +6,16 @@
 import { randomBytes } from 'node:crypto'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { pipeline } from 'node:stream/promises'
 import { setTimeout as delay } from 'node:timers/promises'
-import { unlessCode } from '../../../src/error-codes.ts'
-import { formatSome } from '../../../src/format.ts'
+import { errorMessage, unlessCode } from '../../../src/error-codes.ts'
 import { COPY_CERTIFICATE, COPY_DIRECTORY, COPY_KEY, COPY_PORT } from '../../host-protocol/database-copy.ts'
+import { keepSearchPath } from './dump-filter.ts'
+import { BUILT_IN, cronSettings, explainOmitted, findOmitted, type OmittedExtension } from './extensions.ts'
 import { type LiveDatabase, type LiveFacts, type LiveRelation, qualify } from './live-database.ts'
 import { blame, NotRehearsed } from './obstacles.ts'
 import type { Access, Installation, Programs } from './programs.ts'
+import { LOG_SETTINGS, ServerLog } from './server-log.ts'
 import { identifier, literal, psqlWords, Session } from './session.ts'
 
 const ADMINISTRATOR = 'upstart_rehearsal'
@@ -34,13 +37,23 @@ const SERVER_SETTINGS = {
   max_wal_size: '256MB',
   autovacuum: 'off',
   max_locks_per_transaction: 512,
-  maintenance_work_mem: '64MB'
+  maintenance_work_mem: '64MB',
+  ...LOG_SETTINGS
 }
 
-const SESSION_OPTIONS = '-c search_path=pg_catalog -c jit=off -c work_mem=32MB -c statement_timeout=0'
+const SESSION_OPTIONS = '-c jit=off -c work_mem=32MB -c statement_timeout=0'
 /** The line of `postmaster.pid` that has the state of the server. */
 const STATE_LINE = 7
 const POLL_MS = 20
+const FIRST_TO_SELECT_EXTENSIONS = 14
+
+/** Old rows need not meet such a constraint, but a load would check them. A child table follows its parent. */
+const NOT_VALID = `SELECT format('ALTER %s DROP CONSTRAINT %I', target, conname) AS drop,
+    format('ALTER %s ADD CONSTRAINT %I %s; COMMENT ON CONSTRAINT %2$I ON %4$s IS %5$L', target, conname, pg_get_constraintdef(c.oid),
+      regexp_replace(target, '^TABLE ', ''), obj_description(c.oid, 'pg_constraint')) AS add
+  FROM pg_constraint c,
+    LATERAL (SELECT CASE WHEN conrelid = 0 THEN 'DOMAIN ' || contypid::regtype ELSE 'TABLE ' || conrelid::regclass END AS target) named
+  WHERE contype IN ('c', 'n') AND NOT convalidated AND coninhcount = 0`
 
 function createRoles({ roles, memberships, settings }: LiveFacts, logins: readonly string[]): string[] {
   const created = roles.map(
@@ -95,6 +108,8 @@ export class PrivateServer {
   readonly socketDirectory: string
   /** A file that the server may write and read with COPY. */
   readonly transferFile: string
+  log!: ServerLog
+  omittedExtensions: readonly OmittedExtension[] = []
   readonly #init: ServerInit
   readonly #password = randomBytes(24).toString('hex')
   #control!: Session
@@ -103,7 +118,7 @@ export class PrivateServer {
   static async start(init: ServerInit): Promise<PrivateServer> {
     const server = new PrivateServer(init)
     await server.#start().catch(blame('the private PostgreSQL server could not be started'))
-    await server.#checkExtensions()
+    await server.#chooseExtensions()
     return server
   }
 
@@ -123,9 +138,11 @@ export class PrivateServer {
     const flags = ['--no-sync', '--no-locale', '--encoding=UTF8', '--auth=trust', `--pwfile=${passwordFile}`]
     await programs.run([join(installation.directory, 'initdb'), ...flags, '-U', ADMINISTRATOR, '-D', data], access)
     writeFileSync(join(data, 'pg_hba.conf'), `local all ${ADMINISTRATOR} password\nlocal all all trust\n`)
-    const settings = Object.entries({ ...SERVER_SETTINGS, timezone: live.facts.timeZone })
+    const cron = (await this.#hasCron()) ? cronSettings(ORIGINAL) : {}
+    const settings = Object.entries({ ...SERVER_SETTINGS, ...cron, timezone: live.facts.timeZone })
     const words = [join(installation.directory, 'postgres'), '-D', data, ...settings.map((one) => `--${one.join('=')}`)]
-    const { failure } = await programs.start(words, access)
+    const { child, failure } = await programs.start(words, access)
+    this.log = new ServerLog(child.stderr!, ADMINISTRATOR)
     const readState = (): string | undefined =>
       readFileSync(join(data, 'postmaster.pid'), 'utf8').split('\n')[STATE_LINE]?.trim()
     while (unlessCode(readState, undefined, 'ENOENT') !== 'ready') {
@@ -134,19 +151,38 @@ export class PrivateServer {
     }
     this.#control = await this.connect(MAINTENANCE)
     await this.#control.run('DROP DATABASE postgres', ...createRoles(live.facts, logins))
+    // Even reading a table evaluates the functions of its indexes, which may call others by their unqualified names.
+    const path = [...new Set(['pg_catalog', ...live.facts.schemas])].map(identifier).join()
+    await this.#control.run(`ALTER ROLE ${ADMINISTRATOR} SET search_path = ${path}`)
     // Some tools look for their database from this one.
     if (this.name !== 'postgres') await this.#control.run('CREATE DATABASE postgres TEMPLATE template0')
   }
 
-  async #checkExtensions(): Promise<void> {
+  /** A server does not start if it lacks a library that it is told to load. */
+  async #hasCron(): Promise<boolean> {
+    const { programs, installation, live, directory } = this.#init
+    if (!live.facts.extensions.some(({ name }) => name === 'pg_cron')) return false
+    const words = [join(installation.directory, 'postgres'), '--single', '-D', join(directory, 'data'), MAINTENANCE]
+    const query = "SELECT 'found ' || name FROM pg_available_extensions"
+    return (await programs.run(words, { writable: [directory] }, query)).includes('"found pg_cron"')
+  }
+
+  async #chooseExtensions(): Promise<void> {
     const { live, installation } = this.#init
-    const available = await this.#control.value<string[]>('SELECT array_agg(name) FROM pg_available_extensions')
-    const missing = live.facts.extensions.map(({ name }) => name).filter((name) => !available.includes(name))
-    if (missing.length === 0) return
-    const search = `apt-cache search postgresql-${installation.major} ${missing[0]}`
-    throw new NotRehearsed(
-      `the host lacks the extension ${formatSome(missing, 2)}; install its package, which "${search}" finds`
-    )
+    const names = live.facts.extensions.map(({ name }) => name).filter((name) => name !== BUILT_IN)
+    if (names.length === 0) return
+    await this.#control.run(`CREATE DATABASE ${ORIGINAL} TEMPLATE template0`)
+    await using session = await this.connect(ORIGINAL)
+    this.omittedExtensions = await findOmitted(session, names)
+    if (this.omittedExtensions.length > 0 && installation.major < FIRST_TO_SELECT_EXTENSIONS)
+      throw explainOmitted('the database could not be copied', this.omittedExtensions, installation.major)
+    live.omitExtensions(this.omittedExtensions.map(({ name }) => name))
+  }
+
+  /** @throws NotRehearsed if a failure may be due to an extension that the copy lacks */
+  checkOmitted(failure: string, cause: unknown): void {
+    if (this.omittedExtensions.length > 0 && this.log.lacksObject)
+      throw explainOmitted(failure, this.omittedExtensions, this.#init.installation.major, cause)
   }
 
   /** The name of the live database. The copy that the service uses has it too, because a migration may name it. */
@@ -175,6 +211,7 @@ export class PrivateServer {
   async restore(empty: readonly LiveRelation[]): Promise<void> {
     const { facts } = this.#init.live
     await this.drop(ORIGINAL)
+    this.log.clear()
     await this.#control
       .run(`CREATE DATABASE ${ORIGINAL} TEMPLATE template0 OWNER ${identifier(facts.owner)} ${describeLocale(facts)}`)
       .catch(
@@ -183,12 +220,7 @@ export class PrivateServer {
         )
       )
     if (empty.length === 0) await this.#load([])
-    else {
-      // The foreign keys would refuse the rows that refer to an empty table, so they exist first and are not checked.
-      await this.#load(['--schema-only'])
-      const flags = empty.map((one) => `--exclude-table-data=${qualify(one)}`)
-      await this.#load(['--data-only', ...flags], '-c session_replication_role=replica')
-    }
+    else await this.#loadWithout(empty)
     await using session = await this.connect(ORIGINAL)
     const owners = facts.extensions.map(
       ({ name, owner }) =>
@@ -199,16 +231,30 @@ export class PrivateServer {
     await session.run(...owners, ...(tables.length === 0 ? [] : [`ANALYZE ${tables.join()}`]))
   }
 
+  /** The foreign keys would refuse the rows that refer to an empty table, so they exist first and are not checked. */
+  async #loadWithout(empty: readonly LiveRelation[]): Promise<void> {
+    await this.#load(['--schema-only'])
+    await using session = await this.connect(ORIGINAL)
+    const constraints = await session.rows<{ drop: string; add: string }>(NOT_VALID)
+    // This also keeps event triggers from recording the two changes.
+    await session.run('SET session_replication_role = replica', ...constraints.map(({ drop }) => drop))
+    const flags = empty.map((one) => `--exclude-table-data=${qualify(one)}`)
+    await this.#load(['--data-only', ...flags], '-c session_replication_role=replica')
+    await session.run(...constraints.map(({ add }) => add))
+  }
+
   async #load(flags: readonly string[], options = ''): Promise<void> {
     const { programs, installation, live } = this.#init
     const words = [...psqlWords(installation.directory), '--single-transaction', '--output=/dev/null', '--file=-']
     const loader = await programs.start(words, this.#accessTo(ORIGINAL, options))
-    const dump = await live.dump(installation.directory, flags, loader.child.stdin!)
-    loader.child.stdin!.destroy()
+    const dump = await live.dump(installation.directory, flags)
+    const passed = pipeline(dump.child.stdout!, keepSearchPath, loader.child.stdin!).then(() => undefined, errorMessage)
     // If the loader fails first, the dump fails only because nobody reads it.
-    const [notLoaded, notDumped] = await Promise.all([loader.failure, dump.failure])
-    if (notLoaded === undefined && notDumped === undefined) return
-    const cause = new Error([notDumped, notLoaded].filter((one) => one !== undefined).join('\n'))
+    const [notLoaded, notDumped, notPassed] = await Promise.all([loader.failure, dump.failure, passed])
+    const reasons = [notDumped, notLoaded ?? notPassed].filter((one) => one !== undefined)
+    if (reasons.length === 0) return
+    const cause = new Error(reasons.join('\n'))
+    this.checkOmitted('the database could not be copied', cause)
     throw new NotRehearsed(`the database could not be ${notLoaded === undefined ? 'dumped' : 'copied'}`, { cause })
   }
 

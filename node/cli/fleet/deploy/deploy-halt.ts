@@ -1,13 +1,13 @@
 /** Describes a roll-out that has halted: first the cause and the program's last output, and then the verdict and the options. */
 
 import { Refusal, toRefusal } from '../../../../src/errors.ts'
-import { usualOptions } from '../../../../src/remedy.ts'
+import { formatCommand, upstart, usualOptions } from '../../../../src/remedy.ts'
 import type { RehearsalDetails } from '../../../daemon/rehearsal/results.ts'
 import { peerOfHost } from '../../../fleet/context-file.ts'
 import type { OutputLine } from '../../../host/output-log.ts'
 import { peerArgument } from '../../../operator/remedies/peer-remedies.ts'
 import { isAcceptable } from '../../../operator/status/peer-status.ts'
-import { listHalting } from '../../../operator/status/rehearsal-status.ts'
+import { listHalting, type PeerRehearsal } from '../../../operator/status/rehearsal-status.ts'
 import type { Status } from '../../../operator/status/status.ts'
 import { excerptCause, hasError, toMessageKey } from '../../../os/cause-lines.ts'
 import { describeFirstFailure, type FirstFailure } from '../../../rehearsal/report.ts'
@@ -59,7 +59,7 @@ export async function describeHalt(steps: Steps, status: Status, waited: WaitRes
   const read = async (id: string): Promise<Output> =>
     rehearsal === undefined
       ? await readServiceOutput(steps, status, id, waited)
-      : await readRehearsalOutput(steps, id, version!)
+      : await readRehearsalOutput(steps, status, rehearsal)
   const output = peer === undefined || !isFault ? { lines: [] } : await read(peer).catch(toRefusal)
   const {
     error,
@@ -114,7 +114,12 @@ const isExplainedByOutput = ({ fleetProblems = [] }: Status, { forecast, halt }:
   fleetProblems.some(({ key, kind }) => ['unhealthy', 'migration-failed'].includes(kind) && forecast.keys.includes(key))
 
 /** The output of a rehearsal may contain users' data, so a peer shows it only to a holder of the operator key. */
-async function readRehearsalOutput(steps: Steps, peer: string, version: number): Promise<Output> {
+async function readRehearsalOutput(
+  steps: Steps,
+  status: Status,
+  { peer: { peer }, result }: PeerRehearsal
+): Promise<Output> {
+  const { version, hasDatabase } = result
   const { readRemoteFindings } = await import('../../watching/remote-findings.ts')
   const { root, peer: addresses, sign: given } = steps.options
   const listed = steps.context?.keysOf('operator') ?? []
@@ -124,13 +129,14 @@ async function readRehearsalOutput(steps: Steps, peer: string, version: number):
     sign: listed.length > 0 ? listed : given
   })
   const halting = all.filter((one) => one.version === version && one.findings.some(({ halts }) => halts))
-  const explained = halting.map(explainRehearsal)
+  const explain = (one: RehearsalDetails): Output => explainWithoutRows(one, peerArgument(status, peer))
+  const explained = halting.map(hasDatabase ? explain : explainRehearsal)
   return explained.find((one) => one.error ?? one.firstFailure ?? one.isAboutRequests) ?? { lines: [] }
 }
 
 /** Returns the lines that an operator has to see before accepting the findings of a peer's rehearsal. */
-export async function quoteRehearsal(steps: Steps, peer: string, version: number): Promise<string[]> {
-  const output = await readRehearsalOutput(steps, peer, version).catch(toRefusal)
+export async function quoteRehearsal(steps: Steps, status: Status, rehearsal: PeerRehearsal): Promise<string[]> {
+  const output = await readRehearsalOutput(steps, status, rehearsal).catch(toRefusal)
   if (output instanceof Refusal) return [`the program's output could not be read: ${output.problem}`]
   const { error, firstFailure } = output
   if (error !== undefined) return [`${error.label}: ${error.reason}`]
@@ -152,6 +158,22 @@ export function explainRehearsal({ findings, failures, output, firstFailure }: R
     return { error: { label, reason: failure.reason }, lines: failure.output }
   }
   return { lines: output ?? [], isAboutRequests: output !== undefined, ...(firstFailure && { firstFailure }) }
+}
+
+/**
+ * Explains the rehearsal of a database. The output of `deploy` often ends up in the log of a CI job, and whatever a program prints
+ * after it has connected to the copy may quote a row. Only the errors that the peer has vouched for take its place (SPEC Q42).
+ */
+export function explainWithoutRows(details: RehearsalDetails, host: string): Output {
+  const explained = explainRehearsal(details)
+  const { errors = [], isOutputSafe = false } = details.publicErrors ?? {}
+  if (isOutputSafe) return explained
+  const { error, firstFailure, lines } = explained
+  const hint = `the output may quote rows, so only "${formatCommand(upstart`findings ${host}`)}" shows it`
+  if (error === undefined && firstFailure !== undefined)
+    return { lines: [], firstFailure: { ...firstFailure, output: [...errors, hint] } }
+  if (error === undefined && lines.length === 0) return { lines: [] }
+  return { lines: [], error: { label: 'error', reason: [...errors.slice(-1), hint].join('; ') } }
 }
 
 /** Reads what the code of a version has printed, as `upstart logs --host` does. */

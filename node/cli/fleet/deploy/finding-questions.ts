@@ -86,7 +86,7 @@ export async function offerToAccept(
     return false
   }
   const isWatched = steps.terminal.screen?.() !== undefined
-  const quoted = isWatched ? await quoteRehearsal(steps, first.peer.peer, version) : []
+  const quoted = isWatched ? await quoteRehearsal(steps, status, first) : []
   const only = await askAboutFindings(steps.terminal, status, version, quoted, acceptedIds)
   if (only.length === 0) return false
   // The keys that `deploy` takes from the context file are those of the release role.

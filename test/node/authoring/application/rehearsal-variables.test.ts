@@ -8,7 +8,7 @@ const parse = (rehearse: string) =>
   parseServiceFile('file', Buffer.from(`name: Desk\ncommand: x\nhosts: each\nrehearse: ${rehearse}`))
 const hostsOf = (release: string) => ({ peers: [{ peer: 'id', name: 'a', release } as PeerStatus], labels: undefined })
 
-describe('"rehearse.variables" of a service file', () => {
+describe('the settings for rehearsals in a service file', () => {
   it('Q42: the values stay as they are written, and are kept apart from the settings that earlier peers read', () => {
     const { settings } = parse('{ limit: 9m, variables: { DB_PORT: 5432, RATE: 1.50, REDIS: false } }')
     assert.deepEqual(settings.rehearsalVariables, { DB_PORT: '5432', RATE: '1.50', REDIS: 'false' })
@@ -41,6 +41,16 @@ describe('"rehearse.variables" of a service file', () => {
         entry
       )
     parse('{ variables: { API_KEY: key-for-rehearsal, DB_PASSWORD: "", BYPASS_CACHE: true, A: "db://a:rehearsal@b" } }')
+  })
+
+  it('U30: a duration may have a fraction, which the peers get as a whole number', () => {
+    const database = 'migrateOnce: x\nvariables: { URL: x }\ndatabase: { postgres: URL, lockLimit: 2.5s }'
+    const { settings } = parse(`{ limit: 1.5m }\nstartsWithin: 0.5h\nstopsWithin: 60s\n${database}`)
+    assert.deepEqual(
+      [settings.database!.lockLimit, settings.rehearse, settings.startsWithin, settings.stopsWithin],
+      ['2500ms', { limit: '90s' }, '30m', '60s']
+    )
+    assert.throws(() => parse('{ limit: 1.5 }'), /not a duration/)
   })
 
   it('U30: the name that the bundle has for them is no key of the file', () => {

@@ -139,7 +139,7 @@ describe('the rehearsal of a database on real peers', function () {
     const rename = (from: string, to: string): string =>
       live.sql(database, `UPDATE pg_extension SET extname = '${to}' WHERE extname = '${from}'`, 'admin')
     rename('plpgsql', 'absent')
-    const lacking = await deploy(runSql('SELECT')).finally(() => rename('absent', 'plpgsql'))
+    const lacking = await deploy(runSql('SELECT absent()')).finally(() => rename('absent', 'plpgsql'))
     assert.match(lacking.said, /lacks the extension absent; install .*"apt-cache search postgresql-\d+ absent"/)
     for (const { code, said } of [refused, lacking]) {
       assert.notEqual(code, 0)

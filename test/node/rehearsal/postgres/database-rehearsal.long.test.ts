@@ -246,7 +246,7 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
     })
 
     it('L54: is a missing extension, or too little disk space', async () => {
-      const extended = live.create('CREATE EXTENSION citext')
+      const extended = live.create('CREATE EXTENSION citext; CREATE TABLE notes (text citext)')
       live.sql(extended, `UPDATE pg_extension SET extname = 'absent' WHERE extname = 'citext'`, 'admin')
       const lacking = await rehearse(live.urlOf(extended), 'SELECT')
       assertWaits(lacking, /lacks the extension absent; install .*"apt-cache search postgresql-\d+ absent"/)

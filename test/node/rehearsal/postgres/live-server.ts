@@ -41,7 +41,7 @@ export class LiveServer {
   #databases = 0
 
   /** The server logs every statement, asks for passwords, and offers TLS. */
-  async start(): Promise<void> {
+  async start(configure?: () => void): Promise<void> {
     this.port = await findFreePort()
     const subject = ['-subj', '/CN=localhost', '-nodes', '-keyout', 'server.key', '-out', 'server.crt']
     this.#own(
@@ -64,6 +64,7 @@ export class LiveServer {
       join(this.directory, 'data/pg_hba.conf'),
       'local all all trust\nhost all all 127.0.0.1/32 scram-sha-256\n'
     )
+    configure?.()
     const tls = `-c ssl=on -c ssl_cert_file=../server.crt -c ssl_key_file=../server.key`
     const options = `-h 127.0.0.1 -p ${this.port} -k ${this.socketDirectory} -c fsync=off -c log_statement=all ${tls}`
     this.#own(join(INSTALLATION!, 'pg_ctl'), '-D', 'data', '-l', 'log', '-o', options, 'start')
@@ -158,12 +159,12 @@ class PlainCode implements RehearsedCode {
     this.#init = init
   }
 
-  async redirect({ variables }: Parameters<RehearsedCode['redirect']>[0], directory: string): Promise<void> {
+  async redirect({ variables, ...ports }: Parameters<RehearsedCode['redirect']>[0], directory: string): Promise<void> {
     this.variables = variables
     const [socket, certificate, key] = ['.s.PGSQL.5432', 'certificate.pem', 'key.pem'].map((one) =>
       join(directory, one)
     )
-    this.relay = await startRelay({ port: this.#init.port, socket: socket!, certificate: certificate!, key: key! })
+    this.relay = await startRelay({ ...ports, socket: socket!, certificate: certificate!, key: key! })
   }
 
   get #words(): string[] {
