@@ -4,19 +4,21 @@ import { mkdtempDisposableSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parse } from 'yaml'
-import { parseServiceFile } from '../../node/authoring/application/service-file.ts'
+import { parseServiceFile, writtenNameOf } from '../../node/authoring/application/service-file.ts'
 import { programVariables } from '../../node/library/program/host-variables.ts'
 import { MEDIAWIKI_KEYS, SERVER_FILES } from '../../scripts/src/apps/drivers/mediawiki.ts'
 import { applicationSchema, FEATURE_KEYS, featureOf } from '../../src/upgrade/application/application.ts'
 import { blocksOf, blocksUnder, readPage } from './pages.ts'
 
 describe('docs/tasks/frameworks.md', () => {
-  it('has a valid service file for Django, Rails, Next.js, PHP, Go and a shared database', () => {
+  it('has a valid service file for Django, Rails, Next.js, PHP, Go and shared databases', () => {
     const files = blocksOf(readPage('docs/tasks/frameworks.md')).filter(({ text }) => text.startsWith('name: '))
     const services = files.map(({ text, line }) => parseServiceFile(`line ${line}`, Buffer.from(text)).settings)
     assert.deepEqual(
-      services.map(({ command }) => /desk\.wsgi|shop\.wsgi|rails|next|start\.sh|bin\/desk/.exec(command)?.[0]),
-      ['desk.wsgi', 'rails', 'next', 'start.sh', 'bin/desk', 'shop.wsgi']
+      services.map(
+        ({ command }) => /desk\.wsgi|shop\.wsgi|rails|next|start\.sh|bin\/desk|server\.js/.exec(command)?.[0]
+      ),
+      ['desk.wsgi', 'rails', 'next', 'start.sh', 'bin/desk', 'shop.wsgi', 'server.js', 'rails']
     )
   })
 
@@ -37,9 +39,12 @@ describe('docs/tasks/upgrading.md', () => {
       /`deploy` refuses (.+?) while a host of the service runs 0\.(\d+)/g
     )
     const named = [...refusals].flatMap(([, keys, minor]) =>
-      keys!.match(/`\w+`/g)!.map((key) => `${key} 0.${Number(minor) + 1}.0`)
+      keys!.match(/`[\w.]+`/g)!.map((key) => `${key} 0.${Number(minor) + 1}.0`)
     )
-    assert.deepEqual(named.sort(), FEATURE_KEYS.map((key) => `\`${key}\` ${featureOf(key).since}`).sort())
+    assert.deepEqual(
+      named.sort(),
+      FEATURE_KEYS.map((key) => `\`${writtenNameOf(key)}\` ${featureOf(key).since}`).sort()
+    )
   })
 })
 
