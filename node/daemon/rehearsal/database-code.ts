@@ -26,9 +26,13 @@ import type { IsolatedHost } from './isolated-host.ts'
 
 export type Versions = Pick<RehearsalPlan, 'snapshot' | 'old' | 'next' | 'reads'>
 
+export type Command = Pick<CommandPlan, 'object' | 'peer' | 'group' | 'version' | 'module' | 'needs'>
+
 export interface DatabaseJob extends Pick<RehearsalPlan, 'work' | 'spareCodeIn'> {
   /** The release whose `migrateOnce` is rehearsed. */
-  command: Pick<CommandPlan, 'object' | 'peer' | 'group' | 'version' | 'module' | 'needs'>
+  command: Command
+  /** The earlier release that this host runs. */
+  oldCommand: Command | undefined
   /** The versions that get the requests, or the reason why none is started. */
   versions: Versions | string
   limitMs: number
@@ -36,19 +40,22 @@ export interface DatabaseJob extends Pick<RehearsalPlan, 'work' | 'spareCodeIn'>
 
 type Hooks = Pick<DatabasePlan, 'signal' | 'interim' | 'activity'> & Pick<Traffic, 'collectWrites'>
 
+function readMigration(command: Command | undefined): readonly string[] | undefined {
+  const description = command && readDescription(command.module)
+  return description && findDescribedProgram(description)?.application.migrateOnce
+}
+
 class BundledCode implements RehearsedCode, AsyncDisposable {
   readonly #job: DatabaseJob
   readonly #host: IsolatedHost
-  readonly #words: readonly string[]
   readonly #signal: AbortSignal
   readonly #stack = new AsyncDisposableStack()
   #stage: Stage | undefined
   #migrations = 0
 
-  constructor(job: DatabaseJob, host: IsolatedHost, words: readonly string[], signal: AbortSignal) {
+  constructor(job: DatabaseJob, host: IsolatedHost, signal: AbortSignal) {
     this.#job = job
     this.#host = host
-    this.#words = words
     this.#signal = signal
   }
 
@@ -56,14 +63,19 @@ class BundledCode implements RehearsedCode, AsyncDisposable {
     this.#host.offerDatabase(copy, socketDirectory)
   }
 
-  async migrate(onLine: (line: string) => void): Promise<StartedMigration> {
-    const { command, work, spareCodeIn } = this.#job
+  get hasOldMigration(): boolean {
+    return readMigration(this.#job.oldCommand) !== undefined
+  }
+
+  async migrate(code: Code, onLine: (line: string) => void): Promise<StartedMigration> {
+    const { work, spareCodeIn } = this.#job
+    const command = code === 'old' ? this.#job.oldCommand! : this.#job.command
     const attemptDirectory = join(work, `migration-${++this.#migrations}`, 'state')
     const spare = spareCodeIn === undefined ? undefined : new SpareCode(spareCodeIn, command.object)
     makeDirectories(attemptDirectory)
     await spare?.lend(attemptDirectory)
     const plan = { ...command, role: 'once', title: 'migrateOnce', installs: true } as const
-    const started = await this.#host.startCommand({ ...plan, attemptDirectory, words: this.#words }, onLine)
+    const started = await this.#host.startCommand({ ...plan, attemptDirectory, words: readMigration(command)! }, onLine)
     const end = async (): Promise<void> => {
       await started.kill('the rehearsal has ended it')
       await spare?.reclaim(attemptDirectory, parkIn(this.#host))
@@ -120,10 +132,10 @@ export async function rehearseBundledDatabase(
 ): Promise<RehearsalReport> {
   const { command, versions, limitMs } = job
   const program = findDescribedProgram(readDescription(command.module)!)!
-  const { database, migrateOnce, scratchTables = [] } = program.application
+  const { database, scratchTables = [] } = program.application
   const { network, files } = grantedNeeds(command.needs, allowed)
   const { bwrap } = await resolveSandbox('bwrap')
-  await using code = new BundledCode(job, host, migrateOnce!, hooks.signal)
+  await using code = new BundledCode(job, host, hooks.signal)
   return await rehearseDatabase({
     ...hooks,
     settings: database!,

@@ -101,13 +101,14 @@ export async function rehearseHostedDatabase(peer: RehearsingPeer, order: Rehear
     return describeInterrupted(databaseSubjectOf(init), { why: NOT_SERVING, obstacle: 'error' })
   const running = objects.serving(object)
   const { current } = core.objects.get(object)!.state
-  const withoutReplay = (from: string): Promise<Rehearsed> =>
-    rehearseDatabaseOnPeer({ ...init, from, snapshot: () => Promise.reject(new Error(from)) })
-  if (current === null) return await withoutReplay('this host runs no earlier version')
-  if (running === undefined) return await withoutReplay(NOT_SERVING)
+  const withoutReplay = (from: string) => ({ ...init, from, snapshot: () => Promise.reject(new Error(from)) })
+  if (current === null) return await rehearseDatabaseOnPeer(withoutReplay('this host runs no earlier version'))
   const isEarlier = current.version < init.entry.version && core.log.at(current.version)?.hash === current.entry
-  if (!isEarlier) return await withoutReplay('the version on this host does not precede the release')
-  return await rehearseDatabaseOnPeer({ ...init, ...(await describeServing(peer, object, running, true)) })
+  if (!isEarlier)
+    return await rehearseDatabaseOnPeer(withoutReplay('the version on this host does not precede the release'))
+  const serving =
+    running === undefined ? withoutReplay(NOT_SERVING) : await describeServing(peer, object, running, true)
+  return await rehearseDatabaseOnPeer({ ...init, ...serving, oldVersion: current.version })
 }
 
 function describePeer(peer: RehearsingPeer, { entry: hash, directory, ...order }: RehearsalOrder) {

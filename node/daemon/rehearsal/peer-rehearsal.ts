@@ -27,7 +27,7 @@ import type { HostOptions } from '../../host/options.ts'
 import { lacksSpace } from '../../os/system-errors.ts'
 import type { Obstacle, RehearsalReport } from '../../rehearsal/report.ts'
 import { unpackRollback } from '../../rehearsal/rollback.ts'
-import type { Versions } from './database-code.ts'
+import type { Command, Versions } from './database-code.ts'
 import { neededBytes } from './needed-space.ts'
 import type { RehearsalJob } from './rehearsal-main.ts'
 import { restorePriority } from './rehearsal-priority.ts'
@@ -98,6 +98,8 @@ export interface PeerRehearsalInit extends Pick<Plan, 'spareCodeIn'>, Pick<Rehea
 export interface DatabaseRehearsalInit extends Omit<PeerRehearsalInit, 'from'> {
   /** The version that is serving, or the reason why no requests are replayed. */
   from: PeerRehearsalInit['from'] | string
+  /** The version on this host, even if it is not serving. @default it does not precede the release */
+  oldVersion?: number
 }
 
 /** Ends a rehearsal early. The message says why, and contains no users' data. */
@@ -353,11 +355,20 @@ async function compareDatabase(
     return { old, next, snapshot, reads: sample.reads(performance.now()) }
   }
   const versions = typeof from === 'string' ? from : await prepare(from)
-  const command = { ...(await commandVersion(schema, object, entry.version, bundlePath)), peer, group }
+  const planCommand = async (version: number): Promise<Command> => ({
+    ...(await commandVersion(schema, object, version, bundlePath)),
+    peer,
+    group
+  })
+  const command = await planCommand(entry.version)
+  // A repair must not depend on the code that it replaces.
+  const doWithout = (error: unknown): undefined =>
+    void init.log(`the old code cannot be rehearsed: ${errorMessage(error)}`)
+  const oldCommand = init.oldVersion === undefined ? undefined : await planCommand(init.oldVersion).catch(doWithout)
   makeDirectories(work)
   signal.throwIfAborted()
   const limitMs = Math.max(0, run.begun + COMPARING_SHARE * init.limitMs - performance.now())
-  child.send({ host: { ...host, ...PATIENT }, database: { command, versions, work, spareCodeIn, limitMs } })
+  child.send({ host: { ...host, ...PATIENT }, database: { command, oldCommand, versions, work, spareCodeIn, limitMs } })
   return describeReport(subject, await awaitReport(child, limitMs, signal), [])
 }
 

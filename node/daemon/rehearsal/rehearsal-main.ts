@@ -90,8 +90,8 @@ async function rehearse(
 
 async function rehearseShared({ host: options, database }: SharedJob, signal: AbortSignal): Promise<RehearsalReport> {
   const { rehearseBundledDatabase } = await import('./database-code.ts')
-  const { command, versions } = database
-  const needs = [command.needs, typeof versions === 'string' ? undefined : versions.old.needs]
+  const { command, oldCommand, versions } = database
+  const needs = [command.needs, oldCommand?.needs, typeof versions === 'string' ? undefined : versions.old.needs]
   const { host, mask } = isolate(options, needs, command.module)
   const masked = ({ findings, upgrade, firstFailure, ...report }: RehearsalReport): RehearsalReport => ({
     ...report,

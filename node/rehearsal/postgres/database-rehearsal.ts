@@ -12,7 +12,7 @@ import { exactDuration, parseDuration } from '../../../src/schedule/duration.ts'
 import { DEFAULT_LOCK_LIMIT } from '../../../src/upgrade/application/database.ts'
 import { freeBytes } from '../../files/state-files.ts'
 import { lacksSpace } from '../../os/system-errors.ts'
-import { describeGaps, partition, placeOf } from '../coverage.ts'
+import { ALL_DATA, describeGaps, partition, placeOf } from '../coverage.ts'
 import { type Finding, worstFirst } from '../findings.ts'
 import type { Sample } from '../replay/samples.ts'
 import { emptyLeg, type Gap, type Leg, type RehearsalReport } from '../report.ts'
@@ -21,7 +21,7 @@ import { startCopy } from './copy-setup.ts'
 import { type LiveDatabase, type LiveRelation, qualify, titleOf } from './live-database.ts'
 import { LockWatch } from './lock-watch.ts'
 import { Migrations } from './migrations.ts'
-import { NotRehearsed } from './obstacles.ts'
+import { NotRehearsed, OVERRIDE_VARIABLES } from './obstacles.ts'
 import type { DatabasePlan } from './plan.ts'
 import { ORIGINAL, type PrivateServer } from './private-server.ts'
 import { Programs } from './programs.ts'
@@ -41,6 +41,13 @@ const COPIES = 3
 const RESERVE_BYTES = 384 * MIB
 
 const KILLED = new NotRehearsed('the rehearsal ended early')
+const OLD_FAILS_TOO = `not rehearsed: the old release's "migrateOnce" fails on the copy too; ${OVERRIDE_VARIABLES}`
+const NOT_MIGRATED: Gap = {
+  ...ALL_DATA,
+  element: 'data of the database',
+  cause: 'error',
+  reason: '"migrateOnce" did not succeed on the copy'
+}
 const NOT_CONNECTED = '"migrateOnce" has succeeded without connecting to the copy; let it take its address from'
 
 const sum = (counts: readonly number[]): number => counts.reduce((total, count) => total + count, 0)
@@ -90,6 +97,9 @@ class DatabaseRehearsal {
   #locks: Finding[] = []
   #schemaChanges: Finding[] = []
   #failure: Leg['failure'] = null
+  #oldFailure: Leg['failure'] = null
+  /** Whether the failure of the command counts against the release. */
+  #isBlamed = false
   #hasMigrated = false
   #replayed: Replayed = NOT_REPLAYED
 
@@ -126,7 +136,7 @@ class DatabaseRehearsal {
     this.#gaps.push(...gaps)
     let trial = await this.#try(server, chooseEmpty(this.#live.tables, smallBytes))
     if (trial.outcome === 'incomplete') trial = await this.#try(server, [])
-    if (trial.outcome === 'failed') return
+    if (trial.outcome === 'failed') return await this.#judgeFailure()
     this.#hasMigrated = true
     await this.#compare(server, trial)
     if (typeof traffic === 'string') return void this.#gaps.push(skipResponses(traffic))
@@ -177,7 +187,9 @@ class DatabaseRehearsal {
     const schema = await stampSchema(session)
     const mark = await session.value<string>('SELECT txid_current()::text')
     const sessions = await countSessions(session, this.#major)
-    const failure = await this.#migrations.run((ended) => watch.follow(ended, () => this.#judgeLocks(watch, tables)))
+    const failure = await this.#migrations.run('next', (ended) =>
+      watch.follow(ended, () => this.#judgeLocks(watch, tables))
+    )
     const isSchemaChanged = schema !== (await stampSchema(session))
     const trial = (outcome: Trial['outcome']): Trial => ({ tables, mark, isSchemaChanged, outcome })
     // A command with a short `lock_timeout` may have failed at an empty table between two polls.
@@ -189,6 +201,19 @@ class DatabaseRehearsal {
     const emptyBytes = sum(this.#empty.map(({ bytes }) => bytes))
     const wantsRows = typeof this.#plan.traffic !== 'string' && emptyBytes > 0 && emptyBytes <= REPLAYED_BYTES
     return trial(wantsRows && isSchemaChanged ? 'incomplete' : 'succeeded')
+  }
+
+  /** The old release's command works in production, so its failure shows that the sandbox lacks something. */
+  async #judgeFailure(): Promise<void> {
+    const { code, activity } = this.#plan
+    this.#gaps.push(NOT_MIGRATED)
+    if (code.hasOldMigration) {
+      activity?.('running the old "migrateOnce" to confirm a failure')
+      await this.#migrations.reset()
+      this.#oldFailure = await this.#migrations.run('old')
+      if (this.#oldFailure !== null) throw new NotRehearsed(OLD_FAILS_TOO)
+    }
+    this.#isBlamed = true
   }
 
   #judgeLocks({ longest }: LockWatch, tables: readonly Table[]): void {
@@ -242,7 +267,7 @@ class DatabaseRehearsal {
     const replayed = this.#replayed
     const failure = this.#failure
     const findings = [
-      ...(failure === null ? [] : [describeFailure(failure.reason)]),
+      ...(this.#isBlamed ? [describeFailure(failure!.reason)] : []),
       ...this.#compared.flatMap((one) => one.findings),
       ...this.#schemaChanges,
       ...this.#locks,
@@ -268,7 +293,7 @@ class DatabaseRehearsal {
       lacking: [],
       collections: [],
       converted: null,
-      oldFailure: replayed.oldFailure,
+      oldFailure: this.#oldFailure ?? replayed.oldFailure,
       firstFailure: replayed.firstFailure,
       upgrade: { ...emptyLeg(), failure: failure ?? replayed.failure ?? own },
       rollback: null
@@ -280,7 +305,7 @@ const describeFailure = (reason: string): Finding => ({
   kind: 'failure',
   after: 'upgrade',
   subject: 'migrateOnce',
-  cause: '"migrateOnce" failed on a copy of the database',
+  cause: '"migrateOnce" failed on a copy of the database, so nothing was compared',
   unit: 'call',
   count: 1,
   of: 1,

@@ -2,7 +2,7 @@
 import { addAbortListener } from 'node:events'
 import type { Leg } from '../report.ts'
 import { NotRehearsed } from './obstacles.ts'
-import type { DatabasePlan, StartedMigration } from './plan.ts'
+import type { Code, DatabasePlan, StartedMigration } from './plan.ts'
 import { ORIGINAL, type PrivateServer } from './private-server.ts'
 import { identifier } from './session.ts'
 
@@ -52,11 +52,14 @@ export class Migrations {
    * @param follow the command is killed once this resolves. By default, it waits for the command.
    * @throws NotRehearsed if the command was killed from outside
    */
-  async run(follow = (ended: StartedMigration['ended']): Promise<unknown> => ended): Promise<Leg['failure']> {
+  async run(
+    version: Code,
+    follow = (ended: StartedMigration['ended']): Promise<unknown> => ended
+  ): Promise<Leg['failure']> {
     const { code, signal } = this.#plan
     const said: string[] = []
     this.#server.log.clear()
-    const command = await code.migrate((line) => {
+    const command = await code.migrate(version, (line) => {
       if (said.push(line) > MAX_LINES) said.shift()
     })
     let hasEnded = false

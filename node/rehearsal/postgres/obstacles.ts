@@ -11,6 +11,9 @@ export class NotRehearsed extends Error {
   }
 }
 
+/** The remedy for whatever fails in the sandbox for the old version too. */
+export const OVERRIDE_VARIABLES = 'if it needs another service, set rehearse: { variables: … } in the service file'
+
 /** Returns a handler that gives the failure of a program a message without users' data. */
 export const blame =
   (message: string) =>

@@ -18,8 +18,10 @@ export interface StartedMigration {
 export interface RehearsedCode {
   /** Lets all later processes reach the copy. @param socketDirectory is mounted at `COPY_DIRECTORY` */
   redirect(copy: DatabaseCopy, socketDirectory: string): Promise<void> | void
-  /** Starts `migrateOnce`. */
-  migrate(onLine: (line: string) => void): Promise<StartedMigration>
+  /** Whether there is an old version, and it has `migrateOnce` too. */
+  readonly hasOldMigration: boolean
+  /** Starts the `migrateOnce` of a version. */
+  migrate(code: Code, onLine: (line: string) => void): Promise<StartedMigration>
   /** Starts a version, calls `use` while it serves, and stops it. It rejects if the version does not start or exits. */
   serve(code: Code, onLine: (line: string) => void, use: (target: Target) => Promise<void>): Promise<void>
 }

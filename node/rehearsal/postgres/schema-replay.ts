@@ -21,7 +21,7 @@ import type { Compared, Gap, Leg, RehearsalReport } from '../report.ts'
 import { compareRounds } from '../responses/responses.ts'
 import { isHostFailure } from '../stage.ts'
 import type { Migrations } from './migrations.ts'
-import { NotRehearsed } from './obstacles.ts'
+import { NotRehearsed, OVERRIDE_VARIABLES } from './obstacles.ts'
 import type { Code, DatabasePlan, Traffic } from './plan.ts'
 import type { PrivateServer } from './private-server.ts'
 
@@ -81,6 +81,7 @@ const NAMES: Readonly<Record<Role, string>> = { old: 'the old code', next: 'the 
 const RULES = { after: 'upgrade', subtypes: [], omitsVersions: true } as const
 const UNTIL_RESTART = 'this lasts until the old code is restarted'
 const RECOVERS = 'a retry succeeded'
+const OLD_DOES_NOT_START = `the old code does not start even on the unmigrated copy; ${OVERRIDE_VARIABLES}`
 const FAILS_NEXT_TO_OLD = '"migrateOnce" succeeded on the copy, but failed when it ran next to the old code'
 
 /** Whether a request has got a worse response than it had from the live service. */
@@ -165,7 +166,7 @@ export class SchemaReplay {
     await migrations.reset()
     const { failure, lines } = await this.#serve('old', async (target, served) => {
       await this.#warm(target)
-      this.#failure = await migrations.run()
+      this.#failure = await migrations.run('next')
       if (this.#failure !== null) return
       this.#runs.set('running', served)
       served.lines.length = 0
@@ -253,8 +254,13 @@ export class SchemaReplay {
   #judge(control: Served): Replayed {
     if (!control.hasStarted) {
       const oldFailure = { step: 'its start on the copy', reason: control.failure!, said: control.lines }
-      const reason = 'the old code does not start on the copy even before the migration, and may need other services'
-      return { ...NOT_REPLAYED, gaps: [skipResponses(reason)], oldFailure }
+      const next = this.#runs.get('next')!
+      const failure = next.failure === undefined ? null : { step: NAMES.next, reason: next.failure, said: next.lines }
+      const unstarted = { ...NOT_REPLAYED, oldFailure, failure }
+      // If the schema is unchanged, the comparison of the data has covered all that the migration did.
+      if (!this.#init.isSchemaChanged) return { ...unstarted, gaps: [skipResponses(OLD_DOES_NOT_START)] }
+      const gaps = [skipResponses('the old code does not start on the copy')]
+      return { ...unstarted, gaps, obstacle: new NotRehearsed(`not rehearsed: ${OLD_DOES_NOT_START}`) }
     }
     const verdicts = [...this.#runs].map(([role, served]) => this.#judgeRun(role, served, control))
     // What fails after a restart too is reported once.

@@ -98,7 +98,7 @@ describe('the rehearsal of a database on real peers', function () {
     live.sql(database, `SELECT count(*) FROM pg_attribute WHERE attname = '${name}'`) !== '0'
 
   it('L54: a first release is rehearsed, over TLS', async () => {
-    const { code, said } = await deploy(runSql('ALTER TABLE orders ADD channel text'))
+    const { code, said } = await deploy(runSql('ALTER TABLE orders ADD IF NOT EXISTS channel text'))
     assert.equal(code, 0, said)
     assert.match(said, /checked: .*"migrateOnce" on a copy of the database, 1 row/)
     assert.ok(hasColumn('channel'))

@@ -222,7 +222,14 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
     it('Q43: keeps the findings about the data if the application cannot start without other services', async () => {
       const report = await rehearse(create(CUSTOMERS), 'DELETE FROM customers', { traffic })
       assert.deepEqual([listHalting(report), report.obstacle], [['lost:table:customers'], null])
-      assert.match(report.skipped.join(), /may need other services/)
+      assert.match(report.skipped.join(), /rehearse: { variables/)
+    })
+
+    it('L54: a new schema waits, with both errors, if the application cannot start without other services', async () => {
+      const report = await rehearse(create(CUSTOMERS), ADD_COLUMN, { traffic })
+      assert.deepEqual([listHalting(report), report.obstacle], [[], 'error'])
+      assert.match(report.skipped[0]!, /^not rehearsed: the old code does not start.*rehearse: { variables/)
+      for (const failure of [report.oldFailure, report.upgrade.failure]) assert.match(failure!.reason, /Redis/)
     })
   })
 
@@ -243,6 +250,21 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
       const activity = (text: string): void =>
         void (text.startsWith('running') && setTimeout(() => stopped.abort(), 500))
       assertWaits(await rehearse(url, 'SELECT pg_sleep(170)', { signal: stopped.signal, activity }), /ran out of time/)
+    })
+
+    it('L54: is a failure that the old migration shares, whereas any other failure is a finding', async () => {
+      const url = create(CUSTOMERS)
+      const needing = (service: string): string => `DO $$ BEGIN RAISE '${service} cannot be reached'; END $$`
+      const shared = await rehearse(url, needing('the queue'), { oldMigration: needing('Redis') })
+      assertWaits(shared, /^not rehearsed: .* fails on the copy too; .*rehearse: { variables/)
+      assert.deepEqual([shared.findings, shared.hasMigratedCopy], [[], false])
+      assert.match(shared.oldFailure!.reason, /Redis cannot/)
+      assert.match(shared.upgrade.failure!.reason, /the queue cannot/)
+      // The old command must not meet what the failed one has left.
+      const own = await rehearse(url, 'DROP TABLE customers; TABLE typo', { oldMigration: 'TABLE customers' })
+      assert.deepEqual([listHalting(own), own.obstacle], [['failure:migrateOnce'], null])
+      assert.match(summarize(own.findings[0]!), /nothing was compared/)
+      assert.match(own.skipped.join(), /data of the database, because "migrateOnce" did not succeed/)
     })
 
     it('L54: is a missing extension, or too little disk space', async () => {

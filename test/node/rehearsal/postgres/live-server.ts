@@ -148,14 +148,21 @@ class Connection {
  */
 export type Routes = Partial<Record<Code, Record<string, string>>>
 
+interface PlainInit {
+  port: number
+  migration: string
+  oldMigration?: string | undefined
+  routes: Routes
+}
+
 /** Runs the migration with `psql`, and serves each request with one statement. */
 class PlainCode implements RehearsedCode {
   variables: Record<string, string | undefined> = {}
   relay: Awaited<ReturnType<typeof startRelay>> | undefined
   migrations = 0
-  readonly #init: { port: number; migration: string; routes: Routes }
+  readonly #init: PlainInit
 
-  constructor(init: { port: number; migration: string; routes: Routes }) {
+  constructor(init: PlainInit) {
     this.#init = init
   }
 
@@ -171,9 +178,13 @@ class PlainCode implements RehearsedCode {
     return ['-XqAt', '-v', 'ON_ERROR_STOP=1', this.variables['DATABASE_URL']!]
   }
 
-  async migrate(onLine: (line: string) => void) {
+  get hasOldMigration(): boolean {
+    return this.#init.oldMigration !== undefined
+  }
+
+  async migrate(code: Code, onLine: (line: string) => void) {
     this.migrations += 1
-    const { migration } = this.#init
+    const migration = code === 'old' ? this.#init.oldMigration! : this.#init.migration
     const child = migration === '' ? spawn('cat') : spawn(join(INSTALLATION!, 'psql'), this.#words)
     child.stdin.end(migration)
     let reason = ''
@@ -216,10 +227,10 @@ export const sampleOf = (method: string, target: string) => ({
 })
 
 /** @param migration a script for `psql`. If it is empty, the command does not connect. */
-export async function rehearse(url: string, migration: string, more: Partial<DatabasePlan> & { routes?: Routes } = {}) {
+export async function rehearse(url: string, migration: string, more: Partial<DatabasePlan> & Partial<PlainInit> = {}) {
   const directory = mkdtempSync(join(tmpdir(), 'rehearsal-'))
   const port = await findFreePort()
-  const code = new PlainCode({ port, migration, routes: more.routes ?? {} })
+  const code = new PlainCode({ port, migration, oldMigration: more.oldMigration, routes: more.routes ?? {} })
   try {
     const report = await rehearseDatabase({
       settings: { postgres: 'DATABASE_URL' },
