@@ -2,9 +2,11 @@
  * Rehearses `migrateOnce` on a private copy of a PostgreSQL database (SPEC Q42, Q43).
  *
  * 1. The database is copied into a private server. Large tables stay empty at first, and are locked, so that any use of them shows.
- * 2. The command runs on a clone of that copy, while its locks are watched. If the large tables matter, both steps are repeated with them.
+ * 2. The command runs on a clone of that copy, while its locks are watched.
  * 3. The clone is compared with the copy.
  * 4. The sampled requests are replayed on the old and the new code.
+ *
+ * A partial copy can only pass a release. If the large tables matter, or if anything would halt, all steps are repeated on a full copy.
  */
 import { errorMessage } from '../../../src/error-codes.ts'
 import { formatCount } from '../../../src/format.ts'
@@ -13,17 +15,17 @@ import { DEFAULT_LOCK_LIMIT } from '../../../src/upgrade/application/database.ts
 import { freeBytes } from '../../files/state-files.ts'
 import { lacksSpace } from '../../os/system-errors.ts'
 import { ALL_DATA, describeGaps, partition, placeOf } from '../coverage.ts'
-import { type Finding, worstFirst } from '../findings.ts'
+import { excused, type Finding, worstFirst } from '../findings.ts'
 import type { Sample } from '../replay/samples.ts'
 import { emptyLeg, type Gap, type Leg, type RehearsalReport } from '../report.ts'
 import { compareCatalogs } from './catalog-changes.ts'
-import { startCopy } from './copy-setup.ts'
-import { type LiveDatabase, type LiveRelation, qualify, titleOf } from './live-database.ts'
+import { type StartedCopy, startCopy } from './copy-setup.ts'
+import { type LiveRelation, qualify, titleOf } from './live-database.ts'
 import { LockWatch } from './lock-watch.ts'
 import { Migrations } from './migrations.ts'
 import { NotRehearsed, OVERRIDE_VARIABLES } from './obstacles.ts'
 import type { DatabasePlan } from './plan.ts'
-import { ORIGINAL, type PrivateServer } from './private-server.ts'
+import { ORIGINAL } from './private-server.ts'
 import { Programs } from './programs.ts'
 import { NOT_REPLAYED, type Replayed, SchemaReplay, skipResponses } from './schema-replay.ts'
 import type { ServerLog } from './server-log.ts'
@@ -49,6 +51,9 @@ const NOT_MIGRATED: Gap = {
   reason: '"migrateOnce" did not succeed on the copy'
 }
 const NOT_CONNECTED = '"migrateOnce" has succeeded without connecting to the copy; let it take its address from'
+const ONLY_PARTIAL = 'only a copy with empty tables has shown this'
+
+class NotConnected extends NotRehearsed {}
 
 const sum = (counts: readonly number[]): number => counts.reduce((total, count) => total + count, 0)
 
@@ -82,26 +87,48 @@ interface Trial {
   outcome: 'succeeded' | 'failed' | 'incomplete'
 }
 
+/** What one copy has shown so far. */
+class Observations {
+  readonly gaps: Gap[] = []
+  readonly compared: ComparedTable[] = []
+  locks: Finding[] = []
+  schemaChanges: Finding[] = []
+  failure: Leg['failure'] = null
+  oldFailure: Leg['failure'] = null
+  /** Whether the failure of the command counts against the release. */
+  isBlamed = false
+  hasMigrated = false
+  replayed: Replayed = NOT_REPLAYED
+
+  get findings(): Finding[] {
+    return [
+      ...(this.isBlamed ? [describeFailure(this.failure!.reason)] : []),
+      ...this.compared.flatMap((one) => one.findings),
+      ...this.schemaChanges,
+      ...this.locks,
+      ...this.replayed.findings
+    ]
+  }
+
+  get wouldHalt(): boolean {
+    return this.replayed.obstacle !== undefined || this.findings.some(({ halts }) => halts)
+  }
+}
+
 class DatabaseRehearsal {
   readonly #plan: DatabasePlan
   readonly #programs: Programs
   readonly #endsAt: number
-  readonly #gaps: Gap[] = []
-  readonly #compared: ComparedTable[] = []
-  #live!: LiveDatabase
+  #copy!: StartedCopy
+  #gaps: readonly Gap[] = []
   #migrations!: Migrations
   #log: ServerLog | undefined
-  #major = 0
+  /** The tables that the current copy has no rows of. */
   #empty: readonly LiveRelation[] = []
   #writes: Promise<readonly Sample[]> | undefined
-  #locks: Finding[] = []
-  #schemaChanges: Finding[] = []
-  #failure: Leg['failure'] = null
-  #oldFailure: Leg['failure'] = null
-  /** Whether the failure of the command counts against the release. */
-  #isBlamed = false
-  #hasMigrated = false
-  #replayed: Replayed = NOT_REPLAYED
+  #seen = new Observations()
+  /** The findings of the partial copy. They never halt, and are shown only if the full copy could not replace them. */
+  #suspected: Finding[] = []
 
   constructor(plan: DatabasePlan, programs: Programs) {
     this.#plan = plan
@@ -112,7 +139,7 @@ class DatabaseRehearsal {
   async run(): Promise<RehearsalReport> {
     try {
       await this.#takeSteps()
-      return this.#report(this.#replayed.obstacle)
+      return this.#report(this.#seen.replayed.obstacle)
     } catch (error) {
       return this.#report(this.#explain(error))
     }
@@ -126,37 +153,74 @@ class DatabaseRehearsal {
   }
 
   async #takeSteps(): Promise<void> {
-    const { traffic, smallBytes = SMALL_BYTES, activity } = this.#plan
+    const { smallBytes = SMALL_BYTES, activity } = this.#plan
     activity?.('starting a private PostgreSQL server')
-    const { server, live, major, gaps } = await startCopy(this.#plan, this.#programs)
-    this.#live = live
-    this.#log = server.log
-    this.#major = major
-    this.#migrations = new Migrations(this.#plan, server)
-    this.#gaps.push(...gaps)
-    let trial = await this.#try(server, chooseEmpty(this.#live.tables, smallBytes))
-    if (trial.outcome === 'incomplete') trial = await this.#try(server, [])
-    if (trial.outcome === 'failed') return await this.#judgeFailure()
-    this.#hasMigrated = true
-    await this.#compare(server, trial)
-    if (typeof traffic === 'string') return void this.#gaps.push(skipResponses(traffic))
-    if (this.#empty.length > 0) {
+    this.#copy = await startCopy(this.#plan, this.#programs)
+    this.#gaps = this.#copy.gaps
+    this.#log = this.#copy.server.log
+    this.#migrations = new Migrations(this.#plan, this.#copy.server)
+    this.#empty = chooseEmpty(this.#copy.live.tables, smallBytes)
+    if (this.#isPartial && (await this.#passesPartial())) return
+    await this.#rehearseCopy()
+    this.#suspected = []
+  }
+
+  get #isPartial(): boolean {
+    return this.#empty.length > 0
+  }
+
+  get #needsFullCopy(): boolean {
+    return this.#isPartial && this.#seen.wouldHalt
+  }
+
+  /** Unless the partial copy passes the release, it leaves the state in which the full copy begins. */
+  async #passesPartial(): Promise<boolean> {
+    // The empty tables may also be the cause of an error. If they are not, the full copy meets that error again.
+    const [result] = await Promise.allSettled([this.#rehearseCopy()])
+    const isComplete = result.status === 'fulfilled' && result.value === 'succeeded'
+    if (isComplete && !this.#seen.wouldHalt) return true
+    this.#suspected = this.#seen.findings.filter(({ halts }) => halts).map((one) => excused(one, ONLY_PARTIAL))
+    this.#seen = new Observations()
+    this.#empty = []
+    if (result.status === 'rejected' && result.reason instanceof NotConnected) throw result.reason
+    this.#plan.signal.throwIfAborted()
+    this.#checkpoint()
+    return false
+  }
+
+  async #rehearseCopy(): Promise<Trial['outcome']> {
+    const trial = await this.#try()
+    if (trial.outcome === 'failed') await this.#judgeFailure()
+    if (trial.outcome !== 'succeeded') return trial.outcome
+    this.#seen.hasMigrated = true
+    await this.#compare(trial)
+    if (!this.#needsFullCopy) await this.#replay(trial)
+    return trial.outcome
+  }
+
+  async #replay({ isSchemaChanged }: Trial): Promise<void> {
+    const { traffic } = this.#plan
+    if (typeof traffic === 'string') return void this.#seen.gaps.push(skipResponses(traffic))
+    if (this.#isPartial) {
       const reason = `the copy left ${formatCount(this.#empty.length, 'large table')} empty, which the migration does not use`
-      this.#gaps.push(skipResponses(reason, 'the responses that need large tables'))
+      this.#seen.gaps.push(skipResponses(reason, 'the responses that need large tables'))
     }
     const writes = await this.#writes!
-    const init = { plan: this.#plan, server, migrations: this.#migrations, isSchemaChanged: trial.isSchemaChanged }
+    const init = { plan: this.#plan, server: this.#copy.server, migrations: this.#migrations, isSchemaChanged }
     const replay = new SchemaReplay({ ...init, traffic, writes, leftMs: this.#endsAt - performance.now() })
     for await (const replayed of replay.run()) {
-      this.#replayed = replayed
+      this.#seen.replayed = replayed
+      if (this.#needsFullCopy) return
       this.#checkpoint()
     }
   }
 
   /** Copies the database, and runs the command on a clone. */
-  async #try(server: PrivateServer, empty: readonly LiveRelation[]): Promise<Trial> {
+  async #try(): Promise<Trial> {
+    const { server } = this.#copy
+    const empty = this.#empty
     const { traffic, directory, activity } = this.#plan
-    const copied = this.#live.tables.filter((one) => !empty.includes(one))
+    const copied = this.#copy.live.tables.filter((one) => !empty.includes(one))
     const neededBytes = COPIES * sum(copied.map(({ totalBytes }) => totalBytes)) + RESERVE_BYTES
     if (freeBytes(directory) < neededBytes) {
       const needed = Math.ceil(neededBytes / MIB).toLocaleString('en')
@@ -165,8 +229,6 @@ class DatabaseRehearsal {
       })
     }
     activity?.('copying the database')
-    this.#empty = empty
-    this.#locks = []
     await server.restore(empty)
     // An earlier write would be in the copy already, and might be refused as a duplicate.
     if (typeof traffic !== 'string') this.#writes = traffic.collectWrites()
@@ -186,18 +248,20 @@ class DatabaseRehearsal {
     const watch = await LockWatch.open(session, watched, guard)
     const schema = await stampSchema(session)
     const mark = await session.value<string>('SELECT txid_current()::text')
-    const sessions = await countSessions(session, this.#major)
+    const sessions = await countSessions(session, this.#copy.major)
+    // Later runs on this copy keep the errors, so that the operator sees those of both releases.
+    this.#copy.server.log.clear()
     const failure = await this.#migrations.run('next', (ended) =>
       watch.follow(ended, () => this.#judgeLocks(watch, tables))
     )
     const isSchemaChanged = schema !== (await stampSchema(session))
     const trial = (outcome: Trial['outcome']): Trial => ({ tables, mark, isSchemaChanged, outcome })
     // A command with a short `lock_timeout` may have failed at an empty table between two polls.
-    if (this.#empty.length > 0 && (watch.hasReachedEmpty || failure !== null)) return trial('incomplete')
-    this.#failure = failure
+    if (this.#isPartial && (watch.hasReachedEmpty || failure !== null)) return trial('incomplete')
+    this.#seen.failure = failure
     if (failure !== null) return trial('failed')
-    if (sessions !== undefined && sessions === (await countSessions(session, this.#major)))
-      throw new NotRehearsed(`${NOT_CONNECTED} ${settings.postgres}`)
+    if (sessions !== undefined && sessions === (await countSessions(session, this.#copy.major)))
+      throw new NotConnected(`${NOT_CONNECTED} ${settings.postgres}`)
     const emptyBytes = sum(this.#empty.map(({ bytes }) => bytes))
     const wantsRows = typeof this.#plan.traffic !== 'string' && emptyBytes > 0 && emptyBytes <= REPLAYED_BYTES
     return trial(wantsRows && isSchemaChanged ? 'incomplete' : 'succeeded')
@@ -206,21 +270,21 @@ class DatabaseRehearsal {
   /** The old release's command works in production, so its failure shows that the sandbox lacks something. */
   async #judgeFailure(): Promise<void> {
     const { code, activity } = this.#plan
-    this.#gaps.push(NOT_MIGRATED)
+    this.#seen.gaps.push(NOT_MIGRATED)
     if (code.hasOldMigration) {
       activity?.('running the old "migrateOnce" to confirm a failure')
       await this.#migrations.reset()
-      this.#oldFailure = await this.#migrations.run('old')
-      if (this.#oldFailure !== null) throw new NotRehearsed(OLD_FAILS_TOO)
+      this.#seen.oldFailure = await this.#migrations.run('old')
+      if (this.#seen.oldFailure !== null) throw new NotRehearsed(OLD_FAILS_TOO)
     }
-    this.#isBlamed = true
+    this.#seen.isBlamed = true
   }
 
   #judgeLocks({ longest }: LockWatch, tables: readonly Table[]): void {
     const limitMs = parseDuration(this.#plan.settings.lockLimit ?? DEFAULT_LOCK_LIMIT)!
     const exceeding = tables.filter(({ id }) => (longest.get(id)?.ms ?? 0) > limitMs)
-    const known = this.#locks.length
-    this.#locks = [...Map.groupBy(exceeding, ({ root }) => root)].map(([root, parts]): Finding => {
+    const known = this.#seen.locks.length
+    this.#seen.locks = [...Map.groupBy(exceeding, ({ root }) => root)].map(([root, parts]): Finding => {
       const { ms, isWhole } = parts.map(({ id }) => longest.get(id)!).sort((a, b) => b.ms - a.ms)[0]!
       const what = isWhole ? 'the table' : 'most of its rows'
       const cause = `"migrateOnce" kept writers from ${what} for ${(ms / 1000).toFixed(1)}s, and "lockLimit" is ${exactDuration(limitMs)}`
@@ -238,62 +302,65 @@ class DatabaseRehearsal {
         examples: []
       }
     })
-    if (this.#locks.length > known) this.#checkpoint()
+    if (this.#seen.locks.length > known) this.#checkpoint()
   }
 
-  async #compare(server: PrivateServer, { tables, mark }: Trial): Promise<void> {
+  async #compare({ tables, mark }: Trial): Promise<void> {
+    const { server } = this.#copy
     const { scratchTables, activity } = this.#plan
     activity?.('comparing the data')
     const skip = (name: string, reason: string): void =>
-      void this.#gaps.push({ ...placeOf('row', name), cause: 'scope', reason })
+      void this.#seen.gaps.push({ ...placeOf('row', name), cause: 'scope', reason })
     for (const table of tables.filter((one) => isScratch(scratchTables, one)))
       skip(titleOf(table), 'the service file says so in "scratchTables"')
     await using original = await server.connect(ORIGINAL)
     await using migrated = await server.connect(server.name)
-    const pair = { original, migrated, mark, transferFile: server.transferFile, encoding: this.#live.facts.encoding }
-    this.#schemaChanges = await compareCatalogs(pair, this.#empty)
+    const pair = {
+      original,
+      migrated,
+      mark,
+      transferFile: server.transferFile,
+      encoding: this.#copy.live.facts.encoding
+    }
+    this.#seen.schemaChanges = await compareCatalogs(pair, this.#empty)
     for await (const table of compareTables(pair, tables, (one) => !isScratch(scratchTables, one))) {
-      this.#compared.push(table)
+      this.#seen.compared.push(table)
       if (table.findings.length > 0) this.#checkpoint()
     }
   }
 
   #checkpoint(): void {
-    this.#plan.interim?.(this.#report(KILLED))
+    if (!this.#isPartial) this.#plan.interim?.(this.#report(KILLED))
   }
 
   /** @param obstacle what has ended the rehearsal before its last step */
   #report(obstacle?: NotRehearsed): RehearsalReport {
-    const replayed = this.#replayed
-    const failure = this.#failure
-    const findings = [
-      ...(this.#isBlamed ? [describeFailure(failure!.reason)] : []),
-      ...this.#compared.flatMap((one) => one.findings),
-      ...this.#schemaChanges,
-      ...this.#locks,
-      ...replayed.findings
-    ]
-    const compared = this.#compared.map(({ name }) => placeOf('row', name))
-    const coverage = partition({ findings, compared, gaps: [...this.#gaps, ...replayed.gaps] })
+    const { replayed, failure } = this.#seen
+    const findings = this.#seen.findings
+    const subjects = new Set(findings.map(({ subject }) => subject))
+    const suspected = this.#suspected.filter(({ subject }) => !subjects.has(subject))
+    const hint = suspected.length === 0 ? '' : '; "upstart findings" lists what a partial copy has shown'
+    const compared = this.#seen.compared.map(({ name }) => placeOf('row', name))
+    const coverage = partition({ findings, compared, gaps: [...this.#gaps, ...this.#seen.gaps, ...replayed.gaps] })
     const own =
       obstacle?.cause === undefined ? null : { step: 'its rehearsal', reason: errorMessage(obstacle.cause), said: [] }
-    const rows = sum(this.#compared.map((one) => one.rows))
+    const rows = sum(this.#seen.compared.map((one) => one.rows))
     return {
-      findings: findings.sort(worstFirst),
+      findings: [...findings, ...suspected].sort(worstFirst),
       coverage,
       obstacle: obstacle?.obstacle ?? null,
-      hasMigratedCopy: this.#hasMigrated,
+      hasMigratedCopy: this.#seen.hasMigrated,
       publicErrors: {
         errors: this.#log?.errors ?? [],
         isOutputSafe: !this.#log || (own === null && !this.#log.hasLogins)
       },
       compared: { ...replayed.counts, rows, entries: 0, files: 0, converted: 0, rollback: false },
-      skipped: [...(obstacle === undefined ? [] : [obstacle.message]), ...describeGaps(coverage.notCompared)],
+      skipped: [...(obstacle === undefined ? [] : [obstacle.message + hint]), ...describeGaps(coverage.notCompared)],
       ignored: [],
       lacking: [],
       collections: [],
       converted: null,
-      oldFailure: this.#oldFailure ?? replayed.oldFailure,
+      oldFailure: this.#seen.oldFailure ?? replayed.oldFailure,
       firstFailure: replayed.firstFailure,
       upgrade: { ...emptyLeg(), failure: failure ?? replayed.failure ?? own },
       rollback: null

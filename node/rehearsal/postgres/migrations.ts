@@ -58,7 +58,6 @@ export class Migrations {
   ): Promise<Leg['failure']> {
     const { code, signal } = this.#plan
     const said: string[] = []
-    this.#server.log.clear()
     const command = await code.migrate(version, (line) => {
       if (said.push(line) > MAX_LINES) said.shift()
     })

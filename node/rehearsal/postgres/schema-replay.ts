@@ -135,6 +135,7 @@ export class SchemaReplay {
   async *run(): AsyncGenerator<Replayed> {
     const { plan, server, leftMs, isSchemaChanged } = this.#init
     plan.activity?.('replaying requests on the old code with the new schema')
+    await server.drop(MIGRATED)
     await server.rename(server.name, MIGRATED)
     await server.cloneFrom(MIGRATED)
     const old = await this.#serve('old', (target, served) => this.#send(target, served, TIME_SHARE * leftMs))

@@ -34,6 +34,13 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
   let live: LiveServer
   const create = (schema: string, options?: string): string => live.urlOf(live.create(schema, options))
 
+  /** Makes `customers` too large for the disk. The size of a table includes this file, which is sparse and is never read. */
+  function inflate(database: string): void {
+    const fork = join(live.directory, 'data', live.sql(database, `SELECT pg_relation_filepath('customers') || '_init'`))
+    writeFileSync(fork, '')
+    truncateSync(fork, freeBytes(live.directory))
+  }
+
   before(async function () {
     if (INSTALLATION === undefined) this.skip() // lacks: postgresql
     if ((await trySandbox()).bwrap === null) this.skip() // lacks: bubblewrap
@@ -163,6 +170,34 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
     assert.deepEqual([erasing.migrations, listHalting(erasing)], [2, ['changed:table:customers:phone']])
   })
 
+  describe('a partial copy', () => {
+    const SCHEMA = `${CUSTOMERS} CREATE TABLE notes (customer int); INSERT INTO notes VALUES (1)`
+    const traffic = { reads: [sampleOf('GET', '/note')], collectWrites: async () => [] }
+    const JOIN = 'SELECT 1 / count(*) FROM notes JOIN customers ON id = customer'
+
+    it('Q42: does not halt new code that joins an empty table, not even in an interim report', async () => {
+      const interims: RehearsalReport[] = []
+      const routes = { old: { '/note': 'TABLE notes' }, next: { '/note': JOIN } }
+      const interim = (one: RehearsalReport): void => void interims.push(one)
+      const report = await rehearse(create(SCHEMA), 'TABLE notes', { smallBytes: 20_000, traffic, routes, interim })
+      assertPassed(report)
+      assert.deepEqual([report.findings, report.compared.rows], [[], 1001])
+      assert.ok(interims.some(({ findings }) => findings.length > 0))
+      assert.deepEqual(interims.flatMap(listHalting), [])
+    })
+
+    it('Q42: has its finding confirmed by a full copy, and is not rehearsed if that does not fit', async () => {
+      const name = live.create(SCHEMA)
+      const confirmed = await rehearse(live.urlOf(name), 'DELETE FROM notes', { smallBytes: 20_000 })
+      assert.deepEqual([confirmed.migrations, listHalting(confirmed)], [2, ['lost:table:notes']])
+      assert.equal(confirmed.findings.length, 1)
+      inflate(name)
+      const unconfirmed = await rehearse(live.urlOf(name), 'DELETE FROM notes', { smallBytes: 20_000 })
+      assert.deepEqual([listHalting(unconfirmed), unconfirmed.obstacle, unconfirmed.compared.rows], [[], 'space', 0])
+      assert.match(summarize(unconfirmed.findings[0]!), /^table notes: .*only a copy with empty tables/)
+    })
+  })
+
   describe('the replay', () => {
     const routes = { '/name': 'SELECT name FROM customers', '/join': 'INSERT INTO customers (id) VALUES (5000)' }
     const traffic = { reads: [sampleOf('GET', '/name')], collectWrites: async () => [sampleOf('POST', '/join')] }
@@ -272,11 +307,8 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
       live.sql(extended, `UPDATE pg_extension SET extname = 'absent' WHERE extname = 'citext'`, 'admin')
       const lacking = await rehearse(live.urlOf(extended), 'SELECT')
       assertWaits(lacking, /lacks the extension absent; install .*"apt-cache search postgresql-\d+ absent"/)
-      // The size of a table includes this file, which is sparse and is never read.
       const large = live.create(CUSTOMERS)
-      const fork = join(live.directory, 'data', live.sql(large, `SELECT pg_relation_filepath('customers') || '_init'`))
-      writeFileSync(fork, '')
-      truncateSync(fork, freeBytes(live.directory))
+      inflate(large)
       const full = await rehearse(live.urlOf(large), 'DELETE FROM customers')
       assertWaits(full, /the copies need [\d,]+ MiB; free that much/)
       assert.equal(full.obstacle, 'space')
