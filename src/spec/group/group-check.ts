@@ -11,6 +11,7 @@ import {
   type GroupSetup,
   isUpgraded,
   listClientCalls,
+  listMoves,
   listPeerCalls,
   type PeerCall,
   shortenToSteps,
@@ -150,10 +151,13 @@ class GroupSearch {
   }
 
   async #examineCalls(runs: PairedRuns): Promise<void> {
-    const misdirected = findMisdirected(runs)
+    const misdirected = findMisdirected(runs) ?? findMisdirected({ ...runs, mixed: runs.uniform })
     if (misdirected !== undefined && this.#mayExamine(`misdirected ${misdirected.method}`, 1)) {
       const findAgain = (again: PairedRuns) => findMisdirected(again, misdirected.method)
-      const short = await this.#shorten(runs, (again) => findAgain(again) !== undefined)
+      // A report shows the mixed run. If only the uniform run has made the call, its peers had upgraded first.
+      const upgrades = findAgain(runs) === undefined ? listMoves(this.#setup, 'new') : []
+      const history = { ...runs.history, steps: [...upgrades, ...runs.history.steps] }
+      const short = await this.#shorten({ ...runs, history }, (again) => findAgain(again) !== undefined)
       this.findings.push(this.#describe.failedCall(short, findAgain(short) ?? misdirected))
     }
     const failed = findAdapterFailure(runs)

@@ -158,6 +158,10 @@ export const versionAt = ({ versions }: GroupService, level: number): number => 
 export const listClientCalls = ({ steps }: GroupHistory): ClientCall[] => steps.filter((step) => step.do === 'call')
 export const listPeerCalls = ({ traces }: GroupRun): PeerCall[] => traces.flatMap(({ calls }) => calls)
 
+/** Returns the steps that take all upgraded objects to a phase. */
+export const listMoves = ({ objects }: GroupSetup, phase: Phase): GroupMove[] =>
+  objects.filter(({ service }) => isUpgraded(service)).map((object) => ({ do: 'move', object, phase }))
+
 /** Whether the clients of the previous version can still read the state after the upgrade. */
 export function hasOldObservers({ versions, levels }: GroupService): boolean {
   const isServed = levels.old === levels.new || versions[levels.new]!.hasPast
@@ -342,12 +346,11 @@ export async function shortenGroup(
 
 /** Shortens a history in which a call fails. If a final read has caused that call, the read becomes a step, so that the report shows it. */
 export async function shortenToSteps(
-  { objects }: GroupSetup,
+  setup: GroupSetup,
   history: GroupHistory,
   shows: (history: GroupHistory) => Promise<boolean>
 ): Promise<GroupHistory> {
-  const upgraded = objects.filter(({ service }) => isUpgraded(service))
-  const moves = upgraded.map((object): GroupStep => ({ do: 'move', object, phase: history.last }))
+  const moves = listMoves(setup, history.last)
   const endings = history.reads.map((read): GroupStep[] => [{ do: 'heal' }, ...moves, read])
   for (const ending of [[], ...endings]) {
     const candidate = { ...history, steps: [...history.steps, ...ending], reads: [] }
