@@ -89,3 +89,16 @@ export function describeRequired(table: string, columns: string[]): Finding {
   const cause = `table ${table}: the old code can no longer insert rows, because the migration adds ${nameAll('column', columns)} as NOT NULL without a default`
   return describeSchemaChange('required', table, columns, cause)
 }
+
+/** Reports the existing columns that have become required. That is the usual last step once the old code fills them, so it does not halt. */
+export function findTightened(before: readonly Relation[], after: readonly Relation[]): Finding[] {
+  return before.flatMap((old) => {
+    const required = findNamesake(after, old)?.columns.filter(({ isRequired }) => isRequired) ?? []
+    const columns = required
+      .filter((one) => findNamesake(old.columns, one)?.isRequired === false)
+      .map((one) => one.name)
+    if (columns.length === 0) return []
+    const cause = `table ${old.name}: an insert now fails unless the old code gives a value for ${nameAll('column', columns)}`
+    return [{ ...describeSchemaChange('required', old.name, columns, cause), halts: false, isReported: true }]
+  })
+}

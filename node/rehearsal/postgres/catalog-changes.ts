@@ -1,6 +1,13 @@
 /** Compares the catalogs of a PostgreSQL database before and after a migration (SPEC Q47). */
 import type { Finding } from '../findings.ts'
-import { describeRequired, findVanished, listNewRequired, type Relation, type SchemaColumn } from '../schema-changes.ts'
+import {
+  describeRequired,
+  findTightened,
+  findVanished,
+  listNewRequired,
+  type Relation,
+  type SchemaColumn
+} from '../schema-changes.ts'
 import { IS_USER_SCHEMA, type Named, qualify, titleOf } from './live-database.ts'
 import { findRewound } from './rewound-sequences.ts'
 import { asJson, identifier, literal, type Session } from './session.ts'
@@ -75,5 +82,5 @@ export async function compareCatalogs(
     const next = after.find(({ name }) => name === old.name)!
     if (!(await acceptsOldInsert(pair.migrated, old, next))) findings.push(describeRequired(old.name, required))
   }
-  return findings
+  return [...findings, ...findTightened(before, after)]
 }

@@ -7,7 +7,7 @@ import type { DatabaseSync } from 'node:sqlite'
 import { sqliteCodeOf } from '../../sqlite/sqlite.ts'
 import { comparePlace, joinOutcomes, type Outcome, placeOf } from '../coverage.ts'
 import type { Finding } from '../findings.ts'
-import { describeRequired, findVanished, listNewRequired, type Relation } from '../schema-changes.ts'
+import { describeRequired, findTightened, findVanished, listNewRequired, type Relation } from '../schema-changes.ts'
 import { groupOf, type Inventory, objectFiles, openCopy } from './inventory.ts'
 import { isBookkeeping } from './losses.ts'
 
@@ -50,7 +50,8 @@ function compareSchemas(before: Inventory, after: Inventory, file: string): Find
     const columns = listNewRequired(one, next)
     return columns.length === 0 ? [] : [describeRequired(one.name, columns)]
   })
-  return [...findVanished(old, next), ...required].map((one) => ({ ...one, halts: false, isReported: true }))
+  const findings = [...findVanished(old, next), ...required, ...findTightened(old, next)]
+  return findings.map((one) => ({ ...one, halts: false, isReported: true }))
 }
 
 /** A database that has disappeared is left to the comparison of the data. */

@@ -67,7 +67,7 @@ describe('the comparison of stored data', () => {
     })
     const after = state({
       sql: `CREATE TABLE orders (id, gift NOT NULL, a, b NOT NULL DEFAULT 0, c NOT NULL AS (1), d INTEGER PRIMARY KEY NOT NULL);
-        CREATE TABLE users (title); CREATE VIEW people AS SELECT title AS name FROM users; CREATE TABLE Spelled (name);
+        CREATE TABLE users (title); CREATE VIEW people AS SELECT title AS name FROM users; CREATE TABLE Spelled (name NOT NULL);
         CREATE TABLE schema_migrations (version); CREATE VIEW odd AS SELECT own_function(2)`
     })
     const { findings, gaps } = findSchemaChanges(before, after)
@@ -76,7 +76,8 @@ describe('the comparison of stored data', () => {
       [
         ['vanished', 'gone', false, true],
         ['vanished', 'orders', 'note', false, true],
-        ['required', 'orders', 'gift', false, true]
+        ['required', 'orders', 'gift', false, true],
+        ['required', 'spelled', 'name', false, true]
       ]
     )
     assert.deepEqual(gaps, [])
