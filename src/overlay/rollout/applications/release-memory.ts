@@ -217,7 +217,9 @@ export class ReleaseMemory {
     // The other hosts go on without a held canary (S70), so the soak cannot wait for it either.
     const awaited = eligible.filter((one) => running.includes(one) || holdOf?.(one) !== 'in force')
     const needed = countFirstHosts(gates, awaited)
-    const isServing = running.length >= needed && witnesses.some((one) => running.includes(one))
+    // A host that is down for its next release is not unhealthy, but it may return minutes later, and has served nothing meanwhile.
+    const isWatchedServing = witnesses.some((one) => running.includes(one) && one.objects[object]!.serving)
+    const isServing = running.length >= needed && isWatchedServing
     const isEverywhere = running.length > needed && eligible.every((one) => running.includes(one))
     const soakMs = Math.min(gates.soakMs, isEverywhere ? SOAK_ON_ALL_HOSTS_MS : NEVER)
     const soakedAt = this.#countSoak(object, entry, soakMs, isServing, now)
