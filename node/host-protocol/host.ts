@@ -382,7 +382,7 @@ export interface FollowingCopy {
 /** A process that runs a module of upstart-peer itself on files that hosted code has written. */
 export interface InspectingProcess {
   /** Calls the module's default export. */
-  run(...args: (string | boolean | object | undefined)[]): Promise<unknown>
+  run(...args: (string | number | boolean | object | undefined)[]): Promise<unknown>
   kill(): Promise<void>
 }
 

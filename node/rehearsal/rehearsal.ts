@@ -52,7 +52,7 @@ import { currentOf, type Run, type Stage } from './stage.ts'
 import type { Counted, Reading } from './state/inspection.ts'
 import { Inspector } from './state/inspector.ts'
 import { UNREADABLE_DATABASE } from './state/inventory.ts'
-import { combineLosses, isBookkeeping, STORED_UNITS, withoutOwnChanges } from './state/losses.ts'
+import { combineLosses, combineUnreverted, isBookkeeping, STORED_UNITS, withoutOwnChanges } from './state/losses.ts'
 import type { Written } from './state/written-values.ts'
 import { Steps, UNKNOWN_REVERT } from './steps.ts'
 
@@ -175,9 +175,16 @@ class Rehearsal {
     this.#noData = await this.#inspect(async () => {
       this.#counted = await this.#inspector.run('count', snapshot, upgraded.directory, this.#reading)
     })
-    if (rollback === undefined) this.#noData ??= NO_ROLLBACK
+    // A release converts its data in place, so its values can be compared without a rollback, which could not restore them either.
+    if (this.#isIrrevocable) this.#noData ??= await this.#compareData(upgraded.directory, this.#restored, true)
+    else if (rollback === undefined) this.#noData ??= NO_ROLLBACK
     await this.#checkpoint()
     return await this.#compareVersions(upgraded, scope === 'data' ? ONLY_DATA : (noOld ?? upgraded.noService))
+  }
+
+  get #isIrrevocable(): boolean {
+    const { rollback, declared } = this.#plan
+    return rollback === undefined && declared.release !== undefined && this.#installation.isDataChanged !== false
   }
 
   /** @param unserved why no request can be replayed */
@@ -387,7 +394,8 @@ class Rehearsal {
   #judgeLosses(): Outcome {
     const restored = joinOutcomes(this.#restored)
     const own = joinOutcomes(this.#ownChanges).findings
-    const losses = combineLosses(this.#counted?.findings ?? [], restored)
+    const combine = this.#isIrrevocable ? combineUnreverted : combineLosses
+    const losses = combine(this.#counted?.findings ?? [], restored)
     const { findings, gaps } = joinOutcomes(losses.map((one) => withoutOwnChanges(one, own, this.#isLegacy)))
     const { declared } = this.#plan
     // Nobody has to wait for a comparison whose result the author has accepted in advance.
@@ -440,7 +448,7 @@ class Rehearsal {
         ...{ rows: total('row'), entries: total('entry'), files },
         ...(files > 0 && unread.length > 0 && { allFiles: total('file') }),
         converted: this.#converted?.entries ?? 0,
-        rollback: this.#restored.length === STORED_UNITS.length
+        rollback: this.#restored.length === STORED_UNITS.length && !this.#isIrrevocable
       },
       skipped: describeGaps(coverage.notCompared),
       ignored: replayed.ignored,

@@ -61,6 +61,11 @@ export const rehearsalResultSchema = z.object({
   isPartial: z.literal(true).optional(),
   /** Present if the rehearsal was for a run of `migrateOnce`, on a copy of its database. Releases up to 0.8.0 lack this field. */
   hasDatabase: z.literal(true).optional(),
+  /**
+   * Present if a release could not be rehearsed, so that the peer compares the data of its real migration instead (SPEC L55). Releases
+   * up to 0.9.0 lack this field, and compare nothing then.
+   */
+  comparison: z.enum(['due', 'done']).optional(),
   /** What was compared. It is absent if nothing was compared. */
   compared: z.string().max(MAX_RESULT_TEXT).optional(),
   /** The findings that halt the roll-out, unless an operator overrides them. */
@@ -172,11 +177,13 @@ export interface Accepted {
   readonly acceptances?: { has(entryHash: string, id: string): boolean } | undefined
 }
 
-/** The id of the finding that a database was not rehearsed in full. Accepting it in advance skips that rehearsal (SPEC L54). */
-export function unrehearsedDatabaseId(object: string): string {
-  const kind = ':not-compared:database'
+export function notComparedId(object: string, cause: string): string {
+  const kind = `:not-compared:${cause}`
   return object.slice(0, MAX_FINDING_ID - kind.length) + kind
 }
+
+/** The id of the finding that a database was not rehearsed in full. Accepting it in advance skips that rehearsal (SPEC L54). */
+export const unrehearsedDatabaseId = (object: string): string => notComparedId(object, 'database')
 
 export function isFindingAccepted(known: Accepted, entryHash: string, finding: HaltingFinding): boolean {
   const { id, level, widerIds = [] } = finding

@@ -34,5 +34,8 @@ export type CommandOf<N extends HostCommand['command']> = Extract<HostCommand, {
 export type Outcome = Partial<
   Started &
     Assessment &
-    Pick<Done, 'ok' | 'declined' | 'interrupted' | 'reason' | 'killed' | 'drainMs' | 'overlaps' | 'longPause'>
+    Pick<
+      Done,
+      'ok' | 'declined' | 'interrupted' | 'reason' | 'killed' | 'drainMs' | 'overlaps' | 'longPause' | 'isDataChanged'
+    >
 >

@@ -375,6 +375,7 @@ export class ObjectSupervisor {
     if (command.command === 'copy') return await this.#copy(hosted, command)
     if (command.command === 'warm') return await this.#warm(hosted, command)
     if (command.command === 'drain') return await this.#drain(hosted, command)
+    if (command.command === 'transform') return await this.#transform(hosted, command)
     if (command.command === 'prove') return await this.#prove(hosted, command)
     if (command.command === 'overlap') return await this.#overlap(hosted, command)
     if (command.command === 'serve') return await this.#serve(hosted, command)
@@ -387,12 +388,10 @@ export class ObjectSupervisor {
     hosted: Hosted,
     command: Exclude<
       HostCommand,
-      CommandOf<'start' | 'copy' | 'warm' | 'drain' | 'prove' | 'overlap' | 'serve'> | HookCommand
+      CommandOf<'start' | 'copy' | 'warm' | 'drain' | 'transform' | 'prove' | 'overlap' | 'serve'> | HookCommand
     >
   ): Promise<void> {
     switch (command.command) {
-      case 'transform':
-        return await this.#transform(hosted, command)
       case 'abandon':
         return await this.#abandon(hosted, command)
       case 'simulate':
@@ -593,7 +592,7 @@ export class ObjectSupervisor {
     this.#extension?.onReplaced(name, old, reported)
   }
 
-  async #transform(hosted: Hosted, command: CommandOf<'transform'>): Promise<void> {
+  async #transform(hosted: Hosted, command: CommandOf<'transform'>): Promise<Outcome> {
     const { attempt, from, adopted } = command
     await this.#extension?.stopWriters(hosted.name)
     if (await this.#init.stateGuard?.settle(hosted.name)) throw new NotStarted(FILES_DELETED)
@@ -603,6 +602,7 @@ export class ObjectSupervisor {
     if (from !== null) return await this.#attempt(hosted, command).transform(from)
     makeDirectories(this.directoryOf(hosted.name, attempt))
     if (adopted !== undefined) await this.#directories.adopt(hosted.name, attempt)
+    return {}
   }
 
   async #prove(hosted: Hosted, command: CommandOf<'prove'>): Promise<Outcome> {

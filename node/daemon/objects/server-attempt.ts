@@ -19,7 +19,7 @@ import { checkNextStart, checkRestart, variablesOf } from '../../server/start-ch
 import { type ComparedVersion, compareVersions } from '../../server/version-change.ts'
 import type { Running } from '../calls/object-service.ts'
 import type { OldState, Versions } from './extension.ts'
-import type { Assessment, Attempt, UpgradeAttempt } from './upgrade-attempt.ts'
+import type { Assessment, Attempt, Transformed, UpgradeAttempt } from './upgrade-attempt.ts'
 
 export interface ServerAttemptInit {
   number: number
@@ -224,8 +224,8 @@ export class ServerAttempt implements Attempt {
     await this.#migration?.copyLast()
   }
 
-  async transform(from: OldState): Promise<void> {
-    await this.#migration?.transform(from)
+  async transform(from: OldState): Promise<Transformed> {
+    return (await this.#migration?.transform(from)) ?? {}
   }
 
   async prove(versions: Versions): Promise<string | undefined> {

@@ -33,7 +33,14 @@ import type { RehearsalJob } from './rehearsal-main.ts'
 import { restorePriority } from './rehearsal-priority.ts'
 import { endRehearsal, RehearsalProcess, removeRehearsal } from './rehearsal-process.ts'
 import type { CollectedWrites, RequestSample } from './request-sample.ts'
-import { describeInterrupted, describeReport, type Interruption, type Rehearsed, type Subject } from './results.ts'
+import {
+  describeInterrupted,
+  describeReport,
+  describeUnrehearsed,
+  type Interruption,
+  type Rehearsed,
+  type Subject
+} from './results.ts'
 import { StarvationWatch } from './starvation.ts'
 
 const MIB = 1024 * 1024
@@ -275,6 +282,7 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
   const stopsAt = begun + COMPARING_SHARE * limitMs
   const limits =
     scope === init.scope ? [] : ['responses and migrations were not tested, because this host has no sandbox']
+  if (subject.isRelease && !init.hasSandbox) throw new Skipped(null, describeUnrehearsed(false))
   if (scope === 'conversions' && settings.hasForm !== true)
     throw new Skipped(null, limits[0] ?? 'the class has no form')
   const checkSpace = async (state: string, isCopied: boolean): Promise<void> => {

@@ -19,6 +19,7 @@ import { readDescription } from '../../bundles/description-file.ts'
 import { commandVersion } from '../../host/chain-plan.ts'
 import { listPostgresDirectories } from '../../os/postgres-programs.ts'
 import { readRehearsalSettings } from '../../rehearsal/settings.ts'
+import { Comparisons } from './comparisons.ts'
 import type { RehearsalOrder, RehearsingPeer } from './hosted-rehearsal.ts'
 import { SpaceWatch } from './needed-space.ts'
 import type { RehearsalDetails, Rehearsed } from './results.ts'
@@ -40,6 +41,7 @@ export class RehearsalService {
   readonly #init: RehearsingPeer
   readonly #publish: () => void
   readonly #directory: string
+  readonly #comparisons: Comparisons
   readonly #pending = new Map<number, AbortController>()
   readonly #details = new Map<string, RehearsalDetails>()
   #queue: Promise<unknown> = Promise.resolve()
@@ -53,6 +55,7 @@ export class RehearsalService {
     this.#publish = publish
     this.#init = init
     this.#directory = join(init.options.data, 'host', 'rehearsal')
+    this.#comparisons = new Comparisons(init)
     if (existsSync(this.#directory)) this.#queue = this.#removeLeftovers()
     const warn = (reason: string) =>
       init.logs.objects.warn({ reason }, 'the space for a rehearsal could not be measured')
@@ -90,6 +93,8 @@ export class RehearsalService {
     const { signal } = cancelled
     this.#pending.set(number, cancelled)
     if (request.step === 'read') void this.#respond(effect, signal, () => this.#readWish(effect))
+    else if (request.step === 'compare')
+      void this.#respond(effect, signal, () => this.#compare(effect, request.attempt, signal))
     else {
       const run = () => this.#rehearse(effect, request, signal)
       this.#queue = this.#queue.then(() => this.#respond(effect, signal, run))
@@ -120,7 +125,7 @@ export class RehearsalService {
   async close(): Promise<void> {
     this.#isClosed = true
     for (const cancelled of this.#pending.values()) cancelled.abort()
-    await this.#queue
+    await Promise.all([this.#queue, this.#comparisons.close()])
     this.#socket?.[Symbol.dispose]()
   }
 
@@ -201,6 +206,16 @@ export class RehearsalService {
     await this.#offer(details)
     // The result is nested, because its `level` would replace the level of the log entry.
     logs.objects.info({ object, result }, 'the rehearsal has ended')
+    return { result, lists }
+  }
+
+  async #compare(effect: Requested, attempt: number, signal: AbortSignal): Promise<Response> {
+    const { object, entry } = effect
+    const order = { object, entry, attempt, signal }
+    const { result, lists, details } = await this.#comparisons.run(order, () => this.#readSettings(effect))
+    if (signal.aborted) return {}
+    await this.#offer(details)
+    this.#init.logs.objects.info({ object, result }, 'the migrated data has been compared with the old data')
     return { result, lists }
   }
 

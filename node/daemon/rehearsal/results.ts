@@ -108,6 +108,10 @@ const UNREHEARSED = 'database'
 const NO_LONGER_STARTS =
   'the running version used to start on a copy of its data but fails now, so the data may be damaged, and the new version was not started'
 
+/** Says what a host does not check if it can only compare the data of the real migration. */
+export const describeUnrehearsed = (hasSandbox: boolean): string =>
+  `responses, the rollback and migrations at the start, because ${hasSandbox ? 'the old version could not run on a copy' : 'this host has no sandbox'}`
+
 /** Why a rehearsal ended before it was complete. */
 export interface Interruption {
   /** The reason, without users' data. */
@@ -324,6 +328,9 @@ export function describeInterrupted(
     failures: [...failures, ...own],
     skipped: [why, ...skipped]
   })
+  // Nothing halts a release that was not even tried, so its real migration has to be compared (SPEC L55).
+  const isUntried = subject.isRelease === true && obstacle === null
+  if (isUntried) return { ...rehearsed, result: { ...rehearsed.result, comparison: 'due' } }
   // An error of the rehearsal's own process may quote a row, whatever the last report has said.
   const publicErrors = interim?.publicErrors && { ...interim.publicErrors, isOutputSafe: false }
   return withOutput(rehearsed, interim && { ...interim, ...(publicErrors && { publicErrors }) })

@@ -11,6 +11,7 @@ import { listLaterWrites } from '../applications/later-writes.ts'
 import type { Outcome } from '../coverage.ts'
 import { type FormResult, REHEARSED } from '../form-trial.ts'
 import type { CollectionCounts } from '../report.ts'
+import { copyChanges } from './changed-copies.ts'
 import { type Inventory, listUnmatched, takeInventory } from './inventory.ts'
 import { compareCounts, compareStates, countCollections, type StoredUnit } from './losses.ts'
 import { findSchemaChanges } from './sqlite-schemas.ts'
@@ -69,6 +70,7 @@ const INSPECTIONS = {
     compareStates(inventoryOf(snapshot, reading), inventoryOf(restored, reading), unit, reading.isLegacy, onlyLosses),
   listWritten: (snapshot: string, written: string, reading: Reading, converted: Converted): Written =>
     listWritten(inventoryOf(snapshot, reading), readState(written, reading), converted),
+  copyChanges,
   listLaterWrites,
   parkState,
   readForm(directory: string): FormResult | null {

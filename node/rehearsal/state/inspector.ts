@@ -10,14 +10,20 @@ const MODULE = join(import.meta.dirname, `inspection${extname(import.meta.filena
 /** A state could not be read, for example because the memory did not suffice. That says nothing about the version. */
 export class NotInspected extends Error {}
 
+export interface InspectorInit extends Pick<RehearsalPlan, 'snapshot' | 'work' | 'signal'> {
+  host: Pick<RehearsalPlan['host'], 'warmInspection'>
+  /** Further directories, to which the process must not write. @default none */
+  readable?: string[]
+}
+
 /** Starts its process when it is first needed or warmed, and kills that process when the rehearsal is stopped. */
 export class Inspector implements AsyncDisposable {
-  readonly #plan: Pick<RehearsalPlan, 'host' | 'snapshot' | 'work' | 'signal'>
+  readonly #plan: InspectorInit
   #process: Promise<InspectingProcess> | undefined
   #isUnused = false
   readonly #stop = (): void => void this[Symbol.asyncDispose]()
 
-  constructor(plan: Pick<RehearsalPlan, 'host' | 'snapshot' | 'work' | 'signal'>) {
+  constructor(plan: InspectorInit) {
     this.#plan = plan
   }
 
@@ -28,9 +34,9 @@ export class Inspector implements AsyncDisposable {
   }
 
   #start(): Promise<InspectingProcess> {
-    const { host, snapshot, work } = this.#plan
+    const { host, snapshot, work, readable } = this.#plan
     // SQLite has to write to a copy in order to recover it.
-    this.#process ??= host.warmInspection(MODULE, [snapshot, work])
+    this.#process ??= host.warmInspection(MODULE, [snapshot, work], readable)
     return this.#process
   }
 

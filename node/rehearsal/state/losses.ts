@@ -490,6 +490,14 @@ export function combineLosses(counted: readonly Finding[], { findings: restored,
   ]
 }
 
+/** Without a rollback, the counts and the values describe the same state, and a loss that both show is listed once. */
+export function combineUnreverted(counted: readonly Finding[], compared: Outcome): Finding[] {
+  const isRepeated = ({ kind, unit, subject }: Finding): boolean =>
+    compared.findings.some((one) => one.halts && one.kind === kind && one.unit === unit && one.subject === subject)
+  const others = counted.filter((one) => !isRepeated(one))
+  return combineLosses(others, compared).map((one) => ({ ...one, after: 'upgrade' }))
+}
+
 /** Turns into gaps those parts of a finding that the old version also causes by merely running, such as expired sessions. */
 export function withoutOwnChanges(finding: Finding, own: readonly Finding[], isLegacy = false): Partial<Outcome> {
   const alike = own.filter((one) => isSameSubject(one, finding))

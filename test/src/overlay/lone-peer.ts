@@ -171,6 +171,7 @@ export class LonePeer {
       declined?: boolean
       overlaps?: true
       longPause?: string
+      isDataChanged?: true
     } = {
       ok: true,
       reason: ''

@@ -56,6 +56,7 @@ import {
 } from './deploy-summary.ts'
 import { adviseOnListeners, hostKindOf, type ListenerAdvice, listNewServices } from './missing-listeners.ts'
 import { describeRehearsals, warnOfMissingGuards, warnOfMissingSpace } from './rehearsal-verdict.ts'
+import { warnOfMissingSandbox } from './sandbox-warnings.ts'
 import { TrafficWatch } from './traffic-watch.ts'
 import { summarizeWeakCheck } from './weak-check.ts'
 
@@ -110,6 +111,7 @@ export class DeployReport {
     if (!isDryRun) this.#warn(describeMissingRollbacks(definition, status))
     if (definition.replaces.length > 0) this.#warn(describeUncheckedReplacement(status, definition.classes))
     this.#warn(warnOfMissingSpace(definition, status))
+    this.#warn(warnOfMissingSandbox(definition, status))
     this.note(...notes)
     this.endStep()
   }

@@ -156,7 +156,8 @@ function addRehearsals(evidence: Required<Evidence>, status: Status, all: readon
   if (first === undefined) evidence.unchecked.push('the data, because no rehearsal has compared anything')
   else {
     const others = telling.length > 1 ? `, and one on ${formatCount(telling.length - 1, 'more peer')}` : ''
-    evidence.checked.push(`a rehearsal on ${peerArgument(status, first.peer.peer)} (${first.result.compared})${others}`)
+    const what = first.result.comparison === undefined ? 'a rehearsal' : 'a comparison of the migrated data'
+    evidence.checked.push(`${what} on ${peerArgument(status, first.peer.peer)} (${first.result.compared})${others}`)
   }
   evidence.unchecked.push(...(first === undefined ? all : telling).flatMap(listGaps))
   const changing = all.find(({ result }) => result.changes?.length)

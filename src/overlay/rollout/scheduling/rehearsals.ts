@@ -7,6 +7,9 @@
  *
  * The host of a run of `migrateOnce` also rehearses a declared database, when nothing else keeps that run from beginning (SPEC L54). A
  * peer has one result for each object, so that rehearsal includes the peer's own files.
+ *
+ * A peer that could not rehearse a release compares the data of its real migration before the start (L55). That result takes the
+ * place of the rehearsal's, and its findings are treated alike.
  */
 import { peersInReason, shortenAtWord } from '../../../format.ts'
 import { firstWave } from '../../../schedule/canaries-and-waves.ts'
@@ -19,6 +22,7 @@ import {
   haltedBy,
   isAccepted,
   isFindingAccepted,
+  type RehearsalLists,
   type RehearsalResult,
   type RehearsalScope,
   type RehearsalWish,
@@ -32,7 +36,7 @@ import type { View } from '../../gossip/view.ts'
 import type { Membership } from '../../membership/membership.ts'
 import { type AnnexFields, changedFields, jsonBytes } from '../../protocol/annex.ts'
 import type { Effect, EventOf } from '../../protocol/events.ts'
-import { addFailure, fail, type ObjectState } from '../../protocol/lifecycle.ts'
+import { addFailure, attemptOf, fail, type ObjectState } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { isWrittenOff } from '../../protocol/record.ts'
 import { isUnbegun, type Run } from '../applications/run-ledger.ts'
@@ -82,11 +86,13 @@ interface Plan {
   /** This is null if the version is not rehearsed, and undefined until the daemon has read the bundle. */
   wish?: RehearsalWish | null
   /** The request that the daemon has not completed yet. */
-  pending?: { readonly number: number; readonly retries: number } | undefined
+  pending?: { readonly number: number; readonly retries: number; readonly comparedAttempt?: number } | undefined
   /** When this peer began to wait for the rehearsals of other peers. */
   heldSince?: number
   /** Whether a rehearsal without the rollback has not been enough. */
   needsRollback?: true
+  /** Whether the stored result has asked for a comparison. That of a run of a later release may replace it during the upgrade. */
+  owesComparison?: boolean
 }
 
 /**
@@ -139,6 +145,7 @@ export class Rehearsals {
     if (plan.wish === undefined) return this.#ask(state.object, plan, { step: 'read' }, READING)
     if (plan.pending !== undefined) return { reason: REHEARSING, inMs: undefined }
     const isDone = state.rehearsal?.entry === hash && state.rehearsal.retries === statements.retries(hash, self)
+    plan.owesComparison = isDone && asksForComparison(state.rehearsal!.result)
     const isLeading = plan.wish.peers === 'all' || goesFirst(decodeVersion(target.upgrade).schedule.when, facts)
     const isUntried = facts.others().countBetween(-1, 1).run === 0
     const held = isUntried && (isDone || !isLeading) ? this.#hold(state.object, target, plan, now) : undefined
@@ -182,6 +189,23 @@ export class Rehearsals {
     const plan = this.#plans.get(object)
     const isWaiting = plan?.needsRollback === true && !this.#isWaived(plan.entry)
     return isWaiting ? this.#findLackingCode(object, target) : undefined
+  }
+
+  /** Starts the comparison of the data that an attempt has migrated, if this peer owes one. Returns whether it has. */
+  beginComparison(state: ObjectState): boolean {
+    const { object, rehearsal } = state
+    const { entry, attempt } = attemptOf(state)
+    const plan = this.#planFor(object, entry)
+    const isOwed = rehearsal?.entry === entry ? asksForComparison(rehearsal.result) : plan.owesComparison === true
+    if (!isOwed || this.#isWaived(entry)) return false
+    this.#ask(object, plan, { step: 'compare', attempt }, REHEARSING)
+    return true
+  }
+
+  /** Whether an attempt still waits for its comparison. An operator can end that wait. */
+  isComparing({ object }: ObjectState): boolean {
+    const plan = this.#plans.get(object)
+    return plan?.pending?.comparedAttempt !== undefined && !this.#isWaived(plan.entry)
   }
 
   /** Whether this peer's files will be rehearsed together with the database. */
@@ -249,7 +273,10 @@ export class Rehearsals {
     const plan = this.#plans.get(object)
     if (plan === undefined) return
     const isTarget = 'entry' in phase && phase.entry === plan.entry
-    if (!isTarget || (plan.pending !== undefined && this.#isWaived(plan.entry))) this.#drop(object)
+    const compared = plan.pending?.comparedAttempt
+    const isAbandoned = compared !== undefined && !isTransforming(phase, compared)
+    const isWaived = plan.pending !== undefined && this.#isWaived(plan.entry)
+    if (!isTarget || isAbandoned || isWaived) this.#drop(object)
   }
 
   onEvent(owner: RehearsedObject, { number, wish, result, lists, needsRollback }: EventOf<'rehearsal'>): void {
@@ -262,12 +289,23 @@ export class Rehearsals {
     }
     const plan = this.#plans.get(object)
     if (plan?.pending?.number !== number) return
-    const { retries } = plan.pending
+    const { retries, comparedAttempt } = plan.pending
     plan.pending = undefined
-    if (needsRollback) plan.needsRollback = true
+    if (comparedAttempt !== undefined) this.#recordComparison(owner, plan.entry, result!, lists!)
+    else if (needsRollback) plan.needsRollback = true
     else if (result === undefined) plan.wish = wish ?? null
     else if (phase.name === 'waiting' && phase.entry === plan.entry)
       this.#record(owner, { entry: plan.entry, retries, result, ...(lists && { lists }) })
+  }
+
+  /** Keeps what only the earlier result knows, such as the rehearsal of a shared database. */
+  #recordComparison(owner: RehearsedObject, entry: string, compared: RehearsalResult, lists: RehearsalLists): void {
+    const { statements, self } = this.#context
+    const { rehearsal } = owner.state
+    const earlier = rehearsal?.entry === entry ? rehearsal : undefined
+    const { level: _, ...known }: Partial<RehearsalResult> = earlier?.result ?? {}
+    const result = { ...known, ...compared, comparison: 'done' } as const
+    this.#record(owner, { ...earlier, entry, retries: statements.retries(entry, self), result, lists })
   }
 
   #record(owner: RehearsedObject, rehearsal: Stored): void {
@@ -350,7 +388,8 @@ export class Rehearsals {
     const { statements, self, outbox } = this.#context
     if (plan.pending === undefined) {
       const { entry } = plan
-      plan.pending = { number: ++this.#requests, retries: statements.retries(entry, self) }
+      const compared = request.step === 'compare' ? { comparedAttempt: request.attempt } : {}
+      plan.pending = { number: ++this.#requests, retries: statements.retries(entry, self), ...compared }
       outbox.run({ type: 'rehearsal', object, entry, number: plan.pending.number, request })
     }
     return { reason, inMs: undefined }
@@ -395,6 +434,13 @@ export class Rehearsals {
 
 const isWaitingFor = ({ phase }: ObjectState, entry: string): boolean =>
   phase.name === 'waiting' && phase.entry === entry
+
+const isTransforming = (phase: ObjectState['phase'], attempt: number): boolean =>
+  phase.name === 'transforming' && phase.attempt === attempt
+
+/** After an operator has accepted what a comparison has found, or that it could not run, the service does not pause for it again. */
+const asksForComparison = ({ comparison, level }: RehearsalResult): boolean =>
+  comparison === 'due' || (comparison === 'done' && level === undefined)
 
 interface Judged {
   result: RehearsalResult

@@ -1,5 +1,6 @@
 /** The usual way to switch: the old version stops before the new one starts (SPEC L2, L3, Z3). */
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
+import type { Done } from '../../protocol/events.ts'
 import { attemptOf } from '../../protocol/lifecycle.ts'
 import type { CurrentObject } from '../objects/current-object.ts'
 import type { FutureSimulationObjects } from '../objects/future-sos.ts'
@@ -9,10 +10,11 @@ import type { ObjectHost } from '../rollout-components.ts'
 import type { Switch, SwitchControls } from './switch.ts'
 
 const NEVER = Number.POSITIVE_INFINITY
+const COMPARING = 'the migrated data is being compared with the old data'
 
 /** The parts of a hosted object that this switch needs. */
 export interface StoppingObject {
-  readonly host: Pick<ObjectHost, 'adopted' | 'permit'>
+  readonly host: Pick<ObjectHost, 'adopted' | 'permit' | 'rehearsals'>
   readonly current: Pick<CurrentObject, 'service' | 'stop' | 'drainCommand'>
   readonly futureSos: Pick<FutureSimulationObjects, 'loaded'>
   reason: string | undefined
@@ -29,6 +31,7 @@ export class StopFirstSwitch implements Switch {
   protected readonly attempt: SwitchControls
   readonly #object: StoppingObject
   readonly #longPause: string | undefined
+  #isComparing = false
 
   /** @param longPause why the host expects a long pause, if it does */
   constructor(attempt: SwitchControls, object: StoppingObject, longPause: string | undefined) {
@@ -79,7 +82,24 @@ export class StopFirstSwitch implements Switch {
     const { current, futures } = state
     const from = current === null ? null : { attempt: current.attempt, version: current.version, future: futures }
     const location = { ...this.#object.host.adopted.flagOf(state), ...this.inPlace }
-    this.attempt.run({ command: 'transform', ...id, from, ...location }, () => this.#prove())
+    this.attempt.run({ command: 'transform', ...id, from, ...location }, (done) => this.#onTransformed(done))
+  }
+
+  #onTransformed({ isDataChanged }: Done): void {
+    const { rehearsals } = this.#object.host
+    this.#isComparing = isDataChanged === true && rehearsals?.beginComparison(this.attempt.state) === true
+    if (this.#isComparing) this.#object.reason = COMPARING
+    else this.#prove()
+  }
+
+  /** The comparison has recorded its findings as a failure in this step, unless an operator had accepted them (L55). */
+  #onCompared(): void {
+    const { state } = this.attempt
+    const halt = state.failures.find(({ entry, finding }) => entry === attemptOf(state).entry && finding !== undefined)
+    this.#isComparing = false
+    this.#object.reason = undefined
+    if (halt === undefined) this.#prove()
+    else this.attempt.halt(halt.reason)
   }
 
   #prove(): void {
@@ -104,6 +124,7 @@ export class StopFirstSwitch implements Switch {
 
   advance(now: number): number {
     if (this.awaits === 'data' && this.#adoptionStep === 'given') this.#beginTransform()
+    if (this.#isComparing && !this.#object.host.rehearsals!.isComparing(this.attempt.state)) this.#onCompared()
     return this.awaits === 'confirmation' ? this.confirmPermit(now) : NEVER
   }
 

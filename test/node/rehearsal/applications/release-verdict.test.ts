@@ -45,6 +45,7 @@ interface Release extends Partial<typeof OLD>, Partial<ReleaseRules> {
   /** The shipped files that the service has rewritten. */
   replaced?: string[]
   isNumbered?: boolean
+  lacksRollback?: boolean
   /** Whether every finding that halts is decisive. */
   endsEarly?: boolean
   /** Whether a failed call returns a value. */
@@ -146,7 +147,11 @@ async function rehearse(release: Release) {
     activity: (text: string) => activities.add(text),
     ...(release.endsEarly && { isDecisive: () => true }),
     ...{ host: createHost(release, () => stopped.abort()), object: 'Shop', snapshot, work, signal: stopped.signal },
-    ...{ old: version(1, ''), next: version(2, 'migrate'), rollback: version(3, 'revert') },
+    ...{
+      old: version(1, ''),
+      next: version(2, 'migrate'),
+      rollback: release.lacksRollback ? undefined : version(3, 'revert')
+    },
     ...{ reads: [callOf('list')], writes: [callOf('order')], scope: 'all', isIsolated: true },
     declared: {
       rules: CURRENT_RULES,
@@ -225,6 +230,12 @@ const CASES: [what: string, release: Release, halts: string[], reported?: number
     ['stored:table:orders:_:details.size:note:price', 'stored:table:stock:count', 'stored:media/:_:size'],
     1
   ],
+  [
+    'overwritten values without a rollback',
+    { migrate: "UPDATE orders SET note = 'none'", lacksRollback: true },
+    ['changed:table:orders:note']
+  ],
+  ['an added column without a rollback', { migrate: 'ALTER TABLE orders ADD city', lacksRollback: true }, []],
   ['deleted rows', { migrate: "DELETE FROM stock WHERE name = 'milk'" }, ['lost:table:stock']],
   [
     'a column that is dropped and added under another name',

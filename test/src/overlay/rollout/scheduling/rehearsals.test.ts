@@ -74,7 +74,7 @@ class RehearsingPeer extends LonePeer {
     this.report(findings)
   }
 
-  report(findings: HaltingFinding[], more: Pick<RehearsalResult, 'isPartial'> = {}): void {
+  report(findings: HaltingFinding[], more: Pick<RehearsalResult, 'isPartial' | 'comparison'> = {}): void {
     const { number } = this.asked.shift()!
     const counts = { data: 0, failures: 0, values: 0, presentation: 0 }
     for (const { rank } of findings) if (rank !== 'unknown') counts[rank] += 1
@@ -405,5 +405,97 @@ describe('L24: the acceptance of single findings', () => {
       peer.acceptOnly(hash, listOpen()[0]!.id, listOpen()[1]!.id)
     }
     assert.deepEqual(peer.pending, ['read'])
+  })
+})
+
+describe('L55: a peer that could not rehearse a release', () => {
+  const ROWS: HaltingFinding = { id: 'A:lost:table:notes', rank: 'data', level: 'data', text: 'rows went missing' }
+  const AT_LIMIT: HaltingFinding = { id: 'A:not-compared:time', rank: 'unknown', level: 'data', text: 'too slow' }
+
+  const CHANGED = { ok: true, reason: '', isDataChanged: true } as const
+
+  function migrate(peer: RehearsingPeer): void {
+    peer.answerAll('warm', 'drain')
+    peer.answer('transform', CHANGED)
+  }
+
+  function beginComparison(): { peer: RehearsingPeer; entry: Entry } {
+    const peer = new RehearsingPeer()
+    const entry = peer.release()
+    peer.report([], { comparison: 'due' })
+    migrate(peer)
+    assert.deepEqual(peer.pending, ['compare'])
+    return { peer, entry }
+  }
+
+  it('starts it after a clean comparison, or at once if the migration has changed nothing', () => {
+    const { peer } = beginComparison()
+    peer.find()
+    assert.deepEqual(peer.pending, ['prove'])
+    const other = new RehearsingPeer()
+    other.release()
+    other.report([], { comparison: 'due' })
+    other.answerAll('warm', 'drain', 'transform')
+    assert.deepEqual(other.pending, ['prove'])
+  })
+
+  it('does not compare a release that it has rehearsed, or that is not to be rehearsed', () => {
+    for (const wish of [WISH, null]) {
+      const peer = new RehearsingPeer()
+      peer.release(FREELY, wish)
+      if (wish !== null) peer.finish()
+      migrate(peer)
+      assert.deepEqual(peer.pending, ['prove'])
+    }
+  })
+
+  for (const finding of [ROWS, AT_LIMIT])
+    it(`serves the old version after ${finding.id}, and does not compare again once that is accepted`, () => {
+      const { peer, entry } = beginComparison()
+      peer.find(finding)
+      assert.equal(peer.shown.phase, 'returning')
+      peer.restart()
+      peer.answerAll('clean', 'start', 'clean')
+      assert.deepEqual([peer.pending, peer.shown.version, peer.shown.serving], [[], 1, true])
+      assert.equal(peer.peer.annexOf('peer-a').findings?.[0]?.id, finding.id)
+      peer.acceptOnly(entry.hash, finding.id)
+      peer.read()
+      migrate(peer)
+      assert.deepEqual(peer.pending, ['prove'])
+    })
+
+  it('compares again after a retry', () => {
+    const { peer, entry } = beginComparison()
+    peer.find(ROWS)
+    peer.answerAll('abandon', 'start', 'clean')
+    peer.state({ what: 'retry', target: entry.hash, peer: null })
+    peer.read()
+    peer.report([], { comparison: 'due' })
+    migrate(peer)
+    assert.deepEqual(peer.pending, ['compare'])
+  })
+
+  it('compares again after a crash, also one that follows a clean comparison', () => {
+    for (const hasEnded of [false, true]) {
+      const { peer } = beginComparison()
+      if (hasEnded) peer.find()
+      peer.asked.length = 0
+      peer.restart()
+      peer.answer('abandon')
+      peer.answer('transform', CHANGED)
+      assert.deepEqual(peer.pending, ['compare'])
+    }
+  })
+
+  it('ends the comparison for "hasten" and for "abort", and ignores its late result', () => {
+    for (const [what, next] of [
+      ['hasten', ['prove']],
+      ['abort', ['abandon']]
+    ] as const) {
+      const { peer, entry } = beginComparison()
+      peer.state({ what, target: entry.hash })
+      peer.find(ROWS)
+      assert.deepEqual([peer.pending.slice(0, 2), peer.shown.failed], [['cancel', ...next], []])
+    }
   })
 })
