@@ -62,8 +62,8 @@ export type TroubleKind = Extract<ReleaseFault, 'broken' | 'crashes' | 'leaks'> 
 /** The `reporter` is the canary, or the host that last began to try a faulty release. A `bystander` is another host. */
 export type HostChoice = number | 'reporter' | 'bystander'
 
-/** A change in the standing of the newest release, or the first rehearsal of its database. It is `proven` once it is good, and has worked on every running host. */
-export type Moment = 'rehearsing' | 'served' | 'halted' | 'cleared' | 'proven'
+/** A change in the standing of the newest release, or the first rehearsal of its database, or a comparison of its data. It is `proven` once it is good, and has worked on every running host. */
+export type Moment = 'rehearsing' | 'comparing' | 'served' | 'halted' | 'cleared' | 'proven'
 
 export type ApplicationDeed =
   | ({ what: 'deploy' } & ReleasePlan)
@@ -98,12 +98,16 @@ export interface ApplicationEpisode {
   seed: number
   hosts: number
   steps: ApplicationStep[]
+  /** The hosts without a sandbox. @default none */
+  unconfined?: number[]
   /** Leaves out the release that follows the recovery, to save CPU time. */
   endsWhenHealthy?: boolean
 }
 
 /** One seed in this many is a history for law 11. */
 const COMPARED_EVERY = 5
+/** One of this many other seeds has hosts without a sandbox. */
+const UNCONFINED_EVERY = 4
 /** This is long enough for a roll-out, and for the laws that judge a fleet at rest. */
 const LONG_MS = 200_000
 const SCHEDULES: readonly ScheduleName[] = ['default', 'default', 'manual', 'window', 'gradual', 'immediate']
@@ -192,6 +196,19 @@ class Stories {
     if (random.chance(0.3)) for (const step of this.steps) if (step.what === 'deploy') step.isLarge = random.chance(0.6)
     if (turn % 7 === 0) this.#skippedLargeRelease()
     if (turn % 11 === 0) this.#strandedHost()
+  }
+
+  /** A host without a sandbox compares a migration that loses data, or runs out of time. It may be interrupted meanwhile. */
+  addComparedMigration(): void {
+    const random = this.#random
+    const fault = random.chance(0.7) ? 'loses-data' : undefined
+    this.#add({ what: 'all-on' }, 20_000)
+    if (fault === undefined) this.#add({ what: 'trouble', kind: 'no-copy', host: 'all', lastsMs: 60_000 }, 0)
+    this.#add({ what: 'deploy', schedule: random.pick(['default', 'immediate'] as const), fault }, 60_000, 'comparing')
+    if (random.chance(0.4)) this.#add({ what: 'off', host: 'reporter', isClean: random.chance(0.3) }, 1000)
+    else if (random.chance(0.3)) this.#add({ what: random.pick(['hasten', 'abort'] as const), back: 0 }, 1000)
+    this.#add({ what: 'all-on' }, 40_000)
+    this.#add({ what: random.pick(['accept', 'accept', 'accept', 'retry'] as const), back: 0 }, 90_000)
   }
 
   /** A host returns after a large release and its fix, and may restart or be rolled back before it has the large one. */
@@ -705,6 +722,12 @@ function drawComparedHistory(seed: number): ApplicationEpisode {
 
 export function drawApplicationEpisode(seed: number): ApplicationEpisode {
   if (seed % COMPARED_EVERY === 0) return drawComparedHistory(seed)
-  const { hosts, steps } = new Stories(seed, seed - Math.ceil(seed / COMPARED_EVERY))
-  return { seed, hosts, steps, endsWhenHealthy: new Generator(seed, 92).chance(0.5) }
+  const stories = new Stories(seed, seed - Math.ceil(seed / COMPARED_EVERY))
+  const random = new Generator(seed, 92)
+  const episode = { seed, hosts: stories.hosts, steps: stories.steps, endsWhenHealthy: random.chance(0.5) }
+  if (seed % UNCONFINED_EVERY !== 0) return episode
+  stories.addComparedMigration()
+  const share = random.pick([0.5, 1, 1])
+  const all = Array.from({ length: stories.hosts + SPARE_HOSTS }, (_, at) => at)
+  return { ...episode, unconfined: all.filter(() => random.chance(share)) }
 }

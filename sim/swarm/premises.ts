@@ -66,6 +66,8 @@ export const PREMISES = {
     'law 18: the operator goes back past a bad release that was cleared',
     'law 18: "undo --to" passes several releases that have served',
     'law 18: "undo --to" passes a migration',
+    'law 19: a release starts after a clean comparison',
+    'law 19: a release starts after its findings were accepted',
     'remedies: the operator follows a remedy'
   ]
 } as const

@@ -20,11 +20,12 @@ import { type ForgottenMarks, RecordedPeer } from '../../../sim/checks/forgotten
 import { EventKind } from '../../../sim/kernel/event-queue.ts'
 import type { Machine } from '../../../sim/machine/machine.ts'
 import { OBJECT, UNIT } from '../../../sim/swarm/toy-runner.ts'
-import type { Authority, Effect, Event, Persist } from '../../../src/overlay/protocol/events.ts'
+import type { Authority, Effect, Event, EventOf, Persist } from '../../../src/overlay/protocol/events.ts'
 import { type HaltingFinding, haltedBy } from '../../../src/upgrade/peer-rehearsal.ts'
 
 const SILENT = pino({ enabled: false })
 const REHEARSAL_MS = 5000
+const COMPARISON_MS = 3000
 const DATABASE_REHEARSAL_MS = 20_000
 
 export const FINDING_IDS = { data: 'Store:lost:prefix:items', values: 'Store:response:get' } as const
@@ -33,6 +34,7 @@ const FINDINGS: readonly HaltingFinding[] = [
   { id: FINDING_IDS.data, rank: 'data', level: 'data', text: 'entries went missing' },
   { id: FINDING_IDS.values, rank: 'values', level: 'responses', text: 'calls got a different response' }
 ]
+const UNREHEARSED = { scope: 'conversions', comparison: 'due' } as const
 const ANNEX = {
   // Peers guess the facts that an earlier release does not publish, so a simulated peer must not pass for one.
   release: '1000.0.0',
@@ -56,6 +58,10 @@ export interface DaemonHost {
   losesData(version: number): boolean
   /** Copies the shared database, and returns what the migration will show there. @param number that of the core's request */
   rehearseDatabase?(version: number, number: number): readonly HaltingFinding[]
+  /** It is present if the host cannot rehearse its own files, and compares the data of its real migrations instead. */
+  withoutSandbox?:
+    | { changesData(object: string, version: number): boolean; compare(version: number): readonly HaltingFinding[] }
+    | undefined
   hasRollback(version: number): boolean
   onAlarm(name: string): void
   /** Called after each step. @param head the newest version that the peer had before it */
@@ -110,7 +116,7 @@ export class SimulatedDaemon extends RecordedPeer {
     const counted = disk.get(RESTARTS)
     if (event.type === 'died') this.#annex.onDied(event)
     const head = this.log.head.version
-    const effects = super.step(event, now)
+    const effects = super.step(this.#withDataChange(event), now)
     this.#host.onStep?.(event, effects, head)
     if (event.type === 'unpacked' || this.log.head.version !== head) this.#postCorrected()
     const isAlarmed = effects.some((effect) => effect.type === 'alarm' && effect.name === 'ObjectFailing')
@@ -119,6 +125,13 @@ export class SimulatedDaemon extends RecordedPeer {
     for (const effect of effects) if (effect.type === 'alarm') this.#host.onAlarm(effect.name)
     // The episode decides how a smoke test ends, and has seen its effect in `onStep`.
     return effects.filter(({ type }) => type !== 'smoke-test')
+  }
+
+  #withDataChange(event: Event): Event {
+    if (event.type !== 'done' || event.command !== 'transform') return event
+    return this.#host.withoutSandbox?.changesData(event.object, event.version)
+      ? { ...event, isDataChanged: true }
+      : event
   }
 
   publishReports(): void {
@@ -155,19 +168,21 @@ export class SimulatedDaemon extends RecordedPeer {
     const event = { type: 'rehearsal', object, number } as const
     if (request.step === 'read')
       this.#post(10, { ...event, wish: { peers: 'canaries', limitMs: 60_000, hasForm: false } })
-    if (request.step !== 'run') return
+    if (request.step === 'read' || request.step === 'cancel') return
     const { version } = this.log.chain.find(({ hash }) => hash === entry)!
+    if (request.step === 'compare') return this.#compare(event, version)
+    const hasSandbox = this.#host.withoutSandbox === undefined
     // Every other release changes the data.
-    if (request.lacksRollback && version % 2 === 0) return this.#post(REHEARSAL_MS, { ...event, needsRollback: true })
+    const needsRollback = hasSandbox && request.lacksRollback && version % 2 === 0
+    if (needsRollback) return this.#post(REHEARSAL_MS, { ...event, needsRollback })
     const { database } = request
     const inDatabase = database === undefined ? [] : this.#host.rehearseDatabase!(version, number)
-    const inFiles = database !== 'alone' && this.#host.losesData(version) ? FINDINGS : []
+    const inFiles = hasSandbox && database !== 'alone' && this.#host.losesData(version) ? FINDINGS : []
     const findings = [...inDatabase, ...inFiles]
     if (findings.length > 0) this.#host.machine.onFailed(version)
     const result = {
       version,
-      scope: request.scope,
-      compared: 'its data',
+      ...(hasSandbox ? { scope: request.scope, compared: 'its data' } : UNREHEARSED),
       ...(database && { hasDatabase: true as const }),
       notes: [],
       skipped: [],
@@ -175,6 +190,13 @@ export class SimulatedDaemon extends RecordedPeer {
     }
     const durationMs = database === undefined ? REHEARSAL_MS : DATABASE_REHEARSAL_MS
     this.#post(durationMs, { ...event, result, lists: { findings, notCompared: [] } })
+  }
+
+  #compare(event: EventOf<'rehearsal'>, version: number): void {
+    const findings = this.#host.withoutSandbox!.compare(version)
+    if (findings.length > 0) this.#host.machine.onFailed(version)
+    const result = { version, scope: 'conversions' as const, notes: [], skipped: [], ...haltedBy(findings) }
+    this.#post(COMPARISON_MS, { ...event, result, lists: { findings, notCompared: [] } })
   }
 
   #post(delayMs: number, event: Event): void {

@@ -145,15 +145,21 @@ export class ApplicationCommands {
     this.#sign({ what: 'hasten', target })
   }
 
-  /** The operator accepts findings only about releases whose database is rehearsed. */
+  /** The operator accepts findings only about releases whose database is rehearsed, and those of comparisons. */
   #accept(hash: string): void {
     const site = this.#site
     const version = this.#findRehearsed(hash)
-    if (version === undefined) return
+    if (version === undefined) return this.#acceptCompared(hash)
     const content = acceptAll({ status: site.status(), hash, version }, this.#making)
     if ('settled' in content) site.note(`nothing is signed: ${content.settled.text}`)
     else if (content.what === 'accept') this.#signAcceptance(version, content.ids)
     else site.journal.report('law 16', `"accept" waives all rehearsals of version ${version}`)
+  }
+
+  #acceptCompared(hash: string): void {
+    const release = this.#site.chronicle.releases.find(({ entry }) => entry.hash === hash)
+    const ids = new Set([...(release?.comparisons.values() ?? [])].flat(2))
+    if (ids.size > 0) this.#signAcceptance(release!.version, [...ids])
   }
 
   #signAcceptance(version: number, ids: readonly string[]): void {

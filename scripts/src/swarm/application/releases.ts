@@ -261,6 +261,7 @@ export class Releases {
       tests: [],
       rehearsals: [],
       findings: new Map(),
+      comparisons: new Map(),
       accepted: new Set(),
       isGuarded,
       servedMs: 0,

@@ -22,6 +22,7 @@ import { judgeCanary } from './canary-law.ts'
 import { CANARY_REGION, Chronicle, LINEAGE, OBJECT, type ShippedRelease } from './chronicle.ts'
 import { Clients } from './clients.ts'
 import { judgeFetching, judgeRehearsedCode } from './code-laws.ts'
+import { beginComparison, changesData, judgeComparedStart, watchComparisons } from './comparison-law.ts'
 import { beginRehearsal, judgeRehearsedRun, watchRehearsals } from './database-law.ts'
 import { Knowledge, LOOK_MS } from './knowledge.ts'
 import { findCondemningHalt, isGood } from './observations.ts'
@@ -93,11 +94,15 @@ export class ApplicationSite implements Witness {
   readonly #doomed = new Set<Machine>()
   /** The last smoke test of each host, until that test ends. */
   readonly #tasks = new Map<Machine, string>()
+  readonly #unconfined: readonly number[]
+  /** The hosts that have loaded a version since they last began to migrate. An attempt that resumes after a crash loads none. */
+  readonly #warmed = new Set<Machine>()
   #differences: ReadonlySet<string> = new Set()
   #added = 0
 
   /** @param Daemon lets a test plant a defect */
-  constructor({ seed, hosts, steps }: ApplicationEpisode, Daemon = SimulatedDaemon) {
+  constructor({ seed, hosts, steps, unconfined = [] }: ApplicationEpisode, Daemon = SimulatedDaemon) {
+    this.#unconfined = unconfined
     const empty = scenario({
       ...{ seed, peers: hosts + SPARE_HOSTS, groupSize: 0, lineages: [LINEAGE], actions: [] },
       ...{ writesPerSecond: 0.1, strict: false, history: 0, remembersHosts: true },
@@ -172,6 +177,7 @@ export class ApplicationSite implements Witness {
     const release = this.chronicle.releases.at(-1)
     if (release === undefined) return true
     if (moment === 'rehearsing') return release.rehearsals.length > 0
+    if (moment === 'comparing') return release.wasCompared === true
     if (moment === 'served') return release.wasServed === true
     if (moment === 'cleared') return release.wasCleared === true
     if (moment === 'halted') return this.running.every((one) => findCondemningHalt(this, one, release) !== undefined)
@@ -261,18 +267,30 @@ export class ApplicationSite implements Witness {
   }
 
   onCommand(node: number, command: HostCommand): void {
-    if (command.command !== 'prove' || command.object !== OBJECT) return
+    if (command.object !== OBJECT || !('version' in command)) return
     const release = this.chronicle.get(command.version)!
-    this.note(`${peerName(node)} starts version ${release.version}`)
     const machine = this.fleet.machines[node]!
-    judgeStart(this, machine, release)
-    judgeTestedStart(this, machine, release)
-    judgeCanary(this, machine, release)
+    const isUnconfined = this.#unconfined.includes(node)
+    if (command.command === 'warm') this.#warmed.add(machine)
+    // A comparison takes a while, so such a host has made its last decision when it begins to migrate.
+    const isDecided = isUnconfined
+      ? command.command === 'transform' && this.#warmed.delete(machine)
+      : command.command === 'prove'
+    if (command.command === 'prove') this.note(`${peerName(node)} starts version ${release.version}`)
+    if (isDecided) this.#judgeDecision(machine, release)
+    if (command.command !== 'prove') return
+    if (isUnconfined) judgeComparedStart(this, machine, release)
     release.wasStarted = true
     this.#onTried(machine, release)
     const { brokenOn } = this.fleet.world
     if (this.troubles.strike('broken', machine, release)) brokenOn.set(machine.id, release.version)
     else brokenOn.delete(machine.id)
+  }
+
+  #judgeDecision(machine: Machine, release: ShippedRelease): void {
+    judgeStart(this, machine, release)
+    judgeTestedStart(this, machine, release)
+    judgeCanary(this, machine, release)
   }
 
   #onTried(machine: Machine, release: ShippedRelease): void {
@@ -286,6 +304,7 @@ export class ApplicationSite implements Witness {
     judgeClearing(this, machine)
     judgeSending(this, machine, effects)
     watchRehearsals(this, machine, event, effects)
+    watchComparisons(this, machine, event)
     for (const effect of effects) if (effect.type === 'smoke-test') this.#runSmokeTest(machine, effect)
     if (event.type !== 'message' || machine.knownVersion === head) return
     const sender = this.fleet.machines[indexOfPeer(event.from)]!
@@ -458,6 +477,21 @@ export class ApplicationSite implements Witness {
     })
   }
 
+  #comparerOf(machine: Machine): DaemonHost['withoutSandbox'] {
+    return {
+      changesData: (object, version) => object === OBJECT && changesData(this.chronicle.get(version)!),
+      compare: (version) => {
+        const release = this.chronicle.get(version)!
+        const findings = beginComparison(this, machine, release)
+        this.note(
+          `${machine.id} compares the data of version ${version}, and will find [${findings.map(({ id }) => id)}]`
+        )
+        if (findings.length > 0) this.#onTried(machine, release)
+        return findings
+      }
+    }
+  }
+
   #hostOf(node: number): DaemonHost {
     const machine = this.fleet.machines[node]!
     return {
@@ -482,6 +516,7 @@ export class ApplicationSite implements Witness {
         if (findings.length > 0) this.#onTried(machine, release)
         return findings
       },
+      withoutSandbox: this.#unconfined.includes(node) ? this.#comparerOf(machine) : undefined,
       hasRollback: (version) => this.packed.get(version)?.rollback !== undefined,
       isUnitStopped: () => false,
       doHooksDisagree: () => false,

@@ -8,6 +8,7 @@ import { type DaemonHost, SimulatedDaemon } from '../../../../../scripts/src/swa
 import type { ApplicationEpisode, ApplicationStep } from '../../../../../sim/swarm/application-episode.ts'
 import { shrinkApplicationEpisode } from '../../../../../sim/swarm/shrink.ts'
 import type { Authority, Effect, Event } from '../../../../../src/overlay/protocol/events.ts'
+import type { ObjectState } from '../../../../../src/overlay/protocol/lifecycle.ts'
 import { HALT_KEYS, STEADY_RELEASES } from '../../../../../src/overlay/protocol/snapshot.ts'
 import { option, step, upstart } from '../../../../../src/remedy.ts'
 import { isAcceptance } from '../../../../../src/upgrade/peer-rehearsal.ts'
@@ -68,6 +69,18 @@ class EntangledDaemon extends SimulatedDaemon {
     const { statements, log } = this
     const hastened = statements.hastened.bind(statements)
     statements.hastened = (hash) => log.schema.versions(SIDE_OBJECT).length > 0 || hastened(hash)
+  }
+}
+
+/** After a restart, it no longer knows that it owes a comparison. */
+class UncomparingDaemon extends SimulatedDaemon {
+  constructor(host: DaemonHost, authority: Authority) {
+    const { disk } = host.machine
+    for (const key of [...disk.keys()]) {
+      const { rehearsal, ...state } = (disk.get(key) ?? {}) as Partial<ObjectState>
+      if (rehearsal !== undefined) disk.set(key, state)
+    }
+    super(host, authority)
   }
 }
 
@@ -162,9 +175,14 @@ const LATER_WAVE: ApplicationStep[] = [
 ]
 
 /** Plays the steps after a first release, with sound peers and then with faulty ones. */
-async function assertFound(steps: ApplicationStep[], Faulty: typeof SimulatedDaemon, kind: RegExp): Promise<void> {
+async function assertFound(
+  steps: ApplicationStep[],
+  Faulty: typeof SimulatedDaemon,
+  kind: RegExp,
+  unconfined: number[] = []
+): Promise<void> {
   const first: ApplicationStep = { what: 'deploy', schedule: 'immediate', thenMs: 60_000 }
-  const episode = { seed: 1, hosts: 2, steps: [first, ...steps] }
+  const episode = { seed: 1, hosts: 2, steps: [first, ...steps], unconfined }
   assert.deepEqual((await playApplication(episode)).breaches, [])
   assert.match((await playApplication(episode, Faulty)).breaches.map((one) => one.kind).join(), kind)
 }
@@ -260,6 +278,18 @@ describe('scripts/swarm --application', function () {
       [RELEASE, RELEASE, { what: 'undo-to', back: 2, isForced: false, thenMs: 30_000 }],
       misjudging(1, 'withdrawn'),
       /law 18.*does not return/
+    ))
+
+  it('a host that forgets its comparison in a crash breaks law 19 @long', () =>
+    assertFound(
+      [
+        { what: 'deploy', schedule: 'immediate', fault: 'loses-data', thenMs: 60_000, until: 'comparing' },
+        { what: 'off', host: 'reporter', isClean: false, thenMs: 1000 },
+        { what: 'all-on', thenMs: 40_000 }
+      ],
+      UncomparingDaemon,
+      /law 19.*without a comparison/,
+      [0, 1]
     ))
 
   it('a plain undo that ends a soak breaks law 5 @long', () =>
