@@ -41,6 +41,11 @@ export interface RehearsalPlan {
   isIsolated: boolean
   /** Whether the new version expects files in a volume that the old version has elsewhere. @default false */
   addsVolume?: boolean
+  /**
+   * For a release with a declared database, whose own rehearsal replays the requests. The function prepares the copy of that database
+   * for the version that runs next. Where the copy is `absent`, the data is migrated, but no version is started.
+   */
+  database?: ((version: VersionPlan) => Promise<void>) | 'absent' | undefined
   /** Stops the rehearsal, which then reports what it has compared so far. */
   signal?: AbortSignal | undefined
   /** The time from the start of the rehearsal until `signal` aborts. The sample shrinks to fit it. @default no limit */

@@ -46,7 +46,7 @@ import {
 } from './findings.ts'
 import { OutcomeMask } from './outcome-mask.ts'
 import type { RehearsalPlan } from './plan.ts'
-import { explainUnconfirmed, type ListWritten, Replay } from './replay/replay.ts'
+import { AFTER_ROLLBACK, explainUnconfirmed, type ListWritten, Replay } from './replay/replay.ts'
 import type { Gap, RehearsalReport } from './report.ts'
 import { currentOf, type Run, type Stage } from './stage.ts'
 import type { Counted, Reading } from './state/inspection.ts'
@@ -61,6 +61,8 @@ const MAX_IDLE_MS = 5_000
 
 const ONLY_FORM: Why = { cause: 'scope', reason: 'this rehearsal tests only the form' }
 const ONLY_DATA: Why = { cause: 'scope', reason: 'this rehearsal tests only the stored data' }
+const NO_DATABASE: Why = { cause: 'scope', reason: 'there is no copy of the database' }
+const SHARES_DATABASE: Why = { cause: 'scope', reason: 'a service with a database gets no requests on reverted data' }
 const NO_ROLLBACK: Why = { cause: 'scope', reason: 'data can only be counted without a rollback' }
 const DECIDED: Why = {
   cause: 'scope',
@@ -157,14 +159,10 @@ class Rehearsal {
 
   /** Returns why the remaining steps were not taken, if any were left. */
   async #tryVersions(): Promise<Why | undefined> {
-    const { snapshot, old, rollback, scope, isIsolated } = this.#plan
-    this.#plan.activity?.('starting the old version')
+    const { snapshot, rollback, scope, isIsolated } = this.#plan
     // The inspector takes longer to start than a small application, so the two start concurrently.
     if (isIsolated && this.#plan.declared.release !== undefined) this.#inspector.warm()
-    const noOld = await this.#steps.tryOld(() => this.#stage.run({ version: old, directory: snapshot }))
-    this.#starts.old = noOld === undefined
-    if (noOld === undefined) this.#control = 'due'
-    else await this.#checkpoint()
+    const noOld = this.#plan.database === 'absent' ? NO_DATABASE : await this.#startOld()
     const noForm = await this.#tryForm()
     if (noForm !== undefined) return noForm
     if (this.#converted !== null) await this.#checkpoint()
@@ -185,6 +183,17 @@ class Rehearsal {
   get #isIrrevocable(): boolean {
     const { rollback, declared } = this.#plan
     return rollback === undefined && declared.release !== undefined && this.#installation.isDataChanged !== false
+  }
+
+  /** Returns why the old version has failed, if it has. */
+  async #startOld(): Promise<Why | undefined> {
+    const { snapshot, old } = this.#plan
+    this.#plan.activity?.('starting the old version')
+    const failure = await this.#steps.tryOld(() => this.#stage.run({ version: old, directory: snapshot }))
+    this.#starts.old = failure === undefined
+    if (failure === undefined) this.#control = 'due'
+    else await this.#checkpoint()
+    return failure
   }
 
   /** @param unserved why no request can be replayed */
@@ -420,12 +429,18 @@ class Rehearsal {
     return [...(isAll ? [{ ...ALL_DATA, element: 'values' }] : []), ...places].map((place) => ({ ...place, ...why }))
   }
 
+  /** The rehearsal of the database replays the requests, but it gives the old code only data that was never migrated. */
+  #listLeftByDatabase(): Gap[] {
+    return this.#installation.isDataChanged === true ? [{ ...AFTER_ROLLBACK, ...SHARES_DATABASE }] : []
+  }
+
   /** @param unfinished why the remaining steps were not taken */
   async #report(unfinished: Why | undefined): Promise<RehearsalReport> {
     const replay = await this.#replay
     const { legs, oldFailure } = this.#steps
     const losses = this.#markUnconfirmed(this.#judgeLosses(), unfinished)
     const replayed = replay.conclude(unfinished)
+    if (this.#plan.database !== undefined) replayed.gaps = this.#listLeftByDatabase()
     const gaps = this.#listUnreached(losses, this.#noData ?? unfinished ?? KILLED)
     const others = { findings: [...this.#formFindings, ...this.#steps.findings], gaps }
     const outcome = await this.#mask.apply(

@@ -157,6 +157,8 @@ export interface RehearsalReport {
   isDataChanged?: boolean
   /** For the rehearsal of a shared database, whether `migrateOnce` has succeeded on its copy. */
   hasMigratedCopy?: boolean
+  /** For the same rehearsal, the part about the service's own data, once that has begun. */
+  files?: RehearsalReport | undefined
   publicErrors?: PublicErrors
   /** Whether the old version has started on the copy, once it has been tried, and whether the new version is known to have. */
   starts?: { old?: boolean; next?: true }

@@ -77,7 +77,7 @@ async function copyDisposable(from: string, to: string): Promise<void> {
 }
 
 type StagePlan = Pick<RehearsalPlan, 'host' | 'object' | 'peer' | 'group' | 'work' | 'signal' | 'step'> &
-  Partial<Pick<RehearsalPlan, 'isIsolated'>>
+  Partial<Pick<RehearsalPlan, 'isIsolated' | 'database'>>
 
 /**
  * Runs one process at a time, and leaves none running. It remembers the current step and the output of the current run, so that
@@ -174,8 +174,10 @@ export class Stage {
   }
 
   /** Migrates the state if asked to, starts the version, checks its health, and stops it as a peer would. */
-  run(run: Run): Promise<void> {
-    return this.#code?.lendTo(run, (one) => this.#run(one)) ?? this.#run(run)
+  async run(run: Run): Promise<void> {
+    const { database } = this.#plan
+    if (typeof database === 'function') await database(run.version)
+    await (this.#code?.lendTo(run, (one) => this.#run(one)) ?? this.#run(run))
   }
 
   async #run({ version, directory, from, leg, isMigrationOnly, migrated, use, stopped }: Run): Promise<void> {

@@ -38,7 +38,7 @@ export interface DatabaseJob extends Pick<RehearsalPlan, 'work' | 'spareCodeIn'>
   limitMs: number
 }
 
-type Hooks = Pick<DatabasePlan, 'signal' | 'interim' | 'activity'> & Pick<Traffic, 'collectWrites'>
+type Hooks = Pick<DatabasePlan, 'signal' | 'interim' | 'activity' | 'files'> & Pick<Traffic, 'collectWrites'>
 
 function readMigration(command: Command | undefined): readonly string[] | undefined {
   const description = command && readDescription(command.module)

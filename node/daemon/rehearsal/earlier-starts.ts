@@ -17,6 +17,10 @@ export interface EarlierStarts {
   isCorrection: boolean
 }
 
+/** Whether the release waits if the old version does not start on the copy. */
+export const mustStart = (earlier: EarlierStarts | undefined): boolean =>
+  earlier?.hasOldStarted === true && !earlier.isCorrection
+
 /** A good release is not corrected, but it can keep crashing all the same. */
 export const needsRepair = (hosted: Pick<HostedObject, 'isReplaced' | 'record'>): boolean =>
   hosted.isReplaced || crashesOf(hosted.record()) !== undefined

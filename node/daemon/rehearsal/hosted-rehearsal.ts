@@ -21,7 +21,7 @@ import {
   rehearseOnPeer,
   subjectOf
 } from './peer-rehearsal.ts'
-import { describeInterrupted, type Rehearsed } from './results.ts'
+import { describeInterrupted, joinRehearsed, type Rehearsed } from './results.ts'
 
 const MIB = 1024 * 1024
 /**
@@ -92,23 +92,46 @@ export async function awaitOldVersion({ core, objects }: RehearsingPeer, order: 
   return true
 }
 
-/** Rehearses `migrateOnce`. The repair of a release that is down goes without the replay of the requests. */
-export async function rehearseHostedDatabase(peer: RehearsingPeer, order: RehearsalOrder): Promise<Rehearsed> {
+/**
+ * Rehearses `migrateOnce`. The repair of a release that is down goes without the replay of the requests.
+ * @param hasFiles whether the service's own data is rehearsed too
+ */
+export async function rehearseHostedDatabase(
+  peer: RehearsingPeer,
+  order: RehearsalOrder,
+  hasFiles: boolean
+): Promise<Rehearsed> {
   const { core, objects } = peer
   const { object } = order
   const init = describePeer(peer, order)
+  // Without a serving version there is no snapshot, and `rehearseHosted` says what that means for the data.
+  const addFiles = async (shared: Rehearsed): Promise<Rehearsed> =>
+    hasFiles ? joinRehearsed(await rehearseHosted(peer, order), shared) : shared
   if (!(await awaitOldVersion(peer, order)))
-    return describeInterrupted(databaseSubjectOf(init), { why: NOT_SERVING, obstacle: 'error' })
+    return await addFiles(describeInterrupted(databaseSubjectOf(init), { why: NOT_SERVING, obstacle: 'error' }))
   const running = objects.serving(object)
   const { current } = core.objects.get(object)!.state
-  const withoutReplay = (from: string) => ({ ...init, from, snapshot: () => Promise.reject(new Error(from)) })
-  if (current === null) return await rehearseDatabaseOnPeer(withoutReplay('this host runs no earlier version'))
-  const isEarlier = current.version < init.entry.version && core.log.at(current.version)?.hash === current.entry
-  if (!isEarlier)
-    return await rehearseDatabaseOnPeer(withoutReplay('the version on this host does not precede the release'))
-  const serving =
-    running === undefined ? withoutReplay(NOT_SERVING) : await describeServing(peer, object, running, true)
-  return await rehearseDatabaseOnPeer({ ...init, ...serving, oldVersion: current.version })
+  const withoutReplay = async (from: string, oldVersion?: number): Promise<Rehearsed> => {
+    const snapshot = () => Promise.reject(new Error(from))
+    return await addFiles(await rehearseDatabaseOnPeer({ ...init, from, oldVersion, snapshot }))
+  }
+  if (current === null) return await withoutReplay('this host runs no earlier version')
+  const { version, hash } = init.entry
+  const isEarlier = current.version < version && core.log.at(current.version)?.hash === current.entry
+  if (!isEarlier) return await withoutReplay('the version on this host does not precede the release')
+  if (running === undefined) return await withoutReplay(NOT_SERVING, current.version)
+  const serving = await describeServing(peer, object, running, true)
+  const earlierStarts = findEarlierStarts(core, object, current.version, version)
+  const rehearsed = await rehearseDatabaseOnPeer({
+    ...init,
+    ...serving,
+    oldVersion: current.version,
+    hasFiles,
+    earlierStarts
+  })
+  const { isDataUnchanged } = rehearsed
+  if (hasFiles) objects.onRehearsed(object, { entry: hash, attempt: running.attempt, isDataUnchanged })
+  return rehearsed
 }
 
 function describePeer(peer: RehearsingPeer, { entry: hash, directory, ...order }: RehearsalOrder) {

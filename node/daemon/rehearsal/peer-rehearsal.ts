@@ -17,7 +17,7 @@ import { mayMigrate } from '../../../src/upgrade/application/application-paths.t
 import type { Entry } from '../../../src/upgrade/manifest.ts'
 import type { RehearsalScope } from '../../../src/upgrade/peer-rehearsal.ts'
 import type { RehearsalSettings } from '../../../src/upgrade/rehearsal-settings.ts'
-import { decodeVersion } from '../../../src/upgrade/version-facts.ts'
+import { declaresDatabase, decodeVersion } from '../../../src/upgrade/version-facts.ts'
 import type { Schema } from '../../../src/upgrade/version-schema.ts'
 import { planVersion } from '../../attempt/version-plan.ts'
 import { makeDirectories } from '../../files/directories.ts'
@@ -28,6 +28,7 @@ import { lacksSpace } from '../../os/system-errors.ts'
 import type { Obstacle, RehearsalReport } from '../../rehearsal/report.ts'
 import { unpackRollback } from '../../rehearsal/rollback.ts'
 import type { Command, Versions } from './database-code.ts'
+import { mustStart } from './earlier-starts.ts'
 import { neededBytes } from './needed-space.ts'
 import type { RehearsalJob } from './rehearsal-main.ts'
 import { restorePriority } from './rehearsal-priority.ts'
@@ -38,6 +39,7 @@ import {
   describeReport,
   describeUnrehearsed,
   type Interruption,
+  joinRehearsed,
   type Rehearsed,
   type Subject
 } from './results.ts'
@@ -60,6 +62,10 @@ const PATIENT = { warmTimeoutMs: 240_000, startTimeoutMs: 240_000, healthTimeout
 /** A migration that writes without end fills any disk, and must not cost one kept state after another. */
 const MAX_ROUNDS = 2
 
+/** The directory in which the code of the rollback is unpacked. */
+const ROLLBACK = 'rollback'
+
+const UNSTARTED = 'what the start does to the data, because there was no migrated copy of the database'
 const NO_SPACE = 'the disk has too little space for the copies'
 const NO_SANDBOX = 'the host has no sandbox, so a rehearsal could reach the live database; install bubblewrap there'
 
@@ -106,7 +112,9 @@ export interface DatabaseRehearsalInit extends Omit<PeerRehearsalInit, 'from'> {
   /** The version that is serving, or the reason why no requests are replayed. */
   from: PeerRehearsalInit['from'] | string
   /** The version on this host, even if it is not serving. @default it does not precede the release */
-  oldVersion?: number
+  oldVersion?: number | undefined
+  /** Whether the data of the serving version is rehearsed too. @default false */
+  hasFiles?: boolean
 }
 
 /** Ends a rehearsal early. The message says why, and contains no users' data. */
@@ -173,6 +181,18 @@ interface Run {
   retrying?: string | undefined
 }
 
+/** For the rehearsal of a database, `files` is the subject of the part about the service's own data. */
+type Subjects = Subject & { files?: Subject | undefined }
+
+function describeParts(
+  subject: Subjects,
+  report: RehearsalReport | undefined,
+  describe: (subject: Subject, report: RehearsalReport | undefined) => Rehearsed
+): Rehearsed {
+  const main = describe(subject, report)
+  return subject.files === undefined ? main : joinRehearsed(describe(subject.files, report?.files), main)
+}
+
 type Compare = (run: Run, signal: AbortSignal) => Promise<Rehearsed>
 
 /** Resolves when the processes of the rehearsal have exited and its copies are deleted. */
@@ -190,13 +210,13 @@ export function databaseSubjectOf({
   return { ...kind, object, version: entry.version, limitMs }
 }
 
-/** Rehearses the `migrateOnce` of the release instead. Whatever keeps that from being complete needs an operator (SPEC L54). */
+/** Rehearses the `migrateOnce` of the release. Whatever keeps that from being complete needs an operator (SPEC L54). */
 export function rehearseDatabaseOnPeer(init: DatabaseRehearsalInit): Promise<Rehearsed> {
-  const subject = databaseSubjectOf(init)
+  const subject = { ...databaseSubjectOf(init), files: init.hasFiles ? subjectOf(init) : undefined }
   return rehearseInRounds(init, subject, (run, signal) => compareDatabase(init, run, subject, signal))
 }
 
-async function rehearseInRounds(init: DatabaseRehearsalInit, subject: Subject, perform: Compare): Promise<Rehearsed> {
+async function rehearseInRounds(init: DatabaseRehearsalInit, subject: Subjects, perform: Compare): Promise<Rehearsed> {
   const begun = performance.now()
   for (let round = 1; ; round++) {
     const run: Run = { begun }
@@ -209,7 +229,7 @@ async function rehearseInRounds(init: DatabaseRehearsalInit, subject: Subject, p
 async function rehearseOnce(
   init: DatabaseRehearsalInit,
   run: Run,
-  subject: Subject,
+  subject: Subjects,
   perform: Compare
 ): Promise<Rehearsed> {
   const { host } = init
@@ -224,7 +244,7 @@ async function rehearseOnce(
   } catch (error) {
     const cause: unknown = signal.aborted ? signal.reason : error
     run.hasFilledDisk = cause instanceof OutOfSpace || lacksSpace(cause)
-    return describeInterrupted(subject, explainEnd(cause), run.interim)
+    return describeParts(subject, run.interim, (part, interim) => describeInterrupted(part, explainEnd(cause), interim))
   } finally {
     // An abort leaves no time or no resources for this.
     if (!signal.aborted) await returnCode(init)
@@ -238,7 +258,8 @@ async function rehearseOnce(
 async function returnCode({ host: { directory }, reclaimCode }: DatabaseRehearsalInit): Promise<void> {
   if (reclaimCode === undefined) return
   await endRehearsal(directory)
-  for (const state of globSync('{snapshot,work/*/state}', { cwd: directory })) await reclaimCode(join(directory, state))
+  for (const state of globSync('{snapshot,work/*/state,work/files-*/*/state}', { cwd: directory }))
+    await reclaimCode(join(directory, state))
 }
 
 function watchBounds({ host, limitMs }: DatabaseRehearsalInit, run: Run, end: (why: Skipped) => void): Disposable {
@@ -276,7 +297,7 @@ function preventStarvation(child: RehearsalProcess, log: PeerRehearsalInit['log'
 }
 
 async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, signal: AbortSignal): Promise<Rehearsed> {
-  const { object, peer, group, from, settings, host, limitMs, spareCodeIn } = init
+  const { entry, settings, host, limitMs } = init
   const { scope } = subject
   const { begun } = run
   const stopsAt = begun + COMPARING_SHARE * limitMs
@@ -285,6 +306,31 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
   if (subject.isRelease && !init.hasSandbox) throw new Skipped(null, describeUnrehearsed(false))
   if (scope === 'conversions' && settings.hasForm !== true)
     throw new Skipped(null, limits[0] ?? 'the class has no form')
+  // The process imports its code while the snapshot is taken.
+  const child = await startProcess(init, run, signal)
+  using _ = preventStarvation(child, init.log)
+  // The host of the run replays the requests, because only that host has a copy of the database.
+  const lacksDatabase = declaresDatabase(entry) && scope !== 'conversions'
+  const { plan, writes } = await planFiles(init, run, lacksDatabase ? 'data' : scope, signal)
+  child.onWantsWrites(() => writes)
+  const leftMs = Math.max(0, stopsAt - performance.now())
+  const { mayEndEarly } = init
+  child.send({ mayEndEarly, lacksDatabase, host: adaptHost(host), plan: { ...plan, limitMs: leftMs } })
+  return describeReport(subject, await awaitReport(child, leftMs, signal), limits)
+}
+
+function adaptHost(host: HostOptions): HostOptions {
+  return { ...host, ...PATIENT, codeDirectories: [...(host.codeDirectories ?? []), join(host.directory, ROLLBACK)] }
+}
+
+/** Takes the snapshot, and plans the rehearsal of its data. */
+async function planFiles(
+  init: PeerRehearsalInit,
+  run: Run,
+  scope: RehearsalScope,
+  signal: AbortSignal
+): Promise<{ plan: Plan; writes: Promise<Plan['writes']> }> {
+  const { object, peer, group, from, settings, host, spareCodeIn } = init
   const checkSpace = async (state: string, isCopied: boolean): Promise<void> => {
     const bytes = await sizeOf(state, packagesIn(state))
     const needed = neededBytes(bytes, scope) - (isCopied ? bytes : 0)
@@ -293,37 +339,14 @@ async function compare(init: PeerRehearsalInit, run: Run, subject: Subject, sign
   }
   // Only the snapshot shows how large a state is without its code.
   if (spareCodeIn === undefined) await checkSpace(from.directory, false)
-
-  // The process imports its code while the snapshot is taken.
-  const child = await startProcess(init, run, signal)
-  using _ = preventStarvation(child, init.log)
-  const [snapshot, work, code] = ['snapshot', 'work', 'rollback'].map((name) => join(host.directory, name)) as Paths
+  const [snapshot, work, code] = ['snapshot', 'work', ROLLBACK].map((name) => join(host.directory, name)) as Paths
   const versions = await planVersions(init, scope === 'conversions' || init.lacksRollback ? undefined : code)
   const { reads, writes } = await takeSnapshot(init, run, snapshot, scope === 'all', signal)
-  child.onWantsWrites(() => writes)
   if (spareCodeIn !== undefined) await checkSpace(snapshot, true)
   makeDirectories(work)
   signal.throwIfAborted()
-  const leftMs = Math.max(0, stopsAt - performance.now())
-  child.send({
-    mayEndEarly: init.mayEndEarly,
-    host: { ...host, ...PATIENT, codeDirectories: [...(host.codeDirectories ?? []), code] },
-    plan: {
-      object,
-      peer,
-      group,
-      snapshot,
-      work,
-      spareCodeIn,
-      ...versions,
-      reads,
-      writes: [],
-      declared: settings,
-      scope,
-      limitMs: leftMs
-    }
-  })
-  return describeReport(subject, await awaitReport(child, leftMs, signal), limits)
+  const places = { snapshot, work, spareCodeIn }
+  return { plan: { object, peer, group, ...places, ...versions, reads, writes: [], declared: settings, scope }, writes }
 }
 
 async function startProcess(init: DatabaseRehearsalInit, run: Run, signal: AbortSignal): Promise<RehearsalProcess> {
@@ -348,7 +371,7 @@ async function awaitReport(child: RehearsalProcess, leftMs: number, signal: Abor
 async function compareDatabase(
   init: DatabaseRehearsalInit,
   run: Run,
-  subject: Subject,
+  subject: Subjects,
   signal: AbortSignal
 ): Promise<Rehearsed> {
   const { object, peer, group, entry, schema, bundlePath, from, host, sample, spareCodeIn } = init
@@ -357,12 +380,14 @@ async function compareDatabase(
   using _ = preventStarvation(child, init.log)
   child.onWantsWrites(() => awaitWrites(sample, sample.collectWrites()))
   const [snapshot, work] = ['snapshot', 'work'].map((name) => join(host.directory, name)) as Paths
-  const prepare = async (running: PeerRehearsalInit['from']): Promise<Versions> => {
-    const { old, next } = await planVersions({ ...init, from: running }, undefined)
-    await takeSnapshot(init, run, snapshot, false, signal)
+  const running = typeof from === 'string' ? undefined : { ...init, from }
+  const plan = subject.files && (await planFiles(running!, run, 'data', signal)).plan
+  const prepare = async (): Promise<Versions> => {
+    const { old, next } = plan ?? (await planVersions(running!, undefined))
+    if (plan === undefined) await takeSnapshot(init, run, snapshot, false, signal)
     return { old, next, snapshot, reads: sample.reads(performance.now()) }
   }
-  const versions = typeof from === 'string' ? from : await prepare(from)
+  const versions = typeof from === 'string' ? from : await prepare()
   const planCommand = async (version: number): Promise<Command> => ({
     ...(await commandVersion(schema, object, version, bundlePath)),
     peer,
@@ -376,8 +401,13 @@ async function compareDatabase(
   makeDirectories(work)
   signal.throwIfAborted()
   const limitMs = Math.max(0, run.begun + COMPARING_SHARE * init.limitMs - performance.now())
-  child.send({ host: { ...host, ...PATIENT }, database: { command, oldCommand, versions, work, spareCodeIn, limitMs } })
-  return describeReport(subject, await awaitReport(child, limitMs, signal), [])
+  const files = plan && { plan, mustStart: mustStart(init.earlierStarts) }
+  child.send({ host: adaptHost(host), database: { command, oldCommand, versions, work, spareCodeIn, limitMs }, files })
+  return describeParts(subject, await awaitReport(child, limitMs, signal), (part, report) => {
+    if (report === undefined) return describeInterrupted(part, explainEnd(new OutOfTime(init.limitMs, undefined)))
+    const isUnstarted = part === subject.files && report.starts?.old === undefined
+    return describeReport(part, report, isUnstarted ? [UNSTARTED] : [])
+  })
 }
 
 /** Ends the collection. */

@@ -3,6 +3,7 @@
  * niceness. Comparing a large state would block the daemon, and a crash here must not take the peer down.
  */
 
+import { mkdtempSync } from 'node:fs'
 import { flushCompileCache } from 'node:module'
 import { join } from 'node:path'
 import { errorMessage } from '../../../src/error-codes.ts'
@@ -13,6 +14,7 @@ import { openMask } from '../../host/process-secrets.ts'
 import { readVolumes } from '../../rehearsal/applications/volume-gaps.ts'
 import { endsRehearsal, excused, type Finding, MIGRATION } from '../../rehearsal/findings.ts'
 import type { RehearsalPlan } from '../../rehearsal/plan.ts'
+import type { FileRehearsal } from '../../rehearsal/postgres/plan.ts'
 import { rehearseObject } from '../../rehearsal/rehearsal.ts'
 import { EMPTY_VOLUME } from '../../rehearsal/replay/evidence.ts'
 import type { Sample } from '../../rehearsal/replay/samples.ts'
@@ -28,14 +30,18 @@ export interface RehearsalJob {
   host: HostOptions
   plan: Omit<
     RehearsalPlan,
-    'host' | 'isIsolated' | 'signal' | 'step' | 'activity' | 'interim' | 'isDecisive' | 'collectWrites'
+    'host' | 'isIsolated' | 'signal' | 'step' | 'activity' | 'interim' | 'isDecisive' | 'collectWrites' | 'database'
   >
   /** Whether a decisive finding ends the rehearsal. @default false */
   mayEndEarly?: boolean | undefined
+  /** Whether the release declares a database, of which this rehearsal has no copy. @default false */
+  lacksDatabase?: boolean
 }
 
 export interface SharedJob extends Pick<RehearsalJob, 'host'> {
   database: DatabaseJob
+  /** The service's own data, if that is rehearsed too. */
+  files?: (Pick<RehearsalJob, 'plan'> & Pick<FileRehearsal, 'mustStart'>) | undefined
 }
 
 /** `stop` asks for a report of what has been compared so far. After `starved`, new processes get the normal priority. */
@@ -56,12 +62,24 @@ function isolate(options: HostOptions, needs: Parameters<typeof prepareIsolation
   return { isolation, host, mask: openMask({ files: needs.flatMap((one) => one?.files ?? []) }, described) }
 }
 
-async function rehearse(
-  { host: options, plan, mayEndEarly }: RehearsalJob,
-  signal: AbortSignal
+const listNeeds = ({ old, next, rollback }: RehearsalJob['plan']) => [old.needs, next.needs, rollback?.needs]
+const activity = (text: string): void => respond({ activity: text })
+
+async function rehearse(job: RehearsalJob, signal: AbortSignal): Promise<RehearsalReport> {
+  const isolated = isolate(job.host, listNeeds(job.plan), currentOf(job.plan.next).module!)
+  const hooks = { signal, collectWrites, interim: (interim: RehearsalReport) => respond({ interim }) }
+  try {
+    return await rehearseFiles(job, isolated, { ...hooks, database: job.lacksDatabase ? 'absent' : undefined })
+  } finally {
+    await isolated.host.close()
+  }
+}
+
+async function rehearseFiles(
+  { plan, mayEndEarly }: Pick<RehearsalJob, 'plan' | 'mayEndEarly'>,
+  { isolation, host, mask }: ReturnType<typeof isolate>,
+  given: Pick<RehearsalPlan, 'signal' | 'interim' | 'collectWrites' | 'database'>
 ): Promise<RehearsalReport> {
-  const needs = [plan.old.needs, plan.next.needs, plan.rollback?.needs]
-  const { isolation, host, mask } = isolate(options, needs, currentOf(plan.next).module!)
   const maskExamples = (one: Finding): Finding => ({ ...one, examples: one.examples.map(mask) })
   const volumes = readVolumes(plan.next)
   const addsVolume = listAddedVolumes(volumes, readVolumes(plan.old)).length > 0
@@ -77,36 +95,44 @@ async function rehearse(
     firstFailure: report.firstFailure && { ...report.firstFailure, request: mask(report.firstFailure.request) },
     findings: report.findings.map(maskExamples).map(excuseFailure)
   })
-  const interim = (report: RehearsalReport): void => respond({ interim: withExcuses(report) })
-  const activity = (text: string): void => respond({ activity: text })
+  const interim = (report: RehearsalReport): void => given.interim?.(withExcuses(report))
   const isDecisive = (one: Finding): boolean => endsRehearsal(excuseFailure(one), performance.now())
-  const hooks = { signal, interim, activity, collectWrites, ...(mayEndEarly === true && { isDecisive }) }
-  try {
-    return withExcuses(await rehearseObject({ ...plan, host, isIsolated: true, addsVolume, ...hooks }))
-  } finally {
-    await host.close()
-  }
+  const hooks = { ...given, interim, activity, ...(mayEndEarly === true && { isDecisive }) }
+  return withExcuses(await rehearseObject({ ...plan, host, isIsolated: true, addsVolume, ...hooks }))
 }
 
-async function rehearseShared({ host: options, database }: SharedJob, signal: AbortSignal): Promise<RehearsalReport> {
+async function rehearseShared(
+  { host: options, database, files }: SharedJob,
+  signal: AbortSignal
+): Promise<RehearsalReport> {
   const { rehearseBundledDatabase } = await import('./database-code.ts')
   const { command, oldCommand, versions } = database
   const needs = [command.needs, oldCommand?.needs, typeof versions === 'string' ? undefined : versions.old.needs]
-  const { host, mask } = isolate(options, needs, command.module)
+  const isolated = isolate(options, [...needs, ...(files === undefined ? [] : listNeeds(files.plan))], command.module)
+  const { host, mask } = isolated
   const masked = ({ findings, upgrade, firstFailure, ...report }: RehearsalReport): RehearsalReport => ({
     ...report,
     findings: findings.map((one) => ({ ...one, examples: one.examples.map(mask) })),
     firstFailure: firstFailure && { ...firstFailure, request: mask(firstFailure.request) },
     upgrade: { ...upgrade, failure: upgrade.failure && { ...upgrade.failure, reason: mask(upgrade.failure.reason) } }
   })
-  const hooks = {
-    signal,
-    interim: (report: RehearsalReport) => respond({ interim: masked(report) }),
-    activity: (activity: string) => respond({ activity }),
-    collectWrites
+  // The data is rehearsed again if a full copy of the database follows a partial one.
+  const runFiles = (given: Pick<RehearsalPlan, 'interim' | 'database'>): Promise<RehearsalReport> => {
+    const plan = { ...files!.plan, work: mkdtempSync(join(files!.plan.work, 'files-')) }
+    return rehearseFiles({ plan }, isolated, { ...given, signal })
   }
+  const run: FileRehearsal['run'] = (prepare, interim) =>
+    runFiles({ interim, database: (version) => prepare(version === files!.plan.old ? 'old' : 'next') })
+  const interim = (report: RehearsalReport): void => respond({ interim: masked(report) })
+  const hooks = { signal, interim, activity, collectWrites, files: files && { mustStart: files.mustStart, run } }
   try {
-    return masked(await rehearseBundledDatabase(database, host, options, hooks))
+    const report = await rehearseBundledDatabase(database, host, options, hooks)
+    // Accepting what has become of the database must not let `migrate` go untested.
+    if (files !== undefined && report.files === undefined && !signal.aborted) {
+      interim(report)
+      report.files = await runFiles({ database: 'absent', interim: (one) => interim({ ...report, files: one }) })
+    }
+    return masked(report)
   } finally {
     await host.close()
   }

@@ -48,7 +48,7 @@ export class RehearsalService {
   #socket: Disposable | undefined
   #isClosed = false
   #programs = { dueAt: 0, areFound: false }
-  #running: { object: string; begun: number; activity: string } | undefined
+  #running: { object: string; quietUntil: number; activity: string } | undefined
 
   /** @param publish updates the annex */
   constructor(init: RehearsingPeer, publish: () => void) {
@@ -104,7 +104,7 @@ export class RehearsalService {
   /** Returns what the annex says about the rehearsal that is running. */
   poll(): Pick<DriverFields, 'rehearsalSteps'> {
     const running = this.#running
-    const isQuiet = running === undefined || performance.now() - running.begun < QUIET_MS
+    const isQuiet = running === undefined || performance.now() < running.quietUntil
     return { rehearsalSteps: isQuiet ? undefined : { [running.object]: running.activity } }
   }
 
@@ -174,7 +174,8 @@ export class RehearsalService {
     const { limitMs = DEFAULT_REHEARSAL_LIMIT_MS } = settings
     const begun = performance.now()
     const onActivity = (activity: string): void => {
-      this.#running = { object, begun, activity }
+      // The record of a run's host may say that it waits for the hosts that wait for this rehearsal, so only the step shows it.
+      this.#running = { object, quietUntil: database === undefined ? begun + QUIET_MS : begun, activity }
       this.#publish()
     }
     const order = {
@@ -222,10 +223,9 @@ export class RehearsalService {
   async #rehearseParts(order: RehearsalOrder, { database }: RunRequest): Promise<Rehearsed> {
     const { rehearseHosted, rehearseHostedDatabase } = await import('./hosted-rehearsal.ts')
     if (database === undefined) return await rehearseHosted(this.#init, order)
-    const { joinRehearsed } = await import('./results.ts')
-    const shared = await rehearseHostedDatabase(this.#init, { ...order, limitMs: await this.#readDatabaseLimit(order) })
-    if (database === 'alone' || deriveRehearsalWish(order.settings) === undefined) return shared
-    return joinRehearsed(await rehearseHosted(this.#init, order), shared)
+    const hasFiles = database === 'with files' && deriveRehearsalWish(order.settings) !== undefined
+    const limitMs = await this.#readDatabaseLimit(order)
+    return await rehearseHostedDatabase(this.#init, { ...order, limitMs }, hasFiles)
   }
 
   async #readDatabaseLimit({ object, entry }: RehearsalOrder): Promise<number> {

@@ -30,7 +30,7 @@ import {
   worstFirst
 } from '../../rehearsal/findings.ts'
 import { describeCompared, type FirstFailure, type Obstacle, type RehearsalReport } from '../../rehearsal/report.ts'
-import type { EarlierStarts } from './earlier-starts.ts'
+import { type EarlierStarts, mustStart } from './earlier-starts.ts'
 
 /** How many lines of the code's output the details include for a failed step. */
 const MAX_OUTPUT_LINES = 20
@@ -168,8 +168,7 @@ function listDoubts(subject: Subject, observed: Observed): { name: string; text:
   const { mustCompareData, earlierStarts } = subject
   const { obstacle, isDataChanged, starts } = observed
   const doubts = []
-  const mustStart = earlierStarts?.hasOldStarted === true && !earlierStarts.isCorrection
-  if (mustStart && starts?.old === false) doubts.push({ name: 'old-version', text: NO_LONGER_STARTS })
+  if (mustStart(earlierStarts) && starts?.old === false) doubts.push({ name: 'old-version', text: NO_LONGER_STARTS })
   if (mustCompareData && isDataChanged !== false && obstacle !== null)
     doubts.push({
       name: subject.isDatabase ? UNREHEARSED : obstacle,
@@ -339,13 +338,14 @@ export function describeInterrupted(
 /** A peer has one result for each object, so the results for its own files and for the shared database are joined. */
 export function joinRehearsed(own: Rehearsed, database: Rehearsed): Rehearsed {
   const findings = [...database.lists.findings, ...own.lists.findings]
-  const notCompared = [...database.lists.notCompared, ...own.lists.notCompared]
+  const notCompared = [...new Set([...database.lists.notCompared, ...own.lists.notCompared])]
   const counts = { ...own.result.counts! }
   for (const rank of FINDING_RANKS) counts[rank] += database.result.counts![rank]
   const parts = [database, own].flatMap(({ result }) => result.compared ?? [])
-  const compared = parts.length === 0 ? undefined : clip(parts.join('; '))
+  const compared = parts.length === 0 ? undefined : clip(parts.join(', '))
   const join = <Key extends 'findings' | 'failures' | 'skipped'>(key: Key) =>
-    [...database.details[key], ...own.details[key]] as RehearsalDetails[Key]
+    [...new Set([...database.details[key], ...own.details[key]])] as RehearsalDetails[Key]
+  const changes = fitLines([database, own].flatMap(({ result }) => result.changes ?? []))
   const notes = fitLines([...database.result.notes, ...own.result.notes])
   return {
     isDataUnchanged: own.isDataUnchanged,
@@ -357,6 +357,7 @@ export function joinRehearsed(own: Rehearsed, database: Rehearsed): Rehearsed {
       ...(database.result.isIrreversible && { isIrreversible: true, isReversible: false }),
       ...haltedBy(findings),
       ...(compared !== undefined && { compared }),
+      ...(changes.length > 0 && { changes }),
       ...{ counts, notes, skipped: fitLines(notCompared) }
     },
     details: {

@@ -153,7 +153,10 @@ export class Activities {
     if (phase === 'fetching' && record.why?.kind !== 'allow')
       return { state: 'active', text: this.#describeDownload(record) }
     if (phase === 'idle' && peer.head.version < wanted) return unaware
-    if (record.why?.kind === 'rehearsal') return { state: 'active', text: describeRehearsing(peer, object) }
+    // The host of a `migrateOnce` rehearses and runs it while its own upgrade waits, often for the hosts that wait for that run.
+    const isRehearsing = record.why?.kind === 'rehearsal' || peer.rehearsalSteps?.[object] !== undefined
+    if (isRehearsing) return { state: 'active', text: describeRehearsing(peer, object) }
+    if (this.#runsMigration(peer, object)) return { state: 'active', text: 'running "migrateOnce"' }
     if (reason === '') return { state: 'waiting', text: 'waiting' }
     return { state: 'waiting', share, ...this.#describeWait(peer, object, record) }
   }
@@ -174,6 +177,12 @@ export class Activities {
     const text = peer.leaving === true ? `${activity.text}; it is leaving the fleet` : activity.text
     if (activity.state === 'failed' || !this.#hasHostFault(peer)) return { ...activity, text }
     return { state: 'failed', text: `${text}; its host has a problem` }
+  }
+
+  #runsMigration({ peer }: PeerStatus, object: string): boolean {
+    return this.#status.log.some(
+      ({ migrateOnce: run }) => run?.state === 'running' && run.peer === peer && run.object === object
+    )
   }
 
   #hasHostFault(peer: PeerStatus): boolean {

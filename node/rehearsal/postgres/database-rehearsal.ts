@@ -4,7 +4,8 @@
  * 1. The database is copied into a private server. Large tables stay empty at first, and are locked, so that any use of them shows.
  * 2. The command runs on a clone of that copy, while its locks are watched.
  * 3. The clone is compared with the copy.
- * 4. The sampled requests are replayed on the old and the new code.
+ * 4. The service's own data is rehearsed, while each version has a clone with its schema.
+ * 5. The sampled requests are replayed on the old and the new code.
  *
  * A partial copy can only pass a release. If the large tables matter, or if anything would halt, all steps are repeated on a full copy.
  */
@@ -22,12 +23,12 @@ import { compareCatalogs } from './catalog-changes.ts'
 import { type StartedCopy, startCopy } from './copy-setup.ts'
 import { type LiveRelation, qualify, titleOf } from './live-database.ts'
 import { LockWatch } from './lock-watch.ts'
-import { Migrations } from './migrations.ts'
+import { MIGRATED, Migrations } from './migrations.ts'
 import { NotRehearsed, OVERRIDE_VARIABLES } from './obstacles.ts'
-import type { DatabasePlan } from './plan.ts'
+import type { Code, DatabasePlan } from './plan.ts'
 import { ORIGINAL } from './private-server.ts'
 import { Programs } from './programs.ts'
-import { NOT_REPLAYED, type Replayed, SchemaReplay, skipResponses } from './schema-replay.ts'
+import { judgeUnstarted, NOT_REPLAYED, type Replayed, SchemaReplay, skipResponses } from './schema-replay.ts'
 import type { ServerLog } from './server-log.ts'
 import type { Session } from './session.ts'
 import { type ComparedTable, compareTables, isOfMigrationTool, isScratch } from './table-losses.ts'
@@ -44,6 +45,7 @@ const RESERVE_BYTES = 384 * MIB
 
 const KILLED = new NotRehearsed('the rehearsal ended early')
 const OLD_FAILS_TOO = `not rehearsed: the old release's "migrateOnce" fails on the copy too; ${OVERRIDE_VARIABLES}`
+const STALLED = `the time ran out after the old code had failed to start on the copy; ${OVERRIDE_VARIABLES}`
 const NOT_MIGRATED: Gap = {
   ...ALL_DATA,
   element: 'data of the database',
@@ -98,6 +100,7 @@ class Observations {
   /** Whether the failure of the command counts against the release. */
   isBlamed = false
   hasMigrated = false
+  files: RehearsalReport | undefined
   replayed: Replayed = NOT_REPLAYED
 
   get findings(): Finding[] {
@@ -108,10 +111,6 @@ class Observations {
       ...this.locks,
       ...this.replayed.findings
     ]
-  }
-
-  get wouldHalt(): boolean {
-    return this.replayed.obstacle !== undefined || this.findings.some(({ halts }) => halts)
   }
 }
 
@@ -146,6 +145,8 @@ class DatabaseRehearsal {
   }
 
   #explain(cause: unknown): NotRehearsed {
+    const hasOldFailed = this.#seen.replayed.oldFailure !== null || this.#seen.files?.starts?.old === false
+    if (this.#plan.signal.aborted && hasOldFailed) return new NotRehearsed(STALLED)
     if (this.#plan.signal.aborted) return new NotRehearsed('the rehearsal ran out of time', { obstacle: 'time' })
     if (cause instanceof NotRehearsed) return cause
     if (lacksSpace(cause)) return new NotRehearsed('the disk is full', { cause, obstacle: 'space' })
@@ -170,7 +171,11 @@ class DatabaseRehearsal {
   }
 
   get #needsFullCopy(): boolean {
-    return this.#isPartial && this.#seen.wouldHalt
+    if (!this.#isPartial) return false
+    const { findings, replayed, files } = this.#seen
+    if ([...findings, ...(files?.findings ?? [])].some(({ halts }) => halts)) return true
+    if (files?.starts?.old === false && this.#plan.files!.mustStart) return true
+    return replayed.obstacle !== undefined || files?.obstacle != null
   }
 
   /** Unless the partial copy passes the release, it leaves the state in which the full copy begins. */
@@ -178,7 +183,7 @@ class DatabaseRehearsal {
     // The empty tables may also be the cause of an error. If they are not, the full copy meets that error again.
     const [result] = await Promise.allSettled([this.#rehearseCopy()])
     const isComplete = result.status === 'fulfilled' && result.value === 'succeeded'
-    if (isComplete && !this.#seen.wouldHalt) return true
+    if (isComplete && !this.#needsFullCopy) return true
     this.#suspected = this.#seen.findings.filter(({ halts }) => halts).map((one) => excused(one, ONLY_PARTIAL))
     this.#seen = new Observations()
     this.#empty = []
@@ -194,13 +199,37 @@ class DatabaseRehearsal {
     if (trial.outcome !== 'succeeded') return trial.outcome
     this.#seen.hasMigrated = true
     await this.#compare(trial)
+    await this.#migrations.keepMigrated()
+    if (!this.#needsFullCopy) await this.#rehearseFiles()
     if (!this.#needsFullCopy) await this.#replay(trial)
     return trial.outcome
+  }
+
+  async #rehearseFiles(): Promise<void> {
+    const { files, signal } = this.#plan
+    if (files === undefined) return
+    let prepared: Code | undefined
+    const prepare = async (code: Code): Promise<void> => {
+      if (code === prepared) return
+      await this.#copy.server.cloneFrom(code === 'old' ? ORIGINAL : MIGRATED)
+      prepared = code
+    }
+    const receive = (report: RehearsalReport): void => {
+      this.#seen.files = report
+      this.#checkpoint()
+    }
+    receive(await files.run(prepare, receive))
+    signal.throwIfAborted()
   }
 
   async #replay({ isSchemaChanged }: Trial): Promise<void> {
     const { traffic } = this.#plan
     if (typeof traffic === 'string') return void this.#seen.gaps.push(skipResponses(traffic))
+    const { files } = this.#seen
+    if (files?.starts?.old === false) {
+      this.#seen.replayed = judgeUnstarted(files.oldFailure, isSchemaChanged)
+      return
+    }
     if (this.#isPartial) {
       const reason = `the copy left ${formatCount(this.#empty.length, 'large table')} empty, which the migration does not use`
       this.#seen.gaps.push(skipResponses(reason, 'the responses that need large tables'))
@@ -350,6 +379,7 @@ class DatabaseRehearsal {
       coverage,
       obstacle: obstacle?.obstacle ?? null,
       hasMigratedCopy: this.#seen.hasMigrated,
+      files: this.#seen.files,
       publicErrors: {
         errors: this.#log?.errors ?? [],
         isOutputSafe: !this.#log || (own === null && !this.#log.hasLogins)

@@ -6,6 +6,8 @@ import type { Code, DatabasePlan, StartedMigration } from './plan.ts'
 import { ORIGINAL, type PrivateServer } from './private-server.ts'
 import { identifier } from './session.ts'
 
+/** The clone that the command has migrated, while the service uses clones of it. */
+export const MIGRATED = 'upstart_migrated'
 const MAX_LINES = 1_000
 
 /** Roles and databases belong to the server, so a new clone does not remove those that a migration has created. */
@@ -33,6 +35,12 @@ export class Migrations {
   async reset(): Promise<void> {
     await this.#removeAdded()
     await this.#server.cloneFrom(ORIGINAL)
+  }
+
+  /** Turns the database that the service uses into `MIGRATED`. */
+  async keepMigrated(): Promise<void> {
+    await this.#server.drop(MIGRATED)
+    await this.#server.rename(this.#server.name, MIGRATED)
   }
 
   async #removeAdded(): Promise<void> {

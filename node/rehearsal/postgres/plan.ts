@@ -34,6 +34,14 @@ export interface Traffic {
   excuse?: string | undefined
 }
 
+/** The part of the rehearsal that concerns the service's own data. */
+export interface FileRehearsal {
+  /** Whether the release waits if the old code does not start. */
+  mustStart: boolean
+  /** @param prepare has to be called before each run of a version */
+  run(prepare: (code: Code) => Promise<void>, interim: (report: RehearsalReport) => void): Promise<RehearsalReport>
+}
+
 export interface DatabasePlan {
   settings: DatabaseSettings
   scratchTables: readonly string[]
@@ -49,6 +57,8 @@ export interface DatabasePlan {
   code: RehearsedCode
   /** The requests to replay, or the reason why no version is started. */
   traffic: Traffic | string
+  /** It runs only once there is a migrated copy. @default the service has no data to rehearse */
+  files?: FileRehearsal | undefined
   /** The only port on which the code finds the copy. @default those of the live addresses */
   port?: number
   /** The tables beyond this total size are left empty at first. @default 16 MiB */

@@ -20,12 +20,11 @@ import { isCall, routeOf, type Sample } from '../replay/samples.ts'
 import type { Compared, Gap, Leg, RehearsalReport } from '../report.ts'
 import { compareRounds } from '../responses/responses.ts'
 import { isHostFailure } from '../stage.ts'
-import type { Migrations } from './migrations.ts'
+import { MIGRATED, type Migrations } from './migrations.ts'
 import { NotRehearsed, OVERRIDE_VARIABLES } from './obstacles.ts'
 import type { Code, DatabasePlan, Traffic } from './plan.ts'
 import type { PrivateServer } from './private-server.ts'
 
-const MIGRATED = 'upstart_migrated'
 const MAX_LINES = 2_000
 /** The share of the remaining time after which the first run leaves out the other requests. They may be sent five more times. */
 const TIME_SHARE = 1 / 8
@@ -95,6 +94,20 @@ const hasFailed = ({ failure, round }: Served): boolean => failure !== undefined
 const listFailing = (before: Round, now: Round) =>
   compareRounds({ old: [before], now, ...RULES }).findings.filter(({ finding }) => finding.kind === 'fails')
 
+const describeStart = ({ failure, lines }: Served): Leg['failure'] => ({
+  step: 'its start on the copy',
+  reason: failure!,
+  said: lines
+})
+
+/** The verdict if the old code does not start on the original copy. */
+export function judgeUnstarted(oldFailure: Leg['failure'], isSchemaChanged: boolean): Replayed {
+  // If the schema is unchanged, the comparison of the data has covered all that the migration did.
+  if (!isSchemaChanged) return { ...NOT_REPLAYED, oldFailure, gaps: [skipResponses(OLD_DOES_NOT_START)] }
+  const gaps = [skipResponses('the old code does not start on the copy')]
+  return { ...NOT_REPLAYED, oldFailure, gaps, obstacle: new NotRehearsed(`not rehearsed: ${OLD_DOES_NOT_START}`) }
+}
+
 function findError({ lines, offsets }: Served, sample: Sample): string[] {
   const bounds = [...offsets.values(), lines.length].slice([...offsets.keys()].indexOf(sample))
   const windows = bounds.slice(1, 2 + LATE_REQUESTS).map((end) => lines.slice(bounds[0], end))
@@ -131,15 +144,15 @@ export class SchemaReplay {
     this.#player = new Player(this.#samples)
   }
 
-  /** Begins with the migrated clone. It yields each verdict that is confirmed, so that it counts even if the time runs out. */
+  /** Begins with `MIGRATED`. It yields each verdict that is confirmed, so that it counts even if the time runs out. */
   async *run(): AsyncGenerator<Replayed> {
     const { plan, server, leftMs, isSchemaChanged } = this.#init
     plan.activity?.('replaying requests on the old code with the new schema')
-    await server.drop(MIGRATED)
-    await server.rename(server.name, MIGRATED)
     await server.cloneFrom(MIGRATED)
     const old = await this.#serve('old', (target, served) => this.#send(target, served, TIME_SHARE * leftMs))
     this.#runs.set('old', old)
+    // Code that waits for another service may use up the time, and its output then explains that.
+    if (!old.hasStarted) yield { ...NOT_REPLAYED, oldFailure: describeStart(old) }
     this.#isCut = old.failure === undefined && old.offsets.size < this.#samples.length
     if (this.#isCut) this.#samples = [...old.offsets.keys()]
     plan.activity?.('replaying requests on the new code')
@@ -254,14 +267,9 @@ export class SchemaReplay {
 
   #judge(control: Served): Replayed {
     if (!control.hasStarted) {
-      const oldFailure = { step: 'its start on the copy', reason: control.failure!, said: control.lines }
       const next = this.#runs.get('next')!
       const failure = next.failure === undefined ? null : { step: NAMES.next, reason: next.failure, said: next.lines }
-      const unstarted = { ...NOT_REPLAYED, oldFailure, failure }
-      // If the schema is unchanged, the comparison of the data has covered all that the migration did.
-      if (!this.#init.isSchemaChanged) return { ...unstarted, gaps: [skipResponses(OLD_DOES_NOT_START)] }
-      const gaps = [skipResponses('the old code does not start on the copy')]
-      return { ...unstarted, gaps, obstacle: new NotRehearsed(`not rehearsed: ${OLD_DOES_NOT_START}`) }
+      return { ...judgeUnstarted(describeStart(control), this.#init.isSchemaChanged), failure }
     }
     const verdicts = [...this.#runs].map(([role, served]) => this.#judgeRun(role, served, control))
     // What fails after a restart too is reported once.

@@ -47,7 +47,7 @@ const DECLARED: Why = { cause: 'scope', reason: 'upgrade.ts lists these writes i
 const UNSENT: Why = { cause: 'scope', reason: 'a request lacks a credential, or is for a version that is not served' }
 const NO_TIME: Why = { cause: 'time', reason: 'too little time was left' }
 const UNCONFIRMED = 'the old version did not run again, so the difference may be a time or a random value'
-const AFTER_ROLLBACK = { ...ALL_RESPONSES, element: 'responses after the rollback' }
+export const AFTER_ROLLBACK = { ...ALL_RESPONSES, element: 'responses after the rollback' }
 
 /** Sends requests, and returns those that there was time for. @param share @default no limit */
 type Send = (phase: Phase, samples: readonly Sample[], share?: number) => Promise<readonly Sample[]>

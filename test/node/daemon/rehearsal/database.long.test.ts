@@ -160,8 +160,8 @@ describe('the rehearsal of a database on real peers', function () {
       { hold: 'restore', isReached: isAt('copying the database') },
       { hold: 'migration', isReached: isAt('running') },
       { hold: 'comparison', isReached: isAt('comparing') },
-      { hold: served, isReached: isAt('replaying requests on the old code') },
-      { hold: String(release + 1), isReached: isAt('replaying requests on the new code') }
+      { hold: served, isReached: isAt('starting the old version') },
+      { hold: String(release + 1), isReached: isAt('migrating and starting the new version') }
     ]
     const migration = `ALTER TABLE orders ADD late int; UPDATE hold SET mark = mark; SELECT pause(step, 'migration') FROM hold`
     const begin = (): Promise<unknown> => deploy(runSql(migration), '--for', '1ms')

@@ -47,6 +47,16 @@ describe('what a peer is doing during a roll-out', () => {
     ])
   })
 
+  it('L54: names the step of the host of a run, although its upgrade waits for a canary that waits for the run', () => {
+    const status = statusOf(waits('canary', SOAKS, MEMBERS[1]!), waits('migrateOnce', 'waits for "migrateOnce"'))
+    const [host] = status.peers as [PeerStatus]
+    host.rehearsalSteps = { IntSet: 'copying the database' }
+    assert.equal(shown(status)[0], 'active | rehearsing: copying the database')
+    delete host.rehearsalSteps
+    status.log[1]!.migrateOnce = { id: 'run', object: 'IntSet', version: 2, peer: host.peer, state: 'running' }
+    assert.equal(shown(status)[0], 'active | running "migrateOnce"')
+  })
+
   it('U36: names the code for which a rollback waits', () => {
     const fetching = (version: number) =>
       ({ phase: 'fetching', target: 2, reason: `fetches the bundle of version ${version}: 0 of 9 pieces` }) as const
