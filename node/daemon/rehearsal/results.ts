@@ -327,8 +327,9 @@ export function describeInterrupted(
     failures: [...failures, ...own],
     skipped: [why, ...skipped]
   })
-  // Nothing halts a release that was not even tried, so its real migration has to be compared (SPEC L55).
-  const isUntried = subject.isRelease === true && obstacle === null
+  // Nothing halts a release that was not even tried, so its real migration has to be compared (SPEC L55). Without a sandbox,
+  // the scope is only the conversions, and no obstacle halts either.
+  const isUntried = subject.isRelease === true && (obstacle === null || subject.scope === 'conversions')
   if (isUntried) return { ...rehearsed, result: { ...rehearsed.result, comparison: 'due' } }
   // An error of the rehearsal's own process may quote a row, whatever the last report has said.
   const publicErrors = interim?.publicErrors && { ...interim.publicErrors, isOutputSafe: false }

@@ -7,7 +7,7 @@ import os from 'node:os'
 import { join } from 'node:path'
 import { mock } from 'node:test'
 import { SpaceWatch } from '../../../../node/daemon/rehearsal/needed-space.ts'
-import { rehearseOnPeer } from '../../../../node/daemon/rehearsal/peer-rehearsal.ts'
+import { rehearseDatabaseOnPeer, rehearseOnPeer } from '../../../../node/daemon/rehearsal/peer-rehearsal.ts'
 import { UpgradeLog } from '../../../../src/upgrade/log.ts'
 import { until } from '../../../harness/fleet.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
@@ -50,7 +50,7 @@ describe('the limits of a rehearsal on a peer', () => {
   }
 
   /** Runs a rehearsal whose snapshot writes a file, calls `meanwhile`, and never finishes. */
-  async function rehearse(change: object, meanwhile = () => {}) {
+  async function rehearse(change: object, meanwhile = () => {}, perform = rehearseOnPeer) {
     const directory = join(work, 'rehearsal')
     const snapshot = async (to: string, signal: AbortSignal) => {
       snapshots += 1
@@ -60,7 +60,7 @@ describe('the limits of a rehearsal on a peer', () => {
       if (!signal.aborted) await once(signal, 'abort')
       signal.throwIfAborted()
     }
-    const rehearsed = await rehearseOnPeer({
+    const rehearsed = await perform({
       ...twoVersions(),
       ...{ object: 'IntSet', from: { version: 1, directory: join(work, 'state'), future: [] }, host: { directory } },
       ...{ settings: { hasForm: false }, scope: 'all', limitMs: 600_000, hasSandbox: true },
@@ -113,6 +113,21 @@ describe('the limits of a rehearsal on a peer', () => {
     const skipped = await skippedBy({ hasSandbox: false })
     assert.deepEqual(skipped, ['responses and migrations were not tested, because this host has no sandbox'])
     assert.equal(snapshots, 0)
+  })
+
+  it('L55: leaves a release to the comparison if the host has no sandbox, also next to a database or after an error', async () => {
+    const release = { data: ['data'], strict: false, hasAdapter: false }
+    const unconfined = { settings: { release }, hasSandbox: false }
+    const results = [
+      await rehearse(unconfined),
+      await rehearse({ ...unconfined, signal: AbortSignal.abort(new Error('EIO')) }),
+      await rehearse({ ...unconfined, hasFiles: true }, undefined, rehearseDatabaseOnPeer),
+      await rehearse({ settings: { release }, limitMs: 1 })
+    ]
+    assert.deepEqual(
+      results.map(({ result, lists }) => [result.comparison, ...lists.findings.map(({ id }) => id)]),
+      [['due'], ['due'], ['due', 'IntSet:not-compared:database'], [undefined, 'IntSet:not-compared:time']]
+    )
   })
 
   it('takes no snapshot if four copies of the state would use up the reserve', async () => {
