@@ -1,9 +1,11 @@
-/** `rehearse.variables` on a real peer (SPEC Q42). */
+/** `rehearse.variables` on a real peer, and in `upstart rehearse` (SPEC Q42). */
 import assert from 'node:assert/strict'
-import { writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempDisposableSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { trySandbox } from '../../../../node/host/sandbox.ts'
 import { TillFleet } from '../../../harness/till-fleet.ts'
+import { inProcess } from '../../cli/in-process.ts'
 
 /** It refuses to start in a network without the peer's port, unless it is told that it needs no cache. */
 const serverOf = (release: number, port: number): string => `
@@ -47,5 +49,28 @@ describe('"rehearse.variables" on a real peer', function () {
     const [peer] = (await fleet.status()).peers
     assert.deepEqual(peer!.rehearsals?.['Till']?.started, [1, 2])
     assert.equal(await ask(), 'redis')
+  })
+})
+
+describe('"rehearse.variables" in "upstart rehearse"', function () {
+  this.timeout(300_000)
+
+  it('Q42: they override the variables of the service', async () => {
+    using directory = mkdtempDisposableSync(join(tmpdir(), 'variables-'))
+    const application = { data: [], variables: { CACHE: 'redis' }, rehearsalVariables: { CACHE: 'memory' } }
+    const object = { command: ['node', 'server.cjs'], directory: './app', http: true, listen: 'port', application }
+    const definition = JSON.stringify({ version: 1, description: 'first', classes: { Till: { new: true, object } } })
+    const source = join(directory.path, 'v1')
+    mkdirSync(join(source, 'app'), { recursive: true })
+    writeFileSync(join(source, 'app/server.cjs'), serverOf(1, -1))
+    writeFileSync(
+      join(source, 'upgrade.ts'),
+      `import { defineUpgrade } from 'upstart-peer'\nexport default defineUpgrade(${definition})\n`
+    )
+    const setup = ['keygen me', 'root new --open --root me.pub --sign me']
+    for (const line of [...setup, 'pack v1 --root root.json --out v1.upgrade --no-check', 'rehearse v1.upgrade']) {
+      const { code, out, error } = await inProcess(directory.path, line.split(' '), 'upstart')
+      assert.equal(code, 0, error + out)
+    }
   })
 })
