@@ -173,7 +173,7 @@ export function explainWithoutRows(details: RehearsalDetails, host: string): Out
   if (error === undefined && firstFailure !== undefined)
     return { lines: [], firstFailure: { ...firstFailure, output: [...errors, hint] } }
   if (error === undefined && lines.length === 0) return { lines: [] }
-  return { lines: [], error: { label: 'error', reason: [...errors.slice(-1), hint].join('; ') } }
+  return { lines: [], error: { label: 'error', reason: [...errors, hint].join('; ') } }
 }
 
 /** Reads what the code of a version has printed, as `upstart logs --host` does. */

@@ -333,7 +333,7 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
       const switching = await rehearse(urlFor('deployer'), 'SET ROLE shop; DROP TABLE IF EXISTS customers')
       assertWaits(switching, /the role deployer may not read all of customers/)
       live.sql(name, 'GRANT SELECT ON customers TO dumper')
-      assert.deepEqual(listHalting(await through(urlFor('dumper'))), ['lost:table:customers'])
+      assert.deepEqual(listHalting(await through(urlFor('dumper'))), ['lost:table:customers', 'vanished:customers'])
     })
 
     it('Q42: is a pooler, through which nothing is dumped, unless the service names a direct address', async function () {
