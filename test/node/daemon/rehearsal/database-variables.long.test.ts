@@ -77,9 +77,7 @@ describe('a database in separate variables, on a real peer', function () {
   })
 
   async function deploy(sql: string): Promise<{ code: number; said: string }> {
-    const [{ text }] = blocksUnder(readPage('docs/tasks/frameworks.md'), 'Separate variables for the database') as [
-      { text: string }
-    ]
+    const { text } = blocksUnder(readPage('docs/tasks/frameworks.md'), 'Separate variables for the database')[0]!
     const settings = text
       .replace('name: Shop', 'name: Till')
       .replace('/etc/upstart-peer/shop.env', secrets)
