@@ -107,9 +107,10 @@ describe('the rehearsal of a database on real peers', function () {
   it('Q42: a migration that ignores the variable reaches the live server neither by its port nor by its socket', async () => {
     const wipe = (address: string): string => `${PSQL} '${address}' -c 'DELETE FROM customers'`
     const socket = `postgres://shop@/${database}?host=${live.socketDirectory}&port=${live.port}`
-    const { code, said } = await deploy(`${wipe(live.urlOf(database).replace("'", '%27'))} || ${wipe(socket)}`)
+    const { code, said } = await deploy(`${wipe(socket)} || ${wipe(live.urlOf(database).replace("'", '%27'))}`)
     assert.notEqual(code, 0)
-    assert.match(said, /"migrateOnce" failed on a copy of the database/)
+    // The socket does not exist in the sandbox, and the port leads to the copy.
+    assert.match(said, /table customers: 1 of 1 row went missing/)
     assert.doesNotMatch(live.log, /DELETE FROM customers/)
   })
 
