@@ -20,6 +20,7 @@ import {
   findMiscountedService,
   hasCoupledServices,
   isGone,
+  isStranded,
   listAbsentVoters,
   nameOf,
   namesIn
@@ -244,7 +245,7 @@ function findFailures(status: Status, pending: readonly Installation[], members:
       return ofObject.some(({ upgrade }) => upgrade.version === version && upgrade.ordered?.includes('hasten') !== true)
     // The outcome of an attempt is not certain until the peer has returned to its version.
     const hasGivenUp = ({ peer: { peer, objects }, object }: Installation): boolean =>
-      peers.includes(peer) && objects[object]?.target === 0
+      peers.includes(peer) && (objects[object]?.target === 0 || isStranded(objects[object]))
     if (FAILURES.has(kind)) return peers.length === 0 || ofObject.some(hasGivenUp)
     if (kind === 'unhealthy')
       return (status.halts ?? []).some((one) => one.object === object && one.version === version)

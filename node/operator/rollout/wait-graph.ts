@@ -21,6 +21,7 @@ import {
   isGone,
   isHalted,
   isStayingReady,
+  isStranded,
   isSwitching,
   listAbsentVoters,
   type ObjectWait,
@@ -182,6 +183,7 @@ export class WaitGraph {
   }
 
   #judge(peer: PeerStatus, object: string, record: ObjectRecord): Blocker | 'blocked' | undefined {
+    if (isStranded(record)) return 'blocked'
     // A hand-over is the only part of a switch that names a wait.
     if (isSwitching(record) && record.why === undefined) return undefined
     // The record of a server with a lasting fault states that fault. Whether its repair gets a permit is among the problems.

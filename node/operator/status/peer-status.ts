@@ -173,6 +173,10 @@ export const findFailure = (record: ObjectRecord | undefined, version: number) =
 export const isSwitching = ({ phase }: Pick<ObjectRecord, 'phase'>): boolean =>
   phase !== 'idle' && phase !== 'waiting' && phase !== 'fetching'
 
+/** Whether an object has failed to install a version, and cannot complete its rollback because the old version keeps crashing. */
+export const isStranded = (record: ObjectRecord | undefined): boolean =>
+  record?.phase === 'returning' && crashesOf(record) !== undefined && findFailure(record, record.target) !== undefined
+
 /** Whether a peer runs a service, or is meant to. */
 export const hostsService = ({ objects }: Pick<PeerStatus, 'objects'>, object: string): boolean =>
   objects[object] !== undefined && !isPlacedElsewhere(objects[object])

@@ -88,6 +88,11 @@ describe('C51: the forecast', () => {
     ],
     ['a wait of a later release needs an operator', [DONE, waits('tide', { endedBy: 'operator' })], NEEDED],
     ['the canary has failed', [FAILED, waits('canary', { deadline: SOON_S }, CANARY)], NEEDED.with(1, 'rolled back')],
+    [
+      'the canary has failed, and its old version keeps crashing',
+      [{ ...FAILED, phase: 'returning', target: 2, serving: false, crashes: 3 }, waits('canary', {}, CANARY)],
+      NEEDED.with(1, 'rolled back')
+    ],
     ['a peer has no way to the version', [DONE, { ...DONE, version: 1, reason: 'no path' }], NEEDED],
     ['a member is unreachable', [waits('permit', {}, MEMBERS[1]!), { missed: true }], NEEDED]
   ]
