@@ -206,8 +206,8 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
       const next = { ...routes, '/name': 'SELECT title FROM customers' }
       const migration = 'ALTER TABLE customers RENAME name TO title'
       const report = await rehearse(create(CUSTOMERS), migration, { traffic, routes: { old: routes, next } })
-      assert.deepEqual(listHalting(report), ['old-code-fails:GET:/name'])
-      assert.match(summarize(report.findings[0]!), /failed instead of succeeding in the old code on the new schema/)
+      assert.deepEqual(listHalting(report), ['vanished:customers:name', 'old-code-fails:GET:/name'])
+      assert.match(summarize(report.findings[1]!), /failed instead of succeeding in the old code on the new schema/)
       assert.match(report.firstFailure!.output.join(), /column "name" does not exist/)
       assert.partialDeepStrictEqual(report.compared, { reads: 1, writes: 1, refusedWrites: 0 })
     })
