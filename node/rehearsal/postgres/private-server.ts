@@ -20,7 +20,8 @@ import { identifier, literal, psqlWords, Session } from './session.ts'
 
 const ADMINISTRATOR = 'upstart_rehearsal'
 /** The database to which the rehearsal connects in order to create the others. */
-const MAINTENANCE = 'template1'
+const TEMPLATE = 'template1'
+const MAINTENANCE = 'upstart_maintenance'
 /** The copy as it was dumped. It is only read and cloned. */
 export const ORIGINAL = 'upstart_original'
 
@@ -149,8 +150,10 @@ export class PrivateServer {
       const reason = await Promise.race([failure.then((one) => one ?? 'it has exited'), delay(POLL_MS)])
       if (reason !== undefined) throw new Error(reason)
     }
+    // A session that stayed in the template would make a migration's CREATE DATABASE fail.
+    await using first = await this.connect(TEMPLATE)
+    await first.run(`ALTER DATABASE postgres RENAME TO ${MAINTENANCE}`, ...createRoles(live.facts, logins))
     this.#control = await this.connect(MAINTENANCE)
-    await this.#control.run('DROP DATABASE postgres', ...createRoles(live.facts, logins))
     // Even reading a table evaluates the functions of its indexes, which may call others by their unqualified names.
     const path = [...new Set(['pg_catalog', ...live.facts.schemas])].map(identifier).join()
     await this.#control.run(`ALTER ROLE ${ADMINISTRATOR} SET search_path = ${path}`)
@@ -162,7 +165,7 @@ export class PrivateServer {
   async #hasCron(): Promise<boolean> {
     const { programs, installation, live, directory } = this.#init
     if (!live.facts.extensions.some(({ name }) => name === 'pg_cron')) return false
-    const words = [join(installation.directory, 'postgres'), '--single', '-D', join(directory, 'data'), MAINTENANCE]
+    const words = [join(installation.directory, 'postgres'), '--single', '-D', join(directory, 'data'), TEMPLATE]
     const query = "SELECT 'found ' || name FROM pg_available_extensions"
     return (await programs.run(words, { writable: [directory] }, query)).includes('"found pg_cron"')
   }

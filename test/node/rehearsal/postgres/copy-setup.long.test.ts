@@ -44,6 +44,16 @@ describe('the copy of a PostgreSQL database', function () {
     assert.deepEqual([report.migrations, report.compared.rows], [1, 2])
   })
 
+  it('Q42: a migration may create another database, as Rails does', async () => {
+    const url = create(CUSTOMERS)
+    live.sql('postgres', 'ALTER ROLE shop CREATEDB', 'admin')
+    try {
+      assertPassed(await rehearse(url, 'CREATE DATABASE queue'))
+    } finally {
+      live.sql('postgres', 'ALTER ROLE shop NOCREATEDB', 'admin')
+    }
+  })
+
   it('Q42: an index may call a function that relies on the search path, and a migration may add one', async () => {
     const url = create(`${CUSTOMERS} ${LARGE} CREATE EXTENSION unaccent;
       CREATE FUNCTION plain(text) RETURNS text LANGUAGE sql IMMUTABLE AS 'SELECT unaccent($1)';
