@@ -222,7 +222,8 @@ const CASES: [what: string, release: Release, halts: string[], reported?: number
   [
     'a dropped scratch table that the old code uses',
     { migrate: 'DROP TABLE stock', write: ORDER, scratchTables: ['stock'] },
-    ['no-rollback']
+    ['no-rollback'],
+    1
   ],
   [
     'a write that fails with the status of a success',
@@ -240,13 +241,15 @@ const CASES: [what: string, release: Release, halts: string[], reported?: number
   [
     'a column that is dropped and added under another name',
     { migrate: 'ALTER TABLE orders DROP note; ALTER TABLE orders ADD remark' },
-    ['rollback-changed:table:orders:note']
+    ['rollback-changed:table:orders:note'],
+    1
   ],
-  ['a renamed column that the old code does not use', { migrate: 'ALTER TABLE orders RENAME note TO remark' }, []],
+  ['a renamed column that the old code does not use', { migrate: 'ALTER TABLE orders RENAME note TO remark' }, [], 1],
   [
     'a renamed table that the old code uses',
     { migrate: 'ALTER TABLE stock RENAME TO goods', write: `${ORDER}; ${TAKE.replace('stock', 'goods')}` },
-    ['no-rollback']
+    ['no-rollback'],
+    1
   ],
   [
     'the same with a reverse migration',
@@ -254,7 +257,8 @@ const CASES: [what: string, release: Release, halts: string[], reported?: number
       ...{ migrate: 'ALTER TABLE stock RENAME TO goods', revert: 'ALTER TABLE goods RENAME TO stock' },
       write: `${ORDER}; ${TAKE.replace('stock', 'goods')}`
     },
-    []
+    [],
+    1
   ],
   ['a required column that the old code does not fill', REQUIRED, ['no-rollback']],
   ['the same with strict', { ...REQUIRED, strict: true }, ['no-rollback']],
