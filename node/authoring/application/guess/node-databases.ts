@@ -1,8 +1,9 @@
-/** Finds the database and the migration of a project that uses Drizzle or Prisma. */
+/** Finds the database and the migration of a project that uses Drizzle, Prisma or Directus. */
 import { dirname, isAbsolute, join } from 'node:path'
 import { canBeData, keepDatabases, parseDatabaseUrl, toServer, UNKNOWN_DATABASE } from './databases.ts'
 import { findVariable } from './environment-files.ts'
 import { type Database, type Findings, guessed } from './findings.ts'
+import type { NodePackage } from './node-package.ts'
 import type { Project } from './project.ts'
 
 export interface DatabaseTool {
@@ -84,5 +85,21 @@ function findPrisma(project: Project): DatabaseTool | undefined {
   }
 }
 
-export const findDatabaseTool = (project: Project): DatabaseTool | undefined =>
-  findDrizzle(project) ?? findPrisma(project)
+const DIRECTUS_VARIABLES = ['DB_CONNECTION_STRING', 'DB_HOST', 'DB_PORT', 'DB_DATABASE', 'DB_USER', 'DB_PASSWORD']
+
+/** Directus brings its own drivers and migrations, and takes all of its settings from the environment. */
+function findDirectus(node: NodePackage): DatabaseTool | undefined {
+  const { project } = node
+  const client = node.has('directus') ? findVariable(project, 'DB_CLIENT') : undefined
+  if (client === undefined) return undefined
+  const source = 'DB_CLIENT'
+  const file = client === 'sqlite3' ? findVariable(project, 'DB_FILENAME') : undefined
+  const database = file === undefined ? toServer(client) : parseDatabaseUrl(file)
+  const secrets = DIRECTUS_VARIABLES.filter((name) => findVariable(project, name) !== undefined)
+  const variables = { DB_CLIENT: client, ...(database.kind === 'file' && { DB_FILENAME: database.path }) }
+  const data = [keepDatabases(source, [database], secrets), { guesses: guessed(source, { variables }) }]
+  return { source, data, migrate: 'directus bootstrap' }
+}
+
+export const findDatabaseTool = (node: NodePackage): DatabaseTool | undefined =>
+  findDrizzle(node.project) ?? findPrisma(node.project) ?? findDirectus(node)

@@ -36,7 +36,7 @@ export class NodeProject implements Framework {
   constructor(node: NodePackage) {
     this.#node = node
     this.#next = node.has('next') ? new Next(node) : undefined
-    this.#tool = findDatabaseTool(node.project)
+    this.#tool = findDatabaseTool(node)
     const hasSqlite = node.packages.some((name) => SQLITE_DRIVERS.includes(name))
     const drivers = hasSqlite ? [] : node.packages.filter((name) => DRIVERS.includes(name))
     this.data = this.#tool?.data ?? drivers.map((driver) => judgeDriver(node.project, SOURCE, driver))

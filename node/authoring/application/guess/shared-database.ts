@@ -43,11 +43,15 @@ export function findSharedKeys(project: Project, configured: readonly Findings[]
     )
   const named = servers.flatMap(({ variables = [] }) => variables)
   const names = named.length === 0 ? [USUAL_VARIABLE] : named
-  const address = names.find((name) => /UR[LI]$/.test(name)) ?? USUAL_VARIABLE
+  const address = names.find((name) => /UR[LI]$|CONNECTION_STRING$/.test(name))
+  const key =
+    address === undefined
+      ? `a secret with its whole URL as "database: { postgres: ${USUAL_VARIABLE} }"`
+      : `"database: { postgres: ${address} }"`
   // The key is only suggested, because the hosts need programs for it.
   const advice =
     product === 'PostgreSQL' && migrate !== undefined
-      ? `That database is not rolled back. To rehearse each migration on a private copy, add "database: { postgres: ${address} }", and install PostgreSQL on the hosts`
+      ? `That database is not rolled back. To rehearse each migration on a private copy, add ${key}, and install PostgreSQL on the hosts`
       : 'That database is not copied, rehearsed or rolled back'
   // Each host would have its own copy of the files, and two versions cannot use them at once.
   const withoutData = data === undefined ? { hosts: 'each', overlap: true } : {}

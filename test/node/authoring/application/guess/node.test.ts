@@ -122,6 +122,23 @@ describe('init --app in a Node.js project', () => {
   })
 })
 
+describe('init --app in a Directus project', () => {
+  const DIRECTUS = { scripts: { start: 'directus start' }, dependencies: versions('directus') }
+
+  it('it finds the database server in the environment, and copies no password', () => {
+    const found = guessLocked(DIRECTUS, { '.env': 'DB_CLIENT=pg\nDB_HOST=db\nDB_PASSWORD=hunter2' })
+    assert.deepEqual([found.secrets?.names, found.variables?.['DB_CLIENT']], [['DB_HOST', 'DB_PASSWORD'], 'pg'])
+    assert.deepEqual([found.migrateOnce, found.needs], ['node_modules/.bin/directus bootstrap', { network: true }])
+    assert.match(found.notes, /add a secret with its whole URL/)
+    assert.doesNotMatch(JSON.stringify(found), /hunter2/)
+  })
+
+  it('it keeps a SQLite file', () => {
+    const { data, migrate } = guessLocked(DIRECTUS, { '.env': 'DB_CLIENT=sqlite3\nDB_FILENAME=./cms.db' })
+    assert.deepEqual([data, migrate], [['cms.db'], 'node_modules/.bin/directus bootstrap'])
+  })
+})
+
 describe('init --app in a Next.js project', () => {
   const NEXT = {
     scripts: { build: 'next build', start: 'next start -p 3000' },
