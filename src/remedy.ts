@@ -38,7 +38,7 @@ export type RemedyAction =
 export type RemedyPlace = { at: 'operator' } | { at: 'host'; peer: string | null; name: string | null }
 
 export interface RemedyCommand {
-  /** The program and all of its arguments. The fleet and the keys come from the context file or the environment. */
+  /** The program and all of its arguments. The command line adds the flags that select the fleet when it prints them. */
   argv: string[]
   /** The words in `argv` that stand for a value that only the operator knows, such as `FILE`. */
   blanks: string[]

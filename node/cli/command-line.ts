@@ -20,6 +20,7 @@ import {
   writeAnswer,
   writeFailure
 } from './command-output.ts'
+import { CommandScope, readSelection } from './command-scope.ts'
 import type { Connect } from './connection.ts'
 import { CONTEXT_FILE, contextOption, FleetSelection } from './fleet-selection.ts'
 import { withHeartbeat } from './heartbeat.ts'
@@ -34,8 +35,8 @@ export interface ProgramInit {
   terminal?: Terminal
 }
 
-/** Builds the program with all its commands. */
-function createProgram(init: ProgramInit, terminal: Terminal, words: readonly string[]): Command {
+/** Builds the program with all its commands, and the terminal for its messages. */
+function createProgram(init: ProgramInit, plain: Terminal, words: readonly string[]) {
   const { release } = init
   const program = new Command('upstart')
     .description('Upgrade stateful services and clusters while they run.')
@@ -56,7 +57,12 @@ function createProgram(init: ProgramInit, terminal: Terminal, words: readonly st
     .showSuggestionAfterError()
     .exitOverride()
     // Commander's error output is suppressed, because `run` prints all errors in one format.
-    .configureOutput({ writeOut: (text) => terminal.out(text), writeErr: () => undefined })
+    .configureOutput({ writeOut: (text) => plain.out(text), writeErr: () => undefined })
+  const scope = new CommandScope(program, (): boolean => selection.context !== undefined)
+  const terminal = scope.wrap(plain, () => program.getOptionValue('json') === true)
+  program.hook('preAction', async (_, command) => {
+    scope.selection = await readSelection(program, command)
+  })
   const selection = new FleetSelection(program, terminal)
   const host = new HostDefaults(terminal)
   selection.attach()
@@ -73,15 +79,18 @@ function createProgram(init: ProgramInit, terminal: Terminal, words: readonly st
         definition.run(command.optsWithGlobals<never>(), command.args, { ...invocation, terminal: shown }, command)
       const isJson = program.getOptionValue('json') === true
       const hasHeartbeat = definition.heartbeat === 'always' || (definition.heartbeat === 'without JSON' && !isJson)
+      const output = definition.printsData
+        ? { ...terminal, out: (text: string | Uint8Array) => plain.out(text) }
+        : terminal
       try {
-        writeAnswer(terminal, isJson, await (hasHeartbeat ? withHeartbeat(terminal, act) : act(terminal)))
+        writeAnswer(output, isJson, await (hasHeartbeat ? withHeartbeat(output, act) : act(output)))
       } catch (error) {
         throw selection.explainRefusal(error)
       }
     })
   }
   addHelp(program, words.includes('--all'))
-  return program
+  return { program, terminal }
 }
 
 /** The options that name private key files, across all commands. */
@@ -111,7 +120,7 @@ export function programOf(): Command {
   const connect: Connect = async () => {
     throw new Error('this program only describes the commands, and cannot connect to a fleet')
   }
-  return createProgram({ connect, release: '' }, processTerminal, [])
+  return createProgram({ connect, release: '' }, processTerminal, []).program
 }
 
 /** Returns the credentials for a private fleet, or undefined if none were given. */
@@ -262,9 +271,8 @@ function refuseVersion(program: Command, args: readonly string[]): void {
  * @param args The arguments, without the program name.
  */
 export async function run(args: readonly string[], init: ProgramInit): Promise<number> {
-  const terminal = init.terminal ?? processTerminal
   const json = ownWordsOf(args).includes('--json')
-  const program = createProgram(init, terminal, args)
+  const { program, terminal } = createProgram(init, init.terminal ?? processTerminal, args)
   try {
     applyTestSpeed()
     refuseVersion(program, args)

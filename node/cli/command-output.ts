@@ -55,6 +55,8 @@ export interface Terminal {
   /** Prompts the user. Returns the input, `otherwise` if the input is empty, or undefined if the terminal is not interactive. */
   ask?(question: string, otherwise: string): Promise<string | undefined>
   colours?(): boolean
+  /** Adds the selected fleet and service to the commands in a text. Only text that is drawn on a screen directly needs this. */
+  scopeText?(text: string): string
   /** Fires when the reader closes the output. Commands that would otherwise print forever stop on this signal. */
   closed?: AbortSignal
   /** Receives the result of the command, for a program that wants both the text and the JSON. */
@@ -98,6 +100,9 @@ export const sanitized = (text: string): string => text.replace(CONTROLLING, '\u
 /** Makes text safe to print, and adds colours if the terminal supports them. */
 export const printable = (terminal: Terminal, text: string): string =>
   terminal.colours?.() === true ? coloured(sanitized(text)) : sanitized(text)
+
+/** Completes the commands in a text that does not pass through the terminal's own methods. */
+export const scoped = (terminal: Terminal, text: string): string => terminal.scopeText?.(text) ?? text
 
 /** Prints a line for the user on stderr, where it does not mix with the result of the command. */
 export const printMessage = (terminal: Terminal, text: string): void => terminal.error(printable(terminal, `${text}\n`))

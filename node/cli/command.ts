@@ -45,6 +45,8 @@ export interface CommandDefinition<Options = never> {
   changesFleet?: true
   /** Whether any one peer will do, so that the command asks the peer on this host unless another one is specified. */
   asksAnyPeer?: true
+  /** Whether stdout has the data of a service, in which no command is completed (SPEC C83). */
+  printsData?: true
   /** When a pipe gets a sign of life from a long command. A script may read the JSON of a quiet command together with stderr. */
   heartbeat?: 'always' | 'without JSON'
   /** Adds the arguments and the options. */

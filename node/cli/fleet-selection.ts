@@ -30,7 +30,7 @@ export interface FleetOptions extends ConnectionOptions, SigningOptions {
  * Returns whether the command takes a root file. The `--root` option of `root new` takes a list of keys instead, and can be
  * told apart because it has no environment variable.
  */
-const takesRoot = (command: Command): boolean =>
+export const takesRoot = (command: Command): boolean =>
   command.options.some(({ long, envVar }) => long === '--root' && envVar !== undefined)
 
 /** Returns the path of the nearest file with this name in a directory or one of its parents. */

@@ -5,7 +5,7 @@
 import { styleText } from 'node:util'
 import { formatSome } from '../../src/format.ts'
 import { cut, oneLine, table } from '../os/text-layout.ts'
-import { type Screen, sanitized, type Terminal } from './command-output.ts'
+import { type Screen, sanitized, scoped, type Terminal } from './command-output.ts'
 
 /** The symbol and the colour of each state, in the order in which the states get a place on a crowded screen. */
 const STATES = {
@@ -51,7 +51,7 @@ const MAX_ALIKE = 8
 /** @param lastingMs how long an activity or a note has to last before a pipe gets it. A peer's success or failure is printed at once. */
 export async function openPeerProgress(terminal: Terminal, lastingMs = 0): Promise<PeerProgress> {
   const screen = terminal.screen?.()
-  return screen === undefined ? appendChanges(terminal, lastingMs) : await updateInPlace(screen)
+  return screen === undefined ? appendChanges(terminal, lastingMs) : await updateInPlace(screen, terminal)
 }
 
 /** Names and texts come from other peers, so they must not be able to move the cursor or to add lines. */
@@ -59,14 +59,16 @@ const safe = (text: string): string => sanitized(oneLine(text))
 
 const textOf = ({ text, figure }: PeerLine): string => safe(figure === undefined ? text : `${text} (${figure})`)
 
-async function updateInPlace(screen: Screen): Promise<PeerProgress> {
+async function updateInPlace(screen: Screen, terminal: Terminal): Promise<PeerProgress> {
   const { createLogUpdate } = await import('log-update')
   // A hidden cursor would stay hidden if the command is killed.
   const draw = createLogUpdate(screen, { showCursor: true })
   let height = 0
   return {
     show(frame) {
-      const lines = layOut(frame, screen)
+      const peers = frame.lines.map((line) => ({ ...line, text: scoped(terminal, line.text) }))
+      const note = frame.note === undefined ? {} : { note: scoped(terminal, frame.note) }
+      const lines = layOut({ ...frame, lines: peers, ...note }, screen)
       // log-update redraws only the lines that differ, and does not move the lines below an inserted or removed line.
       if (lines.length !== height) draw.clear()
       height = lines.length

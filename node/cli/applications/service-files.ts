@@ -1,7 +1,7 @@
 /** Finds the service file that `deploy` or `undo` means. Numbered directories are found by `service-directories.ts`. */
-import { lstatSync, statSync } from 'node:fs'
+import { existsSync, lstatSync, statSync } from 'node:fs'
 import { dirname, relative, resolve } from 'node:path'
-import { Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
+import { attempt, Refusal, toRefusal, UsageRefusal } from '../../../src/errors.ts'
 import { advise, option, step, upstart } from '../../../src/remedy.ts'
 import {
   findServiceFile,
@@ -117,6 +117,36 @@ export function listOwn(): string[] {
   if (enclosing !== undefined && !isInOtherProject(enclosing)) return [enclosing]
   const isInRepository = findUpwards('.git', '.') !== undefined
   return isInRepository && listServices(undefined).length === 0 ? listServices(undefined, hasServiceFile) : []
+}
+
+/** A service that a command would not find by itself in the working directory. */
+export interface NamedService {
+  name: string
+  /** The service file or its directory, if the operator has named that. */
+  path?: string
+}
+
+/**
+ * Returns the service that a word of the command line names, unless it is the one that the working directory means anyway. A file
+ * that cannot be read is left to the command, which reports it.
+ * @param mayBePath whether the word can be a service file or its directory
+ */
+export async function findOtherService(word: string, mayBePath: boolean): Promise<NamedService | undefined> {
+  const read = async (path: string): Promise<ServiceFile | undefined> => {
+    const file = attempt(() => findServiceFile(path))
+    const service = typeof file === 'string' ? await readServiceFile(file).catch(toRefusal) : undefined
+    return service instanceof Refusal ? undefined : service
+  }
+  const directories = attempt(listOwn)
+  if (directories instanceof Refusal) return undefined
+  const own = directories.length === 1 ? await read(directories[0]!) : undefined
+  const named = mayBePath ? await read(word) : undefined
+  if (named !== undefined)
+    return own !== undefined && resolve(own.path) === resolve(named.path)
+      ? undefined
+      : { name: named.settings.name, path: word }
+  const isName = !mayBePath || !existsSync(word)
+  return isName && directories.length > 0 && own?.settings.name !== word ? { name: word } : undefined
 }
 
 async function readName(directory: string): Promise<string> {

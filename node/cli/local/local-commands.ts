@@ -182,6 +182,7 @@ export const returnCommand = defineCommand<ReturnOptions>({
 
 export const logsCommand = defineCommand<LogsOptions>({
   name: 'logs',
+  printsData: true,
   summary: 'show the output of a service',
   description: 'print the recent output of a service on this host or on its hosts, and follow new output',
   examples: {

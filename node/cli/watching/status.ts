@@ -16,7 +16,7 @@ import { formatStanding, withStandings } from '../../operator/status/service-sum
 import type { Status } from '../../operator/status/status.ts'
 import { cut, heightCut, inOneLine, wrapped } from '../../os/text-layout.ts'
 import { defineCommand } from '../command.ts'
-import { type Answer, Exit, failureOf, jsonLine, printable, type Terminal } from '../command-output.ts'
+import { type Answer, Exit, failureOf, jsonLine, printable, scoped, type Terminal } from '../command-output.ts'
 import {
   type Connect,
   type ConnectionOptions,
@@ -87,7 +87,7 @@ async function watch(connect: Connect, terminal: Terminal, options: StatusOption
       if (!(found instanceof Refusal)) last = found
       if (last === undefined) throw found
       if (options.json) terminal.out(jsonLine(found instanceof Refusal ? { error: failureOf(found) } : found))
-      else draw(printable(terminal, frameOf(last, found, terminal, { ...options, names })))
+      else draw(printable(terminal, scoped(terminal, frameOf(last, found, terminal, { ...options, names }))))
       await delay(options.interval)
     }
     throw new Exit(0)

@@ -6,9 +6,10 @@ import { join, resolve } from 'node:path'
 import { parse } from '@babel/parser'
 import type { Command } from 'commander'
 import { programOf } from '../../../node/cli/command-line.ts'
+import { CommandScope } from '../../../node/cli/command-scope.ts'
 import { withProblems } from '../../../node/operator/problems/earlier-releases.ts'
 import { remediesOf } from '../../../node/operator/remedies/remedies.ts'
-import { upstart } from '../../../src/remedy.ts'
+import { formatCommand, upstart } from '../../../src/remedy.ts'
 import { noteOfHold } from '../../../src/statements/describe.ts'
 import { WAIT_KINDS } from '../../../src/wait-kinds.ts'
 import { assertRunnable, findParseError } from './command-parser.ts'
@@ -103,6 +104,16 @@ function findTemplateError(literals: string[], values: (string | never[])[] = []
   return first
 }
 
+let templates: { path: string; literals: string[] }[] | undefined
+function listTemplates(): { path: string; literals: string[] }[] {
+  templates ??= FILES.flatMap((path) => templatesIn(path).map((literals) => ({ path, literals })))
+  return templates
+}
+
+/** These commands need no fleet, or run on a host whose configuration selects it. */
+const WITHOUT_CONTEXT =
+  /^upstart (help|fleet new|host archive|root new|keygen|check|dev|rehearse|sim|maintain|ready|lock|unlock|adopt|return|discard|backup|rescue|restore)\b| --data\b| --help\b/
+
 describe('commands that messages suggest', () => {
   it('every command in a message exists, and so do its options', () => {
     const found = FILES.filter((path) => !path.startsWith('sim/')).flatMap((path) =>
@@ -118,7 +129,7 @@ describe('commands that messages suggest', () => {
   })
 
   it('the real parser accepts every command that any remedy can produce', () => {
-    const found = FILES.flatMap((path) => templatesIn(path).map((literals) => ({ path, literals })))
+    const found = listTemplates()
     assert.ok(found.length > 50, `${found.length} found`)
     const wrong = found.flatMap(({ path, literals }) => {
       // The operator fills in the blanks, so they are values too.
@@ -126,6 +137,23 @@ describe('commands that messages suggest', () => {
       return error === undefined ? [] : [`${path}: ${literals.join('_')}: ${error}`]
     })
     assert.deepEqual(wrong, [])
+  })
+
+  it('C83: every command of a remedy or a message names the selected fleet, as text and as JSON', () => {
+    const scope = new CommandScope(program, () => true)
+    scope.selection = { flags: new Map([['--context', ['staging.yaml']]]), isOnHost: false }
+    const commands = listTemplates().map(({ literals }) =>
+      upstart(literals as never, ...literals.slice(1).map(() => 2))
+    )
+    for (const command of commands)
+      assert.equal(formatCommand(scope.scopeJson(command) as typeof command), scope.scopeText(formatCommand(command)))
+    const mentioned = FILES.filter((path) => !path.startsWith('sim/')).flatMap((path) => [...commandsIn(path)])
+    const lines = [...commands.map(formatCommand), ...mentioned.filter((line) => !PROSE.has(line.split(' ')[1]!))]
+    const isScoped = (line: string): boolean => scope.scopeText(line).includes(' --context staging.yaml')
+    assert.deepEqual(
+      lines.filter((line) => isScoped(line) === WITHOUT_CONTEXT.test(line)),
+      []
+    )
   })
 
   it('the parser refuses a missing argument, a missing option, an unknown option and a command in the wrong place', () => {
