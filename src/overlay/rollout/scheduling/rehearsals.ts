@@ -18,6 +18,7 @@ import { type Condition, conditionsOf, filtersOf, MILLION } from '../../../sched
 import type { Delay, Reason } from '../../../schedule/verdict.ts'
 import { hasIndependentHosts } from '../../../upgrade/application/independent-hosts.ts'
 import {
+  fitLines,
   type HaltingFinding,
   haltedBy,
   isAccepted,
@@ -304,8 +305,11 @@ export class Rehearsals {
     const { rehearsal } = owner.state
     const earlier = rehearsal?.entry === entry ? rehearsal : undefined
     const { level: _, ...known }: Partial<RehearsalResult> = earlier?.result ?? {}
-    const result = { ...known, ...compared, comparison: 'done' } as const
-    this.#record(owner, { ...earlier, entry, retries: statements.retries(entry, self), result, lists })
+    const gaps = known.hasDatabase ? (earlier!.lists?.notCompared ?? []) : []
+    const notCompared = [...new Set([...gaps, ...lists.notCompared])]
+    const result = { ...known, ...compared, skipped: fitLines(notCompared), comparison: 'done' } as const
+    const retries = statements.retries(entry, self)
+    this.#record(owner, { ...earlier, entry, retries, result, lists: { ...lists, notCompared } })
   }
 
   #record(owner: RehearsedObject, rehearsal: Stored): void {

@@ -74,12 +74,12 @@ class RehearsingPeer extends LonePeer {
     this.report(findings)
   }
 
-  report(findings: HaltingFinding[], more: Pick<RehearsalResult, 'isPartial' | 'comparison'> = {}): void {
+  report(findings: HaltingFinding[], more: Partial<RehearsalResult> = {}): void {
     const { number } = this.asked.shift()!
     const counts = { data: 0, failures: 0, values: 0, presentation: 0 }
     for (const { rank } of findings) if (rank !== 'unknown') counts[rank] += 1
     const result = { version: 2, scope: 'all' as const, notes: [], skipped: [], counts, ...haltedBy(findings), ...more }
-    this.step({ type: 'rehearsal', object: OBJECT, number, result, lists: { findings, notCompared: [] } })
+    this.step({ type: 'rehearsal', object: OBJECT, number, result, lists: { findings, notCompared: result.skipped } })
   }
 
   accept({ hash }: Entry, level: FindingLevel): void {
@@ -463,6 +463,15 @@ describe('L55: a peer that could not rehearse a release', () => {
       migrate(peer)
       assert.deepEqual(peer.pending, ['prove'])
     })
+
+  it('still says after the comparison that a shared database was not rehearsed', () => {
+    const peer = new RehearsingPeer()
+    peer.release()
+    peer.report([], { comparison: 'due', hasDatabase: true, skipped: ['the database'] })
+    migrate(peer)
+    peer.report([], { skipped: ['responses'] })
+    assert.deepEqual(peer.peer.annexOf('peer-a').rehearsals![OBJECT]!.skipped, ['the database', 'responses'])
+  })
 
   it('compares again after a retry', () => {
     const { peer, entry } = beginComparison()
