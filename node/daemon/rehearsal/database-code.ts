@@ -1,5 +1,5 @@
 /** Runs `migrateOnce` and the two versions of an application for the rehearsal of its database, in the process of that rehearsal. */
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { findDescribedProgram } from '../../../src/upgrade/application/application-description.ts'
 import { isInWritable } from '../../../src/upgrade/application/volumes.ts'
 import { grantedNeeds } from '../../../src/upgrade/permissions.ts'
@@ -130,7 +130,7 @@ export async function rehearseBundledDatabase(
   { allowed = [], directory }: HostOptions,
   { collectWrites, ...hooks }: Hooks
 ): Promise<RehearsalReport> {
-  const { command, versions, limitMs } = job
+  const { command, oldCommand, versions, limitMs } = job
   const program = findDescribedProgram(readDescription(command.module)!)!
   const { database, scratchTables = [] } = program.application
   const { network, files } = grantedNeeds(command.needs, allowed)
@@ -146,6 +146,7 @@ export async function rehearseBundledDatabase(
     installations: listPostgresDirectories(),
     directory,
     code,
+    codeDirectories: [command, oldCommand].flatMap((one) => (one === undefined ? [] : dirname(one.module))),
     traffic:
       typeof versions === 'string' ? versions : { reads: versions.reads, collectWrites, excuse: findExcuse(versions) },
     limitMs

@@ -16,7 +16,7 @@ import { DEFAULT_LOCK_LIMIT } from '../../../src/upgrade/application/database.ts
 import { freeBytes } from '../../files/state-files.ts'
 import { lacksSpace } from '../../os/system-errors.ts'
 import { ALL_DATA, describeGaps, partition, placeOf } from '../coverage.ts'
-import { excused, type Finding, worstFirst } from '../findings.ts'
+import { excused, type Finding, rankOf, worstFirst } from '../findings.ts'
 import type { Sample } from '../replay/samples.ts'
 import { emptyLeg, type Gap, type Leg, type RehearsalReport } from '../report.ts'
 import { compareCatalogs } from './catalog-changes.ts'
@@ -136,12 +136,11 @@ class DatabaseRehearsal {
   }
 
   async run(): Promise<RehearsalReport> {
-    try {
-      await this.#takeSteps()
-      return this.#report(this.#seen.replayed.obstacle)
-    } catch (error) {
-      return this.#report(this.#explain(error))
-    }
+    const obstacle = await this.#takeSteps().then(
+      () => this.#seen.replayed.obstacle,
+      (error: unknown) => this.#explain(error)
+    )
+    return this.#report(obstacle, await this.#log?.listErrors(this.#plan.codeDirectories))
   }
 
   #explain(cause: unknown): NotRehearsed {
@@ -184,7 +183,9 @@ class DatabaseRehearsal {
     const [result] = await Promise.allSettled([this.#rehearseCopy()])
     const isComplete = result.status === 'fulfilled' && result.value === 'succeeded'
     if (isComplete && !this.#needsFullCopy) return true
-    this.#suspected = this.#seen.findings.filter(({ halts }) => halts).map((one) => excused(one, ONLY_PARTIAL))
+    const losses = this.#seen.files?.findings.filter((one) => rankOf(one) === 'data') ?? []
+    const halting = [...this.#seen.findings, ...losses].filter(({ halts }) => halts)
+    this.#suspected = halting.map((one) => excused(one, ONLY_PARTIAL))
     this.#seen = new Observations()
     this.#empty = []
     if (result.status === 'rejected' && result.reason instanceof NotConnected) throw result.reason
@@ -362,11 +363,14 @@ class DatabaseRehearsal {
     if (!this.#isPartial) this.#plan.interim?.(this.#report(KILLED))
   }
 
-  /** @param obstacle what has ended the rehearsal before its last step */
-  #report(obstacle?: NotRehearsed): RehearsalReport {
+  /**
+   * @param obstacle what has ended the rehearsal before its last step
+   * @param errors those of the server. Only the last report has them, because they need a search of the code.
+   */
+  #report(obstacle: NotRehearsed | undefined, errors: string[] = []): RehearsalReport {
     const { replayed, failure } = this.#seen
     const findings = this.#seen.findings
-    const subjects = new Set(findings.map(({ subject }) => subject))
+    const subjects = new Set([...findings, ...(this.#seen.files?.findings ?? [])].map(({ subject }) => subject))
     const suspected = this.#suspected.filter(({ subject }) => !subjects.has(subject))
     const hint = suspected.length === 0 ? '' : '; "upstart findings" lists what a partial copy has shown'
     const compared = this.#seen.compared.map(({ name }) => placeOf('row', name))
@@ -381,7 +385,7 @@ class DatabaseRehearsal {
       hasMigratedCopy: this.#seen.hasMigrated,
       files: this.#seen.files,
       publicErrors: {
-        errors: this.#log?.errors ?? [],
+        errors,
         isOutputSafe: !this.#log || (own === null && !this.#log.hasLogins)
       },
       compared: { ...replayed.counts, rows, entries: 0, files: 0, converted: 0, rollback: false },

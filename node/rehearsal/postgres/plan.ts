@@ -55,6 +55,8 @@ export interface DatabasePlan {
   /** A private directory for the copies. The caller deletes it. */
   directory: string
   code: RehearsedCode
+  /** The directories with the code of the versions. A word that may be users' data is published only if it occurs there. */
+  codeDirectories: readonly string[]
   /** The requests to replay, or the reason why no version is started. */
   traffic: Traffic | string
   /** It runs only once there is a migrated copy. @default the service has no data to rehearse */

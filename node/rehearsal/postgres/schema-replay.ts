@@ -14,7 +14,8 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { errorMessage } from '../../../src/error-codes.ts'
 import { excerptError, hasError } from '../../os/cause-lines.ts'
 import { ALL_RESPONSES } from '../coverage.ts'
-import { excused, type Finding } from '../findings.ts'
+import { excused, type Finding, mergeFindings } from '../findings.ts'
+import { OutcomeMask } from '../outcome-mask.ts'
 import { type Observation, Player, type Round, type Target } from '../replay/player.ts'
 import { isCall, routeOf, type Sample } from '../replay/samples.ts'
 import type { Compared, Gap, Leg, RehearsalReport } from '../report.ts'
@@ -60,6 +61,8 @@ export interface Replayed extends Pick<RehearsalReport, 'findings' | 'firstFailu
   /** Why the migration has to wait for an operator, although the replay has ended. */
   obstacle?: NotRehearsed | undefined
 }
+
+type Verdict = Pick<Replayed, 'findings' | 'failure' | 'firstFailure'>
 
 export const NOT_REPLAYED: Replayed = {
   findings: [],
@@ -130,6 +133,7 @@ export interface ReplayInit {
 export class SchemaReplay {
   readonly #init: ReplayInit
   readonly #player: Player
+  readonly #mask: OutcomeMask
   readonly #runs = new Map<Role, Served>()
   #samples: readonly Sample[]
   #isCut = false
@@ -142,6 +146,7 @@ export class SchemaReplay {
     this.#init = init
     this.#samples = [...init.traffic.reads, ...init.writes]
     this.#player = new Player(this.#samples)
+    this.#mask = new OutcomeMask(init.plan.codeDirectories)
   }
 
   /** Begins with `MIGRATED`. It yields each verdict that is confirmed, so that it counts even if the time runs out. */
@@ -171,7 +176,7 @@ export class SchemaReplay {
       await migrations.reset()
       this.#control = await this.#serve('old')
     }
-    return this.#judge(this.#control ?? this.#runs.get('old')!)
+    return await this.#judge(this.#control ?? this.#runs.get('old')!)
   }
 
   async #serveDuringMigration(): Promise<void> {
@@ -265,13 +270,14 @@ export class SchemaReplay {
     return undefined
   }
 
-  #judge(control: Served): Replayed {
+  async #judge(control: Served): Promise<Replayed> {
     if (!control.hasStarted) {
       const next = this.#runs.get('next')!
       const failure = next.failure === undefined ? null : { step: NAMES.next, reason: next.failure, said: next.lines }
       return { ...judgeUnstarted(describeStart(control), this.#init.isSchemaChanged), failure }
     }
-    const verdicts = [...this.#runs].map(([role, served]) => this.#judgeRun(role, served, control))
+    const verdicts: Verdict[] = []
+    for (const [role, served] of this.#runs) verdicts.push(await this.#judgeRun(role, served, control))
     // What fails after a restart too is reported once.
     const nameOf = ({ kind, subject, isOldCode }: Finding): string => `${kind} ${subject} ${isOldCode}`
     const alike = Map.groupBy(
@@ -289,7 +295,12 @@ export class SchemaReplay {
     }
   }
 
-  #judgeRun(role: Role, served: Served, control: Served): Pick<Replayed, 'findings' | 'failure' | 'firstFailure'> {
+  /** A segment of a path may be the value of a row, such as a customer's name. */
+  async #hideValues(findings: Finding[]): Promise<Finding[]> {
+    return (await this.#mask.apply({ findings, compared: [], gaps: [] })).findings
+  }
+
+  async #judgeRun(role: Role, served: Served, control: Served): Promise<Verdict> {
     const excuse = role === 'next' ? this.#init.traffic.excuse : undefined
     const attribute = (finding: Finding): Finding => {
       if (role === 'next') return excuse === undefined ? finding : excused(finding, excuse)
@@ -308,11 +319,12 @@ export class SchemaReplay {
     findings.push(...failing.map(({ finding }) => finding))
     for (const { finding } of listFailing(served.round, new Map([...served.round, ...served.recovered])))
       findings.push({ ...excused(finding, RECOVERS), isReported: true })
-    const verdict = { findings: findings.map(attribute), failure }
+    const verdict = { findings: mergeFindings(await this.#hideValues(findings)).map(attribute), failure }
     const first = this.#samples.find((one) => failing.some(({ samples }) => samples.includes(one)))
     if (first === undefined || excuse !== undefined) return verdict
     const { status } = served.round.get(first)!
-    const request = `${routeOf(first)} in ${NAMES[role]}`
+    const [route] = await this.#hideValues([failing.find(({ samples }) => samples.includes(first))!.finding])
+    const request = `${route!.subject} in ${NAMES[role]}`
     const output = findError(served, first)
     return { ...verdict, firstFailure: { after: 'upgrade', request, status, isRefused: true, output } }
   }

@@ -5,6 +5,8 @@
  */
 import { createInterface } from 'node:readline'
 import type { Readable } from 'node:stream'
+import { isDeepStrictEqual } from 'node:util'
+import { maskSegments } from '../public-names.ts'
 
 /** Each entry begins with its process, its SQLSTATE and its role, and ends with its origin. Further lines begin with a tab. */
 export const LOG_SETTINGS = {
@@ -20,12 +22,20 @@ const RAISED_BY_FUNCTION = /, pl\w*\.c:\d+$/
 
 /** A schema, a function, a table, a type or a file does not exist, or a feature is not available. */
 const MISSING_OBJECT = ['3F000', '42883', '42P01', '42704', '58P01', '0A000']
-/** The server's own messages for these codes name only objects of the schema. */
+/** A role, a database, a schema, a function, a table or a column does not exist. A badly quoted value may be taken for its name. */
+const UNKNOWN_NAME = ['28000', '3D000', '3F000', '42883', '42P01', '42703']
+/** The words of those messages, and the usual types of a function's arguments. The code need not contain them. */
+const SERVER_WORDS: ReadonlySet<string> = new Set(
+  `role database schema function operator relation table column of does not exist missing FROM clause entry for
+  unknown text integer bigint numeric boolean uuid character varying`.split(/\s+/)
+)
+const WORD = /[\p{L}\p{N}]+/gu
+const POSITION = / at character \d+$/
+/** The server's own messages for these codes have names, and quote no row. */
 const WITHOUT_VALUES: ReadonlySet<string> = new Set([
   // A constraint is violated.
   ...['23502', '23503', '23505', '23514', '23P01'],
-  // A role, a database, a schema, a function, a table or a column does not exist.
-  ...['28000', '3D000', '3F000', '42883', '42P01', '42703'],
+  ...UNKNOWN_NAME,
   // A column, a table, a schema or another object exists already, or is still needed.
   ...['42701', '42P07', '42P06', '42710', '2BP01'],
   // A privilege, a lock or the disk space is lacking, or a value is too long or has another type.
@@ -36,13 +46,28 @@ const CONSEQUENCES = ['57P01', '57P03', '08006', '25P02']
 const MAX_ERRORS = 3
 const MAX_LENGTH = 300
 
+interface ServerError {
+  code: string
+  text: string
+}
+
+async function describeError({ code, text }: ServerError, codeDirectories: readonly string[]): Promise<string> {
+  const start = `SQLSTATE ${code}: `
+  if (text === '') return `${start}its message may quote a row`
+  if (!UNKNOWN_NAME.includes(code)) return start + text
+  const words = (text.match(WORD) ?? []).filter((word) => !SERVER_WORDS.has(word))
+  const masked = await maskSegments(words, codeDirectories)
+  return start + text.replaceAll(WORD, (word) => (SERVER_WORDS.has(word) ? word : masked[words.indexOf(word)]!))
+}
+
 export class ServerLog {
   /** Whether a role of the service has tried to connect. */
   hasLogins = false
   readonly #ownRoles: readonly string[]
   /** The error of each process whose origin has not been read yet. */
-  readonly #pending = new Map<string, { code: string; text: string }>()
-  #errors: string[] = []
+  readonly #pending = new Map<string, ServerError>()
+  /** An error whose message must not be shown has an empty text. */
+  #errors: ServerError[] = []
   #lastCode = ''
 
   /** @param administrator the role of the rehearsal itself */
@@ -52,8 +77,9 @@ export class ServerLog {
     createInterface({ input: stderr }).on('line', (line) => this.#read(line))
   }
 
-  get errors(): string[] {
-    return [...this.#errors]
+  /** Returns the last errors, with the newest one last. @param codeDirectories have the words that may be shown */
+  async listErrors(codeDirectories: readonly string[]): Promise<string[]> {
+    return [...new Set(await Promise.all(this.#errors.map((one) => describeError(one, codeDirectories))))]
   }
 
   /** Whether the last error may be due to an extension that the copy lacks. */
@@ -77,8 +103,8 @@ export class ServerLog {
     if (label !== 'LOCATION' || error === undefined) return
     this.#pending.delete(pid)
     const isSafe = WITHOUT_VALUES.has(error.code) && !RAISED_BY_FUNCTION.test(text)
-    const shown = `SQLSTATE ${error.code}: ${isSafe ? error.text.slice(0, MAX_LENGTH) : 'its message may quote a row'}`
-    this.#errors = [...this.#errors.filter((one) => one !== shown), shown].slice(-MAX_ERRORS)
+    const kept = { code: error.code, text: isSafe ? error.text.replace(POSITION, '').slice(0, MAX_LENGTH) : '' }
+    this.#errors = [...this.#errors.filter((one) => !isDeepStrictEqual(one, kept)), kept].slice(-MAX_ERRORS)
     this.#lastCode = error.code
   }
 }

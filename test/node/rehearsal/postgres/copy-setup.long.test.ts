@@ -148,6 +148,15 @@ describe('the copy of a PostgreSQL database', function () {
     assert.equal((await rehearse(url.replace('//shop:', '//shop:x'), 'SELECT')).publicErrors!.isOutputSafe, true)
   })
 
+  it('Q42: an error names a missing object only with the words of the code, because a value may be taken for a name', async () => {
+    const migration = `\\set ON_ERROR_STOP off
+      SELECT format('SELECT %I', name) FROM customers \\gexec
+      SELECT due_date FROM customers;`
+    const { publicErrors } = await rehearse(create(CUSTOMERS), migration)
+    assert.match(publicErrors!.errors[0]!, /^SQLSTATE 42703: column "[* ]+" does not exist$/)
+    assert.equal(publicErrors!.errors[1], 'SQLSTATE 42703: column "due_date" does not exist')
+  })
+
   it('Q42: the error of a row that cannot be copied stays on the host too', async () => {
     const url = create(`${CUSTOMERS} ALTER TABLE customers ADD CHECK (current_setting('listen_addresses') <> '')`)
     const { upgrade, publicErrors, skipped } = await rehearse(url, 'SELECT')

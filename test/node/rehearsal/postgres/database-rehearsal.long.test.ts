@@ -196,6 +196,17 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
       assert.deepEqual([listHalting(unconfirmed), unconfirmed.obstacle, unconfirmed.compared.rows], [[], 'space', 0])
       assert.match(summarize(unconfirmed.findings[0]!), /^table notes: .*only a copy with empty tables/)
     })
+
+    it('L54: keeps a loss in the files as a note if the full copy does not fit', async () => {
+      const name = live.create(SCHEMA)
+      const { findings, ...report } = await rehearse(live.urlOf(name), 'DELETE FROM notes')
+      const lost = { ...findings[0]!, subject: 'uploads/*', unit: 'file' } as const
+      const files = { mustStart: false, run: async () => ({ ...report, findings: [lost] }) }
+      inflate(name)
+      const unconfirmed = await rehearse(live.urlOf(name), 'TABLE notes', { smallBytes: 20_000, files })
+      assert.deepEqual([listHalting(unconfirmed), unconfirmed.obstacle], [[], 'space'])
+      assert.match(unconfirmed.findings.map(summarize).join(), /^uploads.*only a copy with empty tables/)
+    })
   })
 
   describe('the replay', () => {
@@ -217,6 +228,22 @@ describe('the rehearsal of a PostgreSQL database @long', function () {
       const next = { ...old, '/name': 'SELECT title FROM customers' }
       const report = await rehearse(create(CUSTOMERS), 'SELECT', { traffic, routes: { old, next } })
       assert.deepEqual(listHalting(report), ['fails:GET:/name'])
+    })
+
+    it('Q42: names a failing route only with the words of the code, so that one finding covers all customers', async () => {
+      const paths = ['/customers/zoe-quist', '/customers/ada-brandt']
+      const personal = Object.fromEntries(paths.map((path) => [path, 'SELECT note FROM customers']))
+      const report = await rehearse(create(CUSTOMERS), 'SELECT', {
+        traffic: { reads: paths.map((path) => sampleOf('GET', path)), collectWrites: async () => [] },
+        routes: { old: Object.fromEntries(paths.map((path) => [path, 'SELECT'])), next: personal },
+        source: 'customers'
+      })
+      assert.deepEqual(
+        report.findings.map(({ subject, count }) => [subject, count]),
+        [['GET /customers/*', 2]]
+      )
+      assert.equal(report.firstFailure!.request, 'GET /customers/* in the new code')
+      assert.doesNotMatch(JSON.stringify([report.coverage, report.skipped]), /quist/)
     })
 
     const PREPARE = 'PREPARE find AS SELECT * FROM customers'

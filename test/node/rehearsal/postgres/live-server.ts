@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { type ChildProcessWithoutNullStreams, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { chmodSync, chownSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, chownSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
@@ -153,6 +153,8 @@ interface PlainInit {
   migration: string
   oldMigration?: string | undefined
   routes: Routes
+  /** The source code, whose words may be published. @default the migration and the routes */
+  source?: string
 }
 
 /** Runs the migration with `psql`, and serves each request with one statement. */
@@ -231,6 +233,9 @@ export async function rehearse(url: string, migration: string, more: Partial<Dat
   const directory = mkdtempSync(join(tmpdir(), 'rehearsal-'))
   const port = await findFreePort()
   const code = new PlainCode({ port, migration, oldMigration: more.oldMigration, routes: more.routes ?? {} })
+  const sources = join(directory, 'code')
+  mkdirSync(sources)
+  writeFileSync(join(sources, 'source'), more.source ?? migration + JSON.stringify(more.routes))
   try {
     const report = await rehearseDatabase({
       settings: { postgres: 'DATABASE_URL' },
@@ -242,6 +247,7 @@ export async function rehearse(url: string, migration: string, more: Partial<Dat
       traffic: 'there is no earlier version',
       signal: new AbortController().signal,
       limitMs: 300_000,
+      codeDirectories: [sources],
       ...{ directory, port, code },
       ...more
     })
