@@ -442,6 +442,7 @@ class Rehearsal {
     const replayed = replay.conclude(unfinished)
     if (this.#plan.database !== undefined) replayed.gaps = this.#listLeftByDatabase()
     const gaps = this.#listUnreached(losses, this.#noData ?? unfinished ?? KILLED)
+    if (this.#plan.database === 'absent') gaps.push({ ...ALL_DATA, element: 'data after the start', ...NO_DATABASE })
     const others = { findings: [...this.#formFindings, ...this.#steps.findings], gaps }
     const outcome = await this.#mask.apply(
       joinOutcomes([others, losses, this.#counted?.schemas ?? {}, replayed, { gaps: listVolumeGaps(this.#plan) }])

@@ -354,6 +354,8 @@ export function joinRehearsed(own: Rehearsed, database: Rehearsed): Rehearsed {
     result: {
       ...own.result,
       hasDatabase: true,
+      // The scope tells other hosts whether this result stands for their files. The rows of the database say nothing about those.
+      ...(own.result.compared === undefined && { scope: 'conversions' }),
       ...(database.result.schemaChange !== undefined && { schemaChange: database.result.schemaChange }),
       ...(database.result.isIrreversible && { isIrreversible: true, isReversible: false }),
       ...haltedBy(findings),

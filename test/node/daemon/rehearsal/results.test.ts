@@ -61,6 +61,16 @@ describe('the result of a rehearsal on a peer', () => {
       )
   })
 
+  it('Q42: the rows of a database do not stand for files that were not compared', () => {
+    const rehearse = (rows: number) => {
+      const report = reportOf([])
+      const compared = { ...report.compared, reads: 0, writes: 0, entries: 0, files: 0, converted: 0, rows }
+      return describeReport({ ...SUBJECT, isRelease: true }, { ...report, compared }, [])
+    }
+    const scopes = [0, 1].map((rows) => joinRehearsed(rehearse(rows), rehearse(5)).result.scope)
+    assert.deepEqual(scopes, ['conversions', SUBJECT.scope])
+  })
+
   it('Q40: waits if the old version no longer starts on the copy, unless it never did or is being corrected', () => {
     const rehearse = (hasOldStarted: boolean, isCorrection: boolean, starts: RehearsalReport['starts'] = {}) => {
       const subject = { ...SUBJECT, earlierStarts: { old: 1, next: 2, hasOldStarted, isCorrection } }

@@ -42,6 +42,8 @@ interface Release extends Partial<typeof OLD>, Partial<ReleaseRules> {
   lastStart?: number
   /** The rehearsal runs out of time while `migrate` runs. */
   isSlow?: boolean
+  /** The release declares a database, of which this host has no copy. */
+  lacksDatabase?: boolean
   /** The shipped files that the service has rewritten. */
   replaced?: string[]
   isNumbered?: boolean
@@ -145,6 +147,7 @@ async function rehearse(release: Release) {
   const activities = new Set<string>()
   const plan = {
     activity: (text: string) => activities.add(text),
+    ...(release.lacksDatabase && { database: 'absent' }),
     ...(release.endsEarly && { isDecisive: () => true }),
     ...{ host: createHost(release, () => stopped.abort()), object: 'Shop', snapshot, work, signal: stopped.signal },
     ...{
@@ -314,6 +317,11 @@ describe('Q40 the verdict on a release from a service file', function () {
       const ids = halts.map((id) => id.split('@')[0])
       assert.deepEqual([ids, result.changes?.length ?? 0], [expected, reported], JSON.stringify(result))
     })
+
+  it('Q42: says that the start was not tried on a host without a copy of the database', async () => {
+    const { details } = await rehearse({ lacksDatabase: true })
+    assert.match(details.skipped.join(), /data after the start.*no copy of the database/)
+  })
 
   it('says why changed values halt, and advises no declaration', () => {
     const { result, details } = verdicts.get('changed values behind an adapter')!
