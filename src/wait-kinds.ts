@@ -91,6 +91,8 @@ export const WAIT_KINDS = {
   label: { ...UNCERTAIN, endedBy: 'operator', awaitsRecords: true, namesSomePeers: true },
   /** The version needs a permission that the peer lacks. */
   allow: { ...HALTED, isFirm: true },
+  /** The host lacks something else that its operator has to provide for the release, such as a secret. */
+  provision: { ...HALTED, isFirm: true },
   /** A command of `upstart run` is running. */
   task: { ...PASSING, isFirm: true },
   /** A process outside of the peer has one of the service's SQLite databases open. */
@@ -134,6 +136,9 @@ const BY_KIND: ReadonlyMap<string, WaitProperties> = new Map(Object.entries(WAIT
  */
 export const propertiesOf = (why: { readonly kind: string } | undefined): WaitProperties =>
   why === undefined ? PASSING : (BY_KIND.get(why.kind) ?? PASSING)
+
+/** Whether only the host's operator can end a wait, by giving the host a permission, a secret or the like. */
+export const isUnmetNeed = (kind: string | undefined): boolean => kind === 'allow' || kind === 'provision'
 
 /** Whether the record of an object says that the schedule assigns its class only to other peers, so that its peer will never host it. */
 export const isPlacedElsewhere = (record: { version: number; why?: { kind: string } | undefined }): boolean =>

@@ -28,6 +28,7 @@ const REPLACED: ReadonlySet<Event['type']> = new Set([
   'wanted',
   'readiness',
   'addresses',
+  'provisions',
   'data-use',
   'route-words'
 ])

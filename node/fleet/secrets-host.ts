@@ -156,8 +156,8 @@ const isAllowed = (file: string, allowed: readonly string[]): boolean =>
 
 class SshSecrets extends SecretsHost {
   readonly #remote: RemoteHost
-  /** The peer's permissions, once `identify` has read them. */
-  #allowed: readonly string[] = []
+  /** The peer's permissions, once `identify` has read them. A reinstalled host has none, and gets them with its backup. */
+  #allowed: readonly string[] | undefined
 
   constructor(listed: FleetHost, destination: string) {
     super(listed, 'upstart-peer')
@@ -166,10 +166,16 @@ class SshSecrets extends SecretsHost {
 
   async identify(): Promise<{ isRunning: boolean }> {
     const { peer, isActive, configuration } = await this.#remote.inspect()
-    if (peer !== peerOfHost(this.listed))
+    // A host that has lost its disk has no peer until `host replace` has restored it.
+    if (peer !== undefined && peer !== peerOfHost(this.listed))
       throw new Refusal('HostFailed', `${this.listed.ssh} no longer has the peer ${this.listed.name}`)
-    this.#allowed = configuration!.allow
-    return { isRunning: isActive }
+    this.#allowed = configuration?.allow
+    return { isRunning: isActive && peer !== undefined }
+  }
+
+  override async write(...given: Parameters<SecretsHost['write']>): Promise<SecretsState> {
+    if (this.#allowed === undefined) await this.call('creating the account of the peer', ['prepare_empty_host'])
+    return await super.write(...given)
   }
 
   readProvisions(secrets: WantedSecrets | undefined): Promise<Provisions> {
@@ -181,7 +187,7 @@ class SshSecrets extends SecretsHost {
   }
 
   async allow(file: string): Promise<void> {
-    if (isAllowed(file, this.#allowed)) return
+    if (this.#allowed === undefined || isAllowed(file, this.#allowed)) return
     // The list is read again, because the restarts on other hosts may have taken long.
     const { allow } = (await readOverSsh(this.#remote.ssh, undefined)).settings
     const contents = editConfiguration(await this.#remote.readConfiguration(), {

@@ -114,6 +114,12 @@ keep_copy() {
   move_file "$draft.old" "$1.$3"
 }
 
+# Creates the account and the directory that the installer would, so that a reinstalled host can get its secrets before its peer.
+prepare_empty_host() {
+  id upstart-peer >/dev/null 2>&1 || useradd --system --home-dir /var/lib/upstart-peer --shell /usr/sbin/nologin upstart-peer
+  [ -e "$settings" ] || mkdir -m 0755 "$settings"
+}
+
 # write_secrets FILE GROUP SERVICE BYTES [works]: replaces the file with stdin. A series of faulty files does not displace the last
 # good one. "works" says that the service has just been seen to work with its present file.
 write_secrets() {

@@ -56,8 +56,15 @@ export interface ReleasePlan {
  */
 export type RequestTrouble = 'errors' | 'partial' | 'visitor' | 'scanner'
 
-/** The faults that a host, or something that all hosts share, can cause in any release. A `no-copy` of the database leaves its rehearsal incomplete. */
-export type TroubleKind = Extract<ReleaseFault, 'broken' | 'crashes' | 'leaks'> | RequestTrouble | 'no-copy'
+/**
+ * The faults that a host, or something that all hosts share, can cause in any release. A `no-copy` of the database leaves its rehearsal incomplete.
+ * A host with `no-secrets` keeps its running process, and can start no other release.
+ */
+export type TroubleKind =
+  | Extract<ReleaseFault, 'broken' | 'crashes' | 'leaks'>
+  | RequestTrouble
+  | 'no-copy'
+  | 'no-secrets'
 
 /** The `reporter` is the canary, or the host that last began to try a faulty release. A `bystander` is another host. */
 export type HostChoice = number | 'reporter' | 'bystander'
@@ -196,6 +203,7 @@ class Stories {
     if (random.chance(0.3)) for (const step of this.steps) if (step.what === 'deploy') step.isLarge = random.chance(0.6)
     if (turn % 7 === 0) this.#skippedLargeRelease()
     if (turn % 11 === 0) this.#strandedHost()
+    if (turn % 6 === 1) this.#missingSecrets()
   }
 
   /** A host without a sandbox compares a migration that loses data, or runs out of time. It may be interrupted meanwhile. */
@@ -316,6 +324,18 @@ class Stories {
     this.#add({ what: 'trouble', kind: 'broken', host, lastsMs: 60_000 }, 0)
     this.#add({ what: 'on', host }, 70_000)
     this.#add({ what: 'correct', fixingMs: 0 })
+  }
+
+  /** A new or restored host gets its secrets only after a release has arrived, and must then catch up by itself. */
+  #missingSecrets(): void {
+    const random = this.#random
+    const host = this.#host()
+    this.#add({ what: 'all-on' }, 20_000)
+    this.#add({ what: 'back-up' }, 0)
+    this.#add({ what: 'trouble', kind: 'no-secrets', host, lastsMs: random.pick([60_000, LONG_MS]) }, 0)
+    this.#add({ what: 'deploy', ...this.#plan() }, 50_000)
+    if (random.chance(0.5)) this.#add({ what: 'restore', host }, 30_000)
+    this.#add({ what: 'all-on' }, 2 * LONG_MS)
   }
 
   #outage(): void {

@@ -429,18 +429,14 @@ export class Peer {
       case 'pass-offline':
       case 'deleted-files':
         return this.#onTurnRequest(event)
-      case 'allow':
-      case 'lock':
-      case 'unlock':
-      case 'load':
-        return this.#host.conditions.on(event, this.now)
       case 'ticket':
       case 'labels':
       case 'addresses':
       case 'annex':
         return this.#onOwnChange(event)
       default:
-        event satisfies never
+        // The type of the parameter keeps this switch exhaustive.
+        return this.#host.conditions.on(event, this.now)
     }
   }
 

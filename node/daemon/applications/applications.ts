@@ -16,6 +16,7 @@ import type { FindAsset } from './assets/asset-search.ts'
 import { ReleaseAssets } from './assets/release-assets.ts'
 import { watchCorrections } from './corrected-releases.ts'
 import { FRONT_PAGES, type FrontPageReports, FrontPages } from './front-pages.ts'
+import { HostProvisions } from './host-provisions.ts'
 import type { KeptCopyReader } from './kept-copy-reader.ts'
 import { isRevertNeedless, watchMigrations } from './migration-reports.ts'
 import { MigrationRunner } from './migration-runner.ts'
@@ -41,6 +42,7 @@ export class Applications {
   readonly #stateUsers: StateUsers
   readonly #taskServer: TaskServer
   readonly #assets: ReleaseAssets
+  readonly #provisions: HostProvisions
   readonly #migrations: MigrationRunner
   readonly #smokeTests: SmokeRunner
   readonly #extension: ApplicationExtension
@@ -59,9 +61,12 @@ export class Applications {
     this.#assets = new ReleaseAssets(below)
     this.findAsset = this.#assets.find
     upcalls.on('settled', () => this.#assets.onSettled())
+    this.#provisions = new HostProvisions(below)
+    upcalls.on('settled', () => this.#provisions.onSettled())
     const readCorrections = watchCorrections(below)
     loop.bundles.afterUnpacking = (bundle) => {
       readCorrections()
+      this.#provisions.examine()
       return this.#assets.onUnpacked(bundle)
     }
 
@@ -138,6 +143,7 @@ export class Applications {
 
   /** @param objectsClosed ends the tasks, whose callers stay connected until then to get their results */
   async close(objectsClosed: Promise<void>): Promise<void> {
+    this.#provisions.close()
     await Promise.all([objectsClosed.finally(() => this.#taskServer.close()), this.#assets.close()])
   }
 }

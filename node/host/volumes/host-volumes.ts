@@ -92,6 +92,13 @@ export class HostVolumes implements VolumeSource {
     return 'cause' in (this.#verdicts.get(directory) ?? {})
   }
 
+  /** Returns what the last check of a directory has found. */
+  findFault(directory: string): VolumeFault | undefined {
+    if (!this.#allowed.includes(directory)) return describeForbidden(directory)
+    const verdict = this.#verdicts.get(directory)
+    return verdict !== undefined && 'cause' in verdict ? verdict : undefined
+  }
+
   async checkAll(): Promise<void> {
     await Promise.all(this.#allowed.map((directory) => this.#check(directory)))
   }

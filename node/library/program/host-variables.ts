@@ -4,10 +4,12 @@
  */
 
 import { isUtf8 } from 'node:buffer'
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync, readFileSync, statSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { hasCode } from '../../../src/error-codes.ts'
+import { isManagedSecrets } from '../../../src/upgrade/permissions.ts'
 import type { ObjectProgram, TransformProgram } from '../../../src/upgrade/program.ts'
+import { NotStarted } from '../../host-protocol/host.ts'
 
 /**
  * Matches a comment or an assignment. A value consists of quoted parts, which may span several lines, followed by the rest of
@@ -20,9 +22,6 @@ const NAME = /^[A-Za-z_]\w*$/
 
 /** The variable that names the directory in which a practice peer has the files that a host has in /etc/upstart-peer. */
 export const PRACTICE_SECRETS = 'UPSTART_PRACTICE_SECRETS'
-
-/** Whether `upstart secrets` may write a path (SPEC C68). */
-export const isManagedSecrets = (path: string): boolean => /^\/etc\/upstart-peer\/\w[\w.-]*\.env$/.test(path)
 
 /** Returns where this peer has a file that a version needs. That is the path itself, except for the secrets of a practice peer. */
 export function locateSecrets(path: string, directory = process.env[PRACTICE_SECRETS]): string {
@@ -96,28 +95,33 @@ export function programVariables({ application, environment }: WithVariables): R
 /**
  * Reads the program's environment file. Node cannot pass a value that is not valid UTF-8 to a process unchanged, so such a
  * variable is left out. `scripts/deploy/secrets.sh` imports this function from a host's own release, so it must keep its place.
- * @throws Error if the file cannot be read, or does not set a required variable to a valid value
+ * @throws NotStarted, which blames no version, if the file cannot be read, or does not set a required variable to a valid value
  */
 export function hostVariables(environment: TransformProgram['environment']): Record<string, string> {
   if (environment === undefined) return {}
   const { file, names } = environment
   let bytes: Buffer
   try {
-    bytes = readFileSync(locateSecrets(file))
+    const path = locateSecrets(file)
+    // The daemon reads the file too, and a FIFO or a device could block it forever.
+    if (!statSync(path).isFile()) throw new Error('it is not a regular file')
+    bytes = readFileSync(path)
   } catch (cause) {
     const [why, fix] = hasCode(cause, 'ENOENT')
       ? ['is missing on this host', `create it and set ${names.join(', ') || "the program's variables"}`]
       : [`cannot be read (${(cause as Error).message})`, 'make it readable by the account that the peer runs as']
-    throw new Error(`${file} ${why}; ${fix}`, { cause })
+    throw new NotStarted(`${file} ${why}`, { fix, cause })
   }
   const found = parseVariables(bytes.toString())
   for (const name of listInvalidVariables(bytes)) {
     if (names.includes(name))
-      throw new Error(`the value of ${name} in ${file} is not valid UTF-8; save the file as UTF-8`)
+      throw new NotStarted(`the value of ${name} in ${file} is not valid UTF-8`, { fix: 'save the file as UTF-8' })
     delete found[name]
   }
   const missing = names.filter((name) => found[name] === undefined)
   if (missing.length > 0)
-    throw new Error(`${file} does not set ${missing.join(', ')} on this host; add the missing variables`)
+    throw new NotStarted(`${file} does not set ${missing.join(', ')} on this host`, {
+      fix: 'add the missing variables'
+    })
   return found
 }

@@ -6,7 +6,7 @@ import { NotStarted } from '../../host-protocol/host.ts'
 import { isHostFault } from '../../os/exit.ts'
 import { isExecutable } from '../../os/processes.ts'
 import { Command } from './command.ts'
-import { programVariables, type WithVariables } from './host-variables.ts'
+import { hostVariables, programVariables, type WithVariables } from './host-variables.ts'
 import { LastLine } from './last-line.ts'
 import { PATH, SYSTEM_PATH } from './process.ts'
 
@@ -40,17 +40,27 @@ export function putNodeFirst(
   return { ...variables, PATH: preferNode(locateNode(node, directory), path, directory) }
 }
 
+/** Without that Node.js, PATH would silently yield another one. */
+function checkHostNode(node: NamedNode | undefined): void {
+  if (node === undefined || !isAbsolute(node.path) || isExecutable(node.path)) return
+  throw new NotStarted(`${node.path} is missing or not executable`, {
+    fix: `install Node.js ${node.version} there, or list a symlink's target in "needs.files"`
+  })
+}
+
+/** @throws NotStarted if the host lacks a secret or the named Node.js */
+export function checkProvisions({ application, environment }: WithVariables): void {
+  checkHostNode(application?.node)
+  hostVariables(environment)
+}
+
 /**
  * Returns the variables that the author has chosen for a command. The files of the release need not be installed yet.
- * @throws Error if the host lacks a secret, or lacks that Node.js, in whose place PATH would silently yield another one
+ * @throws NotStarted if the host lacks a secret or the named Node.js
  */
 export function variablesWithNode(program: WithVariables, directory: string): Record<string, string> {
   const node = program.application?.node
-  const isOfHost = node !== undefined && isAbsolute(node.path)
-  if (isOfHost && !isExecutable(node.path))
-    throw new Error(
-      `${node.path} is missing or not executable; install Node.js ${node.version} there, or list a symlink's target in "needs.files"`
-    )
+  checkHostNode(node)
   return putNodeFirst(programVariables(program), node, directory)
 }
 

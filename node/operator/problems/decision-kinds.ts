@@ -5,6 +5,7 @@ import { formatCount } from '../../../src/format.ts'
 import type { ObjectRecord } from '../../../src/overlay/protocol/record.ts'
 import { advise, formatCommand, ITS_HOST, option, type Remedy, step, upstart } from '../../../src/remedy.ts'
 import { commandToLift, endOfPause } from '../../../src/statements/describe.ts'
+import { isUnmetNeed } from '../../../src/wait-kinds.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { passWithCurrentData } from '../applications/kept-copies.ts'
 import { readFetchedVersion } from '../earlier-releases.ts'
@@ -60,7 +61,7 @@ const peersIn = (waits: readonly Wait[]): string[] => [...new Set(waits.map(({ p
 
 /** Returns true if only an operator can end the object's wait, meaning that neither the passage of time nor another peer will end it. */
 function isHeld({ peer, group, kind, why, since }: Wait, { rosters, peers, at }: Known): boolean {
-  if (kind === 'label' || kind === 'unknown' || kind === 'allow') return true
+  if (kind === 'label' || kind === 'unknown' || isUnmetNeed(kind)) return true
   if (kind !== 'permit' || why!.peers.length > 0) return false
   const roster = rosters.find((one) => one.group === group)
   // That is a problem of its own, which no other roster or version would end.
@@ -97,6 +98,7 @@ function remedyForHold(kind: string, group: string | undefined, { rosters, peers
   if (kind === 'label')
     return advise('repair', 'add the label to the peers that should upgrade first (upstart-peer --label)')
   if (kind === 'unknown') return onItsHost('install a newer release of upstart-peer')
+  if (kind === 'provision') return onItsHost('provide what is missing, and the peer goes on by itself')
   if (kind === 'allow')
     return onItsHost(
       'add the permission to "allow" in the configuration file (the peer reloads the file automatically), or restart the peer with --allow'
@@ -123,6 +125,19 @@ function withSecrets(allowing: Remedy, status: Known, version: number, peers: re
     ...adviseSending(status, version, hosts, null),
     { ...allowing[0]!, when: 'if another permission is missing too' }
   ]
+}
+
+function adviseProviding(
+  byHand: Remedy,
+  status: Known,
+  version: number,
+  peers: readonly string[],
+  reason = ''
+): Remedy {
+  const file = findSecretsFile(status, version)
+  const hosts = peers.map((peer) => peerArgument(status, peer))
+  const providing = file !== undefined && reason.includes(file) ? adviseSending(status, version, hosts, null) : byHand
+  return [...providing, replaceVersion(status, version, 'if its service file is wrong')]
 }
 
 const listUnfinished = (status: Known): { object: string; version: number }[] =>
@@ -184,7 +199,7 @@ export const DECISION_KINDS = {
         })),
     groupBy: ({ subject, detail }) => `${subject.version} ${detail}`,
     text: ({ subject, facts }, { status, peers }) =>
-      `version ${subject.version} is held at ${facts.wait === 'allow' ? namesIn(status, peers) : formatCount(peers.length, 'peer')}`,
+      `version ${subject.version} is held at ${isUnmetNeed(facts.wait) ? namesIn(status, peers) : formatCount(peers.length, 'peer')}`,
     remedy: ({ subject, detail, facts: { wait, group } }, { status, peers }) => {
       const remedy = placeOn(
         remedyForHold(wait, group, status),
@@ -192,6 +207,7 @@ export const DECISION_KINDS = {
       )
       // If a host withholds a permission, the schedule is not the problem.
       if (wait === 'allow') return withSecrets(remedy, status, subject.version!, peers, detail)
+      if (wait === 'provision') return adviseProviding(remedy, status, subject.version!, peers, detail)
       return [...remedy, replaceVersion(status, subject.version!, 'if its schedule is wrong')]
     },
     example: {

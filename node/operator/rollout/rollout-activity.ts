@@ -7,7 +7,7 @@ import { getOrInsert } from '../../../src/caches.ts'
 import { formatSome } from '../../../src/format.ts'
 import type { ObjectRecord, PhaseName } from '../../../src/overlay/protocol/record.ts'
 import { formatDuration } from '../../../src/schedule/duration.ts'
-import type { WaitKind } from '../../../src/wait-kinds.ts'
+import { isUnmetNeed, type WaitKind } from '../../../src/wait-kinds.ts'
 import { readFetchedVersion } from '../earlier-releases.ts'
 import { findCase } from '../health/fleet-health.ts'
 import { describeLastSeen, isOffAsAllowed } from '../status/absent-hosts.ts'
@@ -83,6 +83,7 @@ const WAITS: ReadonlyMap<string, string> = new Map<WaitKind, string>([
   ['pause', 'paused by an operator'],
   ['label', 'waiting for a label that no peer has'],
   ['allow', 'waiting for a permission (--allow)'],
+  ['provision', 'waiting for something that its host lacks'],
   ['adoption', 'waiting for "upstart adopt"'],
   ['unfinished', 'waiting for "upstart finish"'],
   ['leader', 'waiting, because the leader goes last'],
@@ -150,7 +151,7 @@ export class Activities {
     if (version >= wanted && serving && hasWorker(peer, object, 'starting'))
       return { state: 'active', text: 'serving, while its workers start' }
     if (version >= wanted) return serving ? { state: 'done', text: 'serving' } : { state: 'active', text: 'starting' }
-    if (phase === 'fetching' && record.why?.kind !== 'allow')
+    if (phase === 'fetching' && !isUnmetNeed(record.why?.kind))
       return { state: 'active', text: this.#describeDownload(record) }
     if (phase === 'idle' && peer.head.version < wanted) return unaware
     // The host of a `migrateOnce` rehearses and runs it while its own upgrade waits, often for the hosts that wait for that run.

@@ -2,6 +2,7 @@
  * Presents a status as the input of `judgeVersion` and its relatives (SPEC U34). It judges nothing itself. The dashboard uses it too,
  * so it imports no schemas.
  */
+
 import { hasWorkedBy, readHostEvidence, STEADY_REQUESTS } from '../../../src/overlay/protocol/host-evidence.ts'
 import { crashesOf } from '../../../src/overlay/protocol/recorded-kill.ts'
 import type { VersionState } from '../../../src/schedule/peer-sample.ts'
@@ -11,6 +12,7 @@ import type {
   ServiceEvidence,
   VersionEvidence
 } from '../../../src/upgrade/standing/evidence.ts'
+import { isUnmetNeed } from '../../../src/wait-kinds.ts'
 import { readKind } from '../applications/logged-kind.ts'
 import { isRunHalted } from '../applications/migration-runs.ts'
 import { hasNeverRun, isCleared, isServed } from '../applications/served-releases.ts'
@@ -30,7 +32,7 @@ function isPermittedNowhere(status: Observed, object: string, version: number): 
   const records = listHosts(status, object)
     .flatMap(({ missed, objects }) => (missed ? [] : objects[object]!))
     .filter((record) => record.version > 0)
-  return records.length > 0 && records.every(({ target, why }) => target === version && why?.kind === 'allow')
+  return records.length > 0 && records.every(({ target, why }) => target === version && isUnmetNeed(why?.kind))
 }
 
 /** A run is also stuck if it needs a host that is out of reach, or if no host permits its release. Only a status shows that. */

@@ -23,6 +23,7 @@ import { isLeftOut, replacedHolders } from '../../../src/trust/rotation.ts'
 import { listApis } from '../../../src/upgrade/application/api-versions.ts'
 import { listApplications } from '../../../src/upgrade/application/standing-releases.ts'
 import type { Entry, Interface, Manifest } from '../../../src/upgrade/manifest.ts'
+import { isManagedSecrets } from '../../../src/upgrade/permissions.ts'
 import { takesRollbackTurns } from '../../../src/upgrade/rollback-turns.ts'
 import {
   declaresDatabase,
@@ -34,7 +35,6 @@ import type { LineageVersion, Schema } from '../../../src/upgrade/version-schema
 import { readRollbackFacts } from '../../bundles/release-record.ts'
 import { canRollBack } from '../../bundles/rollback.ts'
 import type { Sandbox } from '../../host/sandbox.ts'
-import { isManagedSecrets } from '../../library/program/host-variables.ts'
 import { type FailedAddress, mostTelling } from '../../network/dial-failure.ts'
 import type { RelaysReport } from '../../network/relays.ts'
 import { describeFirstHosts } from '../applications/first-hosts.ts'

@@ -10,6 +10,7 @@
 import { getOrInsert, memoize, setBounded } from '../../caches.ts'
 import { PHRASES } from '../../earlier-releases.ts'
 import { formatTime } from '../../schedule/duration.ts'
+import type { Reason } from '../../schedule/verdict.ts'
 import { listSharedEntries } from '../../upgrade/application/shared-code.ts'
 import { listStops } from '../../upgrade/application/skipping.ts'
 import { listApplications } from '../../upgrade/application/standing-releases.ts'
@@ -294,7 +295,7 @@ export function missingBundle(
 }
 
 /** Returns why this peer may not run an upgrade's code, or undefined if its operator grants all required permissions (SPEC H11). */
-export function refusedPermission(target: LineageVersion, allowed: readonly string[] | undefined): string | undefined {
+function refusedPermission(target: LineageVersion, allowed: readonly string[] | undefined): string | undefined {
   const { needs } = target.upgrade
   if (needs === undefined || allowed === undefined) return undefined
   if (decodeVersion(target.upgrade).server !== undefined && allowed.includes(OUTSIDE_NETWORK))
@@ -304,6 +305,17 @@ export function refusedPermission(target: LineageVersion, allowed: readonly stri
   const what = refused.map((one) => (one === NETWORK ? 'the network' : one)).join(', ')
   const flags = refused.map((one) => `--allow ${one}`).join(' ')
   return `version ${target.version} needs ${what}${PHRASES.notAllowed}; add the permission to "allow" in the peer's configuration file, or restart the peer with ${flags}`
+}
+
+/** Returns what the operator of this host has to provide before it can run a version (SPEC H11, Y70). */
+export function findUnmetNeed(
+  target: LineageVersion,
+  { allowed, lacks }: Pick<PeerContext, 'allowed' | 'lacks'>
+): Reason | undefined {
+  const refused = refusedPermission(target, allowed)
+  if (refused !== undefined) return { kind: 'allow', sentence: refused }
+  const lack = lacks?.[target.entry.hash]
+  return lack === undefined ? undefined : { kind: 'provision', sentence: lack }
 }
 
 function callsOf(one: LineageVersion | undefined): { className: string; version: number }[] {

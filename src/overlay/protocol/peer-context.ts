@@ -68,6 +68,8 @@ export class PeerContext {
   labels: Readonly<Record<string, string>>
   /** The permissions that the operator grants to confined code, or undefined if code is not confined (H11). */
   allowed: readonly string[] | undefined
+  /** What this host lacks for each release, by the hash of its entry (Y70). */
+  lacks?: Readonly<Record<string, string>>
   /** The fields of this peer's annex. */
   annex: AnnexFields
   /** `membership/neighbours.ts` maintains `connected` and `neighbours`. Each change creates a new array, so callers can iterate safely. */

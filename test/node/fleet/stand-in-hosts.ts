@@ -20,6 +20,7 @@ exec sh -c "$(echo "$code" | base64 -d | sed "$moves")"`,
   runuser: 'shift 3; exec "$@"',
   systemctl: '',
   chown: '',
+  useradd: '',
   'upstart-peer': 'if [ "$3" = --peer-id ]; then cat "$HOST/id"; else cat "$2"; fi'
 })
 

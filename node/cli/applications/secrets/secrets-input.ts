@@ -5,6 +5,7 @@ import { relative } from 'node:path'
 import { Refusal, UsageRefusal } from '../../../../src/errors.ts'
 import { formatSome } from '../../../../src/format.ts'
 import { advise, upstart } from '../../../../src/remedy.ts'
+import { isManagedSecrets } from '../../../../src/upgrade/permissions.ts'
 import { askGit, findTop } from '../../../authoring/application/git.ts'
 import type { ReleaseHistory } from '../../../authoring/application/release-history.ts'
 import { findServiceFile, readServiceFile, type ServiceFile } from '../../../authoring/application/service-file.ts'
@@ -13,7 +14,6 @@ import { isFile, isInside } from '../../../authoring/pack/programs/file-trees.ts
 import { listUnset, type WantedSecrets } from '../../../fleet/secrets-host.ts'
 import {
   formatVariables,
-  isManagedSecrets,
   listAssignments,
   listInvalidVariables,
   parseVariables

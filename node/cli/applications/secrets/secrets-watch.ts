@@ -2,6 +2,7 @@
 
 import { conditionsOf, type Schedule, type Worse } from '../../../../src/schedule/schedule.ts'
 import { DEFAULT_WORSE, exceedsLimits } from '../../../../src/schedule/traffic-comparison.ts'
+import { isUnmetNeed } from '../../../../src/wait-kinds.ts'
 import type { SecretsState } from '../../../fleet/secrets-host.ts'
 import { isSwitching, listWorkers } from '../../../operator/status/peer-status.ts'
 import type { RestartEnding } from './secrets-restart.ts'
@@ -125,7 +126,7 @@ export class HostWatch {
       const before = baseline ?? { ...first, faults: new Map(), recent: NO_REQUESTS }
       const record = now.peer.objects[object]!
       if (isSwitching(record) || record.version !== first.peer.objects[object]!.version)
-        return { kind: 'unobserved', reason: 'it took another version while it was watched' }
+        return this.#judgeUpgrade(baseline)
       const comparison = {
         before,
         now: this.#addCrashes(first, now),
@@ -139,6 +140,13 @@ export class HostWatch {
       if (depth === 'glance' || !this.#awaitsRequests(comparison, clock() - heard.at))
         return this.#conclude(comparison, depth)
     }
+  }
+
+  /** A release that has waited for the file is expected to go on, and its own roll-out judges it. */
+  #judgeUpgrade(baseline: Reading | undefined): Verdict {
+    const { why, target } = baseline?.peer.objects[this.#init.object] ?? {}
+    if (isUnmetNeed(why?.kind)) return { kind: 'untested', reason: `it goes on to version ${target}, which has waited` }
+    return { kind: 'unobserved', reason: 'it took another version while it was watched' }
   }
 
   /** Some workers exit with 0 if they cannot log in. So does one with a backlog and a limit of jobs, so this counts only after a soak. */

@@ -382,7 +382,7 @@ class SecretsChange {
     ]
   }
 
-  /** A host does not try a version again by itself once it has failed there, as it does if a listed name is missing. */
+  /** A host does not try a version again by itself once it has failed there, as it may with a wrong value. */
   #adviseOnRelease(targets: readonly Target[]): Remedy {
     const { newest, object, fleet } = this.#plan.history
     const { service: given } = this.#steps.options

@@ -4,14 +4,13 @@
  */
 
 import { basename, dirname, isAbsolute, join } from 'node:path'
-import { OUTSIDE_NETWORK } from '../../../../src/upgrade/permissions.ts'
+import { isManagedSecrets, OUTSIDE_NETWORK } from '../../../../src/upgrade/permissions.ts'
 import { pinnedOf, placeOf } from '../../../config/http-address.ts'
 import type { Configuration } from '../../../config/settings.ts'
 import { type Probe, probe } from '../../../fleet/host-probes.ts'
 import { listenersOf } from '../../../fleet/host-settings.ts'
 import { listPorts } from '../../../fleet/practice-settings.ts'
 import { readOverSsh } from '../../../fleet/secrets-host.ts'
-import { isManagedSecrets } from '../../../library/program/host-variables.ts'
 import { isWildcard } from '../../../os/listening-ports.ts'
 import type { SshHost } from './host-setup.ts'
 import type { ServiceNeeds } from './service-needs.ts'

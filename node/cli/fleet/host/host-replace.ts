@@ -12,6 +12,7 @@ import { isIP } from 'node:net'
 import { Refusal, toRefusal, UsageRefusal } from '../../../../src/errors.ts'
 import { advise, formatCommand, option, step, upstart } from '../../../../src/remedy.ts'
 import { listWritable } from '../../../../src/upgrade/application/volumes.ts'
+import { isManagedSecrets } from '../../../../src/upgrade/permissions.ts'
 import { placeOf } from '../../../config/http-address.ts'
 import { type Configuration, FIELDS } from '../../../config/settings.ts'
 import { addressOf } from '../../../daemon/reports/listener-use.ts'
@@ -29,6 +30,7 @@ import { planLabels } from './host-labels.ts'
 import { awaitListeners } from './host-listeners.ts'
 import { type HostOptions, HostSetup, isElsewhere, remoteOf, type SshHost } from './host-setup.ts'
 import { disablePeer, restartPeer } from './host-turns.ts'
+import { noteMissingSecrets } from './missing-secrets.ts'
 import { readServiceNeeds, type ServiceNeeds } from './service-needs.ts'
 
 export interface ReplaceOptions extends HostOptions {
@@ -120,7 +122,7 @@ async function startMoved(setup: HostSetup, old: FleetHost, target: SshHost, isC
   const host = { name, address, group: old.group, ssh: destination }
   await setup.provideRoot(remote, state)
   checkSettings(setup, name, state.configuration!, isSameHost)
-  await warnOfMissingFiles(setup, target, state.configuration!)
+  const lacksSecrets = (await warnOfMissingFiles(setup, target, state.configuration!)).some(isManagedSecrets)
   if (address !== old.address) setup.formerAddresses.add(old.address)
   await setup.context.saveHosts({ ...old, removed: true }, host)
   await setup.configure(host, remote, state, !state.isEnabled)
@@ -130,7 +132,10 @@ async function startMoved(setup: HostSetup, old: FleetHost, target: SshHost, isC
     setup.say(host, 'starting the peer')
     await remote.start()
   }
-  setup.checkSandbox(host, state, await setup.awaitPeer(host, setup.options.force !== true))
+  // A service cannot start before its secrets arrive, and the operator sends them after this command.
+  const mustServe = setup.options.force !== true && !lacksSecrets
+  setup.checkSandbox(host, state, await setup.awaitPeer(host, mustServe))
+  if (lacksSecrets) await noteMissingSecrets(setup, [host])
   await awaitListeners(setup, host)
   return host
 }
@@ -236,12 +241,15 @@ async function prepareHost(
   }
 }
 
-/** After the loss of a host, there was nothing to compare with. This is said at once, because the services may wait for the files. */
+/**
+ * After the loss of a host, there was nothing to compare with. This is said at once, because the services may wait for the files.
+ * @returns the missing files
+ */
 async function warnOfMissingFiles(
   setup: HostSetup,
   { name, remote }: SshHost,
   { allow }: Configuration
-): Promise<void> {
+): Promise<string[]> {
   for (const directory of listWritable(allow))
     setup.steps.say(`note: the volume ${directory} is not copied, so ${name} must have the same files there`)
   const paths = allow.filter((one) => one.startsWith('/'))
@@ -250,10 +258,11 @@ async function warnOfMissingFiles(
     paths.map((path) => ['readable', path])
   )
   const missing = paths.filter((_, at) => found[at] === undefined)
-  if (missing.length === 0) return
+  if (missing.length === 0) return []
   const text = `a backup does not contain ${missing.join(', ')}; copy what your services need to ${name}, and send an application's secrets with "upstart secrets"`
   setup.steps.say(`warning: ${text}`)
   setup.notes.push(text)
+  return missing
 }
 
 /** Restores a backup on the new host. Without `backup`, that is the final backup of the old host. */

@@ -1,4 +1,4 @@
-/** Tells the operator of `host add` which secrets the hosts still need (SPEC C68). */
+/** Tells the operator of `host add` or `host replace` which secrets the hosts still need (SPEC C68). */
 import { toRefusal } from '../../../../src/errors.ts'
 import { formatRemedy } from '../../../../src/remedy.ts'
 import { isPlacedElsewhere } from '../../../../src/wait-kinds.ts'

@@ -59,6 +59,7 @@ function isFree(seen: Observations, machine: Machine, release: ShippedRelease): 
   const { statements } = seen.told[machine.index]!
   const reached = listReached(seen, machine)
   if (release.fault !== undefined) return false
+  if (seen.troubles.find('no-secrets', machine) !== undefined) return false
   // A host that lacks the code of a rollback has to install the restored release first.
   if ([release, chronicle.get(release.origin)!].some((one) => mayBeGuarded(seen, machine, one))) return false
   // A rehearsal or a run of `migrateOnce` may need the code of the rollback too.

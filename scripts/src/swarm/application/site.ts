@@ -94,6 +94,8 @@ export class ApplicationSite implements Witness {
   readonly #doomed = new Set<Machine>()
   /** The last smoke test of each host, until that test ends. */
   readonly #tasks = new Map<Machine, string>()
+  /** What each process was last told that its host lacks. */
+  readonly #lacks = new Map<Machine, { process: number; entries: string[] }>()
   readonly #unconfined: readonly number[]
   /** The hosts that have loaded a version since they last began to migrate. An attempt that resumes after a crash loads none. */
   readonly #warmed = new Set<Machine>()
@@ -272,6 +274,8 @@ export class ApplicationSite implements Witness {
     const machine = this.fleet.machines[node]!
     const isUnconfined = this.#unconfined.includes(node)
     if (command.command === 'warm') this.#warmed.add(machine)
+    if (command.command === 'warm' && release.version !== this.chronicle.installed.get(node))
+      this.#judgeProvisions(machine, release, 'loads')
     // A comparison takes a while, so such a host has made its last decision when it begins to migrate.
     const isDecided = isUnconfined
       ? command.command === 'transform' && this.#warmed.delete(machine)
@@ -348,6 +352,7 @@ export class ApplicationSite implements Witness {
 
   onRunBegins(node: number, run: string, { version }: Entry): void {
     this.note(`${peerName(node)} begins "migrateOnce" of version ${version}`)
+    this.#judgeProvisions(this.fleet.machines[node]!, this.chronicle.get(version)!, 'migrates for')
     judgeRun(this, this.fleet.machines[node]!, this.chronicle.get(version)!)
     judgeRehearsedRun(this, this.fleet.machines[node]!, this.chronicle.get(version)!)
     this.chronicle.schema += 1
@@ -410,7 +415,32 @@ export class ApplicationSite implements Witness {
     this.#post(machine, { type: 'annex', fields: { migrations } })
   }
 
+  /** A daemon looks for the secrets of the releases that are ahead of its host (SPEC Y70). */
+  #reportProvisions(machine: Machine): void {
+    const { process, index } = machine
+    const held = this.chronicle.installed.get(index) ?? 0
+    const isLacking = this.troubles.find('no-secrets', machine) !== undefined
+    const ahead = isLacking ? this.chronicle.releases.filter(({ version }) => version > held) : []
+    const entries = ahead.map(({ entry }) => entry.hash)
+    if (`${entries}` === `${this.#listLacks(machine)}`) return
+    this.note(`${machine.id} lacks the secrets of ${entries.length} releases`)
+    const lacks = Object.fromEntries(entries.map((hash) => [hash, 'the secrets are missing on this host']))
+    this.#lacks.set(machine, { process, entries })
+    machine.step({ type: 'provisions', lacks })
+  }
+
+  #listLacks(machine: Machine): string[] {
+    const last = this.#lacks.get(machine)
+    return last?.process === machine.process ? last.entries : []
+  }
+
+  #judgeProvisions(machine: Machine, { entry, version }: ShippedRelease, deed: string): void {
+    if (this.#listLacks(machine).includes(entry.hash))
+      this.journal.report('Y70', `${machine.id} ${deed} version ${version} without its secrets`)
+  }
+
   #look(): void {
+    for (const machine of this.running) this.#reportProvisions(machine)
     for (const machine of this.running) this.#watchHealth(machine)
     for (const machine of this.running) judgeFetching(this, machine)
     for (const knowledge of this.told) knowledge.look(this.fleet.machines, this.now >= this.quietUntilMs)

@@ -18,7 +18,7 @@ import type { Entry } from '../../../upgrade/manifest.ts'
 import { declaresDatabase } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
-import { listWholeCode, refusedPermission } from '../../bundles/needed-bundles.ts'
+import { findUnmetNeed, listWholeCode } from '../../bundles/needed-bundles.ts'
 import type { BundleTransfer } from '../../bundles/transfer.ts'
 import type { View } from '../../gossip/view.ts'
 import type { Membership } from '../../membership/membership.ts'
@@ -325,7 +325,7 @@ export class MigrationRuns {
     if (directives?.isBehind === true || context.duplicates !== undefined) return false
     if (departure.isRequested || outage.isHostAtWork) return false
     if (!this.#listCode({ object, entry }).every(({ manifest }) => pieces.isReady(manifest.bundle.sha256))) return false
-    return refusedPermission(log.schema.at(object, entry.version)!, context.allowed) === undefined
+    return findUnmetNeed(log.schema.at(object, entry.version)!, context) === undefined
   }
 
   #stopIfOrdered(): void {

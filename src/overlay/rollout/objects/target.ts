@@ -30,9 +30,10 @@ import {
 import { isWithdrawn } from '../../../upgrade/standing/standing.ts'
 import { decodeVersion, isApplication } from '../../../upgrade/version-facts.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
-import { refusedPermission } from '../../bundles/needed-bundles.ts'
+import { findUnmetNeed } from '../../bundles/needed-bundles.ts'
 import { type Failure, type ObjectState, targetOf } from '../../protocol/lifecycle.ts'
 import { MAX_DELTA_ENTRIES } from '../../protocol/messages.ts'
+import type { PeerContext } from '../../protocol/peer-context.ts'
 import { awaitRun, type RunKnowledge } from '../applications/run-waits.ts'
 import { findOtherPlace } from '../scheduling/placement.ts'
 import { abortOf } from './aborts.ts'
@@ -60,7 +61,7 @@ interface ScheduleContext extends Knowledge {
   readonly releases: KnownReleases
   readonly labels: Readonly<Record<string, string>>
   readonly adopted: Pick<AdoptedClasses, 'all'>
-  readonly context: { readonly allowed: readonly string[] | undefined; readonly takenOff: ReadonlySet<string> }
+  readonly context: Readonly<Pick<PeerContext, 'allowed' | 'lacks'>> & { readonly takenOff: ReadonlySet<string> }
   readonly pieces: { isReady(bundle: string): boolean }
   /** Returns the wall-clock time, or the neighbours' time if this peer's clock is far ahead of theirs (S27). */
   fleetTime(now: number): number
@@ -171,7 +172,7 @@ function describeHost(state: ObjectState, knowledge: ScheduleContext, now: numbe
       listNextStops(releases, object, current!, { peer, labels }, knowledge.fleetTime(now), hasFailed, goal)[0]
         ?.version,
     isBarred: (version) => obstacleTo(at(version), state, knowledge) !== undefined,
-    isPermitted: (version) => refusedPermission(at(version), context.allowed) === undefined,
+    isPermitted: (version) => findUnmetNeed(at(version), context) === undefined,
     isForOtherHosts: (version) => isForOtherHosts(at(version), object, knowledge),
     hasCode: (version) => pieces.isReady(at(version).entry.manifest.bundle.sha256),
     isPassedBy: (version) => decodeVersion(at(version).upgrade).passedHosts.includes(peer),

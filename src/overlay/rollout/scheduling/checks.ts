@@ -22,7 +22,7 @@ export interface Situation {
   readonly schedule: SchedulingResult
   readonly otherPlace?: Reason | undefined
   readonly missingBundle?: string | undefined
-  readonly refusedPermission?: string | undefined
+  readonly unmetNeed?: Reason | undefined
   readonly duplicates?: string | undefined
   /** It is not looked up while `duplicates` or `pause` fails. */
   readonly missingVersions?: Delay | undefined
@@ -76,8 +76,8 @@ export const CHECKS = [
   // The bundle has not arrived. It comes before the schedule, so that it is fetched early, and because it holds custom functions.
   { name: 'bundle', stage: 'arrival', isRepeated: false, find: (one) => untilChanged(one.missingBundle) },
 
-  // The host does not allow what the version needs. Its operator should learn that before the version is due.
-  { name: 'permission', stage: 'arrival', isRepeated: false, find: (one) => because('allow', one.refusedPermission) },
+  // The host does not allow or lacks what the version needs. Its operator should learn that before the version is due.
+  { name: 'needs', stage: 'arrival', isRepeated: false, find: (one) => untilChanged(one.unmetNeed) },
 
   // Two processes use this peer's identity. Neither may act, whatever the operators and the schedule say.
   { name: 'duplicates', stage: 'schedule', isRepeated: true, find: (one) => because('turn', one.duplicates) },

@@ -31,8 +31,8 @@ export interface UpgradeVerdict {
   readonly wish: Claim | undefined
 }
 
-export const hasCode = ({ missingBundle, refusedPermission }: Approach): boolean =>
-  missingBundle === undefined && refusedPermission === undefined
+export const hasCode = ({ missingBundle, unmetNeed }: Approach): boolean =>
+  missingBundle === undefined && unmetNeed === undefined
 
 /**
  * Holds what one object remembers between two decisions. Each decision first advances the timers, which is the only step that

@@ -11,7 +11,7 @@ import type { Situation } from './checks.ts'
 import { claimOf, isForced, isRepair, isReplacement, takesTurns, type WaitingObject } from './upgrade-claim.ts'
 
 /** What the upgrade knows about its target. */
-export interface Approach extends Pick<Situation, 'missingBundle' | 'refusedPermission' | 'keepsProcess'> {
+export interface Approach extends Pick<Situation, 'missingBundle' | 'unmetNeed' | 'keepsProcess'> {
   readonly target: LineageVersion
   /** The attempt that is being prepared, if there is one. */
   readonly attempt?: number | undefined
@@ -33,7 +33,7 @@ export class LiveSituation implements Situation {
   #turn: { claim: Claim | undefined } | undefined
   readonly keepsProcess: boolean
   readonly missingBundle: string | undefined
-  readonly refusedPermission: string | undefined
+  readonly unmetNeed: Reason | undefined
   schedule = UNEVALUATED
   otherPlace: Reason | undefined
   missingVersions: Delay | undefined
@@ -50,7 +50,7 @@ export class LiveSituation implements Situation {
     this.#now = now
     this.keepsProcess = approach.keepsProcess
     this.missingBundle = approach.missingBundle
-    this.refusedPermission = approach.refusedPermission
+    this.unmetNeed = approach.unmetNeed
   }
 
   get isFirstInstallation(): boolean {

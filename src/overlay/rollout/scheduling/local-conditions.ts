@@ -5,7 +5,7 @@ import type { PeerContext } from '../../protocol/peer-context.ts'
 import { LoadThresholds } from './load-thresholds.ts'
 import { type Lock, UpgradeLocks } from './upgrade-locks.ts'
 
-type LocalEvent = EventOf<'allow' | 'lock' | 'unlock' | 'load' | 'clock'>
+type LocalEvent = EventOf<'allow' | 'provisions' | 'lock' | 'unlock' | 'load' | 'clock'>
 
 export class LocalConditions {
   readonly #clock: ClockSkew
@@ -39,6 +39,10 @@ export class LocalConditions {
     if (event.type === 'allow') {
       // Code that is not confined needs no permission.
       if (this.#context.allowed !== undefined) this.#context.allowed = event.allowed
+      return
+    }
+    if (event.type === 'provisions') {
+      this.#context.lacks = event.lacks
       return
     }
     if (event.type === 'load') return this.load.onLoad(event.below, event.quiet)

@@ -2,7 +2,7 @@
 import { shortenAtWord } from '../../../format.ts'
 import { type Delay, earlier, type Reason } from '../../../schedule/verdict.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
-import { missingBundle, refusedPermission } from '../../bundles/needed-bundles.ts'
+import { findUnmetNeed, missingBundle } from '../../bundles/needed-bundles.ts'
 import type { Done, HostCommand, HostCommandName } from '../../protocol/events.ts'
 import {
   attemptOf,
@@ -103,7 +103,7 @@ export class Upgrade implements SwitchControls {
     const approach: Approach = {
       target,
       missingBundle: missingBundle(owner, target, owner.host),
-      refusedPermission: refusedPermission(target, owner.host.context.allowed),
+      unmetNeed: findUnmetNeed(target, owner.host.context),
       attempt: this.#preparation?.attempt,
       keepsProcess: owner.current.canRenumber(target)
     }

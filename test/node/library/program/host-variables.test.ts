@@ -93,9 +93,9 @@ describe('host-specific environment variables', function () {
         process.serve()
         return process
       }
-      await assert.rejects(start(), { message: /till\.env is missing.* PASSWORD/ })
+      await assert.rejects(start(), { name: 'NotStarted', message: /till\.env is missing.* PASSWORD/ })
       await writeFile(file, 'PASSWORT=x\n')
-      await assert.rejects(start(), { message: /till\.env does not set PASSWORD/ })
+      await assert.rejects(start(), { name: 'NotStarted', message: /till\.env does not set PASSWORD/ })
       await writeFile(file, 'PASSWORD="two words"\nUPSTART_STATE=/elsewhere\n')
       const environment = await caller(await start())(1, 'environment')
       assert.equal(environment.PASSWORD, 'two words')

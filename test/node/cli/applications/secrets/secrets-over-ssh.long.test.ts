@@ -1,6 +1,6 @@
 /** `secrets` and the check in `deploy`, before a first release. One peer is real. Each test depends on those before it. */
 import assert from 'node:assert/strict'
-import { existsSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { FleetContext, peerOfHost } from '../../../../../node/fleet/context-file.ts'
 import { Repository } from '../../../../harness/repository.ts'
@@ -133,6 +133,14 @@ describe('upstart secrets over ssh (SPEC C68)', function () {
     hosts.add('down', 'stranger')
     assert.match(await send(SECRET, 5, '--host down'), /no longer has the peer down/)
     assert.ok(!existsSync(hosts.path('down', 'shop.env')))
+    rmSync(fleet.path('hosts/down'), { recursive: true })
+  })
+
+  it('C68: a host that has lost its disk gets its secrets before its peer is restored', async () => {
+    mkdirSync(fleet.path('hosts/down'))
+    assert.match(await send(SECRET, 0, '--host down'), /down: written, for the next start/)
+    assert.equal(hosts.read('down', 'shop.env'), SECRET)
+    assert.equal(statSync(hosts.path('down', '.')).mode & 0o777, 0o755)
     rmSync(fleet.path('hosts/down'), { recursive: true })
   })
 

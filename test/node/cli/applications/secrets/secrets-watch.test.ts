@@ -110,6 +110,14 @@ const STORIES: [what: string, verdict: string, story: Story][] = [
   ['fails with its restored file too', 'failing', { past: BAD, after: BAD, isRestored: true }],
   ['goes offline', 'unobserved', { after: from(9, { peer: { missed: true } }) }],
   ['takes a release', 'unobserved', { after: from(9, { peer: recordWith({ version: 2 }) }) }],
+  [
+    'takes the release that has waited for the file',
+    'untested',
+    {
+      past: { ...GOOD, peer: recordWith({ target: 2, phase: 'fetching', why: { kind: 'provision' } }) },
+      after: from(9, { peer: recordWith({ version: 2 }) })
+    }
+  ],
   ['is known only by gossip', 'untested', { past: gossiped(0), after: gossiped(0) }],
   ['gossips its failures', 'worse', { past: gossiped(0), after: gossiped(40) }]
 ]

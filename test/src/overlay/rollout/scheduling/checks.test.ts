@@ -23,7 +23,7 @@ function situationOf(...troubles: Trouble[]): Situation {
 const TABLE: [name: string, trouble: Trouble, sentence: string][] = [
   ['placement', { otherPlace: reason('elsewhere') }, 'elsewhere'],
   ['bundle', { missingBundle: 'fetches' }, 'fetches'],
-  ['permission', { refusedPermission: 'needs the network' }, 'needs the network'],
+  ['needs', { unmetNeed: reason('needs the network') }, 'needs the network'],
   ['duplicates', { duplicates: 'two processes' }, 'two processes'],
   ['pause', { schedule: { pause: delay('paused') } }, 'paused'],
   ['condition', { schedule: { condition: delay('window') } }, 'window'],
@@ -89,17 +89,7 @@ describe('the checks before an upgrade (SPEC S)', () => {
     })
 
   it('repeats the schedule and the use of the data before the stop', () => {
-    const once = [
-      'bundle',
-      'permission',
-      'rehearsal',
-      'assets',
-      'migrateOnce',
-      'outage',
-      'smoke test',
-      'permit',
-      'pace'
-    ]
+    const once = ['bundle', 'needs', 'rehearsal', 'assets', 'migrateOnce', 'outage', 'smoke test', 'permit', 'pace']
     assert.deepEqual(listPassed({}, REPEATED_CHECKS), once)
   })
 
