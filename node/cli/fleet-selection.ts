@@ -9,9 +9,8 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import { Refusal, toRefusal } from '../../src/errors.ts'
 import { shortHash } from '../../src/names.ts'
-import { advise, option, type Remedy, step, upstart } from '../../src/remedy.ts'
-import { encodeRoots } from '../../src/trust/trust.ts'
-import { writeWhole } from '../files/whole-file.ts'
+import { advise, formatCommand, option, type Remedy, step, upstart } from '../../src/remedy.ts'
+import type { Trust } from '../../src/trust/trust.ts'
 import type { FleetContext } from '../fleet/context-file.ts'
 import { definitionOf } from './command.ts'
 import { printMessage, type Terminal } from './command-output.ts'
@@ -54,14 +53,22 @@ function checkOwner(file: string): void {
   })
 }
 
-/** Reads the context file, if there is one. @param named the value of `--context` */
-export async function findContext(named: string | undefined): Promise<FleetContext | undefined> {
+/**
+ * Reads the context file, if there is one, and lets git ignore its keys. Any command may be the first one in a new clone.
+ * @param named the value of `--context`
+ * @param terminal receives a warning for each key that git may not ignore
+ */
+export async function findContext(named: string | undefined, terminal?: Terminal): Promise<FleetContext | undefined> {
   const file = named === 'none' ? undefined : named || findUpwards(CONTEXT_FILE, '.')
   if (file === undefined) return undefined
   if (!named) checkOwner(file)
   // The YAML parser is loaded only if there is a file to read.
   const { FleetContext } = await import('../fleet/context-file.ts')
-  return await FleetContext.read(file)
+  const { excludeKeys } = await import('../keys/work-tree.ts')
+  const context = await FleetContext.read(file)
+  const warnings = excludeKeys(context.privateFiles)
+  if (terminal !== undefined) for (const warning of warnings) printMessage(terminal, `warning: ${warning}`)
+  return context
 }
 
 /** Returns how an operator gets the ticket that the context file names, or undefined if that ticket is not what is missing. */
@@ -121,7 +128,7 @@ export class FleetSelection {
   async #offerRoot(commands: readonly Command[]): Promise<void> {
     const takers = commands.filter(takesRoot)
     if (takers.length === 0) return
-    this.#found = await findContext(this.#program.getOptionValue('context') as string | undefined)
+    this.#found = await findContext(this.#program.getOptionValue('context') as string | undefined, this.#terminal)
     if (this.#found === undefined) return
     for (const command of takers) command.setOptionValueWithSource('root', this.#found.root, 'config')
   }
@@ -153,17 +160,13 @@ export class FleetSelection {
    * verifies each root against its predecessor.
    */
   followRoots(connection: Connection): Connection {
-    const file = this.context?.root
-    if (file === undefined) return connection
+    const { context } = this
+    if (context === undefined) return connection
     const readRoots = connection.trust.bind(connection)
     const injectRoot = connection.injectRoot.bind(connection)
     connection.trust = async () => {
       const trust = await readRoots()
-      const stored = await readTrust(file)
-      const isNewer = trust.fleet === stored.fleet && trust.root.version > stored.root.version
-      // A failed write, for example in a read-only checkout, is not fatal, because this command already has the newer root.
-      const refusal = isNewer ? await writeWhole(file, encodeRoots(trust)).catch(toRefusal) : undefined
-      if (refusal !== undefined) printMessage(this.#terminal, `note: ${refusal.problem}`)
+      await this.#keepRoots(context, trust)
       return trust
     }
     connection.injectRoot = async (bytes) => {
@@ -172,6 +175,21 @@ export class FleetSelection {
       return answer
     }
     return connection
+  }
+
+  async #keepRoots(context: FleetContext, trust: Trust): Promise<void> {
+    const stored = await readTrust(context.root)
+    if (trust.fleet !== stored.fleet || trust.root.version <= stored.root.version) return
+    // A failed write, for example in a read-only checkout, is not fatal, because this command already has the newer root.
+    const refusal = await context.saveRoots(trust).catch(toRefusal)
+    if (refusal !== undefined) return printMessage(this.#terminal, `note: ${refusal.problem}`)
+    const { listed } = context.rootFiles
+    if (context.root === listed) return
+    const update = formatCommand(upstart`root show --out ${listed}`)
+    printMessage(
+      this.#terminal,
+      `note: ${listed} lacks root ${trust.root.version}; to commit that root, run: ${update}`
+    )
   }
 
   /** A peer that refuses an operator does not know which file the operator lacks. Returns the error with that file and its remedy. */

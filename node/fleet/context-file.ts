@@ -11,12 +11,12 @@ import { z } from 'zod'
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { attempt, Refusal } from '../../src/errors.ts'
 import { peerNameSchema } from '../../src/names.ts'
+import type { Trust } from '../../src/trust/trust.ts'
 import { parseYamlFile, readYamlBytes, type YamlFile } from '../encoding/yaml-file.ts'
 import { writeWhole } from '../files/whole-file.ts'
+import { FLEET_DIRECTORY } from '../keys/work-tree.ts'
 import { unreadable } from '../os/system-errors.ts'
-
-/** The directory next to the context file that holds keys, tickets, archives and the peers of a practice fleet. */
-export const FLEET_DIRECTORY = '.upstart'
+import { chooseRootFile, type RootFiles, saveRoots } from './newest-root.ts'
 
 const path = z.string().min(1)
 const address = z.string().regex(/^\/.+\/p2p\/[A-Za-z0-9]+$/, 'write an address that ends in /p2p/PEER')
@@ -78,6 +78,8 @@ const HEADER = ` In this directory and its subdirectories, upstart commands act 
 export class FleetContext {
   readonly file: string
   #fields: ContextFields
+  /** Whether the newest roots are in the ignored copy of the root file. */
+  #usesCopy = false
 
   private constructor(file: string, fields: ContextFields) {
     this.file = resolve(file)
@@ -86,7 +88,9 @@ export class FleetContext {
 
   /** @throws Refusal if the file cannot be read or is not valid. */
   static async read(file: string): Promise<FleetContext> {
-    return new FleetContext(file, (await parseFile(file)).fields)
+    const context = new FleetContext(file, (await parseFile(file)).fields)
+    context.#usesCopy = (await chooseRootFile(context.rootFiles)) !== context.rootFiles.listed
+    return context
   }
 
   static async create(file: string, fields: Partial<ContextFields>): Promise<FleetContext> {
@@ -100,8 +104,24 @@ export class FleetContext {
     return this.#fields.name
   }
 
+  /** The file with the newest roots that this machine knows. */
   get root(): string {
-    return this.#locate(this.#fields.root)
+    return this.rootFiles[this.#usesCopy ? 'copy' : 'listed']
+  }
+
+  get rootFiles(): RootFiles {
+    return { listed: this.#locate(this.#fields.root), copy: this.pathOf('newest-root.json') }
+  }
+
+  /** The paths of all private keys that the fleet has or may get on this machine. */
+  get privateFiles(): string[] {
+    const { identity, keys } = this.#fields
+    const listed = [identity, ...Object.values(keys).flat()].filter((one) => one !== undefined)
+    return [...new Set([this.pathOf('root'), ...listed.map((one) => this.#locate(one))])]
+  }
+
+  async saveRoots(trust: Trust): Promise<void> {
+    this.#usesCopy = (await saveRoots(this.rootFiles, trust)) !== this.rootFiles.listed
   }
 
   /**

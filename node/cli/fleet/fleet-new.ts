@@ -12,11 +12,12 @@ import { peerNameSchema, shortHash } from '../../../src/names.ts'
 import { advise, formatCommand, type RemedyCommand, system, upstart } from '../../../src/remedy.ts'
 import { hasServiceFile } from '../../authoring/application/service-file.ts'
 import { writeWhole } from '../../files/whole-file.ts'
-import { FLEET_DIRECTORY, FleetContext } from '../../fleet/context-file.ts'
+import { FleetContext } from '../../fleet/context-file.ts'
 import { RequestedSettings } from '../../fleet/host-settings.ts'
 import { LocalPeer } from '../../fleet/local-peer.ts'
 import { refuseManaged } from '../../fleet/practice-settings.ts'
 import { generateKeyFiles } from '../../keys/operator-keys.ts'
+import { excludeKeys, FLEET_DIRECTORY, SHARED_FILES } from '../../keys/work-tree.ts'
 import { unwritable } from '../../os/system-errors.ts'
 import { findNewestVersion, listServices } from '../authoring/service-directories.ts'
 import type { Invocation } from '../command.ts'
@@ -39,8 +40,9 @@ export interface NewFleetOptions {
 
 const MAX_LOCAL_PEERS = 16
 const PRACTICE_NAME = 'practice'
-const IGNORED =
-  '# Private keys, tickets and the data of peers stay on this machine.\n*\n!.gitignore\n!root.json\n!*.pub\n'
+const IGNORED = `# Private keys, tickets and the data of peers stay on this machine.
+*
+${SHARED_FILES.map((name) => `!${name}\n`).join('')}`
 
 /** @throws Refusal `Usage` unless a practice fleet can have these settings */
 async function parseSettings({ local, set }: NewFleetOptions): Promise<RequestedSettings | undefined> {
@@ -88,7 +90,10 @@ export async function createFleet(
     .map((one) => `UPSTART_${one}`)
     .filter((one) => process.env[one])
   const notes = [
-    ...(practice?.notes ?? [`keep a copy of ${dirname(context.root)} in a safe place: lost keys cannot be recovered`]),
+    ...excludeKeys(context.privateFiles),
+    ...(practice?.notes ?? [
+      `keep a copy of ${dirname(context.rootFiles.listed)} in a safe place: lost keys cannot be recovered`
+    ]),
     ...(overriding.length === 0
       ? []
       : [`environment variables override ${file}; to use this fleet, run: unset ${overriding.join(' ')}`])
@@ -129,6 +134,8 @@ async function writeFleet(
   const root = pathOf('root.json')
   const ticket = pathOf('operator.ticket')
   const steps = new Steps(invocation, { root, verbose })
+  // A crash must not leave a key that git would stage.
+  excludeKeys([pathOf('root')])
   steps.begin(`writing the keys, the root and your ticket to ${directory}`)
   for (const key of ['root', 'release', 'operator'].map(pathOf)) {
     if (!existsSync(key)) await generateKeyFiles(key)

@@ -168,8 +168,8 @@ export const keygenCommand = defineCommand<{ encrypt?: true }>({
   run: async ({ encrypt = false }, [file], { terminal }) => {
     const made = await generateKeyFiles(file!, encrypt ? await readPassphrase(file!, true) : undefined)
     const note = encrypt ? 'encrypted' : 'keep it secret'
-    const { describeUnignored } = await import('../../keys/work-tree.ts')
-    const unignored = await describeUnignored(made.privatePath)
+    const { describeUnignored, excludeKeys } = await import('../../keys/work-tree.ts')
+    const unignored = excludeKeys([made.privatePath])[0] ?? (await describeUnignored(made.privatePath))
     if (unignored !== undefined) printMessage(terminal, `warning: ${unignored}`)
     return {
       json: { ...made, encrypted: encrypt },

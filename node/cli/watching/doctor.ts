@@ -135,9 +135,10 @@ export const doctorCommand = defineCommand<DoctorOptions>({
       .addOption(rootOption())
       .addOption(peerOption())
       .option('--test-notification', 'make the peer send a test message to its "notify" URL'),
-  run: async (options, _, { connect, terminal, release }): Promise<Answer> => {
+  run: async (options, _, { connect, terminal, release, context }): Promise<Answer> => {
     const { data, peer } = options
-    if (data === undefined && peer === undefined)
+    const ofKeys = context === undefined ? [] : await (await import('./key-checks.ts')).keyFindings(context)
+    if (data === undefined && peer === undefined && ofKeys.length === 0)
       throw new Refusal(
         'Usage',
         'no peer to examine: pass --data DIR for a peer on this host, --peer ADDRESS for a running peer, or both'
@@ -157,7 +158,7 @@ export const doctorCommand = defineCommand<DoctorOptions>({
     const kept = new Set(
       distinct([...tested, ...live.filter(isTrouble), ...ofHost, ...live.filter((one) => !isTrouble(one))])
     )
-    const findings = [...ofHost, ...live, ...tested].filter((one) => kept.has(one))
+    const findings = [...ofKeys, ...[...ofHost, ...live, ...tested].filter((one) => kept.has(one))]
     const columns = terminal.columns?.() || Number.POSITIVE_INFINITY
     return {
       json: { findings },

@@ -19,13 +19,13 @@ describe('private keys in a git work tree', () => {
   })
   afterEach(() => removeDirectory(directory))
 
-  it('keygen warns only in a work tree, and its command keeps the key out of the commits', async () => {
+  it('C84: keygen keeps its key out of the commits, and warns if a rule of the repository prevents that', async () => {
     assert.equal((await upstart('keygen', 'outside')).error, '')
     shell('rm outside* && git init -q . && mkdir "our keys"')
-    const { code, error } = await upstart('keygen', "our keys/anna's")
-    assert.equal(code, 0)
-    shell(/^warning: .*git does not ignore it.* run: (.*)$/m.exec(error)![1]!)
-    assert.deepEqual(staged(), ['our keys/.gitignore', "our keys/anna's.pub"])
+    assert.equal((await upstart('keygen', "our keys/anna's [1]")).error, '')
+    assert.deepEqual(staged(), ["our keys/anna's [1].pub"])
+    shell("echo '!ben' > .gitignore")
+    assert.match((await upstart('keygen', 'ben')).error, /^warning: .*git does not ignore it/)
   })
 
   it('the keys in .upstart cause no warning, and only their public halves are staged', async () => {
@@ -44,7 +44,7 @@ describe('private keys in a git work tree', () => {
     mkdirSync(data)
     for (const name of ['peer.key', 'peer.db']) writeFileSync(join(data, name), '')
     shell(/run: (.*)$/.exec((await describeUnignored(join(data, 'peer.key'), data))!)![1]!)
-    assert.deepEqual(staged(), ['.gitignore'])
+    assert.deepEqual(staged(), [])
     assert.equal(await describeUnignored(join(data, 'peer.key'), data), undefined)
   })
 })
