@@ -1,6 +1,6 @@
 /**
  * Runs shell scripts as root on other hosts with the system's `ssh`, so that the user's configuration, agent and known hosts
- * apply (SPEC C64).
+ * apply (SPEC C64). All scripts for one host share a connection.
  *
  * Nothing is known about the remote login. Its shell may be csh or fish, which quote differently from sh, so the command line is
  * a constant that all shells read alike, and the script is sent on stdin. Its startup files may print anything, so the script's
@@ -10,17 +10,18 @@
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-import { Duplex, type Readable } from 'node:stream'
+import { Duplex, PassThrough, type Readable } from 'node:stream'
 import { finished } from 'node:stream/promises'
 import { Refusal } from '../../src/errors.ts'
 import { type RemedyCommand, system } from '../../src/remedy.ts'
 import { quoteWords } from '../../src/shell-words.ts'
 import { MarkedOutput } from './marked-output.ts'
+import { type SshClient, SshConnection } from './ssh-connection.ts'
 
 /** The exit code with which ssh reports its own failures, as opposed to those of the remote command. */
 const SSH_FAILED = 255
 /** Like scp, this overrides the settings that are meant for interactive logins. */
-const OPTIONS = [
+const SETTINGS = [
   'RemoteCommand=none',
   'RequestTTY=no',
   'ForwardX11=no',
@@ -28,7 +29,7 @@ const OPTIONS = [
   'PermitLocalCommand=no',
   'ConnectTimeout=15',
   'ServerAliveInterval=15'
-].flatMap((option) => ['-o', option])
+]
 const MAX_OUTPUT_CHARACTERS = 1_000_000
 const SHOWN_LINES = 8
 /** Extends PATH, because non-interactive shells and sudo may omit the directories of `runuser` and of our own programs. */
@@ -49,8 +50,18 @@ export interface Dialogue extends Omit<Source, 'output'> {
   stream: Duplex
 }
 
-/** A terminal sends these signals to ssh too. It leaves a signal alone that it finds ignored, so the caller can pass it on. */
-const IGNORING_SIGNALS = ['-c', 'trap "" INT QUIT TERM HUP; exec ssh "$@"', 'ssh']
+/**
+ * Starts an ssh that survives the signals of a terminal, so that the caller can pass them on. ssh and its `ProxyJump` leave a signal
+ * alone that they find ignored. The client of a master does not, so it has to be detached from the terminal.
+ */
+const spawnIgnoringSignals = (args: readonly string[], detached = false): ChildProcessWithoutNullStreams =>
+  spawn('/bin/sh', ['-c', 'trap "" INT QUIT TERM HUP; exec ssh "$@"', 'ssh', ...args], { detached })
+
+/** A master keeps the streams of a killed client open until the remote command ends. */
+function kill(child: ChildProcessWithoutNullStreams, signal?: NodeJS.Signals): void {
+  child.kill(signal)
+  for (const stream of [child.stdin, child.stdout, child.stderr]) stream.destroy()
+}
 
 export type Input = Readable | Uint8Array | string
 
@@ -86,12 +97,16 @@ export async function awaitProgram(
   })) as [number | null]
   if (code === 0) return
   const own = marker === undefined ? errors() : errors().split(marker).at(-1)!
-  throw refuse(code, own.trim().split('\n').slice(-SHOWN_LINES).join('\n') || `exit code ${code}`)
+  // The client of a master says nothing when the connection breaks.
+  const isCut = code === SSH_FAILED && own !== errors()
+  const silence = isCut ? 'the connection was lost' : `exit code ${code}`
+  throw refuse(code, own.trim().split('\n').slice(-SHOWN_LINES).join('\n') || silence)
 }
 
 export class Ssh {
   readonly destination: string
-  readonly #options: readonly string[]
+  readonly #settings: readonly string[]
+  readonly #connection: SshConnection
 
   /**
    * @param destination `[user@]host` or `ssh://[user@]host[:port]`. A user other than root needs sudo without a password.
@@ -102,7 +117,8 @@ export class Ssh {
     if (!/^[\w[][\w@.:/%[\]-]*$/.test(destination))
       throw new Refusal('Usage', `${destination} is not a valid ssh destination`, { fix: 'write it like root@shop-1' })
     this.destination = destination
-    this.#options = isBatch ? [...OPTIONS, '-o', 'BatchMode=yes'] : OPTIONS
+    this.#settings = isBatch ? [...SETTINGS, 'BatchMode=yes'] : SETTINGS
+    this.#connection = SshConnection.to(destination)
   }
 
   /** The host part of the destination, which may be an alias from the user's ssh configuration. */
@@ -119,11 +135,12 @@ export class Ssh {
 
   /** Returns the host name or IP address that ssh connects to after applying the user's configuration. */
   async resolveHost(): Promise<string> {
-    const child = spawn('ssh', ['-G', '--', this.destination])
-    const output = collect(child.stdout)
-    child.stdin.end()
-    await awaitProgram(child, (_, message) => this.#unreachable(message))
-    return /^hostname (\S+)$/m.exec(output())?.[1] ?? this.alias
+    return (await this.#readSettings()).get('hostname') ?? this.alias
+  }
+
+  /** Call this between the attempts to reach a host that is down, so that they stay below the rate limit of its firewall. */
+  awaitRetry(): Promise<void> {
+    return this.#connection.awaitRetry()
   }
 
   /**
@@ -133,15 +150,15 @@ export class Ssh {
    * @throws Refusal `Unreachable` if ssh fails, and `HostFailed` if the script fails.
    */
   async run(step: string, script: string, input: Input = ''): Promise<string> {
-    const { child, output, ended } = this.#start(step, script)
+    const { stdin, output, ended, stop } = this.#start(step, script)
     const text = collect(output)
     let unreadInput: Error | undefined
-    if (typeof input === 'string' || input instanceof Uint8Array) child.stdin.end(input)
+    if (typeof input === 'string' || input instanceof Uint8Array) stdin.end(input)
     else {
-      input.pipe(child.stdin)
+      input.pipe(stdin)
       input.on('error', (error) => {
         unreadInput = error
-        child.kill()
+        stop()
       })
     }
     await ended.catch((error: unknown) => {
@@ -153,52 +170,108 @@ export class Ssh {
 
   /** Starts a script and streams its output, which may be large or endless. */
   stream(step: string, script: string): Source {
-    const { child, output, ended } = this.#start(step, script)
-    child.stdin.end()
-    return toSource(child, ended, output)
+    const { stdin, ...source } = this.#start(step, script)
+    stdin.end()
+    return source
   }
 
   /** Starts a script whose stdin and stdout carry a protocol with its own flow control. Other output may follow its last message. */
   connect(step: string, script: string): Dialogue {
-    const { child, output, ended } = this.#start(step, script, true)
+    const { stdin, output, ended, stop: stopScript } = this.#start(step, script, true)
     const stream = new Duplex({
       allowHalfOpen: false,
       read: () => undefined,
-      write: (chunk, _, done) => void child.stdin.write(chunk, () => done()),
+      write: (chunk, _, done) => void stdin.write(chunk, () => done()),
       destroy: (error, done) => {
-        child.stdin.end()
+        stdin.end()
         done(error)
       }
     })
     output.on('data', (chunk) => stream.push(chunk)).on('end', () => stream.push(null))
     const stop = (): void => {
-      child.kill('SIGKILL')
-      for (const one of [stream, child.stdout, child.stderr]) one.destroy()
+      stopScript()
+      stream.destroy()
     }
     return { stream, ended, stop }
   }
 
-  #start(step: string, script: string, isDialogue = false) {
+  /** The streams can be used at once, although the script starts only when the connection is open. */
+  #start(step: string, script: string, isDialogue = false): Source & { stdin: PassThrough } {
     const marker = `@${randomUUID()}@`
-    const args = [...this.#options, '--', this.destination, quoteWords(LOADER)]
-    const child = isDialogue ? spawn('/bin/sh', [...IGNORING_SIGNALS, ...args]) : spawn('ssh', args)
-    // A script that exits early breaks this pipe. The error is ignored, because the exit code is more informative.
-    child.stdin.on('error', () => child.stdin.destroy())
-    child.stdin.write(encodeScript(step, script, marker))
-    const output = child.stdout.pipe(new MarkedOutput(marker, !isDialogue))
+    const stdin = new PassThrough()
+    const output = new MarkedOutput(marker, !isDialogue)
+    let child: ChildProcessWithoutNullStreams | undefined
+    let isStopped = false
+    const stop = (): void => {
+      isStopped = true
+      if (child !== undefined) kill(child, isDialogue ? 'SIGKILL' : 'SIGTERM')
+      output.destroy()
+    }
     const failed = (message: string): Refusal =>
       new Refusal('HostFailed', `${this.destination}: ${step} failed: ${message}`, {
         fix: output.hasBegun
           ? 'fix the cause, and run this command again'
           : 'log in as root or as a user with passwordless sudo, with an account that may run commands'
       })
-    const refuse = (code: number | null, message: string): Refusal =>
-      code === SSH_FAILED ? this.#unreachable(message) : failed(message)
-    const ended = awaitProgram(child, refuse, marker).then(() => {
+    const refuse = (code: number | null, message: string): Refusal => {
+      if (code !== SSH_FAILED) return failed(message)
+      if (!isStopped) this.#connection.noteFailure()
+      return this.#unreachable(message)
+    }
+    const execute = async (): Promise<void> => {
+      const shared = await this.#connection.open(this.#clientFor(isDialogue)).catch((error: unknown) => {
+        this.#connection.noteFailure()
+        output.end()
+        throw error
+      })
+      if (isStopped) throw failed('it was stopped before it began')
+      const args = [...this.#argumentsWith(shared ?? []), quoteWords(LOADER)]
+      child = isDialogue ? spawnIgnoringSignals(args, shared !== null) : spawn('ssh', args)
+      // A script that exits early breaks this pipe. The error is ignored, because the exit code is more informative.
+      child.stdin.on('error', () => child!.stdin.destroy())
+      child.stdin.write(encodeScript(step, script, marker))
+      stdin.pipe(child.stdin)
+      child.stdout.pipe(output)
+      await awaitProgram(child, refuse, marker)
       // A forced command, or a login script that exits, can succeed without running anything.
       if (!output.hasBegun) throw failed('the login ended without running the command')
+    }
+    return { stdin, output, ended: execute(), stop }
+  }
+
+  #argumentsWith(settings: readonly string[]): string[] {
+    return [...[...this.#settings, ...settings].flatMap((setting) => ['-o', setting]), '--', this.destination]
+  }
+
+  #clientFor(isDialogue: boolean): SshClient {
+    return {
+      readSettings: () => this.#readSettings(),
+      hasMaster: async () => {
+        // With "ControlMaster yes", ssh would ignore the request, and log in.
+        const check = spawn('ssh', ['-O', 'check', ...this.#argumentsWith(['ControlMaster=no'])], { stdio: 'ignore' })
+        return (await once(check, 'exit'))[0] === 0
+      },
+      logIn: async (settings) => {
+        const args = [...this.#argumentsWith(settings), 'exit']
+        await this.#readOutput(isDialogue ? spawnIgnoringSignals(args) : spawn('ssh', args))
+      }
+    }
+  }
+
+  async #readSettings(): Promise<Map<string, string>> {
+    const output = await this.#readOutput(spawn('ssh', ['-G', ...this.#argumentsWith([])]))
+    return new Map([...output.matchAll(/^(\w+) (.+)$/gm)].map(([, name, value]) => [name!, value!]))
+  }
+
+  /** Throws only if ssh itself fails. An account that cannot run commands is reported by the first step, which can name the fix. */
+  async #readOutput(child: ChildProcessWithoutNullStreams): Promise<string> {
+    const output = collect(child.stdout)
+    child.stdin.end()
+    await awaitProgram(child, (_, message) => this.#unreachable(message)).catch((error: unknown) => {
+      const hasLoggedIn = child.pid !== undefined && child.exitCode !== null && child.exitCode !== SSH_FAILED
+      if (!hasLoggedIn) throw error
     })
-    return { child, output, ended }
+    return output()
   }
 
   #unreachable(message: string): Refusal {
@@ -208,14 +281,8 @@ export class Ssh {
   }
 }
 
-export function toSource(
-  child: ChildProcessWithoutNullStreams,
-  ended: Promise<unknown>,
-  output: Readable = child.stdout
-): Source {
-  const stop = (): void => {
-    child.kill()
-    for (const stream of [child.stdout, output]) stream.destroy()
-  }
-  return { output, ended, stop }
-}
+export const toSource = (child: ChildProcessWithoutNullStreams, ended: Promise<unknown>): Source => ({
+  output: child.stdout,
+  ended,
+  stop: () => kill(child)
+})

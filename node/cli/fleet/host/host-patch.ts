@@ -251,6 +251,7 @@ class HostRun {
     const { host } = this
     let job: PatchJob | Refusal | undefined
     const findObstacle = async (): Promise<string | undefined> => {
+      await this.#remote.ssh.awaitRetry()
       job = await withProgress(setup, host, this.#remote.readJob(true).catch(toRefusal))
       if (job instanceof Refusal) return `${host.name} does not respond, and may be rebooting (${job.problem})`
       // Before the installation, the last line of the log says what the job waits for.

@@ -82,6 +82,7 @@ async function reboot(
   const turn = result instanceof Refusal ? undefined : result
   if (turn?.outcome === 'leader') return { leaderOf: turn.service }
   const obstacle = await setup.steps.waitUntilClear(setup.options.for, async () => {
+    await remote.ssh.awaitRetry()
     // While a host shuts down or starts, a login may be accepted and then fail.
     const now = await remote.readBootId().catch(toRefusal)
     if (now instanceof Refusal) return `${host.name} is not back yet`
