@@ -7,7 +7,8 @@ import { isDeepStrictEqual } from 'node:util'
 import { isNode, type Node } from 'yaml'
 import { didYouMean } from '../../src/did-you-mean.ts'
 import { Refusal, UsageRefusal } from '../../src/errors.ts'
-import { advise, upstart } from '../../src/remedy.ts'
+import { advise, option, type Remedy, type RemedyStep, step, upstart } from '../../src/remedy.ts'
+import { quoteWords } from '../../src/shell-words.ts'
 import { listWritable } from '../../src/upgrade/application/volumes.ts'
 import { parseFile } from '../config/configuration-file.ts'
 import { readConfiguration } from '../config/configuration-loader.ts'
@@ -16,6 +17,7 @@ import { refuseToWriteUrl } from '../config/notify-target.ts'
 import { type Configuration, FIELDS, type Field, type FieldName } from '../config/settings.ts'
 import { addressOf } from '../daemon/reports/listener-use.ts'
 import { checkWritable } from '../host/volumes/own-directories.ts'
+import { findOverlap, LISTENER_FLAGS, type ListenerFlag, type Overlap, valuesOf } from './listener-overlaps.ts'
 import { CONFIGURATION_FILE, TICKET_FILE } from './remote-host.ts'
 
 /** New values for some settings. The value undefined removes a setting from the file, which restores its default. */
@@ -67,9 +69,12 @@ export class RequestedSettings {
   /** The values as they were given. An addition holds only the added values. */
   readonly given: Changes
   readonly #additions: ReadonlySet<string>
+  /** The settings that concern no listener, as they were written. */
+  readonly #otherTexts: readonly string[]
 
-  private constructor(given: Changes, additions: ReadonlySet<string>) {
+  private constructor(given: Changes, additions: ReadonlySet<string>, otherTexts: readonly string[]) {
     this.given = given
+    this.#otherTexts = otherTexts
     this.#additions = additions
   }
 
@@ -89,12 +94,13 @@ export class RequestedSettings {
       all.some(({ flags }) => flags.length > 0) ? configuration[name] : undefined
     ])
     const additions = groups.filter(([, all]) => all.every(({ isAddition }) => isAddition)).map(([name]) => name)
-    return new RequestedSettings(Object.fromEntries(given), new Set(additions))
+    const otherTexts = texts.filter((_, at) => !LISTENER_FLAGS.some((flag) => flag === assignments[at]!.field.name))
+    return new RequestedSettings(Object.fromEntries(given), new Set(additions), otherTexts)
   }
 
   /** Returns the same request with other values. */
   withValues(given: Changes): RequestedSettings {
-    return new RequestedSettings(given, this.#additions)
+    return new RequestedSettings(given, this.#additions, this.#otherTexts)
   }
 
   has(name: FieldName): boolean {
@@ -131,6 +137,60 @@ export class RequestedSettings {
    * @throws Refusal `Usage` if a setting cannot work on this host.
    */
   changesFor(host: string, present: Configuration | undefined): Changes {
+    this.refuseOverlaps(new Map([[host, present]]), (_, texts) => step(`use these settings: ${quoteWords(texts)}`))
+    return this.#resolve(host, present)
+  }
+
+  /**
+   * @param hosts The configuration of each host, by its name.
+   * @param toStep Returns the step that gives some of the hosts these settings in place of the requested ones.
+   * @throws Refusal `Usage` if two listeners would overlap on one of the hosts.
+   */
+  refuseOverlaps(
+    hosts: ReadonlyMap<string, Configuration | undefined>,
+    toStep: (hosts: string[], texts: string[]) => RemedyStep
+  ): void {
+    const found = [...hosts].map(([host, present]) => {
+      const overlap = findOverlap({ ...present, ...this.#resolve(host, present) }, this.given)
+      return { host, overlap }
+    })
+    const first = found.find(({ overlap }) => overlap !== undefined)
+    if (first === undefined) return
+    // A list replaces all values, so hosts with different listeners need different commands.
+    const offer = (when: string, correct: (overlap: Overlap) => string[] | undefined): Remedy => {
+      const corrected = found.map(({ host, overlap }) => ({ host, texts: overlap ? correct(overlap) : this.#write() }))
+      if (corrected.some(({ texts }) => texts === undefined)) return []
+      const alike = [...Map.groupBy(corrected, ({ texts }) => quoteWords(texts!)).values()]
+      const steps = alike.map((some) =>
+        toStep(
+          some.map(({ host }) => host),
+          some[0]!.texts!
+        )
+      )
+      return [option('repair', when, ...steps)]
+    }
+    const { present, added } = first.overlap!
+    const fix = [
+      ...offer(`to close ${present}`, ({ replacing }) => replacing && this.#write(replacing)),
+      ...offer('to keep both, on different ports', ({ moved }) => moved && this.#write(undefined, moved))
+    ]
+    throw new Refusal('Usage', `${added} overlaps ${present} on ${first.host}, so the peer could not open both`, {
+      fix: fix.length > 0 ? fix : 'choose another address'
+    })
+  }
+
+  /** Writes the request as the words of a command, with the corrections of an `Overlap`. */
+  #write(replacing?: Overlap['replacing'], moved?: Overlap['moved']): string[] {
+    const writeFlag = (flag: ListenerFlag): string[] => {
+      const complete = replacing?.get(flag)
+      const values = complete ?? valuesOf(this.given, flag).map((value) => moved?.get(`${flag}=${value}`) ?? value)
+      const operator = complete === undefined && this.#additions.has(flag) ? '+=' : '='
+      return values.length === 0 ? [`${flag}=`] : values.map((value) => flag + operator + value)
+    }
+    return [...LISTENER_FLAGS.filter((flag) => this.has(flag)).flatMap(writeFlag), ...this.#otherTexts]
+  }
+
+  #resolve(host: string, present: Configuration | undefined): Changes {
     const changes: Record<string, unknown> = {}
     for (const [name, value] of Object.entries(this.given) as [FieldName, unknown][]) {
       const { flag } = fieldOf(name)
@@ -144,7 +204,6 @@ export class RequestedSettings {
       changes[name] = this.#additions.has(name) ? merge(present?.[name], value) : value
     }
     checkWritable((changes as Changes).allow ?? [], present === undefined ? [] : [present.data], 'setting allow')
-    if (this.has('proxy') || this.has('gateway')) checkListeners(host, { ...present, ...changes })
     return changes
   }
 }
@@ -157,14 +216,6 @@ const merge = (present: unknown, added: unknown): unknown =>
     : { ...(present as object), ...(added as object) }
 
 export const listenersOf = ({ proxy = [], gateway = [] }: Changes): string[] => [...proxy, ...gateway]
-
-function checkListeners(host: string, settings: Changes): void {
-  for (const [address, [first, second]] of Map.groupBy(listenersOf(settings), addressOf))
-    if (second !== undefined && !address.endsWith(':0'))
-      throw new Refusal('Usage', `the listeners ${first} and ${second} would use the same address on ${host}`, {
-        fix: 'choose another port, or replace the list by writing = in place of +='
-      })
-}
 
 export const withDefaults = (changes: Changes): Partial<Configuration> =>
   Object.fromEntries(

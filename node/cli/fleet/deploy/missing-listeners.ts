@@ -4,6 +4,7 @@ import { HTTP_METHOD } from '../../../../src/http-method.ts'
 import { formatCommand, upstart } from '../../../../src/remedy.ts'
 import type { ClassUpgrade, Manifest } from '../../../../src/upgrade/manifest.ts'
 import { decodeVersion } from '../../../../src/upgrade/version-facts.ts'
+import { isOwnHost, placeOf } from '../../../config/http-address.ts'
 import type { FleetContext } from '../../../fleet/context-file.ts'
 import { isGone } from '../../../operator/status/peer-status.ts'
 import type { Status } from '../../../operator/status/status.ts'
@@ -50,12 +51,13 @@ function takePort(taken: Set<number>): number {
 
 function adviseOpening(
   reason: string,
-  { flag, pinned, port }: { flag: string; pinned: string; port: number },
+  { flag, pinned, port, isLocal = false }: { flag: string; pinned: string; port: number; isLocal?: boolean },
   hosts: HostKind
 ): ListenerAdvice {
   const local = `${pinned}=127.0.0.1:${port}`
   if (hosts === 'unmanaged') return { notes: [`${reason}. Start a peer with --${flag} ${local}`], next: [] }
-  if (hosts === 'practice') return { notes: [reason], next: [formatCommand(upstart`host set ${flag}+=${local}`)] }
+  if (hosts === 'practice' || isLocal)
+    return { notes: [reason], next: [formatCommand(upstart`host set ${flag}+=${local}`)] }
   return {
     notes: [`${reason}. The next command opens port ${port} to everyone who can reach the hosts`],
     next: [formatCommand(upstart`host set ${flag}+=${pinned}=0.0.0.0:${port}`)]
@@ -73,7 +75,9 @@ export function adviseOnNewClients(
   const own = listeners.filter((one) => one.class === name)
   if (!decodeVersion(classes[0]!).isTranslating || own.length === 0 || own.some((one) => one.version >= version))
     return { notes: [], next: [] }
-  const listener = { flag: 'proxy', pinned: `${name}@${version}`, port: takePort(listPorts(listeners)) }
+  // A service behind a reverse proxy must not get a public port without TLS.
+  const isLocal = own.map(({ address }) => placeOf(address)).every((place) => place != null && isOwnHost(place))
+  const listener = { flag: 'proxy', pinned: `${name}@${version}`, port: takePort(listPorts(listeners)), isLocal }
   return adviseOpening(`the listeners of ${name} keep the old API, so new clients need their own`, listener, hosts)
 }
 

@@ -1,7 +1,7 @@
 /** `host set`: changes the settings of peers that are in the fleet. */
 
 import { Refusal } from '../../../../src/errors.ts'
-import { advise, upstart } from '../../../../src/remedy.ts'
+import { advise, step, upstart } from '../../../../src/remedy.ts'
 import { pinnedOf } from '../../../config/http-address.ts'
 import { addressOf } from '../../../daemon/reports/listener-use.ts'
 import { type FleetHost, peerOfHost } from '../../../fleet/context-file.ts'
@@ -53,10 +53,15 @@ export async function changeSettings(setup: HostSetup, names: readonly string[])
   if (context.isPractice) return await setOnPracticePeers(setup, names)
   checkNameAndGroup(setup, names)
   // All hosts are examined before any is changed.
+  const examined = new Map<FleetHost, HostState>()
+  for (const listed of setup.selectHosts(names)) examined.set(listed, await setup.inspectListed(listed))
+  const configurations = new Map([...examined].map(([{ name }, { configuration }]) => [name, configuration]))
+  settings.refuseOverlaps(configurations, (some, texts) => {
+    const named = some.length === context.hosts.length ? names : some
+    return step('run', upstart`host set ${named} ${texts}`)
+  })
   const states = new Map<FleetHost, HostState>()
-  for (const listed of setup.selectHosts(names)) {
-    const state = await setup.inspectListed(listed)
-    settings.changesFor(listed.name, state.configuration)
+  for (const [listed, state] of examined) {
     await setup.volumes.check({ name: listed.name, remote: remoteOf(listed) })
     const address = `${await setup.addressFor(remoteOf(listed), state, listed.address)}/p2p/${peerOfHost(listed)}`
     states.set({ ...listed, name: settings.given.name ?? listed.name, address }, state)

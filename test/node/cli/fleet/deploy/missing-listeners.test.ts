@@ -50,7 +50,7 @@ describe('a service without a listener', () => {
     assert.match(next(null, 'subtype'), /IntSet@3=/)
   })
 
-  it('gets a command for the new clients of a breaking change on a practice fleet', () => {
+  it('gets a command for the new clients of a breaking change, with a public port only if it has one', () => {
     const { status } = new FakeFleet()
     listening('IntSet')(status)
     const manifest = {
@@ -60,6 +60,10 @@ describe('a service without a listener', () => {
     assert.deepEqual(adviseOnNewClients(manifest, status, 'practice').next, [
       'upstart host set proxy+=IntSet@2=127.0.0.1:8081'
     ])
+    const onHosts = (): string => adviseOnNewClients(manifest, status, 'ssh').next.join()
+    assert.equal(onHosts(), 'upstart host set proxy+=IntSet@2=0.0.0.0:8081')
+    status.peers[1]!.listeners![0]!.address = '127.0.0.1:8080'
+    assert.equal(onHosts(), 'upstart host set proxy+=IntSet@2=127.0.0.1:8081')
   })
 
   it('is not reported if clients can reach it, or if a listener may be unknown', () => {
