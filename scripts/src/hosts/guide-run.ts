@@ -5,7 +5,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { blocksUnder, commandsOf, isAsShown, readPage, type Shown } from '../../../test/docs/pages.ts'
-import { shell } from './machine.ts'
 import { INDEX, OLDER, REPOSITORY } from './patch-image.ts'
 import type { Order } from './site.ts'
 import { SshHosts } from './ssh-hosts.ts'
@@ -74,12 +73,11 @@ export class GuideRun {
     const { machines } = this.#hosts
     await this.#hosts.boot()
     // The guide runs commands over ssh itself, so its reader has an ordinary login.
-    await shell(`sed -i '/^Match user/,$d' ${this.#directory}/ssh/config`)
+    await this.#hosts.simplifyLogins()
     await startRedis(machines)
     // A container has no kernel of its own. The repository offers the installed versions too, as Debian's main archive does.
     for (const machine of machines)
       await machine.run(
-        'rm ~admin/.bashrc',
         `cd ${REPOSITORY}`,
         'rm linux-image-*',
         `cp ${OLDER}/redis* ${OLDER}/libssl3* .`,

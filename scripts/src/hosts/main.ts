@@ -21,7 +21,14 @@ import { makeArmTree, makePatchImage } from './patch-image.ts'
 import { makeContainerImage } from './podman.ts'
 import { REGION_PARTS, type RegionsOrder, runRegions } from './regions/run.ts'
 import { BARE_PLACES, type Order, PLACES, type Place } from './site.ts'
-import { makeClusterImage, makeDatabaseImage, makePatroniImage, makeRedmineImage, makeUnitImage } from './unit-image.ts'
+import {
+  makeClusterImage,
+  makeDatabaseImage,
+  makePatroniImage,
+  makeRedmineImage,
+  makeUnitImage,
+  makeWebImage
+} from './unit-image.ts'
 
 const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with systemd, which it creates on this machine
 
@@ -31,6 +38,8 @@ const USAGE = `scripts/hosts: runs the manual's commands on Debian hosts with sy
       applications Send secrets to an application on two hosts, also faulty ones and with a host down. Run tasks
                    with a pipe, a terminal and a cut connection, release while root has the database open, and
                    roll back without writing unchanged files.
+      manual       Follow the manual's pages in sequence on two hosts that limit ssh connections: the first deployment,
+                   TLS, staging, backups to another machine, and a dead disk. Paste the commands that are printed.
       database     Rehearse three faulty migrations and a good one on two hosts that share PostgreSQL.
       redmine      Release and roll back Redmine on two hosts that share MariaDB and a volume. Replace a host, boot it
                    without the mount, and remove the service. Both hosts must serve every attachment.
@@ -96,6 +105,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   locked: WITH_SSH,
   patroni: WITH_SSH,
   guide: WITH_SSH,
+  manual: { ...WITH_SSH, nft: 'nftables', rsync: 'rsync', openssl: 'openssl', git: 'git', curl: 'curl' },
   incidents: { 'systemd-nspawn': 'systemd-container' },
   packages: { 'systemd-nspawn': 'systemd-container' },
   patches: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client' },
@@ -198,6 +208,7 @@ async function addServers(on: Place, debian: Image, say: (line: string) => void)
   if (['guide', 'patches', 'timers', 'virtual', 'migration'].includes(on)) return await makePatchImage(debian, say)
   if (['galera', 'zookeeper', 'locked'].includes(on)) return await makeClusterImage(debian, say)
   if (on === 'database') return await makeDatabaseImage(debian, say)
+  if (on === 'manual') return await makeWebImage(debian, say)
   if (on === 'redmine') return await makeRedmineImage(debian, say)
   if (on === 'patroni') return await makePatroniImage(debian, say)
   return ['units', 'recipes'].includes(on) ? await makeUnitImage(debian, say) : debian

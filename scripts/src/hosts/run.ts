@@ -20,6 +20,7 @@ import { Hosts } from './hosts.ts'
 import { IncidentRun } from './incident-run.ts'
 import { shell } from './machine.ts'
 import { MaintenanceRun } from './maintenance-run.ts'
+import { ManualRun } from './manual-run.ts'
 import { PackageRun } from './package-run.ts'
 import { PatchRun } from './patch-run.ts'
 import { PatroniRun } from './patroni-run.ts'
@@ -165,6 +166,7 @@ function runOf({ on }: Order): { run(): Promise<boolean>; logs(): Promise<string
   if (on === 'patches' || on === 'virtual' || on === 'migration') return new PatchRun(directory, order, say)
   if (on === 'timers') return new TimerRun(directory, order, say)
   if (on === 'guide') return new GuideRun(directory, order, say)
+  if (on === 'manual') return new ManualRun(directory, order, say)
   if (on === 'simulator') return new SimulatorRun(directory, order, say)
   return new UpgradeRun(directory, order, on, operator)
 }

@@ -53,6 +53,12 @@ export class SshHosts {
     await mkdir(this.home)
   }
 
+  /** Removes the message of the unprivileged user's login, and the operator's remote command. */
+  async simplifyLogins(): Promise<void> {
+    await shell(`sed -i '/^Match user/,$d' ${this.#directory}/ssh/config`)
+    for (const machine of this.machines) await machine.run(`rm ~${USER}/.bashrc`)
+  }
+
   async logs(): Promise<string> {
     const texts = this.machines.map(async (one) => {
       const journal = await one.run('journalctl --no-pager --lines 20 --unit upstart-peer').catch(String)
@@ -113,6 +119,9 @@ export class SshHosts {
       PATH: path,
       LC_ALL: 'C.UTF-8',
       no_proxy: '*',
+      GIT_AUTHOR_NAME: USER,
+      GIT_COMMITTER_NAME: USER,
+      EMAIL: `${USER}@example.com`,
       // npm takes the locked packages from its cache, which building an archive outside of the namespaces has filled.
       npm_config_offline: 'true',
       ANSIBLE_SSH_EXECUTABLE: join(this.#directory, 'bin/ssh')

@@ -91,6 +91,15 @@ export const makeDatabaseImage = (image: Image, say: (line: string) => void): Pr
     units: 'postgresql'
   })
 
+export const makeWebImage = (image: Image, say: (line: string) => void): Promise<Image> =>
+  addServers(image, say, {
+    name: 'web',
+    title: 'nginx and rsync',
+    packages: ['nginx', 'rsync'],
+    updated: [],
+    units: 'nginx'
+  })
+
 async function addServers(image: Image, say: (line: string) => void, servers: ServerLayer): Promise<Image> {
   const base = image.bare[0]!
   const added = await layer(servers.name, [base, ...servers.packages], async (target) => {
