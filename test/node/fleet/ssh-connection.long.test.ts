@@ -143,7 +143,7 @@ describe('the ssh connection of a command', function () {
     const command = start(`${talk}; process.on('SIGINT', () => stream.write('second\\n'))`)
     await once(command.stdout, 'readable')
     process.kill(-command.pid!, 'SIGINT')
-    assert.equal(await text(command.stdout), 'first\nsecond\n')
+    assert.match(await text(command.stdout), /^first\nsecond\n/)
   })
 
   it('C64: a jump host gets one connection too', async () => {
