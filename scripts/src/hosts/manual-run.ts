@@ -157,7 +157,9 @@ export class ManualRun {
       'upstart secrets production.env'
     ]
     for (const command of preparation) await this.#type(command)
-    const commands = commandsUnder('Promote a version from staging to production')
+    // The first deployment has put the context file of production at the top of the repository.
+    const shown = commandsUnder('Promote a version from staging to production')
+    const commands = shown.map((command) => command.replace('production/', './'))
     const refusal = await this.#type(commands[0]!, 1)
     await this.#type(findPrinted(refusal, 'secrets').replace('FILE', 'staging.env'))
     const secrets = await this.#onAll(`cat ${SECRETS}`)

@@ -39,6 +39,9 @@ const listenerScript = (): string[] => [
   'ssh root@shop-1 upstart logs Cart --no-follow'
 ]
 
+/** The other commands of that section are for a dead disk, which the scenario `manual` follows. */
+const moveCommands = (): string[] => commandsUnder('Replace a host').slice(0, 1)
+
 /** A part of the run during which the client writes. */
 interface Phase {
   title: string
@@ -63,10 +66,10 @@ const maintenanceOf = (earlierArchive: string): Phase[] => [
     commands: [
       // The restore fails, because the new host has a file in place of the data directory.
       `ssh root@shop-4 'mkdir /var/lib/upstart-peer && touch ${DATA}'`,
-      ...commandsUnder('Replace a host').map((command) => prints(`! ${command} 2>&1`, 'the peer runs on shop-3 again')),
+      ...moveCommands().map((command) => prints(`! ${command} 2>&1`, 'the peer runs on shop-3 again')),
       `ssh root@shop-4 rm ${DATA}`,
-      ...commandsUnder('Replace a host'),
-      ...commandsUnder('Replace a host'),
+      ...moveCommands(),
+      ...moveCommands(),
       isRefused('http://shop-3:8080/'),
       "ssh root@shop-3 '! systemctl start upstart-peer && systemctl stop upstart-peer'",
       lacks('ssh root@shop-4 upstart status --json', 'was restored from a backup'),
