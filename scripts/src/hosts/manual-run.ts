@@ -19,7 +19,6 @@ const SITE = 'shop.example.com'
 const SECRETS = '/etc/upstart-peer/notes.env'
 const BACKUPS = '/var/backups/upstart-peer'
 const COPIES = '/srv/backups/web-1'
-const TLS = 'Put nginx in front of a peer'
 const COPYING = 'Copy backups off the host'
 /** The exit code of curl for a connection that is refused. */
 const REFUSED = '7'
@@ -133,8 +132,8 @@ export class ManualRun {
     const ports = await Promise.all(this.#hosts.machines.map((one) => this.#askPlainPort(one)))
     this.#note(ports[0] === REFUSED && ports[1] === '', 'the printed command closed the plain port, only on web-1')
 
-    for (const command of commandsUnder(TLS)) await this.#type(command)
-    const [site] = blocksUnder(readPage('docs/tasks/clients.md'), TLS)
+    for (const command of commandsUnder('Put nginx in front of a peer')) await this.#type(command)
+    const [site] = blocksUnder(readPage('docs/tasks/clients.md'), 'Put nginx in front of a peer')
     const files = `-keyout ${this.#directory}/privkey.pem -out ${this.#directory}/fullchain.pem`
     await shell(`openssl req -x509 -newkey ed25519 -nodes -subj /CN=${SITE} ${files}`)
     for (const machine of this.#hosts.machines) {

@@ -62,7 +62,7 @@ describe('a service without a listener', () => {
     ])
     const onHosts = (): string => adviseOnNewClients(manifest, status, 'ssh').next.join()
     assert.equal(onHosts(), 'upstart host set proxy+=IntSet@2=0.0.0.0:8081')
-    status.peers[1]!.listeners![0]!.address = '127.0.0.1:8080'
+    Object.assign(status.peers[1]!.listeners![0]!, { address: '127.0.0.1:8080' })
     assert.equal(onHosts(), 'upstart host set proxy+=IntSet@2=127.0.0.1:8081')
   })
 
