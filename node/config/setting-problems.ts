@@ -13,6 +13,7 @@ import { unlessMissing } from '../../src/error-codes.ts'
 import { PlacedRefusal, type Refusal } from '../../src/errors.ts'
 import type { Fault } from '../../src/overlay/protocol/annex.ts'
 import type { Remedy } from '../../src/remedy.ts'
+import { tryParseJson } from '../../src/text-decoding.ts'
 import { removeFile } from '../files/removed-trees.ts'
 import { writeAtomically } from '../files/whole-file.ts'
 import { obstacle } from '../os/system-errors.ts'
@@ -150,10 +151,14 @@ export function recordRefusal(directory: string, refusal: Refusal, log: Logger):
   write(directory, [{ ...found, since: new Date().toISOString() }], log)
 }
 
-/** Reads the problems that the peer in this directory last recorded. */
+/** Reads the problems that the peer in this directory last recorded. The file is not synced, so a crash can leave it empty. */
 export function readProblems(directory: string): SettingProblem[] {
-  return unlessMissing(
-    () => (JSON.parse(readFileSync(problemsFile(directory), 'utf8')) as { problems: SettingProblem[] }).problems,
-    []
-  )
+  const file = problemsFile(directory)
+  const text = unlessMissing(() => readFileSync(file, 'utf8'), undefined)
+  if (text === undefined) return []
+  const { problems } = Object(tryParseJson(text)) as { problems?: SettingProblem[] }
+  if (Array.isArray(problems)) return problems
+  const cause = 'it is damaged, so the problems that the peer last had are unknown'
+  const fix = 'start the peer, which writes the file again'
+  return [{ source: file, value: '', grade: 'poor', cause, fix, since: new Date().toISOString() }]
 }

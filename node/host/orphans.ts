@@ -6,11 +6,12 @@
 
 import { constants, existsSync } from 'node:fs'
 import { open, readdir, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { setTimeout as delay, setImmediate } from 'node:timers/promises'
 import { z } from 'zod'
 import { hasCode, onCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
+import { tryParseJson } from '../../src/text-decoding.ts'
 import { makeDirectories } from '../files/directories.ts'
 import { syncOne } from '../files/file-sync.ts'
 import { removeTree } from '../files/removed-trees.ts'
@@ -101,25 +102,50 @@ export class ProcessRecords {
       const file = join(this.#directory, name)
       // Incomplete records are deleted without killing anything. A process with an incomplete record has received no request,
       // so it has no state open, and it exits when its pipe closes.
-      if (name.endsWith('.json')) ended += await endOne(await readRecord(file))
+      const record = name.endsWith('.json') ? await readRecord(file) : null
+      if (record !== null) ended += await endOne(record)
       await removeTree(file)
     }
     return ended
   }
 }
 
-async function readRecord(file: string): Promise<FoundRecord> {
+/** Returns null if the record is damaged, and its process is gone. */
+async function readRecord(file: string): Promise<FoundRecord | null> {
   const handle = await open(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
   const [text, { uid }] = await Promise.all([handle.readFile('utf8'), handle.stat()]).finally(() => handle.close())
   // When running as root, trust a record only if the process belongs to the user who wrote the record. Otherwise that user
   // could make root kill any process.
   const user = process.platform === 'linux' && process.getuid?.() === 0 && uid !== 0 ? uid : undefined
-  try {
-    return { ...recordSchema.parse(JSON.parse(text)), file, user }
-  } catch (cause) {
-    const fix = 'kill the hosted processes of this data directory, then remove the file'
-    throw new Refusal('DamagedStore', `${file} is not a valid process record`, { fix, cause })
-  }
+  const record = recordSchema.safeParse(tryParseJson(text)).data ?? (await rebuildRecord(file, uid))
+  return record && { ...record, file, user }
+}
+
+/**
+ * The name of a damaged record still has the PID. The start time is lost, so only the mark can tell the hosted process from a later
+ * one with that PID. Returns null if no such process runs.
+ * @param owner the user who wrote the record, and as whom its process ran
+ * @throws Refusal if a process may or may not be the recorded one
+ */
+async function rebuildRecord(file: string, owner: number): Promise<ProcessRecord | null> {
+  const pid = Number(basename(file, '.json'))
+  if (!recordSchema.shape.pid.safeParse(pid).success) return null
+  const suspects = await listSuspects(pid, owner)
+  if (suspects.length === 0) return null
+  const mark = markOfHost(dirname(dirname(file)))
+  if (process.platform === 'linux' && suspects.some((one) => hasMark(one, mark)))
+    return { pid, started: (await startTimeOf(pid)) ?? `${bootId()}/` }
+  throw new Refusal('DamagedStore', `${file} is damaged, and may refer to the running process ${suspects[0]}`, {
+    fix: 'stop that process if it is a service of this peer; in either case, delete the file and try again'
+  })
+}
+
+/** Lists the running processes that may be a recorded process or a member of its group. */
+async function listSuspects(leader: number, owner: number): Promise<number[]> {
+  if (leader === process.pid) return []
+  if (process.platform !== 'linux') return (await startTimeOf(leader)) === null ? [] : [leader]
+  const related = processIds().filter((pid) => pid === leader || statusOf(pid)?.group === leader)
+  return related.filter((pid) => pid !== process.pid && userOf(pid) === owner && !isEnding(pid))
 }
 
 async function endOne(record: FoundRecord): Promise<number> {

@@ -9,6 +9,7 @@ import type { DatabaseSync } from 'node:sqlite'
 import { unlessCode } from '../../src/error-codes.ts'
 import { Refusal } from '../../src/errors.ts'
 import { advise, system } from '../../src/remedy.ts'
+import { tryParseJson } from '../../src/text-decoding.ts'
 import { move, moveDurably, refuseLink } from '../files/directories.ts'
 import { syncNow } from '../files/file-sync.ts'
 import { canReach, type Owner, withRightsOf } from '../files/owner-rights.ts'
@@ -210,7 +211,11 @@ interface RestoreNotice {
 
 export function readRestore(directory: string): RestoreNotice | undefined {
   const file = join(directory, NOTICE)
-  return existsSync(file) ? (JSON.parse(readFileSync(file, 'utf8')) as RestoreNotice) : undefined
+  if (!existsSync(file)) return undefined
+  const notice = tryParseJson(readFileSync(file, 'utf8')) as Partial<RestoreNotice> | null | undefined
+  if (typeof notice?.at === 'string' && typeof notice.restored === 'string') return notice as RestoreNotice
+  // A damaged notice still shows that the data is an older copy, and since when.
+  return { at: new Date(0).toISOString(), restored: statSync(file).mtime.toISOString(), isDetected: true }
 }
 
 export function noteRestore(directory: string, at: string, isDetected?: true): void {

@@ -1,6 +1,6 @@
 /** Tests how the descendants of a hosted process are identified (SPEC H5). */
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
+import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import {
   chownSync,
@@ -73,6 +73,52 @@ describe('processes left behind by a hosted process', () => {
       for (const one of [own, other]) one.kill('SIGKILL')
       place.remove()
     }
+  })
+})
+
+describe('a damaged record of a process', () => {
+  let place: Place
+  let child: ChildProcess
+  let file: string
+
+  async function leaveRecord(env: NodeJS.ProcessEnv, contents: string): Promise<void> {
+    child = spawn('/bin/sleep', ['600'], { env, detached: true, stdio: 'ignore' })
+    await once(child, 'spawn')
+    file = join(place.directory, 'processes', `${child.pid}.json`)
+    writeFileSync(file, contents)
+  }
+
+  beforeEach(function () {
+    if (process.platform !== 'linux') return this.skip() // lacks: proc
+    place = new Place()
+    mkdirSync(join(place.directory, 'processes'))
+  })
+  afterEach(() => {
+    child?.kill('SIGKILL')
+    place?.remove()
+  })
+
+  it('H5 is dropped if its process is gone', async () => {
+    await leaveRecord({}, '')
+    child.kill('SIGKILL')
+    await once(child, 'exit')
+    assert.equal(await endSurvivors(place.directory), 0)
+    assert.deepEqual(readdirSync(join(place.directory, 'processes')), [])
+  })
+
+  it('H5 still ends a process that has the mark of this host', async () => {
+    await leaveRecord({ TMPDIR: join(place.directory, 'work-a') }, '{"pid":')
+    assert.equal(await endSurvivors(place.directory), 1)
+    assert.equal(await startTimeOf(child.pid!), null)
+  })
+
+  it('H5 kills no process without the mark, and names a remedy that works', async () => {
+    await leaveRecord({}, '\0\0\0')
+    const message = new RegExp(`running process ${child.pid}; .*delete the file`)
+    await assert.rejects(endSurvivors(place.directory), { name: 'DamagedStore', message })
+    rmSync(file)
+    assert.equal(await endSurvivors(place.directory), 0)
+    assert.notEqual(await startTimeOf(child.pid!), null)
   })
 })
 

@@ -345,13 +345,6 @@ describe('host, child process only', () => {
     }
   })
 
-  it('H5 an unreadable process record is reported by file name', async () => {
-    const object = await serve()
-    await object.kill()
-    writeFileSync(join(directory(), 'processes', '7.json'), '{"pid":')
-    await assert.rejects(make().endSurvivors(), { name: 'DamagedStore', message: /7\.json/ })
-  })
-
   it('a probe that hangs times out', async () => {
     const hasty = make({ warmTimeoutMs: 300 })
     await assert.rejects(hasty.probe(moduleOf('host/hangs')), / 300ms/)
