@@ -1,8 +1,12 @@
 /** Labels, overlapping tasks and the commands that take a host away, on a practice fleet. Each test depends on those before it. */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
+import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { mock } from 'node:test'
 import { linkLocally } from '../../../../../node/cli/applications/tasks/peer-link.ts'
 import { HostSetup } from '../../../../../node/cli/fleet/host/host-setup.ts'
@@ -61,19 +65,47 @@ describe('the places of workers and tasks, on a practice fleet', function () {
     await fleet.untilServes()
   })
 
-  it("Y40: the manual's line for cron works with the installer's launcher and the environment of cron", async () => {
-    const [, command] = /^(?:[\d*]+ ){5}root (.*upstart run .*)$/m.exec(readOwn('docs/tasks/workers.md'))!
-    const host = new Repository(join(fleet.directory, 'host')).write({
-      'peer.yaml': `data: ${fleet.data}\nroot: root.json\n`
+  it("Y40: the manual's nightly job works in the environment of cron, keeps its output, and reports a failure", async () => {
+    const manual = readOwn('docs/tasks/workers.md')
+    const [, command] = /^(?:[\d*]+ ){5}root (.*)$/m.exec(manual)!
+    const [script] = /^#!\/bin\/sh\n[^`]*/m.exec(manual)!
+    const posts: string[] = []
+    await using chat = createServer(async (request, response) => {
+      posts.push(JSON.parse(await text(request)).text)
+      response.end()
+    }).listen(0, '127.0.0.1')
+    await once(chat, 'listening')
+    const directory = join(fleet.directory, 'host')
+    const onHost = (code: string): string =>
+      code.replaceAll(/\/usr\/local\/bin\/|\/etc\/upstart-peer\//g, `${directory}/`)
+    const host = new Repository(directory).write({
+      'peer.yaml': `data: ${fleet.data}\nroot: root.json\n`,
+      'notify-url': `http://127.0.0.1:${(chat.address() as AddressInfo).port}/hook\n`,
+      'desk-nightly': onHost(script),
+      // Like the real program, it becomes the command, whose output goes to the journal under a tag.
+      'systemd-cat': `#!/bin/sh\ntag=$2; shift 2; exec "$@" >> ${directory}/$tag.journal 2>&1\n`
     })
-    const onHost = (text: string): string => text.replaceAll('/usr/local/bin/', `${host.directory}/`)
     const launcher = readOwn('scripts/deploy/install').match(/^ *(printf|chmod) .*"\/usr\/local\/bin\/\$name"$/gm)!
     const release = 'mkdir -p current/bin; ln -s "$0" current/bin/node; ln -s "$1" current/bin/upstart'
-    const install = [release, 'name=upstart place=$PWD', ...launcher.map(onHost)].join('\n')
-    execFileSync('sh', ['-ec', install, ...UPSTART], { cwd: host.directory })
-    const variables = ['PATH=/usr/bin:/bin', `HOME=${host.directory}`, `UPSTART_PEER_CONFIG=${host.path('peer.yaml')}`]
-    const job = fleet.start(['env', '-i', ...variables, '/bin/sh', '-c', onHost(command!)], {}, host.directory)
-    assert.deepEqual([await job.finish(), job.errors], ['live clearsessions\n', ''])
+    const install = [release, 'name=upstart place=$PWD', ...launcher.map(onHost), 'chmod +x desk-nightly systemd-cat']
+    execFileSync('sh', ['-ec', install.join('\n'), ...UPSTART], { cwd: directory })
+    const variables = [
+      `PATH=${directory}:/usr/bin:/bin`,
+      `HOME=${directory}`,
+      `UPSTART_PEER_CONFIG=${host.path('peer.yaml')}`
+    ]
+    const runJob = async (): Promise<string> => {
+      const line = `${onHost(command!)}; echo $?`
+      return await fleet.start(['env', '-i', ...variables, '/bin/sh', '-c', line], {}, directory).finish()
+    }
+    const readJournal = (): string => readFileSync(host.path('desk-nightly.journal'), 'utf8')
+    assert.deepEqual([await runJob(), readJournal(), posts], ['0\n', 'live clearsessions\n', []])
+
+    await fleet.release({ 'manage.py': 'raise SystemExit("the table is locked")' })
+    await fleet.untilServes()
+    assert.equal(await runJob(), '1\n')
+    assert.match(readJournal(), /the table is locked/)
+    assert.match(posts.join('\n'), /^The nightly job has failed on \S+ See: journalctl -t desk-nightly$/)
   })
 
   it('Y39: a worker without a host is a problem, whose command starts it and restarts nothing', async () => {
