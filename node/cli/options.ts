@@ -208,6 +208,15 @@ export function milliseconds(text: string): number {
   return ms
 }
 
+/** Parses a time, or a duration before now, to Unix milliseconds. */
+export function pastTime(text: string): number {
+  const agoMs = parseDuration(text)
+  const time = agoMs === undefined ? parseTime(text) : Math.max(0, Date.now() - agoMs)
+  if (time === undefined) throw new InvalidArgumentError(`write a duration like 12h, or ${TIME_FORM}.`)
+  if (time > Date.now()) throw new InvalidArgumentError('that time is in the future.')
+  return time
+}
+
 /** An option whose value is a duration, which the command receives in milliseconds. */
 export const durationOption = (flags: string, description: string, usual: string): Option =>
   new Option(flags, description).argParser(milliseconds).default(milliseconds(usual), usual)

@@ -5,7 +5,7 @@
 
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { Refusal, toRefusal } from '../../../src/errors.ts'
 import { MAX_LOCK_MS } from '../../../src/overlay/rollout/scheduling/upgrade-locks.ts'
 import { formatCommand, formatRemedy, option, step, upstart } from '../../../src/remedy.ts'
@@ -18,6 +18,7 @@ import {
   dataOption,
   durationOption,
   milliseconds,
+  pastTime,
   peerOption,
   rootOption,
   waitOption,
@@ -187,6 +188,7 @@ export const logsCommand = defineCommand<LogsOptions>({
   description: 'print the recent output of a service on this host or on its hosts, and follow new output',
   examples: {
     'logs Cart --host shop-2': 'follow the output on another host, over ssh',
+    'logs Cart --since 12h': 'print the output of the last twelve hours, and exit',
     'logs Cart --data /var/lib/upstart-peer/data':
       'print the last lines, including stack traces, and follow new output',
     'logs Cart --data /var/lib/upstart-peer/data --last 1000 --no-follow': 'print the last 1000 lines and exit'
@@ -194,7 +196,8 @@ export const logsCommand = defineCommand<LogsOptions>({
   answer: {
     object: '',
     lines:
-      '`at`, `by` (the code that printed it, or `peer`), `text`, `fields`, `isHealthCheck`, and `host` if there are several; one JSON object per line unless `--no-follow` is given'
+      '`at`, `by` (the code that printed it, or `peer`), `text`, `fields`, `isHealthCheck`, and `host` if there are several; one JSON object per line unless `--no-follow` or `--since` is given',
+    'searched?': 'with `--since`, for each host: `from`, `isComplete`, `journalUntil`?, `journalFailure`?, `host`?'
   },
   isLocal: true,
   options: (command) =>
@@ -206,6 +209,14 @@ export const logsCommand = defineCommand<LogsOptions>({
         'read the log of this host from the context file, over ssh (default: the hosts that run the service, up to 16)'
       )
       .option('--last <n>', 'number of earlier lines of each host', wholeNumber, 40)
+      .addOption(
+        new Option(
+          '--since <time>',
+          'print all lines since a time, or of a period like 12h, and exit; older lines come from the journal'
+        )
+          .argParser(pastTime)
+          .conflicts('last')
+      )
       .option('--all', "include the lines that log the peer's own health checks, as --json does")
       .option('--follow', 'keep printing new lines (the default)')
       .option('--no-follow', 'exit after the last line'),

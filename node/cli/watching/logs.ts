@@ -2,6 +2,7 @@
 
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
+import { resolve } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
 import { didYouMean } from '../../../src/did-you-mean.ts'
 import { Refusal } from '../../../src/errors.ts'
@@ -21,7 +22,16 @@ import { unreadable } from '../../os/system-errors.ts'
 import { type Answer, jsonLine, printable, printMessage, type Terminal } from '../command-output.ts'
 import type { Connect } from '../connection.ts'
 import { findContext } from '../fleet-selection.ts'
-import { type Batches, followLogs, type HostLine, mergeLogs } from './merged-logs.ts'
+import { findConfigurationFile } from '../host-defaults.ts'
+import { conflict } from '../options.ts'
+import type { RunScript } from './journal.ts'
+import { type Batches, followLogs, type HostLine, mergeLogs, readEachHost } from './merged-logs.ts'
+import type { Past, PastSource } from './past-logs.ts'
+
+/** The largest value of `--last` that a host accepts. A peer stores fewer lines. */
+const ALL_LINES = 9_999_999
+/** `--json` prints one document, which has to fit into memory. */
+const MAX_JSON_LINES = 200_000
 
 export interface LogsOptions {
   data?: string | undefined
@@ -32,6 +42,8 @@ export interface LogsOptions {
   /** The value of `--context`. */
   context?: string
   last: number
+  /** A Unix time in milliseconds. */
+  since?: number
   all?: boolean
   follow?: boolean
   json?: boolean
@@ -129,8 +141,61 @@ async function openLogs(options: LogsOptions, name: string, terminal: Terminal):
   })
 }
 
+/** Returns undefined unless the log is that of the peer which the host runs as its systemd unit. */
+async function findJournalHost({ host, data, context }: LogsOptions, name: string): Promise<RunScript | undefined> {
+  if (host === undefined) {
+    const file = findConfigurationFile()
+    if (file === undefined) return undefined
+    const { readInstalledPeer } = await import('../../fleet/installed-peer.ts')
+    return readInstalledPeer(file).data === resolve(data!) ? (await import('./journal.ts')).runLocally : undefined
+  }
+  const fleet = await findContext(context)
+  if (data !== undefined || fleet?.hosts.some((one) => one.name === host && one.ssh === undefined)) return undefined
+  const [{ Ssh }, { findDestination }] = await Promise.all([import('../../fleet/ssh.ts'), import('./remote-logs.ts')])
+  const ssh = new Ssh(findDestination(fleet, host, name))
+  return (script) => ssh.stream('reading the journal', script)
+}
+
+/** The selection is left to this machine, so that hosts of earlier releases can be searched too. */
+async function readPastSource(options: LogsOptions, name: string): Promise<PastSource> {
+  const source: PastSource = { object: name, stored: [], run: await findJournalHost(options, name) }
+  const everything = { ...options, last: ALL_LINES, all: true, follow: false }
+  for await (const { object = name, lines } of await openLog(everything, name))
+    return { ...source, object, stored: lines }
+  return source
+}
+
+async function logsSince(options: LogsOptions, since: number, name: string, terminal: Terminal): Promise<Answer> {
+  const { describeReach, mergePasts, openPast } = await import('./past-logs.ts')
+  const { hosts, json } = options
+  const hidesChecks = selectLines(options).hidesChecks === true
+  const pasts: Past[] = []
+  let object = name
+  const open = async (host?: string): Promise<void> => {
+    const source = await readPastSource(host === undefined ? options : { ...options, host }, name)
+    object = source.object
+    pasts.push(await openPast(host === undefined ? source : { ...source, host }, since, hidesChecks))
+  }
+  if (hosts === undefined) await open()
+  else await readEachHost({ hosts, warn: (text) => printMessage(terminal, `warning: ${text}`) }, open)
+  const lines: HostLine[] = []
+  for await (const line of mergePasts(pasts)) {
+    if (terminal.closed?.aborted === true) break
+    if (json !== true) terminal.out(printable(terminal, `${lineText(line)}\n`))
+    else if (lines.push(line) > MAX_JSON_LINES)
+      throw new Refusal('Usage', `there are more than ${MAX_JSON_LINES} lines since then`, {
+        fix: 'choose a later time, or omit --json'
+      })
+  }
+  const searched = pasts.map(({ reach }) => reach)
+  // The empty content sends this text to stderr if the lines go to a pipe, so that grep does not hide it.
+  return { json: { object, lines, searched }, text: searched.map(describeReach).join('\n'), content: '' }
+}
+
 export async function logs(options: LogsOptions, name: string, terminal: Terminal): Promise<Answer> {
-  const { follow, json } = options
+  const { follow, json, since } = options
+  if (since !== undefined && follow === true) throw conflict('--since exits after the last line, and --follow does not')
+  if (since !== undefined) return await logsSince(options, since, name, terminal)
   // A script that reads the output to its end would wait forever, so a hint is printed if stdout is not a terminal.
   let needsHint = follow === undefined && terminal.columns?.() === undefined
   for await (const { object, lines } of await openLogs(options, name, terminal)) {

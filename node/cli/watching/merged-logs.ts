@@ -15,12 +15,17 @@ export interface HostLogs {
   warn(text: string): void
 }
 
-/** A host that fails causes a warning. @throws Refusal if every host fails */
-async function readAll({ hosts, open, warn }: HostLogs, take: (batch: Batch) => unknown): Promise<void> {
-  const read = async (host: string): Promise<undefined> => {
-    for await (const { object, lines } of await open(host))
+const readAll = (logs: HostLogs, take: (batch: Batch) => unknown): Promise<void> =>
+  readEachHost(logs, async (host) => {
+    for await (const { object, lines } of await logs.open(host))
       await take({ object, lines: lines.map((line) => ({ ...line, host })) })
-  }
+  })
+
+/** A host that fails causes a warning. @throws Refusal if every host fails */
+export async function readEachHost(
+  { hosts, warn }: Omit<HostLogs, 'open'>,
+  read: (host: string) => Promise<void>
+): Promise<void> {
   let failures = 0
   const readOrWarn = async (host: string): Promise<void> => {
     const refusal = await read(host).catch(toRefusal)

@@ -42,7 +42,7 @@ export interface RemoteLog extends LineSelection {
   follows: boolean
 }
 
-function findDestination(context: FleetContext | undefined, name: string, object: string): string {
+export function findDestination(context: FleetContext | undefined, name: string, object: string): string {
   const onHost = option(
     'inspect',
     'otherwise',
