@@ -23,8 +23,8 @@ export const HANG_MS = 30_000
 const GATEWAY_TIMEOUT = 504
 
 /**
- * A path of long polls may also take writes, which respond quickly, and the head of a response may be followed by the news at once.
- * A drain leaves this much time for either.
+ * A poll may find its news at once, its path may also take writes, and the head of a response may be followed by the news. A drain
+ * leaves this much time for each of these, because a queue loses the job that it was handing to an interrupted poll.
  */
 const PARKED_MS = 500
 const INTERRUPTED = new CallError('Cancelled', 'the long poll was interrupted, because the object is stopping')
@@ -84,7 +84,7 @@ export class RequestWatch {
 
   /** Whether a drain may interrupt the request instead of waiting for it. */
   isParked(now: number): boolean {
-    return this.isMovable || (this.awaitsNews && now - this.#waitingSince >= PARKED_MS)
+    return this.awaitsNews && now - this.#waitingSince >= PARKED_MS
   }
 
   /** Called when a drain interrupts a long poll, which is not the fault of the version. */

@@ -8,6 +8,8 @@ const pathSchema = z
   .string(`this is not a path; ${ADVICE}`)
   .max(200)
   .regex(/^(?=\/)(\/(\*|[\w.~%!$&'()+,;=:@-]+))*\/?$/, `this is not a path; ${ADVICE}`)
+  // Routers write a parameter as `:id`. The bundle gets `*` instead, which peers of 0.9.0 understand too.
+  .overwrite((path) => path.replaceAll(/(?<=\/):[^/]+/g, '*'))
 
 export const longPollsSchema = z
   .array(pathSchema, 'expected a list of paths; write it as in [/poll]')

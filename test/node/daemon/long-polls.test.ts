@@ -173,14 +173,11 @@ for (const way of ['connection', 'calls'] as const)
       for (const respond of waiting.values()) respond()
       assert.deepEqual(await stopped, { cut: 0 })
       await start(2)
-      const [poll, ...writes] = await Promise.all(requests.map(({ reply }) => reply))
-      assert.ok(writes.every((one) => one === 'version 1'))
-      // The process drains the calls itself, after the polls have gone.
-      assert.equal(poll, way === 'connection' ? 'version 1' : 'version 2')
+      for (const { reply } of requests) assert.equal(await reply, 'version 1')
     })
 
     if (way === 'connection')
-      it('responds to a GET at once if the peer is shutting down', async () => {
+      it('responds to a GET instead of holding it if the peer is shutting down', async () => {
         const { reply } = await park('/poll')
         const closed = gateway.close(LONG_MS)
         await new Promise(setImmediate)
@@ -211,8 +208,13 @@ for (const way of ['connection', 'calls'] as const)
     })
   })
 
-describe('Y56 a long poll that cannot go on to the next version', () => {
+describe('Y56 a long poll during a drain', () => {
   const counter = { count() {}, failureOf: () => undefined, isLongPoll: () => true }
+
+  it('gets time to receive the news that was ready when it arrived, even if it could go on to the next version', () => {
+    const watch = new RequestWatch(counter, 0, '/poll', 'GET')
+    assert.deepEqual([watch.isMovable, watch.isParked(100), watch.isParked(500)], [true, false, true])
+  })
 
   it('is not interrupted while its client is still sending', () => {
     const watch = new RequestWatch(counter, 0, '/poll', 'POST')

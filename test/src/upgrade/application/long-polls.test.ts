@@ -10,6 +10,11 @@ describe('the paths of long polls (SPEC Y56)', () => {
       assert.ok(!isLongPoll(paths, target), target)
   })
 
+  it('may name their parameters as routers do', () => {
+    const paths = longPollsSchema.parse(['/rooms/:id', '/:team/jobs/:id.json/wait', '/v1/jobs:wait'])
+    assert.deepEqual(paths, ['/rooms/*', '/*/jobs/*/wait', '/v1/jobs:wait'])
+  })
+
   it('are refused if they could never match', () => {
     assert.ok(longPollsSchema.safeParse(['/', '/a.php', '/*/poll/', '/v1/jobs:wait']).success)
     for (const path of ['', 'poll', 'GET /poll', '/poll?wait=1', '/poll*', '/a/**', '//poll', '/rooms/{id}'])
