@@ -73,6 +73,8 @@ export type SettledRoute = Exclude<Route, { by: 'waiting' }>
 export interface ProxyListener {
   /** Defined only if requests are being recorded. */
   readonly tap?: ((head: RequestHead) => Tap | undefined) | undefined
+  /** Sees the heads before they are forwarded, and may change their texts. Only the listener of a smoke test has it. */
+  readonly heads?: { onRequest(head: RequestHead): void; onResponse(head: RequestHead, response: ResponseHead): void }
   /** Called once for each request. Returns the error response if it must not be forwarded, and otherwise undefined. */
   problemOf(head: Pick<RequestHead, 'method' | 'host'>): Problem | undefined
   route(): Route
@@ -386,6 +388,7 @@ export class ProxyConnection implements PassedRequest {
         return
       }
       const head = readRequestHead(this.#unread.toString('latin1', 0, length))
+      this.#listener.heads?.onRequest(head)
       const problem = this.#listener.problemOf(head)
       if (problem === undefined) this.#admit(head, length)
       else this.#refuse(problem, head.method)
@@ -628,6 +631,7 @@ export class ProxyConnection implements PassedRequest {
     exchange.response = response
     exchange.partial = EMPTY
     watchResponse(exchange.watch, head, response)
+    this.#listener.heads?.onResponse(head, response)
     if (response.cause !== undefined) this.#listener.logCause(response.cause)
     // A client that has not received `100 Continue` will not send its body.
     const isUnsent = head.expects && !head.body.isOver
@@ -695,6 +699,7 @@ export class ProxyConnection implements PassedRequest {
     exchange.phase = 'tunnel'
     exchange.response = response
     watchResponse(exchange.watch, exchange.head, response)
+    this.#listener.heads?.onResponse(exchange.head, response)
     this.#client.write(`${response.text}Upgrade: ${response.upgrade ?? ''}\r\nConnection: Upgrade\r\n\r\n`, 'latin1')
     if (rest.length > 0) this.#write(exchange.socket!, rest)
     if (this.#unread.length > 0) this.#passRequest(exchange, this.#unread)

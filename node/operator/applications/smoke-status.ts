@@ -25,5 +25,7 @@ export function describeSmokeTest(peer: Peer, { manifest, version, hash }: Entry
     return report?.version === version && report.state === 'passed'
   }
   const hosts = peer.standings.hosts.list(object).map((host) => host.peer)
-  return { smokeTest: { object, state: 'passed', peers: hosts.filter(hasPassed) } }
+  const peers = hosts.filter(hasPassed)
+  const wasOnlyRedirected = peers.some((id) => peer.annexOf(id).smokeTests?.[object]?.wasOnlyRedirected)
+  return { smokeTest: { object, state: 'passed', peers, ...(wasOnlyRedirected && { wasOnlyRedirected }) } }
 }

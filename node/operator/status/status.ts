@@ -299,6 +299,8 @@ export interface SmokeTestStatus {
   /** How the test has ended on the first of the hosts that have failed it, and its last lines with the secrets masked. */
   reason?: string
   output?: string
+  /** Set if the test has passed on a host where it has met only redirects to HTTPS. */
+  wasOnlyRedirected?: true
 }
 
 export interface LoggedUpgrade {

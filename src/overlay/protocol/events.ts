@@ -360,6 +360,7 @@ export type Event =
       number: number
       outcome: 'passed' | 'failed' | 'interrupted'
       failure?: SmokeFailure | undefined
+      wasOnlyRedirected?: true | undefined
     }
   /** The bundle of a later release says that it corrects this release (L46). */
   | { type: 'corrected'; version: number; entry: string }

@@ -8,7 +8,9 @@ export const MAX_SMOKE_OUTPUT = 600
 /** A test is `skipped` on a host that follows the first ones, and once its outcome no longer matters. */
 export const smokeTestSchema = z.object({
   version: versionSchema,
-  state: z.enum(['due', 'passed', 'failed', 'skipped'])
+  state: z.enum(['due', 'passed', 'failed', 'skipped']),
+  /** Set if the test has passed, although it has met only redirects to HTTPS. Releases up to 0.9.0 ignore this field. */
+  wasOnlyRedirected: z.literal(true).optional()
 })
 
 export const smokeFailureSchema = z.object({

@@ -298,7 +298,7 @@ const APPLICATION_KEYS = {
       .string(HOST_ADVICE)
       .regex(/^\w[\w.-]{0,252}(:\d{1,5})?$/, HOST_ADVICE)
       .optional()
-      .describe('The name in the Host header of health checks. The default is 127.0.0.1.'),
+      .describe('The name in the Host header of health checks and smoke tests. The default is 127.0.0.1.'),
     feature: { name: 'health-host', since: '0.8.0' }
   },
   /** The paths whose requests wait for news, like '/poll'. A `*` stands for one segment. It needs peers of release 0.9.0. */

@@ -17,6 +17,7 @@ import { serveInProcess } from '../../calls/in-process-upstream.ts'
 import type { Running } from '../../calls/object-service.ts'
 import type { RunningCore } from '../../running-core.ts'
 import type { FindAsset } from '../assets/asset-search.ts'
+import type { SmokeRequests } from './smoke-requests.ts'
 
 export interface SmokeListenerInit extends Pick<RunningCore, 'changes'> {
   object: string
@@ -25,6 +26,7 @@ export interface SmokeListenerInit extends Pick<RunningCore, 'changes'> {
   waitMs: number
   serving(object: string): Running | undefined
   findAsset: FindAsset
+  requests: SmokeRequests
   log(message: string): void
 }
 
@@ -32,17 +34,21 @@ export class SmokeListener implements ProxyListener, Disposable {
   readonly order = new RequestOrder()
   readonly overwritesForwardedFor = false
   readonly isClosing = false
+  readonly heads: SmokeRequests
   readonly #init: SmokeListenerInit
   readonly #connections = new Set<ProxyConnection>()
   readonly #services = new WeakMap<Running, Service>()
 
   constructor(init: SmokeListenerInit) {
     this.#init = init
+    this.heads = init.requests
   }
 
   accept(client: Socket): void {
     // A socket loses its options on the way from another process.
     client.allowHalfOpen = true
+    // A socket that is already closed has no address.
+    if (client.localPort !== undefined) this.heads.ownHost = `${client.localAddress}:${client.localPort}`
     const connection = new ProxyConnection(client, this)
     this.#connections.add(connection)
     client.once('close', () => this.#connections.delete(connection))

@@ -6,6 +6,7 @@ import type { Effect, EventOf } from '../../../../src/overlay/protocol/events.ts
 import { MAX_SMOKE_OUTPUT, MAX_SMOKE_REASON } from '../../../../src/overlay/protocol/smoke-facts.ts'
 import { parseDuration } from '../../../../src/schedule/duration.ts'
 import { withDefaults } from '../../../../src/upgrade/application/application-description.ts'
+import { ONLY_HTTPS_REDIRECTS } from '../../../../src/upgrade/application/smoke-test.ts'
 import { readDescription } from '../../../bundles/description-file.ts'
 import { commandVersion } from '../../../host/chain-plan.ts'
 import type { ServerHost } from '../../../host/server-host.ts'
@@ -18,7 +19,7 @@ import type { SmokeListenerInit } from './smoke-listener.ts'
 import type { Tasks } from './tasks.ts'
 
 type Requested = Extract<Effect, { type: 'smoke-test' }>
-type Ending = Pick<EventOf<'smoke-tested'>, 'outcome' | 'failure'>
+type Ending = Pick<EventOf<'smoke-tested'>, 'outcome' | 'failure' | 'wasOnlyRedirected'>
 
 export interface SmokeRunnerInit
   extends Pick<RunningCore, 'core' | 'loop' | 'logs' | 'post' | 'changes'>,
@@ -76,9 +77,10 @@ export class SmokeRunner {
   async #test({ object, version }: Requested, stopped: AbortSignal): Promise<Ending> {
     const { core, loop, tasks, host, logs } = this.#init
     const { SmokeListener } = await import('./smoke-listener.ts')
+    const { SmokeRequests } = await import('./smoke-requests.ts')
     const schema = core.schemaFor(object, version)
     const { module } = await commandVersion(schema, object, version, (sha256) => loop.bundles.codeOf(sha256))
-    const { smokeTest } = withDefaults(readDescription(module) ?? { requires: [] })
+    const { smokeTest, healthHost } = withDefaults(readDescription(module) ?? { requires: [] })
     if (smokeTest === undefined) return failWith('it is missing from the bundle')
     const { command: words, limit = DEFAULT_LIMIT } = smokeTest
     const limitMs = parseDuration(limit)!
@@ -93,17 +95,19 @@ export class SmokeRunner {
     if (command instanceof Error) return failWith(`it could not start: ${command.message}`)
     command.endInput()
     const log = (message: string): void => logs.objects.info({ object, version }, message)
-    using listener = new SmokeListener({ ...this.#init, object, version, waitMs: limitMs, log })
+    const requests = new SmokeRequests(healthHost)
+    using listener = new SmokeListener({ ...this.#init, object, version, waitMs: limitMs, requests, log })
     void passConnections(command, (client) => listener.accept(client)).catch((error) => listener.onFault(error))
     const isLate = await awaitEnd(task, limitMs, stopped)
     const lines = tail.listLines(command.mask)
     const keep = host.openLog?.(object, `${object}@${version} smoke test`, () => undefined)
     for (const line of lines) keep?.(line, {})
-    if (isLate) return failWith(`it has not finished within ${limit}`, lines)
+    const cause = requests.wereOnlyRedirected ? `${ONLY_HTTPS_REDIRECTS}; ` : ''
+    if (isLate) return failWith(`${cause}it has not finished within ${limit}`, lines)
     if (task.isEndedByPeer) return INTERRUPTED
     const { code, reason } = await command.ended
-    if (code === 0) return { outcome: 'passed' }
-    return failWith(code === null ? reason : `it has exited with code ${code}`, lines)
+    if (code === 0) return { outcome: 'passed', ...(requests.wereOnlyRedirected && { wasOnlyRedirected: true }) }
+    return failWith(cause + (code === null ? reason : `it has exited with code ${code}`), lines)
   }
 }
 

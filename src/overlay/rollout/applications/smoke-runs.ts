@@ -57,7 +57,8 @@ export class SmokeRuns {
     return this.#publish(objects) ? now : next
   }
 
-  onEnded(hosted: TestedObject, { number, outcome, failure }: EventOf<'smoke-tested'>, now: number): void {
+  onEnded(hosted: TestedObject, ending: EventOf<'smoke-tested'>, now: number): void {
+    const { number, outcome, failure, wasOnlyRedirected } = ending
     const { object, smokeTest } = hosted.state
     const run = this.#runs.get(object)
     if (run?.number !== number || smokeTest?.entry !== run.entry) return
@@ -68,7 +69,8 @@ export class SmokeRuns {
     this.#runs.delete(object)
     // A retry applies only to the failures before it, so one that has arrived during the run does not count.
     const retries = this.#context.statements.retries(run.entry, this.#context.self)
-    hosted.persistState({ ...hosted.state, smokeTest: { ...smokeTest, state: outcome, retries, failure } })
+    const ended = { ...smokeTest, state: outcome, retries, failure, ...(wasOnlyRedirected && { wasOnlyRedirected }) }
+    hosted.persistState({ ...hosted.state, smokeTest: ended })
   }
 
   #advance(hosted: TestedObject, now: number): number {
@@ -138,7 +140,11 @@ export class SmokeRuns {
       return entries.length === 0 ? undefined : Object.fromEntries(entries)
     }
     this.#context.annex = changedFields(this.#context.annex, {
-      smokeTests: byObject(({ version, state }) => ({ version, state })),
+      smokeTests: byObject(({ version, state, wasOnlyRedirected }) => ({
+        version,
+        state,
+        ...(wasOnlyRedirected && { wasOnlyRedirected })
+      })),
       smokeFailures: byObject(({ version, failure }) => failure && { version, ...failure })
     })
     return true

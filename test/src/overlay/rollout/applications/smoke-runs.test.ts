@@ -68,6 +68,23 @@ class TestedShop {
 const otherThan = (host: string): string => HOSTS.find((one) => one !== host)!
 
 describe('L53 the smoke test of a release on real cores', () => {
+  it('L53: the other host learns that a test has passed with nothing but redirects, also after a restart', () => {
+    const shop = new TestedShop()
+    shop.ship()
+    const { host, number } = shop.takeRun()
+    shop.network.step(host, {
+      type: 'smoke-tested',
+      object: 'Shop',
+      number,
+      outcome: 'passed',
+      wasOnlyRedirected: true
+    })
+    shop.network.restart(host)
+    shop.network.join(...HOSTS)
+    shop.hosts.settle()
+    for (const one of HOSTS) assert.equal(shop.hosts.status(one).log[1]!.smokeTest?.wasOnlyRedirected, true)
+  })
+
   it('halts the release again if it fails after a retry, until a further retry has passed', () => {
     const shop = new TestedShop()
     shop.failTwice()
