@@ -11,6 +11,11 @@ const HINTS: Partial<Record<Key, string>> = {
   hosts: 'write "one", or "each" to give every host its own data'
 }
 
+/** It is only a comment, because an API may have no front page, and a host no curl. The header passes a site that forces HTTPS. */
+const SMOKE_TEST = `# Few visitors cannot show that a release works, so let the canary request a page that reads your data:
+# smokeTest: curl -fsS -o /dev/null -H X-Forwarded-Proto:https $UPSTART_URL/
+`
+
 export const listMissing = (guesses: readonly Guess[]): Key[] =>
   KEYS.filter((key) => HINTS[key] !== undefined && guesses.every((one) => one.key !== key))
 
@@ -32,5 +37,5 @@ export function formatServiceFile(guesses: readonly WrittenGuess[], revert: stri
     const line = formatEntry(key, found.value)
     return key === 'migrate' && revert !== undefined ? [line, `# ${formatEntry('revert', revert)}`] : [line]
   })
-  return lines.join('')
+  return lines.join('') + SMOKE_TEST
 }

@@ -57,6 +57,7 @@ import {
 import { adviseOnListeners, hostKindOf, type ListenerAdvice, listNewServices } from './missing-listeners.ts'
 import { describeRehearsals, warnOfMissingGuards, warnOfMissingSpace } from './rehearsal-verdict.ts'
 import { warnOfMissingSandbox } from './sandbox-warnings.ts'
+import { summarizeSmokeTest } from './smoke-summary.ts'
 import { TrafficWatch } from './traffic-watch.ts'
 import { summarizeWeakCheck } from './weak-check.ts'
 
@@ -334,7 +335,9 @@ export class DeployReport {
     )
     const rollout = summarizeRollout({ ...status, canaries }, this.#definition)
     const weakCheck = summarizeWeakCheck(this.#before, status, manifest.version)
-    const evidence = [...this.#evidence, rollout, weakCheck, ...(this.#watch?.summarize(status) ?? []), { urgent }]
+    const smokeTest = summarizeSmokeTest(status, this.#definition)
+    const watched = this.#watch?.summarize(status) ?? []
+    const evidence = [...this.#evidence, smokeTest, rollout, weakCheck, ...watched, { urgent }]
     const room = MAX_LINES - FIXED_LINES - this.#remarkLines - urls.length - notes.length - next.length
     const lines = formatEvidence(evidence, steps.options.verbose === true ? Number.POSITIVE_INFINITY : room)
     const text = [...lines, ...urls, waited.forecast.text].join('\n')

@@ -102,10 +102,6 @@ export function summarizeRollout(status: Status, { version, classes }: UpgradeDe
   const evidence: Required<Evidence> = { checked: [], unchecked: [], urgent: [], notes: [] }
   const upgrade = status.log.find((one) => one.version === version)
   const { classes: logged = [], servers = [], ordered = [], migrateOnce, smokeTest } = upgrade ?? {}
-  const testers = smokeTest?.peers.map((peer) => peerArgument(status, peer)) ?? []
-  if (smokeTest?.state === 'passed')
-    evidence.checked.push(testers.length === 0 ? 'the smoke test' : `the smoke test on ${formatSome(testers)}`)
-  if (smokeTest?.state === 'skipped') evidence.unchecked.push('the smoke test, because the release was hastened')
   if (migrateOnce?.state === 'succeeded')
     evidence.checked.push(`"migrateOnce" has succeeded on ${peerArgument(status, migrateOnce.peer)}`)
   if (upgrade !== undefined && hasBrokenOldCode(status, upgrade))

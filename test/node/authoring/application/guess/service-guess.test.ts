@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { chmodSync, mkdtempSync, readFileSync, symlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { parseServiceFile } from '../../../../../node/authoring/application/service-file.ts'
 import { removeDirectory } from '../../../../harness/removal.ts'
 import { Repository } from '../../../../harness/repository.ts'
 import { inProcess } from '../../../cli/in-process.ts'
@@ -28,6 +29,13 @@ describe('upstart init --app', () => {
     assert.match(readFileSync(app.path('upstart-service.yaml'), 'utf8'), /^name: Shop\ncommand: node web.js\n/)
     assert.match(out, /guesses: .*command, migrate from Procfile/)
     assert.match(out, /note: add node_modules to .gitignore/)
+  })
+
+  it('L53: it proposes a smoke test, which is valid once its comment sign is removed', async () => {
+    app.write(SHOP)
+    assert.match((await run('--one')).out, /^ {2}# smokeTest: /m)
+    const text = readFileSync(app.path('upstart-service.yaml'), 'utf8').replace('# smokeTest', 'smokeTest')
+    assert.match(String(parseServiceFile('file', Buffer.from(text)).settings.smokeTest), /^curl .* \$UPSTART_URL\/$/)
   })
 
   it('it says how to prepare the hosts for a database server before it says to deploy', async () => {
