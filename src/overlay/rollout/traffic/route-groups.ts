@@ -21,6 +21,7 @@ export type Slugs = readonly string[]
 type Segments = readonly string[]
 
 export const isGroup = (route: string): boolean => route.includes(ANY_NAME)
+export const isTopLevel = (route: string): boolean => route.indexOf('/') === route.lastIndexOf('/')
 export const isDiverted = (route: string): boolean => route.endsWith(DIVERTED)
 export const isWord = (segment: string): boolean => segment !== '' && segment !== ANY_ID && segment !== ANY_NAME
 
@@ -90,7 +91,7 @@ export function listFamilies(page: string, slugs: Slugs): string[] {
  */
 export function learnSlugs(known: Slugs, added: readonly string[], pages: () => readonly string[]): Slugs {
   const toShape = (page: string): Segments => listShapes(page, known).at(-1)!
-  const deep = added.filter((page) => page.indexOf('/') < page.lastIndexOf('/'))
+  const deep = added.filter((page) => !isTopLevel(page))
   if (deep.length === 0) return known
   const shapes = pages().map(toShape)
   const found = deep.slice(0, MAX_PROBES).flatMap((page) => findSlugs(toShape(page), shapes))

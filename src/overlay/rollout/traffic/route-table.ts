@@ -5,7 +5,7 @@
  */
 import { type CallCounts, failureRate } from '../../../schedule/traffic-comparison.ts'
 import { addRefusals, DIVERTED, type Refusals, type RouteCalls, RouteWindow } from '../../protocol/route-window.ts'
-import { isDiverted, isGroup, learnSlugs, listGroups, type Slugs } from './route-groups.ts'
+import { isDiverted, isGroup, isTopLevel, learnSlugs, listGroups, type Slugs } from './route-groups.ts'
 import { type CheckedWords, listLegacyNames } from './route-names.ts'
 
 /** A route is broken only after this many failures, and only if it had this many successes before the upgrade. */
@@ -142,7 +142,7 @@ function groupRequests(
   const hasLegacy = [...index.values()].some(({ isLegacy }) => isLegacy)
   for (const requests of window) {
     const page = attribute(requests.route, index)
-    const groups = listGroups(page, slugs)
+    const groups = standsAlone(index.get(page), requests) ? new Map([[page, false]]) : listGroups(page, slugs)
     if (hasLegacy && !isDiverted(page))
       for (const name of listLegacyNames(page)) if (index.get(name)?.isLegacy) groups.set(name, false)
     for (const [route, isSpare] of groups) {
@@ -151,6 +151,15 @@ function groupRequests(
     }
   }
   return { grouped: grouped.list(), spare }
+}
+
+/**
+ * Posts at the top level share it with the health check, the icon and the feed, whose many successes would hide their failures. An
+ * established page there is judged by itself, and speaks for the others only when it fails or recovers.
+ */
+function standsAlone(page: CountedRoute | undefined, requests: RouteCalls): boolean {
+  if (page === undefined || !isTopLevel(page.route) || isDiverted(page.route)) return false
+  return countSuccesses(page) >= LEAST_SUCCESSES && page.streak === undefined && successesIn(requests) > 0
 }
 
 /** In a group, each page fails or is refused only once, because one page says nothing about the others. */

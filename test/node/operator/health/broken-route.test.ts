@@ -219,6 +219,20 @@ describe('a route that fails on the canary', function () {
     assert.deepEqual(causesIn(shop.serve(6, post('hello', 500), PAGES)), [])
   })
 
+  it('S65: posts at the top level count as one route, however often the other pages there succeed', () => {
+    const others: Requests = { ...PAGES, 'GET /health': [5, 200], 'GET /favicon.ico': [5, 200], 'GET /feed/': [1, 200] }
+    const posts = [...'abcde'].map(
+      (name) =>
+        (status: number): Requests => ({ ...others, [`GET /on-${name}/`]: [1, status] })
+    )
+    const shop = onTrial(Object.assign({}, ...posts.map((post) => post(200))))
+    for (const post of posts) shop.serve(1, post(500), others)
+    assert.match(shop.alarms()[0]!.cause!, /^5 of 5 requests for GET \/\*\* /)
+    assert.deepEqual(causesIn(shop.serve(MINUTE, others)), ['route'])
+    for (const post of posts) shop.serve(1, post(200), others)
+    assert.deepEqual(causesIn(shop), [])
+  })
+
   it('S65: a cleared release stays good, and its guard protects the host that is behind', () => {
     const shop = onTrial()
     shop.state({ what: 'pause', target: null })
