@@ -13,7 +13,7 @@ import { isConclusive } from '../../../src/schedule/traffic-comparison.ts'
 import { shortened } from '../../../src/waiting-times.ts'
 import { countdown } from '../../host-protocol/deadlines.ts'
 import { listAbandoned } from '../../operator/health/abandoned-requests.ts'
-import { suspectOf } from '../../operator/health/fleet-health.ts'
+import { healthOfVersion, suspectOf } from '../../operator/health/fleet-health.ts'
 import { formatForecast } from '../../operator/health/headline.ts'
 import { unobservedIn } from '../../operator/health/unobserved.ts'
 import { withProblems } from '../../operator/problems/earlier-releases.ts'
@@ -84,6 +84,8 @@ export interface Reading {
   awaitsGuard?: boolean
   /** Whether only abandoned requests speak against the version, as they do while a cache is cold. */
   awaitsResponses?: boolean
+  /** Whether the failures behind a halt may be a passing outage. Waiting shows either their end, or that the version is the suspect. */
+  awaitsSuspect?: boolean
 }
 
 type UpgradeReading = Reading & Omit<WaitResult, 'outcome' | 'reason'> & { notes: string[] }
@@ -103,6 +105,9 @@ const GUARD_PATIENCE = 4
 
 /** A halt that rests only on abandoned requests gets this multiple of the settling time to end by itself. */
 const RESPONSE_PATIENCE = 8
+
+/** How long a command waits to learn whether the failures behind a halt last. */
+const SUSPECT_MS = 120_000
 
 /** Lets a command demand more of a roll-out than the forecast does. @param isLast whether the time has run out */
 export type Review = (forecast: Forecast, status: Status, isLast: boolean) => Forecast
@@ -144,7 +149,10 @@ export function readOutcome(told: Status, name: string, review?: Review, isLast 
   const isUndecided = halt === null || halt.cause === 'route'
   const awaitsGuard = outcome === 'waits for you' && isUndecided && hasFewFailures(status, canaries)
   const awaitsResponses = outcome === 'waits for you' && listAbandoned(status, version ?? 0, found.peers).length > 0
-  return { ...result, outcome, text, notes, hasRestarted, mayRecover, awaitsPeer, awaitsGuard, awaitsResponses }
+  const awaitsSuspect =
+    halt !== null && healthOfVersion(status.health ?? [], halt.object, halt.version)?.ground === 'brief failures'
+  const waits = { mayRecover, awaitsPeer, awaitsGuard, awaitsResponses, awaitsSuspect }
+  return { ...result, outcome, text, notes, hasRestarted, ...waits }
 }
 
 /** Whether calls have failed on a canary, but too few for the verdict of its guard. */
@@ -190,7 +198,7 @@ export class Settling {
    * @param isLast Whether the command has no time left. A version that hangs must then still count as halted.
    */
   isFinal(reading: Pick<Reading, 'outcome'> & Partial<Reading>, at: number, isLast = false): boolean {
-    const { outcome, hasRestarted, mayRecover, awaitsPeer, awaitsGuard, awaitsResponses } = reading
+    const { outcome, hasRestarted, mayRecover, awaitsPeer, awaitsGuard, awaitsResponses, awaitsSuspect } = reading
     if (outcome !== this.#outcome) {
       this.#since = at
       this.#awaitsResponses = false
@@ -200,7 +208,8 @@ export class Settling {
     if (outcome === undefined || awaitsPeer === true) return false
     if ((outcome === 'done' && !hasRestarted) || outcome === 'aborted') return true
     const settledMs = this.#settledMs * (awaitsGuard === true ? GUARD_PATIENCE : 1)
-    return at - this.#since >= Math.max(settledMs, mayRecover ? RECOVERY_MS : 0, isLast ? 0 : this.patienceMs)
+    const patienceMs = Math.max(this.patienceMs, awaitsSuspect === true ? shortened(SUSPECT_MS) : 0)
+    return at - this.#since >= Math.max(settledMs, mayRecover ? RECOVERY_MS : 0, isLast ? 0 : patienceMs)
   }
 }
 

@@ -31,6 +31,7 @@ interface AttemptCalls {
   /** The HTTP requests in the window that the core treats specially. */
   requests: { probes?: number; failedProbes?: number; rejected?: number; abandoned?: number }
   routes?: RouteWindow | undefined
+  responses?: RouteWindow | undefined
   maskSecrets?: Mask | undefined
   /** The error of the last failed call in the window. */
   error: unknown
@@ -116,6 +117,13 @@ export class CallMetrics {
     else counted.routes.count(route, outcome === 'failed')
   }
 
+  onResponse(object: string, attempt: number, route: string, isRejected: boolean, maskSecrets?: Mask): void {
+    const counted = this.#callsOf(object, attempt)
+    counted.responses ??= new RouteWindow()
+    counted.maskSecrets = maskSecrets
+    counted.responses.count(route, isRejected)
+  }
+
   /**
    * Flushes the window when a process stops for an upgrade, because its last calls belong to the baseline against which the
    * next version is compared.
@@ -126,9 +134,9 @@ export class CallMetrics {
   }
 
   #flush(object: string, counted: AttemptCalls): void {
-    const { attempt, window, requests, routes, error, timer } = counted
+    const { attempt, window, requests, routes, responses, error, timer } = counted
     clearTimeout(timer)
-    counted.routes = undefined
+    counted.routes = counted.responses = undefined
     Object.assign(counted, { window: new CallWindow(), requests: {}, error: undefined, timer: undefined })
     if (window.calls === 0) return
     const { calls, failed, durations } = window
@@ -141,6 +149,7 @@ export class CallMetrics {
       durations,
       ...requests,
       ...(routes && { routes: withoutSecrets(routes, counted.maskSecrets) }),
+      ...(responses && { responses: withoutSecrets(responses, counted.maskSecrets) }),
       ...(failed === 0 ? {} : { fault: this.#describeFault(object, attempt, error) })
     })
   }

@@ -52,6 +52,8 @@ export interface ServedCallsInit {
     onCallEnded(object: string, attempt: number, error: unknown, durationMs?: number, kind?: RequestKind): void
     /** Follows `onCallEnded` for a request to an application. */
     onRouteEnded?(object: string, attempt: number, route: string, outcome: RouteOutcome, maskSecrets?: Mask): void
+    /** Follows it too if that request was `rejected` or `accepted`. */
+    onResponse?(object: string, attempt: number, route: string, isRejected: boolean, maskSecrets?: Mask): void
   }
   /** Called when an application has responded to a client's request of `/` without a failure. */
   onFrontPage?(object: string, version: number, status: number): void
@@ -133,7 +135,7 @@ export class ServedCalls {
         process?.rareChecks?.onClientRequest(hasHung(error) ? undefined : http?.status)
         if (latest.attempt === attempt && !isOfLaterVersion(error))
           latest.streak.count(isFault(error), totals.lastCallMs)
-        if (latest.attempt === attempt && http !== undefined) this.#countRoute(object, served, http, error)
+        if (latest.attempt === attempt && http !== undefined) this.#countRoute(object, served, http, error, kind)
         totals.calls += 1
         if (kind === 'probe') totals.probes = (totals.probes ?? 0) + 1
         if (kind === 'probe' && isFault(error)) totals.failedProbes = (totals.failedProbes ?? 0) + 1
@@ -160,13 +162,16 @@ export class ServedCalls {
     }
   }
 
-  #countRoute(object: string, { attempt, version, process }: Served, http: HttpFacts, error: unknown): void {
+  #countRoute(object: string, served: Served, http: HttpFacts, error: unknown, kind: RequestKind | undefined): void {
+    const { attempt, version, process } = served
     if (process?.application === undefined) return
     const { method = 'GET', target, status } = http
+    const route = routeOf(method, target)
+    if (kind === 'rejected' || kind === 'accepted')
+      this.#init.metrics.onResponse?.(object, attempt, route, kind === 'rejected', process.maskSecrets)
     const outcome = judgeRequest(method, status, error, process)
     if (outcome === undefined) return
     const hasWorked = outcome === 'worked' && status !== undefined
-    const route = routeOf(method, target)
     const suffix = hasWorked && isDiverted(route, status) ? DIVERTED : ''
     this.#init.metrics.onRouteEnded?.(object, attempt, route + suffix, outcome, process.maskSecrets)
     if (hasWorked && route === 'GET /') this.#init.onFrontPage?.(object, version, status)

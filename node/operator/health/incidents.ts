@@ -67,6 +67,7 @@ function readHosts(status: Status, object: string, isExplained: IsExplained): Ho
         isExplained: isExplained(host.peer, object),
         traffic: readTraffic(host.traffic?.[object]),
         hadWorked: hadWorked(host.traffic?.[object]),
+        mayPass: host.traffic?.[object]?.mayPass === true,
         crashingWorker: readWorkers(host, object),
         failsAfterRun: host.oldCodeFailures?.[object]?.version === version || isOldCodeCrashing(status, host, object)
       }

@@ -17,6 +17,8 @@ export interface HostSigns {
   traffic?: 'witness' | 'unreported' | undefined
   /** Whether the requests that fail now had worked at this version. */
   hadWorked?: boolean
+  /** Whether the version had served requests before its failures, and those are not yet known to last. */
+  mayPass?: boolean
   /** Set while a worker keeps crashing. `steady` means that it had run well before. */
   crashingWorker?: 'steady' | 'unproven' | undefined
   /** Whether the host reports that its code has been failing since the `migrateOnce` of a later release. */
@@ -53,6 +55,7 @@ const CONCLUSIONS: Readonly<Record<Ground, { suspect: Suspect; origin: Origin }>
   'no witness': { suspect: 'none', origin: 'unclear' },
   'no baseline': { suspect: 'none', origin: 'unclear' },
   'one route': { suspect: 'none', origin: 'unclear' },
+  'brief failures': { suspect: 'none', origin: 'unclear' },
   untested: { suspect: 'none', origin: 'unclear' }
 }
 
@@ -100,8 +103,11 @@ function findGround(incident: Incident): Ground | undefined {
   if (incident.hasFailedSmokeTest) return 'only this version'
   if (halt === 'no-baseline') return 'no baseline'
   if (halt === 'route' && affected.every(hasBadCalls)) return 'one route'
-  return compareHosts(incident, affected)
+  const ground = compareHosts(incident, affected)
+  return ground === 'only this version' && halt === 'errors' && mayAllPass(affected) ? 'brief failures' : ground
 }
+
+const mayAllPass = (hosts: Hosts): boolean => hosts.length > 0 && hosts.every((one) => hasBadCalls(one) && one.mayPass)
 
 /** Decides between the version and its hosts. @param affected is empty if only a stored report speaks against the version */
 function compareHosts(incident: Incident, affected: Hosts): Ground {

@@ -505,6 +505,7 @@ export type Ground =
   | 'no witness'
   | 'no baseline'
   | 'one route'
+  | 'brief failures'
   | 'untested'
 
 /** The suspect in fewer words: `changed` stands for `shared` and `migration`, and `unclear` stands for `none`. */

@@ -93,8 +93,9 @@ function reportOf(peer: Peer, record: PeerRecord, object: string): TrafficReport
   const own = record.peer === peer.id ? peer.objects.get(object)?.traffic?.report(peer.now) : undefined
   const published = trafficAt(peer.lastAnnexOf(record.peer), object, version)
   if (own?.version !== version) return published
-  // The mark belongs to the published alarm, which lasts longer than the figures that have raised it.
-  return published?.onlyAbandoned === true ? { ...own, onlyAbandoned: true } : own
+  // The marks belong to the published alarm, which lasts longer than the figures that have raised it.
+  const { onlyAbandoned, mayPass } = published ?? {}
+  return { ...own, ...(onlyAbandoned && { onlyAbandoned }), ...(mayPass && { mayPass }) }
 }
 
 export function peerTraffic(peer: Peer, record: PeerRecord): Record<string, TrafficReport> {

@@ -440,6 +440,8 @@ export type Event =
       abandoned?: number
       /** The requests of an application, by route. */
       routes?: readonly RouteCalls[]
+      /** An application's responses that were judged for `rejected`, by route. Those with a 4xx status are `failed`. */
+      responses?: readonly RouteCalls[]
     }
   /** The recent calls, by the versions whose code has taken part in them (SPEC S68). */
   | { type: 'attributed'; adapted: readonly AdaptedCalls[]; missing: readonly MissingCalls[] }

@@ -66,6 +66,8 @@ export interface TrafficReport {
   readonly requests?: CallCounts | undefined
   /** Set if the failures behind an alarm are requests that their clients have abandoned. Releases up to 0.8.0 omit it. */
   readonly onlyAbandoned?: true | undefined
+  /** Set if an application had served requests before its alarm, and the failures are not yet known to last. Releases up to 0.9.0 omit it. */
+  readonly mayPass?: true | undefined
   /** Releases up to 0.7.0 neither publish nor read this field. */
   readonly routeFindings?: RouteFindings | undefined
 }
@@ -126,6 +128,7 @@ const reportSchema = z.object({
   hasRecovered: lenient(z.literal(true)),
   requests: lenient(figuresSchema),
   onlyAbandoned: lenient(z.literal(true)),
+  mayPass: lenient(z.literal(true)),
   routeFindings: lenient(routeFindingsSchema)
 })
 

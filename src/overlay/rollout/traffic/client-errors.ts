@@ -2,6 +2,9 @@
  * Notices when a new version rejects the requests that its predecessor accepted. A 4xx status usually blames the client,
  * so it is not a failure. But if the responses go from almost no 4xx to mostly 4xx with an upgrade, the clients have not changed.
  * The 4xx responses then count as failed calls, which the guards of every release already act on.
+ *
+ * A crawler or a client with an expired login also causes a wave of 4xx responses, but the usual visitors are still served. The routes
+ * of an application tell the two apart.
  */
 import { formatPercent } from '../../../format.ts'
 import {
@@ -11,6 +14,8 @@ import {
   MOST_WEIGHT,
   mostlyFails
 } from '../../../schedule/traffic-comparison.ts'
+import type { RouteCalls } from '../../protocol/route-window.ts'
+import { indexRoutes, NO_ROUTES, type RouteTable, successesIn } from './route-table.ts'
 
 /** The share of 4xx responses before the upgrade up to which there were "almost none". */
 const FEW = 0.1
@@ -21,7 +26,10 @@ const NEW_MS = 15 * 60_000
 
 /** In these counts, `failed` is the number of 4xx responses. */
 export interface ClientErrors {
+  /** The recent responses, without the 4xx responses of routes that had no success before the upgrade. */
   readonly recent: CallCounts
+  /** It is positive if the routes that now give a 4xx status had more of the earlier traffic than those that still work. */
+  readonly loss?: number
   readonly usual: CallCounts
   /** The length of the period that the counts cover. */
   readonly ms: number
@@ -32,9 +40,31 @@ export interface ClientErrors {
 const NO_COUNTS: CallCounts = { calls: 0, failed: 0 }
 const NONE: ClientErrors = { recent: NO_COUNTS, usual: NO_COUNTS, ms: 0, hasJumped: false }
 
+export interface Responses extends CallCounts {
+  readonly ms: number
+  /** Only an application has its responses counted by route. */
+  readonly routes?: readonly RouteCalls[] | undefined
+}
+
+const findWeight = (earlier: CallCounts, keptCalls: number): number => Math.min(1, keptCalls / earlier.calls)
+
 function addTo(earlier: CallCounts, keptCalls: number, window: CallCounts): CallCounts {
-  const weight = Math.min(1, keptCalls / earlier.calls)
+  const weight = findWeight(earlier, keptCalls)
   return { calls: weight * earlier.calls + window.calls, failed: weight * earlier.failed + window.failed }
+}
+
+/** Each route weighs as much as its successes before the upgrade, however often one client requests it now. */
+function weighRoutes({ calls, failed, routes }: Responses, table: RouteTable): CallCounts & { loss: number } {
+  if (routes === undefined) return { calls, failed, loss: 0 }
+  const index = indexRoutes(table)
+  let rejected = 0
+  let loss = 0
+  for (const one of routes) {
+    const weight = successesIn(index.get(one.route)?.before ?? NO_COUNTS)
+    if (weight > 0) rejected += one.failed
+    loss += weight * (2 * failureRate(one) - 1)
+  }
+  return { calls: calls - failed + rejected, failed: rejected, loss }
 }
 
 /**
@@ -43,15 +73,19 @@ function addTo(earlier: CallCounts, keptCalls: number, window: CallCounts): Call
  */
 export function addResponses(
   known: ClientErrors = NONE,
-  window: CallCounts & { ms: number },
+  window: Responses,
   before: CallCounts | undefined,
-  soakMs: number
+  soakMs: number,
+  table: RouteTable = NO_ROUTES
 ): ClientErrors {
-  const recent = addTo(known.recent, RECENT_CALLS, window)
+  const usual = addTo(known.usual, MOST_WEIGHT, window)
+  const ms = known.ms + window.ms
   const isJudged = known.hasJumped || known.ms < NEW_MS + soakMs
-  const hasJumped =
-    isJudged && before !== undefined && failureRate(before) <= FEW && mostlyFails(recent) && failsMore(recent, before)
-  return { recent, usual: addTo(known.usual, MOST_WEIGHT, window), ms: known.ms + window.ms, hasJumped }
+  if (!isJudged || before === undefined || failureRate(before) > FEW) return { ...NONE, usual, ms }
+  const weighed = weighRoutes(window, table)
+  const recent = addTo(known.recent, RECENT_CALLS, weighed)
+  const loss = findWeight(known.recent, RECENT_CALLS) * (known.loss ?? 0) + weighed.loss
+  return { recent, loss, usual, ms, hasJumped: loss >= 0 && mostlyFails(recent) && failsMore(recent, before) }
 }
 
 export const describeJump = (before: CallCounts): string =>

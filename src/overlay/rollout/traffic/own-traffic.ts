@@ -43,6 +43,7 @@ import type { Baseline, RouteFindings, TrafficReport } from '../../protocol/traf
 import type { MigrationRuns } from '../applications/migration-runs.ts'
 import type { HaltReports } from '../standing/halt-reports.ts'
 import { addFailures, markAbandoned } from './abandoned-requests.ts'
+import { type AlarmWindow, ageAlarm, beginAlarm, markBrief } from './brief-failures.ts'
 import { addResponses, describeJump } from './client-errors.ts'
 import { expireRoutes, findOpenRoute, hadWorked } from './failed-routes.ts'
 import { ForgottenRoute } from './forgotten-route.ts'
@@ -261,6 +262,8 @@ export class ObjectTraffic {
       this.#runs!.suspects.onMeasured(current!.version, { ...measured, failed }, before, now)
     }
     this.#countRoutes(event)
+    const { routes = measured.responses && [] } = measured
+    if (routes !== undefined) this.#followAlarm({ calls, failed, routes, ms }, now)
     if (isOldCode) this.#publishOldCode(now)
     if (probes > 0) this.#history = { ...this.#history, probes: (this.#history.probes ?? 0) + probes }
     this.#dueAt = now
@@ -293,6 +296,25 @@ export class ObjectTraffic {
         this.#history = { ...this.#history, failedRoutes: expireRoutes(known, window.at) }
       this.#history = followRoutes(this.#history, window, this.#baseline, isPublished)
     }
+  }
+
+  /** The age lasts as long as the fleet sees the alarm. */
+  #followAlarm(window: AlarmWindow, now: number): void {
+    const { alarmAge: known, routeTable = NO_ROUTES } = this.#history
+    const baseline = this.#baseline
+    const isPublished = this.#published !== undefined && showsFailures(this.#published)
+    if (!isPublished && !showsFailures({ ...figuresIn(this.#history, baseline), baseline })) {
+      if (known !== undefined) this.#history = { ...this.#history, alarmAge: undefined }
+      return
+    }
+    const alarmAge =
+      known === undefined
+        ? beginAlarm(this.hasServedRequests)
+        : ageAlarm(known, window, routeTable, { before: baseline, limits: this.#demands.worse })
+    this.#history = { ...this.#history, alarmAge }
+    if (!alarmAge.isLasting || this.#published?.mayPass !== true) return
+    this.#persist(now)
+    this.#publish(this.#published, true)
   }
 
   #countRoutes({ routes: window, fault }: EventOf<'measured'>): void {
@@ -432,11 +454,12 @@ export class ObjectTraffic {
 
   /** Returns the failures of a window, which include its 4xx responses if those have jumped with the upgrade. */
   #countClientErrors(measured: EventOf<'measured'>, ms: number): Pick<EventOf<'measured'>, 'failed' | 'fault'> {
-    const { calls, failed, probes = 0, rejected } = measured
+    const { calls, failed, probes = 0, rejected, responses } = measured
     if (rejected === undefined) return measured
     const before = this.#baseline?.clientErrors
-    const window = { calls: calls - probes, failed: rejected, ms }
-    const clientErrors = addResponses(this.#history.clientErrors, window, before, this.#demands.soakMs)
+    const window = { calls: calls - probes, failed: rejected, routes: responses, ms }
+    const { clientErrors: known, routeTable } = this.#history
+    const clientErrors = addResponses(known, window, before, this.#demands.soakMs, routeTable)
     this.#history = { ...this.#history, clientErrors }
     return clientErrors.hasJumped ? { failed: failed + rejected, fault: describeJump(before!) } : measured
   }
@@ -651,7 +674,8 @@ export class ObjectTraffic {
   }
 
   #publish(report: TrafficReport | undefined, isUrgent: boolean): void {
-    this.#published = report && markAbandoned(report, this.#history.failureKinds)
+    const { failureKinds, alarmAge } = this.#history
+    this.#published = report && markBrief(markAbandoned(report, failureKinds), alarmAge)
     this.#publishedAt = this.#context.time
     const { annex, hosted } = this.#context
     const reports = hosted.flatMap(({ state, publishedTraffic: one }): [string, TrafficReport][] =>

@@ -25,7 +25,7 @@ import {
 /** By this time after a first failure, the hosts on the old version have said whether they have it too. */
 const HEARING_MS = WINDOW_MS + 2_000
 /** A route that has already worked on this version is more likely to be in a passing outage. */
-const OUTAGE_MS = 30_000
+export const OUTAGE_MS = 30_000
 /** After failures of nearly all requests, this many successes cannot be chance. */
 const FEW_SUCCESSES = 3
 export const MANY_SUCCESSES = 20

@@ -80,10 +80,11 @@ export interface TrafficHistory {
   readonly rise: Period
   /** Present once the `migrateOnce` of a later release has begun. `before` and `last` are the usual and the recent calls of that moment. */
   readonly oldCode?: OldCodeWatch & { readonly before: Period; readonly last: CallCounts; readonly hasFailed: boolean }
-  /** Only applications have these three. */
+  /** Only applications have these four. */
   readonly routeTable?: RouteTable
   readonly failedRoutes?: FailedRoutes
   readonly incident?: Incident
+  readonly alarmAge?: AlarmAge | undefined
 }
 
 /** An alarm about the failed requests of an application (`incident.ts`). */
@@ -97,6 +98,16 @@ interface Incident {
   /** The number of retries of the version that it has outlasted while it was open. */
   readonly retries?: number | undefined
 }
+
+/** What has happened since an application's error rate raised an alarm (`brief-failures.ts`). */
+export type AlarmAge =
+  | { readonly isLasting: true }
+  | {
+      readonly isLasting: false
+      readonly ms: number
+      /** The calls after a passing outage would have ended. */
+      readonly later: CallCounts
+    }
 
 const NONE: Period = { ...NO_CALLS, ms: 0 }
 

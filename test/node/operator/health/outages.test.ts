@@ -24,9 +24,9 @@ describe('the alarms of an application', function () {
     }
   })
 
-  it('S63: a route that has never worked, or one that fails only on the canary, is a fault of the version', () => {
+  it('S63: a route that has never worked, or one that keeps failing only on the canary, is a fault of the version', () => {
     const unproven = new Shop().serve(2, { 'GET /about': [10, 200] }).serve(4, BAD)
-    const alone = new Shop(true).serve(2, GOOD).serve(4, BAD, GOOD)
+    const alone = new Shop(true).serve(2, GOOD).serve(9, BAD, GOOD)
     for (const shop of [unproven, alone]) assert.match(shop.alarms()[0]!.text, /has a fault/)
     assert.equal(readOutcome(alone.status(), '2').halt?.blamesVersion, true)
   })

@@ -18,6 +18,7 @@ const WRITES = ROUTES.filter((route) => route.startsWith('POST'))
 /** The route of rank n gets 1/n of the requests of the first. */
 const REQUESTED = ROUTES.flatMap((route, at) => new Array<string>(Math.round(500 / (at + 1))).fill(route))
 const SOAK_MS = 60_000
+const WATCHED_MS = 180_000
 /**
  * With the code of upstart-peer 0.8.0, `soak` halts at least this many of the good releases, nearly all of them during a burst. Count
  * them again if the traffic changes.
@@ -57,8 +58,15 @@ function drawScan(random: Generator): Request {
   return random.chance(0.3) ? [`POST ${path}`, 403] : [`GET ${path}`, random.chance(0.1) ? 500 : 404]
 }
 
-/** Returns the causes of all halts during the soak, however brief. @param broken a route that always fails on the canary */
-function soak(seed: number, broken?: string): Set<HaltCause> {
+interface Soaked {
+  /** The causes of all halts during the soak, however brief. */
+  causes: Set<HaltCause>
+  /** Whether the version was the suspect of a halt at any moment. */
+  wasSuspect: boolean
+}
+
+/** @param broken a route that always fails on the canary */
+function soak(seed: number, broken?: string): Soaked {
   const random = new Generator(seed)
   const perSecond = broken === undefined ? random.pick([0.5, 1, 2, 5, 20]) : 50
   const scattered = random.pick([0, 0.005, 0.01, 0.02])
@@ -107,35 +115,43 @@ function soak(seed: number, broken?: string): Set<HaltCause> {
   }
   const waiting = network.peer('peer-b')
   const causes = new Set<HaltCause>()
+  let wasSuspect = false
   // The windows of the two hosts end at different times.
   const offsetMs = random.below(WINDOW_MS)
-  const pass = (ms: number): void => {
+  const pass = (ms: number, isSoaking: boolean): void => {
     network.run(ms)
     const halt = waiting.haltOf(waiting.log.schema.at('Shop', 2)!, 'Shop')
-    if (halt !== undefined) causes.add(halt.cause)
+    if (halt === undefined) return
+    if (isSoaking) causes.add(halt.cause)
+    wasSuspect ||= fleet.status('peer-b').halts!.some(({ blamesVersion }) => blamesVersion)
   }
-  for (let fromMs = 0; fromMs < SOAK_MS; fromMs += WINDOW_MS) {
+  // `deploy` keeps watching a good version that has been halted.
+  const findEndMs = (): number => (broken === undefined && causes.size > 0 ? WATCHED_MS : SOAK_MS)
+  for (let fromMs = 0; fromMs < findEndMs(); fromMs += WINDOW_MS) {
     serve('peer-a', WINDOW_MS, (route, atMs) => onCanary(route, fromMs + atMs), visit('peer-a', fromMs))
-    pass(offsetMs)
+    pass(offsetMs, fromMs < SOAK_MS)
     serve('peer-b', WINDOW_MS, (route, atMs) => onOld(route, fromMs + offsetMs + atMs), visit('peer-b', fromMs))
-    pass(WINDOW_MS - offsetMs)
+    pass(WINDOW_MS - offsetMs, fromMs < SOAK_MS)
   }
-  return causes
+  return { causes, wasSuspect }
 }
 
 /** The guard names a route only if no other rule halts the release. */
-function countHalts(releases: number, broken?: string): { byTotals: number; byRoute: number } {
-  const halted = Array.from({ length: releases }, (_, seed) => soak(seed, broken)).filter(({ size }) => size > 0)
-  const byRoute = halted.filter((causes) => causes.size === 1 && causes.has('route')).length
-  return { byTotals: halted.length - byRoute, byRoute }
+function countHalts(releases: number, broken?: string): { byTotals: number; byRoute: number; suspected: number } {
+  const halted = Array.from({ length: releases }, (_, seed) => soak(seed, broken)).filter(
+    ({ causes }) => causes.size > 0
+  )
+  const byRoute = halted.filter(({ causes }) => causes.size === 1 && causes.has('route')).length
+  return { byTotals: halted.length - byRoute, byRoute, suspected: halted.filter(({ wasSuspect }) => wasSuspect).length }
 }
 
 describe('the guard of an application with 50 routes, scattered errors, shared bursts, scanners, expired logins and removed routes', function () {
   this.timeout(1_200_000)
 
-  it('S65: halts at most five more of 1,000 good releases than upstart-peer 0.8.0 does', () => {
+  it('S63, S65: of 1,000 good releases, halts at most five more than upstart-peer 0.8.0 does, and suspects at most ten', () => {
     const counts = countHalts(1000)
     assert.ok(counts.byTotals + counts.byRoute <= HALTED_BY_0_8_0 + 5 && counts.byRoute <= 5, JSON.stringify(counts))
+    assert.ok(counts.suspected <= 10, JSON.stringify(counts))
   })
 
   it('S65: halts the releases that break the rarest route, most of which the error rate misses', () => {

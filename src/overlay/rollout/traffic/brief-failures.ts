@@ -1,0 +1,52 @@
+/**
+ * Tells failures that may be a passing outage from those that last (SPEC S63). Both halt a roll-out. But a host on the old version
+ * often has too few requests to show a short outage, so its silence is no reason to roll back a version that has been serving well.
+ */
+import type { Worse } from '../../../schedule/schedule.ts'
+import { type CallCounts, failsMore, mostlyFails } from '../../../schedule/traffic-comparison.ts'
+import { shortened } from '../../../waiting-times.ts'
+import type { RouteCalls } from '../../protocol/route-window.ts'
+import type { TrafficReport } from '../../protocol/traffic-report.ts'
+import { showsFailures } from './incident.ts'
+import { countSuccesses, indexRoutes, type RouteTable } from './route-table.ts'
+import { OUTAGE_MS } from './route-watch.ts'
+import type { AlarmAge } from './traffic-history.ts'
+
+export interface AlarmWindow extends CallCounts {
+  readonly routes: readonly RouteCalls[]
+  readonly ms: number
+}
+
+const LASTING: AlarmAge = { isLasting: true }
+
+/** A version that has never served requests has no good state to return to. */
+export const beginAlarm = (hasServedRequests: boolean): AlarmAge =>
+  hasServedRequests ? { isLasting: false, ms: 0, later: { calls: 0, failed: 0 } } : LASTING
+
+/** Any visitor can invent pages that crash the application, for as long as they like. */
+function withoutUnknownPages({ calls, failed, routes }: AlarmWindow, table: RouteTable): CallCounts {
+  const index = indexRoutes(table)
+  const unknown = routes.filter(({ route }) => countSuccesses(index.get(route)) === 0)
+  const failures = unknown.reduce((sum, one) => sum + one.failed, 0)
+  const omitted = Math.min(failed, failures)
+  return { calls: calls - omitted, failed: failed - omitted }
+}
+
+/** @param standard the calls before the upgrade, and the guard's limits */
+export function ageAlarm(
+  age: AlarmAge,
+  window: AlarmWindow,
+  table: RouteTable,
+  standard: { before: CallCounts | undefined; limits: Worse | undefined }
+): AlarmAge {
+  if (age.isLasting) return age
+  if (age.ms < shortened(OUTAGE_MS)) return { ...age, ms: age.ms + window.ms }
+  const { before, limits } = standard
+  const { calls, failed } = withoutUnknownPages(window, table)
+  const later = { calls: age.later.calls + calls, failed: age.later.failed + failed }
+  const isLasting = mostlyFails(later) || (before !== undefined && failsMore(later, before, limits))
+  return isLasting ? LASTING : { ...age, later }
+}
+
+export const markBrief = ({ mayPass: _, ...report }: TrafficReport, age: AlarmAge | undefined): TrafficReport =>
+  age?.isLasting === false && showsFailures(report) ? { ...report, mayPass: true } : report
