@@ -77,6 +77,7 @@ function chooseRepeated(given: readonly GivenOption[]): GivenOption[] {
     nearest !== undefined || given.some(({ flag, values }) => flag === '--context' && values[0] !== 'none')
   const repeatsFlags = hasContext || hasPeer || given.some((one) => isDeciding(one) && one.hidesVariable)
   const isNeeded = ({ flag, values, isVariable, hidesVariable }: GivenOption): boolean => {
+    if (flag === '--from') return true
     if (flag !== '--context') return isVariable ? (flag === '--data' ? hasPeer : hasContext) : repeatsFlags
     const file = values[0] === 'none' ? undefined : resolve(values[0]!)
     if (isVariable) return nearest !== undefined && file !== nearest
@@ -189,6 +190,8 @@ export class CommandScope {
     const needsHost = place === 'its host' || isLocal || has('--data')
     // The paths of this machine mean nothing on a host, where the peer's configuration selects the fleet.
     if (has('--help') || place === 'named host' || (needsHost && !this.selection.isOnHost)) return []
+    // Such a command is for another fleet, as in the advice of `deploy --from`.
+    if (has('--context')) return []
     const flags = new Map(this.selection.flags)
     // A command without `--root` would otherwise reach the hosts of the context file, which is of another fleet.
     if (flags.has('--root') && !takesRoot(command) && !this.#hasContext()) flags.set('--context', ['none'])

@@ -4,7 +4,7 @@ type Program = typeof import('./command-line.ts')
 
 /** The word after these flags is their value. */
 const FLAG_WITH_VALUE =
-  /^--(for|settle|peer|root|context|sign|sign-with|as|ticket|identity|migrate-on|migrate-without|canary)$/
+  /^--(for|settle|peer|root|context|sign|sign-with|as|ticket|identity|migrate-on|migrate-without|canary|from)$/
 
 /**
  * Whether this is certainly `deploy` for the service file of this directory. Such a release loads the most modules, and unlike

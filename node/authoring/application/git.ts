@@ -143,12 +143,12 @@ export class Checkout {
     return { hash, subject: subject ?? '' }
   }
 
-  /** Tells whether the checked-out commit has the given one in its history. */
-  async compareWith(hash: string): Promise<Ancestry> {
+  /** Tells whether `own` has the given commit in its history. */
+  async compareWith(hash: string, own = 'HEAD'): Promise<Ancestry> {
     const holds = async (...args: string[]): Promise<boolean> => (await askGit(this.top, ...args)) !== undefined
     const isKnown = (await resolveCommit(this.top, hash)) !== undefined
-    if (isKnown && (await holds('merge-base', '--is-ancestor', hash, 'HEAD'))) return 'descends'
-    if (isKnown && (await holds('merge-base', '--is-ancestor', 'HEAD', hash))) return 'older'
+    if (isKnown && (await holds('merge-base', '--is-ancestor', hash, own))) return 'descends'
+    if (isKnown && (await holds('merge-base', '--is-ancestor', own, hash))) return 'older'
     if ((await askGit(this.top, 'rev-parse', '--is-shallow-repository')) === 'true') return 'shallow'
     return isKnown ? 'diverged' : 'not-fetched'
   }

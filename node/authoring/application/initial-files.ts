@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { withoutCompanionSuffix } from '../../../src/upgrade/application/application-paths.ts'
-import { initialPath, PRESUMED_FILE } from '../../../src/upgrade/application/initial-contents.ts'
+import { INITIAL_DIRECTORY, initialPath, PRESUMED_FILE } from '../../../src/upgrade/application/initial-contents.ts'
 import { describeFiles, isEnvironmentFile } from '../pack/checks/secrets.ts'
 import { type FoundFile, isFile } from '../pack/programs/file-trees.ts'
 import { withContents } from './file-examination.ts'
@@ -119,9 +119,9 @@ async function listIfKnown(checkout: Checkout, commit: string | null | undefined
   return await listTree(checkout.directory, commit)
 }
 
-async function listPresumed(paths: string[], presumed: string, checkout: Checkout): Promise<string[]> {
+async function listPresumed(paths: string[], presumed: string, checkout: Checkout | undefined): Promise<string[]> {
   if (presumed === 'none') return []
-  const tree = presumed === 'all' ? undefined : await listIfKnown(checkout, presumed)
+  const tree = presumed === 'all' || checkout === undefined ? undefined : await listIfKnown(checkout, presumed)
   return tree === undefined ? paths : paths.filter((path) => isInTree(tree, path))
 }
 
@@ -175,4 +175,20 @@ export async function packInitialFiles(
   const isNew = previous !== undefined && previous.record?.initial?.sha256 !== sha256
   const notes = isNew ? await listWithheld(initial, presumed, checkout, previous) : []
   return { files: [...directories, ...files], record: { sha256, presumed: presumption }, notes }
+}
+
+/** What the hosts count as received depends on the history of their fleet, so a release from another fleet gets its own list. */
+export async function promoteInitialFiles(
+  shipped: readonly ReleaseFile[],
+  record: InitialRecord | undefined,
+  checkout: Checkout | undefined,
+  previous: Predecessor | undefined
+): Promise<{ files: ReleaseFile[]; initial: InitialRecord }> {
+  const presumed = findPresumption(previous)
+  const paths = shipped
+    .filter(({ path, type }) => type === 'file' && path.startsWith(`${INITIAL_DIRECTORY}/`))
+    .map(({ path }) => path.slice(INITIAL_DIRECTORY.length + 1))
+  const contents = Buffer.from(JSON.stringify(await listPresumed(paths, presumed, checkout)))
+  const files = shipped.map((one) => (one.path === PRESUMED_FILE ? withContents(one, contents) : one))
+  return { files, initial: { sha256: record?.sha256 ?? null, presumed } }
 }

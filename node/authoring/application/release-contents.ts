@@ -26,7 +26,9 @@ export interface ReleaseContents {
   /** The hash of their paths, permissions and contents. */
   sha256: string
   checkout: Checkout | undefined
-  commit: Commit | undefined
+  commit: Pick<Commit, 'hash'> | undefined
+  /** Set if another fleet has provided the files. The checkout may then have another commit, or lack this one. */
+  isPromoted?: true
   hasUncommitted: boolean
   /** What the next release needs to know about this one, because its clone may lack the commit. */
   forSuccessor: Pick<ReleaseRecord, 'initial' | 'recent'>

@@ -21,7 +21,7 @@ import { listTakenBack } from '../../operator/status/status-evidence.ts'
 import { findRestored } from '../pack/rollback/restored-class.ts'
 import { isPlainService } from '../pack/rollback/rollback-plan.ts'
 import { containsChanges } from './contained-changes.ts'
-import { type Ancestry, isBlob } from './git.ts'
+import { type Ancestry, isBlob, resolveCommit } from './git.ts'
 import { type ReleaseRecord, readRecord } from './packed-release.ts'
 import { namesCommit, type ReleaseContents, shortCommit } from './release-contents.ts'
 import { type ReleaseFile, readWhole } from './release-files.ts'
@@ -66,7 +66,7 @@ function listVersions(upgrades: readonly RemoteUpgrade[], name: string): Service
 }
 
 /** Why a commit lacks the changes of the running one. A shallow clone can tell that if it has an ancestor of both. */
-type Gap = Exclude<Ancestry, 'descends' | 'shallow'> | 'not-in-shallow'
+type Gap = Exclude<Ancestry, 'descends' | 'shallow'> | 'not-in-shallow' | 'promoted-not-fetched'
 
 /** @returns a problem that the name of the running commit completes */
 function describeGap(gap: Gap, own: string, running: string): { problem: string; fix: Remedy } {
@@ -74,6 +74,11 @@ function describeGap(gap: Gap, own: string, running: string): { problem: string;
     return {
       problem: `${shortCommit(own)} ${gap === 'older' ? 'is older than' : 'does not descend from'}`,
       fix: advise('repair', 'merge that commit', system`git merge ${shortCommit(running)}`)
+    }
+  if (gap === 'promoted-not-fetched')
+    return {
+      problem: `this directory lacks the commit ${shortCommit(own)}, which is not known to descend from`,
+      fix: advise('repair', 'get that commit in a clone of the application', system`git fetch`)
     }
   const merge = step('fetch and merge it', system`git pull --no-rebase origin ${running}`)
   const [problem, pull] =
@@ -84,6 +89,12 @@ function describeGap(gap: Gap, own: string, running: string): { problem: string;
     problem,
     fix: [...advise('repair', 'get that commit', pull), option('repair', 'if it is on another branch', merge)]
   }
+}
+
+/** Whether the history of a release's commit is at hand. */
+async function hasOwnCommit({ checkout, commit, isPromoted }: ReleaseContents): Promise<boolean> {
+  if (isPromoted !== true) return true
+  return checkout !== undefined && (await resolveCommit(checkout.top, commit!.hash)) !== undefined
 }
 
 export class ReleaseHistory {
@@ -226,11 +237,14 @@ export class ReleaseHistory {
 
   /** A commit that has all changes of the running one counts as its descendant, as after a squash merge or a rebase. */
   async #compare(
-    { checkout, commit: own, files }: ReleaseContents,
+    contents: ReleaseContents,
     running: ServiceVersion,
     { commit, recent }: Pick<ReleaseRecord, 'recent'> & { commit: string }
   ): Promise<Ancestry | Gap> {
-    const ancestry = await checkout!.compareWith(commit)
+    const { checkout, commit: own, files, forSuccessor } = contents
+    if (own!.hash === commit || forSuccessor.recent?.ancestors.includes(commit)) return 'descends'
+    if (!(await hasOwnCommit(contents))) return 'promoted-not-fetched'
+    const ancestry = await checkout!.compareWith(commit, own!.hash)
     if (ancestry === 'descends' || ancestry === 'older') return ancestry
     let shipped: Uint8Array[] | undefined
     const findShipped = async (id: string): Promise<Uint8Array | undefined> => {
@@ -254,12 +268,12 @@ export class ReleaseHistory {
   }
 
   async #checkDescent(contents: ReleaseContents, running: ServiceVersion, isForced: boolean): Promise<string[]> {
-    const { checkout, commit } = contents
+    const { commit, isPromoted } = contents
     const record = await this.recordOf(running)
     const unchecked = `it could not be checked whether this release contains the changes of version ${running.version}`
     if (await isLost(this.originOf(running))) return [`${unchecked}, because no reachable peer has its code`]
     if (record?.commit == null) return commit === undefined ? [] : [`${unchecked}, because that version has no commit`]
-    if (commit === undefined) return [`${unchecked}, because this directory has no commit`]
+    if (commit === undefined) return [`${unchecked}, because ${isPromoted ? 'it' : 'this directory'} has no commit`]
     const theirs = `${shortCommit(record.commit)}, from which version ${running.version} was deployed`
     const ancestry = await this.#compare(contents, running, { ...record, commit: record.commit })
     if (ancestry === 'shallow') return [`${unchecked}, because this clone is shallow`]
@@ -270,7 +284,7 @@ export class ReleaseHistory {
     if (isForced)
       return [
         `this release takes back the changes of ${theirs}. It reverses no migration, so its code has to work on the current data`,
-        ...(await this.#warnOfAdapters(checkout!))
+        ...(await this.#warnOfAdapters(contents))
       ]
     const force = option('force', 'to take those changes back', step('force it', upstart`deploy --force`))
     const { problem, fix } = describeGap(ancestry, commit.hash, record.commit)
@@ -279,11 +293,14 @@ export class ReleaseHistory {
     })
   }
 
-  async #warnOfAdapters(checkout: NonNullable<ReleaseContents['checkout']>): Promise<string[]> {
+  async #warnOfAdapters(contents: ReleaseContents): Promise<string[]> {
     const last = this.versions.findLast((one) => hasAdapter(one) && this.originOf(one) === one)
     const commit = last && (await this.recordOf(last))?.commit
     const isUndone = last !== undefined && this.isTakenBack(last)
-    if (commit == null || isUndone || (await checkout.compareWith(commit)) === 'descends') return []
+    if (commit == null || isUndone) return []
+    const ancestry =
+      (await hasOwnCommit(contents)) && (await contents.checkout!.compareWith(commit, contents.commit!.hash))
+    if (ancestry === 'descends') return []
     return [
       `the adapter of version ${last!.version} still translates the requests of older clients for the API of ${shortCommit(commit)}, which this release may not have`
     ]

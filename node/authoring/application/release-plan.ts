@@ -19,6 +19,7 @@ import { nameRunHost } from '../../operator/applications/run-hosts.ts'
 import { toCommandWords } from '../../os/shell-line.ts'
 import type { FoundFile } from '../pack/programs/file-trees.ts'
 import type { BuildOutput } from './build-command.ts'
+import type { Predecessor } from './initial-files.ts'
 import { checkLost } from './lost-releases.ts'
 import { checkWishesMet, planNamedHosts } from './named-hosts.ts'
 import { checkNativeCode } from './native-code.ts'
@@ -54,6 +55,8 @@ export interface ReleaseOptions extends AdapterOptions {
   /** The id of the peer that runs `migrateOnce`. @default that of the previous run */
   migratingPeer?: string | undefined
   wishes?: HostWishes
+  /** Provides the files instead of a build. */
+  readContents?: ((previous: Predecessor | undefined) => Promise<ReleaseContents>) | undefined
   /** The flags that a remedy has to repeat. @default none */
   flags?: readonly string[]
 }
@@ -279,7 +282,8 @@ export async function planRelease(
   const given = await readAdapters(service, options, history)
   const previous = history.newest
   const readable = await history.findReadable()
-  const contents = await buildContents(service, output, readable && { record: await history.recordOf(readable) })
+  const predecessor = readable && { record: await history.recordOf(readable) }
+  const contents = await (options.readContents?.(predecessor) ?? buildContents(service, output, predecessor))
   const identify = (files: string): string => hash('sha256', JSON.stringify([files, settings, hosts.labels ?? null]))
   const record = beginRecord(service, contents, identify(contents.sha256), given?.sha256)
   const release = {

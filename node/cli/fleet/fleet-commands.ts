@@ -145,6 +145,7 @@ export const deployCommand = defineCommand<DeployOptions>({
   examples: {
     deploy: 'release the application here, as its upstart-service.yaml describes it',
     'deploy --past old-api.ts': 'release a breaking change of that application, with an adapter for its old clients',
+    'deploy --from staging/upstart-fleet.yaml': 'release the files that the staging fleet runs, without a build',
     'deploy shop': 'deploy the newest version in the directory shop',
     'deploy shop --dry-run': 'show what would change, and which members would restart',
     'deploy shop --undo-on-failure --for 2h':
@@ -158,6 +159,8 @@ export const deployCommand = defineCommand<DeployOptions>({
     reason: '',
     next: 'the commands to run next',
     'unchanged?': 'true if the fleet already had the contents of the service file',
+    'from?':
+      'with --from, the `name` and the `fleet`, and the `version`, `commit` and signing `keys` of the release there',
     'following?': 'the `peer` and the `name` of each offline host that will follow',
     'remedy?': 'the advice in the text, as a list of options',
     'obstacles?': 'as for `upstart inject`',
@@ -184,6 +187,7 @@ export const deployCommand = defineCommand<DeployOptions>({
         )
       )
       .option('--dry-run', 'only check the version and show what the peers would do; no signing key is needed')
+      .option('--from <file>', 'with a service file: release the files that the fleet of this context file runs')
       .option('--past <file>', 'with a service file: ship this adapter, which serves the clients of the previous API')
       .option(
         '--future <file>',

@@ -40,6 +40,12 @@ export class Steps<Options extends StepOptions = StepOptions> {
     this.context = invocation.context
   }
 
+  /** Returns steps that can read from another fleet, and that have none of the keys of this one. */
+  inFleetOf(context: FleetContext): Steps {
+    const options = { root: context.root, peer: context.addresses, ...context.credentials }
+    return new Steps({ ...this.#invocation, context }, options)
+  }
+
   say(text: string): void {
     this.terminal.progress?.('')
     printMessage(this.terminal, text)

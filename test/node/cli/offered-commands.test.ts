@@ -110,9 +110,9 @@ function listTemplates(): { path: string; literals: string[] }[] {
   return templates
 }
 
-/** These commands need no fleet, or run on a host whose configuration selects it. */
+/** These commands need no fleet, name their own, or run on a host whose configuration selects it. */
 const WITHOUT_CONTEXT =
-  /^upstart (help|fleet new|host archive|root new|keygen|check|dev|rehearse|sim|maintain|ready|lock|unlock|adopt|return|discard|backup|rescue|restore)\b| --data\b| --help\b/
+  /^upstart (help|fleet new|host archive|root new|keygen|check|dev|rehearse|sim|maintain|ready|lock|unlock|adopt|return|discard|backup|rescue|restore)\b| --(context|data|help)\b/
 
 describe('commands that messages suggest', () => {
   it('every command in a message exists, and so do its options', () => {

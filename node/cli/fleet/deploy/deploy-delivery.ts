@@ -47,6 +47,8 @@ const OTHER_SUSPECTS: Partial<Record<Suspect, string>> = {
 export interface DeployOptions extends FleetOptions, ReleaseOptions {
   for: number
   service?: string
+  /** The context file of the fleet whose release is promoted. */
+  from?: string
   strict: boolean
   effort?: string
   undo: boolean

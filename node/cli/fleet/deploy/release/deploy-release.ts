@@ -24,6 +24,7 @@ import { refuseRemovedData } from './deploy-removed-entries.ts'
 import { askForStrays, refuseStrays, refuseStraysBeforeBuild } from './deploy-strays.ts'
 import { listWarnings, listWarningsAfterBuild } from './deploy-warnings.ts'
 import { FleetReader } from './fleet-reader.ts'
+import { Promotion } from './promotion.ts'
 import { rebuildLost } from './rebuilt-release.ts'
 import { ReleaseDelivery } from './release-delivery.ts'
 import { ReleaseOutput } from './release-output.ts'
@@ -35,6 +36,10 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
   await using reader = new FleetReader(steps)
   await using background = new BackgroundWork(output)
   preparePacking(background)
+
+  const { from } = steps.options
+  await using promotion = from === undefined ? undefined : await Promotion.open(steps, service, from)
+  output.source = await promotion?.choose()
 
   const read = await reader.read(service.settings.name)
   refuseRemoved(service, read)
@@ -49,15 +54,18 @@ export async function deployRelease(steps: Steps<DeployOptions>, service: Servic
 
   // Without a build, the hosts search while this machine reads and packs its files.
   const strays = background.add('the search for stray files', askForStrays(steps, service, history, output))
-  if (service.settings.build !== undefined) {
+  if (service.settings.build !== undefined && promotion === undefined) {
     await refuseStraysBeforeBuild(await strays.join(), service, history)
     output.building(service.settings.build)
   }
 
   return await withScratchDirectory('release', async (scratch) => {
-    const plan = (upgrades: FleetUpgrades): Promise<Release> => planRelease(service, upgrades, options, output)
+    const readContents = await promotion?.download(scratch)
+    const plan = (upgrades: FleetUpgrades): Promise<Release> =>
+      planRelease(service, upgrades, { ...options, readContents }, output)
     const rebuilt = await rebuildLost({ service, fleet, plan }, scratch)
     const release = rebuilt?.release ?? (await plan(fleet))
+    await promotion?.check(release)
     const delivery = new ReleaseDelivery(steps, fleet, release, output.reportOn(release, fleet))
     if (rebuilt !== undefined) return output.finish(await delivery.sendAgain(rebuilt))
     if (release.isUnchanged) return output.finish(await delivery.awaitUnchanged())

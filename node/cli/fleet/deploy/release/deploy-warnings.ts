@@ -81,5 +81,6 @@ export async function listWarningsAfterBuild({
   restored
 }: Release): Promise<string[]> {
   const record = service.settings.node && restored && (await history.recordOf(restored))
-  return [...describeForeignBuild(service, hosts, contents.files), ...describeReplacedNode(service, record?.node)]
+  const ofBuild = contents.isPromoted ? [] : describeForeignBuild(service, hosts, contents.files)
+  return [...ofBuild, ...describeReplacedNode(service, record?.node)]
 }

@@ -13,6 +13,7 @@ import type { Steps } from '../../steps.ts'
 import type { DeployOptions } from '../deploy-delivery.ts'
 import { DeployReport } from '../deploy-report.ts'
 import { adviseOnNewClients, hostKindOf } from '../missing-listeners.ts'
+import type { PromotionSource } from './promotion.ts'
 
 /**
  * The output of a release until its version is defined, which covers the checks of the hosts and the build. It remembers its
@@ -21,6 +22,8 @@ import { adviseOnNewClients, hostKindOf } from '../missing-listeners.ts'
 export class ReleaseOutput implements BuildOutput {
   readonly #steps: Steps<DeployOptions>
   readonly #warnings: string[] = []
+  /** Where the release comes from, if it is promoted. */
+  source: PromotionSource | undefined
 
   constructor(steps: Steps<DeployOptions>) {
     this.#steps = steps
@@ -61,7 +64,7 @@ export class ReleaseOutput implements BuildOutput {
 
   /** The warnings have already been printed, so only the JSON gets them. */
   finish(answer: Answer): Answer {
-    return { ...answer, json: withNotes(answer, this.#warnings).json }
+    return { ...answer, json: { ...withNotes(answer, this.#warnings).json, ...(this.source && { from: this.source }) } }
   }
 }
 
