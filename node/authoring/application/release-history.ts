@@ -242,8 +242,10 @@ export class ReleaseHistory {
     { commit, recent }: Pick<ReleaseRecord, 'recent'> & { commit: string }
   ): Promise<Ancestry | Gap> {
     const { checkout, commit: own, files, forSuccessor } = contents
-    if (own!.hash === commit || forSuccessor.recent?.ancestors.includes(commit)) return 'descends'
-    if (!(await hasOwnCommit(contents))) return 'promoted-not-fetched'
+    if (!(await hasOwnCommit(contents))) {
+      const known = [own!.hash, ...(forSuccessor.recent?.ancestors ?? [])]
+      return known.includes(commit) ? 'descends' : 'promoted-not-fetched'
+    }
     const ancestry = await checkout!.compareWith(commit, own!.hash)
     if (ancestry === 'descends' || ancestry === 'older') return ancestry
     let shipped: Uint8Array[] | undefined
