@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -216,28 +216,5 @@ describe('upstart secrets on a practice fleet (SPEC C68)', function () {
         ),
       120_000
     )
-  })
-
-  it('Y70: a host that returns without its secrets waits, and takes the current release when they arrive', async () => {
-    const peer = new LocalPeer(join(directory, '.upstart/practice-2'))
-    const readStatus = async (): Promise<Status> =>
-      JSON.parse((await inProcess(shop.directory, ['status', '--json'], 'upstart')).out)
-    const recordIn = ({ peers }: Status) => peers.find(({ name }) => name === 'practice-2')!.objects['Shop']!
-    await peer.stop()
-    await until('it is offline', async () => (await readStatus()).peers.some(({ missed }) => missed), 120_000)
-    shop.commit('Fix a bug', { 'fix.txt': 'fixed' })
-    await upstart('deploy --accept-absent')
-    rmSync(fileOf('practice-2'))
-    await peer.start(join(directory, '.upstart/root.json'), ['--name', 'practice-2', '--group', 'practice'])
-    await until('it waits', async () => recordIn(await readStatus()).why?.kind === 'provision', 120_000)
-    const waiting = await readStatus()
-    assert.deepEqual([recordIn(waiting).failed, recordIn(waiting).crashes], [[], undefined])
-    assert.match(
-      waiting.fleetProblems!.find(({ kind }) => kind === 'held')!.fix!,
-      /upstart secrets FILE .*--host practice-2/
-    )
-    await send('KEY=hunter-7\nURL=hunter-url\n', 0, '--host practice-2')
-    const isCurrent = ({ version, serving }: ReturnType<typeof recordIn>) => serving && version === waiting.head.version
-    await until('it has caught up', async () => isCurrent(recordIn(await readStatus())), 120_000)
   })
 })
