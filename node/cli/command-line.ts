@@ -23,7 +23,6 @@ import {
 import { CommandScope, readSelection } from './command-scope.ts'
 import type { Connect } from './connection.ts'
 import { CONTEXT_FILE, contextOption, FleetSelection } from './fleet-selection.ts'
-import { withHeartbeat } from './heartbeat.ts'
 import { addHelp, HELP } from './help-screens.ts'
 import { HostDefaults } from './host-defaults.ts'
 import { conflict, hasOption, rootOption } from './options.ts'
@@ -83,7 +82,8 @@ function createProgram(init: ProgramInit, plain: Terminal, words: readonly strin
         ? { ...terminal, out: (text: string | Uint8Array) => plain.out(text) }
         : terminal
       try {
-        writeAnswer(output, isJson, await (hasHeartbeat ? withHeartbeat(output, act) : act(output)))
+        const heartbeat = hasHeartbeat ? await import('./heartbeat.ts') : undefined
+        writeAnswer(output, isJson, await (heartbeat?.withHeartbeat(output, act) ?? act(output)))
       } catch (error) {
         throw selection.explainRefusal(error)
       }
