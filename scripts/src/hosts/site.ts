@@ -115,9 +115,10 @@ interface Section {
   commands: string[]
 }
 
-/** Returns the sections of a page, each with its indented commands. A command continues after a backslash. */
+/** Returns the sections of a page, each with its indented commands outside of fenced blocks. A command continues after a backslash. */
 function sectionsOf(path: string): Section[] {
   return readFileSync(path, 'utf8')
+    .replaceAll(/^```.*?^```$/gms, '')
     .split(/^#{2,} /m)
     .map((section) => {
       const code = [...section.matchAll(/^ {4}(.+)$/gm)].map(([, line]) => line!).join('\n')
