@@ -98,7 +98,7 @@ export async function awaitProgram(
   if (code === 0) return
   const own = marker === undefined ? errors() : errors().split(marker).at(-1)!
   // The client of a master says nothing when the connection breaks.
-  const isCut = code === SSH_FAILED && own !== errors()
+  const isCut = code === SSH_FAILED && marker !== undefined
   const silence = isCut ? 'the connection was lost' : `exit code ${code}`
   throw refuse(code, own.trim().split('\n').slice(-SHOWN_LINES).join('\n') || silence)
 }

@@ -159,7 +159,9 @@ describe('the ssh connection of a command', function () {
   it("C64: a master that does not persist is used only while the user's own session runs", async () => {
     configure('ControlMaster yes', `ControlPath ${at('own')}`)
     assert.deepEqual([(await run(STEPS)).logins, existsSync(at('own'))], [1, false])
+    const before = countInLog('Accepted publickey')
     execFileSync(at('bin/ssh'), ['-f', '-N', 'web'], { stdio: 'ignore' })
+    await until('sshd has logged that session', () => countInLog('Accepted publickey') > before)
     assert.deepEqual([(await run(STEPS)).logins, control('check')], [0, 0])
   })
 })
