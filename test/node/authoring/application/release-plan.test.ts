@@ -57,7 +57,9 @@ describe('the plan of a release', function () {
   const applicationOf = async (settings: string) => (await plan(settings)).definition.classes[0]!.application
 
   it('U30: a service file can set every key of an application, and the release gets each of them', async () => {
-    for (const key of SETTABLE_KEYS) assert.ok(key in serviceSchema.shape, key)
+    const nested = SETTABLE_KEYS.filter((key) => !(key in serviceSchema.shape))
+    assert.deepEqual(nested, ['rehearsalVariables'])
+    assert.deepEqual(serviceSchema.shape.rehearse.parse({ variables: { A: 'b' } }), { variables: { A: 'b' } })
     assert.deepEqual(await applicationOf(MANY_KEYS), {
       data: ['db.sqlite3', 'media/'],
       scratch: ['*.bak', '/tmp/cache'],
