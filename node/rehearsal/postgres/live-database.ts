@@ -3,6 +3,7 @@
  * of a session, and then runs `pg_dump`, which reads in a read-only transaction.
  */
 import { join } from 'node:path'
+import type { Writable } from 'node:stream'
 import { formatSome } from '../../../src/format.ts'
 import { blame, NotRehearsed } from './obstacles.ts'
 import type { Access, Programs, Running } from './programs.ts'
@@ -227,7 +228,7 @@ export class LiveDatabase {
   }
 
   /** Starts to write a dump as SQL. It gives up instead of queueing behind a lock. */
-  dump(directory: string, flags: readonly string[]): Promise<Running> {
+  dump(directory: string, flags: readonly string[], output: Writable): Promise<Running> {
     const unread = this.#relations.filter((one) => !isCopied(one))
     const kept = this.facts.extensions.filter(({ name }) => !this.#omittedExtensions.includes(name))
     // Only PostgreSQL 17 can name those to leave out. A list of the others turns off large objects, unless they are asked for.
@@ -239,6 +240,6 @@ export class LiveDatabase {
       ...(this.#omittedExtensions.length === 0 ? [] : selection),
       ...flags
     ]
-    return this.#programs.start(words, this.#access)
+    return this.#programs.start(words, this.#access, output)
   }
 }

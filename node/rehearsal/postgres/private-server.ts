@@ -6,11 +6,9 @@
 import { randomBytes } from 'node:crypto'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { pipeline } from 'node:stream/promises'
 import { setTimeout as delay } from 'node:timers/promises'
-import { errorMessage, unlessCode } from '../../../src/error-codes.ts'
+import { unlessCode } from '../../../src/error-codes.ts'
 import { COPY_CERTIFICATE, COPY_DIRECTORY, COPY_KEY, COPY_PORT } from '../../host-protocol/database-copy.ts'
-import { keepSearchPath } from './dump-filter.ts'
 import { BUILT_IN, cronSettings, explainOmitted, findOmitted, type OmittedExtension } from './extensions.ts'
 import { type LiveDatabase, type LiveFacts, type LiveRelation, qualify } from './live-database.ts'
 import { blame, NotRehearsed } from './obstacles.ts'
@@ -47,6 +45,13 @@ const SESSION_OPTIONS = '-c jit=off -c work_mem=32MB -c statement_timeout=0'
 const STATE_LINE = 7
 const POLL_MS = 20
 const FIRST_TO_SELECT_EXTENSIONS = 14
+
+/**
+ * Keeps a dump from emptying the `search_path` of the session that loads it. A function that an index or a constraint calls may rely
+ * on that path, as most wrappers of `unaccent` do. The statement is among the first settings of a dump, so no row is searched for it.
+ */
+const EMPTY_PATH = "/^SELECT pg_catalog.set_config('search_path', '', false);$/"
+const KEEP_SEARCH_PATH = ['/usr/bin/env', 'sed', `1,${EMPTY_PATH}{${EMPTY_PATH}d;}`]
 
 /** Old rows need not meet such a constraint, but a load would check them. A child table follows its parent. */
 const NOT_VALID = `SELECT format('ALTER %s DROP CONSTRAINT %I', target, conname) AS drop,
@@ -250,10 +255,11 @@ export class PrivateServer {
     const { programs, installation, live } = this.#init
     const words = [...psqlWords(installation.directory), '--single-transaction', '--output=/dev/null', '--file=-']
     const loader = await programs.start(words, this.#accessTo(ORIGINAL, options))
-    const dump = await live.dump(installation.directory, flags)
-    const passed = pipeline(dump.child.stdout!, keepSearchPath, loader.child.stdin!).then(() => undefined, errorMessage)
+    const filter = await programs.start(KEEP_SEARCH_PATH, {}, loader.child.stdin!)
+    const dump = await live.dump(installation.directory, flags, filter.child.stdin!)
+    for (const { child } of [loader, filter]) child.stdin!.destroy()
     // If the loader fails first, the dump fails only because nobody reads it.
-    const [notLoaded, notDumped, notPassed] = await Promise.all([loader.failure, dump.failure, passed])
+    const [notLoaded, notDumped, notPassed] = await Promise.all([loader.failure, dump.failure, filter.failure])
     const reasons = [notDumped, notLoaded ?? notPassed].filter((one) => one !== undefined)
     if (reasons.length === 0) return
     const cause = new Error(reasons.join('\n'))

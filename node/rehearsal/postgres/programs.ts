@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import type { Writable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import type { NetworkAccess } from '../../../src/upgrade/permissions.ts'
 import { EtcCopies } from '../../host/etc-copies.ts'
@@ -47,7 +48,8 @@ export class Programs implements AsyncDisposable {
     this.#etc.update()
   }
 
-  async start(words: readonly string[], access: Access = {}): Promise<Running> {
+  /** @param output receives stdout directly, so that no data passes through this process */
+  async start(words: readonly string[], access: Access = {}, output?: Writable): Promise<Running> {
     if (this.#isClosed) throw new Error('the rehearsal has ended')
     const { network = false, readable = [], writable = [], mounts = {}, variables } = access
     const [program] = words
@@ -61,7 +63,7 @@ export class Programs implements AsyncDisposable {
     const child = spawn(command, args, {
       cwd: '/',
       env: { PATH: '/usr/bin:/bin', ...variables },
-      stdio: ['pipe', 'pipe', 'pipe', 'ignore', 'ignore', ...(isOutside ? NETWORK_PIPES : [])]
+      stdio: ['pipe', output ?? 'pipe', 'pipe', 'ignore', 'ignore', ...(isOutside ? NETWORK_PIPES : [])]
     })
     await once(child, 'spawn')
     const running = { child, failure: watch(child) }
