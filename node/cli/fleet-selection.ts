@@ -5,7 +5,7 @@
  */
 
 import { existsSync, lstatSync, statSync } from 'node:fs'
-import { dirname, join, relative, resolve } from 'node:path'
+import { basename, dirname, join, relative, resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import { Refusal, toRefusal } from '../../src/errors.ts'
 import { shortHash } from '../../src/names.ts'
@@ -88,6 +88,14 @@ export const contextOption = (): Option =>
     'UPSTART_CONTEXT'
   )
 
+/** A `root.json` that git tracks may lack the newest roots. A root that was derived from it offline would repeat a version. */
+async function findNewestRoot(listed: string): Promise<string> {
+  const copy = join(dirname(listed), 'newest-root.json')
+  if (basename(listed) !== 'root.json' || !existsSync(copy)) return listed
+  const { chooseRootFile } = await import('../fleet/newest-root.ts')
+  return await chooseRootFile({ listed, copy })
+}
+
 /** Fills in a command's missing options from the context file, and prints which fleet the command is about to change. */
 export class FleetSelection {
   readonly #program: Command
@@ -134,8 +142,10 @@ export class FleetSelection {
   }
 
   async #complete(command: Command): Promise<void> {
-    const root = command.getOptionValue('root') as string | undefined
-    if (!takesRoot(command) || root === undefined) return
+    const given = command.getOptionValue('root') as string | undefined
+    if (!takesRoot(command) || given === undefined) return
+    const root = await findNewestRoot(given)
+    if (root !== given) command.setOptionValueWithSource('root', root, command.getOptionValueSource('root')!)
     const found = this.#found
     // Without a context file, the line that identifies the fleet is printed only on a terminal, so that existing scripts see
     // the same output as before.

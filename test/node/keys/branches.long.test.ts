@@ -92,6 +92,8 @@ describe('a root file that git tracks', function () {
     const { error } = await inProcess(fleet.directory, ['inject', 'next.json'], 'upstart')
     shellIn(fleet.directory, 'git checkout -q older && git checkout -q main')
     assert.equal(await readVersion(), 2)
+    const offline = 'root rotate --context none --root .upstart/root.json --sign .upstart/root -o third.json --json'
+    assert.equal(JSON.parse((await inProcess(fleet.directory, offline.split(' '), 'upstart')).out).version, 3)
 
     writeFileSync(fleet.path('.upstart/newest-root.json'), '[')
     assert.equal(await readVersion(), 1)
