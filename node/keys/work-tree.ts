@@ -62,7 +62,7 @@ function addRules(file: string, rules: readonly string[]): void {
  * Lets git ignore private keys on every branch of their clone. A key need not exist yet, because it may be copied there later.
  * @returns a warning for each existing key that could not be protected
  */
-export function excludeKeys(keys: readonly string[]): string[] {
+export function excludeKeys(keys: readonly string[], noun = 'private key'): string[] {
   return [...new Set(keys)].flatMap((key) => {
     try {
       const place = findInWorkTree(key)
@@ -72,8 +72,8 @@ export function excludeKeys(keys: readonly string[]): string[] {
       return []
     } catch (error) {
       if (!isSystemError(error)) throw error
-      const problem = `git may not ignore the private key ${key} on other branches: ${errorMessage(error)}`
-      return existsSync(key) ? [`${problem}. Make that file writable, or move the key out of the work tree`] : []
+      const problem = `git may not ignore the ${noun} ${key} on other branches: ${errorMessage(error)}`
+      return existsSync(key) ? [`${problem}. Make that file writable, or move the ${noun} out of the work tree`] : []
     }
   })
 }
@@ -89,6 +89,13 @@ async function askGit({ top }: Place, ...args: string[]): Promise<boolean | unde
       else done(error.code === 1 ? false : undefined)
     })
   )
+}
+
+/** Lets git ignore a secrets file on every branch, if it does so on this one. @returns a warning if that fails */
+export async function keepIgnored(path: string): Promise<string[]> {
+  const place = findInWorkTree(path)
+  const isIgnored = place !== undefined && (await askGit(place, 'check-ignore', '--quiet', '--', `./${place.inner}`))
+  return isIgnored === true ? excludeKeys([path], 'secrets file') : []
 }
 
 /** Whether a change to a file may show up as a change of the repository. */

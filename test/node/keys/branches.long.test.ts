@@ -4,8 +4,11 @@ import { execFileSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { readServiceFile } from '../../../node/authoring/application/service-file.ts'
+import { readSecrets } from '../../../node/cli/applications/secrets/secrets-input.ts'
 import { FleetContext } from '../../../node/fleet/context-file.ts'
 import { openTrust } from '../../../src/trust/trust.ts'
+import { readPage } from '../../docs/pages.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { ContextFleet } from '../cli/context-fleet.ts'
 import { inProcess } from '../cli/in-process.ts'
@@ -57,6 +60,23 @@ describe('the keys of a fleet and the branches of its repository', function () {
       assert.equal(stageOnOlder(directory), '')
       shell('git checkout -q --detach', directory)
     }
+  })
+
+  it('C84: the command that the manual gives a colleague protects the keys that she has copied to her clone', async () => {
+    const [, command] = /In her own checkout.*? runs `upstart (\w+)`/.exec(readPage('docs/tasks/keys.md'))!
+    shell('git clone -q app clone && cp app/.upstart/release app/.upstart/operator clone/.upstart/', '.')
+    await upstart(command!, 'clone')
+    assert.equal(stageOnOlder('clone'), '')
+  })
+
+  it('C84: a secrets file that git ignores is ignored on an older branch too', async () => {
+    const settings =
+      'name: Shop\ncommand: serve\nhosts: each\nsecrets: { file: /etc/upstart-peer/shop.env, names: [A] }'
+    shell(`echo '${settings}' > upstart-service.yaml && echo '*.env' > .gitignore && ${COMMIT}`)
+    shell('echo A=secret > production.env')
+    const service = await readServiceFile(join(top, 'app/upstart-service.yaml'))
+    await readSecrets(service, join(top, 'app/production.env'), [])
+    assert.equal(stageOnOlder(), '')
   })
 
   it('C84: doctor reports a staged key, and a committed one until it is replaced', async () => {

@@ -12,6 +12,7 @@ import { findServiceFile, readServiceFile, type ServiceFile } from '../../../aut
 import { isEnvironmentFile } from '../../../authoring/pack/checks/secrets.ts'
 import { isFile, isInside } from '../../../authoring/pack/programs/file-trees.ts'
 import { listUnset, type WantedSecrets } from '../../../fleet/secrets-host.ts'
+import { keepIgnored } from '../../../keys/work-tree.ts'
 import {
   formatVariables,
   listAssignments,
@@ -205,6 +206,7 @@ export async function readSecrets(
     return unreadable(path, 'pass a file with lines like NAME=value')(error)
   })
   await refuseShippedFile(service, path)
+  const ofGit = path !== '-' && isFile(path) ? await keepIgnored(path) : []
   const label = labelOf(path)
   if (written.includes(0) || listInvalidVariables(written).length > 0)
     throw wrong(`${label} is not UTF-8 text`, 'save it as UTF-8')
@@ -224,5 +226,5 @@ export async function readSecrets(
   // A command that fails in a pipe leaves an empty input.
   if (Object.keys(parseVariables(contents.toString())).length === 0)
     throw wrong(`${label} sets no variable`, 'write lines like NAME=value')
-  return { path, contents, doubts, warnings: listWarnings(label, contents, listed) }
+  return { path, contents, doubts, warnings: [...ofGit, ...listWarnings(label, contents, listed)] }
 }
