@@ -19,6 +19,8 @@ import type { Release, ReleaseOptions } from '../../../../authoring/application/
 import type { ServiceFile } from '../../../../authoring/application/service-file.ts'
 import type { FleetContext } from '../../../../fleet/context-file.ts'
 import { keyNamesFor, signersText } from '../../../../keys/key-names.ts'
+import { suspectOf } from '../../../../operator/health/fleet-health.ts'
+import { withProblems } from '../../../../operator/problems/earlier-releases.ts'
 import { findRemovedName } from '../../../../operator/rollout/upgrade-end.ts'
 import { standingOf } from '../../../../operator/status/logged-standing.ts'
 import { findContext } from '../../../fleet-selection.ts'
@@ -37,15 +39,23 @@ export interface PromotionSource {
   keys: readonly string[]
 }
 
+/** A version keeps the standing `good` once it has worked, even if it fails now. */
+function findTrouble(history: ReleaseHistory, good: ServiceVersion): string | undefined {
+  if (history.isBarred || !history.isInstalled(good)) return 'held back'
+  const status = withProblems(history.fleet.status)
+  if (suspectOf(status, good.version) === 'version') return 'the likely cause of failures'
+  return status.halts?.some(({ version }) => version === good.version) === true ? 'halted' : undefined
+}
+
 /** Returns the version that the other fleet runs. @throws Refusal unless that version is good there */
-function chooseGood(history: ReleaseHistory, name: string, from: string): ServiceVersion {
+export function chooseGood(history: ReleaseHistory, name: string, from: string): ServiceVersion {
   const { newest, fleet } = history
   if (newest === undefined || findRemovedName(fleet.status, [name]))
     throw new Refusal('UnknownClass', `there is no service ${name}`)
   const { version } = newest
   const standing = standingOf(fleet.status, version) ?? 'unknown'
-  if (standing === 'good' && !history.isBarred && history.isInstalled(newest)) return newest
-  const state = standing === 'good' ? 'held back' : standing
+  const state = standing === 'good' ? findTrouble(history, newest) : standing
+  if (state === undefined) return newest
   const wait = advise('wait', 'wait for its outcome', upstart`wait ${version} --context ${from}`)
   throw new Refusal('CheckFailed', `version ${version} of ${name} is ${state}, and only a good release is promoted`, {
     ...(standing === 'on trial' && { fix: wait })
