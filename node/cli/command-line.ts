@@ -185,7 +185,11 @@ function usageError(error: unknown, program: Command, args: readonly string[]): 
   if (missing === rootOption().flags)
     return new Refusal('Usage', `${text} (or set ${variable})`, {
       fix: [
-        option('repair', null, step(`run this command in a directory with ${CONTEXT_FILE}, or ${help}`)),
+        option(
+          'repair',
+          null,
+          step(`run this command in a directory with ${CONTEXT_FILE}, pass --context FILE, or ${help}`)
+        ),
         option('repair', 'if you have no fleet yet', step('create one', upstart`fleet new NAME`))
       ],
       cause: error

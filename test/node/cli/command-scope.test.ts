@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { cp, mkdir, readFile, writeFile } from 'node:fs/promises'
+import { cp, mkdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { programOf } from '../../../node/cli/command-line.ts'
 import { CommandScope, type Selection } from '../../../node/cli/command-scope.ts'
 import { remedyLines } from '../../../node/cli/remedy-text.ts'
@@ -53,6 +53,12 @@ describe('the selection in printed commands', () => {
     const scope = scopeOf({ '--root': 'r', '--peer': 'p' })
     assert.equal(scope.scopeText('upstart status --peer q'), 'upstart status --root r --peer q')
     assert.equal(scope.scopeText('upstart tasks Shop --end 1'), 'upstart tasks --context none Shop --end 1')
+  })
+
+  it('C83: a command that names the context file of another fleet gets no flag of this one', () => {
+    const scope = scopeOf({ '--root': 'r', '--peer': 'p', '--from': 's.yaml' })
+    const advice = withFix(advise('wait', '', upstart`wait 2 --context s.yaml`))
+    assert.deepEqual(scope.scopeJson(advice), advice)
   })
 
   it('C83: a named service is added unless the command names one, and quoted fields stay as they are', () => {
@@ -117,6 +123,17 @@ describe('the selection of a command line', function () {
     process.env['UPSTART_CONTEXT'] = STAGING
     assert.equal(await readAdvice('status'), `upstart deploy --context ${STAGING}`)
     assert.equal(await readAdvice('status --context upstart-fleet.yaml'), 'upstart deploy --context upstart-fleet.yaml')
+  })
+
+  it('C83: a pasted command is refused where the context files are only in subdirectories', async () => {
+    const context = fleet.path('upstart-fleet.yaml')
+    const moved = fleet.path('blog/upstart-fleet.yaml')
+    await rename(context, moved)
+    try {
+      assert.match((await fleet.upstart('undo Shop', 2)).error.message, /pass --context FILE/)
+    } finally {
+      await rename(moved, context)
+    }
   })
 
   it('C83: another service is repeated', async () => {
