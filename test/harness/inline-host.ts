@@ -1,6 +1,7 @@
 /**
  * A host for tests that runs hosted code inside the test's own process, which takes less time than starting processes. Code that hangs
- * also stops the test, and a kill only drops the object, whose code may continue to run.
+ * also stops the test, and a kill only drops the object, whose code may continue to run. Like a peer of release 0.5.0, it runs an
+ * application with the copy in its bundle, which refuses later features such as `smokeTest`. A test of those needs real processes.
  */
 import type { Socket } from 'node:net'
 import type { Encoded } from '../../node/encoding/encoded-value.ts'
