@@ -324,8 +324,18 @@ export async function wait(
   }
   const source = withAbridgedStatus(connect, (status) => !mayBeOmitted(status, name ?? upgrade))
   const reading = await pollOutcome(source, options, terminal, read, onPoll).finally(() => progress.close())
-  const { outcome, text, notes, hasRestarted, mayRecover, awaitsPeer, awaitsGuard, awaitsResponses, ...result } =
-    reading
+  const {
+    outcome,
+    text,
+    notes,
+    hasRestarted,
+    mayRecover,
+    awaitsPeer,
+    awaitsGuard,
+    awaitsResponses,
+    awaitsSuspect,
+    ...result
+  } = reading
   // The outcome comes last, where scripts and people look for it.
   if (!isQuiet && show === undefined)
     for (const line of listOtherProblems(result.otherConcerns)) printMessage(terminal, line)
