@@ -22,14 +22,19 @@ export interface Reach {
   isComplete: boolean
   /** The lines before this time are from the journal. */
   journalUntil?: string
-  /** Why the journal could not be read. */
+  /** Why the journal could not be searched. */
   journalFailure?: string
 }
 
 export interface Past {
-  reach: Reach
+  /** It is final only after the lines have been read. */
+  readonly reach: Reach
   lines: AsyncIterable<HostLine>
 }
+
+/** The journal is read this far into the stored output, whose copy shows that the peer writes the service's lines there at all. */
+const OVERLAP_MS = 60_000
+const NO_COPY = 'the journal has no copy of it from that time; a peer writes none at the log level warn or above'
 
 const toText = (ms: number): string => new Date(ms).toISOString()
 
@@ -40,16 +45,28 @@ export async function openPast(source: PastSource, since: number, hidesChecks: b
   const start = oldest <= since || run === undefined ? undefined : await findJournalStart(run).catch(toRefusal)
   const usesJournal = typeof start === 'number' && start < oldest
   const from = Math.max(since, usesJournal ? start : oldest)
-  const reach: Reach = { ...named, from: toText(from), isComplete: from === since }
+  let reach: Reach = { ...named, from: toText(from), isComplete: from === since }
   if (usesJournal) reach.journalUntil = toText(oldest)
   if (start instanceof Refusal) reach.journalFailure = start.problem
+  async function* readOlder(): AsyncIterable<HostLine> {
+    let hasCopy = false
+    for await (const line of readJournal(run!, object, { since, until: oldest + OVERLAP_MS })) {
+      hasCopy = true
+      if (Date.parse(line.at) < oldest) yield { ...line, ...named }
+    }
+    if (!hasCopy) reach = { ...named, from: toText(oldest), isComplete: false, journalFailure: NO_COPY }
+  }
   async function* read(): AsyncIterable<HostLine> {
-    if (usesJournal)
-      for await (const line of readJournal(run!, object, { since, until: oldest })) yield { ...line, ...named }
+    if (usesJournal) yield* readOlder()
     for (const line of stored)
       if (Date.parse(line.at) >= since && !(hidesChecks && line.isHealthCheck)) yield { ...line, ...named }
   }
-  return { reach, lines: read() }
+  return {
+    get reach(): Reach {
+      return reach
+    },
+    lines: read()
+  }
 }
 
 const formatUtc = (at: string): string => `${at.slice(0, 19).replace('T', ' ')} UTC`

@@ -74,6 +74,14 @@ describe('upstart logs --since', () => {
     assert.deepEqual(JSON.parse(out).searched, [{ from: at('08:00'), isComplete: false }])
   })
 
+  it('claims no search of a journal that lacks the copy of the output, as it does at the log level warn', async () => {
+    const ofPeer = logged('03:02', 'of the peer itself', { fields: undefined })
+    write('journal', toLines([ofPeer]))
+    assert.match((await run('--since', at('02:00'))).error, /warning: .* only back to 2020-01-01 08:00:00 .*log level/)
+    write('journal', toLines([ofPeer, logged('08:00', 'morning')]))
+    assert.match((await run('--since', at('02:00'))).error, /note: .* back to 2020-01-01 02:00:00/)
+  })
+
   it('claims no search if the journal fails', async () => {
     write('broken', '')
     const { code, error } = await run('--since', at('02:00'))
