@@ -80,7 +80,8 @@ function chooseRepeated(given: readonly GivenOption[]): GivenOption[] {
     if (flag === '--from') return true
     if (flag !== '--context') return isVariable ? (flag === '--data' ? hasPeer : hasContext) : repeatsFlags
     const file = values[0] === 'none' ? undefined : resolve(values[0]!)
-    if (isVariable) return nearest !== undefined && file !== nearest
+    const hasDefault = nearest !== undefined || hasPeer
+    if (isVariable) return hasDefault && file !== nearest
     return hidesVariable || file !== nearest
   }
   const needed = given.filter(isNeeded)

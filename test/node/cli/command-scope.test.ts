@@ -136,6 +136,20 @@ describe('the selection of a command line', function () {
     }
   })
 
+  it('C83: a variable is repeated on a host, whose own peer a pasted command would ask', async () => {
+    const context = fleet.path('upstart-fleet.yaml')
+    const moved = fleet.path('blog/upstart-fleet.yaml')
+    await writeFile(fleet.path('peer.yaml'), 'data: data\nroot: root.json\n')
+    await rename(context, moved)
+    Object.assign(process.env, { UPSTART_CONTEXT: STAGING, UPSTART_PEER_CONFIG: fleet.path('peer.yaml') })
+    try {
+      assert.equal(await readAdvice('status'), `upstart deploy --context ${STAGING}`)
+    } finally {
+      delete process.env['UPSTART_PEER_CONFIG']
+      await rename(moved, context)
+    }
+  })
+
   it('C83: another service is repeated', async () => {
     assert.equal(await readAdvice('deploy blog'), 'upstart deploy blog')
     assert.equal(await readAdvice('undo Blog'), 'upstart deploy --service Blog')
