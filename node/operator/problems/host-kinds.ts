@@ -319,7 +319,7 @@ export function remedyForUnreversed(object: string, className: string, hasHook: 
       'if the hook is wrong',
       reverse,
       step('generate the next version', upstart`init --running --service ${className}`),
-      step('correct it and deploy it', upstart`deploy`)
+      step('correct it and deploy it', upstart`deploy --service ${className}`)
     )
   ]
 }

@@ -169,7 +169,7 @@ describe('a problem of one host, or of the version', () => {
   it('X7: the remedy for a wrong "afterAbort" hook gives "init" the newest name of a renamed class', () => {
     status.log.at(-1)!.classes = [{ name: 'ColorSet', object: 'IntSet', calls: {} }]
     report(second, 'unreversed', { object: 'IntSet', hasHook: true })
-    assert.match(fixes(), /init --running --service ColorSet/)
+    assert.match(fixes(), /init --running --service ColorSet.*deploy --service ColorSet/)
   })
 
   it('a member without a record is unreachable, unless it is excluded or the fleet is still starting', () => {
