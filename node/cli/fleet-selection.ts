@@ -112,7 +112,7 @@ export class FleetSelection {
   attach(): void {
     // Commander checks required options before it runs `preAction`, so the `--root` option has to be set earlier than the other
     // options.
-    this.#program.hook('preSubcommand', (_, command) => this.#offerRoot([command, ...command.commands]))
+    this.#program.hook('preSubcommand', (_, command) => this.#offerRoot(command))
     this.#program.hook('preAction', (_, command) => this.#complete(command))
     this.#program.hook('preAction', (_, command) => this.#selectAskedHost(command))
   }
@@ -133,12 +133,13 @@ export class FleetSelection {
     command.setOptionValue('data', undefined)
   }
 
-  async #offerRoot(commands: readonly Command[]): Promise<void> {
-    const takers = commands.filter(takesRoot)
-    if (takers.length === 0) return
+  async #offerRoot(command: Command): Promise<void> {
+    // In a group, the chosen command decides, because `fleet new` may name a context file that does not exist yet.
+    command.hook('preSubcommand', (_, chosen) => this.#offerRoot(chosen))
+    if (!takesRoot(command)) return
     this.#found = await findContext(this.#program.getOptionValue('context') as string | undefined, this.#terminal)
     if (this.#found === undefined) return
-    for (const command of takers) command.setOptionValueWithSource('root', this.#found.root, 'config')
+    command.setOptionValueWithSource('root', this.#found.root, 'config')
   }
 
   async #complete(command: Command): Promise<void> {

@@ -6,7 +6,7 @@
 import { createPublicKey } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { mkdir, readdir, readFile } from 'node:fs/promises'
-import { dirname, join, relative } from 'node:path'
+import { dirname, join, relative, resolve } from 'node:path'
 import { Refusal } from '../../../src/errors.ts'
 import { peerNameSchema, shortHash } from '../../../src/names.ts'
 import { advise, formatCommand, type RemedyCommand, system, upstart } from '../../../src/remedy.ts'
@@ -22,7 +22,7 @@ import { unwritable } from '../../os/system-errors.ts'
 import { findNewestVersion, listServices } from '../authoring/service-directories.ts'
 import type { Invocation } from '../command.ts'
 import { type Answer, noteLines } from '../command-output.ts'
-import { CONTEXT_FILE } from '../fleet-selection.ts'
+import { CONTEXT_FILE, findUpwards } from '../fleet-selection.ts'
 import { newRoot } from '../keys/root.ts'
 import { admit, signRoster } from '../members/membership.ts'
 import { readTrust } from '../options.ts'
@@ -92,7 +92,8 @@ export async function createFleet(
   const notes = [
     ...excludeKeys(context.privateFiles),
     ...(practice?.notes ?? [
-      `keep a copy of ${dirname(context.rootFiles.listed)} in a safe place: lost keys cannot be recovered`
+      `keep a copy of ${dirname(context.rootFiles.listed)} in a safe place: lost keys cannot be recovered`,
+      ...warnOfDefaultFleet(file)
     ]),
     ...(overriding.length === 0
       ? []
@@ -109,6 +110,16 @@ export async function createFleet(
     json: { name, fleet, path: file, peers, notes, ...(listeners.length > 0 && { listeners }) },
     text: [headline, ...state, ...describeListeners(listeners), ...noteLines(notes), ...next].join('\n')
   }
+}
+
+/** A peer does not know the context file, so its advice acts on the fleet of the directory in which it is pasted (SPEC C83). */
+function warnOfDefaultFleet(file: string): string[] {
+  const own = resolve(file)
+  const nearest = findUpwards(CONTEXT_FILE, dirname(own))
+  const other = nearest === own ? findUpwards(CONTEXT_FILE, dirname(dirname(own))) : nearest
+  if (other === undefined || other === own) return []
+  const risk = `a command from a notification or the dashboard lacks --context, and may act on the fleet of ${relative('.', other)}`
+  return [`${risk}; to prevent that, move that file and its ${FLEET_DIRECTORY} into a subdirectory`]
 }
 
 /** Returns the command that follows once the fleet has peers. */
