@@ -32,6 +32,7 @@ const SETTINGS = [
 ]
 const MAX_OUTPUT_CHARACTERS = 1_000_000
 const SHOWN_LINES = 8
+const CHANGED_KEY = /^Host key for .* has changed/m
 /** Extends PATH, because non-interactive shells and sudo may omit the directories of `runuser` and of our own programs. */
 const PREAMBLE = 'PATH=/usr/local/bin:$PATH:/usr/sbin:/sbin; cd /; umask 022'
 /** Runs one base64-encoded line from stdin. `read` consumes nothing after the line, so the rest is the input of that code. */
@@ -275,6 +276,11 @@ export class Ssh {
   }
 
   #unreachable(message: string): Refusal {
+    // The last lines of ssh's long warning make no sense without the first ones.
+    if (CHANGED_KEY.test(message))
+      return new Refusal('Unreachable', `${this.destination} cannot be reached, because its host key has changed`, {
+        fix: `if you have reinstalled the host, run "ssh ${this.destination}", which says how to remove the old key, and then run this command again`
+      })
     return new Refusal('Unreachable', `${this.destination} cannot be reached: ${message}`, {
       fix: `check that "ssh ${this.destination}" works, and run this command again`
     })

@@ -117,6 +117,14 @@ describe('the ssh connection of a command', function () {
     assert.deepEqual([logins, output], [2, 'web cannot be reached: the connection was lost\n'])
   })
 
+  it('C64: a host key that has changed is named as the cause, and stays untrusted', async () => {
+    execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', at('old-key')])
+    writeFileSync(at('known'), `[127.0.0.1]:${port} ${readFileSync(at('old-key.pub'), 'utf8')}`)
+    const { logins, output } = await run(`console.log(await ssh.run('asking', 'true').catch((error) => error.problem))`)
+    rmSync(at('known'))
+    assert.deepEqual([logins, output], [0, 'web cannot be reached, because its host key has changed\n'])
+  })
+
   it('C64: a connection that has broken between two steps fails neither', async () => {
     const cut = `process.kill(Number(await ssh.run('asking', '${SERVER}')), 'SIGKILL')`
     const gone = `while (process.getBuiltinModule('fs').globSync('${at('tmp')}/*/*').length > 0) await ssh.resolveHost()`
