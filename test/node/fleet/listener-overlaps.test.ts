@@ -99,7 +99,7 @@ describe('listeners that overlap', () => {
 
   it('the page on TLS closes the public port of the first deployment', async () => {
     const [, first] = /host add .* --set (\S+)/.exec(readPage('docs/guides/http-service.md'))!
-    const [command] = indentedUnder(readPage('docs/tasks/clients.md'), 'Put nginx in front of a peer')
+    const command = indentedUnder(readPage('docs/tasks/clients.md'), 'Put nginx in front of a peer').at(-1)
     const deployed = hostWith((await RequestedSettings.parse([first!])).changesFor('web-1', undefined))
     const settings = await RequestedSettings.parse(command!.split(' ').slice(3))
     assert.deepEqual(deployed.proxy, [PUBLIC])
