@@ -2,7 +2,7 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createWriteStream, existsSync, readFileSync } from 'node:fs'
-import { mkdir, writeFile } from 'node:fs/promises'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
@@ -55,13 +55,8 @@ export class Machine {
   }
 
   async boot(): Promise<void> {
-    const { name, address, directory, layers, network } = this.#init
-    const changes = join(directory, 'changes')
-    const work = join(directory, 'work')
-    for (const one of [this.disk, changes, work]) await mkdir(one, { recursive: true })
-    const options = `lowerdir=${layers.join(':')},upperdir=${changes},workdir=${work}`
-    await run('mount', ['-t', 'overlay', 'overlay', '-o', options, this.disk])
-    await writeFile(join(this.disk, 'etc/hostname'), `${name}\n`)
+    const { name, address, network } = this.#init
+    await this.#mountNewDisk()
     await shell(
       `ip netns add ${name}`,
       `ip link add ${name} type veth peer name eth0 netns ${name}`,
@@ -113,6 +108,25 @@ export class Machine {
     // systemd-nspawn turns this signal into an orderly shutdown.
     this.#container!.kill('SIGTERM')
     await ended
+  }
+
+  /** Boots from a disk that has only the image. The host keeps its name, its address and the rules of its firewall. */
+  async replaceDisk(): Promise<void> {
+    await this.powerOff()
+    await run('umount', [this.disk])
+    await this.#mountNewDisk()
+    await this.#start()
+  }
+
+  async #mountNewDisk(): Promise<void> {
+    const { name, directory, layers } = this.#init
+    const changes = join(directory, 'changes')
+    const work = join(directory, 'work')
+    await rm(changes, { recursive: true, force: true })
+    for (const one of [this.disk, changes, work]) await mkdir(one, { recursive: true })
+    const options = `lowerdir=${layers.join(':')},upperdir=${changes},workdir=${work}`
+    await run('mount', ['-t', 'overlay', 'overlay', '-o', options, this.disk])
+    await writeFile(join(this.disk, 'etc/hostname'), `${name}\n`)
   }
 
   async #start(): Promise<void> {

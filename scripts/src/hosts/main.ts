@@ -105,7 +105,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   locked: WITH_SSH,
   patroni: WITH_SSH,
   guide: WITH_SSH,
-  manual: { ...WITH_SSH, nft: 'nftables', rsync: 'rsync', openssl: 'openssl', git: 'git', curl: 'curl' },
+  manual: { ...WITH_SSH, iptables: 'iptables', rsync: 'rsync', openssl: 'openssl', git: 'git', curl: 'curl' },
   incidents: { 'systemd-nspawn': 'systemd-container' },
   packages: { 'systemd-nspawn': 'systemd-container' },
   patches: { 'systemd-nspawn': 'systemd-container', ssh: 'openssh-client' },

@@ -5,6 +5,7 @@
  */
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { blocksUnder, commandsOf, isAsShown, readPage } from '../../../test/docs/pages.ts'
 import { type Machine, shell } from './machine.ts'
 import { commandsUnder, type Order } from './site.ts'
@@ -22,11 +23,13 @@ const COPIES = '/srv/backups/web-1'
 const COPYING = 'Copy backups off the host'
 /** The exit code of curl for a connection that is refused. */
 const REFUSED = '7'
+const SSH_FAILED = 255
+const VISIT_MS = 200
 
 /** Returns the first command in an output that begins with these words. */
 function findPrinted(output: string, words: string): string {
-  const [command] = new RegExp(`upstart ${words}[^;"\\n]*`).exec(output) ?? []
-  if (command === undefined) throw new Error(`the output offers no "upstart ${words}"`)
+  const [command] = new RegExp(`${words} [^;\\r\\n]*`).exec(output) ?? []
+  if (command === undefined) throw new Error(`the output offers no "${words}"`)
   return command
 }
 
@@ -109,10 +112,26 @@ export class ManualRun {
         this.#note(false, `the output of "${command}" is not what the guide shows`)
   }
 
-  /** Sends a request through nginx. With a note, it stores that note. */
-  #askSite({ address }: Machine, note?: string): Promise<string> {
+  /** Sends a request through nginx. @param flags further flags of curl */
+  #askSite({ address }: Machine, flags = ''): Promise<string> {
     const target = `--cacert ${this.#directory}/fullchain.pem --resolve ${SITE}:443:${address} https://${SITE}/`
-    return shell(`curl --silent --noproxy '*' --max-time 120 ${note === undefined ? '' : `-d '${note}'`} ${target}`)
+    return shell(`curl --silent --noproxy '*' --max-time 120 ${flags} ${target}`)
+  }
+
+  /** Visits a host's site while the commands run. @returns the status of each response */
+  async #visitDuring(machine: Machine, commands: readonly string[]): Promise<string[]> {
+    const statuses: string[] = []
+    let isTyping = true
+    const type = async (): Promise<void> => {
+      for (const command of commands) await this.#type(command)
+      isTyping = false
+    }
+    const visit = async (): Promise<void> => {
+      for (; isTyping; await delay(VISIT_MS))
+        statuses.push(await this.#askSite(machine, "--output /dev/null --write-out '%{http_code}'"))
+    }
+    await Promise.all([type(), visit()])
+    return statuses
   }
 
   #askPlainPort({ name }: Machine): Promise<string> {
@@ -128,39 +147,47 @@ export class ManualRun {
     const before = await readState()
     const refusal = await this.#type('upstart host set web-1 proxy+=Notes=127.0.0.1:8080', 2)
     this.#note((await readState()) === before, 'an overlapping listener changed no setting, and restarted no peer')
-    await this.#type(findPrinted(refusal, 'host set'))
+    await this.#type(findPrinted(refusal, 'upstart host set'))
     const ports = await Promise.all(this.#hosts.machines.map((one) => this.#askPlainPort(one)))
     this.#note(ports[0] === REFUSED && ports[1] === '', 'the printed command closed the plain port, only on web-1')
 
-    for (const command of commandsUnder('Put nginx in front of a peer')) await this.#type(command)
-    const [site] = blocksUnder(readPage('docs/tasks/clients.md'), 'Put nginx in front of a peer')
     const files = `-keyout ${this.#directory}/privkey.pem -out ${this.#directory}/fullchain.pem`
     await shell(`openssl req -x509 -newkey ed25519 -nodes -subj /CN=${SITE} ${files}`)
+    for (const machine of this.#hosts.machines) await this.#setUpNginx(machine)
+    const statuses = await this.#visitDuring(this.#hosts.machines[1]!, commandsUnder('Put nginx in front of a peer'))
+    const counts = [...Map.groupBy(statuses, String)].map(([status, { length }]) => `${length} times ${status}`)
+    const isServed = statuses.every((one) => one === '200')
+    this.#note(isServed, `the visitors of web-2 got ${counts.join(', ')}`)
     for (const machine of this.#hosts.machines) {
-      await shell(`install -D -t ${machine.disk}/etc/ssl/shop ${this.#directory}/*.pem`)
-      await writeFile(join(machine.disk, 'etc/nginx/conf.d/shop.conf'), site!.text)
-      await machine.run('systemctl enable --now nginx')
       this.#note((await this.#askSite(machine)).includes('"text"'), `${machine.name} serves its notes over HTTPS`)
       this.#note((await this.#askPlainPort(machine)) === REFUSED, `the plain port of ${machine.name} is closed`)
     }
   }
 
-  /** A host has one peer, so staging is a practice fleet on the operator's machine. */
+  async #setUpNginx(machine: Machine): Promise<void> {
+    const [site] = blocksUnder(readPage('docs/tasks/clients.md'), 'Put nginx in front of a peer')
+    await shell(`install -D -t ${machine.disk}/etc/ssl/shop ${this.#directory}/*.pem`)
+    await writeFile(join(machine.disk, 'etc/nginx/conf.d/shop.conf'), site!.text)
+    await machine.run(
+      'mkdir -p /var/www/shop',
+      'echo Back soon. > /var/www/shop/outage.html',
+      'systemctl enable --now nginx'
+    )
+  }
+
   async #addStaging(): Promise<void> {
     this.#page = 'Staging'
     const preparation = [
-      'mkdir staging && cd staging && upstart fleet new staging --local 1',
       `echo 'secrets: { file: ${SECRETS}, names: [TOKEN] }' >> upstart-service.yaml`,
       "echo '*.env' >> .gitignore; echo TOKEN=of-production > production.env; echo TOKEN=of-staging > staging.env",
       "git add . && git commit -qm 'Add a secret'",
       'upstart secrets production.env'
     ]
     for (const command of preparation) await this.#type(command)
-    // The first deployment has put the context file of production at the top of the repository.
-    const shown = commandsUnder('Promote a version from staging to production')
-    const commands = shown.map((command) => command.replace('production/', './'))
+    const [creation, ...commands] = commandsUnder('Promote a version from staging to production')
+    await this.#type(creation!)
     const refusal = await this.#type(commands[0]!, 1)
-    await this.#type(findPrinted(refusal, 'secrets').replace('FILE', 'staging.env'))
+    await this.#type(findPrinted(refusal, 'upstart secrets').replace('FILE', 'staging.env'))
     const secrets = await this.#onAll(`cat ${SECRETS}`)
     const isUntouched = secrets.every((one) => one.includes('of-production'))
     this.#note(isUntouched, 'the command that was printed for staging left the secrets of production alone')
@@ -176,7 +203,7 @@ export class ManualRun {
     await writeFile(join(this.#directory, 'bin/copy-backups'), script!.text, { mode: 0o755 })
     // The backup that `host add` has made becomes that of an earlier day.
     await this.#first.run(`mv ${BACKUPS}/*day ${BACKUPS}/$(LC_ALL=C date --date '2 days ago' +%A)`)
-    await this.#askSite(this.#first, 'before the backup')
+    await this.#askSite(this.#first, "--data 'before the backup'")
     await this.#first.run('systemctl start upstart-peer-backup')
     for (const command of commandsUnder(COPYING)) await this.#type(command)
   }
@@ -187,14 +214,16 @@ export class ManualRun {
     const days = (await shell(`ls -t ${copy}`)).split('\n')
     const readCopy = (): Promise<string> => shell(`tar --sort=name -c -C ${copy} . | sha256sum`)
     const before = await readCopy()
-    await this.#first.run(
-      'systemctl stop upstart-peer',
-      'sh /opt/upstart-peer/install --remove',
-      `rm -rf /var/lib/upstart-peer /etc/upstart-peer ${BACKUPS}`
-    )
-    const commands = commandsUnder('Replace a host')
-    for (const command of commands.slice(commands.findIndex((one) => one.includes('--backup'))))
-      await this.#type(command.replaceAll('shop-3', 'web-1').replace('Monday', days[0]!))
+    await this.#hosts.reinstall(this.#first)
+    await this.#setUpNginx(this.#first)
+    const shown = commandsUnder('Replace a host')
+    const commands = shown
+      .slice(shown.findIndex((one) => one.includes('--backup')))
+      .map((command) => command.replace('root@', 'admin@').replaceAll('shop-3', 'web-1').replace('Monday', days[0]!))
+    // ssh still knows the host key of the old disk.
+    const [, login] = /run "(ssh [^"]+)"/.exec(await this.#type(commands[0]!, 1)) ?? []
+    await this.#type(findPrinted(await this.#type(login!, SSH_FAILED), 'ssh-keygen'))
+    for (const command of commands) await this.#type(command)
     await waitFor('the restored notes', async () => (await this.#askSite(this.#first)).includes('before the backup'))
     this.#note((await this.#askPlainPort(this.#first)) === REFUSED, 'web-1 serves its notes again, and only over HTTPS')
 
@@ -217,8 +246,12 @@ export class ManualRun {
   async #exceedLimit(): Promise<void> {
     this.#page = 'The limit'
     const knock = `bash -c ': < /dev/tcp/${this.#first.name}/22' 2>/dev/null || true`
+    await takeSshCounts(this.#first)
     await shell(...Array<string>(2 * MOST_AT_ONCE).fill(knock))
     const { attempts, refusals } = await takeSshCounts(this.#first)
-    this.#note(refusals > 0, `the firewall refuses ${refusals} of ${attempts} connections in a row`)
+    this.#note(
+      attempts - refusals === MOST_AT_ONCE,
+      `the firewall refuses ${refusals} of ${attempts} connections in a row`
+    )
   }
 }

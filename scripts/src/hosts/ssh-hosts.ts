@@ -59,6 +59,13 @@ export class SshHosts {
     for (const machine of this.machines) await machine.run(`rm ~${USER}/.bashrc`)
   }
 
+  /** Installs Debian on a new disk, which gives the host new ssh host keys. */
+  async reinstall(machine: Machine): Promise<void> {
+    await machine.replaceDisk()
+    await machine.run('rm /etc/ssh/ssh_host_*', 'ssh-keygen -A', 'systemctl restart ssh')
+    await this.#addLogins(machine)
+  }
+
   async logs(): Promise<string> {
     const texts = this.machines.map(async (one) => {
       const journal = await one.run('journalctl --no-pager --lines 20 --unit upstart-peer').catch(String)
@@ -94,17 +101,22 @@ export class SshHosts {
         mode: 0o755
       })
     for (const machine of this.machines) {
-      await shell(
-        `cp ${ssh}/hosts ${machine.disk}/etc/hosts`,
-        `install -D -m 0600 ${ssh}/key.pub ${machine.disk}/root/.ssh/authorized_keys`
-      )
-      await machine.run(
-        `useradd --create-home --shell /bin/bash --password '*' ${USER}`,
-        `install -D -m 0644 ~root/.ssh/authorized_keys ~${USER}/.ssh/authorized_keys`,
-        `echo 'echo "This is a production host."' > ~${USER}/.bashrc`,
-        `echo '${USER} ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/${USER}`
-      )
+      await this.#addLogins(machine)
+      await machine.run(`echo 'echo "This is a production host."' > ~${USER}/.bashrc`)
     }
+  }
+
+  async #addLogins(machine: Machine): Promise<void> {
+    const ssh = join(this.#directory, 'ssh')
+    await shell(
+      `cp ${ssh}/hosts ${machine.disk}/etc/hosts`,
+      `install -D -m 0600 ${ssh}/key.pub ${machine.disk}/root/.ssh/authorized_keys`
+    )
+    await machine.run(
+      `useradd --create-home --shell /bin/bash --password '*' ${USER}`,
+      `install -D -m 0644 ~root/.ssh/authorized_keys ~${USER}/.ssh/authorized_keys`,
+      `echo '${USER} ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/${USER}`
+    )
   }
 
   get #environment(): NodeJS.ProcessEnv {
