@@ -155,7 +155,12 @@ function addRehearsals(evidence: Required<Evidence>, status: Status, all: readon
     const what = first.result.comparison === undefined ? 'a rehearsal' : 'a comparison of the migrated data'
     evidence.checked.push(`${what} on ${peerArgument(status, first.peer.peer)} (${first.result.compared})${others}`)
   }
-  evidence.unchecked.push(...(first === undefined ? all : telling).flatMap(listGaps))
+  for (const one of first === undefined ? all : telling) {
+    // Only one host has a copy of the database, so a gap of another host says nothing about that host.
+    const isLesser = first?.result.hasDatabase === true && one !== first
+    const where = isLesser ? `on ${peerArgument(status, one.peer.peer)}, ` : ''
+    evidence.unchecked.push(...listGaps(one).map((gap) => where + gap))
+  }
   const changing = all.find(({ result }) => result.changes?.length)
   if (changing !== undefined) {
     evidence.urgent.push(...all.flatMap(({ result }) => result.changes ?? []).map((one) => `changed: ${one}`))

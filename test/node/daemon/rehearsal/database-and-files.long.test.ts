@@ -63,13 +63,13 @@ describe('the rehearsal of a database and of files on real peers', function () {
     const { code, said } = await deploy('note')
     assert.equal(code, 0, said)
     const results = (await fleet.status()).peers.map(({ rehearsals }) => rehearsals!['Till']!)
-    const { compared, started } = results.find(({ hasDatabase }) => hasDatabase)!
+    const { compared, started, skipped } = results.find(({ hasDatabase }) => hasDatabase)!
     assert.equal(compared, '"migrateOnce" on a copy of the database, 1 read, 1 row, 1 file, with the rollback')
     assert.deepEqual(started, [1, 2])
-    assert.deepEqual(
-      results.flatMap(({ skipped }) => skipped),
-      ['writes, because the peer had none to replay']
-    )
+    assert.deepEqual(skipped, ['writes, because the peer had none to replay'])
+    const unstarted = 'the stored data after the start, because there is no copy of the database'
+    assert.deepEqual(results.find(({ hasDatabase }) => !hasDatabase)!.skipped, [unstarted])
+    assert.match(said, new RegExp(`on \\S+, ${unstarted}`))
   })
 
   it('L54: a start that deletes uploads halts before the real migration', async () => {

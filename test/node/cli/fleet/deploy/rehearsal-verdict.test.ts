@@ -37,6 +37,14 @@ describe('the rehearsals in the verdict of deploy', () => {
     ])
   })
 
+  it('names the host of a gap that the host with the copy of the database does not have', () => {
+    const results = [
+      { compared: '3 rows', hasDatabase: true, skipped: ['writes'] },
+      { compared: '1 file', skipped: ['the data after the start'] }
+    ]
+    assert.equal(summary(results)[1], 'not checked: writes; on web-1, the data after the start')
+  })
+
   it('claims no check if no peer has compared anything, or has rehearsed at all', () => {
     assert.match(summary([{ skipped: ['no space'] }]).join('\n'), /^not checked: the data, .*; no space$/)
     assert.match(summary([undefined]).join('\n'), /^not checked: .*no peer reports a rehearsal$/)
