@@ -6,8 +6,8 @@ import { fileURLToPath } from 'node:url'
 
 const COMPILED = fileURLToPath(new URL('../../node_modules/.compiled', import.meta.url))
 const PACKAGE = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
-/** The Node version in the lock file, and the platforms for which npm provides it. */
-const LOCKED = { version: '26.10.0', systems: ['darwin-x64', 'linux-arm64', 'linux-x64'] }
+/** The Node version in the lock file, for each platform for which npm provides one. */
+const LOCKED = { 'darwin-x64': '26.10.0', 'linux-arm64': '26.15.1', 'linux-x64': '26.15.1' }
 
 /**
  * Runs one of this package's programs, from source in a checkout and from the build output in an installed package.
@@ -40,7 +40,7 @@ export function start(name, program, compiled) {
 /** Returns advice on installing a recent enough Node. `exec-node` searches the directories that these commands install into. */
 function adviseNode() {
   const system = process.platform + '-' + process.arch
-  if (!LOCKED.systems.includes(system)) return 'Install a newer node.'
+  if (LOCKED[system] === undefined) return 'Install a newer node.'
   const quote = (path) => (/^[\w@+=:,./-]+$/.test(path) ? path : "'" + path.split("'").join("'\\''") + "'")
   const modules = dirname(PACKAGE)
   if (basename(modules) !== 'node_modules')
@@ -53,7 +53,7 @@ function adviseNode() {
   const place = existsSync(join(modules, '../package.json'))
     ? quote(dirname(modules)) + ' --save-optional --save-exact'
     : quote(join(modules, '.upstart-node'))
-  const command = 'npm install --prefix ' + place + ' node-' + system + '@' + LOCKED.version
+  const command = 'npm install --prefix ' + place + ' node-' + system + '@' + LOCKED[system]
   return 'This command installs a newer node next to upstart-peer, where it is found automatically:\n    ' + command
 }
 
