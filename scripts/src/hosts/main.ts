@@ -13,6 +13,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { buildHostArchive } from '../../../node/fleet/host-archive.ts'
 import { hasCode } from '../../../src/error-codes.ts'
+import { writePackageFile } from '../release-fixtures/stored-archive.ts'
 import { makeFleetDirectory } from './archive.ts'
 import { type Image, makeBareImage, makeImage } from './image.ts'
 import { groupsOf, shell } from './machine.ts'
@@ -117,7 +118,7 @@ const TOOLS_FOR: Readonly<Record<Place, Readonly<Record<string, string>>>> = {
   containers: { podman: 'podman containernetworking-plugins iptables', runc: 'runc' },
   pods: { podman: 'podman containernetworking-plugins iptables', runc: 'runc', catatonit: 'catatonit' }
 }
-const EARLIER = join(import.meta.dirname, '../../../test/fixtures/releases/0.1.0-a584021c/package.tgz')
+const EARLIER = join(import.meta.dirname, '../../../test/fixtures/releases/0.1.0-a584021c')
 const BOUND_MS = 7_200_000
 /** What was killed may take a moment to go. */
 const END_MS = 10_000
@@ -238,7 +239,9 @@ async function main(options: Omit<Order, 'image'> | RegionsOrder): Promise<numbe
     }
     if (options.on === 'incidents' || options.on === 'production') {
       say('building the archive of an earlier release')
-      await makeFleetDirectory(join(directory, 'earlier'), EARLIER)
+      const packageFile = join(directory, 'earlier.tgz')
+      writePackageFile(EARLIER, packageFile)
+      await makeFleetDirectory(join(directory, 'earlier'), packageFile)
     }
     // In production, building the archive is part of what is tested.
     if (!['production', 'recipes', 'containers', 'pods'].includes(options.on)) {

@@ -1,11 +1,11 @@
 /**
  * Packs and unpacks the two archives of a frozen release. Hundreds of its bundles contain the same libraries, and so do the programs of
- * its package. Zstandard with a large window stores those once, whereas gzip, which the older fixtures use, stores every copy.
+ * its package. Zstandard with a large window stores those once, whereas gzip would store every copy.
  */
 import { execFileSync } from 'node:child_process'
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { constants, gunzipSync, zstdCompressSync, zstdDecompressSync } from 'node:zlib'
+import { constants, gunzipSync, gzipSync, zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 
 type Archive = 'package' | 'stored'
 
@@ -21,15 +21,8 @@ function compress(tar: Uint8Array, fixture: string, archive: Archive): void {
   writeFileSync(join(fixture, `${archive}.tar.zst`), zstdCompressSync(tar, { params }))
 }
 
-function unpack(fixture: string, archive: Archive, directory: string): void {
-  const gzipped = join(fixture, `${archive}.tgz`)
-  if (existsSync(gzipped)) {
-    execFileSync('tar', ['xzf', gzipped, '-C', directory])
-    return
-  }
-  const input = zstdDecompressSync(readFileSync(join(fixture, `${archive}.tar.zst`)))
-  execFileSync('tar', ['xf', '-', '-C', directory], { input })
-}
+const decompress = (fixture: string, archive: Archive): Buffer =>
+  zstdDecompressSync(readFileSync(join(fixture, `${archive}.tar.zst`)))
 
 export function packStored(directory: string, fixture: string): void {
   // These options make the archive reproducible.
@@ -41,7 +34,17 @@ export function packStored(directory: string, fixture: string): void {
 export const packPackage = (file: string, fixture: string): void =>
   compress(gunzipSync(readFileSync(file)), fixture, 'package')
 
-export const unpackStored = (fixture: string, directory: string): void => unpack(fixture, 'stored', directory)
+/** @param tarArguments further arguments of `tar`, such as the paths to extract. By default, everything is extracted. */
+export function unpackStored(fixture: string, directory: string, tarArguments: readonly string[] = []): void {
+  execFileSync('tar', ['xf', '-', '-C', directory, ...tarArguments], { input: decompress(fixture, 'stored') })
+}
 
 /** Creates the subdirectory `package` of the directory. */
-export const unpackPackage = (fixture: string, directory: string): void => unpack(fixture, 'package', directory)
+export function unpackPackage(fixture: string, directory: string): void {
+  execFileSync('tar', ['xf', '-', '-C', directory], { input: decompress(fixture, 'package') })
+}
+
+/** Writes the package as a gzipped file, for code that expects the output of `npm pack`. */
+export function writePackageFile(fixture: string, file: string): void {
+  writeFileSync(file, gzipSync(decompress(fixture, 'package'), { level: constants.Z_BEST_SPEED }))
+}

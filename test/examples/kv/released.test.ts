@@ -1,6 +1,5 @@
 /** The example opens the state that it stored under an earlier release. */
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
 import { globSync, mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -9,17 +8,18 @@ import KV from '../../../examples/kv/v1/kv.ts'
 import { StoreCells } from '../../../examples/kv/v2/store-cells.ts'
 import transform from '../../../examples/kv/v2/transform.ts'
 import { ObjectState } from '../../../node/sqlite/object-state.ts'
+import { unpackStored } from '../../../scripts/src/release-fixtures/stored-archive.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { MemoryStore } from '../../src/versions/memory-store.ts'
 import { type Code, Fleet } from './fleet.ts'
 
-const STORED = join(import.meta.dirname, '../../fixtures/releases/0.1.0-779d497/stored.tgz')
+const RELEASE = join(import.meta.dirname, '../../fixtures/releases/0.1.0-779d497')
 
 describe('examples/kv, state of a released version', () => {
   let directory: string
   before(() => {
     directory = mkdtempSync(join(tmpdir(), 'kv-released-'))
-    execFileSync('tar', ['xzf', STORED, '-C', directory, './p1/objects/KV', './p4/objects/KV', './p4/bundles'])
+    unpackStored(RELEASE, directory, ['./p1/objects/KV', './p4/objects/KV', './p4/bundles'])
   })
   after(() => removeDirectory(directory))
 

@@ -22,13 +22,14 @@ import { dirname, join, resolve } from 'node:path'
 import fc from 'fast-check'
 import { pack as tarPack } from 'tar-stream'
 import { type Bundles, type BundlesInit, openBundles } from '../../../node/bundles/bundles.ts'
+import { unpackStored } from '../../../scripts/src/release-fixtures/stored-archive.ts'
 import type { BundleTable } from '../../../src/upgrade/manifest.ts'
 import { pieceRange } from '../../../src/upgrade/piece-lookup.ts'
 import { pieceTable } from '../../../src/upgrade/piece-table.ts'
 import '../../harness/threads.ts'
 import { type Sample, sample } from './sample.ts'
 
-const STORED = resolve(import.meta.dirname, '../../fixtures/releases/0.1.0-779d497/stored.tgz')
+const RELEASE = resolve(import.meta.dirname, '../../fixtures/releases/0.1.0-779d497')
 
 const indexes = (bits: Uint8Array) =>
   Array.from({ length: bits.length * 8 }, (_, index) => index).filter(
@@ -454,7 +455,7 @@ describe('the bundle store', () => {
     })
 
     it('D9: stays complete if an earlier release stored it twice, and is stored only once after a repair', async () => {
-      execFileSync('tar', ['xzf', STORED, '-C', directory, '--strip-components=3', './p1/bundles'])
+      unpackStored(RELEASE, directory, ['--strip-components=3', './p1/bundles'])
       const before = readdirSync(directory, { recursive: true }).sort()
       const bundles = await open(large)
       const held = bundles.held()

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
 import { generateKeyPairSync } from 'node:crypto'
 import { existsSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -13,6 +12,7 @@ import { encodeRestartOrder } from '../../../src/statements/restart-order.ts'
 import { positionAt } from '../../../src/versions/call-order.ts'
 import type { Leg } from '../../fixtures/fleet/courier1/object.ts'
 import { allAt, assertUnavailable, FIXTURES, LiveFleet, until } from '../../harness/fleet.ts'
+import { unpackRelease } from '../../harness/frozen-release.ts'
 import { inProcess } from '../cli/in-process.ts'
 
 const PATIENCE_MS = 60_000
@@ -225,7 +225,7 @@ describe('V19: nested calls during a drain (real peers)', function () {
 
   it('N21: calls pass through upstart-peer 0.7.0, and those that return during a drain wait as they used to', async () => {
     await begin({ drainMs: 5_000 })
-    execFileSync('tar', ['xzf', join(FIXTURES, '../releases/0.7.0-f8973a7f/package.tgz'), '-C', fleet.directory])
+    unpackRelease('0.7.0-f8973a7f', fleet.directory)
     const program = file('package/node/bin/upstart-peer.js')
     const earlier = { id: (await fleet.spawn('earlier', 'g0', fleet.bootstrap, { program })).peer }
     await allServe(3)

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { sha256OfFile } from '../../../node/files/file-contents.ts'
 import { buildHostArchive } from '../../../node/fleet/host-archive.ts'
+import { writePackageFile } from '../../../scripts/src/release-fixtures/stored-archive.ts'
 import { removeDirectory } from '../../harness/removal.ts'
 import { lockOf, ROOT, UNREACHED } from '../../scripts/package-sources.ts'
 
@@ -18,7 +19,8 @@ describe('the archive for hosts', function () {
 
   it('has exactly the locked packages and the locked node, and is reproducible', async function () {
     // A frozen package keeps this test from building in the clone, which other tests use at the same time.
-    const packageFile = join(ROOT, 'test/fixtures/releases/0.1.0-a511d902/package.tgz')
+    const packageFile = join(directory, 'package.tgz')
+    writePackageFile(join(ROOT, 'test/fixtures/releases/0.1.0-a511d902'), packageFile)
     const first = join(directory, 'first.tar.gz')
     const second = join(directory, 'second.tar.gz')
     try {

@@ -1,6 +1,5 @@
 /** Checks the exact bytes that a service and its clients receive when requests are tunnelled through calls (SPEC Y8, Y9). */
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -15,6 +14,7 @@ import { BytesBody, type HttpRequest } from '../../../node/http1/message.ts'
 import { forward, HttpTunnels, type Step } from '../../../node/http1/tunnel.ts'
 import { HttpSimulation } from '../../../node/library/program/http.ts'
 import { passRequest, reusedConnections } from '../../../node/library/program/http-request.ts'
+import { unpackPackage } from '../../../scripts/src/release-fixtures/stored-archive.ts'
 import type { SimulationContext, Value } from '../../../src/index.ts'
 import { freePort } from '../../harness/daemons.ts'
 import { removeDirectory } from '../../harness/removal.ts'
@@ -209,8 +209,8 @@ describe('tunnelled requests and responses', () => {
     this.timeout(60_000)
     const directory = mkdtempSync(join(tmpdir(), 'release-'))
     try {
-      const release = join(import.meta.dirname, '../../fixtures/releases/0.1.0-779d497/package.tgz')
-      execFileSync('tar', ['xzf', release, '-C', directory])
+      const release = join(import.meta.dirname, '../../fixtures/releases/0.1.0-779d497')
+      unpackPackage(release, directory)
       const old = await import(join(directory, 'package/dist/node/program/exchange.js'))
       const { pass } = await import(join(directory, 'package/dist/node/program/ask.js'))
       const server = createServer((request, response) => {

@@ -1,18 +1,18 @@
 /** Loads the replication code that an earlier release packed into bundles (SPEC J3). */
-import { execFileSync } from 'node:child_process'
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { unpackPackage } from '../../../../scripts/src/release-fixtures/stored-archive.ts'
 import { removeDirectory } from '../../../harness/removal.ts'
 import type { Code } from './world.ts'
 
-const PACKAGE = resolve(import.meta.dirname, '../../../fixtures/releases/0.1.0-a584021c/package.tgz')
+const RELEASE = resolve(import.meta.dirname, '../../../fixtures/releases/0.1.0-a584021c')
 const MODULES = ['acceptor', 'ballot', 'form', 'member', 'register', 'roster-watch', 'values']
 
 export async function earlierCode(): Promise<Code> {
   const directory = mkdtempSync(join(tmpdir(), 'earlier-'))
   try {
-    execFileSync('tar', ['xzf', PACKAGE, '-C', directory])
+    unpackPackage(RELEASE, directory)
     const code = {}
     for (const module of MODULES)
       Object.assign(code, await import(join(directory, 'package/dist/node/replicated', `${module}.js`)))
