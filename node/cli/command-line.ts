@@ -38,7 +38,7 @@ export interface ProgramInit {
 function createProgram(init: ProgramInit, plain: Terminal, words: readonly string[]) {
   const { release } = init
   const program = new Command('upstart')
-    .description('Upgrade stateful services and clusters while they run.')
+    .description('Upgrade a distributed system while it runs.')
     .version(release)
     .option('--json', 'print the result as one JSON object')
     .addOption(contextOption())

@@ -3,20 +3,22 @@ import type { Command, Help, HelpConfiguration } from 'commander'
 import { type CommandDefinition, commandsOf, definitionOf } from './command.ts'
 import { CHAPTERS } from './command-list.ts'
 
+const DAEMON = 'upstart-peer'
+const DAEMON_SUMMARY = 'launch a peer (a separate program with its own --help)'
+
 /**
  * The commands on the first screen of the help, by task. `ready` has to stay on it: `install --wait` of this and earlier
  * releases skips its wait unless a line of `upstart --help` begins with that word.
  */
 const FIRST_SCREEN: Readonly<Record<string, readonly string[]>> = {
-  'Set up a fleet': ['fleet new', 'host add'],
-  'Ship a version': ['init', 'secrets', 'deploy', 'wait', 'undo'],
-  'See what is happening': ['status', 'explain', 'logs', 'call'],
-  'Maintain services and hosts': ['run', 'restart', 'host patch', 'ready']
+  'Launch peers, inject an upgrade, or simulate it': [DAEMON, 'inject', 'sim'],
+  'Set up a fleet and ship versions': ['fleet new', 'host add', 'init', 'secrets', 'deploy', 'wait', 'undo'],
+  'Watch and maintain a fleet': ['status', 'explain', 'logs', 'call', 'run', 'restart', 'host patch', 'ready']
 }
 
 const HINT_LOCAL = '* Run this command on the host of a peer. "logs --host NAME" does so over ssh.'
 const HINT_COMMAND = '"upstart help COMMAND" shows the options and examples of a command.'
-const HINT_ALL = '"upstart help --all" lists all commands and the global options.'
+const HINT_MORE = '"upstart help COMMAND" explains a command, and "upstart help --all" lists all.'
 
 /** Returns the name of a command with its aliases and arguments, but without an `[options]` placeholder. */
 const termOf = (command: Command, name = command.name()): string =>
@@ -46,10 +48,9 @@ type Row = readonly [term: string, description: string]
 
 function firstScreen(program: Command, help: Help): string {
   const commands = commandsOf(program)
-  const sections = Object.entries(FIRST_SCREEN).map(
-    ([title, names]) => [title, names.map((name): Row => [name, commands.get(name)!.summary()])] as const
-  )
-  return generalHelp(program, help, sections, [HINT_LOCAL, HINT_COMMAND, HINT_ALL])
+  const rowOf = (name: string): Row => [name, name === DAEMON ? DAEMON_SUMMARY : commands.get(name)!.summary()]
+  const sections = Object.entries(FIRST_SCREEN).map(([title, names]) => [title, names.map(rowOf)] as const)
+  return generalHelp(program, help, sections, [HINT_LOCAL, HINT_MORE])
 }
 
 function fullHelp(program: Command, help: Help): string {

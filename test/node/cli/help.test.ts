@@ -131,10 +131,15 @@ describe('the help of upstart', function () {
     assert(lines.length <= 30 && lines.every((line) => line.length <= 80), text)
     for (const name of ['fleet new', 'host add', 'init', 'deploy', 'wait', 'status', 'undo', 'call', 'host patch'])
       assert(lists(text, name), name)
-    assert(!lists(text, 'inject'))
+    assert(!lists(text, 'pack'))
     assert.match(text, /upstart help --all/)
     assert.deepEqual(await printed('--help'), { code: 0, text })
     assert.deepEqual(await printed(), { code: 2, text })
+  })
+
+  it('the first screen leads with launching, injecting and simulating', async () => {
+    const listed = (await help()).match(/(?<=^ {2})\S+/gm)!
+    assert.deepEqual(listed.slice(0, 3), ['upstart-peer', 'inject', 'sim'])
   })
 
   it('the first screen lists "ready", which "install --wait" of every release looks for', async () => {
