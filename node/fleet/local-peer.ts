@@ -144,6 +144,11 @@ export class LocalPeer {
     return rest === undefined ? undefined : (JSON.parse(line!) as Greeting)
   }
 
+  /** Returns the URL of the dashboard that the peer has printed, or null if it has none. */
+  readDashboard(): string | null {
+    return this.#readGreeting()?.http ?? null
+  }
+
   /** Waits until the running peer has printed its address. */
   async readAddress(): Promise<string> {
     for (const end = performance.now() + START_MS; performance.now() < end; await delay(POLL_MS)) {

@@ -26,6 +26,9 @@ describe(PAGE, function () {
     const stopped = { ...release[0]!, info: 'exits 1', text: '$ upstart status\n…' }
     const started = { ...release[0]!, text: `$ upstart fleet new --local 2\n…\n$ ${again!.command}\n${again!.output}` }
     await reader.followBlocks([stopped, started])
+    const { text } = await shell('upstart fleet start', reader.workingDirectory, reader.environment)
+    const dashboard = await fetch(/^dashboard: (\S+)$/m.exec(text)![1]!)
+    assert.match(await dashboard.text(), /^<!doctype html>/i)
   })
 
   it('its peers install the injected upgrade, and its simulation writes the plot, here for a smaller fleet', async () => {

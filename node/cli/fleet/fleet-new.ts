@@ -26,6 +26,7 @@ import { CONTEXT_FILE, findUpwards } from '../fleet-selection.ts'
 import { newRoot } from '../keys/root.ts'
 import { admit, signRoster } from '../members/membership.ts'
 import { readTrust } from '../options.ts'
+import { describeFutureDashboard, describeLocalDashboard } from './dashboard-address.ts'
 import { PracticeFleet } from './practice/practice-fleet.ts'
 import { describeListeners, type OpenListener } from './service-urls.ts'
 import { Steps } from './steps.ts'
@@ -105,10 +106,11 @@ export async function createFleet(
     local === undefined
       ? [`next: ${formatCommand(upstart`host add root@HOST`)}`]
       : [`next: ${formatCommand(chooseFirstStep(file))}`, `to stop the peers: ${formatCommand(upstart`fleet stop`)}`]
+  const dashboard = practice === undefined ? [describeFutureDashboard()] : describeLocalDashboard(practice.dashboard)
   const headline = `fleet ${name} (${shortHash(fleet)}) is described in ${file}`
   return {
     json: { name, fleet, path: file, peers, notes, ...(listeners.length > 0 && { listeners }) },
-    text: [headline, ...state, ...describeListeners(listeners), ...noteLines(notes), ...next].join('\n')
+    text: [headline, ...state, ...describeListeners(listeners), ...dashboard, ...noteLines(notes), ...next].join('\n')
   }
 }
 
@@ -179,7 +181,7 @@ async function startPracticeFleet(
   context: FleetContext,
   count: number,
   settings: RequestedSettings | undefined
-): Promise<{ listeners: OpenListener[]; notes: string[] }> {
+): Promise<{ listeners: OpenListener[]; notes: string[]; dashboard: string | null }> {
   const { name: group } = context
   if (context.hosts.some(({ ssh }) => ssh !== undefined))
     throw new Refusal('Usage', `the fleet ${group} has real hosts`, {
@@ -195,7 +197,8 @@ async function startPracticeFleet(
   await fleet.apply(planned)
   await fleet.start(names)
   steps.detail((await signRoster(steps.connect, { ...steps.statementFor('operator', context.addresses), group })).text)
-  return { listeners: await fleet.awaitPlanned(planned), notes: fleet.notes }
+  const listeners = await fleet.awaitPlanned(planned)
+  return { listeners, notes: fleet.notes, dashboard: new LocalPeer(context.pathOf(names[0]!)).readDashboard() }
 }
 
 export async function stopPracticeFleet(context: FleetContext): Promise<Answer> {

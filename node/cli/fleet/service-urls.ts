@@ -45,7 +45,7 @@ export function locateListener(
   return { host: host.name, service, url, ...(isOwnHost(place) && { isLocal: true }) }
 }
 
-const guessHost = (peer: PeerStatus): Pick<FleetHost, 'name' | 'address'> => ({
+export const guessHost = (peer: PeerStatus | Status): Pick<FleetHost, 'name' | 'address'> => ({
   name: peer.name ?? nameOf(peer),
   address: peer.addresses.find((one) => !/^\/ip[46]\/(127\.|::1\/)/.test(one)) ?? peer.addresses[0] ?? ''
 })

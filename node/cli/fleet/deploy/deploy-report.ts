@@ -43,6 +43,7 @@ import {
   withoutOffline
 } from '../../watching/wait.ts'
 import { listDataWaits, listRunWaits } from '../../watching/wait-progress.ts'
+import { describeDashboard } from '../dashboard-address.ts'
 import { describeSomeListeners, listServiceUrls, type OpenListener } from '../service-urls.ts'
 import type { Steps } from '../steps.ts'
 import { describeHalt } from './deploy-halt.ts'
@@ -318,6 +319,7 @@ export class DeployReport {
     const steps = this.#steps
     const { listeners, lines: urls } = await this.#provideListeners(manifest, status)
     const { notes, next } = this.#closing
+    const isPractice = hostKindOf(steps) === 'practice'
     const isCovered = notes.length + urls.length > 0
     const aboutListeners = (status.fleetProblems ?? []).filter(({ kind }) => kind === 'no-listener' && isCovered)
     const { following = [] } = waited.forecast
@@ -339,8 +341,11 @@ export class DeployReport {
     const watched = this.#watch?.summarize(status) ?? []
     const evidence = [...this.#evidence, smokeTest, rollout, weakCheck, ...watched, { urgent }]
     const room = MAX_LINES - FIXED_LINES - this.#remarkLines - urls.length - notes.length - next.length
-    const lines = formatEvidence(evidence, steps.options.verbose === true ? Number.POSITIVE_INFINITY : room)
-    const text = [...lines, ...urls, waited.forecast.text].join('\n')
+    const limit = steps.options.verbose === true ? Number.POSITIVE_INFINITY : room
+    const lines = formatEvidence(evidence, limit)
+    // The address is the same after every release, so it gives way to whatever concerns this one.
+    const dashboard = lines.length < limit ? describeDashboard(status, steps.context?.hosts ?? [], isPractice) : []
+    const text = [...lines, ...urls, ...dashboard, waited.forecast.text].join('\n')
     const json = { ...answer.json, next, ...(listeners.length > 0 && { listeners }) }
     const noted = withNotes(this.#withFollowers({ ...answer, json, text, next }, waited, status), notes)
     return { ...noted, text: steps.fit(noted.text) }

@@ -89,7 +89,7 @@ describe('what upstart deploy prints', function () {
     const success = await site.upstart('deploy journal/v1')
     assert.match(
       success,
-      /^deploying Journal, version 1, .*\nnot checked: .*\nJournal is at http:.*\nversion 1 runs on 1 of 1 peer\n$/
+      /^deploying Journal, version 1, .*\nnot checked: .*\nJournal is at http:.*\ndashboard: http:.*\nversion 1 runs on 1 of 1 peer\n$/
     )
     await ask(port, 'PUT', '/entries/first', { euros: 12.34 })
     await site.edit('journal/v2/migrate.mjs', 'round(cents * 100)', 'round(pennies * 100)')

@@ -15,6 +15,7 @@ describe('the output of deploy', () => {
       const some = (what: string): string[] => Array.from({ length: count }, (_, at) => `${what} ${at}.`)
       const { status: before } = new FakeFleet()
       const { status } = new FakeFleet()
+      status.http = 'http://127.0.0.1:7070/'
       status.alarms = some('trial').map((text) => ({ name: 'HookTrialFailed', at: text, text })) as never
       const rehearsal = { version: 1, compared: '1 row', findings: [], skipped: some('gap'), notes: some('detail') }
       for (const peer of status.peers)
