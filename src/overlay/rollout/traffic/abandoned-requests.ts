@@ -1,12 +1,12 @@
 /**
- * Tells whether the failures of a version are merely requests that their clients have abandoned (SPEC Y25). Those halt a roll-out
- * like any others, because the version may hang. But they also occur while a cache is cold, so commands wait for such a halt to end.
+ * Marks a traffic report whose failures are almost all requests that the client has abandoned (SPEC Y25). Such failures halt a
+ * roll-out, because the version may be hanging. A cold cache causes them too, so commands wait to see whether the halt clears.
  */
 import type { TrafficReport } from '../../protocol/traffic-report.ts'
 import { showsFailures } from './incident.ts'
 import type { FailureKinds } from './traffic-history.ts'
 
-/** A busy service always has a few other failures, which do not explain a halt. */
+/** The share of failures that must be abandoned requests. It is below 1, because a busy service always has a few other failures. */
 const LEAST_SHARE = 0.9
 
 export const addFailures = (

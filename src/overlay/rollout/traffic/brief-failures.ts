@@ -1,6 +1,7 @@
 /**
- * Tells failures that may be a passing outage from those that last (SPEC S63). Both halt a roll-out. But a host on the old version
- * often has too few requests to show a short outage, so its silence is no reason to roll back a version that has been serving well.
+ * Distinguishes a brief outage from lasting failures (SPEC S63). Both halt a roll-out, but only lasting failures justify rolling back
+ * a version that has been serving well. Hosts on the old version cannot settle this, because they often get too few requests to notice
+ * a brief outage.
  */
 import type { Worse } from '../../../schedule/schedule.ts'
 import { type CallCounts, failsMore, mostlyFails } from '../../../schedule/traffic-comparison.ts'
@@ -19,11 +20,11 @@ export interface AlarmWindow extends CallCounts {
 
 const LASTING: AlarmAge = { isLasting: true }
 
-/** A version that has never served requests has no good state to return to. */
+/** If the version has never served requests successfully, its failures count as lasting from the start. */
 export const beginAlarm = (hasServedRequests: boolean): AlarmAge =>
   hasServedRequests ? { isLasting: false, ms: 0, later: { calls: 0, failed: 0 } } : LASTING
 
-/** Any visitor can invent pages that crash the application, for as long as they like. */
+/** Ignores the failures of routes that have never succeeded, because any visitor can keep requesting made-up URLs that fail. */
 function withoutUnknownPages({ calls, failed, routes }: AlarmWindow, table: RouteTable): CallCounts {
   const index = indexRoutes(table)
   const unknown = routes.filter(({ route }) => countSuccesses(index.get(route)) === 0)

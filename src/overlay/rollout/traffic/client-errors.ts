@@ -19,7 +19,7 @@ import { indexRoutes, NO_ROUTES, type RouteTable, successesIn } from './route-ta
 
 /** The share of 4xx responses before the upgrade up to which there were "almost none". */
 const FEW = 0.1
-/** The earlier responses count as at most this many in `recent`. */
+/** When a window is added to `recent`, the earlier counts are first scaled down to at most this many responses. */
 const RECENT_CALLS = 64
 /** Later than this after a version's first call, a wave of 4xx responses is more likely caused by a scanner or a new client. */
 const NEW_MS = 15 * 60_000
@@ -28,7 +28,7 @@ const NEW_MS = 15 * 60_000
 export interface ClientErrors {
   /** The recent responses, without the 4xx responses of routes that had no success before the upgrade. */
   readonly recent: CallCounts
-  /** It is positive if the routes that now give a 4xx status had more of the earlier traffic than those that still work. */
+  /** Positive if the routes that now respond with 4xx had more traffic before the upgrade than the routes that still work. */
   readonly loss?: number
   readonly usual: CallCounts
   /** The length of the period that the counts cover. */
@@ -53,7 +53,7 @@ function addTo(earlier: CallCounts, keptCalls: number, window: CallCounts): Call
   return { calls: weight * earlier.calls + window.calls, failed: weight * earlier.failed + window.failed }
 }
 
-/** Each route weighs as much as its successes before the upgrade, however often one client requests it now. */
+/** Weights each route by its successes before the upgrade, so that one client that keeps requesting a route cannot skew `loss`. */
 function weighRoutes({ calls, failed, routes }: Responses, table: RouteTable): CallCounts & { loss: number } {
   if (routes === undefined) return { calls, failed, loss: 0 }
   const index = indexRoutes(table)

@@ -1,6 +1,7 @@
 /**
- * Counts a failure against the version that has shipped the failing code (SPEC S68). The traffic of a canary shows neither the calls that
- * it makes, nor its adapters on other peers. Only the peer that runs such code has the counts, so it applies the guard's limits itself.
+ * Attributes a failed call to the version that shipped the failing code (SPEC S68). A canary's traffic report covers neither its
+ * outgoing calls nor its version's adapters on other peers. Only the peer that runs such code has the counts, so that peer applies the
+ * guard's limits itself.
  */
 import { setAsNewest } from '../../../caches.ts'
 import { shortHash } from '../../../names.ts'
@@ -29,10 +30,10 @@ import { CALL_BASELINES, CODE_FAULTS } from '../../protocol/snapshot.ts'
 import type { HaltReports } from '../standing/halt-reports.ts'
 import type { Standings } from '../standing/standings.ts'
 
-/** The limit of each table. Clients may choose the names of missing methods, if an object passes their calls on. */
+/** The size limit of each table. A client can make up any number of missing methods if an object forwards its calls. */
 const MAX_ROWS = 256
 const STORE_MS = 15 * 60_000
-/** A fault ends after so many calls without a failure that this number of failures would have been expected. */
+/** An adapter's fault ends after a run of successes in which its earlier failure rate would have caused this many failures. */
 const EXPECTED_FAILURES = 100
 const NO_CALLS: CallCounts = { calls: 0, failed: 0 }
 
@@ -79,7 +80,7 @@ function findLimits({ upgrade }: LineageVersion): Worse | undefined {
   return schedule.constraints.flatMap((one) => (one.kind === 'guard' && one.worse) || [])[0]
 }
 
-/** A fault is stored in the step that publishes it. The counts that lead to a fault begin again after a restart. */
+/** Tracks these faults on one peer. A fault is persisted in the step that publishes it, but the counts that lead to it are not. */
 export class CodeFaults {
   readonly #owner: FaultOwner
   readonly #context: PeerContext
@@ -122,7 +123,7 @@ export class CodeFaults {
   onAdapted(window: AdaptedCalls): void {
     const { object, caller, isSent, called, executed } = window
     const source = `${isSent ? 'sent' : 'served'} ${caller}`
-    // Older past adapters have had their trial while their own versions were running.
+    // Older past adapters are not judged again, because they were judged during the roll-out of their own versions.
     const lowest = called < executed ? executed : executed + 1
     const suspects = this.#context.log.schema
       .versions(object)
@@ -130,7 +131,7 @@ export class CodeFaults {
       .filter((release) => this.#isGuarded(object, release))
     for (const release of suspects) this.#judge({ object, release, source }, window)
     if (suspects.length > 0) return
-    // The failures of a replaced adapter must not excuse those of its correction.
+    // A replaced adapter's failures stay out of the baseline, or the corrected adapter could fail just as often unnoticed.
     const blamed = this.#context.log.at(window.culprit ?? 0)
     if (blamed !== undefined && this.#owner.isTakenBack(object, blamed.hash)) return
     const key = `${object} ${source}`
@@ -150,7 +151,7 @@ export class CodeFaults {
     const before = round(this.#baselines.get(`${object} ${source}`) ?? NO_CALLS)
     const limits = findLimits(release)!
     if (!isGuilty || !isWorse(now, before, limits)) return
-    // If the running version fails as often, the two may lack something that they share, such as a database.
+    // If the running version fails just as often, the cause may be a shared dependency, such as a database.
     const running = this.#context.objects.get(object)?.publishedTraffic?.recent ?? NO_CALLS
     if (exceedsLimits(now, running, limits))
       this.#raise(suspect, { failed: now.failed, adapter: { calls: now.calls, before }, error })
@@ -168,7 +169,7 @@ export class CodeFaults {
     return sum
   }
 
-  /** Whether a fault would keep the version from a host that has an older one. */
+  /** Whether a fault would stop some host on an older version from installing this one. */
   #isGuarded(object: string, release: LineageVersion): boolean {
     if (findLimits(release) === undefined || this.#isObsolete(object, release.entry.hash, release.version)) return false
     const held = this.#owner.standings.hosts.list(object).map(({ objects }) => objects[object]!.version)
@@ -217,7 +218,10 @@ export class CodeFaults {
     this.#publish()
   }
 
-  /** Other peers store what they have heard, so the annex needs room only for the newest faults. One for each version comes first. */
+  /**
+   * Publishes only the newest faults, because other peers store the reports that they have received. Each version gets one slot in the
+   * annex before any version gets a second.
+   */
   #publish(): void {
     const newest = [...this.#faults.values()].reverse().sort((a, b) => Number(!b.hasEnded) - Number(!a.hasEnded))
     const groups = [...Map.groupBy(newest, ({ object, entry }) => `${object} ${entry}`).values()]

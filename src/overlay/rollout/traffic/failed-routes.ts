@@ -1,6 +1,7 @@
 /**
- * The routes for whose recovery an alarm waits, as plain data that the peer stores (SPEC S62). An error rate cannot tell a recovery from
- * clients that have turned to other pages, or an outage from a page that has never worked. The table of routes says what has worked.
+ * Tracks the routes that must work again before an alarm ends, as plain data that the peer stores (SPEC S62). The error rate alone is
+ * not enough, because it also drops when clients move on to other pages. The route table distinguishes an outage from a page that has
+ * never worked.
  */
 import { type CallCounts, failsMore, failureRate } from '../../../schedule/traffic-comparison.ts'
 import { DIVERTED, type RouteCalls, RouteWindow } from '../../protocol/route-window.ts'
@@ -9,15 +10,15 @@ import { listLegacyNames } from './route-names.ts'
 import { countOwnSuccesses, indexRoutes, type RouteIndex, type RouteTable } from './route-table.ts'
 
 const MAX_ROUTES = 64
-/** A route that has failed less often may never be requested again. */
+/** An alarm waits for a particular route only after this many failures. A rarer route may never be requested again. */
 const REPEATED = 3
-/** This many such routes of one family are taken for the pages of one route, as in a wiki. */
+/** This many rarely failing routes of one family are merged into a single route, as the pages of a wiki should be. */
 const SIBLINGS = 6
 /** Without an alarm, this many successes halve the weight of earlier failures. */
 const FADING_CALLS = 32
-/** Nobody uses a route that has had no failure for this long and no success either, so it no longer keeps an alarm. */
+/** A route is forgotten this long after its last failure, so that a route that nobody requests cannot keep an alarm open. */
 const FORGOTTEN_MS = 86_400_000
-/** An alarm stays while routes with this share of its failures have not worked again. */
+/** An alarm stays open while the routes that have not worked again account for at least this share of the repeated failures. */
 const OPEN_SHARE = 1 / 3
 /** After an outage in which at least this share of the requests failed, a few successes cannot be chance. */
 const TOTAL_SHARE = 0.9
@@ -33,7 +34,7 @@ interface FailedRoute extends CallCounts {
   readonly after: number
   /** When it last failed, in Unix milliseconds. */
   readonly at: number
-  /** Set if upstart-peer 0.8.0 has named the route. */
+  /** Set if the route's name was stored by upstart-peer 0.8.0, which forms names differently. */
   readonly isLegacy?: true | undefined
 }
 
@@ -56,9 +57,9 @@ const totalOf = (routes: readonly FailedRoute[]): CallCounts => ({
 })
 
 /**
- * @param table does not have the requests of the window yet
+ * @param table the route table before this window is added
  * @param at the Unix time in milliseconds
- * @param hasSubsided whether the error rate is back to normal, so that a route may fail a minority of its requests, as it may always have
+ * @param hasSubsided whether the error rate is back to normal. A route then counts as working if most of its requests succeed.
  */
 export function addFailedRoutes(
   earlier: FailedRoutes,
@@ -89,7 +90,7 @@ export function addFailedRoutes(
   return all.sort((a, b) => b.failed - a.failed).slice(0, MAX_ROUTES)
 }
 
-/** Returns the route for which requests count, or undefined if they prove nothing. */
+/** Returns the route under which these requests are counted, or undefined if they say nothing about a recovery. */
 function attribute(
   route: string,
   failed: ReadonlyMap<string, FailedRoute>,
@@ -134,7 +135,7 @@ function joinSiblings(routes: readonly FailedRoute[], index: RouteIndex, slugs: 
 export const expireRoutes = (failed: FailedRoutes, at: number): FailedRoutes =>
   failed.filter((one) => at - one.at < FORGOTTEN_MS)
 
-/** Lets successes outweigh the failures that have raised no alarm, so that those have no say in the next one. */
+/** Decays the failures that raised no alarm as successes come in, so that the next alarm does not wait for their routes. */
 export function fadeRoutes(failed: FailedRoutes, successes: number): FailedRoutes {
   const factor = 0.5 ** (successes / FADING_CALLS)
   const faded = failed.map((one) => ({ ...one, calls: factor * one.calls, failed: factor * one.failed }))
@@ -146,7 +147,7 @@ export function findOpenRoute(failed: FailedRoutes): string | undefined {
   const repeated = failed.filter((one) => one.failed >= REPEATED)
   const open = repeated.filter(({ after }) => after === 0)
   if (open.length > 0 && sum(open, 'failed') >= OPEN_SHARE * sum(repeated, 'failed')) return open[0]!.route
-  // Scattered failures are on pages that may never be requested again, so a sample of those pages has to do.
+  // Scattered failures are on pages that may never be requested again, so it is enough that a few of those pages work.
   const isScattered = 2 * sum(repeated, 'failed') < sum(failed, 'failed')
   const unproven = failed.filter(({ after }) => after === 0)
   const hasSample = unproven.length === 0 || failed.length - unproven.length >= LEAST_SUCCESSES
@@ -154,7 +155,7 @@ export function findOpenRoute(failed: FailedRoutes): string | undefined {
   return sum(failed, 'after') < LEAST_SUCCESSES ? failed[0]?.route : undefined
 }
 
-/** Whether the failed routes have had more successes since than chance would explain if they were still failing. */
+/** Whether the failed routes have recovered. They need more successes than chance would explain if they were still failing. */
 export function haveRecovered(failed: FailedRoutes): boolean {
   if (failed.length === 0 || findOpenRoute(failed) !== undefined) return false
   const healed = failed.filter(({ after }) => after > 0)

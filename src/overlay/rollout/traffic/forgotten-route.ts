@@ -1,6 +1,6 @@
 /**
- * Lets a host show that a broken route works again, after a restore has lost the counts behind its report (SPEC S65). The host never
- * repeats that report, because the neighbour that returned it may have missed its end.
+ * Lets a host end its report of a broken route after a restore from backup has lost the counts behind that report (SPEC S65). The host
+ * gets the report back from a neighbour, but never republishes it, because the neighbour may have missed that the route recovered.
  */
 import type { Slower } from '../../../schedule/schedule.ts'
 import { isSlower } from '../../../schedule/traffic-comparison.ts'
@@ -11,7 +11,7 @@ import type { RouteIds } from './route-names.ts'
 import { indexRoutes, isReported, lacksOwnBaseline, type RouteTable } from './route-table.ts'
 import { MANY_SUCCESSES } from './route-watch.ts'
 
-/** Returns the route's id, or undefined if the report has other causes too, about which the recovery of one route says nothing. */
+/** Returns the id of the broken route, or undefined if the report has other causes too, which that route's recovery would not fix. */
 function findSoleRoute(
   { routeFindings, recent, baseline }: TrafficReport,
   slower: Slower | undefined,
@@ -23,7 +23,7 @@ function findSoleRoute(
   return isSlow ? undefined : (broken.id ?? ids.identifyLegacy(broken.route))
 }
 
-/** A redirect counts only for a route that has served no pages before the upgrade. */
+/** Selects the requests for the route. Diverted responses count only if the route normally gave those before the upgrade. */
 function selectRequests(id: string, table: RouteTable, window: readonly RouteCalls[], ids: RouteIds): RouteCalls[] {
   const index = indexRoutes(table)
   const hasBaseline = (route: string): boolean => index.has(route) && !lacksOwnBaseline(index.get(route)!.before)
@@ -35,7 +35,7 @@ function selectRequests(id: string, table: RouteTable, window: readonly RouteCal
 }
 
 export class ForgottenRoute {
-  /** The successes in a row. They are not stored, because those on a restored disk may be older than the fault. */
+  /** The number of consecutive successes. It is not persisted, because a restored count could date from before the fault. */
   #successes = 0
   #id: string | undefined
   readonly #ids: RouteIds
@@ -44,7 +44,7 @@ export class ForgottenRoute {
     this.#ids = ids
   }
 
-  /** Returns the table, in which the report has ended if this window completes the recovery. */
+  /** Counts the route's requests in a window. Returns the table, with `ended` incremented once the route has recovered. */
   follow(
     table: RouteTable,
     report: TrafficReport,

@@ -1,6 +1,7 @@
 /**
- * Lets the routes of an application decide when an alarm about its failed requests ends (SPEC S62). The alarm keeps its figures until
- * the routes that failed have worked again. The counts of recent calls are then reset, however small they are.
+ * Decides when an alarm about an application's failed requests ends (SPEC S62). The report keeps the figures that raised the alarm
+ * until the failed routes work again. The counts of recent calls then restart from the calls since the last failure, even if those are
+ * few.
  */
 import { type CallCounts, failsMore, manyFail, mostlyFails } from '../../../schedule/traffic-comparison.ts'
 import { addSamples, type CallSample, NO_CALLS } from '../../protocol/call-sample.ts'
@@ -25,13 +26,13 @@ interface Judged {
   readonly baseline?: CallCounts | undefined
 }
 
-/** Whether a guard or the status takes these figures for failing calls. */
+/** Whether a guard or the status would conclude from these figures that calls are failing. */
 export const showsFailures = ({ recent, usual, baseline }: Judged): boolean =>
   manyFail(recent) || [usual, baseline].some((before) => before !== undefined && failsMore(recent, before))
 
 /**
- * @param history has the calls of the window, but not yet its routes
- * @param isPublished whether the fleet still sees an alarm, which returns with its figures if the failures do
+ * @param history already includes the window's call counts, but not yet its routes
+ * @param isPublished whether the alarm is still published. If so, new failures reopen the same incident.
  */
 export function followRoutes(
   history: TrafficHistory,
@@ -60,17 +61,17 @@ export function followRoutes(
 
   const recovered = { failedRoutes, incident: { state: 'recovered', figures, calm } } as const
   if (calm.calls > 0 && haveRecovered(failedRoutes)) return { ...restartRecent(plain, calm), ...recovered }
-  // The routes work at times, so only the error rate can tell.
+  // The routes fail intermittently, so the error rate decides when the alarm ends.
   if (!isFailing && !isPublished) return plain
   return { ...plain, failedRoutes, incident: { state: 'uncertain', figures: isFailing ? measured : figures, calm } }
 }
 
-/** Whether the error rate is normal, so that only routes that have not worked again keep the alarm. */
+/** Whether the error rate is normal, and the alarm stays open only because some routes have not worked again. */
 export function awaitsOnlyRoutes({ incident, ...plain }: TrafficHistory, baseline: Baseline | undefined): boolean {
   return incident !== undefined && !showsFailures({ ...figuresIn(plain, baseline), baseline })
 }
 
-/** Stops waiting for routes that nobody may request again, provided that nothing else keeps the alarm. */
+/** Ends an alarm that is only waiting for routes, because nobody may ever request them again. */
 export function dismissRoutes(history: TrafficHistory, baseline: Baseline | undefined): TrafficHistory {
   const { incident: _, failedRoutes: _routes, ...plain } = history
   return awaitsOnlyRoutes(history, baseline) ? plain : history

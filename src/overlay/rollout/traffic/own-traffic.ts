@@ -83,7 +83,7 @@ const CALM_MS = 30_000
  * recover from a shared outage, and would be blamed for it.
  */
 const CALM_BEHIND_MS = 2 * MINUTE_MS
-/** These times apply instead once the routes that failed have been seen to work. */
+/** These replace the two times above once the failed routes have been seen to work again. */
 const RECOVERED_MS = 20_000
 const RECOVERED_BEHIND_MS = 30_000
 /** A changed error is published at most this often, because each error may have a text of its own. */
@@ -272,7 +272,7 @@ export class ObjectTraffic {
     if (hasDoubled || now - this.#stored.at >= STORE_MS) this.#store(now)
   }
 
-  /** Health checks and 4xx responses prove nothing. The count ends once the version has worked. */
+  /** Counts the requests that show whether the version works, until they have shown it. Health checks and 4xx responses are ignored. */
   #countRequests(window: EventOf<'measured'>, failures: number): void {
     if (this.hasServedRequests) return
     const { requests } = this.#history
@@ -298,7 +298,7 @@ export class ObjectTraffic {
     }
   }
 
-  /** The age lasts as long as the fleet sees the alarm. */
+  /** Updates the age of the alarm, which is reset only after the published alarm has been withdrawn. */
   #followAlarm(window: AlarmWindow, now: number): void {
     const { alarmAge: known, routeTable = NO_ROUTES } = this.#history
     const baseline = this.#baseline
@@ -339,7 +339,7 @@ export class ObjectTraffic {
     return !this.#isCleared || this.#view.judged.hasPeerBefore(object, current!.version)
   }
 
-  /** The failures of a waived route must not halt the roll-out again through the error rate. Afterwards they count as usual. */
+  /** Removes the failures of waived routes during a roll-out, so that they cannot halt it again through the error rate. */
   #withoutWaived(measured: EventOf<'measured'>): EventOf<'measured'> {
     const { waived } = this.#history.routeTable ?? {}
     const { routes = [], failed } = measured
@@ -434,7 +434,7 @@ export class ObjectTraffic {
     this.#publish({ ...report, ...(findings && { routeFindings: findings }) }, true)
   }
 
-  /** Whether an alarm keeps the version from other hosts. Its routes then have to work, however long nobody requests them. */
+  /** Whether an alarm is holding back hosts on older versions. The failed routes then never expire, even if nobody requests them. */
   get #isGuarding(): boolean {
     const { object, current } = this.#owner.state
     return this.#history.incident !== undefined && this.#view.judged.hasPeerBefore(object, current!.version)
@@ -485,7 +485,7 @@ export class ObjectTraffic {
     return nextBaseline(this.#history, this.#baseline, { version: current.version, isReplaced })
   }
 
-  /** Such a host takes a release on top of uncleared or failing code, which must not set the standard for that release (S69). */
+  /** Whether a release names this host to go first (S69). Its old code may be failing, and must not then become the baseline. */
   #isFirstHost(version: number): boolean {
     const { log, self } = this.#context
     const upgrade = log.schema.at(this.#owner.state.object, version)?.upgrade
@@ -602,7 +602,7 @@ export class ObjectTraffic {
       this.#publish(report, true)
       return nextAt
     }
-    // Health checks take steps of their own, so that a waiting peer can say how many it has left out.
+    // Health checks have their own steps, so that a waiting peer can report how many of them it has not counted.
     const steps = [
       this.#stepBetween(last.served, report.served, demands),
       this.#stepBetween(last.probes ?? 0, report.probes ?? 0, { ...demands, minimumCalls: 0 })
@@ -623,7 +623,7 @@ export class ObjectTraffic {
   #findCauseTime(last: Cause, next: Cause): number {
     if (CAUSE_FIELDS.every((field) => last[field] === next[field])) return NEVER
     this.#causes ??= new Budget(4, 10 * MINUTE_MS)
-    // The words of a route are looked up within moments of its alarm, and its name should not stay hidden.
+    // Publish an unmasked route name without the usual delay, because its words are looked up only just after the alarm.
     const isNamed = last.route !== undefined && next.route !== undefined && revealsMore(next.route, last.route)
     return Math.max(this.#causes.availableAt, isNamed ? 0 : this.#publishedAt + CAUSE_MS)
   }
@@ -691,7 +691,7 @@ export class ObjectTraffic {
   }
 }
 
-/** The counts of a broken route change with each request, and are published along with other changes. */
+/** Returns a key for detecting changed findings. It omits a broken route's counts and error, which change with each request. */
 const outlineRoutes = (findings: RouteFindings | undefined): string =>
   JSON.stringify({ ...findings, broken: findings?.broken && { ...findings.broken, now: undefined, fault: undefined } })
 

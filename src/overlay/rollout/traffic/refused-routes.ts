@@ -1,7 +1,7 @@
 /**
- * Notices a route that writes, and that the canary refuses although the old version accepts it (SPEC S65). A 4xx status usually blames
- * the client, so the canary asks first: it publishes the routes that it refuses, and a host on an older version responds with those that
- * it has accepted in the meantime.
+ * Detects writes that the canary refuses with a 4xx status although the old version accepts them (SPEC S65). A 4xx status is usually
+ * the client's fault, so the canary asks for confirmation. It publishes the routes that it refuses, and a host on an older version
+ * responds with those on which it still accepts writes.
  */
 import type { Worse } from '../../../schedule/schedule.ts'
 import { type CallCounts, failsMore } from '../../../schedule/traffic-comparison.ts'
@@ -18,7 +18,10 @@ import {
   successesIn
 } from './route-table.ts'
 
-/** A client whose login has expired can cause any number of refusals. Others must have written often enough to reach the canary too. */
+/**
+ * An older host confirms a route once it has accepted this many more writes than it has refused. With fewer, the canary may have seen
+ * only one client whose login has expired.
+ */
 const LEAST_ACCEPTED = 5
 
 /** Returns the writes before the upgrade, with the refused ones as `failed`. */
@@ -35,7 +38,7 @@ export function isAlwaysRefused(one: CountedRoute, limits: Worse): boolean {
   return failsMore({ calls: count, failed: count }, countEarlierWrites(one), limits)
 }
 
-/** Returns the ids of the routes that newer hosts refuse, and that have succeeded here since their upgrade. */
+/** Returns the ids of the routes that newer hosts refuse, and that have succeeded on this host since those hosts upgraded. */
 export function listAccepted({ routes }: RouteTable, newer: readonly RouteFindings[], ids: RouteIds): string[] {
   const asked = new Set(newer.flatMap(({ refusedIds = [] }) => refusedIds))
   if (asked.size === 0) return []

@@ -9,14 +9,14 @@ import { listFailedWithin, listRefused, type RouteCircumstances, SHARED_FAILURES
 
 /** A host on the old version lists a route until this long after its last failure. */
 const SHARED_MS = 15_000
-/** The words of so many routes fit into the table's memory of words. */
+/** Words are looked up for at most this many routes, so that they all fit into the table's `words`. */
 const MAX_NAMED_ROUTES = 10
 
 const countSlugs = (route: string): number => route.split(ANY_NAME).length - 1
 const identify = (routes: readonly CountedRoute[], ids: RouteIds): string[] =>
   routes.map(({ route }) => ids.identify(route)).sort()
 
-/** The route that broke first comes first, and of those the narrowest. */
+/** Lists the reported routes by the time of their first failure. On a tie, the narrower route comes first. */
 const listReported = ({ routes }: RouteTable): CountedRoute[] =>
   routes.filter(isReported).sort((a, b) => a.streak!.firstAt - b.streak!.firstAt || (a.route < b.route ? 1 : -1))
 
@@ -31,8 +31,8 @@ export function listUncheckedWords(table: RouteTable, awaited: string | undefine
 }
 
 /**
- * Lists routes for peers of 0.8.0, which compare names. A masked name would match other routes there, so a route with a hidden word is
- * left out, unless the list is full and stands for all routes anyway.
+ * Lists route names for peers of upstart-peer 0.8.0, which compare names instead of ids. A masked name would match unrelated routes on
+ * those peers, so it is left out. The exception is a full list, which they read as "all routes" anyway.
  */
 function listNames(routes: readonly string[], { words }: RouteTable, isAll: boolean): string[] {
   const names = [...new Set(routes)].sort()
@@ -64,7 +64,7 @@ export function askOlderHosts(table: RouteTable, circumstances: RouteCircumstanc
   return { refusedIds: identify(narrowest.slice(0, MAX_LISTED_ROUTES), circumstances.ids) }
 }
 
-/** A name of 0.8.0 that merges several routes would waive them all there. */
+/** Omits a route whose name in upstart-peer 0.8.0 also covers other routes, because peers of that release would waive them all. */
 function listWaivedNames(table: RouteTable, ids: RouteIds): string[] {
   const { routes, waived = [] } = table
   const isWaived = (route: string): boolean =>
@@ -90,8 +90,8 @@ function describeBroken(table: RouteTable, ids: RouteIds, isSoleCause: boolean):
 }
 
 /**
- * Returns undefined if there is nothing to say. The route that broke first stands for all.
- * @param lists what the host tells or asks its neighbours
+ * Returns undefined if there is nothing to publish. Of several broken routes, only the first is described.
+ * @param lists the results of `tellCanaries` and `askOlderHosts`
  */
 export function toFindings(
   table: RouteTable,

@@ -1,7 +1,7 @@
 /**
- * Forms groups of pages, so that pages with slugs are judged together (SPEC S65). A slug looks like any other word, so a request counts
- * for its own route and for each group that it may belong to. A wrong group does little harm, because its healthy pages outweigh a
- * broken one, which is still judged by itself.
+ * Groups pages whose paths differ only in a slug, such as `/posts/hello` and `/posts/news`, so that they are judged together (SPEC
+ * S65). A slug looks like any other word, so a request counts for its own route and for each group that it may belong to. A wrong
+ * group does little harm, because its healthy pages outweigh a broken one, which is still judged by itself.
  */
 import { getOrInsert } from '../../../caches.ts'
 import { ANY_ID, DIVERTED } from '../../protocol/route-window.ts'
@@ -11,13 +11,13 @@ export const ANY_NAME = '**'
 const MAX_RUN = 3
 /** A position holds slugs if this many different names there are followed by the same words. */
 const SLUG_NAMES = 8
-/** Each of these pages is compared with the whole table. */
+/** At most this many new pages per window are examined for slugs, because each one is compared with the whole table. */
 const MAX_PROBES = 8
 const MAX_SLUGS = 64
 
-/** The beginnings of paths that end in slugs, such as `/repos/**`. */
+/** Path prefixes that end in slugs, such as `/repos/**`. */
 export type Slugs = readonly string[]
-/** The first item is the method. */
+/** A route split at its slashes. The first item is the HTTP method. */
 type Segments = readonly string[]
 
 export const isGroup = (route: string): boolean => route.includes(ANY_NAME)
@@ -35,7 +35,7 @@ export function isInside(route: string, group: string): boolean {
   return wider.every((segment, at) => segment === ANY_NAME || segment === own[at])
 }
 
-/** Returns the page, and what it becomes as one run of slugs after the other is replaced. */
+/** Returns the page's segments, followed by ever wider patterns, each of which replaces one more run of slugs with `**`. */
 function listShapes(page: string, slugs: Slugs): Segments[] {
   const shapes: Segments[] = [page.split('/')]
   let prefix = ''
@@ -55,7 +55,7 @@ function findRun(slugs: Slugs, prefix: string, room: number): number {
   return 0
 }
 
-/** Nothing tells a slug at the end of a path from the name of an action, so these groups are always formed. */
+/** Returns the groups with `**` near the end of the path. They are always formed, because a slug there looks like an action's name. */
 function listEndings(shape: Segments): Segments[] {
   const end = shape.length
   if (shape.at(-1) === '') return []
@@ -65,8 +65,8 @@ function listEndings(shape: Segments): Segments[] {
 }
 
 /**
- * Returns the page and its groups. Each is mapped to whether it has a name where slugs are known to be, so that a wider group stands
- * for it.
+ * Returns the page and its groups. An entry maps to true if a wider group makes it redundant, because it has a literal name at a
+ * position that is known to hold slugs.
  */
 export function listGroups(page: string, slugs: Slugs): Map<string, boolean> {
   if (isDiverted(page)) return new Map([[page, true]])

@@ -1,12 +1,12 @@
 /**
- * What other hosts learn of a route (SPEC S65). Its name is for people, and shows only the words that occur in the signed code. Its id
- * lets hosts compare routes, whatever their releases reveal of the name.
+ * Defines the two forms in which a route is published (SPEC S65). The name is for people, and shows only the words that occur in the
+ * signed code. The id is a short hash, with which hosts compare routes even if they mask the names differently.
  */
 import { ANY_ID } from '../../protocol/route-window.ts'
 import { MAX_LISTED_ROUTES, MAX_ROUTE_NAME } from '../../protocol/traffic-report.ts'
 import { ANY_NAME, isWord } from './route-groups.ts'
 
-/** So many paths share an id that it cannot be turned back into a token, but the few routes of one list hardly ever do. */
+/** The digest is too short to reveal a token in a path, but long enough that the few routes of one list rarely collide. */
 const DIGESTS = 2 ** 16
 /** This id stands for every route. */
 export const ALL_ROUTES = 'all'
@@ -28,7 +28,7 @@ export function maskRoute(route: string, words: CheckedWords = []): string {
   return route.split('/').map(mask).join('/').slice(0, MAX_ROUTE_NAME)
 }
 
-/** Whether a name shows words that an earlier name of the same route may have hidden. */
+/** Whether `earlier` is the fully masked form of `name`, and `name` shows some of its words. */
 export const revealsMore = (name: string, earlier: string): boolean => name !== earlier && maskRoute(name) === earlier
 
 /** Returns the name under which upstart-peer 0.8.0 counts the requests of a route. */
@@ -39,7 +39,7 @@ export function toLegacyName(route: string): string {
   return action === undefined ? name : `${name}?${action}`
 }
 
-/** Returns that name, and those of the groups that 0.8.0 forms from it. */
+/** Returns the route's name in upstart-peer 0.8.0, and the names of the groups that 0.8.0 forms from it. */
 export function listLegacyNames(route: string): string[] {
   const name = toLegacyName(route)
   const segments = name.split('/')
@@ -47,7 +47,10 @@ export function listLegacyNames(route: string): string[] {
   return [name, ...positions.map((at) => segments.with(at, ANY_NAME).join('/'))]
 }
 
-/** An id has the positions of a group's slugs as a bit set, and a digest. A host can thus match pages of a group that it has not formed. */
+/**
+ * Creates and matches route ids. An id consists of a bit set with the positions of `**`, and a digest of the route. A host can thus
+ * match its pages against a group that only another host has formed.
+ */
 export class RouteIds {
   readonly #hash: (text: string) => number
 
@@ -69,7 +72,7 @@ export class RouteIds {
     return names.length >= MAX_LISTED_ROUTES ? [ALL_ROUTES] : names.map((name) => this.identifyLegacy(name))
   }
 
-  /** Whether a list has a route, or a group of it. */
+  /** Whether the ids include the route, or a group that contains it. */
   covers(ids: readonly string[], route: string): boolean {
     return ids.some((id) => this.#matches(id, route))
   }

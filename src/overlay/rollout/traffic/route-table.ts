@@ -11,18 +11,21 @@ import { type CheckedWords, listLegacyNames } from './route-names.ts'
 /** A route is broken only after this many failures, and only if it had this many successes before the upgrade. */
 export const LEAST_FAILURES = 5
 export const LEAST_SUCCESSES = 10
-/** Established routes have room of their own. Of the others, the table keeps the latest and those that are closest to joining them. */
+/**
+ * The table has separate quotas for established routes (see `selectKept`), for the most recently requested other routes, and for those
+ * that are closest to becoming established.
+ */
 const ESTABLISHED_ROUTES = 1536
 const LATEST_ROUTES = 512
 const RISING_ROUTES = 512
 export const MAX_TABLE_ROUTES = ESTABLISHED_ROUTES + LATEST_ROUTES + RISING_ROUTES
 const MAX_WORDS = 256
-/** The requests of earlier versions count as at most this many. */
+/** When a new version inherits the counts, those from before the previous version are scaled down to at most this many. */
 const INHERITED_CALLS = 64
 /** A window in which no more than this share of a route's requests fail does not prolong a streak. */
 const SCATTERED_SHARE = 0.1
 
-/** The requests from a failure to the last one, for as long as most of them fail. */
+/** A period in which most of a route's requests fail. The counts run from its first failure to its latest one. */
 export interface Streak extends CallCounts {
   /** The successes since then. */
   readonly after: number
@@ -30,9 +33,9 @@ export interface Streak extends CallCounts {
   readonly firstAt: number
   readonly lastAt: number
   readonly fault: string | undefined
-  /** Set once the route is reported as broken, to the number of retries that the version had then. */
+  /** Set once the route is reported as broken. The value is the number of times that an operator had retried the version by then. */
   readonly retries?: number | undefined
-  /** Set if the requests were refused instead. Refusals become a streak only when they are reported. */
+  /** Set if the streak consists of 4xx refusals instead of failures. Refusals become a streak only when they are reported. */
   readonly isRefusal?: true | undefined
 }
 
@@ -45,13 +48,13 @@ export interface CountedRoute {
   /** The writes that were refused at this version, and their number before it. */
   readonly refused?: Refusals | undefined
   readonly refusedBefore?: number | undefined
-  /** By how many its successes have outnumbered its refusals since a neighbour began to run a newer version. */
+  /** Successes minus refusals, counted since a neighbour began to run a newer version. */
   readonly lead?: number | undefined
   /** Set if the route had nothing but failures in the previous release, and that release was not taken back. */
   readonly hasAlwaysFailed?: true | undefined
-  /** Set if the route is the first to go when established routes run out of room, because a group stands for it. */
+  /** Set if a wider group also counts these requests, so that this route is evicted first when the table is full. */
   readonly isSpare?: true | undefined
-  /** Set if upstart-peer 0.8.0 has named the route. It then counts the same requests as it did there, until the next version. */
+  /** Set if upstart-peer 0.8.0 stored the route. Until the next version, requests are matched to it by that release's rules. */
   readonly isLegacy?: true | undefined
 }
 
@@ -102,7 +105,7 @@ function absorb({ streak, ...one }: CountedRoute): CountedRoute {
   return { ...one, usual: add(one.usual, { calls: calls + after, failed }) }
 }
 
-/** Ends a streak. A long one was an incident, which must not lower the standard for the next version. */
+/** Ends a streak. A long one was an incident, so its failures are dropped instead of entering the next version's baseline. */
 export function endStreak(one: CountedRoute): CountedRoute {
   const { failed, isRefusal } = one.streak!
   if (failed < LEAST_FAILURES) return absorb(one)
@@ -154,15 +157,15 @@ function groupRequests(
 }
 
 /**
- * Posts at the top level share it with the health check, the icon and the feed, whose many successes would hide their failures. An
- * established page there is judged by itself, and speaks for the others only when it fails or recovers.
+ * Whether to leave a page out of its groups. The top-level group mixes posts with the health check, the icon and the feed, whose many
+ * successes would hide failing posts. An established top-level page therefore counts for the group only while it fails or recovers.
  */
 function standsAlone(page: CountedRoute | undefined, requests: RouteCalls): boolean {
   if (page === undefined || !isTopLevel(page.route) || isDiverted(page.route)) return false
   return countSuccesses(page) >= LEAST_SUCCESSES && page.streak === undefined && successesIn(requests) > 0
 }
 
-/** In a group, each page fails or is refused only once, because one page says nothing about the others. */
+/** Counts at most one failure or refusal per page towards a group, so that a single broken page cannot fail the whole group. */
 function countOnce(requests: RouteCalls, page: CountedRoute | undefined, route: string, index: RouteIndex): RouteCalls {
   const { calls, failed, leading, refused } = requests
   const isRepeated = page?.streak !== undefined && !isReported(index.get(route))
@@ -176,7 +179,10 @@ function countOnce(requests: RouteCalls, page: CountedRoute | undefined, route: 
 export const lacksOwnBaseline = (before: CallCounts): boolean =>
   successesIn(before) < LEAST_SUCCESSES && failureRate(before) <= 0.5
 
-/** A redirect to the login says nothing about a route that has served pages. Some routes always redirect, though. */
+/**
+ * Returns the route under which a request is counted. A diverted response, such as a redirect to the login, does not show that a
+ * failing route works again. The exception is a route that served hardly any pages before the upgrade, because it may always redirect.
+ */
 function attribute(route: string, index: RouteIndex): string {
   if (!isDiverted(route)) return route
   const plain = route.slice(0, -DIVERTED.length)
@@ -236,9 +242,10 @@ export const addWords = (table: RouteTable, words: CheckedWords): RouteTable => 
 })
 
 /**
- * Returns the table with which the next version begins. It has to repair a reported route, but not any other that fails now.
- * @param isTakenBack whether the version that ends was rolled back or replaced, so that its failures excuse nothing
- * @param mustRepair whether the next version has to repair every route that has worked, because this host tries it for all others
+ * Returns the table with which the next version begins. A route that is reported as broken keeps its good baseline, so the next
+ * version has to fix it. Any other route that is failing now cannot halt the next version.
+ * @param isTakenBack whether the outgoing version was rolled back or replaced. Its failures then mark no route as always failing.
+ * @param mustRepair whether all routes keep their good baselines, because this host tries the next version first (S69)
  */
 export function inheritRoutes({ routes, slugs }: RouteTable, isTakenBack: boolean, mustRepair = false): RouteTable {
   const inherit = (one: CountedRoute): CountedRoute => {

@@ -22,16 +22,16 @@ import {
   successesIn
 } from './route-table.ts'
 
-/** By this time after a first failure, the hosts on the old version have said whether they have it too. */
+/** How long a canary waits after a first failure, so that hosts on the old version can report whether the route fails there too. */
 const HEARING_MS = WINDOW_MS + 2_000
-/** A route that has already worked on this version is more likely to be in a passing outage. */
+/** The longer wait for a route that has already worked on this version, whose failures are more likely a brief outage. */
 export const OUTAGE_MS = 30_000
 /** After failures of nearly all requests, this many successes cannot be chance. */
 const FEW_SUCCESSES = 3
 export const MANY_SUCCESSES = 20
 /** A streak is over once it has had no failure for this long, and enough successes. */
 const CALM_MS = 20_000
-/** A host on the old version lists a route from this many failures on. */
+/** A host on the old version publishes a route as failing after this many failures. */
 export const SHARED_FAILURES = 2
 
 export interface RouteCircumstances {
@@ -41,7 +41,7 @@ export interface RouteCircumstances {
   readonly limits: Worse | undefined
   readonly isCleared: boolean
   readonly retries: number
-  /** Whether most of all requests fail, which no retry may hide. */
+  /** Whether most requests fail across all routes. An operator's retry then waives no route. */
   readonly isFailing: boolean
   /** What the neighbours on older versions publish, those on this version, and those on newer ones. */
   readonly older: readonly RouteFindings[]
@@ -71,7 +71,7 @@ function isBroken(table: RouteTable, one: CountedRoute, { at, limits, isCleared 
   return successesIn(before) >= LEAST_SUCCESSES && failsMore(streak, before, limits)
 }
 
-/** A host whose own version has broken a route excuses nothing. */
+/** Whether the route also fails on a neighbour with an older version. A neighbour that reports a broken route itself is ignored. */
 function isShared({ route, streak }: CountedRoute, { older, at, ids }: RouteCircumstances): boolean {
   if (hasPassed(OUTAGE_MS, streak!.lastAt, at)) return false
   const witnesses = older.filter(({ broken }) => broken === undefined)
@@ -85,7 +85,7 @@ export function listRefused({ routes, waived = [] }: RouteTable, circumstances: 
   return routes.filter((one) => isAlwaysRefused(one, limits) && !ids.covers(waived, one.route))
 }
 
-/** The waiver of a group does not extend to a page that has shown at this version that it has code of its own. */
+/** A group's waiver does not cover a page that has worked at this version, because that page evidently runs different code. */
 function isWaived(one: CountedRoute, waived: readonly string[], ids: RouteIds): boolean {
   if (!ids.covers(waived, one.route)) return false
   if (!hasWorkedHere(one) || isGroup(one.route)) return true
@@ -100,7 +100,7 @@ function listWaived({ routes, waived = [] }: RouteTable, circumstances: RouteCir
     ...retried.map(({ route, isLegacy }) => (isLegacy ? ids.identifyLegacy(route) : ids.identify(route))),
     ...alike.flatMap(({ waivedIds = [] }) => waivedIds)
   ])
-  // A peer of 0.8.0 repeats the names that it has taken over from this host, and its names cover more routes.
+  // A peer of 0.8.0 echoes this host's waivers as names. They are ignored, because such a name covers more routes than the id did.
   const isRepeated = (name: string): boolean => known.has(ids.identify(name))
   for (const { waived: names = [] } of alike.filter(({ waivedIds }) => waivedIds === undefined))
     for (const id of ids.fromLegacy(names.every(isRepeated) ? [] : names)) known.add(id)
@@ -115,7 +115,10 @@ function isExplained({ route, streak }: CountedRoute, known: readonly CountedRou
   return streak!.failed - explained < LEAST_FAILURES
 }
 
-/** Once a route is reported, only its recovery or a retry ends that. A later outage of the old version must not lift the halt. */
+/**
+ * Decides which routes are reported as broken. A report ends only when the route recovers or an operator retries the version, so that
+ * a later outage of the old version cannot lift the halt.
+ */
 export function reviewRoutes(table: RouteTable, circumstances: RouteCircumstances): RouteTable {
   const { at, retries, older, ids } = circumstances
   const waived = listWaived(table, circumstances)
@@ -127,7 +130,7 @@ export function reviewRoutes(table: RouteTable, circumstances: RouteCircumstance
   const known: CountedRoute[] = []
   const suspects: CountedRoute[] = []
   const shared = table.routes.filter((one) => one.streak !== undefined && isShared(one, circumstances))
-  // A page that is excused loses its streak, and would then fail again in each of its groups.
+  // The groups of an excused page are excused too. The page loses its streak, so they would count each of its failures as new.
   const isExcused = ({ route }: CountedRoute): boolean =>
     shared.some((one) => one.route === route || (isGroup(route) && isInside(one.route, route)))
   for (const one of table.routes) {

@@ -10,14 +10,14 @@ export interface StoredHistory extends Omit<TrafficHistory, 'requests'> {
   readonly requests?: TrafficHistory['requests']
   /** Earlier releases read this format too, and take an empty string to mean that no call has failed. */
   readonly fault: string
-  /** Releases up to 0.8.0 stored the routes in these two fields. Their `waived` has names. */
+  /** Releases up to 0.8.0 stored the routes in these two fields, and listed route names instead of ids in `waived`. */
   readonly routeWatch?: Omit<RouteTable, 'slugs'>
   readonly routes?: LegacyFailedRoutes
 }
 
 export const encodeHistory = (history: TrafficHistory): StoredHistory => ({ ...history, fault: history.fault ?? '' })
 
-/** Releases up to 0.8.0 did not count the requests, so the successes that their figures prove stand for them. */
+/** Releases up to 0.8.0 did not store `requests`, so that field is estimated from their other figures. */
 export function decodeHistory({ routeWatch, routes, ...stored }: StoredHistory, ids: RouteIds): TrafficHistory {
   const { usual, level, chunk, served, probes = 0 } = stored
   const recent = { calls: level.calls + chunk.calls, failed: level.failed + chunk.failed }

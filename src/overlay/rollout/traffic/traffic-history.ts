@@ -60,7 +60,7 @@ export interface TrafficHistory {
   /** The number of calls, and how many of them were requests for the health path. */
   readonly served: number
   readonly probes?: number
-  /** The requests up to the moment at which they show that the version works (SPEC L52). */
+  /** Requests are counted here only until they show that the version works (SPEC L52). */
   readonly requests: CallCounts
   readonly clientErrors?: ClientErrors
   readonly failureKinds?: FailureKinds
@@ -80,7 +80,7 @@ export interface TrafficHistory {
   readonly rise: Period
   /** Present once the `migrateOnce` of a later release has begun. `before` and `last` are the usual and the recent calls of that moment. */
   readonly oldCode?: OldCodeWatch & { readonly before: Period; readonly last: CallCounts; readonly hasFailed: boolean }
-  /** Only applications have these four. */
+  /** Only applications have the following four fields. */
   readonly routeTable?: RouteTable
   readonly failedRoutes?: FailedRoutes
   readonly incident?: Incident
@@ -91,11 +91,11 @@ export interface TrafficHistory {
 interface Incident {
   /** It is `open` while routes that failed have not worked again. */
   readonly state: 'open' | 'uncertain' | 'recovered'
-  /** The figures whose counts stand for the recent calls while it is open. */
+  /** The figures that raised the alarm. While the incident is open, reports use their counts instead of the recent ones. */
   readonly figures: { recent: Figures; usual?: Figures }
   /** The calls since the last failure. */
   readonly calm: Period
-  /** The number of retries of the version that it has outlasted while it was open. */
+  /** The version's retry count as last seen while the incident was open, from which a new retry is detected. */
   readonly retries?: number | undefined
 }
 
@@ -105,7 +105,7 @@ export type AlarmAge =
   | {
       readonly isLasting: false
       readonly ms: number
-      /** The calls after a passing outage would have ended. */
+      /** The calls since the alarm became older than a brief outage (`OUTAGE_MS`). */
       readonly later: CallCounts
     }
 
@@ -175,7 +175,7 @@ export function addOldCodeWindow(
 export function restartRecent(history: TrafficHistory, calm: Period): TrafficHistory {
   const { oldCode } = history
   const usual = failureRate(history.usual) >= MANY_FAILED ? calm : history.usual
-  // After an outage right after the upgrade, the successes need not make up for all of its failures.
+  // If the outage began right after the upgrade, count afresh, so that the version need not make up for all of those failures.
   const requests = mostlyFails(history.requests) && calm.calls > 0 ? { calls: 0, failed: 0 } : history.requests
   const restarted = { ...history, requests, chunk: NONE, level: calm, isMixed: false, usual, rise: NONE }
   return oldCode === undefined ? restarted : { ...restarted, oldCode: { ...oldCode, windows: [], failing: undefined } }
