@@ -201,7 +201,7 @@ export class CodeDirectory {
       entry.mode = rehearsed?.modes[at] ?? 0
       entry.mtimeMs = rehearsed?.times[at] ?? Number.NaN
     }
-    // A directory that is going to serve clients is always looked at.
+    // Only a rehearsal may trust the record. A directory that will serve clients is always checked on disk.
     return seals!.isRehearsal === true && seal!.isChecked === true && rehearsed !== undefined ? sealed : undefined
   }
 
@@ -267,7 +267,7 @@ export class CodeDirectory {
     return true
   }
 
-  /** The file has its stamp, so nothing of the application is attached to it. */
+  /** Decides whether to reuse a file whose stamp is unchanged, which shows that the application has not touched it. */
   #keepStamped(entry: Entry): boolean {
     const isFile = entry.file.type === 'file'
     if (isFile && !this.#hasMode(entry)) return false

@@ -20,7 +20,7 @@ export const MAX_RECORD_BYTES = 256 * 2 ** 20
 /** A power failure may keep a write and lose its timestamp, so stamps hold only until the next boot. */
 const findBoot = (): string | undefined => unlessCode(bootId, undefined, 'ENOENT', 'EACCES')
 
-/** Returns the boot for new stamps, or undefined on a file system whose timestamps may miss a write. */
+/** Returns the id of the current boot for new stamps, or undefined on a file system whose timestamps may miss a write. */
 export const findStampedBoot = (directory: string): string | undefined =>
   LOCAL_SYSTEMS.has(statfsSync(directory).type) ? findBoot() : undefined
 

@@ -23,8 +23,8 @@ export const HANG_MS = 30_000
 const GATEWAY_TIMEOUT = 504
 
 /**
- * A poll may find its news at once, its path may also take writes, and the head of a response may be followed by the news. A drain
- * leaves this much time for each of these, because a queue loses the job that it was handing to an interrupted poll.
+ * A drain interrupts a long poll only after it has been silent for this long. The poll may be about to return data, or may be a write
+ * to the same path. Interrupting it then could lose a job that a queue was handing out.
  */
 const PARKED_MS = 500
 const INTERRUPTED = new CallError('Cancelled', 'the long poll was interrupted, because the object is stopping')
@@ -71,7 +71,7 @@ export class RequestWatch {
     return { method: this.#method, target: this.#target }
   }
 
-  /** Whether it is a long poll whose end is not in sight. A response with a length has the news already. */
+  /** Whether this is a long poll that is still waiting for data. A response with a known length already has its data. */
   get awaitsNews(): boolean {
     const response = this.#response
     return this.#isLongPoll && response?.hasLength !== true && response?.isEndless !== true

@@ -227,7 +227,10 @@ function isAccepted(command: Command, flag: string, has: (flag: string) => boole
   return !namesHost && !has('--peer')
 }
 
-/** Text has lost the place of a step. It is inferred only for commands that change nothing, so a wrong guess does no harm. */
+/**
+ * Infers from the surrounding text where a printed command is to be run. A wrong guess is harmless, because only commands that change
+ * nothing can run in either place.
+ */
 function findPlace(command: Command, before: string, after: string): Place {
   const isInspection = INSPECTIONS.includes(command.name())
   if (!isInspection && definitionOf(command)!.isLocal !== true) return 'operator'

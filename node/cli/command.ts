@@ -47,7 +47,10 @@ export interface CommandDefinition<Options = never> {
   asksAnyPeer?: true
   /** Whether stdout has the data of a service, in which no command is completed (SPEC C83). */
   printsData?: true
-  /** When a pipe gets a sign of life from a long command. A script may read the JSON of a quiet command together with stderr. */
+  /**
+   * When a long command prints heartbeats to a pipe. `without JSON` omits them under `--json`, because a script may parse stdout and
+   * stderr together.
+   */
   heartbeat?: 'always' | 'without JSON'
   /** Adds the arguments and the options. */
   options(command: Command): Command

@@ -5,13 +5,13 @@ import { listUrlPasswords, parseWithoutScheme } from '../../src/url-passwords.ts
 import { LONG_RUN_LENGTH, RUN_LENGTH, type SecretPart } from './secret-runs.ts'
 
 const CONFIDENTIAL_NAME = /PASS|PWD|SECRET|TOKEN|KEY|PIN$/i
-/** Under such a name, a short value is the name of a method, such as "basic". */
+/** A short value of a variable with such a name is an authentication method, such as "basic". */
 const LOGIN_NAME = /(?:AUTH|AUTHORIZATION|CREDENTIAL)$/i
 
 export const isNamedPassword = (name: string, value: string): boolean =>
   CONFIDENTIAL_NAME.test(name) || (LOGIN_NAME.test(name) && value.length >= RUN_LENGTH)
 
-/** The widest reading of a login, which people do not always escape, and the passwords of a query or a connection string. */
+/** These match the password of a login, greedily because people do not always escape it, and passwords in a query or a connection string. */
 const PASSWORDS = [
   /^(?![[{])(?:[\w+.:-]+:\/\/)?[^\s:/]*:(?!\/\/)(.+)@/g,
   /(?:password|pwd|secret|token|key)=([^\s&;]+)/gi,
@@ -25,7 +25,7 @@ const PARAMETER =
   /(?:^|[?&;\s])(?:(?:host|server|data source|dbname|database(?:name)?|initial catalog|user(?:name| id)?)=[\w.,:/-]*|[a-z_]+=)|@(?:tcp|unix)\(.*?\)\/[\w-]*/i
 const NEXT_URL = /[,;\s]+(?=[\w+.:-]+:\/\/)/
 const CONNECTION_STRING = /@(?:tcp|unix)\(|\b(?:host|server|data source|dbname)=/i
-/** Ordinary output shares runs with a path, and with a list of host names, modules or email addresses. */
+/** These two match paths, and lists of host names, modules or email addresses. Their substrings also occur in ordinary output. */
 const PATH = /^(?:\/[a-z\d._-]+){2,}\/?$/
 const DOTTED_NAMES = /^[a-z\d.,:@ _-]+\.[a-z_]+(?::\d+)?$/
 /** A word of a name that a person has chosen, such as that of a database. */
@@ -83,7 +83,7 @@ export function listPasswords(value: string): string[] {
 }
 
 interface DividedValue {
-  /** No long run of these may show. */
+  /** No long substring of these parts may appear in the output. */
   parts: SecretPart[]
   /** What an operator needs to see of a URL. */
   address?: string

@@ -40,8 +40,8 @@ function isPassable({ upgrade }: ServiceVersion): boolean {
 }
 
 /**
- * A host that is behind the target installs the target first, by the target's own schedule. No host installs a faulty or withdrawn
- * release, so the rollback to such a release needs ways from the versions before it too.
+ * Returns the index of the oldest version that needs a direct upgrade path to the rollback. Normally a host that is behind installs
+ * the target first. No host installs a faulty or withdrawn target, so the versions before such a target need paths too.
  */
 function findOldestWay({ versions, fleet }: ReleaseHistory, target: ServiceVersion): number {
   const standing = standingOf(fleet.status, target.version)

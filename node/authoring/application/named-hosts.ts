@@ -18,7 +18,7 @@ export interface NamedHosts {
   notes: string[]
 }
 
-/** @throws Refusal if a wish of the operator cannot be met */
+/** @throws Refusal if `--canary` or `--migrate-without` cannot be honoured */
 export async function planNamedHosts({ fleet, newest }: ReleaseHistory, release: PlannedRelease): Promise<NamedHosts> {
   // A canary may have installed the previous release during the build.
   const isSettled = newest === undefined || standingOf(fleet.status, newest.version) === 'good'
@@ -35,7 +35,7 @@ export async function planNamedHosts({ fleet, newest }: ReleaseHistory, release:
   return { markers, notes: warning === undefined ? notes : [warning] }
 }
 
-/** @throws Refusal if the newest version has the contents of the release and is under way, but was signed without the wishes */
+/** @throws Refusal if the same contents are already rolling out, but were signed without this `--canary` or `--migrate-without` */
 export function checkWishesMet({ fleet, newest }: ReleaseHistory, { canary, passed = [] }: HostWishes): void {
   const { version, upgrade } = newest!
   if (standingOf(fleet.status, version) === 'good') return

@@ -260,7 +260,10 @@ export class ReleaseHistory {
     return (await this.#wasReleasedBefore(own!.hash, commit)) ? 'older' : ancestry
   }
 
-  /** The order of the first releases stands in for a history that the clone lacks, because a later release may have been forced. */
+  /**
+   * Orders two commits by when each was first released, for a clone that lacks their history. Later releases of a commit are ignored,
+   * because they may have been forced.
+   */
   async #wasReleasedBefore(own: string, running: string): Promise<boolean> {
     const log = (await this.fleet.readWholeLog?.()) ?? this.fleet.status.log
     const releases = log.filter(({ classes }) => classes.some(({ object }) => object === this.object))

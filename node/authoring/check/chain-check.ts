@@ -181,7 +181,7 @@ class Children {
       stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
       serialization: 'advanced'
     })
-    // The last words of the process only explain its exit. Any exit fails the check.
+    // The end of stderr is kept only to explain an unexpected exit, which fails the check in any case.
     let lastWords = ''
     child.stderr!.setEncoding('utf8').on('data', (text: string) => {
       lastWords = (lastWords + text).slice(-MAX_LAST_WORDS)

@@ -42,7 +42,7 @@ export class ChainCode {
   readonly #plan: ChainPlan
   /** The default export of each module, by path. */
   readonly #exports = new Map<string, any>()
-  /** The same for each peer that has instances of its own. */
+  /** Like `#exports`, for each peer that has its own module instances. */
   readonly #ownExports = new Map<string, Map<string, any>>()
   readonly #hashes = new Map<string, string>()
   #codes: CheckedCode[] | undefined

@@ -242,7 +242,7 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     return this.peers.filter((peer) => isHostedOn(this.lineage(className).hosts, peer))
   }
 
-  /** Nor are its peers' names, so any other name stands for one of the peers that run the class. */
+  /** The real fleet's peer names are not known here, so an unknown name is mapped to one of the peers that run the class. */
   #resolve(call: OutwardCall): OutwardCall {
     const { to } = call
     if (to === 'any' || !('peer' in to) || typeof to.peer !== 'string') return call
@@ -261,7 +261,7 @@ export class CheckedGroup extends MemoryGroup implements RunningGroup {
     const { method, args, version } = call
     const end = this.#endAt(from)
     const code = (currentContext()?.link as Link | undefined)?.version ?? end.running
-    // The call takes its place now, so that it comes before the calls that it causes.
+    // The call is recorded before it runs, so that it is listed before the calls that it causes.
     const record = { from: end, code, to: undefined, version, method, args, outcome: { value: undefined } }
     this.#calls.push(record)
     this.#around.work.calls += 1

@@ -32,7 +32,7 @@ export interface Past {
   lines: AsyncIterable<HostLine>
 }
 
-/** The journal is read this far into the stored output, whose copy shows that the peer writes the service's lines there at all. */
+/** The journal query overlaps the stored output by this much, to check that the peer copies the service's lines to the journal at all. */
 const OVERLAP_MS = 60_000
 const NO_COPY = 'the journal has no copy of it from that time; a peer writes none at the log level warn or above'
 

@@ -45,7 +45,7 @@ interface AttemptCalls {
 const SETTLING_MS = 10_000
 
 const MAX_FAULT_TEXT = 200
-/** An application has printed the error of a request this long after its response. */
+/** How long after a response an application may take to print the error of that request. */
 const PRINTED_MS = 100
 
 /** Formats an error as one short line. Errors from hosted code already start with the class, version and method. */

@@ -246,7 +246,7 @@ class ConnectedObject implements Service {
       return answer && serveInProcess(answer)
     }
     const served = init.served.counterOf(object, running, version)
-    // The copy in a rehearsal has no news, so a long poll would only use up its time.
+    // Long polls are not sampled. In a rehearsal they would wait for events that never come, and use up its time limit.
     this.tap = (head) => (served.isLongPoll?.(head.target) === true ? undefined : tapRequest(sample, called, head))
     const call = { class: called.class, version, method: HTTP_METHOD }
     let reportedAt: number | undefined

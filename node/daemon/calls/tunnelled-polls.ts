@@ -1,6 +1,6 @@
 /**
- * Lets a drain interrupt a long poll that has arrived as calls, usually from the listener of another peer (SPEC Y56). While one of
- * its calls waits for news, the poll stands among the requests that were passed directly.
+ * Lets a drain interrupt a long poll that was tunnelled as calls, usually from the listener of another peer (SPEC Y56). While one of
+ * those calls waits for data, the poll is registered with the directly passed requests, so that the drain treats it like them.
  */
 import { CallError } from '../../../src/errors.ts'
 import type { RequestWatch } from '../../calls/request-watch.ts'

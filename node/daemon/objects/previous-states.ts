@@ -256,7 +256,7 @@ export class PreviousStates {
     let isCodeEnough = false
     await this.#inTurn(async () => {
       await this.#sweep()
-      // If the need is unknown, one bundle goes.
+      // Asking for one byte more than is free removes a bundle even if `neededBytes` is unknown.
       const hasRemovedCode = await this.#removeSpareCode(Math.max(neededBytes, this.#freeBytes() + 1))
       isCodeEnough = hasRemovedCode && this.#freeBytes() >= neededBytes
       if (isCodeEnough) return
@@ -273,7 +273,7 @@ export class PreviousStates {
     return isCodeEnough || this.#evictions > before
   }
 
-  /** Git has the code of an old release too, so that code makes way before any data (SPEC B13). Resolves with whether some has. */
+  /** Deletes the code of old releases, which goes before any data because git has it too (SPEC B13). Resolves with whether it deleted any. */
   async #removeSpareCode(neededBytes: number): Promise<boolean> {
     let hasRemoved = false
     while (this.#freeBytes() < neededBytes && (await this.#init.removeSpareCode?.()) === true) hasRemoved = true

@@ -116,7 +116,10 @@ class BundledCode implements RehearsedCode, AsyncDisposable {
   }
 }
 
-/** The old code shows what fails without the other services, but not what fails without something that only the new code needs. */
+/**
+ * Returns why the new code may fail only because of the sandbox. Comparing it with the old code cannot reveal a missing dependency
+ * that only the new code has.
+ */
 function findExcuse({ old, next }: Versions): string | undefined {
   if (mayLackNeeds({ old, next, isIsolated: true })) return LACKS_NEEDS
   const known = readVolumes(old)

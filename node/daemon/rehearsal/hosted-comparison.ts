@@ -53,7 +53,7 @@ export async function compareHosted(peer: RehearsingPeer, order: ComparisonOrder
   const mask = openMask({ files }, readDescription(versions[0].module)?.program?.environment?.file)
   const findings = report.findings.map((one) => ({ ...one, examples: one.examples.map(mask) }))
   const skipped = [...report.skipped, describeUnrehearsed(sandbox.bwrap !== null)]
-  // With this scope, no other peer takes the result for a rehearsal that spares it its own.
+  // This scope keeps other peers from taking the result for a full rehearsal and skipping their own.
   const subject = { object, version, scope: 'conversions', mustCompareData: true, isRelease: true, limitMs } as const
   return describeReport(subject, { ...report, findings, skipped }, [])
 }

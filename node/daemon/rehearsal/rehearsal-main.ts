@@ -127,7 +127,7 @@ async function rehearseShared(
   const hooks = { signal, interim, activity, collectWrites, files: files && { mustStart: files.mustStart, run } }
   try {
     const report = await rehearseBundledDatabase(database, host, options, hooks)
-    // Accepting what has become of the database must not let `migrate` go untested.
+    // Rehearse `migrate` even if the database's rehearsal ended before that step, because an operator may accept that outcome.
     if (files !== undefined && report.files === undefined && !signal.aborted) {
       interim(report)
       report.files = await runFiles({ database: 'absent', interim: (one) => interim({ ...report, files: one }) })

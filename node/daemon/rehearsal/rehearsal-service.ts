@@ -174,7 +174,8 @@ export class RehearsalService {
     const { limitMs = DEFAULT_REHEARSAL_LIMIT_MS } = settings
     const begun = performance.now()
     const onActivity = (activity: string): void => {
-      // The record of a run's host may say that it waits for the hosts that wait for this rehearsal, so only the step shows it.
+      // The rehearsal of a database is published at once. Otherwise the status could show this host as waiting for the other hosts,
+      // while they are waiting for this rehearsal.
       this.#running = { object, quietUntil: database === undefined ? begun + QUIET_MS : begun, activity }
       this.#publish()
     }

@@ -1,6 +1,6 @@
 /** Notices a listener that refuses most of its requests for their host names (SPEC W3). The service never sees those requests. */
 
-/** A few foreign names are what the check is for. */
+/** Fewer refusals are not reported, because refusing the occasional unknown host name is normal. */
 const LEAST_REFUSED = 10
 /** At this many requests both counts are halved, so that the recent requests decide. */
 const MAX_REQUESTS = 128

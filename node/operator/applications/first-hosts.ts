@@ -59,7 +59,7 @@ function refuseCanary(status: Known, release: PlannedRelease, candidates: readon
   return new Refusal('Usage', problem, { fix: able.length === 0 ? 'omit --canary' : `name one of ${formatSome(able)}` })
 }
 
-/** A host that merely has not had its turn would be left with old code on the new schema for no reason. */
+/** Allows `--migrate-without` only for hosts that have failed to install. Any other host would needlessly run old code on the new schema. */
 function checkPassed(status: Known, { object, passed = [] }: PlannedRelease): void {
   const stranded = listStranded(status, object)
   const other = passed.find((id) => !stranded.some(({ peer }) => peer === id))

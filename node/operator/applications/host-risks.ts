@@ -14,7 +14,7 @@ import { isCleared } from './served-releases.ts'
 /** The first release of upstart-peer that can read the hosts that a release names. An earlier one would never install that release. */
 export const NAMES_HOSTS = '0.10.0'
 
-/** A host that is merely slow, or has restarted a few times, still has something to lose. */
+/** These symptoms do not make a host go first, because it still serves requests that a bad release could break. */
 const MILD: ReadonlySet<Symptom> = new Set(['slow', 'restarting'])
 
 export type Known = Observed & Partial<Pick<Status, 'pauses'>>
@@ -67,8 +67,8 @@ export function listStranded(status: Observed, object: string): PeerStatus[] {
 }
 
 /**
- * Returns a host on which to try a release that has failed only on its one canary, if that canary is in doubt. It is if it is the
- * suspect, or if it went first because the release before had failed there too.
+ * Returns another host on which to try a release that has failed only on its single canary, if that canary may be to blame. That is
+ * the case if the canary is the suspect, or if it went first because the previous release had failed there too.
  */
 export function findOtherCanary(status: Known, faulty: LoggedUpgrade): { doubted: string; other: string } | undefined {
   const { object } = faulty.classes[0]!

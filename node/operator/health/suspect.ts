@@ -121,7 +121,7 @@ function compareHosts(incident: Incident, affected: Hosts): Ground {
   if (isGood && affected.every(hasSymptom('installation'))) return 'works elsewhere'
   if (isRejected(incident)) return 'only this version'
   if (affected.length === 1 && healthy.length > 0) return 'no witness'
-  // What the hosts share works, if the hosts of older versions do well at the very thing that fails.
+  // A shared dependency is not the cause if hosts on older versions succeed at the very thing that fails here.
   const vouches = affected.some(hasBadCalls) ? isWitness : isHealthy
   if (!worksElsewhere && listOlder(incident).some(vouches)) return 'only this version'
   // A good version has stayed up before.
@@ -142,7 +142,7 @@ function isOutage(incident: Incident): boolean {
   return isMixed || newest.some(({ crashingWorker }) => crashingWorker === 'steady')
 }
 
-/** An idle host shows nothing, and one whose few requests have failed is about to raise its alarm. */
+/** Whether every version fails on some host. Each remaining host must have too few requests to tell, or be about to raise its alarm. */
 function failTogether(hosts: Hosts): boolean {
   const fails = (host: HostSigns): boolean => failsRequests(host) || host.symptom === 'worker'
   if (countVersions(hosts.filter(fails)) < countVersions(hosts)) return false

@@ -174,7 +174,7 @@ export function remediesOf(
     const when = `if ${peerArgument(status, member)} cannot upgrade`
     remedy.push(option('force', when, step('let the leader go first', upstart`hold ${member.slice(-8)}`)))
   }
-  // A misplaced host waits for its place, and not for a time.
+  // The service does not belong on a misplaced host, so `hasten` would not help.
   if (misplaced?.includes(object) === true) return distinctOptions(remedy)
   // Hastening a faulty version would spread its fault.
   if (!problems.some(isFaultAhead) && why !== undefined && propertiesOf(why).isFirm !== true)

@@ -154,7 +154,7 @@ export class Activities {
     if (phase === 'fetching' && !isUnmetNeed(record.why?.kind))
       return { state: 'active', text: this.#describeDownload(record) }
     if (phase === 'idle' && peer.head.version < wanted) return unaware
-    // The host of a `migrateOnce` rehearses and runs it while its own upgrade waits, often for the hosts that wait for that run.
+    // A host can rehearse and run `migrateOnce` while its own upgrade is waiting, so that work is shown instead of the wait.
     const isRehearsing = record.why?.kind === 'rehearsal' || peer.rehearsalSteps?.[object] !== undefined
     if (isRehearsing) return { state: 'active', text: describeRehearsing(peer, object) }
     if (this.#runsMigration(peer, object)) return { state: 'active', text: 'running "migrateOnce"' }

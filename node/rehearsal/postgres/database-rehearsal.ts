@@ -40,7 +40,7 @@ const SMALL_BYTES = 16 * MIB
 const REPLAYED_BYTES = 2048 * MIB
 /** The copy, its migrated clone, and a further clone or the old values of a table. */
 const COPIES = 3
-/** The WAL, and what is left to the live service. */
+/** Disk space that is reserved for the copy's WAL and for the live service. */
 const RESERVE_BYTES = 384 * MIB
 
 const KILLED = new NotRehearsed('the rehearsal ended early')
@@ -73,7 +73,7 @@ function chooseEmpty(tables: readonly LiveRelation[], smallBytes: number): LiveR
   return tables.filter((one) => large.includes(one) || one.kind === 'm')
 }
 
-/** The counter of a session is stored at its end, or when it is asked for. Returns undefined before PostgreSQL 15. */
+/** PostgreSQL may count a session only when it ends, so this forces a flush of the statistics. Returns undefined before PostgreSQL 15. */
 async function countSessions(session: Session, major: number): Promise<number | undefined> {
   if (major < 15) return undefined
   await session.run('SELECT pg_stat_force_next_flush()')

@@ -14,7 +14,7 @@ export interface OmittedExtension {
 /** Every database has this one from the start. */
 export const BUILT_IN = 'plpgsql'
 
-/** The exception takes the extension back. */
+/** Tests whether an extension can be created. The function raises an exception to roll the creation back. */
 const CAN_CREATE = `CREATE FUNCTION pg_temp.can_create(name text) RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN
     EXECUTE format('CREATE EXTENSION %I CASCADE', name);
     RAISE SQLSTATE 'UP000';

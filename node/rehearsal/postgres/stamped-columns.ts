@@ -11,7 +11,8 @@ const TRY = `CREATE OR REPLACE FUNCTION pg_temp.try_update(statement text) RETUR
   END'`
 
 /**
- * A name would be a guess, so this updates one row of the copy without changing a value, and looks at what the triggers have done.
+ * Updates one row of the copy without changing a value, and checks what the triggers have done. Column names alone would be
+ * unreliable.
  * @returns the numbers of the columns
  */
 export async function listStamped(original: Session, table: Table): Promise<number[]> {

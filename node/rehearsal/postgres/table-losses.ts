@@ -241,7 +241,7 @@ async function compareTable(
   return [{ kind: 'lost', count: rows }]
 }
 
-/** The old code relies on a default without naming the column, so its inserts would succeed, and store NULL. */
+/** Finds nullable columns that have lost their default. Old code that omits such a column from an insert would silently store NULL. */
 function findDroppedDefaults(before: Table, after: Table | undefined): Found[] {
   const isDropped = (old: Column): boolean => {
     const next = after && findColumn(old, before, after)

@@ -29,7 +29,7 @@ export const showsCleared = (
 
 /** Release 0.8.0 ignores a longer list. */
 export const MAX_PUBLISHED_VERDICTS = 4
-/** As many as the two lists of an annex can repeat. */
+/** A peer stores as many verdicts as it can publish in the two lists of its annex. */
 export const MAX_STORED_VERDICTS = 2 * MAX_PUBLISHED_VERDICTS
 export const MAX_LEFT_FAULTS = 4
 

@@ -1,7 +1,10 @@
 /** Defines the route of a request, and counts the requests of an application by route for one window of its traffic (SPEC S62). */
 import type { CallCounts } from '../../schedule/traffic-comparison.ts'
 
-/** Routes that only succeed may take half of this room, and refused ones three quarters, so that neither hides a failure. */
+/**
+ * The size limit of a window. Successful routes are admitted until it is half full, and refused ones until it is three quarters full,
+ * so that failing routes always find room.
+ */
 const MAX_ROUTES = 1024
 const MAX_TARGET_LENGTH = 400
 const MAX_SEGMENTS = 24

@@ -36,7 +36,10 @@ function isRelated({ call: one }: ScriptedCall, { call: other }: ScriptedCall): 
   return keys.length === 0 || listLeaves(other.args).some((leaf) => keys.includes(leaf as string))
 }
 
-/** Returns how often a behaviour is tried. Even a call without traffic is, because the other version's timers may act on it. */
+/**
+ * Returns how often a behaviour is tried. A call that reaches no other peer is tried too, because the other version's timers may act
+ * on it.
+ */
 function weigh({ call, traffic, background, hasEffect }: ScriptedCall): number {
   if (call.object.service.isAdded && traffic.some(isRemote)) return 8
   if (hasEffect && background.some(isRemote)) return 8

@@ -22,7 +22,10 @@ interface Hop {
   isSkippable: boolean
 }
 
-/** A manifest has room for only some ways, and an appended one has none. A rollback treats all releases that it takes back alike (L49). */
+/**
+ * Returns the upgrade path from an entry to the target, and infers one that a rollback's manifest omits. A manifest lists at most
+ * `MAX_WAYS` paths, and that of an appended rollback lists none. A rollback treats all releases that it takes back alike (L49).
+ */
 function wayTo(schema: Schema, lineage: string, target: LineageVersion, from: string): Step['way'] {
   const way = schema.wayTo(lineage, target, from)
   const { kind, repeats = target.version, runsRevert, restoreTo } = decodeVersion(target.upgrade)

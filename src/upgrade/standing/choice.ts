@@ -69,7 +69,7 @@ function listForNewHost(service: ServiceEvidence): VersionEvidence[] {
     if (isBehindDatabase(service, one) || isBehindAllHosts(service, found)) break
     found.push(one)
   }
-  // No guard shows the halt of a version that its host has left, so the schedule would let a new host choose it.
+  // Avoid versions that a host has left with a fault. No guard halts those any more, so the schedule would let a new host choose them.
   const open = found.filter((one) => one === oldest || one.leftFaults.length === 0)
   return open.length > 0 ? open : found
 }

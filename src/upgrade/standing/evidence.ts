@@ -14,7 +14,7 @@ export interface HostEvidence {
   /** Whether more than a few requests fail or are too slow, and whether a route fails that worked before the upgrade. */
   readonly hasBadRequests?: boolean
   readonly hasBrokenRoute?: boolean
-  /** Unlike those two, this also counts against a cleared version, unless that version has served requests. */
+  /** Unlike the two fields above, this also counts against a cleared version, unless that version has served requests. */
   readonly failsMostRequests?: boolean
 }
 

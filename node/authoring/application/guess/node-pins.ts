@@ -6,7 +6,7 @@ import type { Project } from './project.ts'
 
 /** A setting of another shape pins nothing, and must not hide the others. */
 const lenient = <Schema extends z.ZodType>(schema: Schema) => schema.optional().catch(undefined)
-/** Of a list, the first entry is the one in use. */
+/** If a setting is a list, only its first entry is used. */
 const firstOf = <Schema extends z.ZodType>(schema: Schema) =>
   z.preprocess((given) => (Array.isArray(given) ? given[0] : given), schema)
 
@@ -40,7 +40,7 @@ interface Pin {
   range: string
 }
 
-/** Of the setting of a version manager, only the major version counts. An alias such as `lts/*` names no certain version. */
+/** Reads the major version from a version manager's setting. An alias such as `lts/*` pins nothing. */
 function pinMajor(source: string, setting = ''): Pin[] {
   const [, major, letter] = /^\s*(?:(?:v|prefix:)?(\d+)|lts[/-]([a-l]))/.exec(setting.toLowerCase()) ?? []
   const range = letter === undefined ? major : String(toMajor(letter))

@@ -11,7 +11,7 @@ const HINTS: Partial<Record<Key, string>> = {
   hosts: 'write "one", or "each" to give every host its own data'
 }
 
-/** It is only a comment, because an API may have no front page, and a host no curl. The header passes a site that forces HTTPS. */
+/** The test is commented out, because an API may have no front page and a host may lack curl. The header avoids a redirect to HTTPS. */
 const SMOKE_TEST = `# Few visitors cannot show that a release works, so let the canary request a page that reads your data:
 # smokeTest: curl -fsS -o /dev/null -H X-Forwarded-Proto:https $UPSTART_URL/
 `

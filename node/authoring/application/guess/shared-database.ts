@@ -48,7 +48,7 @@ export function findSharedKeys(project: Project, configured: readonly Findings[]
     address === undefined
       ? `a secret with its whole URL as "database: { postgres: ${USUAL_VARIABLE} }"`
       : `"database: { postgres: ${address} }"`
-  // The key is only suggested, because the hosts need programs for it.
+  // The `database` key is suggested instead of added, because it requires PostgreSQL to be installed on the hosts.
   const advice =
     product === 'PostgreSQL' && migrate !== undefined
       ? `That database is not rolled back. To rehearse each migration on a private copy, add ${key}, and install PostgreSQL on the hosts`

@@ -109,7 +109,10 @@ function privateKeyIn(path: string, contents: Buffer): string | undefined {
   return mayBeDerKey(contents) && isDerKey(contents) ? 'a private key (DER)' : undefined
 }
 
-/** OpenSSL is slow to refuse a text that begins with a zero. A key's sequence has a long length, or begins with a number or a sequence. */
+/**
+ * A cheap filter, because OpenSSL is slow to reject bytes that are not a key. The outer DER sequence of a key has a long-form length,
+ * or begins with an integer or another sequence.
+ */
 const mayBeDerKey = ([, length = 0, first]: Buffer): boolean =>
   length >= DER_LONG_LENGTH || first === DER_INTEGER || first === DER_SEQUENCE
 

@@ -126,7 +126,7 @@ function refuseWithoutPacked(status: Status, newest: LoggedUpgrade, { target }: 
 /**
  * Returns undefined if the newest version is already the rollback that `--to` asks for.
  * @param upgrade the newest version of the application
- * @throws Refusal with the way that works
+ * @throws Refusal that tells the operator what to do instead
  */
 export async function prepareRollback(
   session: UndoSession,

@@ -230,7 +230,7 @@ function refuseUnforced(
 
 /**
  * Returns the rollback to send, or undefined if the newest version is already the rollback that `--to` asks for.
- * @throws Refusal with the way that works
+ * @throws Refusal that tells the operator what to do instead
  */
 export function decideUndo(
   status: Status,

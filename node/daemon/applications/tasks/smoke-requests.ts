@@ -33,7 +33,7 @@ export class SmokeRequests {
     this.#healthHost = healthHost
   }
 
-  /** Whether every response has sent a request that claimed no HTTPS to an HTTPS URL. */
+  /** Whether every response has redirected a plain HTTP request to an HTTPS URL. */
   get wereOnlyRedirected(): boolean {
     return this.#responses > 0 && this.#httpsRedirects === this.#responses
   }

@@ -109,7 +109,10 @@ export class SmokeGate {
     return waitForHosts([ahead, ...others], version)
   }
 
-  /** The lowest place wins among the hosts that are ready. Any other host may be waiting for hours, as for its window. */
+  /**
+   * Elects the host that goes first: the ready host with the lowest place. A host that is not ready may wait for hours, for example
+   * for its maintenance window.
+   */
   #awaitElection(object: string, { version, entry, upgrade }: LineageVersion, claimedMs: number): Delay | undefined {
     const { context, standings } = this.#sources
     const place = (peer: string): number => placeIn(context.authority, entry, peer)

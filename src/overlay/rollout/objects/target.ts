@@ -241,7 +241,7 @@ export function scheduleFor(
   const { placement, timing } = splitPlacement(schedule.when)
   const host = { peer: context.self, labels: context.labels }
   if (current === null || placement === undefined || selectsPeer(placement, host)) return schedule
-  // A class takes its versions in order, so a host that has got its place back needs those that left it out too (S66).
+  // A class installs its versions in order, so a host that belongs to it again also needs the versions that excluded that host (S66).
   return belongsOn(context, object, host) ? { ...schedule, when: timing } : schedule
 }
 

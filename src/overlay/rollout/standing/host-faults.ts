@@ -73,7 +73,7 @@ export function isEvidenceOf(sighting: Sighting, fault: HostFault): boolean {
   if (kind === 'code') return listOpenFaults(sighting.annex?.annex, object, release.entry).length > 0
   if (own === undefined) return false
   if (kind === 'calls') {
-    // The figures outlive a reboot, and a peer that hears of the version during that boot has no earlier report.
+    // A rebooting host's figures still count, because a peer that first hears of the version during that boot has no earlier report.
     const isInstalled = own.version === release.version && release.entry.hash.startsWith(own.entry)
     return isInstalled && (areCallsBad(sighting, fault) || hasBrokenRoute(sighting, fault))
   }

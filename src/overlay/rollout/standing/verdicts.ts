@@ -29,7 +29,7 @@ function mergeFaults(faults: readonly LeftFault[]): LeftFault[] {
   const nameOf = ({ peer, cause }: LeftFault): string => `${peer} ${cause}`
   const sorted = faults.toSorted((a, b) => b.retries - a.retries || (nameOf(a) < nameOf(b) ? -1 : 1))
   const latest = sorted.filter((one) => sorted.find(({ peer }) => peer === one.peer) === one)
-  // Each cause is outweighed by another fact, so none may push the others out.
+  // Keep one fault of each cause first, because it takes different evidence to overrule each cause.
   const ofEachCause = latest.filter((one) => latest.find(({ cause }) => cause === one.cause) === one)
   return [...new Set([...ofEachCause, ...latest])].slice(0, MAX_LEFT_FAULTS)
 }
