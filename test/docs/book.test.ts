@@ -7,7 +7,7 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { removeDirectory } from '../harness/removal.ts'
 import { inProcess } from '../node/cli/in-process.ts'
-import { blocksOf, blocksUnder, commandsOf, indentedUnder, readPage } from './pages.ts'
+import { blocksOf, readPage } from './pages.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
 
@@ -56,20 +56,6 @@ describe('the manual', function () {
     assert.deepEqual(
       pages.filter((page) => page !== 'README.md' && !reached.has(page)),
       []
-    )
-  })
-
-  it('the README quotes its form and its commands for a cluster from the guides, whose tests run them', () => {
-    const readme = readPage('README.md')
-    const [form] = blocksUnder(readme, 'Break an API without breaking its clients')
-    assert(readPage('docs/guides/class.md').includes(form!.text))
-    const quoted = indentedUnder(readme, 'Upgrade a cluster').map((line) => line.replace(/ +#.*/, ''))
-    const guide = blocksOf(readPage('docs/guides/cluster.md')).filter(({ language }) => language === 'sh')
-    const commands = guide.flatMap(commandsOf).map(({ command }) => command)
-    assert.equal(quoted.length, 6)
-    assert.deepEqual(
-      commands.filter((command) => quoted.includes(command)),
-      quoted
     )
   })
 

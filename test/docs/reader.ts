@@ -82,10 +82,11 @@ export class Reader {
     return new Reader(page, awaited, await freePorts(ports), directory)
   }
 
-  /** Changes to a directory that stands for the reader's clone, and has a copy of the example that the pages use. */
+  /** Changes to a directory that stands for the reader's clone, and has a copy of the examples that the pages use. */
   async enterClone(): Promise<void> {
     this.workingDirectory = join(this.directory, 'upstart-peer')
-    await cp(join(ROOT, 'examples/notes'), join(this.workingDirectory, 'examples/notes'), { recursive: true })
+    for (const example of ['examples/notes', 'examples/mail'])
+      await cp(join(ROOT, example), join(this.workingDirectory, example), { recursive: true })
   }
 
   /** Stops everything that the page started, in reverse order. */

@@ -1,4 +1,4 @@
-/** Follows the README on a practice fleet. book.test.ts compares its excerpts with the guides, whose own tests run them. */
+/** Follows the README on real peers. */
 import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -12,15 +12,18 @@ describe(PAGE, function () {
   const page = readPage(PAGE)
   const release = blocksUnder(page, 'Release an application')
   const [launch, injection, simulation] = blocksUnder(page, 'Launch, inject, simulate')
+  const check = blocksUnder(page, 'Find the bugs between versions')
   let reader: Reader
   beforeEach(async () => {
-    reader = await Reader.begin(PAGE, { awaited: /^$/, ports: ['4101', '4102'] })
+    reader = await Reader.begin(PAGE, { awaited: /^$/, ports: ['4101', '4102', '7070'] })
     await reader.enterClone()
   })
   afterEach(() => reader.close())
 
-  it('its application is released, migrated and rolled back, and the fleet starts again with its data', async () => {
-    assert.equal(blocksOf(page).filter(({ language }) => language === 'sh').length, release.length + 3)
+  it('its application is released and migrated, and the fleet starts again with its data', async () => {
+    assert.equal(blocksOf(page).filter(({ language }) => language === 'sh').length, release.length + check.length + 3)
+    // The section begins with the return to the clone.
+    await reader.run({ ...release[0]!, text: '$ cd ..' })
     await reader.followBlocks(release)
     const [again] = commandsOf(release.at(-1)!).filter(({ command }) => command.startsWith('curl '))
     const stopped = { ...release[0]!, info: 'exits 1', text: '$ upstart status\n…' }
@@ -31,18 +34,21 @@ describe(PAGE, function () {
     assert.match(await dashboard.text(), /^<!doctype html>/i)
   })
 
-  it('its peers install the injected upgrade, and its simulation writes the plot, here for a smaller fleet', async () => {
+  it('its peers install the injected upgrade, its simulation writes the plot for a smaller fleet, and its check finds the bug', async () => {
     await reader.followBlocks([launch!])
     const run = async (command: string): Promise<string> =>
       (await shell(command, reader.workingDirectory, reader.environment)).text
-    assert.match(await run('upstart status --root root.json --peer $A --json'), /"name": ?"a"/)
     assert.match(
       await run('upstart init other --service Other'),
       /\nnext: export UPSTART_ROOT=root\.json\nthen: upstart pack /
     )
-    await reader.followBlocks([injection!])
+    await reader.followBlocks([{ ...injection!, text: injection!.text.replace('$ kill $(jobs -p)', '').trim() }])
+    Object.assign(reader.environment, { UPSTART_ROOT: 'root.json', UPSTART_PEER: reader.environment['A'] })
+    await reader.followBlocks(blocksUnder(readPage('docs/tasks/monitoring.md'), 'Version vectors'))
+    await reader.run({ ...injection!, text: '$ kill $(jobs -p)' })
+    Object.assign(reader.environment, { UPSTART_ROOT: undefined, UPSTART_PEER: undefined })
     await reader.run({ ...simulation!, text: simulation!.text.replace('\n', ' --peers 12\n') })
     assert(existsSync(join(reader.directory, 'trial/report/compared-upgraded.svg')))
-    assert(existsSync(join(reader.workingDirectory, 'examples/notes')), 'the next section begins in the clone')
+    await reader.followBlocks(check)
   })
 })
