@@ -22,8 +22,6 @@ describe(PAGE, function () {
 
   it('its application is released and migrated, and the fleet starts again with its data', async () => {
     assert.equal(blocksOf(page).filter(({ language }) => language === 'sh').length, release.length + check.length + 3)
-    // The section begins with the return to the clone.
-    await reader.run({ ...release[0]!, text: '$ cd ..' })
     await reader.followBlocks(release)
     const [again] = commandsOf(release.at(-1)!).filter(({ command }) => command.startsWith('curl '))
     const stopped = { ...release[0]!, info: 'exits 1', text: '$ upstart status\n…' }
