@@ -27,7 +27,7 @@ describe(PAGE, function () {
     const stopped = { ...release[0]!, info: 'exits 1', text: '$ upstart status\n…' }
     const started = { ...release[0]!, text: `$ upstart fleet new --local 2\n…\n$ ${again!.command}\n${again!.output}` }
     await reader.followBlocks([stopped, started])
-    const { text } = await shell('upstart fleet start', reader.workingDirectory, reader.environment)
+    const { text } = await shell('upstart fleet new --local 2', reader.workingDirectory, reader.environment)
     const dashboard = await fetch(/^dashboard: (\S+)$/m.exec(text)![1]!)
     assert.match(await dashboard.text(), /^<!doctype html>/i)
   })
