@@ -31,7 +31,7 @@ describe('symptoms in the manual', () => {
 
   it('each quoted text is in the code', () => {
     const quoted = globSync('docs/{guides,tasks,reference}/*.md', { cwd: ROOT }).flatMap(quotedOn)
-    assert(quoted.length > 30, `only ${quoted.length} were found`)
+    assert(quoted.length > 15, `only ${quoted.length} were found`)
     assert.deepEqual(
       quoted.filter((one) => !isWritten(one, code)),
       []
