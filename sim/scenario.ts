@@ -379,8 +379,6 @@ export interface Scenario {
   strict: boolean
   /** Whether the fleet is private. If so, every peer needs a ticket and starts with one. @default false */
   private?: boolean
-  /** Whether the peers store the hosts that they have known, as daemons do. It costs much memory in a large fleet. @default false */
-  remembersHosts?: boolean
   /** Whether some versions rely on a scheduling function instead of `rolling`, so that `unavailable` does not limit them. */
   hasOwnTurns?: boolean
   /** The fraction of durable steps at which a machine loses power, until faults stop. @default none */

@@ -7,10 +7,10 @@ import { randomBytes } from 'node:crypto'
 import { EventEmitter } from 'node:events'
 import { join } from 'node:path'
 import { Peer } from '../../src/overlay/peer.ts'
+import { declareCapabilities } from '../../src/overlay/protocol/capabilities.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import { authority } from '../../src/overlay/protocol/record-signing.ts'
-import { DIRECTIVE_KINDS } from '../../src/statements/statement.ts'
 import { type Logs, levelsOf, logsOf } from '../config/log-levels.ts'
 import { uploadHoursOf } from '../config/settings.ts'
 import type { NetworkHandlers } from '../network/network.ts'
@@ -59,29 +59,16 @@ export function createRunningCore(resources: Resources): RunningCore {
 function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Resources): PeerInit {
   const { name, group, drainMs, keepMs, keepReleases, adopt, uploadHours } = options
   const seed = randomBytes(6).readUIntBE(0, 6)
+  const startId = randomBytes(6).toString('base64url')
   return {
     peer: key.peer,
     group,
-    annex: {
-      ...resolveNames(name, snapshot),
-      release: RELEASE,
-      countsTraffic: true,
-      appliesMinReady: true,
-      takesTurns: true,
-      repairsInTurn: true,
-      publishesWaits: true,
-      takesAcceptances: true,
-      dropsOldCode: true,
-      dropsDirectives: true,
-      obeys: Object.keys(DIRECTIVE_KINDS),
-      startId: randomBytes(6).toString('base64url')
-    },
+    ...declareCapabilities({ ...resolveNames(name, snapshot), release: RELEASE, startId }),
     addresses: network.addresses(),
     ...entitlement,
     adopt,
-    remembersHosts: true,
     // A rehearsal starts processes of its own, which a host that was passed in may not expect.
-    rehearses: options.host === undefined,
+    ...(options.host !== undefined && { rehearses: false }),
     ...(sandbox.bwrap === null ? {} : { allowed: options.allow }),
     bootstrap: contactsOf(options.bootstrap),
     ...(uploadHours === null ? {} : { uploadHours: uploadHoursOf(uploadHours) }),

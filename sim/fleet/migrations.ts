@@ -11,7 +11,7 @@ import type { Generator } from '../../src/prng.ts'
 import type { RunHost } from '../../src/schedule/markers.ts'
 import type { Condition } from '../../src/schedule/schedule.ts'
 import { selectsPeer } from '../../src/schedule/selected-peers.ts'
-import { DIRECTIVE_KINDS, type DirectiveBody } from '../../src/statements/statement.ts'
+import type { DirectiveBody } from '../../src/statements/statement.ts'
 import { runIdOf } from '../../src/upgrade/application/migrate-once.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
 import type { MigrationChecker } from '../checks/migration-checker.ts'
@@ -20,9 +20,6 @@ import type { Machine } from '../machine/machine.ts'
 import { hash64, indexOfPeer } from '../names.ts'
 import type { MigrationPlan } from '../scenario.ts'
 import type { Fleet } from './fleet.ts'
-
-/** What a peer needs to take part. The machine gives `startId` its value. */
-export const MIGRATING_PEER = { annex: { startId: '0', dropsDirectives: true, obeys: Object.keys(DIRECTIVE_KINDS) } }
 
 /** The operator looks at the status this often, and stops a run that has lasted for `PATIENCE_MS`. */
 const LOOK_MS = 20_000

@@ -5,6 +5,7 @@
  */
 
 import { Peer } from '../../src/overlay/peer.ts'
+import { declareCapabilities } from '../../src/overlay/protocol/capabilities.ts'
 import type { Authority, Event, HostCommand } from '../../src/overlay/protocol/events.ts'
 import type { ObjectState } from '../../src/overlay/protocol/lifecycle.ts'
 import { comesFromSource, type Message } from '../../src/overlay/protocol/messages.ts'
@@ -37,7 +38,7 @@ import { Network } from '../network/network.ts'
 import { listServiceHosts } from '../network/service-hosts.ts'
 import type { SitesReport } from '../network/site-traffic.ts'
 import { Introductions, labelsOf } from '../network/topology.ts'
-import { isRehearsed, isUpgrade, type Scenario } from '../scenario.ts'
+import type { Scenario } from '../scenario.ts'
 import { ByzantinePeers } from './byzantine.ts'
 import { type Availability, Clients } from './clients.ts'
 import { Clusters } from './clusters.ts'
@@ -46,7 +47,7 @@ import { Downtime, type MostDown, type Partition, type ServedTime } from './down
 import { applyFault } from './fault-injection.ts'
 import type { Fleet } from './fleet.ts'
 import type { LoadReport } from './load.ts'
-import { MIGRATING_PEER, Migrations, type RunWitness } from './migrations.ts'
+import { Migrations, type RunWitness } from './migrations.ts'
 import { Operator } from './operator.ts'
 import { Presence } from './presence.ts'
 import { Requests } from './requests.ts'
@@ -68,6 +69,11 @@ const MAX_VIOLATIONS = 5
  * without allocating memory. The offset keeps times positive during the warm start and on clocks that run behind.
  */
 export const ORIGIN_MS = 1e9
+
+/** Peers guess the facts that an earlier release does not publish, so a simulated peer must not pass for one. */
+export const SIMULATED_RELEASE = '1000.0.0'
+/** The machine sets `startId` at each start. */
+const CAPABILITIES = declareCapabilities({ release: SIMULATED_RELEASE, startId: '0' })
 
 /** Shared by all peers that start without contacts. */
 const NO_CONTACTS: PeerInit['bootstrap'] = []
@@ -443,7 +449,6 @@ export class Simulator implements Fleet {
   #makeMachines(context: MachineContext): void {
     const { scenario } = this
     const { limits } = scenario
-    const rehearses = scenario.actions.filter(isUpgrade).some(isRehearsed)
     const introductions = new Introductions(scenario, this.#random)
     for (let index = 0; index < scenario.peers; index++) {
       const peer = peerName(index)
@@ -463,9 +468,7 @@ export class Simulator implements Fleet {
             : contacts.map((node) => ({ peer: peerName(node), addresses: [addressOf(node)] })),
         seed: this.#random.bits(),
         limits,
-        ...(rehearses && { rehearses }),
-        ...(this.migrations && MIGRATING_PEER),
-        ...(scenario.remembersHosts === true && { remembersHosts: true }),
+        ...CAPABILITIES,
         ...(scenario.private === true ? { ticket: this.world.admit(peer) } : {})
       }
       this.machines.push(new Machine(context, init, index, group))

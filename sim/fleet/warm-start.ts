@@ -9,6 +9,7 @@
 
 import { shortHash } from '../../src/names.ts'
 import { PieceSet } from '../../src/overlay/bundles/piece-set.ts'
+import type { Sighting } from '../../src/overlay/gossip/sighting.ts'
 import type { Contact } from '../../src/overlay/membership/passive-view.ts'
 import type { Event } from '../../src/overlay/protocol/events.ts'
 import { EMPTY, elementOf, withElement } from '../../src/overlay/protocol/hyperloglog.ts'
@@ -60,9 +61,9 @@ export class WarmStart {
   /** The peers that exist when the run begins. The other peers join late. */
   readonly #peers: number[] = []
   #graph: PackedLists | undefined
-  /** Each peer's address and record. These arrays avoid cache misses on the machine objects. */
+  /** Each peer's address, record and annex. These arrays avoid cache misses on the machine objects. */
   #contacts: readonly Contact[] = []
-  #signed: readonly (SignedRecord | undefined)[] = []
+  #sightings: readonly (Sighting | undefined)[] = []
   /** For each peer, the number of the last sample that included it. */
   #picked = new Int32Array()
   #picks = 0
@@ -119,7 +120,7 @@ export class WarmStart {
         else past.boot(machine, this.#meeting(machine, common))
       })
     }
-    this.#signed = machines.map(({ signed }) => signed)
+    this.#sightings = machines.map(sightingOf)
     for (const node of this.#peers) {
       const machine = machines[node]!
       if (node % WATCH_PEERS === 0) watch?.()
@@ -143,7 +144,7 @@ export class WarmStart {
     this.#introduceAgain()
     this.#graph = undefined
     this.#contacts = []
-    this.#signed = []
+    this.#sightings = []
     this.#picked = new Int32Array()
   }
 
@@ -174,7 +175,7 @@ export class WarmStart {
     const { index, peer } = machine
     const neighbours = this.#graph!.of(index)
     const strangers = this.#others(index, neighbours, this.#limits.view - neighbours.length)
-    peer?.view.fill?.(this.#recordsOf(neighbours), this.#recordsOf(strangers), machine.nowMs)
+    peer?.view.fill?.(this.#sightingsOf(neighbours), this.#sightingsOf(strangers), machine.nowMs)
     if (this.#past.wakeAt(machine) < 0) this.#past.runAt(0, machine, () => this.#wakeUntilStart(machine))
   }
 
@@ -214,7 +215,7 @@ export class WarmStart {
     const neighbours = this.#graph!.of(index)
     if (neighbours.length === 0) return []
     const from = this.#contacts[neighbours[0]!]!.peer
-    const messages = [...census, deltaWith({ records: this.#recordsFor(index, neighbours) })]
+    const messages = [...census, deltaOf(this.#sightingsFor(index, neighbours))]
     return messages.map((message) => ({ type: 'message', from, message }))
   }
 
@@ -239,12 +240,9 @@ export class WarmStart {
       const news = group.filter((one) => one.signed !== sent.get(one))
       if (news.length === 0) return
       for (const one of news) sent.set(one, one.signed)
-      const messages = news.map(({ id, signed }): Event => {
-        return {
-          type: 'message',
-          from: id,
-          message: deltaWith({ records: signed === undefined ? [] : [signed.bytes] })
-        }
+      const messages = news.map((one): Event => {
+        const sighting = sightingOf(one)
+        return { type: 'message', from: one.id, message: deltaOf(sighting === undefined ? [] : [sighting]) }
       })
       for (const one of group) {
         const others = messages.filter((_, index) => news[index] !== one)
@@ -257,20 +255,20 @@ export class WarmStart {
    * Returns the records for a peer's view: the records of its neighbours, and enough other records to exceed the view's
    * capacity by one. The overflow tells the peer that its view is incomplete.
    */
-  #recordsFor(index: number, neighbours: Int32Array): Uint8Array[] {
+  #sightingsFor(index: number, neighbours: Int32Array): Sighting[] {
     const isWhole = this.#peers.length - 1 <= this.#limits.view
     const nodes = isWhole
       ? this.#peers.filter((node) => node !== index)
       : [...neighbours, ...this.#others(index, neighbours, this.#limits.view - neighbours.length)]
-    return this.#recordsOf(nodes).map(({ bytes }) => bytes)
+    return this.#sightingsOf(nodes)
   }
 
-  /** Returns the records of the given peers, skipping peers that have not signed a record. */
-  #recordsOf(nodes: Iterable<number>): SignedRecord[] {
-    const found: SignedRecord[] = []
+  /** Returns the records and annexes of the given peers, skipping peers that have not signed a record. */
+  #sightingsOf(nodes: Iterable<number>): Sighting[] {
+    const found: Sighting[] = []
     for (const node of nodes) {
-      const signed = this.#signed[node]
-      if (signed !== undefined) found.push(signed)
+      const sighting = this.#sightings[node]
+      if (sighting !== undefined) found.push(sighting)
     }
     return found
   }
@@ -358,6 +356,15 @@ export class WarmStart {
     const lines = lineagesOf(entry, world.fleet).map((object) => ({ object, ...counted }))
     return { kind: 'census', epoch: 1, digest: 'formed', lines, before: [], whole: true, answer: false }
   }
+}
+
+const sightingOf = ({ id, peer, signed }: Machine): Sighting | undefined =>
+  signed && { signed, annex: peer?.view.annexes?.get(id) }
+
+function deltaOf(sightings: readonly Sighting[]): Message {
+  const records = sightings.map(({ signed }) => signed.bytes)
+  const annexes = sightings.flatMap(({ annex }) => annex?.bytes ?? [])
+  return deltaWith({ records, annexes })
 }
 
 /** Returns the peers that are always online, which operators would choose as contacts. Returns all peers if there are none. */

@@ -337,11 +337,11 @@ export class Machine implements ObservedMachine, HostContext {
     }
   }
 
-  /** The core ignores the result of a rehearsal that it has cancelled. The swarm's daemons perform these effects themselves. */
+  /** The core ignores the result of a rehearsal that it has cancelled. */
   #rehearse(effect: EffectOf<'rehearsal'>): void {
     const { world, kernel } = this.#context
     const { request } = effect
-    if (request.step === 'cancel' || this.init.rehearses !== true) return
+    if (request.step === 'cancel') return
     const { version } = world.entryOf(effect.entry)!
     const startsVersion = request.step === 'run' && request.scope !== 'conversions'
     const event = world.packed.answerRehearsal(effect, version, startsVersion && this.isBroken(version))

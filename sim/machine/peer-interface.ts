@@ -18,7 +18,12 @@ export interface SimulatedPeer {
   stepAll?(events: readonly Event[], now: number, prepare?: (components: Components) => void): Effect[]
   sign?(): void
   judge?(topic: Topic, bytes: Uint8Array): 'accept' | 'ignore' | 'reject'
-  readonly view: { readonly size: number; all?(): Iterable<{ readonly record: PeerRecord }>; fill?: View['fill'] }
+  readonly view: {
+    readonly size: number
+    all?(): Iterable<{ readonly record: PeerRecord }>
+    fill?: View['fill']
+    readonly annexes?: View['annexes']
+  }
   readonly runs?: RunLedger | undefined
   readonly directivesInForce?: readonly { readonly hash: string }[]
   annexOf?(peer: string): AnnexFields

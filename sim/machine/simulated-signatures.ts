@@ -39,6 +39,9 @@ import {
 import { PackedVersions } from './packed-versions.ts'
 import { drawPieceLengths } from './piece-lengths.ts'
 
+/** What a real annex has in addition: its signature, a longer peer id, the peer's name, and the commit of its release. */
+const ANNEX_ENVELOPE_BYTES = 150
+
 export type AnswerEvent = Extract<Event, { type: 'schedule-answer' }>
 
 interface ScheduleObserver {
@@ -435,7 +438,7 @@ export class SigningWorld {
   }
 
   sealAnnex(annex: Annex): Uint8Array {
-    const bytes = makeBytes(200)
+    const bytes = makeBytes(ANNEX_ENVELOPE_BYTES + JSON.stringify(annex).length)
     this.#sign('annex', bytes, signedAnnex(this.#strict ? structuredClone(annex) : annex, bytes, hash53))
     return bytes
   }

@@ -11,22 +11,30 @@ export interface BundleSizes {
 const FRAME_BYTES = 40
 const HASH_BYTES = 66
 const COUNTERS_BYTES = 64
+/** The approximate sizes of the digest of a set, and of the index and counter by which a digest lists an annex. */
+const SET_DIGEST_BYTES = 20
+const ANNEX_STAMP_BYTES = 4
 
-const lengthOf = (all: readonly Uint8Array[]): number => all.reduce((sum, one) => sum + one.byteLength, 0)
+const lengthOf = (all?: readonly Uint8Array[]): number => all?.reduce((sum, one) => sum + one.byteLength, 0) ?? 0
 
 /** @param bundles Supplies the size of a piece, because simulated pieces have no content. */
 export function messageBytes(message: Message, bundles: Pick<BundleSizes, 'pieceBytes'>): number {
   switch (message.kind) {
-    case 'summary':
-      return FRAME_BYTES + 2 * HASH_BYTES + 2 * 20 + (message.fresh?.length ?? 0) * COUNTERS_BYTES
+    case 'summary': {
+      const digests = message.annexes === undefined ? 2 : 3
+      return FRAME_BYTES + 2 * HASH_BYTES + digests * SET_DIGEST_BYTES + (message.fresh?.length ?? 0) * COUNTERS_BYTES
+    }
     case 'request':
       return FRAME_BYTES + message.records.length * COUNTERS_BYTES
     case 'digest': {
       const hashes = message.tips.length + message.statements.length
-      return FRAME_BYTES + hashes * HASH_BYTES + message.records.length * COUNTERS_BYTES
+      const stampBytes = message.records.length * COUNTERS_BYTES + (message.annexes?.length ?? 0) * ANNEX_STAMP_BYTES
+      return FRAME_BYTES + hashes * HASH_BYTES + stampBytes
     }
-    case 'delta':
-      return FRAME_BYTES + lengthOf(message.entries) + lengthOf(message.statements) + lengthOf(message.records)
+    case 'delta': {
+      const { entries, statements, records, annexes } = message
+      return FRAME_BYTES + lengthOf(entries) + lengthOf(statements) + lengthOf(records) + lengthOf(annexes)
+    }
     case 'halt':
       return FRAME_BYTES + message.record.byteLength + (message.annex?.byteLength ?? 0)
     case 'census': {

@@ -69,7 +69,6 @@ export function withOwnTurns(scenario: Scenario): Scenario {
   return {
     ...scenario,
     hasOwnTurns: true,
-    remembersHosts: random.chance(0.5),
     host: { ...host, durationsMs: { ...host.durationsMs, warm: [100, 10_000] } },
     actions: [...scenario.actions, { ...common, atMs, schedule, code: apart }, ...undone],
     faults: [...scenario.faults.filter(({ what }) => what !== 'stop'), ...crashes, { atMs: untilMs, what: 'stop' }]

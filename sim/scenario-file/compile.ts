@@ -1,7 +1,7 @@
 /** Compiles a validated scenario file into the `Scenario` for one run. The result depends only on the files and the seed. */
 
 import { FieldError, type FieldPath } from '../../src/field-issues.ts'
-import { DEFAULT_LIMITS, type PeerLimits } from '../../src/overlay/protocol/peer-defaults.ts'
+import type { PeerLimits } from '../../src/overlay/protocol/peer-defaults.ts'
 import { deadline, defaultSchedule } from '../../src/schedule/dsl.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
 import { splitPlacement, withPlacement } from '../../src/schedule/placement.ts'
@@ -71,10 +71,6 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
   const places = placesOf(document, enclosed)
   checkLabels(document, places, enclosed.inventory, new Set(inventory?.rows.map(({ name }) => name)))
   checkGroups(document, enclosed.inventory, made)
-  // A canary that knows all hosts need not wait for others to appear. No peer of a larger fleet knows them all.
-  // A scheduling function is also told of the members that a restarted peer only remembers.
-  const readsHosts = files.isApplication || made.some(({ code }) => Object.keys(code ?? {}).length > 0)
-  const remembersHosts = readsHosts && peers <= (document.limits.view ?? DEFAULT_LIMITS.view)
   const strict = document.strict ?? peers <= STRICT_PEERS
   const bare = scenario({
     seed,
@@ -100,7 +96,6 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
     ...(document.sites === undefined ? {} : { sites: document.sites }),
     ...(document.uploadHours === undefined ? {} : { uploadHours: document.uploadHours }),
     limits: limitsOf(document),
-    ...(remembersHosts && { remembersHosts }),
     bootstrap: document.bootstrap,
     ...(start === 'formed' ? { start } : { startMs: start }),
     lateShare: late?.share ?? 0,

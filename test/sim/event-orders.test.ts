@@ -42,8 +42,6 @@ class Pair {
   }
 
   pass(steps = 1): void {
-    // A daemon publishes this, and with it the number of retries that it knows.
-    for (const host of this.hosts) if (host.up) host.step({ type: 'annex', fields: { publishesWaits: true } })
     this.simulator.advance(this.simulator.kernel.now + steps * STEP_MS)
   }
 

@@ -72,7 +72,7 @@ describe('independent hosts', () => {
   }
 
   it('S7: the canary begins as soon as every remembered host has answered, and the others still wait for its soak', () => {
-    const tills = new Tills(5, undefined, { remembersHosts: true })
+    const tills = new Tills(5)
     tills.untilCurrent(2, SOON)
     const [first, atMs] = tills.listTries(2)[0]!
     assert.deepEqual([first.id, atMs < RELEASED + SETTLE_MS], [tills.rank(2)[0]!.id, true])
@@ -80,7 +80,7 @@ describe('independent hosts', () => {
   })
 
   it('S7: the canary waits while a host is silent, also one that it knows only from before a restart', () => {
-    const tills = new Tills(5, undefined, { remembersHosts: true })
+    const tills = new Tills(5)
     switchOff(tills.hosts)
     for (const host of tills.hosts.slice(0, -1)) host.boot()
     tills.untilCurrent(2, SOON)
@@ -88,7 +88,7 @@ describe('independent hosts', () => {
   })
 
   it('S7: a canary that has just started begins once the other host has shown the same commands', () => {
-    const tills = new Tills(2, undefined, { remembersHosts: true })
+    const tills = new Tills(2)
     const [first] = tills.rank(2)
     tills.advance(RELEASED - 1_000)
     first!.crash()
@@ -99,7 +99,7 @@ describe('independent hosts', () => {
 
   it('S7: a canary that has just started obeys a pause that it has missed', () => {
     const pause = { what: 'pause', atMs: RELEASED + 10_000, version: null, lastsMs: 10 * MINUTE_MS }
-    const tills = new Tills(2, [{}, pause as never], { remembersHosts: true })
+    const tills = new Tills(2, [{}, pause as never])
     const [first] = tills.rank(2)
     tills.advance(RELEASED)
     tills.until(RELEASED + 9_000, () => first!.objects['Thingv1']!.phase === 'waiting')
@@ -113,7 +113,7 @@ describe('independent hosts', () => {
   it('S7: a canary that returns from a partition learns of the failure of its replacement before it begins', () => {
     // With a guard, the wait for a turn (S55) would outlast the exchange of records.
     const schedule = { ...independentSchedule(), constraints: [] }
-    const tills = new Tills(3, [{ broken: 1, schedule }], { remembersHosts: true })
+    const tills = new Tills(3, [{ broken: 1, schedule }])
     const [first, second] = tills.rank(2)
     // The canary hears from all hosts while it unpacks the release, which ends only just before the partition does.
     const unpacking = mock.method(first!, 'onCompletion', (process: number, event: Event) => {
@@ -138,7 +138,7 @@ describe('independent hosts', () => {
   })
 
   it('S7: no canary begins a release whose rival was signed at the same time', () => {
-    const tills = new Tills(3, [{ rival: true }], { remembersHosts: true })
+    const tills = new Tills(3, [{ rival: true }])
     tills.advance(RELEASED + MINUTE_MS)
     assert.equal(tills.listTries(2).length, 0)
   })

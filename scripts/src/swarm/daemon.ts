@@ -17,6 +17,7 @@ import { RolloutProgress } from '../../../node/operator/rollout/rollout-progress
 import type { Status } from '../../../node/operator/status/status.ts'
 import { type StatusInit, statusOf } from '../../../node/operator/status/status-report.ts'
 import { type ForgottenMarks, RecordedPeer } from '../../../sim/checks/forgotten-marks.ts'
+import { SIMULATED_RELEASE } from '../../../sim/fleet/simulator.ts'
 import { EventKind } from '../../../sim/kernel/event-queue.ts'
 import type { Machine } from '../../../sim/machine/machine.ts'
 import { OBJECT, UNIT } from '../../../sim/swarm/toy-runner.ts'
@@ -35,18 +36,6 @@ const FINDINGS: readonly HaltingFinding[] = [
   { id: FINDING_IDS.values, rank: 'values', level: 'responses', text: 'calls got a different response' }
 ]
 const UNREHEARSED = { scope: 'conversions', comparison: 'due' } as const
-const ANNEX = {
-  // Peers guess the facts that an earlier release does not publish, so a simulated peer must not pass for one.
-  release: '1000.0.0',
-  countsTraffic: true,
-  appliesMinReady: true,
-  takesTurns: true,
-  repairsInTurn: true,
-  publishesWaits: true,
-  takesAcceptances: true,
-  dropsOldCode: true,
-  obeys: ['remove']
-} as const
 
 export interface DaemonHost {
   machine: Machine
@@ -78,12 +67,7 @@ export class SimulatedDaemon extends RecordedPeer {
 
   constructor(host: DaemonHost, authority: Authority) {
     const { machine } = host
-    super(
-      { ...machine.init, annex: { ...ANNEX, ...machine.init.annex }, rehearses: true },
-      authority,
-      machine.disk,
-      host.marks
-    )
+    super(machine.init, authority, machine.disk, host.marks)
     this.#host = host
     this.#startedAtMs = machine.kernel.now
     const now = (): number => machine.clockMs
@@ -123,8 +107,8 @@ export class SimulatedDaemon extends RecordedPeer {
     if (isAlarmed || disk.get(RESTARTS) !== counted) this.#host.onCrash()
     for (const effect of effects) if (effect.type === 'rehearsal') this.#rehearse(effect)
     for (const effect of effects) if (effect.type === 'alarm') this.#host.onAlarm(effect.name)
-    // The episode decides how a smoke test ends, and has seen its effect in `onStep`.
-    return effects.filter(({ type }) => type !== 'smoke-test')
+    // The episode decides how a smoke test or a rehearsal ends, so the machine must not perform them too.
+    return effects.filter(({ type }) => type !== 'smoke-test' && type !== 'rehearsal')
   }
 
   #withDataChange(event: Event): Event {
@@ -155,7 +139,7 @@ export class SimulatedDaemon extends RecordedPeer {
       problems: this.#problems.current(),
       rollbackIn: ({ content }) => (hasRollback(content.version) ? '' : null),
       ...(recordIn && { recordIn }),
-      ...{ release: ANNEX.release, http: null, sandbox: { bwrap: 'bwrap' }, joined: true, relaying: undefined },
+      ...{ release: SIMULATED_RELEASE, http: null, sandbox: { bwrap: 'bwrap' }, joined: true, relaying: undefined },
       ...{ alarms: [], sent: {}, calls: [], answered: [], guests: [] },
       bundles: { usedBytes: 0, quotaBytes: 1, sentBytes: 0 },
       failure: () => undefined,

@@ -20,6 +20,7 @@ import { chooseVictim, evictionRankOf, type Roles, rankOf, type ViewRole, worstS
 import { JudgedPeers } from './judged-peers.ts'
 import type { NamedSets } from './named-sets.ts'
 import { hashOf, PeerTable } from './peer-table.ts'
+import type { Sighting } from './sighting.ts'
 
 /** The number of unknown peers that a view at capacity still accepts in each exchange, so that its sample keeps changing. */
 const STRANGERS_WHEN_FULL = 8
@@ -211,15 +212,16 @@ export class View {
    * Fills the view as it would be after a long time in a large fleet, with the neighbours and the lowest-ranked
    * strangers that fit. The view must contain only this peer's record, and no version may have failed.
    */
-  fill(neighbours: readonly SignedRecord[], strangers: readonly SignedRecord[], seenAt: number): void {
+  fill(neighbours: readonly Sighting[], strangers: readonly Sighting[], seenAt: number): void {
     const { limits } = this.#context
     const room = Math.max(0, Math.min(limits.strangers, limits.view - 1 - neighbours.length))
-    const ranked = strangers.map((one) => ({ one, rank: evictionRankOf(one, this.#salt) }))
+    const ranked = strangers.map((one) => ({ one, rank: evictionRankOf(one.signed, this.#salt) }))
     ranked.sort((a, b) => a.rank - b.rank)
     const preferred = ranked.slice(0, room).map(({ one }) => one)
-    for (const one of [...neighbours, ...preferred]) {
-      this.#records.set(one.record.peer, one, seenAt)
-      this.#digest.add(one.weight)
+    for (const { signed, annex } of [...neighbours, ...preferred]) {
+      this.#records.set(signed.record.peer, signed, seenAt)
+      this.#digest.add(signed.weight)
+      if (annex !== undefined) this.putAnnex(annex)
     }
     this.#strangers = preferred.length
     this.peerChanges += 1

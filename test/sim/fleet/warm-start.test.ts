@@ -36,6 +36,7 @@ function factsOf({ machines, world }: Simulator) {
     census: peers.map((peer) => peer.census.read(entry!, 'Thingv1', peer.now)?.run),
     objects: peers.map((peer) => Object.values(peer.versionVector).map(({ since: _, ...object }) => object)),
     view: mean(({ view }) => view.size),
+    annexes: mean(({ view }) => view.annexes.stamps(view.stamps()).length),
     passive: mean(({ membership }) => membership.passive.size)
   }
 }
@@ -157,7 +158,7 @@ describe('sim/fleet/warm-start', () => {
       assert.deepEqual(idle!.objects, stepped!.objects, name)
       const isNear = (a: number, b: number, what: string, share = 0.05) =>
         assert.ok(Math.abs(a - b) <= share * Math.max(a, b), `${name}, ${what}: ${a} and, with every step, ${b}`)
-      for (const what of ['view', 'passive'] as const) {
+      for (const what of ['view', 'annexes', 'passive'] as const) {
         isNear(idle![what], stepped![what], what)
         isNear(idle!.rested[what], stepped!.rested[what], `${what} after hours`, 0.1)
       }

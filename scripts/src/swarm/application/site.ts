@@ -107,7 +107,7 @@ export class ApplicationSite implements Witness {
     this.#unconfined = unconfined
     const empty = scenario({
       ...{ seed, peers: hosts + SPARE_HOSTS, groupSize: 0, lineages: [LINEAGE], actions: [] },
-      ...{ writesPerSecond: 0.1, strict: false, history: 0, remembersHosts: true },
+      ...{ writesPerSecond: 0.1, strict: false, history: 0 },
       regions: [CANARY_REGION, ...Array<string>(hosts + SPARE_HOSTS - 1).fill('late')],
       bandwidth: steps.some((step) => step.what === 'deploy' && step.isLarge) ? [SLOW_LINKS] : [],
       faults: [{ atMs: YEAR_MS, what: 'stop' }]
