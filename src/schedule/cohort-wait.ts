@@ -29,6 +29,9 @@ import {
 /** Once half of a cohort runs the version, the members that have not upgraded yet can delay the rollout by at most this long in total. */
 export const PATIENCE_MS = 3_600_000
 
+/** Records round their times down to seconds, which must not shorten a soak. */
+const ROUNDING_MS = 1000
+
 /** A set of peers that must run the version before this peer may. */
 export interface Cohort {
   /** The name in messages, such as 'canaries' or 'wave 2 of 4'. */
@@ -161,7 +164,7 @@ function restartForOthers(progress: Progress, { judged }: Cohort, path: string, 
  */
 function measureSoak({ judged }: Cohort, now: number): number {
   const times = judged.filter((one) => one.state === 'runs').map(({ triedAt = now }) => triedAt)
-  return times.length === 0 ? 0 : now - Math.max(...times)
+  return times.length === 0 ? 0 : now - Math.max(...times) - ROUNDING_MS
 }
 
 /** Explains why this peer cannot yet rely on what it knows about other peers: the information may be outdated or incomplete. */

@@ -49,6 +49,8 @@ describe('independent hosts', () => {
     it(`S54: ${name}, canaries that go offline after they have learned of the release are replaced`, () => {
       const tills = makeTills()
       const ranked = tills.rank(2)
+      // A silent host keeps the first canary from beginning at once (S7).
+      ranked.at(-1)!.crash()
       tills.advance(RELEASED + 12_000)
       switchOff(ranked.slice(0, 3))
       tills.untilCurrent(2, SOON)
