@@ -286,7 +286,7 @@ export class HostedObject implements AdoptedObject, DecisionOwner, UpgradeOwner 
     this.upgrade = undefined
     this.decision.end()
     if (this.state.phase.name !== 'idle') this.#becomeIdle()
-    if (this.service === 'serving' || this.service === 'none') this.reason = choice.reason
+    if (this.service === 'serving' || this.service === 'none') this.#reason = choice.reason
     return chooseAgainAt
   }
 

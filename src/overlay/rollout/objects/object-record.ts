@@ -88,7 +88,8 @@ export function withWaits(annex: AnnexFields, objects: readonly WaitOwner[]): An
   for (const { state, publishedReason, why, decision } of objects) {
     const isHidden = typeof publishedReason !== 'object'
     const reason = isHidden ? why : publishedReason
-    if (reason === undefined) continue
+    const isPlacedElsewhere = state.phase.name === 'idle' && reason?.kind === 'where'
+    if (reason === undefined || isPlacedElsewhere) continue
     const { kind, until, deadline, needsApproval, isLaunching, hasFailed } = reason
     // This is published even if it follows from the kind, because the reader's release may not know the kind.
     const isHeld = awaitsOperator(reason)

@@ -1,7 +1,7 @@
 /**
  * Chooses the version that an object upgrades to (SPEC L1, L5, L11). An installed object takes the next version that it may not
  * skip (L26). A new object takes the newest version that its schedule allows now (S10). There is no target if the version is in a
- * disputed fork, has failed on this peer, is aborted, or builds on an aborted version. The host of an application also
+ * disputed fork, has failed on this peer, is aborted, builds on an aborted version, or would be new on a host that it leaves out. The host of an application also
  * considers what has become of the earlier releases (`src/upgrade/standing/choice.ts`).
  */
 
@@ -41,7 +41,7 @@ import { type AdoptedClasses, adoptedVersion } from './adoptions.ts'
 import { belongsOn } from './misplacement.ts'
 
 /** `inMs` is the delay after which another version may become the right choice, even if nothing else changes. */
-export type Choice = ({ target: LineageVersion } | { target: undefined; reason: string | undefined }) & {
+export type Choice = ({ target: LineageVersion } | { target: undefined; reason: string | Reason | undefined }) & {
   inMs?: number
 }
 
@@ -137,7 +137,11 @@ export function chooseTarget(state: ObjectState, knowledge: ScheduleContext, now
   if (incomplete !== undefined)
     return { target: undefined, reason: incomplete.reason.sentence, inMs: incomplete.inMs ?? LEAST_FIRST_WAIT_MS }
   if (state.current !== null) return nextTarget(state, state.current, knowledge, now)
-  return knowledge.adopted.all.has(state.object) ? adoptionTarget(state, knowledge) : firstTarget(state, knowledge, now)
+  if (knowledge.adopted.all.has(state.object)) return adoptionTarget(state, knowledge)
+  const choice = firstTarget(state, knowledge, now)
+  const exclusion = choice.target && findExclusion(choice.target, state, knowledge)
+  // A `never` is a wait, because `hasten` ends it.
+  return exclusion?.kind === 'where' ? { target: undefined, reason: exclusion, inMs: choice.inMs } : choice
 }
 
 /**

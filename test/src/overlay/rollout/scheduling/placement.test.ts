@@ -46,6 +46,16 @@ describe('a service that only some hosts run (SPEC P8)', () => {
         for (const host of HOSTS) assert.ok(hosts.maintain(host), host)
       })
 
+  for (const kind of ['install', 'class'] as const)
+    it(`S66: ${kind === 'class' ? 'a class' : 'an application'} has no target and no wait on a host that it leaves out`, () => {
+      const hosts = new ServiceHosts()
+      hosts.ship('Shelf', { kind, when: ON_A })
+      hosts.ship('Shelf', { kind, when: ON_A })
+      const { version, target, phase, why } = hosts.record('peer-b', 'Shelf')
+      assert.deepEqual([version, target, phase, why?.kind], [0, 0, 'idle', 'where'])
+      assert.equal(hosts.status('peer-a').peers.find(({ peer }) => peer === 'peer-b')!.waits?.['Shelf'], undefined)
+    })
+
   it('P8: a pause or an approval does not make the other host count as down', () => {
     const hosts = new ServiceHosts()
     hosts.ship('Shelf', { kind: 'class', when: ON_A })
