@@ -5,6 +5,8 @@
 
 import { PHASES, type PhaseName, type VersionVector } from '../../src/overlay/protocol/record.ts'
 import { roundTo, sum } from '../numbers.ts'
+import type { Scenario } from '../scenario.ts'
+import { ClassTimes } from './class-measures.ts'
 import { summarizeReason } from './reason-summary.ts'
 import { type Point, TimeSeries } from './time-series.ts'
 
@@ -89,6 +91,7 @@ export class Measures {
   readonly informed: Times
   readonly fetched: Times
   readonly upgraded: Times
+  readonly classes: ClassTimes
   /** The bytes that were sent from the newest upgrade's injection until the latest peer had upgraded. */
   rolloutBytes = 0
   #bytesAtInjection = 0
@@ -104,13 +107,19 @@ export class Measures {
   #upgrading = 0
   #mostUpgrading = 0
 
-  constructor(peers: number, now: () => number, counts: () => Counts, takeMostDown: () => number) {
+  constructor(
+    { peers, lineages }: Pick<Scenario, 'peers' | 'lineages'>,
+    now: () => number,
+    counts: () => Counts,
+    takeMostDown: () => number
+  ) {
     this.#series = new TimeSeries(() => this.#takePoint(takeMostDown()))
     this.#now = now
     this.#counts = counts
     this.informed = new Times(peers)
     this.fetched = new Times(peers)
     this.upgraded = new Times(peers)
+    this.classes = new ClassTimes(lineages, peers)
     this.#bootedSinceInjection = new Uint8Array(peers)
     this.#versions = new Tally(peers)
     this.#phases = new Tally(peers)
@@ -121,6 +130,7 @@ export class Measures {
   onMade(): void {
     this.onChange()
     for (const stage of STAGES) this[stage].forget()
+    this.classes.forget()
   }
 
   /** Starts the time series. It starts again after a warm start, which is not part of the run. */

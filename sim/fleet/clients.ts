@@ -125,7 +125,7 @@ export class Clients {
     this.#hosts = listServiceHosts(fleet.scenario)
     this.load = new Load(
       { ...fleet.scenario, peers: this.#hosts?.length ?? peers },
-      fleet.downtime,
+      fleet.downtime.called,
       () => fleet.kernel.now
     )
     if (highest > 0) this.#scheduleNext()

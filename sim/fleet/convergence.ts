@@ -186,7 +186,7 @@ export class Convergence {
     if (!this.#isStaying(machine)) return false
     const mayLearn = this.#fleet.kernel.now < this.changedMs + this.#informedMs
     for (const [name, object] of Object.entries(machine.objects)) {
-      if (this.#isUpgraded(machine, name)) continue
+      if (this.#isUpgraded(machine, name) || this.#isElsewhere(machine, name, object)) continue
       // The last messages of a lost host may still be on their way.
       if (object.phase !== 'waiting' && !this.#isHeldByLoss(machine, name, object)) continue
       if (mayLearn || endsByItself(object, machine.isWaitTimed(name))) return true
@@ -206,12 +206,13 @@ export class Convergence {
         if (this.#isUpgraded(machine, name)) return false
         const isHeldByLoss = this.#isHeldByLoss(machine, name, object)
         hasLoss ||= isHeldByLoss
+        if (this.#isElsewhere(machine, name, object)) return !hasUpgraded
         if (object.phase !== 'waiting') return isHeldByLoss
         return !(hasUpgraded && this.#isForOthers(machine, name, object.target))
       })
       if (waiting === undefined) return []
-      const [, { phase, version, reason }] = waiting
-      return [phase === 'idle' ? `has never heard of version ${version + 1}` : reason]
+      const [, { phase, version, reason, why }] = waiting
+      return [phase === 'idle' && why?.kind !== 'where' ? `has never heard of version ${version + 1}` : reason]
     })
     const [most] = [...Map.groupBy(reasons, summarizeReason).values()].toSorted((a, b) => b.length - a.length)
     if (most === undefined) return undefined
@@ -231,6 +232,13 @@ export class Convergence {
     return machines
       .filter((machine) => this.#isStaying(machine) && !hasPassed(machine))
       .filter((machine) => scenario.lineages.some((name) => needs(machine, objectName(name))))
+  }
+
+  /** Returns the machines that stay, and that lack the newest version of an object although it is meant for them. */
+  listBehind(object: string): Machine[] {
+    return this.#fleet.machines
+      .filter((machine) => this.#isStaying(machine) && !this.#isUpgraded(machine, object))
+      .filter((machine) => !this.#isForOthers(machine, object, this.#operator.lastVersion))
   }
 
   /** Returns whether a machine has neither departed nor been chosen to leave. */
@@ -281,6 +289,7 @@ export class Convergence {
       const pending = machine.isSwitchedOff ? undefined : servers?.whyNotDone(machine, name)
       if (pending !== undefined) return pending
       if (this.#isUpgraded(machine, name)) continue
+      if (isInformed && this.#isElsewhere(machine, name, object)) continue
       // For a machine outside its online hours, use the version that it will serve when it comes back.
       const served = machine.isSwitchedOff ? object.version : machine.host.servedVersion(name)
       // After a failure that the host reported, a peer stays on its version until an operator intervenes (L5). If a failure has
@@ -314,6 +323,11 @@ export class Convergence {
     const { scenario, world } = this.#fleet
     const lineage = scenario.lineages.indexOf(lineageOfObject(object))
     return world.entries[version - 1]?.manifest.classes[lineage]?.schedule
+  }
+
+  /** Returns whether a machine rightly does without a class. */
+  #isElsewhere(machine: Machine, name: string, { version, phase }: ObjectRecord): boolean {
+    return version === 0 && phase === 'idle' && this.#isForOthers(machine, name, this.#operator.lastVersion)
   }
 
   #isForOthers({ init }: Machine, object: string, target: number): boolean {

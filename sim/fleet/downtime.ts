@@ -2,7 +2,7 @@
  * Measures the downtime of peers and services, whatever its cause: a crash, an upgrade, churn or a partition.
  * Clients are assumed to be outside the fleet, on the larger side of any partition. Each group is one service, which is
  * available as long as any member serves. A fleet without groups is a single service. If calls do not fail over, each peer is a
- * service of its own, and its clients are on its side of a partition. Each update takes constant time.
+ * service of its own, and its clients are on its side of a partition. A peer serves while all of its classes do. Each update takes constant time.
  */
 import { groupCount, groupOf } from '../inventory.ts'
 import { groupName, objectName } from '../names.ts'
@@ -63,6 +63,8 @@ export class Downtime {
   /** Called before the counts of a service change. */
   beforeChange: (service: number) => void = () => {}
   readonly partitions: Partition[] = []
+  /** The downtime of each class on its own. It is empty if there is only one class. */
+  readonly classes: readonly Downtime[]
   readonly #now: () => number
   readonly #isPerPeer: boolean
   readonly #hasLocalClients: boolean
@@ -72,6 +74,7 @@ export class Downtime {
   /** The bit that represents each object in `#objects`. */
   readonly #bits: ReadonlyMap<string, number>
   readonly #allBits: number
+  readonly #hosted: Uint8Array | undefined
   /** For each peer, a bit mask of its serving objects, and its flags. */
   readonly #objects: Uint8Array
   readonly #flags: Uint8Array
@@ -97,8 +100,12 @@ export class Downtime {
   #longestOutageMs = 0
   #outageAtMs = 0
 
-  constructor(scenario: Fleet, now: () => number) {
+  /** @param hosted for each peer, a bit mask of the classes that it runs. @default all classes */
+  constructor(scenario: Fleet, now: () => number, hosted?: Uint8Array) {
     const { peers, lineages } = scenario
+    this.classes =
+      lineages.length === 1 ? [] : lineages.map((name) => new Downtime({ ...scenario, lineages: [name] }, now))
+    this.#hosted = hosted
     this.#groups = groupCount(scenario)
     this.#isPerPeer = scenario.calls?.failover === false
     this.#hasLocalClients = this.#isPerPeer && scenario.calls?.from === 'clients'
@@ -115,6 +122,11 @@ export class Downtime {
     this.weight = new Float64Array(services)
     this.#down = new Int32Array(services)
     this.#outageSince = new Float64Array(services)
+  }
+
+  /** The downtime that concerns clients, which call the first class. */
+  get called(): Downtime {
+    return this.#hosted === undefined ? this : (this.classes[0] ?? this)
   }
 
   serviceOf(node: number): number {
@@ -151,32 +163,40 @@ export class Downtime {
   }
 
   onServing(node: number, object: string): void {
-    const objects = this.#objects[node]! | (this.#bits.get(object) ?? 0)
-    const isWhole = objects === this.#allBits
+    const bit = (this.#bits.get(object) ?? 0) & this.#bitsOf(node)
+    if (bit === 0) return
+    for (const one of this.classes) one.onServing(node, object)
+    const objects = this.#objects[node]! | bit
+    const isWhole = objects === this.#bitsOf(node)
     const flags = this.#flags[node]!
     // A machine that has just been switched on stays absent until it serves, so its startup does not count as downtime.
     this.#set(node, objects, isWhole ? (flags | ENROLLED) & ~OFF : flags)
   }
   /** @param object the object that stopped, or undefined if all of the peer's objects stopped */
   onStopped(node: number, object?: string): void {
+    for (const one of this.classes) one.onStopped(node, object)
     const left = object === undefined ? 0 : this.#objects[node]! & ~(this.#bits.get(object) ?? 0)
     if (left !== this.#objects[node]) this.#set(node, left, this.#flags[node]!)
   }
   /** Called when a machine disappears permanently without the fleet being told. */
   onLost(node: number): void {
+    for (const one of this.classes) one.onLost(node)
     this.#set(node, 0, this.#flags[node]! | LOST)
   }
   /** Called when a machine is switched off at the end of its online hours. */
   onSwitchedOff(node: number): void {
+    for (const one of this.classes) one.onSwitchedOff(node)
     this.#set(node, 0, this.#flags[node]! | OFF)
   }
   /** Called when an operator's statement has removed the peer from the fleet. */
   onGone(node: number): void {
+    for (const one of this.classes) one.onGone(node)
     this.#set(node, this.#objects[node]!, this.#flags[node]! | GONE)
   }
 
   /** @param cells the side of the partition that each peer is on, or undefined if the partition has healed */
   onPartition(cells: Int32Array | undefined): void {
+    for (const one of this.classes) one.onPartition(cells)
     const sizes = new Map<number, number>()
     for (const cell of cells ?? []) sizes.set(cell, (sizes.get(cell) ?? 0) + 1)
     const [largest, size] = [...sizes].reduce((most, one) => (one[1] > most[1] ? one : most), [0, 0])
@@ -202,22 +222,30 @@ export class Downtime {
     for (let service = 0; service < this.serving.length; service++)
       if (this.#hasOutage(service)) this.#endOutage(service)
     const share = (down: number, all: number) => roundTo(1 - down / Math.max(all, 1), 6)
-    return {
+    const own = {
       time: share(this.#serviceDownMs, this.#serviceMs),
-      peerTime: share(this.#peerDownMs, this.#peerMs),
       longestOutageMs: Math.round(this.#longestOutageMs),
       outageAtMs: Math.round(this.#outageAtMs)
     }
+    // The hosts of one class cannot stand in for those of another.
+    const all = this.#hosted === undefined ? [own] : [own, ...this.classes.map((one) => one.end())]
+    const { longestOutageMs, outageAtMs } = all.toSorted((a, b) => b.longestOutageMs - a.longestOutageMs)[0]!
+    const time = Math.min(...all.map((one) => one.time))
+    return { time, peerTime: share(this.#peerDownMs, this.#peerMs), longestOutageMs, outageAtMs }
+  }
+
+  #bitsOf(node: number): number {
+    return this.#hosted?.[node] ?? this.#allBits
   }
 
   #stateOf(node: number): PeerState {
     const flags = this.#flags[node]!
     if ((flags & ENROLLED) === 0 || (flags & (GONE | OFF)) !== 0) return 'absent'
-    return this.#objects[node] === this.#allBits && (flags & CUT) === 0 ? 'serving' : 'down'
+    return this.#objects[node] === this.#bitsOf(node) && (flags & CUT) === 0 ? 'serving' : 'down'
   }
 
   #isOnlyCut(node: number, state: PeerState): boolean {
-    return state === 'down' && this.#objects[node] === this.#allBits
+    return state === 'down' && this.#objects[node] === this.#bitsOf(node)
   }
 
   #set(node: number, objects: number, flags: number): void {

@@ -13,10 +13,12 @@ import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { SignedRecord } from '../../src/overlay/protocol/record.ts'
 import { Generator } from '../../src/prng.ts'
 import { Checkers } from '../checks/checkers.ts'
+import type { ClassResult } from '../checks/class-measures.ts'
 import { ForgottenMarks } from '../checks/forgotten-marks.ts'
 import { Measures, percentiles, type Reached, type Stage } from '../checks/measures.ts'
 import { MigrationChecker } from '../checks/migration-checker.ts'
 import { measureOverlay, type Shape } from '../checks/overlay-metrics.ts'
+import { isExcluded } from '../checks/places.ts'
 import type { VersionCount } from '../checks/version-history.ts'
 import type { Violation } from '../checks/violations.ts'
 import type { HostOptions } from '../environment.ts'
@@ -30,12 +32,12 @@ import type { MakePeer } from '../machine/peer-interface.ts'
 import { PowerCuts } from '../machine/power-loss.ts'
 import type { InFlight } from '../machine/simulated-object.ts'
 import { SigningWorld } from '../machine/simulated-signatures.ts'
-import { addressOf, groupName, indexOfPeer, objectName, peerName } from '../names.ts'
+import { addressOf, groupName, indexOfPeer, lineageOfObject, objectName, peerName } from '../names.ts'
 import { CpuContention } from '../network/cpu-contention.ts'
 import type { LineBytes } from '../network/line-traffic.ts'
 import { Links } from '../network/message-delay.ts'
 import { Network } from '../network/network.ts'
-import { listServiceHosts } from '../network/service-hosts.ts'
+import { maskServiceHosts } from '../network/service-hosts.ts'
 import type { SitesReport } from '../network/site-traffic.ts'
 import { Introductions, labelsOf } from '../network/topology.ts'
 import type { Scenario } from '../scenario.ts'
@@ -98,6 +100,10 @@ export interface Result {
   informed: Reached
   fetched: Reached
   upgraded: Reached
+  /** Each class on its own. Absent if there is only one, and from results that earlier releases wrote. */
+  classes?: ClassResult[]
+  /** Present if links are unlimited, so that the times of `fetched` are only those of the messages. */
+  isDownloadUntimed?: true
   /** The number of peers still waiting at the end, by reason. Names and numbers are removed from the reasons. */
   waiting: Record<string, number>
   versions: VersionCount[]
@@ -261,12 +267,12 @@ export class Simulator implements Fleet {
       asked: this.clients.load.fleetAt(kernel.now)
     })
     this.measures = new Measures(
-      peers,
+      scenario,
       () => kernel.now,
       counts,
       () => this.downtime.takePeak()
     )
-    this.downtime = new Downtime(scenario, () => kernel.now)
+    this.downtime = new Downtime(scenario, () => kernel.now, maskServiceHosts(scenario))
     this.convergence = new Convergence(this, this.operator)
     if (options.mayWait === true && mayWaitForever(scenario)) this.#waits = new ScheduleWaits(this, this.convergence)
     this.world.scheduleObserver = this.#waits
@@ -481,8 +487,7 @@ export class Simulator implements Fleet {
     const { disk, strict } = scenario
     const behindMs = scenario.faults.map((fault) => (fault.what === 'skew' ? -fault.skewMs : 0))
     const originMs = behindMs.reduce((most, one) => Math.max(most, ORIGIN_MS + one), ORIGIN_MS)
-    const hosts = listServiceHosts(scenario)
-    const serviceHosts = hosts && new Set(hosts)
+    const hosted = maskServiceHosts(scenario)
     const clusters = this.clusters ?? this.#options.makeServers?.(this)
     return {
       kernel,
@@ -537,12 +542,15 @@ export class Simulator implements Fleet {
       onWatched: (node, isWatched) => this.clients.onWatched(this.machines[node]!, isWatched),
       onServing: (node, version, object) => {
         this.#options.witness?.onServing(node, object, version)
-        if (serviceHosts?.has(node) === false) return
+        const bit = 1 << scenario.lineages.indexOf(lineageOfObject(object))
+        if (hosted !== undefined && (hosted[node]! & bit) === 0) return
         downtime.onServing(node, object)
         this.clients.onServing(node, object, version)
         measures.onServing(node, version)
         this.checkers.history.onServing(node, version)
-        if (version === operator.lastVersion && this.#isUpgraded(node)) measures.onReached(node, 'upgraded')
+        if (version !== operator.lastVersion) return
+        measures.classes.note(node, object, kernel.now)
+        if (this.#isUpgraded(node)) measures.onReached(node, 'upgraded')
       }
     }
   }
@@ -565,10 +573,14 @@ export class Simulator implements Fleet {
           )
   }
 
-  /** Returns whether all objects of a machine serve the newest version. Each object follows its own schedule. */
+  /** Returns whether a machine serves the newest version of all classes that are meant for it. Each follows its own schedule. */
   #isUpgraded(node: number): boolean {
-    const { host } = this.machines[node]!
-    return this.scenario.lineages.every((name) => host.servedVersion(objectName(name)) === this.operator.lastVersion)
+    const { host, init } = this.machines[node]!
+    const { lastVersion } = this.operator
+    const entry = this.world.entries[lastVersion - 1]
+    return this.scenario.lineages
+      .map(objectName)
+      .every((object) => host.servedVersion(object) === lastVersion || isExcluded(entry, object, init))
   }
 
   #schedule(): void {
@@ -643,6 +655,15 @@ export class Simulator implements Fleet {
     return checkers.history.versions(operator.lastVersion, failures, isBad)
   }
 
+  #classes(): ClassResult[] {
+    return this.scenario.lineages.map((name, index) => {
+      const times = this.measures.classes.of(objectName(name))
+      const missing = this.convergence.listBehind(objectName(name)).filter((one) => Number.isNaN(times[one.index]))
+      const { time, longestOutageMs } = this.downtime.classes[index]!.end()
+      return { name, upgraded: percentiles(times, this.operator.lastAcceptedMs, missing.length), time, longestOutageMs }
+    })
+  }
+
   #describeStuck(stuck: Result['stuck']): string {
     const { kernel, scenario, convergence, operator } = this
     const peers = `${stuck.length} of ${scenario.peers} peers have not reached version ${operator.lastVersion}`
@@ -685,6 +706,8 @@ export class Simulator implements Fleet {
       informed: reached('informed'),
       fetched: reached('fetched'),
       upgraded: reached('upgraded'),
+      ...(scenario.lineages.length > 1 && { classes: this.#classes() }),
+      ...(this.links.areIdeal && { isDownloadUntimed: true }),
       waiting: measures.now().reasons,
       versions: this.#versions(),
       changed: this.checkers.history.changed(),

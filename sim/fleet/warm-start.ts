@@ -7,6 +7,7 @@
  * the idle state instead.
  */
 
+import { getOrInsert } from '../../src/caches.ts'
 import { shortHash } from '../../src/names.ts'
 import { PieceSet } from '../../src/overlay/bundles/piece-set.ts'
 import type { Sighting } from '../../src/overlay/gossip/sighting.ts'
@@ -17,11 +18,12 @@ import { emptyObject, type ObjectState } from '../../src/overlay/protocol/lifecy
 import { MAX_SHUFFLED, type Message, type MessageOf } from '../../src/overlay/protocol/messages.ts'
 import { DEFAULT_LIMITS, type PeerLimits } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { SignedRecord } from '../../src/overlay/protocol/record.ts'
-import { entryKey, keptObjects } from '../../src/overlay/protocol/snapshot.ts'
+import { entryKey } from '../../src/overlay/protocol/snapshot.ts'
 import type { Acquaintance } from '../../src/overlay/warm-start.ts'
 import type { Generator } from '../../src/prng.ts'
 import { UpgradeLog } from '../../src/upgrade/log.ts'
 import type { Entry } from '../../src/upgrade/manifest.ts'
+import { isExcluded } from '../checks/places.ts'
 import type { PackedLists } from '../kernel/compact-tables.ts'
 import { EventKind } from '../kernel/event-queue.ts'
 import { deltaWith } from '../machine/bytes.ts'
@@ -85,14 +87,17 @@ export class WarmStart {
     this.#operator.presume(formerActions(scenario))
     const graph = formedGraph(this.#peers, machines.length, this.#limits.degree, this.#groups(), this.#random)
     this.#graph = graph
-    const image = this.#image()
+    const images = new Map<string, Image>()
     const contacts = machines.map(({ id, init }) => ({ peer: id, addresses: init.addresses }))
     this.#contacts = contacts
     const there = late.size === 0 ? contacts : this.#peers.map((node) => contacts[node]!)
     for (const node of late) machines[node]!.init.bootstrap = this.#random.sample(there, scenario.bootstrap)
-    const objects = [...keptObjects(image.durable).keys()]
+    const [entry] = this.#fleet.world.entries
+    const lineages = entry === undefined ? [] : lineagesOf(entry, this.#fleet.world.fleet)
     for (const node of this.#peers) {
       const machine = machines[node]!
+      const objects = lineages.filter((object) => !isExcluded(entry, object, machine.init))
+      const image = getOrInsert(images, objects.join(), () => this.#image(objects))
       machine.install(image, objects)
       const neighbours = graph.of(node)
       for (const other of neighbours) if (node < other) network.join(node, other)
@@ -334,15 +339,15 @@ export class WarmStart {
     return [...Map.groupBy(members, (node) => machines[node]!.group).values()]
   }
 
-  /** Returns the disk image of a peer that has installed version 1 and stored the operator's statements. */
-  #image(): Image {
+  /** Returns the disk image of a peer that has installed version 1 of these objects and stored the operator's statements. */
+  #image(objects: readonly string[]): Image {
     const { world } = this.#fleet
     const entry = world.entries[0]
     const durable = new Map<string, unknown>()
     for (const { hash, bytes } of world.statements) durable.set(`statement/${hash}`, bytes)
     if (entry === undefined) return { durable, bundles: new Map() }
     durable.set(entryKey(entry), entry.bytes)
-    for (const object of lineagesOf(entry, world.fleet)) durable.set(`object/${object}`, installed(object, entry))
+    for (const object of objects) durable.set(`object/${object}`, installed(object, entry))
     const { sha256, pieces } = entry.manifest.bundle
     return { durable, bundles: new Map([[sha256, { pieces: PieceSet.all(pieces.length).bits, unpacked: true }]]) }
   }
@@ -350,10 +355,14 @@ export class WarmStart {
   /** Returns the census of an idle fleet in which all peers run this version. */
   #countAll(entry: Entry): MessageOf<'census'> {
     const { machines, world } = this.#fleet
-    let run = EMPTY
-    for (const node of this.#peers) run = withElement(run, elementOf(hash53(`census/${machines[node]!.id}`)))
-    const counted = { version: entry.version, entry: shortHash(entry.hash), run, retries: 0, called: 0 }
-    const lines = lineagesOf(entry, world.fleet).map((object) => ({ object, ...counted }))
+    const lines = lineagesOf(entry, world.fleet).map((object) => {
+      let run = EMPTY
+      for (const node of this.#peers) {
+        const { id, init } = machines[node]!
+        if (!isExcluded(entry, object, init)) run = withElement(run, elementOf(hash53(`census/${id}`)))
+      }
+      return { object, version: entry.version, entry: shortHash(entry.hash), run, retries: 0, called: 0 }
+    })
     return { kind: 'census', epoch: 1, digest: 'formed', lines, before: [], whole: true, answer: false }
   }
 }

@@ -89,6 +89,9 @@ function spread(run: Run): Plot {
       'The percentage of peers that have learned of the last upgrade, downloaded its bundle, and started serving it.',
     x: since,
     y: shareOfPeers,
+    ...(run.outcome.isDownloadUntimed && {
+      notes: ['The download takes no time, because the scenario has no bandwidth.']
+    }),
     lines: STAGES.map((step) => reachedLine(step, run, step)),
     steps: true
   }
@@ -350,7 +353,9 @@ export function comparisons(runs: readonly Run[]): Plot[] {
   return [
     plot('upgraded', 'Upgraded', 'The percentage of peers that serve the last upgrade.'),
     plot('down', 'Down', 'The number of peers that are down for any reason.'),
-    plot('fetched', 'Fetched', 'The percentage of peers that have downloaded the bundle of the last upgrade.'),
+    ...(outcomes.every((one) => one.isDownloadUntimed)
+      ? []
+      : [plot('fetched', 'Fetched', 'The percentage of peers that have downloaded the bundle of the last upgrade.')]),
     plot('informed', 'Informed', 'The percentage of peers that have learned of the last upgrade.')
   ].filter(({ lines }) => lines.some(({ points }) => points.length > 0))
 }

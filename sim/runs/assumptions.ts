@@ -10,6 +10,9 @@ import { isRehearsed, isUpgrade, type Scenario } from '../scenario.ts'
 import type { Enclosed } from '../scenario-file/attachments.ts'
 import type { Document } from '../scenario-file/schema.ts'
 
+export const UNTIMED_DOWNLOAD =
+  "no time includes the download; to simulate it, add --set 'bandwidth={up: 100Mbit/s, down: 100Mbit/s}'"
+
 /** Who makes the calls, and which other peers they try if the called one is down. */
 export interface Callers {
   from: 'clients' | 'fleet'
@@ -42,10 +45,14 @@ export function listAssumptions(scenario: Scenario): string[] {
   const { perSecond, deadlineMs } = scenario.calls
   const waiting = `a call waits for up to ${formatElapsed(deadlineMs)}, so a shorter outage fails none (calls.deadline)`
   const found = perSecond > 0 ? [describeCalledVersion(scenario), waiting] : []
+  if (perSecond > 0 && scenario.lineages.length > 1) found.push(`all calls go to ${scenario.lineages[0]}`)
   if (scenario.faults.some(({ what }) => what === 'crash'))
     found.push('the times of a peer include its outages, which can dominate the high percentiles')
-  const hosts = listServiceHosts(scenario)
-  if (hosts !== undefined) found.push(`the service runs on ${hosts.length} of the peers, as its schedule says`)
+  for (const lineage of scenario.lineages) {
+    const hosts = listServiceHosts(scenario, lineage)
+    const service = scenario.lineages.length === 1 ? 'the service' : lineage
+    if (hosts !== undefined) found.push(`${service} runs on ${hosts.length} of the peers, as its schedule says`)
+  }
   return [
     `${describeBandwidth(scenario)} (bandwidth)`,
     describeDelay(scenario),

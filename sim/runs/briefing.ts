@@ -4,7 +4,7 @@ import { formatCount, formatPercent } from '../../src/format.ts'
 import { NEVER, type Reached } from '../checks/measures.ts'
 import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
 import { UNNAMED } from '../scenario-file/schema.ts'
-import { describeCallers } from './assumptions.ts'
+import { describeCallers, UNTIMED_DOWNLOAD } from './assumptions.ts'
 import { hasPlanningMeasures, readStage } from './earlier-releases.ts'
 import type { Outcome } from './outcome.ts'
 import { numberOf } from './version-numbers.ts'
@@ -106,8 +106,9 @@ function resultIn({ outcome, halted, waits, peers, upgraded, gaveUp, versions }:
   return `${outcome ?? 'finished'}; ${reached}.`
 }
 
-function networkIn({ sites, messages, peers, cost }: Outcome): string {
+function networkIn({ sites, messages, peers, cost, isDownloadUntimed }: Outcome): string {
   const all = `${formatBytes(messages.bytesPerPeer * peers)} in total${cost === undefined ? '' : `, at a cost of ${cost}`}`
+  if (isDownloadUntimed) return `${all}; ${UNTIMED_DOWNLOAD}.`
   const busiest = sites?.busiest[0]
   if (busiest === undefined) return `${all}.`
   const { site, peakSent, peakReceived } = busiest

@@ -114,10 +114,15 @@ export function tabulate(summaries: readonly Summary[]): { title: string; rows: 
   }))
 }
 
-function formatSpread({ measures, readsCensus }: Summary, measure: string, format: Format): string | undefined {
+function formatSpread(
+  { measures, readsCensus, isDownloadUntimed }: Summary,
+  measure: string,
+  format: Format
+): string | undefined {
   const spread = measures[measure]
   // Peers keep the census current only while a schedule reads it, so its error means nothing otherwise.
   if (spread === undefined || (measure === 'census.rmsError' && !readsCensus)) return undefined
+  if (isDownloadUntimed && measure.startsWith('fetched.')) return undefined
   if (measure === 'availability.served.calls' && measures['availability.calls']?.most === 0) return undefined
   const [median, least, most] = [spread.median, spread.least, spread.most].map((value) =>
     value === NEVER ? 'never' : format(value)

@@ -22,6 +22,8 @@ export interface Summary {
   /** How the runs ended, for example "finished", or "8 finished, 2 halted". */
   result: string
   readsCensus: boolean
+  /** Present if the measures of `fetched` are only the times of the messages. */
+  isDownloadUntimed?: true
   measures: Record<string, Spread>
 }
 
@@ -140,6 +142,7 @@ export function summarize(outcomes: readonly Outcome[]): Summary[] {
     failed: runs.filter(hasFailed).length,
     result: describeEnds(runs),
     readsCensus: runs.some(({ census }) => census?.isRead === true),
+    ...(runs.some((one) => one.isDownloadUntimed) && { isDownloadUntimed: true }),
     measures: Object.fromEntries(
       Object.entries(SUMMARIZED).flatMap(([name, of]) => {
         const values = runs.map(of).filter((value) => !Number.isNaN(value))

@@ -2,10 +2,10 @@
 
 import { formatCount, formatPercent } from '../../src/format.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import type { Stage } from '../checks/measures.ts'
+import type { Reached } from '../checks/measures.ts'
 import { formatBandwidth, formatBytes, formatElapsed } from '../format.ts'
 import type { Peak } from '../network/traffic-meter.ts'
-import { describeCallers } from './assumptions.ts'
+import { describeCallers, UNTIMED_DOWNLOAD } from './assumptions.ts'
 import { hasPlanningMeasures, readStage } from './earlier-releases.ts'
 import { isKnownCommit } from './git-commit.ts'
 import { isTimeOver, type Outcome } from './outcome.ts'
@@ -23,13 +23,12 @@ export function formatResult(outcome: Outcome): string {
       ? ''
       : upgraded.max === 0
         ? ' before the run'
-        : `: ${formatTimes(outcome, 'upgraded')} of injecting ${injected}`
+        : `: ${formatTimes(upgraded)} of injecting ${injected}`
   const never = upgraded.peers > 0 && upgraded.missing ? ` and ${upgraded.missing} never did` : ''
   return `${outcome.summary || `${peers} peers`}; ${describeEnd(outcome)}; ${upgraded.peers} upgraded${never}${times}`
 }
 
-function formatTimes(outcome: Outcome, stage: Stage): string {
-  const { p50, max, missing, lastMs = max } = readStage(outcome, stage)
+function formatTimes({ p50, max, missing, lastMs = max }: Reached): string {
   if (!missing) return `half within ${formatElapsed(p50)} and all within ${formatElapsed(max)}`
   return `the last within ${formatElapsed(lastMs)}`
 }
@@ -91,6 +90,7 @@ function describeOrigins({ start }: Outcome): string[] {
 export function formatFindings(outcome: Outcome): string[] {
   if (!hasPlanningMeasures(outcome)) return []
   return [
+    ...describeClasses(outcome),
     ...describePartitions(outcome),
     ...(outcome.lostSource ? ['  source: the injecting peer went down before half of the peers had the bundle'] : []),
     ...describeAssumptions(outcome),
@@ -108,9 +108,20 @@ export function formatFindings(outcome: Outcome): string[] {
  * the upgrade itself.
  */
 function describeBundle(outcome: Outcome): string[] {
-  const { peers, missing } = readStage(outcome, 'fetched')
-  const never = missing ? `; ${missing} never got it` : ''
-  return peers === 0 ? [] : [`  bundle: downloaded by ${peers} peers, ${formatTimes(outcome, 'fetched')}${never}`]
+  const fetched = readStage(outcome, 'fetched')
+  if (fetched.peers === 0) return []
+  const never = fetched.missing ? `; ${fetched.missing} never got it` : ''
+  const times = outcome.isDownloadUntimed ? `${never}; ${UNTIMED_DOWNLOAD}` : `, ${formatTimes(fetched)}${never}`
+  return [`  bundle: downloaded by ${fetched.peers} peers${times}`]
+}
+
+function describeClasses({ classes = [] }: Outcome): string[] {
+  return classes.map(({ name, upgraded, time, longestOutageMs }) => {
+    const hosts = formatCount(upgraded.peers + (upgraded.missing ?? 0), 'host')
+    const times = upgraded.peers === 0 ? '' : `, ${formatTimes(upgraded)}`
+    const outage = longestOutageMs === 0 ? '' : `; longest outage ${formatElapsed(longestOutageMs)}`
+    return `  class ${name}: ${upgraded.peers} of ${hosts} upgraded${times}; served ${formatPercent(time)} of the time${outage}`
+  })
 }
 
 const TIMES = ['never', 'once', 'twice']

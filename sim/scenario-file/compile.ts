@@ -4,7 +4,7 @@ import { FieldError, type FieldPath } from '../../src/field-issues.ts'
 import type { PeerLimits } from '../../src/overlay/protocol/peer-defaults.ts'
 import { deadline, defaultSchedule } from '../../src/schedule/dsl.ts'
 import { formatDuration } from '../../src/schedule/duration.ts'
-import { splitPlacement, withPlacement } from '../../src/schedule/placement.ts'
+import { placementOf, splitPlacement, withPlacement } from '../../src/schedule/placement.ts'
 import { type Constraint, conditionsOf, type Schedule } from '../../src/schedule/schedule.ts'
 import { withWaveGuard } from '../../src/schedule/wave-guards.ts'
 import { independentSchedule } from '../../src/upgrade/application/independent-hosts.ts'
@@ -24,6 +24,7 @@ import {
 } from '../environment.ts'
 import { groupCount } from '../inventory.ts'
 import { listReachable } from '../network/relays.ts'
+import { listServiceHosts } from '../network/service-hosts.ts'
 import {
   type CallOptions,
   type Curve,
@@ -116,9 +117,25 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
   checkNetwork(bare)
   checkApprovals(document, made, files.numbers)
   const stated = firstRosters(groupCount(bare))
-  const actions = [...made, ...stated, ...operatorActions(document, bare, made.length, stated.length)]
+  const actions = [
+    ...withPlacedInstallation(made, bare),
+    ...stated,
+    ...operatorActions(document, bare, made.length, stated.length)
+  ]
   const faults = expandFaults(document, bare, enclosed)
   return { ...bare, actions, faults, durationMs: document.duration ?? Number.POSITIVE_INFINITY }
+}
+
+/** A fleet starts with each class on the hosts that the first file places it on. If there are none, the run shows that as a halt. */
+function withPlacedInstallation([install, ...upgrades]: readonly UpgradeAction[], bare: Scenario): UpgradeAction[] {
+  const first = upgrades.find(({ file }) => file !== undefined)
+  if (first === undefined) return [install!, ...upgrades]
+  const placed = { ...bare, actions: [first] }
+  const schedules = bare.lineages.map((lineage) => {
+    const placement = listServiceHosts(placed, lineage) && placementOf(first.schedules?.[lineage])
+    return [lineage, withPlacement(install!.schedule, placement)]
+  })
+  return [{ ...install!, schedules: Object.fromEntries(schedules) }, ...upgrades]
 }
 
 /**

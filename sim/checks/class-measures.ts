@@ -1,0 +1,32 @@
+/** Measures the roll-out of each class separately, because the classes of an upgrade may have different hosts and schedules. */
+import type { ServedTime } from '../fleet/downtime.ts'
+import { objectName } from '../names.ts'
+import type { Reached } from './measures.ts'
+
+export interface ClassResult extends Pick<ServedTime, 'time' | 'longestOutageMs'> {
+  name: string
+  /** When the hosts of the class began to serve its newest version. `missing` counts the hosts that never did. */
+  upgraded: Reached
+}
+
+export class ClassTimes {
+  /** For each object, the time at which each peer first served the newest version, or NaN. */
+  readonly #times: ReadonlyMap<string, Float64Array>
+
+  constructor(lineages: readonly string[], peers: number) {
+    this.#times = new Map(lineages.map((name) => [objectName(name), new Float64Array(peers).fill(Number.NaN)]))
+  }
+
+  of(object: string): Float64Array {
+    return this.#times.get(object)!
+  }
+
+  note(node: number, object: string, now: number): void {
+    const times = this.of(object)
+    if (Number.isNaN(times[node])) times[node] = now
+  }
+
+  forget(): void {
+    for (const times of this.#times.values()) times.fill(Number.NaN)
+  }
+}
