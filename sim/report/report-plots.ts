@@ -81,6 +81,8 @@ function reachedLine(name: string, { curves, outcome }: Run, step: Stage): Line 
   return { name, points: [...(last < 0 ? [[SHORTEST_MS, 0] as const] : points), [endMs, share]] }
 }
 
+const UNTIMED_NOTE = 'The download is not simulated, because the scenario has no bandwidth.'
+
 function spread(run: Run): Plot {
   return {
     name: 'spread',
@@ -89,9 +91,7 @@ function spread(run: Run): Plot {
       'The percentage of peers that have learned of the last upgrade, downloaded its bundle, and started serving it.',
     x: since,
     y: shareOfPeers,
-    ...(run.outcome.isDownloadUntimed && {
-      notes: ['The download takes no time, because the scenario has no bandwidth.']
-    }),
+    ...(run.outcome.isDownloadUntimed && { notes: [UNTIMED_NOTE] }),
     lines: STAGES.map((step) => reachedLine(step, run, step)),
     steps: true
   }
@@ -348,14 +348,13 @@ export function comparisons(runs: readonly Run[]): Plot[] {
       return all.length === 1 ? median : { ...median, band: encloseLines(all.map(draw), median) }
     })
     const y: Axis = step === 'down' ? { label: 'peers' } : shareOfPeers
-    return { name: `compared-${step}`, title, caption, notes, x: since, y, lines, steps: true }
+    const caveats = step === 'fetched' && outcomes.every((one) => one.isDownloadUntimed) ? [UNTIMED_NOTE] : []
+    return { name: `compared-${step}`, title, caption, notes: [...notes, ...caveats], x: since, y, lines, steps: true }
   }
   return [
     plot('upgraded', 'Upgraded', 'The percentage of peers that serve the last upgrade.'),
     plot('down', 'Down', 'The number of peers that are down for any reason.'),
-    ...(outcomes.every((one) => one.isDownloadUntimed)
-      ? []
-      : [plot('fetched', 'Fetched', 'The percentage of peers that have downloaded the bundle of the last upgrade.')]),
+    plot('fetched', 'Fetched', 'The percentage of peers that have downloaded the bundle of the last upgrade.'),
     plot('informed', 'Informed', 'The percentage of peers that have learned of the last upgrade.')
   ].filter(({ lines }) => lines.some(({ points }) => points.length > 0))
 }

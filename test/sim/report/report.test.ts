@@ -150,12 +150,13 @@ describe('sim/report', () => {
   })
 
   it('each measure that varies is plotted with its unit, its runs and the size of the sample', () => {
-    for (const measure of ['informed.p50', 'fetched.max', 'upgraded.max', 'messages.perPeer'])
+    for (const measure of ['informed.p50', 'upgraded.max', 'messages.perPeer'])
       assert.match(
         files[`swept-${measure}.svg`]!,
         />1ms<.*>30ms<.*>(\w*seconds|number of messages)<.*<circle.*4 simulated peers, 2 seeds/s
       )
     assert.ok(!('swept-stuck.svg' in files))
+    assert.ok(!('swept-fetched.max.svg' in files), 'the download was not simulated')
   })
 
   it('M84: a sweep has the median and the runs at each value, and admits an incomplete run', () => {

@@ -2,11 +2,14 @@
 import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { parse } from 'yaml'
 import { planRuns } from '../../../sim/cli/plan.ts'
 import { Simulator } from '../../../sim/fleet/simulator.ts'
 import { listServiceHosts } from '../../../sim/network/service-hosts.ts'
 import { renderReport } from '../../../sim/report/page.ts'
+import { tabulate } from '../../../sim/runs/measure-table.ts'
 import { perform, type Run } from '../../../sim/runs/outcome.ts'
+import { summarize } from '../../../sim/runs/statistics.ts'
 import { formatSummary } from '../../../sim/runs/terminal.ts'
 import { compile } from '../../../sim/scenario-file/compile.ts'
 import { PEER_LABEL } from '../../../src/schedule/peer-label.ts'
@@ -144,6 +147,20 @@ describe('upgrade files in the simulator', function () {
         const { outcome } = await files.play(scenario)
         assert.deepEqual([outcome.outcome, outcome.upgraded.peers], ['finished', hosts.length])
       }
+    })
+
+    it('are given a time for their download only if the scenario has a bandwidth', async () => {
+      await files.write(3, { schedule: AT_ONCE })
+      const summarizeRun = async (more: object): Promise<string> => {
+        const { outcome } = await files.play({ upgrades: [V3], ...more })
+        const names = tabulate(summarize([outcome])).flatMap(({ rows }) => rows.map(({ name }) => name))
+        return [formatSummary(outcome), ...names].join('\n')
+      }
+      const times = /bundle: .* within|had the bundle/
+      const unlimited = await summarizeRun({})
+      assert.doesNotMatch(unlimited, times)
+      const [, advised] = /--set 'bandwidth=(.+)'/.exec(unlimited)!
+      assert.match(await summarizeRun({ bandwidth: parse(advised!) }), times)
     })
 
     it('do not wait for a service that the file lacks, and the report says so', async () => {
