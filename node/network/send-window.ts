@@ -6,6 +6,11 @@
 
 /** The target queueing delay. On a busy link, messages wait behind pieces for about this long plus twice the shortest round trip. */
 const DELAY_MS = 100
+/**
+ * A round trip counts as at most this much longer than a ping. Senders that share a line wait behind each other's parts. If they
+ * took that wait for distance, each would send more, until requests timed out in the queue and pieces were sent twice.
+ */
+const MAX_QUEUED_MS = 1_000
 /** The initial and minimum size of the window. */
 const MIN_WINDOW_BYTES = 16 * 1024
 const MAX_WINDOW_BYTES = 4 * 1024 * 1024
@@ -65,7 +70,7 @@ export class SendWindow {
   get #limit(): number {
     const bytesPerMs = Math.max(this.#current.bytesPerMs, this.#previous.bytesPerMs)
     if (bytesPerMs === 0) return MIN_WINDOW_BYTES
-    const leastMs = Math.min(this.#current.leastMs, this.#previous.leastMs)
+    const leastMs = Math.min(this.#current.leastMs, this.#previous.leastMs, this.#pingMs + MAX_QUEUED_MS)
     // On a slow link, most of a part's round trip is spent in queues, which a larger window would only lengthen.
     const growthMs = this.#isGrowing ? GROWING_ROUND_TRIPS * Math.min(leastMs, this.#pingMs) : 0
     const heldMs = ROUND_TRIPS * leastMs + growthMs + DELAY_MS

@@ -5,6 +5,7 @@ import { Outbound } from '../../../node/network/peer-session.ts'
 import { IncomingPiece, parsePart } from '../../../node/network/piece-parts.ts'
 import { SendWindow } from '../../../node/network/send-window.ts'
 import type { Wire } from '../../../node/network/wire.ts'
+import { DEFAULT_LIMITS } from '../../../src/overlay/protocol/peer-defaults.ts'
 
 const BUNDLE = 'b'.repeat(64)
 const PIECE_BYTES = 262_144
@@ -34,7 +35,34 @@ function mostInFlight(bytesPerMs: number, roundTripMs: number, busyMs = 0): numb
   return most
 }
 
+/** Returns the longest time that a part waits in the queue of a line of 128 kbit/s, which several senders share. */
+function longestWait(senders: number): number {
+  let now = 0
+  const windows = Array.from({ length: senders }, () => new SendWindow(() => now))
+  const queue: { at: number; window: SendWindow }[] = []
+  let longest = 0
+  while (now < 300_000) {
+    for (const window of windows)
+      for (let { room } = window; room > 0; { room } = window) {
+        window.onSent(room)
+        queue.push({ at: (queue.at(-1)?.at ?? now) + room / 16, window })
+      }
+    longest = Math.max(longest, queue.at(-1)!.at - now)
+    const next = queue.shift()!
+    now = next.at
+    next.window.onReceived(1)
+  }
+  return longest
+}
+
 describe('pieces in parts', () => {
+  it('O7: senders that share a slow line keep its queue shorter than the timeout of a request', () => {
+    for (const senders of [2, 3, 5, 8]) {
+      const waitMs = longestWait(senders)
+      assert.ok(waitMs < DEFAULT_LIMITS.pieceTimeoutMs, `${waitMs} ms with ${senders} senders`)
+    }
+  })
+
   it('a slow link queues only a fraction of a second of data, and a fast or distant link is never idle', () => {
     for (const bytesPerMs of [32, 125]) {
       const most = mostInFlight(bytesPerMs, 20)
