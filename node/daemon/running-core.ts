@@ -86,7 +86,7 @@ export function networkHandlers({ core, post }: RunningCore, relaysForAll: boole
   return {
     connected: (peer) => post({ type: 'connected', peer }),
     disconnected: (peer) => post({ type: 'disconnected', peer }),
-    receiving: (peer) => void post({ type: 'receiving', peer }),
+    receiving: (peer, begun) => void post({ type: 'receiving', peer, begun }),
     message: (from, message, roundTripMs) => post({ type: 'message', from, message, roundTripMs }),
     admits: (peer) => core.admission.admits(peer),
     relaysFor: (peer) => core.admission.admits(peer) && (relaysForAll || isInOwnGroup(peer)),

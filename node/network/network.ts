@@ -11,6 +11,7 @@ import type { Discovery } from './discovery.ts'
 import { OVERLAY_VERSIONS, type OverlayVersion } from './earlier-releases.ts'
 import { GossipsubGossip, gossipTopics, MAX_BYTES } from './gossipsub.ts'
 import { Inbound, Outbound } from './peer-session.ts'
+import type { Part } from './piece-parts.ts'
 import type { RelayLimits } from './relay-server.ts'
 import { Relays } from './relays.ts'
 import { createNode, Libp2pTransport, type TransportInit } from './transport.ts'
@@ -48,8 +49,8 @@ export interface NetworkHandlers {
   disconnected(peer: string, reason: string): void
   /** Called with each valid message. Reading from the sender is paused until the returned promise settles. */
   message(peer: string, message: Message, roundTripMs?: number): void | Promise<void>
-  /** Called at most once a second while parts of pieces arrive from a peer. */
-  receiving?(peer: string): void
+  /** Called about once a second while parts of pieces arrive from a peer, and when a piece of several parts has `begun`. */
+  receiving?(peer: string, begun?: { bundle: string; index: number }): void
   /** Called before an entry or statement is delivered or forwarded. Returning `reject` closes the sender's session. */
   validate(topic: GossipTopic, bytes: Uint8Array, from: string): Verdict
   /** Whether broadcasts are sent to a peer. By default they are sent to every peer. */
@@ -425,11 +426,12 @@ export class Network implements Wires {
       return this.#handlers?.message(wire.peer, message, roundTripMs)
     }
     let reportedAt = Number.NEGATIVE_INFINITY
-    const onPart = (): void => {
+    const onPart = ({ piece, left }: Part): void => {
       session.outbound.confirmPart()
-      if (performance.now() < reportedAt + RECEIVING_MS) return
+      const begun = piece !== undefined && left > 0 ? { bundle: piece[0], index: piece[1] } : undefined
+      if (begun === undefined && performance.now() < reportedAt + RECEIVING_MS) return
       reportedAt = performance.now()
-      this.#handlers?.receiving?.(wire.peer)
+      this.#handlers?.receiving?.(wire.peer, begun)
     }
     new Inbound(wire, {
       receive: (message) =>
@@ -438,7 +440,7 @@ export class Network implements Wires {
           held = undefined
           return receive(message)
         }) ?? receive(message),
-      part: (kind) => (kind === 'part' ? onPart() : session.outbound.onReceived()),
+      part: (part) => (part.kind === 'part' ? onPart(part) : session.outbound.onReceived()),
       broken: (reason) => this.disconnect(wire.peer, reason, true)
     })
   }

@@ -198,7 +198,7 @@ export interface MessageHandlers {
   /** The wire is paused until the returned promise settles. */
   receive(message: Message): void | Promise<void>
   /** Called when a part of a piece or an acknowledgement of a part arrives. */
-  part(kind: PartMessage['kind']): void
+  part(message: PartMessage): void
   /** Called when the remote end sends a malformed message. Nothing after that message is read. */
   broken(reason: string): void
 }
@@ -268,7 +268,7 @@ export class Inbound {
   #receive(value: unknown): Message | undefined {
     const part = parsePart(value)
     if (part === undefined) return parsedMessage(value)
-    this.#handlers.part(part.kind)
+    this.#handlers.part(part)
     if (part.kind === 'received') return undefined
     this.#wire.widen?.()
     return this.#piece.add(part)

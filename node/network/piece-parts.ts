@@ -29,7 +29,7 @@ const partSchema = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('received') })
 ])
 export type PartMessage = z.infer<typeof partSchema>
-type Part = Extract<PartMessage, { kind: 'part' }>
+export type Part = Extract<PartMessage, { kind: 'part' }>
 
 /** Validates a part or an acknowledgement. Returns undefined for any other message. @throws Refusal Malformed */
 export function parsePart(value: unknown): PartMessage | undefined {

@@ -71,7 +71,7 @@ type ObjectEvent = EventOf<
 >
 
 type HostEvent = 'attributed' | 'clock' | 'schedule-answer' | 'migrated' | 'corrected' | 'stopping' | 'adopt'
-type ConnectionEvent = 'connected' | 'disconnected' | 'connect-failed' | 'unreached' | 'receiving'
+type ConnectionEvent = 'connected' | 'disconnected' | 'connect-failed' | 'unreached'
 
 export class Peer {
   readonly #components: Components
@@ -380,6 +380,7 @@ export class Peer {
       case 'message':
         return this.#onMessage(event)
       case 'receiving':
+        return this.pieces.onReceiving(event.peer, this.now, event.begun)
       case 'connected':
       case 'disconnected':
       case 'connect-failed':
@@ -443,7 +444,6 @@ export class Peer {
   #onConnectionEvent({ type, peer }: EventOf<ConnectionEvent>): void {
     if (type === 'connected') this.#onConnected(peer)
     else if (type === 'disconnected') this.#onDisconnected(peer)
-    else if (type === 'receiving') this.pieces.onReceiving(peer, this.now)
     else if (type === 'connect-failed') this.membership.onConnectFailed(peer, this.now)
     else this.membership.onUnreached(peer, this.now)
   }

@@ -30,6 +30,8 @@ export interface PieceRequest {
    * `too late` means that `from` is already sending it.
    */
   move: { readonly to: string } | 'too late' | undefined
+  /** The piece that `from` has begun to send while this request was open. With super-seeding, it may be one that was not requested. */
+  arriving: number | undefined
 }
 
 /** The state of the search for pieces that no neighbour has announced. */
@@ -135,7 +137,8 @@ export const createRequest = (from: string, requestedAt: number, deadline: numbe
   deadline,
   expectedAt: undefined,
   isExtended: false,
-  move: undefined
+  move: undefined,
+  arriving: undefined
 })
 
 export const lengthOf = ({ table }: Bundle, index: number): number => table.lengths?.[index] ?? table.pieceLength
@@ -146,8 +149,11 @@ export const isWanted = ({ held, priority }: Bundle): boolean => !held.isWhole &
 export const countInFlight = ({ requests, storing }: Bundle): number => requests.size + storing.size
 
 /** Returns the pieces that are neither stored nor in flight. */
-export const unrequested = ({ held, requests, storing }: Bundle): PieceSet =>
-  held.complement([...requests.keys(), ...storing.keys()])
+export function unrequested({ held, requests, storing }: Bundle): PieceSet {
+  const inFlight = [...requests.keys(), ...storing.keys()]
+  for (const { arriving } of requests.values()) if (arriving !== undefined) inFlight.push(arriving)
+  return held.complement(inFlight)
+}
 
 /**
  * Chooses the piece to send, like super-seeding in BitTorrent. If this peer is the only source of a bundle, it responds with a

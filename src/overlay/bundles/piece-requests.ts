@@ -120,6 +120,12 @@ export class PieceRequests {
       }
   }
 
+  /** Keeps a piece whose first part has arrived from being requested elsewhere, for as long as its sender is trusted with a request. */
+  onBegun(from: string, { requests, held }: Bundle, index: number): void {
+    const newest = [...requests.values()].findLast((request) => request.from === from)
+    if (newest !== undefined && index < held.count) newest.arriving = index
+  }
+
   /** Returns whether the piece is new and should be stored. A late piece is accepted, because on a slow link every piece is late. */
   onPiece(from: string, bundle: Bundle, index: number, now: number): boolean {
     if (bundle.storing.get(index) === from) return false

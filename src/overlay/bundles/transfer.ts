@@ -322,8 +322,11 @@ export class BundleTransfer {
     if (bundle !== undefined) this.#requests.onQueued(from, bundle, message, now)
   }
 
-  onReceiving(from: string, now: number): void {
+  onReceiving(from: string, now: number, begun?: EventOf<'receiving'>['begun']): void {
     this.#requests.onReceiving(from, now)
+    if (begun === undefined) return
+    const bundle = this.#bundles.get(begun.bundle)
+    if (bundle !== undefined) this.#requests.onBegun(from, bundle, begun.index)
   }
 
   onPiece(from: string, { bundle, index, bytes }: MessageOf<'piece'>, now: number, roundTripMs?: number): void {

@@ -240,8 +240,8 @@ export type Event =
   | { type: 'wake' }
   /** `roundTripMs` is the shortest round trip to the sender. It is set for `have` and `piece`, if the driver knows it. */
   | { type: 'message'; from: string; message: Message; roundTripMs?: number | undefined }
-  /** Parts of a piece are arriving from a peer. The driver reports this about once a second. */
-  | { type: 'receiving'; peer: string }
+  /** Parts of a piece are arriving from a peer. The driver reports this about once a second, and when a piece has `begun`. */
+  | { type: 'receiving'; peer: string; begun?: { bundle: string; index: number } | undefined }
   /** A connection to an authenticated peer has opened or closed. `connect-failed` reports that a `connect` effect failed. */
   | { type: 'connected'; peer: string }
   | { type: 'disconnected'; peer: string }

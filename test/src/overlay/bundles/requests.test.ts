@@ -134,6 +134,21 @@ describe('requests to neighbours on slow links (SPEC O7)', () => {
     assert.deepEqual(Object.fromEntries(givenUpAt), { silent: 10_000, slow: 50_000 })
   })
 
+  it('a piece that arrives in place of a requested one is requested elsewhere only if its sender falls silent', () => {
+    const { pieces, ask, arrive } = fetching('origin', 'other')
+    const first = ask(0).told
+    const index = [0, 1, 2].find((one) => first.every((request) => request.index !== one))!
+    pieces.onReceiving('origin', 100, { bundle, index })
+    const open = first.filter(({ to }) => to === 'other')
+    let requestedAt = 0
+    for (let now = 200; now < 20_000 && requestedAt === 0; now += 10) {
+      for (const request of open.splice(0)) arrive('other', request.index, now)
+      open.push(...ask(now).told.filter(({ to, kind }) => to === 'other' && kind === 'want'))
+      if (open.some((request) => request.index === index)) requestedAt = now
+    }
+    assert.equal(requestedAt, 10_100)
+  })
+
   it('responses that arrived while this peer was not running are read before their requests time out', () => {
     const { ask, arrive } = fetching('busy', 'other')
     const requests = ask(0).told
