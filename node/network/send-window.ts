@@ -29,6 +29,8 @@ const GROWTH = 1.25
 const LEAST_MS = 0.05
 /** After this interval, sending pauses until the window has drained, and a new measurement begins. */
 const MEASURED_MS = 10_000
+/** After this long without a part in flight, the measurements are forgotten, as in TCP. The link may have become much slower. */
+const IDLE_MS = 1_000
 
 /**
  * The highest bandwidth and shortest round trip observed in one interval. A busy receiver delays many parts, so only the
@@ -67,6 +69,10 @@ export class SendWindow {
     this.#now = now
   }
 
+  get #isIdle(): boolean {
+    return this.#inFlight === 0 && this.#now() > this.#confirmedAt + IDLE_MS
+  }
+
   get #limit(): number {
     const bytesPerMs = Math.max(this.#current.bytesPerMs, this.#previous.bytesPerMs)
     if (bytesPerMs === 0) return MIN_WINDOW_BYTES
@@ -79,6 +85,7 @@ export class SendWindow {
 
   /** The size of the next part, or 0 if the sender must wait for an acknowledgement. */
   get room(): number {
+    if (this.#isIdle) return MIN_PART_BYTES
     if (this.#inFlight > 0 && this.#now() > this.#current.since + MEASURED_MS) return 0
     const limit = this.#limit
     const part = Math.max(MIN_PART_BYTES, Math.floor(limit / PARTS))
@@ -87,6 +94,7 @@ export class SendWindow {
 
   onSent(bytes: number): void {
     const now = this.#now()
+    if (this.#isIdle) this.#current = emptyMeasurement(Number.NEGATIVE_INFINITY)
     if (this.#inFlight === 0) {
       this.#confirmedAt = now
       if (now > this.#current.since + MEASURED_MS) {

@@ -93,6 +93,25 @@ describe('pieces in parts', () => {
     assert.ok(rounds[2]! > 16 * rounds[0]!, `${rounds}`)
   })
 
+  it('O7: the bandwidth of an earlier download does not fill the queue of a line that has become slow', () => {
+    let now = 0
+    const window = new SendWindow(() => now)
+    const sendRound = () => {
+      const parts: number[] = []
+      for (let { room } = window; room > 0; { room } = window) {
+        window.onSent(room)
+        parts.push(room)
+      }
+      now += 10
+      for (const _ of parts) window.onReceived(10)
+      return parts.reduce((sum, bytes) => sum + bytes)
+    }
+    const first = sendRound()
+    assert.ok(sendRound() > 10 * first)
+    now += 5_000
+    assert.equal(sendRound(), first)
+  })
+
   it('a mostly busy receiver does not make a fast link look slow', () => {
     const most = mostInFlight(12_500, 1, 300)
     assert.ok(most > PIECE_BYTES, `${most} bytes`)
