@@ -16,7 +16,8 @@ const SEND_WINDOW = {
   growingRoundTrips: 5,
   growth: 1.25,
   delayMs: 100,
-  measuredMs: 10_000
+  measuredMs: 10_000,
+  idleMs: 1_000
 }
 /** A router drops the packets that would wait for longer than this. */
 export const ROUTER_QUEUE_MS = 300
@@ -94,8 +95,7 @@ export class Flow {
     if (this.#idle !== undefined) {
       this.#kernel.cancel(this.#idle.timer)
       this.#congestion.onIdle(this.#kernel.now - this.#idle.since, this.#path.roundTripMs)
-      // A real peer does not forget the bandwidth during a pause.
-      this.#measuredAt += this.#kernel.now - this.#idle.since
+      if (this.#kernel.now > this.#idle.since + SEND_WINDOW.idleMs) this.#bytesPerMs = 0
       this.#idle = undefined
     }
     this.#queued += bytes
