@@ -123,7 +123,7 @@ function buildRow(status: Status, activities: Activities, peer: PeerStatus, obje
   const cells = [object || '-', `${version || 'none'}${target > 0 ? `→${target}` : ''}`]
   if (!verbose) return { peer, cells, state, text: activity.text }
   cells.push(
-    lowest === highest ? `${lowest ?? '-'}` : `${lowest}–${highest}`,
+    lowest === highest ? `${lowest || '-'}` : `${lowest}–${highest}`,
     peer.group ?? '-',
     `${peer.head.version}`
   )

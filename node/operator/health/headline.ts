@@ -3,6 +3,7 @@
 import { formatCount } from '../../../src/format.ts'
 import { formatRemedy } from '../../../src/remedy.ts'
 import { formatTime } from '../../../src/schedule/duration.ts'
+import { isPlacedElsewhere } from '../../../src/wait-kinds.ts'
 import { remedyOf } from '../earlier-releases.ts'
 import type { ObjectTally } from '../rollout/rollout-timeline.ts'
 import { isRemoved } from '../rollout/upgrade-end.ts'
@@ -61,6 +62,13 @@ function describeShare(name: string, { peers, versions: [newest, ...older] }: Ob
   return [`${name} is not installed yet`, ...running].join('; ')
 }
 
+/** The tally counts only the hosts of a service, which must not pass for the whole fleet. */
+function describeCompletion(status: Status, name: string, { object, peers }: ObjectTally): string {
+  const leavesOut = status.peers.some(({ objects }) => isPlacedElsewhere(objects[object] ?? { version: 0 }))
+  if (leavesOut) return `${name} runs on ${peers === 1 ? 'its one host' : `all of its ${formatCount(peers, 'host')}`}`
+  return peers === 1 ? `the one peer runs ${name}` : `all ${formatCount(peers, 'peer')} run ${name}`
+}
+
 /** Describes the progress of the newest upgrade and counts the absent hosts, whatever problems the fleet has. */
 export function describeProgress(status: Status): Headline {
   const progress = describeNewest(status)
@@ -101,6 +109,5 @@ function describeNewest(status: Status): Headline {
       state: forecast?.state === 'done' && newest.unreachable ? 'done' : 'waiting',
       text: describeShare(name, behind)
     }
-  const text = behind.peers === 1 ? `the one peer runs ${name}` : `all ${formatCount(behind.peers, 'peer')} run ${name}`
-  return { ...calm, state: 'done', text }
+  return { ...calm, state: 'done', text: describeCompletion(status, name, behind) }
 }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { checkPlacements } from '../../../../../node/cli/fleet/deploy/deploy-placement.ts'
 import { confirmHasten } from '../../../../../node/cli/rollout/hasten-warning.ts'
 import { checkHostRemoval } from '../../../../../node/cli/rollout/remove-from-host.ts'
+import { statusText } from '../../../../../node/cli/watching/status-text.ts'
 import { FIGURES } from '../../../../../node/http/metrics.ts'
 import { unreadiness } from '../../../../../node/http/readiness.ts'
 import { verdictOf } from '../../../../../node/operator/health/headline.ts'
@@ -197,7 +198,8 @@ describe('a service that only some hosts run (SPEC P8)', () => {
       const status = hosts.status(host)
       const { tally, rollouts, headline, forecast } = status
       assert.deepEqual([tally.objects[0]!.peers, rollouts, forecast?.state], [1, [], 'done'])
-      assert.deepEqual([headline?.text, verdictOf(status)], ['the one peer runs version 1', 'no problem is known'])
+      assert.deepEqual([headline?.text, verdictOf(status)], ['version 1 runs on its one host', 'no problem is known'])
+      assert.match(statusText(status, { verbose: true }), / Shelf +none +- /)
     }
   })
 
