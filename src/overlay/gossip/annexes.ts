@@ -13,9 +13,12 @@ export type AnnexStamp = [index: number, counter: number]
 
 const NONE: never[] = []
 
+const hasListing = ({ annex }: SignedAnnex): boolean => (annex.acceptances ?? annex.directives) !== undefined
+
 export class Annexes {
   readonly #byPeer = new SmallMap<string, SignedAnnex>()
   readonly #digest = new SetDigest()
+  #listings = 0
 
   get(peer: string): SignedAnnex | undefined {
     return this.#byPeer.get(peer)
@@ -26,6 +29,11 @@ export class Annexes {
     return this.#byPeer.size === 0 ? undefined : this.#digest.text
   }
 
+  /** Whether any annex lists acceptances or directives. Usually none does, which saves their readers a pass over the view. */
+  get listsDocuments(): boolean {
+    return this.#listings > 0
+  }
+
   /** Stores an annex if it is newer. The caller must have checked that it has the same incarnation as the record. */
   put(signed: SignedAnnex): boolean {
     const { peer, counter } = signed.annex
@@ -33,6 +41,7 @@ export class Annexes {
     this.drop(peer)
     this.#byPeer.set(peer, signed)
     this.#digest.add(signed.weight)
+    if (hasListing(signed)) this.#listings += 1
     return true
   }
 
@@ -41,6 +50,7 @@ export class Annexes {
     if (known === undefined) return
     this.#byPeer.delete(peer)
     this.#digest.remove(known.weight)
+    if (hasListing(known)) this.#listings -= 1
   }
 
   /** Lists the stored annexes for a digest. @param records the records of that digest, to which the indexes refer */

@@ -14,7 +14,8 @@ import type { LineageVersion } from '../../upgrade/version-schema.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isLeaving, isWrittenOff, type PeerRecord } from '../protocol/record.ts'
 import { showsCleared } from '../protocol/release-facts.ts'
-import { isReadyFor, statusIn } from '../protocol/version-status.ts'
+import { isReadyFor } from '../protocol/version-status.ts'
+import { CohortCount, type CohortRange } from './cohort-count.ts'
 import { Custodians } from './custodians.ts'
 import type { NamedSets } from './named-sets.ts'
 import {
@@ -71,6 +72,8 @@ export class JudgedPeers implements PanelListener {
   /** The panels of older upgrades, which schedules still evaluate. The least recently used panel comes first. */
   #unpinned: SmallMap<string, PanelRanking> | undefined
   #news: string[] = NONE
+  /** The cohorts that schedules have counted since the upgrade log and the statements last changed. */
+  #cohorts: readonly CohortCount[] = NONE
   /** The time since which this peer has had a neighbour, as observed whenever a schedule is evaluated. */
   #connectedSince: number | undefined
 
@@ -135,18 +138,24 @@ export class JudgedPeers implements PanelListener {
   }
 
   /** Panels and custodians must report news at once. `FurthestBehind` waits for its first reader, which most peers of a large fleet never have. */
-  onStored(record: PeerRecord): void {
+  onStored(record: PeerRecord, previous?: PeerRecord): void {
     this.#followSignedData()
+    for (const one of this.#cohorts) {
+      one.add(previous, -1)
+      one.add(record, 1)
+    }
     for (const one of this.#rankings) if (one.isStale && !(one instanceof FurthestBehind)) one.refresh(this.#view)
     for (const one of this.#rankings) if (!one.isStale) one.update(record)
   }
 
-  onRemoved(peer: string): void {
-    for (const one of this.#rankings) one.remove(peer)
+  onRemoved(record: PeerRecord): void {
+    for (const one of this.#cohorts) one.add(record, -1)
+    for (const one of this.#rankings) one.remove(record.peer)
   }
 
   /** Makes the next read search the whole view again. */
   invalidate(): void {
+    this.#cohorts = NONE
     for (const one of this.#rankings) one.isStale = true
   }
 
@@ -174,6 +183,7 @@ export class JudgedPeers implements PanelListener {
     if (log.size !== this.#logSize) {
       this.#logSize = log.size
       this.#rankings = this.#listRankings()
+      this.#cohorts = NONE
       this.#pinned = undefined
     }
     if (statements.size !== this.#statementCount) {
@@ -273,7 +283,7 @@ export class JudgedPeers implements PanelListener {
         const isComplete = !reach.isCutOff && this.#haveAllAnswered({ entry, object }, hosts)
         return { judged, settledMs: isComplete ? Number.POSITIVE_INFINITY : settledMs(panel.settledSince), wasKnown }
       },
-      countBetween: (from, to, except = NONE) => this.#countBetween({ entry, object }, from, to, except),
+      countBetween: (from, to, except = NONE) => this.#countBetween({ entry, object, from, to }, except),
       countReady: (of) => {
         this.#connectedSince = since(this.#connectedSince)
         return { ...this.#countReady(entry, object, of), settledMs: settledMs(this.#connectedSince) }
@@ -344,21 +354,19 @@ export class JudgedPeers implements PanelListener {
     return panel
   }
 
-  #countBetween(own: Judged, from: number, to: number, except: readonly Candidate[]): { known: number; run: number } {
-    const { self, authority, statements, log } = this.#context
-    const { entry, object } = own
-    const upgrade = findUpgrade(log, own)!
-    const counts = { known: 0, run: 0 }
-    for (const { record } of this.#view.all()) {
-      const place = placeIn(authority, entry, record.peer)
-      if (place <= from || place >= to) continue
-      if (record.peer === self || !countsFor(object, record, statements)) continue
-      if (!isMeantFor(upgrade, record)) continue
-      if (except.some(({ peer }) => peer === record.peer)) continue
-      counts.known += 1
-      if (statusIn(record, object, entry).state === 'runs') counts.run += 1
-    }
-    return counts
+  #countBetween(range: CohortRange, except: readonly Candidate[]): { known: number; run: number } {
+    this.#followSignedData()
+    const all = this.#cohorts.find((one) => one.isOf(range)) ?? this.#countCohort(range)
+    const excepted = new CohortCount(this.#context, range)
+    for (const { peer } of except) excepted.add(this.#view.get(peer), 1)
+    return { known: all.known - excepted.known, run: all.run - excepted.run }
+  }
+
+  #countCohort(range: CohortRange): CohortCount {
+    const count = new CohortCount(this.#context, range)
+    for (const { record } of this.#view.all()) count.add(record, 1)
+    this.#cohorts = [...this.#cohorts.slice(1 - MAX_PANELS), count]
+    return count
   }
 
   #countReady(entry: Entry, object: string, of: ReadinessScope): { known: number; ready: number } {

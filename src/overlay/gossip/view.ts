@@ -166,7 +166,7 @@ export class View {
     if (record.group !== known.record.group || hasLeft(record) !== hasLeft(known.record)) this.#group = undefined
     if (hasLeft(record)) this.#census.onRemoved(this.#context.time)
     if (record.peer !== this.#context.self && !hasSameMembership(known.record, record)) this.peerChanges += 1
-    this.#store(signed, seenAt)
+    this.#store(signed, seenAt, known.record)
     return true
   }
 
@@ -184,7 +184,7 @@ export class View {
     return this.#records.has(record.peer)
   }
 
-  #store(signed: SignedRecord, seenAt: number): void {
+  #store(signed: SignedRecord, seenAt: number, previous?: PeerRecord): void {
     const { record, weight } = signed
     this.#records.set(record.peer, signed, seenAt)
     this.#digest.add(weight)
@@ -193,7 +193,7 @@ export class View {
     const isSeen = record.peer !== this.#context.self || record.group !== null || this.judged.mayCountSelf
     if (isSeen) this.#note()
     else this.changes += 1
-    this.judged.onStored(record)
+    this.judged.onStored(record, previous)
   }
 
   /** Stores a verified annex if it is newer and has the same incarnation as its peer's record (SPEC O29). */
@@ -353,7 +353,7 @@ export class View {
     this.peerChanges += 1
     this.#knownAsFailed.delete(record.peer)
     this.#noteSize()
-    this.judged.onRemoved(record.peer)
+    this.judged.onRemoved(record)
     if (this.#isStranger(record)) this.#strangers -= 1
     this.#note()
   }

@@ -122,8 +122,13 @@ function sumOf(sketch: Sketch): number {
 
 const COUNTS = new Float64Array(MOST + 2)
 
-/** Estimates the number of distinct elements that were added. */
-export function estimate(sketch: Sketch): number {
+/** Estimates the number of distinct elements that were added. Like the checksum, the result is cached on the sketch. */
+export function estimate(sketch: Sketch & { elements?: number }): number {
+  sketch.elements ??= countElements(sketch)
+  return sketch.elements
+}
+
+function countElements(sketch: Sketch): number {
   const counts = COUNTS.fill(0)
   for (let at = 0; at < SKETCH_BYTES; at++) {
     const byte = sketch[at]!

@@ -104,10 +104,10 @@ export abstract class AnnexDocuments<Document extends AnnexDocument<{ readonly s
 
   /** Takes what other peers offer, and updates the annex. Returns the time of the next offer, if one is waiting. */
   tick(now: number): number | undefined {
-    const { context } = this
-    const field = `${this.#kind}s` as const
     this.#takeOffers()
     if (this.byHash.size === 0) return undefined
+    const { context } = this
+    const field = `${this.#kind}s` as const
     this.review?.()
     const needed = this.listNeeded()
     const held = needed.map(abbreviateHash)
@@ -158,6 +158,7 @@ export abstract class AnnexDocuments<Document extends AnnexDocument<{ readonly s
         this.keep(opened instanceof Refusal ? { ...one, isLapsed: true } : opened)
       }
     }
+    if (!view.annexes.listsDocuments) return
     const field = `${this.#kind}s` as const
     for (const { record } of view.all()) {
       const annex = this.#annexOf(record.peer)

@@ -14,7 +14,7 @@ import { isWrittenOff, type PeerRecord } from '../../protocol/record.ts'
 import { trafficAt } from '../../protocol/traffic-report.ts'
 import { statusIn } from '../../protocol/version-status.ts'
 import type { Guards } from './guard-evidence.ts'
-import type { HaltReports } from './halt-reports.ts'
+import type { HaltReports, ReportedHost } from './halt-reports.ts'
 
 const TRIED: ReadonlySet<ObservedHost['state']> = new Set(['runs', 'failed', 'sick'])
 
@@ -24,6 +24,17 @@ export interface ReportSources {
   readonly context: PeerContext
   readonly guards: Pick<Guards, 'findHalt' | 'served'>
   readonly halts: Pick<HaltReports, 'listReported' | 'hasLost'> | undefined
+}
+
+/** A reported host keeps its position in the list, and the hosts that the list lacks follow it. */
+function withReported(
+  live: readonly KnownHost[],
+  reported: ReadonlyMap<string, ReportedHost>,
+  object: string
+): KnownHost[] {
+  const hosts = new Map(live.map((one) => [one.peer, one]))
+  for (const [peer, { record }] of reported) if (object in record.objects) hosts.set(peer, record)
+  return [...hosts.values()]
 }
 
 export class HostReports {
@@ -70,14 +81,14 @@ export class HostReports {
   #observe(object: string, { entry, version }: LineageVersion): ObservedHost[] {
     const { context, halts } = this.#sources
     const reported = halts?.listReported(entry, object)
-    const live = new Map(this.list(object).map((one) => [one.peer, one]))
-    const hosts = new Map(live)
-    for (const [peer, { record }] of reported ?? []) if (object in record.objects) hosts.set(peer, record)
-    return [...hosts].map(([peer, host]) => {
+    const live = this.list(object)
+    const hosts = reported === undefined ? live : withReported(live, reported, object)
+    return hosts.map((host, at) => {
+      const { peer } = host
       const annex = peer === context.self ? context.annex : this.#view.annexes.get(peer)?.annex
       return {
         peer,
-        isReachable: live.has(peer) && this.isReachable(host),
+        isReachable: at < live.length && this.isReachable(host),
         record: host.objects[object]!,
         state: statusIn(host, object, entry).state,
         traffic: reported?.get(peer)?.traffic ?? trafficAt(annex, object, version)
@@ -119,6 +130,9 @@ export class HostReports {
 
   /** Whether a host has run the version, by its record or by a stored report. */
   haveServed(object: string, one: LineageVersion): boolean {
+    const { context, halts } = this.#sources
+    // Without reports, this peer's own version usually decides, which saves a pass over the view.
+    if (halts === undefined && (context.objects.get(object)?.state.current?.version ?? 0) >= one.version) return true
     return this.#observe(object, one).some(({ record }) => record.version >= one.version)
   }
 

@@ -62,6 +62,9 @@ function isFindingAccepted({ sighting, object, release: { entry } }: HaltReport,
   return open.every(({ id }) => commands.acceptances?.has(entry.hash, id) === true)
 }
 
+/** Most annexes share this list, so it must never be modified. */
+const NO_RETRIES: AnnexFields['retries'] = []
+
 /** Returns this peer's annex with the facts that `isDismissed` reads, or the same annex if they have not changed. */
 export function withRetries(context: PeerContext): AnnexFields {
   const { annex } = context
@@ -85,8 +88,8 @@ function findLastFailures({ hosted }: PeerContext): AnnexFields['lastFailures'] 
 
 /** Targets are included, because the first record with a fault may arrive before its annex. */
 function countOwnRetries({ annex, hosted, log, statements, self }: PeerContext): AnnexFields['retries'] {
-  // An annex for each of a million simulated peers would cost too much memory.
   if (annex.publishesWaits !== true) return undefined
+  if (!statements.mayHave('retry')) return NO_RETRIES
   const versions = new Set([...hosted].flatMap(({ state }) => [state.current?.version ?? 0, targetOf(state.phase)]))
   return [...versions].flatMap((version) => {
     const count = statements.retries(log.at(version)?.hash ?? '', self)

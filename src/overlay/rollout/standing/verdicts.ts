@@ -19,8 +19,10 @@ import type { Standings } from './standings.ts'
 
 type Finding = Partial<Omit<Verdict, 'version' | 'hash'>>
 
-const isBefore = (since: string, { release = since }: AnnexFields): boolean =>
-  release.localeCompare(since, 'en', { numeric: true }) < 0
+/** `localeCompare` with options would build a collator for each annex. */
+const BY_NUMBERS = new Intl.Collator('en', { numeric: true })
+
+const isBefore = (since: string, { release = since }: AnnexFields): boolean => BY_NUMBERS.compare(release, since) < 0
 
 const hasFault = ({ faults }: Verdict): boolean => faults !== undefined
 
@@ -92,14 +94,19 @@ export class Verdicts {
   read(record: PeerRecord | undefined, annex: AnnexFields): void {
     // A former member cannot halt anything new.
     if (record === undefined || isWrittenOff(record, this.#context.statements)) return
-    for (const [object, verdicts] of [annex.proven, annex.earlierFaults].flatMap((one) => Object.entries(one ?? {})))
-      for (const one of verdicts) this.learn(object, this.#findVersion(object, one.version, one.hash), one)
-    if (!isBefore('0.9', annex)) return
-    for (const [object, traffic] of Object.entries(annex.traffic ?? {})) {
+    this.#readPublished(annex.proven)
+    this.#readPublished(annex.earlierFaults)
+    if (annex.traffic === undefined || !isBefore('0.9', annex)) return
+    for (const [object, traffic] of Object.entries(annex.traffic)) {
       const release = this.#findVersion(object, traffic.version)
       if (hasWorkedBy(traffic)) this.learn(object, release, { hasServedRequests: true })
       if (isBefore('0.8', annex) && traffic.served >= STEADY_REQUESTS) this.learn(object, release, { isSteady: true })
     }
+  }
+
+  #readPublished(published: AnnexFields['proven']): void {
+    for (const object in published)
+      for (const one of published[object]!) this.learn(object, this.#findVersion(object, one.version, one.hash), one)
   }
 
   learn(object: string, release: LineageVersion | undefined, finding: Finding): void {

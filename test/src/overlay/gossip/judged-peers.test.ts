@@ -284,6 +284,21 @@ describe('known canaries (SPEC O9)', () => {
     assert.equal(sample.judged.isAwaited(tenth), true)
   })
 
+  it('S8: the counts of a cohort follow new, changed, dropped and excluded peers', () => {
+    const sample = new Sample(64, 10, [immediately(), CANARY])
+    const entry = sample.entries[1]!
+    const upgraded = { version: 2, entry: entry.hash.slice(0, 16) }
+    const count = () => sample.others(entry).countBetween(0, 1)
+    for (const index of [1, 2, 3]) sample.hear(index)
+    assert.deepEqual(count(), { known: 3, run: 0 })
+    for (const index of [2, 3, 4]) sample.hear(index, upgraded, 2)
+    assert.deepEqual(count(), { known: 4, run: 3 })
+    sample.view.drop(nameOf(2))
+    assert.deepEqual(count(), { known: 3, run: 2 })
+    sample.exclude(3)
+    assert.deepEqual(count(), { known: 2, run: 1 })
+  })
+
   it('O9: the place of a peer is computed once for each upgrade, not once for each record', () => {
     const sample = new Sample(64, 10, [immediately(), CANARY])
     for (let index = 0; index < 40; index++) sample.hear(index)
