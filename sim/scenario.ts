@@ -379,6 +379,8 @@ export interface Scenario {
   strict: boolean
   /** Whether the fleet is private. If so, every peer needs a ticket and starts with one. @default false */
   private?: boolean
+  /** Whether the peers do without the capabilities of a daemon, except for rehearsals, in order to save memory. @default false */
+  isLean?: boolean
   /** Whether some versions rely on a scheduling function instead of `rolling`, so that `unavailable` does not limit them. */
   hasOwnTurns?: boolean
   /** The fraction of durable steps at which a machine loses power, until faults stop. @default none */

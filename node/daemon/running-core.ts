@@ -56,7 +56,7 @@ export function createRunningCore(resources: Resources): RunningCore {
   return { core, loop, upcalls, changes, logs, post: (event) => loop.post(event), now: () => loop.time() }
 }
 
-function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Resources): PeerInit {
+export function peerInit({ options, snapshot, network, key, entitlement, sandbox }: Resources): PeerInit {
   const { name, group, drainMs, keepMs, keepReleases, adopt, uploadHours } = options
   const seed = randomBytes(6).readUIntBE(0, 6)
   const startId = randomBytes(6).toString('base64url')

@@ -474,7 +474,7 @@ export class Simulator implements Fleet {
             : contacts.map((node) => ({ peer: peerName(node), addresses: [addressOf(node)] })),
         seed: this.#random.bits(),
         limits,
-        ...CAPABILITIES,
+        ...(scenario.isLean === true ? { rehearses: true } : CAPABILITIES),
         ...(scenario.private === true ? { ticket: this.world.admit(peer) } : {})
       }
       this.machines.push(new Machine(context, init, index, group))

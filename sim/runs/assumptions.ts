@@ -13,6 +13,9 @@ import type { Document } from '../scenario-file/schema.ts'
 export const UNTIMED_DOWNLOAD =
   "no time includes the download; to simulate it, add --set 'bandwidth={up: 100Mbit/s, down: 100Mbit/s}'"
 
+const LEAN_PEERS =
+  'peers are lean: they publish no capabilities, waits or verdicts, and remember no hosts, so they send less than real ones (lean)'
+
 /** Who makes the calls, and which other peers they try if the called one is down. */
 export interface Callers {
   from: 'clients' | 'fleet'
@@ -48,6 +51,7 @@ export function listAssumptions(scenario: Scenario): string[] {
   if (perSecond > 0 && scenario.lineages.length > 1) found.push(`all calls go to ${scenario.lineages[0]}`)
   if (scenario.faults.some(({ what }) => what === 'crash'))
     found.push('the times of a peer include its outages, which can dominate the high percentiles')
+  if (scenario.isLean === true) found.push(LEAN_PEERS)
   for (const lineage of scenario.lineages) {
     const hosts = listServiceHosts(scenario, lineage)
     const service = scenario.lineages.length === 1 ? 'the service' : lineage

@@ -72,6 +72,8 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
   const places = placesOf(document, enclosed)
   checkLabels(document, places, enclosed.inventory, new Set(inventory?.rows.map(({ name }) => name)))
   checkGroups(document, enclosed.inventory, made)
+  if (document.lean === true && made.some(({ migrateOnce }) => migrateOnce !== undefined))
+    throw new FieldError(['lean'], 'lean peers cannot run "migrateOnce"; remove this field')
   const strict = document.strict ?? peers <= STRICT_PEERS
   const bare = scenario({
     seed,
@@ -112,6 +114,7 @@ export function compile(document: Document, enclosed: Enclosed, seed: number): S
     ...requestsOf(document, made),
     idleMs: document.idle,
     strict,
+    ...(document.lean === true && { isLean: true }),
     history: strict ? 24 : 0
   })
   checkNetwork(bare)

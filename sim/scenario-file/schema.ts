@@ -478,7 +478,8 @@ export const documentSchema = fields({
     .refine((ms) => ms >= 1000, 'the duration must be at least 1s; include the unit, as in 2h')
     .optional(),
   idle: duration.default(0),
-  strict: z.boolean().optional()
+  strict: z.boolean().optional(),
+  lean: z.boolean().optional()
 })
 
 export type Document = z.infer<typeof documentSchema>

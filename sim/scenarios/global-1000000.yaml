@@ -20,8 +20,9 @@ bandwidth:
   - { where: { kind: server }, up: 1Gbit/s, down: 1Gbit/s }
   - { up: 40Mbit/s, down: 100Mbit/s }
 start: formed
-# Small limits save memory, which is the bottleneck at this size. Peers do not need to know more of the fleet.
+# Small limits and lean peers save memory, which is the bottleneck at this size. Peers do not need to know more of the fleet.
 limits: { view: 20, strangers: 8, passive: 8 }
+lean: true
 churn: { stay: 4h, away: 5m, forever: 10%, from: 2m, until: 70m }
 upgrades:
   - at: 3m

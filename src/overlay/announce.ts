@@ -50,7 +50,7 @@ const isServer = ({ server }: HostedObject): boolean => server !== undefined
 
 function buildContent(peer: Components): RecordContent {
   const { context, host } = peer
-  // Only a daemon publishes its waits, because an annex for each of a million simulated peers would cost too much memory.
+  // A lean simulated peer has no annex.
   if (context.annex.publishesWaits === true) context.annex = withWaits(context.annex, peer.objects.all)
   context.annex = withRetries(context)
   const { log, labels, addresses, annex } = context

@@ -1,6 +1,6 @@
 /**
  * Measures the cost of simulating a roll-out. Usage: `scripts/bench sim [PEERS…] [--view N] [--strangers N] [--passive N]
- * [--over MINUTES] [--idle HOURS] [--join] [--seed N] [--events] [--against COMMIT] [--rounds N] [--json]`
+ * [--over MINUTES] [--idle HOURS] [--join] [--lean] [--seed N] [--events] [--against COMMIT] [--rounds N] [--json]`
  *
  * Each fleet size runs in its own process. The peers have no groups and 8 neighbours each, and they start connected and at
  * version 1. They are idle for two minutes, and then upgrade to version 2 gradually over an hour. The run ends one
@@ -41,6 +41,7 @@ const { values, positionals } = parseArgs({
     idle: { type: 'string', default: '0' },
     seed: { type: 'string', default: '1' },
     join: { type: 'boolean', default: false },
+    lean: { type: 'boolean', default: false },
     events: { type: 'boolean', default: false },
     against: { type: 'string' },
     rounds: { type: 'string', default: '3' },
@@ -142,8 +143,8 @@ function planned(peers: number): Scenario {
   const durationMs = restedMs(peers) + over + LATEST_MS
   // Stagger the joins. If all peers started within a second, the run would mainly measure how few peers know each other.
   const start = values.join ? ({ start: 'empty', startMs: 10 * peers } as const) : ({ start: 'formed' } as const)
-  const lean = { ...start, groupSize: 0, strict: false, history: 0, writesPerSecond: 0 } as const
-  return scenario({ seed: Number(values.seed), peers, ...lean, limits, actions, durationMs })
+  const plain = { ...start, groupSize: 0, strict: false, history: 0, writesPerSecond: 0 } as const
+  return scenario({ seed: Number(values.seed), peers, ...plain, isLean: values.lean, limits, actions, durationMs })
 }
 
 function cpuS(): number {

@@ -37,7 +37,8 @@ export const MEANINGS: Readonly<Record<string, Record<string, string>>> = {
     duration:
       'The limit on the simulated time. Without it, a run lasts until all faults are over and no peer makes progress.',
     idle: 'How long the run continues after the fleet has converged.',
-    strict: 'Enables slow checks, and records the last events of each peer. It is on for up to 300 peers.'
+    strict: 'Enables slow checks, and records the last events of each peer. It is on for up to 300 peers.',
+    lean: 'Saves memory and time in a huge fleet. Peers publish no capabilities, waits or verdicts, and remember no hosts.'
   },
   'Neighbours and gossip': {
     limits: "The protocol's parameters. Their defaults are those of real peers.",

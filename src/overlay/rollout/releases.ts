@@ -101,7 +101,7 @@ export class Releases {
     this.#membership = membership
     this.guards = new Guards(context, gossip, this)
     if (context.annex.startId !== undefined) this.runs = new MigrationRuns(host, gossip.view, membership, snapshot)
-    // An annex for each of a million simulated peers would cost too much memory.
+    // A lean simulated peer has no annex.
     if (snapshot.has(STEADY_RELEASES) || context.annex.publishesWaits === true)
       this.#openVerdicts(snapshot.get(STEADY_RELEASES))
     if (snapshot.has(CALL_BASELINES) || snapshot.has(CODE_FAULTS)) this.#codeFaults = new CodeFaults(this, snapshot)
