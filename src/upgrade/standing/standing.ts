@@ -45,7 +45,7 @@ function findFault(one: VersionEvidence): VersionFault | undefined {
   return { cause: 'halted', peers: one.hosts.filter(isTroubled).map(({ peer }) => peer) }
 }
 
-const isTroubled = ({ state, hasBadRequests = false, hasBrokenRoute = false }: HostEvidence): boolean =>
+export const isTroubled = ({ state, hasBadRequests = false, hasBrokenRoute = false }: HostEvidence): boolean =>
   state !== 'serving' || hasBadRequests || hasBrokenRoute
 
 /** Once a host has served a version, its migration and its installation have shown that they can succeed. */

@@ -52,19 +52,24 @@ export class HostReports {
 
   /** Lists the peers that have the object. This peer's part is current, although its signed record may not be. */
   list(object: string): KnownHost[] {
-    const { self, objects, labels, log, statements } = this.#sources.context
+    const { self, statements } = this.#sources.context
     const hosts: KnownHost[] = []
     for (const { record } of this.#view.all()) {
       if (record.peer === self || record.objects[object] === undefined) continue
       if (!isWrittenOff(record, statements)) hosts.push(record)
     }
+    hosts.push(...this.#listSelf(object))
+    return hosts
+  }
+
+  #listSelf(object: string): KnownHost[] {
+    const { self, objects, labels, log } = this.#sources.context
     const own = objects.get(object)?.record()
-    if (own === undefined) return hosts
+    if (own === undefined) return []
     // Only the signed record says when a phase began.
     const signed = this.#view.get(self)?.objects[object]
     const since = signed?.phase === own.phase ? signed.since : undefined
-    hosts.push({ peer: self, labels, head: log.head, objects: { [object]: { ...own, since } } })
-    return hosts
+    return [{ peer: self, labels, head: log.head, objects: { [object]: { ...own, since } } }]
   }
 
   isReachable({ peer }: KnownHost): boolean {
@@ -78,10 +83,9 @@ export class HostReports {
   }
 
   /** A stored fault counts in place of the host's record. */
-  #observe(object: string, { entry, version }: LineageVersion): ObservedHost[] {
+  #observe(object: string, { entry, version }: LineageVersion, live = this.list(object)): ObservedHost[] {
     const { context, halts } = this.#sources
     const reported = halts?.listReported(entry, object)
-    const live = this.list(object)
     const hosts = reported === undefined ? live : withReported(live, reported, object)
     return hosts.map((host, at) => {
       const { peer } = host
@@ -96,12 +100,18 @@ export class HostReports {
     })
   }
 
-  listEvidence(object: string, one: LineageVersion): HostEvidence[] {
+  listEvidence(object: string, one: LineageVersion, live?: KnownHost[]): HostEvidence[] {
     const { kind, schedule } = decodeVersion(one.upgrade)
     const [slower] = schedule.constraints.flatMap((limit) => (limit.kind === 'guard' && limit.slower) || [])
     const judged = { version: one.version, isOfApplication: isApplication(kind), slower }
     const time = this.#sources.context.unixTime()
-    return this.#observe(object, one).flatMap((host) => readHostEvidence(host, judged, time) ?? [])
+    return this.#observe(object, one, live).flatMap((host) => readHostEvidence(host, judged, time) ?? [])
+  }
+
+  /** Returns this peer's part of `listEvidence`, without a pass over the view. */
+  findOwnEvidence(object: string, one: LineageVersion): HostEvidence | undefined {
+    const { self } = this.#sources.context
+    return this.listEvidence(object, one, this.#listSelf(object)).find(({ peer }) => peer === self)
   }
 
   /** Whether a command has skipped the canaries of a version. No command skips its guard. */

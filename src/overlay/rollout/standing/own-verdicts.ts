@@ -1,4 +1,6 @@
 /** Turns what this host observes about its own objects into stored verdicts (SPEC L52). */
+import type { HostEvidence, VersionEvidence } from '../../../upgrade/standing/evidence.ts'
+import { isTroubled } from '../../../upgrade/standing/standing.ts'
 import type { LineageVersion } from '../../../upgrade/version-schema.ts'
 import { shortened } from '../../../waiting-times.ts'
 import { STEADY_REQUESTS } from '../../protocol/host-evidence.ts'
@@ -24,6 +26,12 @@ interface Uptime {
   readonly entry: string
   readonly since: number
   readonly servedBefore: number
+}
+
+/** Judging a version reads the whole view, in every step of a switch. A healthy host rarely needs that. */
+function mayShareFault(own: HostEvidence, version: VersionEvidence): boolean {
+  if (isTroubled(own) || own.failsMostRequests === true) return true
+  return version.leftFaults.length > 0 || version.exceedsLimits
 }
 
 export class OwnVerdicts {
@@ -102,17 +110,18 @@ export class OwnVerdicts {
 
   #findOwnFault({ object, crashing }: ObjectState, release: LineageVersion): LeftFault | undefined {
     const { self: peer, statements } = this.#context
+    const own = this.#standings.hosts.findOwnEvidence(object, release)
+    const evidence = this.#standings.at(object, release)
+    if (own === undefined || !mayShareFault(own, evidence)) return undefined
     const { fault } = this.#standings.judge(object, release)
     // A failed smoke test has been stored already.
     if (fault === undefined || fault.cause === 'smoke test') return undefined
-    const { hosts, isOfApplication } = this.#standings.at(object, release)
-    const own = hosts.find((one) => one.peer === peer)
     // A guard also halts for the pooled failures of hosts of which none is troubled by itself.
     const isPooled = fault.cause === 'halted' && fault.peers.length === 0
-    if (own === undefined || !(isPooled || fault.peers.includes(peer))) return undefined
+    if (!isPooled && !fault.peers.includes(peer)) return undefined
     // A member of a cluster may be down or unready only because other members are.
     const isMerelyDown = own.state === 'crashing' && crashing === undefined
-    if (isMerelyDown && !isOfApplication) return undefined
+    if (isMerelyDown && !evidence.isOfApplication) return undefined
     const cause = fault.cause === 'crashes' || fault.cause === 'requests' ? fault.cause : 'halted'
     return { cause, peer, retries: statements.retries(release.entry.hash, peer) }
   }
