@@ -227,7 +227,7 @@ function idle(simulator: Simulator, hours: number): Figures['idle'] {
 
 function inItsOwnProcess(peers: number, script = import.meta.filename): Figures {
   const names = ['view', 'strangers', 'passive', 'over', 'idle', 'seed'] as const
-  const flags = (['join', 'events'] as const).filter((name) => values[name]).map((name) => `--${name}`)
+  const flags = (['join', 'lean', 'events'] as const).filter((name) => values[name]).map((name) => `--${name}`)
   const options = [...names.flatMap((name) => [`--${name}`, values[name]]), ...flags]
   const node = [...NODE_OPTIONS, script, '--one', String(peers), ...options]
   return JSON.parse(execFileSync(process.execPath, node, { encoding: 'utf8', maxBuffer: 2 ** 24 })) as Figures
