@@ -82,7 +82,7 @@ function isRepeatable(effect: Effect, states: ReadonlyMap<string, string>): bool
       return effect.message.kind === 'shuffle' || (effect.message.kind === 'have' && isEmpty(effect.message.pieces))
     // The time that a schedule has accumulated is stored whenever the schedule is re-evaluated.
     case 'persist':
-      return effect.put.every(([key, value]) => states.get(key) === withoutProgress(value))
+      return effect.put.every(([key, value]) => states.has(key) && states.get(key) === withoutProgress(value))
     default:
       return false
   }
