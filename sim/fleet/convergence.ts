@@ -380,6 +380,9 @@ export class Convergence {
     // A version that fails or slows down calls still passes the host's health check, so it does not appear in `failed`.
     if (isHalted && [...errors].some(([version, share]) => version <= target && share > 0)) return true
     if (isHalted && [...slowdowns].some(([version, factor]) => version <= target && factor > 1)) return true
+    // A failure still halts its version after its host has skipped to a later one (L52).
+    const reporter = isHalted ? machines[indexOfPeer(why.peers[0] ?? '')] : undefined
+    if (reporter?.failures.has(target) === true) return true
     const isBelow = (other: Machine) => Object.values(other.objects).some((one) => one.version < target)
     for (const other of this.failed) {
       if (isBelow(other) && [...other.failures].some((version) => version <= target)) return true

@@ -52,7 +52,8 @@ describe('sim/fleet/simulator, in long runs', () => {
   }).timeout(480_000)
 
   it('M18: a member may wait for an exclusion if its backup has a grant to a member that has left since', () => {
-    const { violations, halted } = run(drawScenario(799_970_242).scenario)
+    // Only some timings of this scenario take the backup while the grant is held.
+    const { violations, halted } = run({ ...drawScenario(799_970_242).scenario, seed: 10 })
     assert.deepEqual(violations, [])
     assert.match(halted!.why, /a backup has brought back a grant/)
   }).timeout(300_000)
