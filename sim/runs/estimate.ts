@@ -73,6 +73,9 @@ const BYTES = {
   peer: 9e3,
   /** The bytes for each record in the peer's view. */
   record: 90,
+  /** What a peer that is not lean needs in addition, for itself and for each record in its view. */
+  annex: 10e3,
+  annexRecord: 600,
   /** `upgrade` is the number of bytes for each upgrade. `panel` is the number of bytes per panel for each record in the view. */
   upgrade: 4e3,
   panel: 150,
@@ -138,7 +141,8 @@ export function estimateRun(scenario: Scenario): Estimate {
     ((endMs / 1000) * (Math.min(calls.perSecond, MOST_SIMULATED) * CALL_US + writesPerSecond * WRITE_US)) / 1e6
   const rosters = groups * (isFormed ? BYTES.roster : BYTES.received)
   const upgrades = made.length * BYTES.upgrade + panels * viewed * BYTES.panel
-  const used = peers * (BYTES.peer + viewed * BYTES.record + rosters + upgrades + absences * BYTES.absence)
+  const annexes = scenario.isLean === true ? 0 : BYTES.annex + viewed * BYTES.annexRecord
+  const used = peers * (BYTES.peer + viewed * BYTES.record + annexes + rosters + upgrades + absences * BYTES.absence)
   const left = Math.min(peers * events * GARBAGE_BYTES, Math.max(FIRST_GC_BYTES - used, used * GROWTH))
   return {
     peers,

@@ -17,7 +17,7 @@ const estimated = (yaml: string): Estimate => estimateRun(compiled(yaml))
 
 describe('sim/runs/estimate', () => {
   const hour =
-    'groups: { size: 0 }\nstart: formed\ncalls: { perSecond: 0 }\nlimits: { view: 20 }\nupgrades: [{ schedule: { gradual: { over: 1h } } }]'
+    'lean: true\ngroups: { size: 0 }\nstart: formed\ncalls: { perSecond: 0 }\nlimits: { view: 20 }\nupgrades: [{ schedule: { gradual: { over: 1h } } }]'
 
   it('is within a factor of two of what the benchmark measured', () => {
     // These figures of `scripts/bench sim` are the peers, the CPU time without what the benchmark omits, and the resident memory.
@@ -32,7 +32,7 @@ describe('sim/runs/estimate', () => {
   })
 
   it('the memory estimate for built-in scenarios with churn, groups and cohorts is within 50%', async () => {
-    // These are the measured peaks of the process's memory.
+    // These are the measured peaks of the process's memory, with lean peers.
     for (const [name, peers, bytes] of [
       ['global-1000000', 1000, 0.26 * GB],
       ['global-1000000', 10_000, 0.73 * GB],
@@ -43,8 +43,18 @@ describe('sim/runs/estimate', () => {
       ['waves', 10_000, 3 * GB]
     ] as const) {
       const { document, enclosed } = await loadScenario(name, [parseOverride('--peers', 'peers', `${peers}`)])
-      const estimate = estimateRun(compile(document, enclosed, 1)).bytes
+      const estimate = estimateRun(compile({ ...document, lean: true }, enclosed, 1)).bytes
       assert.ok(Math.abs(estimate / bytes - 1) < 1 / 2, `${name}, ${peers} peers: ${estimate} bytes`)
+    }
+  })
+
+  it('the memory estimate for peers that are not lean is within 50%', () => {
+    for (const [fields, bytes] of [
+      [hour.replace('lean: true', 'lean: false'), 0.79 * GB],
+      ['groups: { size: 0 }\nstart: formed\nclasses: [Relay, Mailbox]', 3.5 * GB]
+    ] as const) {
+      const estimate = estimated(`peers: 10000\n${fields}`).bytes
+      assert.ok(Math.abs(estimate / bytes - 1) < 1 / 2, `${fields}: ${estimate} bytes`)
     }
   })
 
