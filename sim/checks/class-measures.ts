@@ -1,13 +1,5 @@
 /** Measures the roll-out of each class separately, because the classes of an upgrade may have different hosts and schedules. */
-import type { ServedTime } from '../fleet/downtime.ts'
 import { objectName } from '../names.ts'
-import type { Reached } from './measures.ts'
-
-export interface ClassResult extends Pick<ServedTime, 'time' | 'longestOutageMs'> {
-  name: string
-  /** When the hosts of the class began to serve its newest version. `missing` counts the hosts that never did. */
-  upgraded: Reached
-}
 
 export class ClassTimes {
   /** For each object, the time at which each peer first served the newest version, or NaN. */

@@ -13,7 +13,6 @@ import type { PeerInit } from '../../src/overlay/protocol/peer-defaults.ts'
 import type { SignedRecord } from '../../src/overlay/protocol/record.ts'
 import { Generator } from '../../src/prng.ts'
 import { Checkers } from '../checks/checkers.ts'
-import type { ClassResult } from '../checks/class-measures.ts'
 import { ForgottenMarks } from '../checks/forgotten-marks.ts'
 import { Measures, percentiles, type Reached, type Stage } from '../checks/measures.ts'
 import { MigrationChecker } from '../checks/migration-checker.ts'
@@ -79,6 +78,12 @@ const CAPABILITIES = declareCapabilities({ release: SIMULATED_RELEASE, startId: 
 
 /** Shared by all peers that start without contacts. */
 const NO_CONTACTS: PeerInit['bootstrap'] = []
+
+export interface ClassResult extends Pick<ServedTime, 'time' | 'longestOutageMs'> {
+  name: string
+  /** When the hosts of the class began to serve its newest version. `missing` counts the hosts that never did. */
+  upgraded: Reached
+}
 
 export interface Result {
   seed: number

@@ -180,7 +180,7 @@ export class WarmStart {
     const { index, peer } = machine
     const neighbours = this.#graph!.of(index)
     const strangers = this.#others(index, neighbours, this.#limits.view - neighbours.length)
-    peer?.view.fill?.(this.#sightingsOf(neighbours), this.#sightingsOf(strangers), machine.nowMs)
+    peer?.fillView?.(this.#sightingsOf(neighbours), this.#sightingsOf(strangers), machine.nowMs)
     if (this.#past.wakeAt(machine) < 0) this.#past.runAt(0, machine, () => this.#wakeUntilStart(machine))
   }
 

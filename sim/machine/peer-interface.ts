@@ -17,11 +17,11 @@ export interface SimulatedPeer {
   timeAt?(now: number): number
   stepAll?(events: readonly Event[], now: number, prepare?: (components: Components) => void): Effect[]
   sign?(): void
+  fillView?: View['fill']
   judge?(topic: Topic, bytes: Uint8Array): 'accept' | 'ignore' | 'reject'
   readonly view: {
     readonly size: number
     all?(): Iterable<{ readonly record: PeerRecord }>
-    fill?: View['fill']
     readonly annexes?: View['annexes']
   }
   readonly runs?: RunLedger | undefined

@@ -23,6 +23,7 @@ import type { Gossip } from './gossip/gossip-components.ts'
 import type { Ingested } from './gossip/ingest.ts'
 import type { PeerHistory } from './gossip/peer-history.ts'
 import type { Roots } from './gossip/roots.ts'
+import type { Sighting } from './gossip/sighting.ts'
 import type { View } from './gossip/view.ts'
 import { isAlarming } from './gossip/watched-upgrades.ts'
 import type { Membership } from './membership/membership.ts'
@@ -356,6 +357,12 @@ export class Peer {
     this.#context.annex = changedFields(this.#context.annex, { duplicates })
     for (const peer of this.neighbours.connected) this.#onDisconnected(peer)
     for (const object of this.objects.values()) object.suspend(reason)
+  }
+
+  /** Completes a warm start (`View.fill`). Only the neighbours are remembered, because the strangers would cost too much memory. */
+  fillView(neighbours: readonly Sighting[], strangers: readonly Sighting[], seenAt: number): void {
+    this.view.fill(neighbours, strangers, seenAt)
+    for (const { signed } of neighbours) this.#gossip.hosts?.onHeard(signed.record.peer)
   }
 
   /** Signs the pending changes to this peer's record, as if another peer had requested it. */

@@ -3,7 +3,7 @@ import type { SignedAnnex } from '../protocol/annex.ts'
 import type { Authority } from '../protocol/events.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import { isNewer, isWrittenOff, type SignedRecord } from '../protocol/record.ts'
-import type { View } from './view.ts'
+import type { Annexes } from './annexes.ts'
 
 export interface Sighting {
   readonly signed: SignedRecord
@@ -16,7 +16,12 @@ export interface EncodedSighting {
   readonly annex?: Uint8Array | undefined
 }
 
-export function findSighting(view: View, peer: string): Sighting | undefined {
+interface SightedPeers {
+  signed(peer: string): SignedRecord | undefined
+  readonly annexes: Pick<Annexes, 'get'>
+}
+
+export function findSighting(view: SightedPeers, peer: string): Sighting | undefined {
   const signed = view.signed(peer)
   return signed && { signed, annex: view.annexes.get(peer) }
 }
