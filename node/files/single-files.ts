@@ -1,5 +1,5 @@
 /** Copies single files, without the attributes that `mirror.ts` preserves. The target must not exist. */
-import { fchmodSync, fstatSync, linkSync, lstatSync } from 'node:fs'
+import { constants, copyFileSync, fchmodSync, fstatSync, linkSync, lstatSync } from 'node:fs'
 import { setImmediate } from 'node:timers/promises'
 import { isSystemError } from '../../src/error-codes.ts'
 import { copyContents } from './file-contents.ts'
@@ -21,6 +21,9 @@ export async function copyFile(from: string, to: string): Promise<void> {
   using target = new HeldFile(to, NEW_FILE)
   for (const step of copyContents(source.descriptor, target.descriptor, {}, false)) await (step ?? setImmediate())
 }
+
+/** Like `copyFile`, but it blocks and never syncs, so it is only for a pause in which no process can change or replace the source. */
+export const copyDuringPause = (from: string, to: string): void => copyFileSync(from, to, constants.COPYFILE_FICLONE)
 
 /** Like `copyFile`, but makes a hard link if this user owns the file and can read it. The result must therefore only be read. */
 export async function linkOrCopy(from: string, to: string): Promise<void> {

@@ -2,11 +2,12 @@
  * Makes disposable copies of an application's data before and after its real migration, because an inspection writes to the databases
  * that it reads. The service is down meanwhile, so a file that the migration has not touched becomes an empty file in both copies.
  */
-import { constants, copyFileSync, existsSync, lstatSync, type Stats, writeFileSync } from 'node:fs'
+import { existsSync, lstatSync, type Stats, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { ApplicationPaths, withoutCompanionSuffix } from '../../../src/upgrade/application/application-paths.ts'
 import { readMigration } from '../../application/application-record.ts'
 import { makeDirectories } from '../../files/directories.ts'
+import { copyDuringPause } from '../../files/single-files.ts'
 import { freeBytes } from '../../files/state-files.ts'
 import { RECORD } from '../../library/program/installation-record.ts'
 import { placeOf, type Why } from '../coverage.ts'
@@ -54,10 +55,10 @@ function listTouched(before: Listing, after: Listing, migratedAt: number): Set<s
 
 function copyFiles(from: string, to: string, files: Iterable<string>, touched: ReadonlySet<string>): void {
   makeDirectories(to)
-  if (existsSync(join(from, RECORD))) copyFileSync(join(from, RECORD), join(to, RECORD))
+  if (existsSync(join(from, RECORD))) copyDuringPause(join(from, RECORD), join(to, RECORD))
   for (const file of files) {
     makeDirectories(dirname(join(to, file)))
-    if (touched.has(file)) copyFileSync(join(from, file), join(to, file), constants.COPYFILE_FICLONE)
+    if (touched.has(file)) copyDuringPause(join(from, file), join(to, file))
     else writeFileSync(join(to, file), '')
   }
 }
