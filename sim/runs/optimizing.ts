@@ -1,11 +1,13 @@
-/** Tunes V8 for a run. Node is started with a large maximum size for the young generation, which only huge fleets should use. */
+/** Tunes V8 for a run. Node is started with a large maximum size for the young generation, which only large runs should use. */
 import { setFlagsFromString } from 'node:v8'
 
 /** The minimum fleet size at which a run is long and uniform enough to benefit from delayed optimisation. */
 const LARGE = 3000
 /** The number of calls after which TurboFan optimises a function. V8's default is 3000. */
 const RUNS = 60_000
-/** The minimum fleet size at which a minor garbage collection spends most of its time iterating over the heap's pages. */
+/** The minimum memory at which a minor garbage collection spends most of its time iterating over the heap's pages. */
+const MANY_BYTES = 1.2e9
+/** A fleet of this size needs that much memory in any scenario. */
 const HUGE = 50_000
 /**
  * How much the heap may grow between full garbage collections. V8's default of up to 300% increases a run's memory use by half.
@@ -32,12 +34,13 @@ const MORE_INLINING = IS_NODE_24 ? [] : ['--min-maglev-inlining-frequency=0.3', 
  * In a large fleet, every function of a peer runs thousands of times. With 10,000 peers, optimising all these functions takes a
  * quarter of the CPU time, so only the hottest functions are optimised.
  *
- * The young generation is kept small so that it fits into the CPU cache. In a huge fleet it may grow, which makes collections
- * less frequent.
+ * The young generation is kept small so that it fits into the CPU cache. With a large heap it may grow, which makes
+ * collections less frequent.
+ * @param bytes the estimated memory of the run
  */
-export function optimizeFor(peers: number): void {
+export function optimizeFor(peers: number, bytes = 0): void {
   for (const option of OUTSIDE_OF_HEAP) setFlagsFromString(option)
-  setFlagsFromString(`--semi-space-growth-factor=${peers < HUGE ? 1 : 16}`)
+  setFlagsFromString(`--semi-space-growth-factor=${peers < HUGE && bytes < MANY_BYTES ? 1 : 16}`)
   setFlagsFromString(`--heap-growing-percent=${peers < HUGE ? GROWTH_PERCENT : HUGE_GROWTH_PERCENT}`)
   if (peers < LARGE) return
   delayOptimization()

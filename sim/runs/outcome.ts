@@ -17,6 +17,7 @@ import { compile } from '../scenario-file/compile.ts'
 import { expectedEndMs } from '../scenario-file/expected-duration.ts'
 import type { Document } from '../scenario-file/schema.ts'
 import { type Callers, findCallers, listAssumptions, listMeasuredInputs } from './assumptions.ts'
+import { estimateRun } from './estimate.ts'
 import { firstPeers } from './first-peers.ts'
 import type { Inputs, Study } from './identity.ts'
 import { withListedNames } from './listed-names.ts'
@@ -160,7 +161,7 @@ export function perform(task: Task, watch?: (progress: RunProgress) => void): Ru
   const plan =
     'faults' in task ? (task.servers === true ? drawServerScenario : drawScenario)(seed, task.peers) : undefined
   const scenario = 'document' in task ? compile(task.document, task.enclosed, seed) : plan!.scenario
-  optimizeFor(scenario.peers)
+  optimizeFor(scenario.peers, estimateRun(scenario).bytes)
   const simulator = new Simulator(scenario, {
     commit,
     rechecks: 'faults' in task ? task.rechecks : undefined,
