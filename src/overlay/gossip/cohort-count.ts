@@ -14,8 +14,8 @@ export interface CohortRange extends Judged {
 }
 
 /**
- * A waiting peer reads the counts after every change of its view, so they follow each record instead of being taken anew. They are
- * valid until the upgrade log or the statements change.
+ * A waiting peer reads the counts after every change of its view, so each record updates them and the view is not counted again.
+ * They are valid until the upgrade log or the statements change.
  */
 export class CohortCount {
   known = 0
