@@ -21,14 +21,7 @@ import { type AnnexFields, NO_FIELDS } from '../protocol/annex.ts'
 import type { EventOf } from '../protocol/events.ts'
 import type { PeerContext } from '../protocol/peer-context.ts'
 import type { PeerRecord, SignedRecord } from '../protocol/record.ts'
-import {
-  CALL_BASELINES,
-  CODE_FAULTS,
-  entriesUnder,
-  RELEASE_FACTS,
-  REPORT_KEYS,
-  STEADY_RELEASES
-} from '../protocol/snapshot.ts'
+import { entriesUnder, RELEASE_FACTS, REPORT_KEYS, STEADY_RELEASES } from '../protocol/snapshot.ts'
 import { MigrationRuns, type RunsHost } from './applications/migration-runs.ts'
 import { ReleaseMemory, type StoredMemory } from './applications/release-memory.ts'
 import { SmokeGate } from './applications/smoke-gate.ts'
@@ -85,8 +78,7 @@ export class Releases {
   #applications: { readonly memory: ReleaseMemory; readonly smokeRuns: SmokeRuns } | undefined
   #verdicts: { readonly stored: Verdicts; readonly own: OwnVerdicts } | undefined
   #halts: HaltReports | undefined
-  /** This is undefined until an object has made or served a call. */
-  #codeFaults: CodeFaults | undefined
+  readonly #codeFaults: CodeFaults
   /** The newest version that was on disk at the boot, and the end of the wait for its reports. The first exchange clears it. */
   #unchecked: { readonly version: number; readonly until: number } | undefined
   /** This peer's published figures at the time when the soaks were last judged. */
@@ -104,7 +96,7 @@ export class Releases {
     // A lean simulated peer has no annex.
     if (snapshot.has(STEADY_RELEASES) || context.annex.publishesWaits === true)
       this.#openVerdicts(snapshot.get(STEADY_RELEASES))
-    if (snapshot.has(CALL_BASELINES) || snapshot.has(CODE_FAULTS)) this.#codeFaults = new CodeFaults(this, snapshot)
+    this.#codeFaults = new CodeFaults(this, snapshot)
     const remembered = snapshot.get(RELEASE_FACTS) as StoredMemory | undefined
     if (remembered !== undefined) this.#openApplications(remembered)
   }
@@ -284,7 +276,7 @@ export class Releases {
     const steadyAt = this.#verdicts?.own.tick(objects, now) ?? NEVER
     // The soak was judged before the objects published their new figures, which may halt the release.
     const isSoakStale = this.context.annex.traffic !== this.#judgedTraffic && this.releaseMemory?.isSoaking === true
-    this.#codeFaults?.tick()
+    this.#codeFaults.tick(objects)
     const runAt = this.runs?.advance(now) ?? NEVER
     return Math.min(isSoakStale ? now : testAt, steadyAt, runAt)
   }
@@ -350,7 +342,6 @@ export class Releases {
 
   onAttributed({ adapted, missing }: EventOf<'attributed'>): void {
     const { annex } = this.context
-    this.#codeFaults ??= new CodeFaults(this)
     for (const calls of adapted) this.#codeFaults.onAdapted(calls)
     for (const calls of missing) this.#codeFaults.onMissing(calls)
     if (this.context.annex !== annex) this.context.report('objectEvent')

@@ -25,6 +25,7 @@ import {
   type MissingCalls,
   type PublishedFault
 } from '../../protocol/code-faults.ts'
+import type { ObjectState } from '../../protocol/lifecycle.ts'
 import type { PeerContext } from '../../protocol/peer-context.ts'
 import { CALL_BASELINES, CODE_FAULTS } from '../../protocol/snapshot.ts'
 import type { HaltReports } from '../standing/halt-reports.ts'
@@ -54,6 +55,7 @@ interface Suspect {
 interface StoredBaselines {
   readonly callers: [key: string, counts: CallCounts][]
   readonly missing: [key: string, entry: string][]
+  readonly unwatched?: [object: string, version: number][]
 }
 
 const keyOf = ({ object, release, source }: Suspect): string => `${object} ${release.entry.hash} ${source}`
@@ -66,9 +68,11 @@ function add(known: CallCounts, calls: number, failed: number): CallCounts {
 
 const round = ({ calls, failed }: CallCounts): CallCounts => ({ calls: Math.round(calls), failed: Math.round(failed) })
 
+const isTooSmall = ({ calls }: CallCounts): boolean => calls < DECISIVE_FAILURES
+
 function isWorse(now: CallCounts, before: CallCounts, limits: Worse): boolean {
   if (now.failed < DECISIVE_FAILURES) return false
-  if (before.calls < DECISIVE_FAILURES) return mostlyFails(now)
+  if (isTooSmall(before)) return mostlyFails(now)
   const areEnough = now.calls >= limits.calls || mostlyFails(now)
   return areEnough && failsMore(now, before, limits)
 }
@@ -88,17 +92,20 @@ export class CodeFaults {
   readonly #baselines: Map<string, CallCounts>
   /** For each object and missing method, the entry of the first version that has called the method. */
   readonly #firstCallers: Map<string, string>
+  /** For each object, the end of the upgrade log at the time when this peer began to count its calls. */
+  readonly #unwatched: Map<string, number>
   readonly #counts = new Map<string, CallCounts>()
   #faults: ReadonlyMap<string, PublishedFault>
   #storedAt: number
 
-  constructor(owner: FaultOwner, snapshot?: ReadonlyMap<string, unknown>) {
-    const stored = snapshot?.get(CALL_BASELINES) as StoredBaselines | undefined
+  constructor(owner: FaultOwner, snapshot: ReadonlyMap<string, unknown>) {
+    const stored = snapshot.get(CALL_BASELINES) as StoredBaselines | undefined
     this.#owner = owner
     this.#context = owner.context
     this.#baselines = new Map(stored?.callers)
     this.#firstCallers = new Map(stored?.missing)
-    this.#faults = new Map(snapshot?.get(CODE_FAULTS) as [string, PublishedFault][] | undefined)
+    this.#unwatched = new Map(stored?.unwatched)
+    this.#faults = new Map(snapshot.get(CODE_FAULTS) as [string, PublishedFault][] | undefined)
     this.#storedAt = owner.context.time
     if (this.#faults.size > 0) this.#publish()
   }
@@ -116,6 +123,7 @@ export class CodeFaults {
       this.#storeBaselines()
     } else if (firstVersion < version) return
     const suspect = { object, release, source: method.slice(0, MAX_SOURCE_LENGTH) }
+    if (!this.#wasWatching(suspect)) return
     const { failed } = this.#count(suspect, calls, calls)
     if (failed >= DECISIVE_FAILURES && this.#isGuarded(object, release)) this.#raise(suspect, { failed, error })
   }
@@ -151,6 +159,7 @@ export class CodeFaults {
     const before = round(this.#baselines.get(`${object} ${source}`) ?? NO_CALLS)
     const limits = findLimits(release)!
     if (!isGuilty || !isWorse(now, before, limits)) return
+    if (isTooSmall(before) && !this.#mayJudgeWithoutBaseline(suspect)) return
     // If the running version fails just as often, the cause may be a shared dependency, such as a database.
     const running = this.#context.objects.get(object)?.publishedTraffic?.recent ?? NO_CALLS
     if (exceedsLimits(now, running, limits))
@@ -167,6 +176,16 @@ export class CodeFaults {
     const sum = add(this.#counts.get(keyOf(suspect)) ?? NO_CALLS, calls, failed)
     setAsNewest(this.#counts, keyOf(suspect), sum, MAX_ROWS)
     return sum
+  }
+
+  /** Whether this peer ran the object before it received the version. A later host cannot know which calls have always failed. */
+  #wasWatching({ object, release }: Suspect): boolean {
+    return release.version > (this.#unwatched.get(object) ?? release.version)
+  }
+
+  /** The hosts that have cleared a version may have had a baseline, so their verdict outweighs one without it. */
+  #mayJudgeWithoutBaseline(suspect: Suspect): boolean {
+    return this.#wasWatching(suspect) && !this.#owner.standings.at(suspect.object, suspect.release).isCleared
   }
 
   /** Whether a fault would stop some host on an older version from installing this one. */
@@ -201,8 +220,21 @@ export class CodeFaults {
     this.#keep([...others, [keyOf(suspect), fault] as const].slice(-MAX_ROWS))
   }
 
+  tick(objects: readonly { readonly state: ObjectState }[]): void {
+    for (const { state } of objects) this.#watch(state)
+    this.#dropObsolete()
+  }
+
+  #watch({ object, current }: ObjectState): void {
+    const isRunning = current !== null
+    if (isRunning === this.#unwatched.has(object)) return
+    if (isRunning) this.#unwatched.set(object, this.#context.log.head.version)
+    else this.#unwatched.delete(object)
+    this.#storeBaselines()
+  }
+
   /** Drops the faults that can no longer hold a host back. */
-  tick(): void {
+  #dropObsolete(): void {
     if (this.#faults.size === 0) return
     const { log } = this.#context
     const needed = [...this.#faults].filter(([, { object, version, entry }]) => {
@@ -234,7 +266,11 @@ export class CodeFaults {
 
   #storeBaselines(): void {
     this.#storedAt = this.#context.time
-    const stored: StoredBaselines = { callers: [...this.#baselines], missing: [...this.#firstCallers] }
+    const stored: StoredBaselines = {
+      callers: [...this.#baselines],
+      missing: [...this.#firstCallers],
+      unwatched: [...this.#unwatched]
+    }
     this.#context.outbox.persist(CALL_BASELINES, stored)
   }
 }

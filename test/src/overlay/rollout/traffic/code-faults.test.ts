@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { predictEffect } from '../../../../../node/cli/rollout/command-effect.ts'
 import type { AdaptedCalls, MissingCalls } from '../../../../../src/overlay/protocol/code-faults.ts'
+import { CALL_BASELINES } from '../../../../../src/overlay/protocol/snapshot.ts'
 import { any, guard, manual, where } from '../../../../../src/schedule/dsl.ts'
 import type { Entry } from '../../../../../src/upgrade/manifest.ts'
 import { HOSTS, ServiceHosts } from '../service-hosts.ts'
@@ -119,6 +120,26 @@ describe('S68: failures count against the version that has shipped the code', ()
     const zones = new Zones().ship().adapt(200, 80)
     assert.deepEqual(zones.halted, [[], []])
     assert.deepEqual(zones.adapt(100, 100).halted, [[2], [2]])
+  })
+
+  it('a host that did not count calls before it received a version judges only rates that it can compare', () => {
+    const zones = new Zones().ship()
+    for (const host of HOSTS) {
+      zones.hosts.network.driver(host).durable.delete(CALL_BASELINES)
+      zones.hosts.network.restart(host)
+    }
+    zones.hosts.network.join(...HOSTS)
+    zones.hosts.settle()
+    assert.deepEqual(zones.miss(2, 100).adapt(100, 100).halted, [[], []])
+    assert.deepEqual(zones.serve(100, 0).adapt(25, 25).halted, [[2], [2]])
+  })
+
+  it('a restart does not make a host a latecomer', () => {
+    const zones = new Zones().ship()
+    zones.hosts.network.restart(CANARY)
+    zones.hosts.network.join(...HOSTS)
+    zones.hosts.settle()
+    assert.deepEqual(zones.miss(2, 10).halted, [[2], [2]])
   })
 
   it('errors that an adapter passes on, and a few of its own, halt nothing', () => {
